@@ -21,7 +21,7 @@ import (
 // pure are the packages that only decide. The same inputs at the same times give the same outputs, under the simulator
 // and in production, because there is nothing in them that could know the difference.
 var pure = []string{
-	"deadline", "histogram", "rendezvous", "overlay/peer", "overlay/protocol", "overlay/hyparview", "overlay/plumtree", "overlay/directory", "overlay/directory/config", "overlay/directory/hash", "overlay/state", "overlay/state/shared", "overlay/multicall",
+	"deadline", "histogram", "rendezvous", "overlay/peer", "overlay/protocol", "overlay/hyparview", "overlay/plumtree", "overlay/directory", "overlay/directory/config", "overlay/directory/hash", "overlay/state", "overlay/state/groups", "overlay/state/shared", "overlay/multicall",
 	"overlay/multicall/caller", "overlay/multicall/direct", "overlay/multicall/echo", "overlay/multicall/links",
 	"overlay/multicall/once", "overlay/multicall/receiver", "overlay/core", "overlay/wire", "overlay/statement",
 }

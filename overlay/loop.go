@@ -296,7 +296,7 @@ func (o *Overlay) deliver(out protocol.Output) {
 	case protocol.NeighborDown:
 		o.log.Info("peer disconnected", "peer", o.nameOf(out.Peer), "link", uint64(out.Link), "why", out.Why)
 	case protocol.ContactsWanted:
-		o.log.Info("requesting addresses from discovery", "why", out.Why)
+		o.log.Debug("requesting addresses from discovery", "why", out.Why) // a cluster of two nodes does this every minute
 	case protocol.Gone:
 		o.goneOnce.Do(func() { close(o.gone) })
 	case protocol.Dispatch, protocol.CancelDispatch, protocol.CallStarted, protocol.CallVerdict, protocol.CallDone, protocol.CallRefused,

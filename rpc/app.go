@@ -114,6 +114,9 @@ func (a *App) Register(r *starlingv1.Register) *errcode.Error {
 	if err := fields.CheckPairs("tags", r.GetTags(), protocol.MaxTags); err != nil {
 		return err
 	}
+	if len(protocol.StateGroups(protocol.TagList(r.GetTags()))) > 0 {
+		return errcode.Errorf(errcode.BadRequest, "tags: keys that begin with %q are reserved; set state.groups in the configuration of the sidecar", protocol.TagStateGroup)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if a.gone != nil {

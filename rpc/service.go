@@ -93,7 +93,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		counts: map[Counter]uint64{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{},
 	}
 	s.Entries = entries.New(mesh, entries.Config{
-		Permit: cfg.Permit, Memory: cfg.Memory, Majority: func() bool { return s.Status().GetMajority() },
+		Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: func() bool { return s.Status().GetMajority() },
 	})
 	s.links.Store(&memberlist.Links{})
 	return s, nil

@@ -193,7 +193,7 @@ func (c *cluster) start(t *testing.T) {
 	}
 	c.stop()
 	c.changed = false
-	c.command = exec.Command(c.program, "dev", "--nodes", "3")
+	c.command = exec.Command(c.program, "dev", "--nodes", "3", "--state-group", "shop=2,3")
 	c.command.Stderr = os.Stderr
 	var err error
 	if c.input, err = c.command.StdinPipe(); err != nil {

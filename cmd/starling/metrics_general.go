@@ -102,16 +102,6 @@ func generalMetrics() []metric {
 				set(float64(budget.Max()), "limit")
 			},
 		},
-		{
-			name: "state_entries", kind: gauge, help: "Entries of the replicated state in the memory of this node, including those of nodes that are down.",
-			watch: "`starling_overlay_frames_total` with `message=\"state_pull\"` counts how often this node requested entries that it lacked.",
-			read:  func(s *sample, set setter) { set(float64(s.overlay.Core.State.Entries)) },
-		},
-		{
-			name: "state_bytes", kind: gauge, help: "Memory of these entries.",
-			watch: "At the [limit](limits.md), `starling_rpc_refused_total` counts refused writes with the reason `STATE_FULL`, and this node lacks entries of others.",
-			read:  func(s *sample, set setter) { set(float64(s.overlay.Core.State.Bytes)) },
-		},
 	}
 }
 

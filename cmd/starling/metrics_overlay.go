@@ -39,6 +39,7 @@ var dialOwners = []value{
 	{protocol.OwnerDirectory.String(), "to check whether a member is alive"},
 	{protocol.OwnerCalls.String(), "to send a request or a reply of a call"},
 	{protocol.OwnerHeal.String(), "to reconnect to lost members after a network partition"},
+	{protocol.OwnerState.String(), "to exchange entries with the nodes of a state group"},
 }
 
 var dialResults = []value{

@@ -75,7 +75,9 @@ func newNode(ctx context.Context, cfg config.Config, budget *memory.Budget, log 
 	if n.mesh, err = overlay.New(oc, log.Logger); err != nil {
 		return n, err
 	}
-	n.saver = snapshot.New(snapshot.Config{Folder: cfg.State.Folder, Cluster: cfg.Cluster, ReadFor: oc.Core.State.Shared.RememberFor}, n.mesh, log.Logger)
+	n.saver = snapshot.New(snapshot.Config{
+		Folder: cfg.State.Folder, Cluster: cfg.Cluster, Groups: cfg.State.Groups, ReadFor: oc.Core.State.Shared.RememberFor,
+	}, n.mesh, log.Logger)
 	self := describeSelf(cfg, n.keys, n.mesh)
 	n.relay = newRelay(n.mesh)
 	self.Relay, self.Log = n.relay, log.Logger

@@ -32,7 +32,7 @@ func overlayConfig(c config.Config, shared *keys.PreShared, log *slog.Logger) (o
 	if err != nil {
 		return o, err
 	}
-	o.Cluster, o.Name, o.Listen, o.Zone, o.Tags = c.Cluster, name, c.Listen, c.Zone, tags(c.Tags)
+	o.Cluster, o.Name, o.Listen, o.Zone, o.Tags = c.Cluster, name, c.Listen, c.Zone, tags(c)
 	o.Insecure, o.Faults = c.Security.Insecure, c.Faults.Allowed
 	if c.Advertise != "" {
 		o.Advertise = []string{c.Advertise}
@@ -71,10 +71,14 @@ func coreConfig(c config.Config) core.Config {
 	return o
 }
 
-// tags returns the tags from the configuration and, unless there are too many, the version of this program.
-func tags(configured map[string]string) []protocol.Tag {
+// tags returns the tags from the configuration, one for each state group and, unless there are too many, the version of this program.
+func tags(c config.Config) []protocol.Tag {
 	all := map[string]string{}
-	maps.Copy(all, configured)
+	maps.Copy(all, c.Tags)
+	for _, group := range c.State.Groups {
+		tag := protocol.StateGroupTag(group)
+		all[tag.Key] = tag.Value
+	}
 	if len(all) < protocol.MaxTags {
 		all[protocol.TagProgram] = version()
 	}
@@ -98,7 +102,7 @@ func discoveryConfig(c config.Discovery, mesh *overlay.Overlay) discovery.Config
 func rpcConfig(c config.Config, budget *memory.Budget, expected func() (int, bool), addChecks func(*starlingv1.GetStatusResponse)) rpc.Config {
 	a := c.API
 	return rpc.Config{
-		Version: version(), Zone: c.Zone, Tags: tags(c.Tags), Expected: expected, AddChecks: addChecks, Memory: budget,
+		Version: version(), Zone: c.Zone, Tags: tags(c), Expected: expected, AddChecks: addChecks, Memory: budget,
 		MessageMax: int(a.MessageMax), CallsMax: a.CallsMax, AppCallsMax: a.AppCallsMax, CastsPerSecond: a.CastsPerSecond,
 		AppsMax: a.ApplicationsMax, HandlersMax: a.HandlersMax,
 		QueueBytes: int(a.QueueBytes), EventBytes: int(a.EventBytes), ReplyBytes: int(a.ReplyBytes),

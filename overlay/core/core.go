@@ -12,7 +12,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/plumtree"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/overlay/state"
+	"github.com/starlingmesh/starling/overlay/state/groups"
 )
 
 // Core is the overlay of one node. It is not safe for concurrent use.
@@ -24,13 +24,14 @@ type Core struct {
 	tree  *plumtree.Tree
 	dir   *directory.Directory
 	calls *multicall.Calls
-	state *state.State
+	state *groups.States
 	heal  *heal
 	pool  pool
 
 	links   map[protocol.LinkID]*link // all open connections
 	held    []held                    // requests that wait for a decision about a name
 	running int                       // number of Dispatch outputs without a LocalResult
+	synced  int                       // number of parts of the state that have reported StateSynced
 
 	roundTrips histogram.Histogram // of pings to peers
 
@@ -64,8 +65,8 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, now time.Time) *Core {
 	c.views = hyparview.New(cfg.Views, c.dir.Self().Info(), now, rng)
 	c.tree = plumtree.New(self.ID, cfg.Broadcast)
 	c.calls = multicall.New(cfg.Calls, self.ID, c.dir, rng, now)
-	cfg.State.Sign = cfg.Directory.Sign
-	c.state = state.New(cfg.State, self.ID, c.dir.Self().Incarnation, c.dir, now)
+	cfg.State.Sign, cfg.GroupState.Sign = cfg.Directory.Sign, cfg.Directory.Sign
+	c.state = groups.New(cfg.State, cfg.GroupState, c.dir, now)
 	c.heal = newHeal(self.ID, rng, now)
 	c.dir.SetComponent(c.heal.Component())
 	c.next = c.deadline()

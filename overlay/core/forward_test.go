@@ -115,6 +115,9 @@ var (
 				{Head: protocol.StateHead{Incarnation: 1 << 60, Version: 1 << 60, Entries: protocol.HashEntries(largeEntries(size / 2))}, Owner: peer.ID{2}, Put: largeEntries(size / 2)},
 			}}
 		}},
+		{"group_update", func(size int) protocol.Message {
+			return protocol.GroupUpdate{Group: "g", Origin: peer.ID{1}, Until: peer.ID{200}, Update: protocol.StateUpdate{Version: 1 << 60, Put: largeEntries(size)}}
+		}},
 		{"call", func(size int) protocol.Message { return largeCall(size) }},
 		{"call of a false size", func(size int) protocol.Message { c := largeCall(size); c.Size = 0; return c }},
 		{"call without its body", func(size int) protocol.Message { c := largeCall(size); c.Request.Payload = nil; return c }},
@@ -201,12 +204,15 @@ type relay struct {
 
 func newRelay(t *testing.T) *relay {
 	r := &relay{t: t, now: time.Unix(1_700_000_000, 0)}
-	r.core = New(Default(), protocol.Entry{ID: peer.ID{200}, Name: "relay", Addrs: []string{"10.0.0.9:1"}}, rand.New(rand.NewPCG(1, 1)), r.now)
+	tags := []protocol.Tag{protocol.StateGroupTag("g")}
+	r.core = New(Default(), protocol.Entry{ID: peer.ID{200}, Name: "relay", Addrs: []string{"10.0.0.9:1"}, Tags: tags}, rand.New(rand.NewPCG(1, 1)), r.now)
 	for n := byte(1); n <= 4; n++ {
 		r.links++
-		r.step(protocol.LinkUp{Link: r.links, Peer: relayPeer(n), Kind: protocol.LinkOverlay, Version: protocol.VersionState})
+		r.step(protocol.LinkUp{Link: r.links, Peer: relayPeer(n), Kind: protocol.LinkOverlay, Version: protocol.VersionGroups})
 		r.step(protocol.Received{Link: r.links, Msg: protocol.Join{Self: relayPeer(n)}})
 	}
+	inGroup := &protocol.Entry{ID: peer.ID{2}, Name: relayPeer(2).Name, Started: 1, Incarnation: 1, Version: 1, Tags: tags}
+	r.step(protocol.Received{Link: 2, Msg: protocol.SyncRecords{Records: []protocol.Record{{Entry: inGroup}}}})
 	return r
 }
 

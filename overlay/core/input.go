@@ -34,13 +34,7 @@ func (c *Core) input(now time.Time, in protocol.Input) {
 		id, refused := c.tree.Publish(now, protocol.TopicStream(in.Body.Method), in.Body, out)
 		out.Add(protocol.Published{Ref: in.Ref, ID: id, Err: refused})
 	case protocol.WriteState:
-		written := protocol.StateWritten{Ref: in.Ref}
-		if in.Delete {
-			c.state.Delete(now, in.Key, out)
-		} else {
-			written.Err = c.state.Put(now, in.Key, in.Value, out)
-		}
-		out.Add(written)
+		c.state.WriteOwned(now, in, out)
 	case protocol.WriteShared:
 		c.state.WriteShared(now, &in, out)
 	case protocol.CopyShared:
@@ -118,6 +112,9 @@ func (c *Core) linkDown(now time.Time, in protocol.LinkDown) {
 	}
 	c.route(now) // the calls must know that the link has left the active view before they react to its end
 	c.calls.LinkDown(now, in.Link, l.peer.ID, out)
+	if l.kind != protocol.LinkProbe {
+		c.state.Disconnected(now, l.peer.ID, out)
+	}
 }
 
 func (c *Core) dialFailed(now time.Time, in protocol.DialFailed) {
@@ -129,7 +126,7 @@ func (c *Core) dialFailed(now time.Time, in protocol.DialFailed) {
 		c.dir.DialFailed(now, in, out)
 	case protocol.OwnerHeal:
 		c.heal.DialFailed(in)
-	case protocol.OwnerCalls:
+	case protocol.OwnerCalls, protocol.OwnerState:
 		c.poolFailed(now, in)
 	default:
 		panic("core: DialFailed without an owner")
@@ -169,12 +166,8 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 			return
 		}
 		c.tree.Receive(now, l.id, l.peer.ID, m, out)
-	case protocol.StateDigest, protocol.StatePull, protocol.StateReplicas:
-		if !l.active {
-			out.Add(protocol.Ignored{Why: "state_from_non_neighbor", Peer: l.peer.ID})
-			return
-		}
-		c.state.Receive(now, l.id, l.peer.ID, m, out)
+	case protocol.StateDigest, protocol.StatePull, protocol.StateReplicas, protocol.GroupUpdate:
+		c.receiveState(now, l, m)
 	case protocol.Pong:
 		if l.kind != protocol.LinkOverlay {
 			c.apply(now, c.heal.Pong(l.id, l.peer, m.Component, out))
@@ -183,7 +176,7 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 			c.dir.Receive(now, l.id, l.peer.ID, m, out)
 		}
 		if l.active {
-			c.state.Confirmed(out)
+			c.state.Common.Confirmed(out)
 		}
 	case protocol.Ping, protocol.SyncHashes, protocol.SyncRecords:
 		c.dir.Receive(now, l.id, l.peer.ID, m, out)
@@ -198,6 +191,20 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 		c.calls.Receive(now, l.id, l.peer, m, out)
 	default:
 		panic("core: unknown message")
+	}
+}
+
+// receiveState passes a message to its part of the replicated state. Only groups use links outside of the active view.
+func (c *Core) receiveState(now time.Time, l *link, m protocol.Message) {
+	_, isUpdate := m.(protocol.GroupUpdate)
+	switch ofGroup := isUpdate || protocol.GroupOfMessage(m) != ""; {
+	case ofGroup && l.kind != protocol.LinkProbe:
+		c.pool.used(now, l.peer.ID, l.id)
+		c.state.Receive(now, l.id, l.peer.ID, m, &c.inner)
+	case !ofGroup && l.active:
+		c.state.Common.Receive(now, l.id, l.peer.ID, m, &c.inner)
+	default:
+		c.inner.Add(protocol.Ignored{Why: "state_from_non_neighbor", Peer: l.peer.ID})
 	}
 }
 

@@ -23,6 +23,7 @@ type pooled struct {
 	link  protocol.LinkID // 0: not open yet
 	tag   uint64
 	queue []protocol.SendTo
+	bytes int // of the updates that were added to the queue; calls have their own limits
 	used  time.Time
 }
 
@@ -43,8 +44,11 @@ func (c *Core) sendTo(now time.Time, o protocol.SendTo) {
 	case ok && e.link != 0:
 		e.used = now
 		c.inner.Add(protocol.Send{Link: e.link, Msg: o.Msg})
-	case ok && len(e.queue) < c.cfg.PoolQueue:
+	case ok && len(e.queue) < c.cfg.PoolQueue && (o.Owner != protocol.OwnerState || e.bytes < protocol.MaxGroupUpdate):
 		e.queue = append(e.queue, o)
+		if m, isUpdate := o.Msg.(protocol.GroupUpdate); isUpdate {
+			e.bytes += m.Update.Size()
+		}
 	case ok:
 		c.sendFailed(now, o, protocol.DialLocal)
 	default:
@@ -80,10 +84,14 @@ func (c *Core) dialPooled(now time.Time, o protocol.SendTo) {
 
 func (p *pool) dial(now time.Time, id peer.ID, addrs []string, queue []protocol.SendTo, out *protocol.Out) {
 	p.dials++
-	e := &pooled{tag: protocol.DialTag(protocol.OwnerCalls, p.dials), queue: queue, used: now}
+	owner := protocol.OwnerCalls
+	if len(queue) > 0 && queue[0].Owner == protocol.OwnerState {
+		owner = protocol.OwnerState
+	}
+	e := &pooled{tag: protocol.DialTag(owner, p.dials), queue: queue, used: now}
 	p.entries.Put(id, e)
 	out.Add(protocol.Dial{
-		Tag: e.tag, Owner: protocol.OwnerCalls, Kind: protocol.LinkPool, Addrs: addrs, Expect: id, Timeout: p.cfg.DialTimeout,
+		Tag: e.tag, Owner: owner, Kind: protocol.LinkPool, Addrs: addrs, Expect: id, Timeout: p.cfg.DialTimeout,
 	})
 	p.sweepLater(now)
 }
@@ -95,6 +103,8 @@ func (c *Core) sendFailed(now time.Time, o protocol.SendTo, why protocol.DialWhy
 		c.views.SendFailed(now, o.Peer.ID, o.Msg, &c.inner)
 	case protocol.OwnerCalls:
 		c.calls.SendFailed(now, o.Peer.ID, o.Msg, why, &c.inner)
+	case protocol.OwnerState:
+		c.state.SendFailed(now, o.Peer.ID, o.Msg, why, &c.inner)
 	case protocol.OwnerDirectory, protocol.OwnerHeal:
 	}
 }

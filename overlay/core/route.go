@@ -50,9 +50,12 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 			c.outer = append(c.outer, protocol.Ignored{Why: "own_state_not_broadcast"}) // other nodes pull it
 		}
 		return false
+	case protocol.StateSynced:
+		c.synced++
+		return c.synced == c.state.Len()
 	case protocol.Gap:
 		if o.Stream == protocol.StateStream {
-			c.state.Missing(now)
+			c.state.Common.Missing(now)
 			return false
 		}
 	case protocol.DeliverBody:
@@ -85,9 +88,8 @@ func (c *Core) neighborUp(now time.Time, o protocol.NeighborUp) {
 	c.dir.NeighborUp(now, o.Link, o.Peer, out)
 	c.calls.NeighborUp(o.Link, o.Peer.ID)
 	if l := c.links[o.Link]; l != nil {
-		if l.active = true; l.version >= protocol.VersionState {
-			c.state.NeighborUp(o.Link, out)
-		}
+		l.active = true
+		c.state.Common.NeighborUp(o.Link, out)
 		if l.addr != "" {
 			c.dir.Reached(o.Link, l.addr)
 		}
@@ -110,7 +112,7 @@ func (c *Core) neighborDown(now time.Time, link protocol.LinkID, id peer.ID, why
 	c.tree.NeighborDown(now, link, out)
 	c.dir.NeighborDown(now, link, id, why, out)
 	c.calls.NeighborDraining(link)
-	c.state.NeighborDown(now, link, out)
+	c.state.Common.NeighborDown(now, link, out)
 }
 
 // deliver handles a received broadcast.
@@ -122,7 +124,7 @@ func (c *Core) deliver(now time.Time, o protocol.DeliverBody) {
 		}
 	case protocol.StateUpdate:
 		if !o.Local {
-			c.state.Update(now, o.ID.Origin, b, &c.inner)
+			c.state.Common.Update(now, o.ID.Origin, b, &c.inner)
 		}
 	case protocol.BeaconBody:
 		c.heal.Beacon(now, o.ID.Origin)
@@ -157,8 +159,8 @@ func (c *Core) membersChanged(now time.Time, o protocol.MembersChanged) {
 			c.views.Forget(now, ch.Member.Entry.ID, max(ch.Member.Down, ch.Member.Entry.Incarnation), &c.inner)
 		}
 		c.calls.MemberChanged(now, ch, &c.inner)
-		c.state.MemberChanged(ch.Member.Entry.ID, &c.inner)
 	}
+	c.state.MembersChanged(now, o.Changes, &c.inner)
 	if c.learnAt.IsZero() { // large clusters change often, and passing the list costs time in proportion to its size
 		c.learnAt = now.Add(time.Duration(c.dir.Len()) * time.Millisecond)
 	}

@@ -4,7 +4,7 @@ import (
 	"github.com/starlingmesh/starling/histogram"
 	"github.com/starlingmesh/starling/overlay/multicall"
 	"github.com/starlingmesh/starling/overlay/peer"
-	"github.com/starlingmesh/starling/overlay/state"
+	"github.com/starlingmesh/starling/overlay/state/groups"
 )
 
 // Stats has the current state, and counters since the start.
@@ -16,7 +16,7 @@ type Stats struct {
 	Running         int                 // number of calls that applications are processing
 	RoundTrips      histogram.Histogram // of pings to peers
 	Calls           multicall.Stats
-	State           state.Stats
+	State           groups.Stats
 }
 
 // Held returns the size of all requests, replies, broadcasts and entries of applications in memory, in bytes. kept is the part of the replies that

@@ -68,6 +68,9 @@ func (d *Directory) newMember(r *record) *protocol.Member {
 // Self returns the entry of this node. It must not be changed.
 func (d *Directory) Self() *protocol.Entry { return d.self.entry }
 
+// Synced reports whether this node has received the member list of a peer, or has stopped waiting for it.
+func (d *Directory) Synced() bool { return d.synced || !d.unpublished }
+
 // notifyDue reports all changes since the last report to applications. Members that went down or
 // left come first, so that a name is never up twice.
 func (d *Directory) notifyDue(now time.Time, out *protocol.Out) {

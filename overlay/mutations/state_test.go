@@ -100,4 +100,39 @@ var state = []mutation{
 		"e = endCounter(e, end, stamp)", "_ = end",
 		history, "R8: ",
 	},
+	{
+		"R1", "a signature for one group is valid in another one", "overlay/protocol/group.go",
+		"&GroupHead{Group: group, Head: h}", "&GroupHead{Head: h}",
+		test("overlay/statement", "TestEntriesNeedTheSignatureOfTheirOwner"), "",
+	},
+	{
+		"R4", "no node takes over the part of the ring of a crashed one", "overlay/state/groups/groups.go",
+		"if why != protocol.DialLocal {", "if false {",
+		test("overlay/sim", "TestUpdatesPassANodeThatHasFailed"), "R4: ",
+	},
+	{
+		"R11", "the ring has all members", "overlay/state/groups/group.go",
+		"!in || e.ID == g.self", "in && e.ID == g.self",
+		test("overlay/sim", "TestAWriteInAGroupNeedsOneMessageForEachOfItsNodes"), "R11: ",
+	},
+	{
+		"R11", "a shared entry is accepted in another group", "overlay/state/shared.go",
+		"protocol.GroupOfKey(key) != s.cfg.Group", "false",
+		test("overlay/sim", "TestEntriesOfAGroupAreNotAcceptedAmongThoseForAllNodes"), "R11: ",
+	},
+	{
+		"R11", "an owned entry is shown in another group", "overlay/state/state.go",
+		"protocol.GroupOfKey(c.Key) != s.cfg.Group", "false",
+		test("overlay/sim", "TestEntriesOfAGroupAreNotAcceptedAmongThoseForAllNodes"), "R11: ",
+	},
+	{
+		"R12", "a pull from another new node is enough", "overlay/state/sync.go",
+		" && !s.pull.partial", "",
+		test("overlay/sim", "TestEntriesOfAGroupSurviveWhenAllItsNodesAreReplaced"), "R12: ",
+	},
+	{
+		"R12", "a node is synced without its groups", "overlay/core/route.go",
+		"c.synced == c.state.Len()", "c.synced == 1",
+		test("overlay/sim", "TestEntriesOfAGroupSurviveWhenAllItsNodesAreReplaced"), "R12: ",
+	},
 }

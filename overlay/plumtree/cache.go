@@ -105,17 +105,7 @@ func sizeOf(b protocol.Body) int {
 		}
 		return n
 	case protocol.StateUpdate:
-		n := overhead
-		for _, e := range b.Put {
-			n += 40 + len(e.Key) + len(e.Value)
-		}
-		for _, key := range b.Delete {
-			n += 16 + len(key)
-		}
-		for i := range b.Shared {
-			n += b.Shared[i].Size()
-		}
-		return n
+		return overhead + b.Size()
 	default:
 		panic("plumtree: unknown kind of body")
 	}

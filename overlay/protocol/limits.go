@@ -32,8 +32,8 @@ const (
 	DirStream   = 0
 	StateStream = Streams - 1
 
-	// VersionState is the first protocol version with the replicated state as it is now.
-	VersionState = 4
+	// VersionGroups is the first protocol version with state groups.
+	VersionGroups = 5
 
 	// MaxBudget is the longest timeout of a call.
 	MaxBudget = 24 * time.Hour

@@ -49,6 +49,7 @@ const (
 	OwnerDirectory
 	OwnerCalls
 	OwnerHeal
+	OwnerState
 )
 
 func (o Owner) String() string {
@@ -61,6 +62,8 @@ func (o Owner) String() string {
 		return "calls"
 	case OwnerHeal:
 		return "healing"
+	case OwnerState:
+		return "state"
 	default:
 		panic("protocol: unknown owner")
 	}

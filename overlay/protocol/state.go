@@ -72,6 +72,20 @@ type StateUpdate struct {
 // IsOwned reports whether the update has changes that only the origin can make. It must sign them.
 func (u *StateUpdate) IsOwned() bool { return u.Version != u.After || len(u.Put)+len(u.Delete) > 0 }
 
+// Size returns the memory of the changes in bytes.
+func (u *StateUpdate) Size() (bytes int) {
+	for _, e := range u.Put {
+		bytes += 40 + len(e.Key) + len(e.Value)
+	}
+	for _, key := range u.Delete {
+		bytes += 16 + len(key)
+	}
+	for i := range u.Shared {
+		bytes += u.Shared[i].Size()
+	}
+	return bytes
+}
+
 // Hash returns a hash of the changes of owned entries.
 func (u *StateUpdate) Hash() Hash {
 	b := binary.BigEndian.AppendUint64(nil, u.After)
@@ -91,7 +105,8 @@ func (u *StateUpdate) Head() *StateHead {
 // StateDigest has a hash of all versions that the sender has. A receiver with another digest may lack something.
 type StateDigest struct {
 	Digest  uint64
-	Changed bool // the sender has just received changes from another peer, which the receiver may lack
+	Changed bool   // the sender has just received changes from another peer, which the receiver may lack
+	Group   string // the state group; empty: the entries that all nodes have
 }
 
 // StatePull asks for everything that the sender lacks. The receiver replies with StateReplicas.
@@ -99,6 +114,7 @@ type StatePull struct {
 	Versions []StateVersion
 	Hashes   []uint64 // of the shared entries, one for each bucket; empty if there are none
 	After    string   // StateReplicas.Next of the previous response
+	Group    string   // the state group; empty: the entries that all nodes have
 }
 
 // StateVersion is the version of a replica. A node without a replica has version 0.
@@ -113,6 +129,8 @@ type StateReplicas struct {
 	More     bool // there is more: the receiver must pull again
 	Shared   []SharedEntry
 	Next     string // the key after which the shared entries continue in the next response; empty: there are no more
+	Group    string // the state group; empty: the entries that all nodes have
+	Syncing  bool   // the sender is new in the group, and may lack entries itself
 }
 
 // StateReplica makes an older replica current.
@@ -149,7 +167,7 @@ type StateWritten struct {
 // StateChanged has changes of the entries that this node shows, in their order.
 type StateChanged struct{ Changes []StateChange }
 
-// StateSynced reports once that this node has the entries that its first peer had.
+// StateSynced reports once that this node has the entries that its first peer had, and those of its state groups.
 type StateSynced struct{}
 
 // StateChange is one change of an entry.

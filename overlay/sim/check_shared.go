@@ -17,32 +17,37 @@ const (
 // sharedState is what the applications of a node see.
 type sharedState struct {
 	entries map[string]protocol.SharedEntry
-	gone    map[string]bool // values that the node has shown, and does not show any more
-	added   int64           // to the counter, by this node
+	gone    map[string]bool  // values that the node has shown, and does not show any more
+	added   map[string]int64 // to the counter of each group, by this node
 }
 
 func newSharedState() sharedState {
-	return sharedState{entries: map[string]protocol.SharedEntry{}, gone: map[string]bool{}}
+	return sharedState{entries: map[string]protocol.SharedEntry{}, gone: map[string]bool{}, added: map[string]int64{}}
 }
 
-// WriteShared changes a shared entry.
-func (n *Node) WriteShared(op protocol.SharedOp) {
+// WriteShared changes a shared entry that all nodes have.
+func (n *Node) WriteShared(op protocol.SharedOp) { n.WriteSharedIn("", op) }
+
+// WriteSharedIn changes a shared entry of a state group.
+func (n *Node) WriteSharedIn(group string, op protocol.SharedOp) {
 	w := protocol.WriteShared{Op: op, Key: lastWins, Value: fmt.Sprintf("%d of %v", n.world.steps, n)}
 	switch op {
 	case protocol.SharedMerge, protocol.SharedRemove:
-		e := n.shared.entries[siblings]
+		e := n.shared.entries[KeyIn(group, siblings)]
 		w.Key, w.Seen = siblings, e.Seen()
 	case protocol.SharedAdd:
 		w.Key, w.Add = counter, 1
-		n.shared.added++
+		n.shared.added[group]++
 	default:
 	}
+	w.Key, w.Value = KeyIn(group, w.Key), w.Value+group
 	n.give(w)
 }
 
 // sharedChanged checks that a value that a node has replaced does not return there (R7).
 func (n *Node) sharedChanged(o protocol.SharedChanged) {
 	for _, e := range o.Entries {
+		n.mayShow(e.Key)
 		shown := map[string]bool{}
 		for _, v := range e.Versions {
 			if shown[v.Value] = true; n.shared.gone[v.Value] && !n.world.lied {
@@ -57,21 +62,22 @@ func (n *Node) sharedChanged(o protocol.SharedChanged) {
 }
 
 // equalShared checks that nodes show the same shared entries (R6), and that the counter has all additions that can be known (R8).
-func (w *World) equalShared(nodes []*Node) string {
+func (w *World) equalShared(group string, nodes []*Node) string {
 	var sum, least, most int64
 	for _, n := range w.Nodes {
-		most += n.shared.added
+		most += n.shared.added[group]
 	}
 	for _, n := range nodes {
-		least += n.shared.added
+		least += n.shared.added[group]
 		for _, key := range []string{lastWins, siblings, counter} {
+			key = KeyIn(group, key)
 			mine, first := n.shared.entries[key], nodes[0].shared.entries[key]
 			if !reflect.DeepEqual(mine.Versions, first.Versions) || !reflect.DeepEqual(mine.Counts, first.Counts) {
 				return fmt.Sprintf("R6: %v has %+v, and %v has %+v", n, mine, nodes[0], first)
 			}
 		}
 	}
-	for _, c := range nodes[0].shared.entries[counter].Counts {
+	for _, c := range nodes[0].shared.entries[KeyIn(group, counter)].Counts {
 		sum += c.Sum
 	}
 	if sum < least || sum > most {

@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -81,6 +82,7 @@ func (c *stateChecks) written(n *Node, o protocol.StateWritten) {
 // if the owner had deleted it before it returned (R3).
 func (c *stateChecks) changed(n *Node, o protocol.StateChanged) {
 	for _, ch := range o.Changes {
+		n.mayShow(ch.Key)
 		owner := n.core.Roster().Get(ch.Owner)
 		shown := n.shown[ch.Owner]
 		if shown == nil {
@@ -121,7 +123,8 @@ func (w *World) EqualStates(nodes []*Node) string {
 	byID := nodesByID(nodes)
 	for _, n := range nodes {
 		for _, o := range w.Nodes {
-			want := o.owned
+			want := maps.Clone(o.owned)
+			maps.DeleteFunc(want, func(key, _ string) bool { return !n.isIn(protocol.GroupOfKey(key)) })
 			if byID[o.ID] == nil {
 				want = nil
 			}
@@ -130,5 +133,16 @@ func (w *World) EqualStates(nodes []*Node) string {
 			}
 		}
 	}
-	return w.equalShared(nodes)
+	byGroup := map[string][]*Node{}
+	for _, n := range nodes {
+		for _, group := range n.Groups() {
+			byGroup[group] = append(byGroup[group], n)
+		}
+	}
+	for _, group := range slices.Sorted(maps.Keys(byGroup)) {
+		if problem := w.equalShared(group, byGroup[group]); problem != "" {
+			return problem
+		}
+	}
+	return ""
 }

@@ -41,6 +41,9 @@ func (c *checks) before(n *Node, in protocol.Input) {
 	if n.lie == nil {
 		c.directory.before(n, in)
 	}
+	if r, ok := in.(protocol.Received); ok {
+		n.mayReceive(r)
+	}
 }
 
 // after is called with the outputs of a node.

@@ -117,7 +117,7 @@ func (w *World) arrive(c *conn, side int, f frame) {
 		w.Report.Lost++
 	case to.node.powerOff:
 		w.awaitAck(c, 1-side)
-	case to.node.host.Old && !to.node.host.understands(f.msg):
+	case to.node.host.Old && protocol.GroupOfMessage(f.msg) != "":
 		w.Fail("%v has an old version and receives a %T", to.node, f.msg)
 	case to.state == endOpen || to.state == endClosing:
 		to.node.give(protocol.Received{Link: to.id, Msg: f.msg, Size: f.size})

@@ -83,6 +83,7 @@ func (n *Node) Contacts(addrs ...string) {
 // Update changes the tags, groups and drain state of a node.
 func (n *Node) Update(in protocol.UpdateSelf) {
 	in.Zone, in.Streams, in.Handlers = n.host.zone, 0xffff, []string{method}
+	in.Tags = append(in.Tags, n.groupTags()...)
 	n.give(in)
 }
 

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -16,8 +15,10 @@ type Host struct {
 	zone  string
 	node  *Node // nil: no process
 	off   bool  // without power: connections time out instead of being refused
-	// Old means that its node has the previous protocol version, which has no replicated state.
+	// Old means that its node has the previous protocol version, which has no state groups.
 	Old bool
+	// Groups are the state groups of the node that starts next, sorted.
+	Groups []string
 
 	skew  time.Duration
 	drift int64         // in millionths; positive: the clock runs fast
@@ -34,21 +35,29 @@ type Host struct {
 // version returns the highest protocol version of the node.
 func (h *Host) version() uint16 {
 	if h.Old {
-		return protocol.VersionState - 1
+		return protocol.VersionGroups - 1
 	}
-	return protocol.VersionState
+	return protocol.VersionGroups
 }
 
-// understands reports whether the node knows a message.
-func (h *Host) understands(m protocol.Message) bool {
-	text := fmt.Sprintf("%#v", m)
-	return !strings.Contains(text, "protocol.State") && !strings.Contains(text, fmt.Sprintf("Stream:%#x", protocol.StateStream))
+// OverlappingGroups puts every second host into the state group a, and every third one into b.
+func OverlappingGroups(host int) (groups []string) {
+	if host%2 == 0 {
+		groups = append(groups, "a")
+	}
+	if host%3 == 0 {
+		groups = append(groups, "b")
+	}
+	return groups
 }
 
 // AddHost adds a host. name is the name of its node; empty: a new one.
 func (w *World) AddHost(name string) *Host {
 	i := len(w.hosts)
 	h := &Host{index: i, name: fmt.Sprintf("n%d", i), addr: fmt.Sprintf("10.0.%d.%d:7946", i/250, 1+i%250), zone: string(rune('a' + i%3))}
+	if w.cfg.Groups != nil {
+		h.Groups = w.cfg.Groups(i)
+	}
 	if name != "" {
 		h.name = name
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/overlay/sim/report"
 )
 
 // attacked returns a cluster of 3 nodes with low limits, and a hostile process.
@@ -230,6 +231,9 @@ var attacks = map[string]func(w *World, e *Hostile, v *Node){
 		e.joined(v, protocol.ForwardJoin{Joiner: protocol.PeerInfo{ID: e.ID, Name: e.Name}, TTL: 3})
 	},
 	"state_from_non_neighbor": func(_ *World, e *Hostile, v *Node) { e.Says(v, protocol.LinkPool, protocol.StateDigest{Digest: 1}) },
+	"state_other_group": func(_ *World, e *Hostile, v *Node) {
+		e.joined(v, protocol.StatePull{Group: "a"}, protocol.GroupUpdate{Origin: e.ID, Until: e.ID})
+	},
 	"state_forged_own": func(_ *World, e *Hostile, v *Node) {
 		e.joined(v, replicas(replicaOf(v.ID, 1)))
 	},
@@ -329,7 +333,7 @@ func (e *Hostile) newCall(seq uint64, budget time.Duration) protocol.Call {
 var hostileRequest = protocol.Request{Mode: protocol.ModeCall, Method: method}
 
 // attackAll runs all attacks, each against a new cluster, and adds the events to a report.
-func attackAll(t *testing.T, total *Report) {
+func attackAll(t *testing.T, total *report.Report) {
 	t.Helper()
 	for why, attack := range attacks {
 		w, e := attacked(11)
@@ -347,6 +351,6 @@ func attackAll(t *testing.T, total *Report) {
 }
 
 func TestAHostilePeerIsIgnoredAndHarmsNobody(t *testing.T) {
-	total := NewReport()
+	total := report.New()
 	attackAll(t, &total)
 }

@@ -97,6 +97,9 @@ func beLiedTo(seed uint64, log func(string)) *World {
 	cfg := LAN(seed)
 	cfg.Signed, cfg.Log = true, log
 	cfg.Core.Broadcast.MissingMax = 64 // nodes need most of their time for numbers that only the liar has used
+	if seed%2 == 0 {
+		cfg.Groups = OverlappingGroups
+	}
 	w := New(cfg)
 	discover := func(n *Node) { n.Contacts(w.hosts[0].addr, w.hosts[1].addr, w.hosts[2].addr) }
 	w.OnContactsWanted(discover)
@@ -115,15 +118,16 @@ func beLiedTo(seed uint64, log func(string)) *World {
 	for range 40 {
 		all := correct()
 		n := all[rng.IntN(len(all))]
+		group := n.Groups()[rng.IntN(len(n.Groups()))]
 		switch p := rng.IntN(20); {
 		case p < 6:
 			n.Ask(protocol.Selector{}, time.Second, 32, 0)
 		case p < 12:
 			n.Publish("topic1", 50)
 		case p < 15:
-			n.Write(fmt.Sprint("key", rng.IntN(3)))
+			n.Write(KeyIn(group, fmt.Sprint("key", rng.IntN(3))))
 		case p < 18:
-			n.WriteShared(protocol.SharedOp(rng.IntN(int(protocol.SharedAdd) + 1)))
+			n.WriteSharedIn(group, protocol.SharedOp(rng.IntN(int(protocol.SharedAdd)+1)))
 		case p < 19 && len(all) > 3:
 			w.Crash(n)
 			discover(w.StartOn(n.host))
@@ -150,7 +154,9 @@ func (w *World) mustWork(nodes []*Node) {
 		first, calls := w.Broadcasts(), map[*Node]*Call{}
 		for _, n := range nodes {
 			n.Publish("topic1", 50)
-			n.Write("last")
+			for _, group := range n.Groups() {
+				n.Write(KeyIn(group, "last"))
+			}
 			calls[n] = n.Ask(protocol.Selector{}, 5*time.Second, 32, 0)
 		}
 		if _, done := w.Until(core.Default().Broadcast.GiveUpAfter+time.Second, func() bool {
@@ -170,8 +176,10 @@ func (w *World) worked(nodes []*Node, first int, calls map[*Node]*Call) string {
 			if v := calls[n].Targets[o.ID]; v == nil || v.Verdict != protocol.Replied {
 				return fmt.Sprintf("%v has not replied to a call of %v: %+v", o, n, v)
 			}
-			if got := n.shown[o.ID]["last"]; got != o.owned["last"] {
-				return fmt.Sprintf("R4: %v shows the entry %q of %v, which is %q", n, got, o, o.owned["last"])
+			for _, group := range n.Groups() {
+				if key := KeyIn(group, "last"); n.shown[o.ID][key] != o.owned[key] {
+					return fmt.Sprintf("R4: %v shows the entry %s=%q of %v, which is %q", n, key, n.shown[o.ID][key], o, o.owned[key])
+				}
 			}
 		}
 	}

@@ -132,13 +132,18 @@ func (l *liar) sign(m protocol.Message) protocol.Message {
 			m.Body = u
 			return m
 		}
+	case protocol.GroupUpdate:
+		head := m.Update.Head()
+		l.signBy(m.Origin, head.In(m.Group))
+		m.Update.Proof = head.Proof
+		return m
 	case protocol.StateReplicas:
 		for i := range m.Replicas {
 			r := &m.Replicas[i]
 			if r.Base == 0 {
 				r.Head.Entries = protocol.HashEntries(r.Put)
 			}
-			l.signBy(r.Owner, &r.Head)
+			l.signBy(r.Owner, r.Head.In(m.Group))
 		}
 	default:
 	}
@@ -241,7 +246,7 @@ func (l *liar) id() peer.ID {
 
 func (l *liar) text() string {
 	n := l.someNode()
-	all := []string{n.Name, n.Name, n.Addr(), n.Addr(), n.host.zone, method, "topic1", "key1", lastWins, siblings, counter, "", strings.Repeat("x", 250)}
+	all := []string{n.Name, n.Name, n.Addr(), n.Addr(), n.host.zone, method, "topic1", "key1", lastWins, siblings, counter, "", "a", KeyIn("a", lastWins), strings.Repeat("x", 250)}
 	return all[l.rng.IntN(len(all))]
 }
 
@@ -274,7 +279,7 @@ var (
 		protocol.Ping{}, protocol.Pong{}, protocol.SyncHashes{}, protocol.SyncRecords{}, protocol.Call{}, protocol.CallAccepted{},
 		protocol.CallDuplicate{}, protocol.Echo{}, protocol.OrphanResults{}, protocol.Cancel{}, protocol.Pull{}, protocol.CallBody{}, protocol.Ask{},
 		protocol.Answer{}, protocol.StatusAsk{}, protocol.StatusAnswer{}, protocol.Help{}, protocol.Helpless{}, protocol.StateDigest{},
-		protocol.StatePull{}, protocol.StateReplicas{},
+		protocol.StatePull{}, protocol.StateReplicas{}, protocol.GroupUpdate{},
 	}
 	bodies = []protocol.Body{protocol.DirectoryBody{}, protocol.BeaconBody{}, protocol.CastBody{}, protocol.StateUpdate{}}
 )

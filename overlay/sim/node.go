@@ -50,6 +50,7 @@ type Node struct {
 	synced int
 
 	shared sharedState
+	groups []string // its state groups
 
 	links    []linkRef // open connections, the oldest first
 	lastLink protocol.LinkID
@@ -89,7 +90,7 @@ func (w *World) StartOn(h *Host) *Node {
 	w.changes++
 	entry := protocol.Entry{
 		ID: n.ID, Name: n.Name, Addrs: []string{h.addr}, Zone: h.zone, Streams: 0xffff,
-		Handlers: []string{method}, VersionMin: 1, VersionMax: 1,
+		Handlers: []string{method}, VersionMin: 1, VersionMax: 1, Tags: n.groupTags(),
 	}
 	rng := rand.New(rand.NewPCG(w.cfg.Seed, binary.BigEndian.Uint64(n.ID[:])))
 	cfg := w.cfg.Core
@@ -106,6 +107,7 @@ func (w *World) StartOn(h *Host) *Node {
 func (w *World) newNode(h *Host) *Node {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d/%d", w.cfg.Seed, len(w.Nodes)))
 	n := &Node{world: w, host: h, Index: len(w.Nodes), Name: h.name, state: running, started: w.now, owned: map[string]string{}, shown: shownState{}, synced: -1, shared: newSharedState(), ID: peer.ID(sum[:peer.IDLen])}
+	n.groups = h.Groups
 	w.Nodes = append(w.Nodes, n)
 	h.node, h.off = n, false
 	return n

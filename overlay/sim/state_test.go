@@ -60,29 +60,6 @@ func TestAnUnusedStateSendsNothing(t *testing.T) {
 	}
 }
 
-// TestNodesWithAnOldVersionReceiveNoEntries upgrades some nodes of a cluster. The simulator reports messages that old nodes do not know.
-func TestNodesWithAnOldVersionReceiveNoEntries(t *testing.T) {
-	forSeeds(t, 3, func(t *testing.T, seed uint64) {
-		w := startSettled(t, seed, 10)
-		for _, n := range w.Nodes[:4] {
-			w.Crash(n)
-			n.host.Old = true
-			w.StartOn(n.host).Contacts(w.Nodes[9].host.addr)
-		}
-		waitFor(t, w, time.Minute, w.Settled)
-		for _, n := range w.Nodes[4:10] {
-			n.Write("online")
-			n.Write("deleted")
-		}
-		w.Run(20 * time.Second)
-		for _, n := range w.Nodes[4:10] {
-			n.Erase("deleted")
-		}
-		waitFor(t, w, time.Minute, func() string { return w.EqualStates(w.Nodes[4:10]) })
-		mustBeValid(t, w)
-	})
-}
-
 // TestANewNodeIsSyncedWhenItHasTheEntriesOfAllOthers checks the moment at which the node becomes ready.
 func TestANewNodeIsSyncedWhenItHasTheEntriesOfAllOthers(t *testing.T) {
 	forSeeds(t, 20, func(t *testing.T, seed uint64) {

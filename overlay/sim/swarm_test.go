@@ -19,6 +19,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/sim"
 	"github.com/starlingmesh/starling/overlay/sim/faults"
+	"github.com/starlingmesh/starling/overlay/sim/report"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 
@@ -42,7 +43,7 @@ type swarm struct {
 
 // counts are the numbers that -counts keeps.
 type counts struct {
-	Total sim.Report
+	Total report.Report
 	Rich  int // number of simulations with at least five kinds of faults
 	Steps int
 	Sizes []int // the number of nodes of each simulation
@@ -96,7 +97,7 @@ func TestSwarm(t *testing.T) {
 	if testing.Short() {
 		n = min(n, 6)
 	}
-	s := &swarm{counts: counts{Total: sim.NewReport()}}
+	s := &swarm{counts: counts{Total: report.New()}}
 	s.load(t)
 	s.runAll(t, n)
 	for why := range s.counts.Total.Ignored {

@@ -11,6 +11,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/core"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/sim/eventqueue"
+	"github.com/starlingmesh/starling/overlay/sim/report"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 
@@ -27,6 +28,8 @@ type Config struct {
 	Skew time.Duration
 	// Signed makes the nodes sign their statements. The signatures are hashes, which are faster.
 	Signed bool
+	// Groups returns the state groups of the host with an index; nil: there are none.
+	Groups func(host int) []string
 	// Log receives a line for each important event; nil: no log.
 	Log func(line string)
 }
@@ -59,7 +62,7 @@ type World struct {
 	checks  checks
 	checkAt time.Duration // the next check of all nodes
 	changes int           // of active views and of running processes
-	Report  Report
+	Report  report.Report
 	failed  string
 
 	steps   int
@@ -70,7 +73,7 @@ type World struct {
 
 // New returns a simulation without nodes.
 func New(cfg Config) *World {
-	w := &World{cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0x5eed)), Report: NewReport(), byAddr: map[string]*Host{}, trace: fnv.New64a()}
+	w := &World{cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0x5eed)), Report: report.New(), byAddr: map[string]*Host{}, trace: fnv.New64a()}
 	w.apps = apps{world: w, runs: map[runKey]*run{}}
 	w.checks.init(w)
 	return w

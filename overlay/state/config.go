@@ -12,6 +12,8 @@ import (
 type Config struct {
 	// Sign signs the statements of this node. If it is nil, nothing is signed. The core sets it.
 	Sign func(protocol.Statement)
+	// Group is the state group whose entries the State has, see package groups. Empty means the entries that all nodes have.
+	Group string
 
 	// GatherFor is the minimum time between two updates of this node. Changes in between are sent together. If it is too
 	// short, a node that changes often sends many small broadcasts.
@@ -56,8 +58,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("state: update bytes is %d and chunk bytes %d; they must be greater than 0", c.UpdateBytes, c.ChunkBytes)
 	case c.OwnerBytes < largest || c.ChunkBytes+c.OwnerBytes > protocol.MaxFrame-frameSpare:
 		return fmt.Errorf("state: owner bytes is %d; choose at least %d, and with chunk bytes (%d) at most %d", c.OwnerBytes, largest, c.ChunkBytes, protocol.MaxFrame-frameSpare)
-	case c.TotalBytes < c.OwnerBytes:
-		return fmt.Errorf("state: total bytes is %d; choose at least owner bytes (%d)", c.TotalBytes, c.OwnerBytes)
+	case c.TotalBytes < replicaBytes+largest:
+		return fmt.Errorf("state: total bytes is %d; choose at least %d", c.TotalBytes, replicaBytes+largest)
 	}
 	return c.Shared.Validate()
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// link is a link of the active view.
+// link is a link of the active view, or a neighbor in a group.
 type link struct {
 	id      protocol.LinkID
 	digest  uint64 // the last one of the peer
@@ -24,6 +24,7 @@ type pull struct {
 	ends      time.Time       // when it has failed
 	turnEnds  time.Time       // when other peers have their turn, even if this one has more
 	after     string          // the last shared entry that the peer has sent
+	partial   bool            // the peer was syncing itself
 	spreadAt  time.Time       // when to inform the peers about what pulls have changed; zero: nothing
 	shared    bool            // pulls have changed shared entries since spreadAt was set
 	missing   bool            // an update is missing
@@ -43,14 +44,17 @@ const (
 // NeighborUp adds a link of the active view.
 func (s *State) NeighborUp(id protocol.LinkID, out *protocol.Out) {
 	s.links = append(s.links, link{id: id})
-	if s.sum() != 0 {
-		out.Add(protocol.Send{Link: id, Msg: protocol.StateDigest{Digest: s.sum()}})
-	}
+	s.SendDigest(id, out)
 }
 
 // NeighborDown removes a link of the active view.
 func (s *State) NeighborDown(now time.Time, id protocol.LinkID, out *protocol.Out) {
 	s.links = slices.DeleteFunc(s.links, func(l link) bool { return l.id == id })
+	s.EndPull(now, id, out)
+}
+
+// EndPull stops waiting for the response of a peer.
+func (s *State) EndPull(now time.Time, id protocol.LinkID, out *protocol.Out) {
 	if s.pull.link == id {
 		s.endPull(now, out)
 	}
@@ -70,39 +74,20 @@ func (s *State) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg pro
 	}
 }
 
-// Confirmed must be called when a peer has replied to a ping. If the peer has any entries, its digest has arrived before, and the node
-// pulls them.
-func (s *State) Confirmed(out *protocol.Out) {
-	s.confirmed = true
-	s.reportSynced(out)
-}
-
-// reportSynced reports StateSynced when the first pull has ended and the node shows its result. Replicas can arrive before the records of
-// their owners.
-func (s *State) reportSynced(out *protocol.Out) {
-	if s.synced || !s.confirmed || s.pull.link != 0 {
-		return
-	}
-	for owner, r := range s.replicas.All() {
-		if r == s.own {
-			continue
-		}
-		if s.members.Member(owner) == nil {
-			return
-		}
-		s.show(r)
-	}
-	s.report(out)
-	s.synced = true
-	out.Add(protocol.StateSynced{})
-}
-
-// sendDigests sends the digest to all peers. No application uses the state if it is 0.
+// sendDigests sends the digest to all peers.
 func (s *State) sendDigests(changed bool, out *protocol.Out) {
 	for i := range s.links {
-		if s.sum() != 0 {
-			out.Add(protocol.Send{Link: s.links[i].id, Msg: protocol.StateDigest{Digest: s.sum(), Changed: changed}})
-		}
+		s.sendDigest(s.links[i].id, changed, out)
+	}
+}
+
+// SendDigest sends the digest to one peer.
+func (s *State) SendDigest(id protocol.LinkID, out *protocol.Out) { s.sendDigest(id, false, out) }
+
+// sendDigest sends nothing if the digest is 0, because then no application uses the state.
+func (s *State) sendDigest(id protocol.LinkID, changed bool, out *protocol.Out) {
+	if s.sum() != 0 {
+		out.Add(protocol.Send{Link: id, Msg: protocol.StateDigest{Digest: s.sum(), Changed: changed, Group: s.cfg.Group}})
 	}
 }
 
@@ -142,7 +127,7 @@ func (s *State) pullNext(now time.Time, out *protocol.Out) {
 		l := &s.links[s.pull.last]
 		if wanted := l.wanted; wanted {
 			l.wanted = false
-			if l.digest != s.sum() {
+			if l.heard && l.digest != s.sum() || s.IsSyncing() {
 				s.beginTurn(now, out)
 				return
 			}
@@ -158,7 +143,7 @@ func (s *State) beginTurn(now time.Time, out *protocol.Out) {
 
 func (s *State) startPull(now time.Time, id protocol.LinkID, out *protocol.Out) {
 	s.pull.link, s.pull.ends = id, now.Add(s.cfg.PullTimeout)
-	m := protocol.StatePull{Hashes: s.shared.Hashes(), After: s.pull.after}
+	m := protocol.StatePull{Hashes: s.shared.Hashes(), After: s.pull.after, Group: s.cfg.Group}
 	for owner, r := range s.replicas.All() {
 		if r.Version > 0 && !r.damaged {
 			m.Versions = append(m.Versions, protocol.StateVersion{Owner: owner, Version: r.Version})
@@ -168,7 +153,7 @@ func (s *State) startPull(now time.Time, id protocol.LinkID, out *protocol.Out) 
 }
 
 func (s *State) endPull(now time.Time, out *protocol.Out) {
-	s.pull.link, s.pull.ends, s.pull.after = 0, time.Time{}, ""
+	s.pull.link, s.pull.ends, s.pull.after, s.pull.partial = 0, time.Time{}, "", false
 	s.pullNext(now, out)
 	s.reportSynced(out)
 }
@@ -202,7 +187,7 @@ func (s *State) respond(now time.Time, id protocol.LinkID, m protocol.StatePull,
 	for _, v := range m.Versions {
 		has[v.Owner] = v.Version
 	}
-	var response protocol.StateReplicas
+	response := protocol.StateReplicas{Group: s.cfg.Group, Syncing: s.IsSyncing()}
 	size := 0
 	for owner, r := range s.replicas.All() {
 		if !r.visible || r.Version <= has[owner] || !r.isSigned() {
@@ -249,6 +234,7 @@ func (s *State) receive(now time.Time, id protocol.LinkID, from peer.ID, m proto
 	if changed && s.pull.spreadAt.IsZero() {
 		s.pull.spreadAt = now.Add(spreadAfter)
 	}
+	s.pull.partial = s.pull.partial || id == s.pull.link && m.Syncing
 	switch {
 	case id != s.pull.link: // late
 	case !now.Before(s.pull.turnEnds):
@@ -263,6 +249,6 @@ func (s *State) receive(now time.Time, id protocol.LinkID, from peer.ID, m proto
 	case m.More && changed:
 		s.startPull(now, id, out)
 	default:
-		s.endPull(now, out)
+		s.completePull(now, out)
 	}
 }

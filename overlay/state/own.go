@@ -100,7 +100,7 @@ func (s *State) publish(now time.Time, out *protocol.Out) {
 		u.Version++ // an update without entries has a version too
 		u.Entries = s.hashes.sum()
 		head := u.Head()
-		s.cfg.Sign(head)
+		s.cfg.Sign(head.In(s.cfg.Group))
 		u.Proof = head.Proof
 		s.advance(s.own, head)
 	}

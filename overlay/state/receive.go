@@ -17,6 +17,8 @@ const (
 	WhyMismatch  = "state_mismatch"   // does not match the replica or the signature; the replica is then requested completely
 	WhyTooLarge  = "state_too_large"  // a replica is larger than OwnerBytes, so this node could not forward it
 	WhyFull      = "state_full"       // TotalBytes is reached, or strangersMax
+
+	WhyOtherGroup = "state_other_group" // this node is not in the state group, or an entry belongs to another one
 )
 
 // Update handles the broadcast of another node.

@@ -21,11 +21,12 @@ func (s *State) WriteShared(now time.Time, w *protocol.WriteShared, out *protoco
 	out.Add(protocol.StateWritten{Ref: w.Ref, Err: refused, Invalid: refused != "" && refused != shared.RefusedFull})
 }
 
-// CopyShared returns all shared entries.
-func (s *State) CopyShared(now time.Time, out *protocol.Out) {
+// CopyShared adds all shared entries to a copy.
+func (s *State) CopyShared(now time.Time, to *protocol.SharedCopied, out *protocol.Out) {
 	s.shared.Wake(now)
 	s.report(out)
-	out.Add(protocol.SharedCopied{Entries: s.shared.All(), Digest: s.shared.Digest()})
+	to.Entries = append(to.Entries, s.shared.All()...)
+	to.Digest += s.shared.Digest()
 }
 
 // MergeShared merges shared entries that were copied earlier.
@@ -57,7 +58,9 @@ func (s *State) mergeShared(now time.Time, from peer.ID, entries []protocol.Shar
 	merged := make(map[string]bool, len(entries))
 	for i := range entries {
 		ok, why := false, shared.WhyMalformed
-		if key := entries[i].Key; !merged[key] {
+		if key := entries[i].Key; protocol.GroupOfKey(key) != s.cfg.Group {
+			why = WhyOtherGroup
+		} else if !merged[key] {
 			merged[key] = true
 			ok, why = s.shared.Merge(now, &entries[i])
 		}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/deadline"
@@ -43,6 +44,7 @@ type State struct {
 	digestAt time.Time // when the next digests are due
 	pull     pull
 
+	hasPulled bool // see HasPulled
 	confirmed bool // see Confirmed
 	synced    bool // StateSynced was reported
 
@@ -124,6 +126,8 @@ func (s *State) sum() uint64 { return s.digest + s.shared.Digest() }
 
 // report adds the changes of this step to the outputs.
 func (s *State) report(out *protocol.Out) {
+	// A replica must stay as its owner has signed it, even if the owner has put keys of another group into it.
+	s.changes = slices.DeleteFunc(s.changes, func(c protocol.StateChange) bool { return protocol.GroupOfKey(c.Key) != s.cfg.Group })
 	if len(s.changes) > 0 {
 		out.Add(protocol.StateChanged{Changes: s.changes})
 		s.changes = nil

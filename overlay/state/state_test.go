@@ -332,7 +332,7 @@ func TestInvalidConfigurationsAreRefused(t *testing.T) {
 		"digest every": func(c *Config) { c.DigestEvery = 0 },
 		"chunk bytes":  func(c *Config) { c.ChunkBytes = 0 },
 		"owner bytes":  func(c *Config) { c.OwnerBytes = protocol.MaxFrame },
-		"total bytes":  func(c *Config) { c.TotalBytes = c.OwnerBytes - 1 },
+		"total bytes":  func(c *Config) { c.TotalBytes = protocol.MaxStateValue },
 	} {
 		cfg := Default()
 		if change(&cfg); cfg.Validate() == nil || !strings.Contains(cfg.Validate().Error(), name) {

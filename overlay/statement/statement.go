@@ -22,6 +22,8 @@ func appendText(b []byte, s protocol.Statement) ([]byte, error) {
 		b = append(b, "starling tombstone 1 "...)
 	case *protocol.StateHead:
 		b = append(b, "starling state 1 "...)
+	case *protocol.GroupHead:
+		b = append(b, "starling group 1 "...)
 	default:
 		panic(fmt.Sprintf("statement: unknown type %T", s))
 	}
@@ -48,6 +50,8 @@ func Sign(s protocol.Statement, sign func(text []byte) protocol.Proof) {
 		s.Proof = proof
 	case *protocol.StateHead:
 		s.Proof = proof
+	case *protocol.GroupHead:
+		s.Head.Proof = proof
 	}
 }
 
@@ -117,10 +121,14 @@ func (c *checker) forgedEntries(m protocol.Message) string {
 		if u, ok := m.Body.(protocol.StateUpdate); ok && u.IsOwned() && c.author(u.Head(), u.Proof) != m.ID.Origin {
 			return "an update of the entries of " + m.ID.Origin.Short()
 		}
+	case protocol.GroupUpdate:
+		if u := &m.Update; u.IsOwned() && c.author(u.Head().In(m.Group), u.Proof) != m.Origin {
+			return "an update of the entries of " + m.Origin.Short()
+		}
 	case protocol.StateReplicas:
 		for i := range m.Replicas {
 			r := &m.Replicas[i]
-			if c.author(&r.Head, r.Head.Proof) != r.Owner || r.Base == 0 && protocol.HashEntries(r.Put) != r.Head.Entries {
+			if c.author(r.Head.In(m.Group), r.Head.Proof) != r.Owner || r.Base == 0 && protocol.HashEntries(r.Put) != r.Head.Entries {
 				return "the list of entries of " + r.Owner.Short()
 			}
 		}

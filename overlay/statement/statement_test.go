@@ -140,6 +140,16 @@ func TestEntriesNeedTheSignatureOfTheirOwner(t *testing.T) {
 	check("a replica without an entry", false, protocol.StateReplicas{Replicas: []protocol.StateReplica{{Head: *head, Owner: owner, Put: entries[1:]}}})
 	check("a replica of another node", false, protocol.StateReplicas{Replicas: []protocol.StateReplica{{Head: *head, Owner: other, Put: entries}}})
 	check("a part of a replica", true, protocol.StateReplicas{Replicas: []protocol.StateReplica{{Head: *head, Owner: owner, Base: 4, Put: entries[1:]}}})
+
+	for _, signedIn := range []string{"", "shop"} {
+		Sign(head.In(signedIn), func(text []byte) protocol.Proof { return hashProof(owner, text) })
+		update.Proof = head.Proof
+		for _, group := range []string{"", "shop", "chat"} {
+			what := " of @" + signedIn + " in @" + group
+			check("an update"+what, group == signedIn, protocol.GroupUpdate{Group: group, Origin: owner, Update: update})
+			check("a replica"+what, group == signedIn, protocol.StateReplicas{Group: group, Replicas: []protocol.StateReplica{{Head: *head, Owner: owner, Put: entries}}})
+		}
+	}
 }
 
 // hashProof returns a proof that shows the author and depends on the text.

@@ -39,7 +39,7 @@ func (c *codec) writeBody(body protocol.Body) {
 	case protocol.CastBody:
 		c.castBody(&body)
 	case protocol.StateUpdate:
-		c.stateUpdate(&body)
+		c.stateUpdate(bodyState, &body)
 	default:
 		c.mistake("a body without a field: %T", body)
 	}
@@ -63,7 +63,7 @@ func (c *codec) readBody() (body protocol.Body) {
 	}
 	if c.has(bodyState) {
 		var b protocol.StateUpdate
-		c.stateUpdate(&b)
+		c.stateUpdate(bodyState, &b)
 		body, bodies = b, bodies+1
 	}
 	c.must(bodyState, bodies > 0)

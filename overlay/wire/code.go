@@ -38,6 +38,7 @@ const (
 	codeStateDigest   code = 28
 	codeStatePull     code = 29
 	codeStateReplicas code = 30
+	codeGroupUpdate   code = 31
 
 	codeCall          code = 32
 	codeCallAccepted  code = 33
@@ -69,7 +70,7 @@ var names = [lastCode]string{
 	codeGossip: "gossip", codeIHave: "ihave", codeGraft: "graft", codeGraftMiss: "graft_miss",
 	codePrune: "prune", codeLast: "last",
 	codePing: "ping", codePong: "pong", codeSyncHashes: "sync_hashes", codeSyncRecords: "sync_records",
-	codeStateDigest: "state_digest", codeStatePull: "state_pull", codeStateReplicas: "state_replicas",
+	codeStateDigest: "state_digest", codeStatePull: "state_pull", codeStateReplicas: "state_replicas", codeGroupUpdate: "group_update",
 	codeCall: "call", codeCallAccepted: "call_accepted", codeCallDuplicate: "call_duplicate", codeEcho: "echo", codeOrphanResults: "orphan_results",
 	codeCancel: "cancel", codePull: "pull", codeCallBody: "call_body", codeAsk: "ask", codeAnswer: "answer",
 	codeStatusAsk: "status_ask", codeStatusAnswer: "status_answer", codeHelp: "help", codeHelpless: "helpless",
@@ -127,6 +128,8 @@ func codeOf(m protocol.Message) code { //nolint:funlen // one case for each mess
 		return codeStatePull
 	case protocol.StateReplicas:
 		return codeStateReplicas
+	case protocol.GroupUpdate:
+		return codeGroupUpdate
 	case protocol.Call:
 		return codeCall
 	case protocol.CallAccepted:

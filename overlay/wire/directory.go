@@ -213,6 +213,8 @@ func AppendStatement(b []byte, s protocol.Statement) (all []byte, err error) {
 		c.opinionFields(s)
 	case *protocol.Tombstone:
 		c.tombstoneFields(s)
+	case *protocol.GroupHead:
+		return AppendStatement(append(binary.BigEndian.AppendUint64(b, uint64(len(s.Group))), s.Group...), s.Head)
 	case *protocol.StateHead:
 		c.out = binary.BigEndian.AppendUint64(c.out, s.Incarnation)
 		c.out = binary.BigEndian.AppendUint64(c.out, s.Version)

@@ -51,6 +51,8 @@ func (c *codec) write(m protocol.Message) { //nolint:funlen // one case for each
 		c.statePull(&m)
 	case protocol.StateReplicas:
 		c.stateReplicas(&m)
+	case protocol.GroupUpdate:
+		c.groupUpdate(&m)
 	case protocol.Call:
 		c.call(&m)
 	case protocol.CallAccepted:

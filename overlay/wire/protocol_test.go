@@ -57,6 +57,7 @@ func TestSamplesSetEveryField(t *testing.T) {
 		"SharedVersion.Value": true, "SharedVersion.LastWins": true, "SharedVersion.Deleted": true, "SharedCount.Writer": true,
 		"SharedEntry.ClearedAt": true, "SharedVersion.Expires": true, "SharedCount.Expires": true,
 		"StateUpdate.Entries": true, "StateUpdate.Proof": true, "StateHead.Entries": true, "StateHead.Update": true, "StateHead.Proof": true, "StateReplica.Put": true,
+		"StateDigest.Group": true, "StatePull.Group": true, "StateReplicas.Group": true, "StateReplicas.Syncing": true,
 		"Opinion.Proof": true, "Tombstone.Proof": true, // added later, with a golden frame for each
 	}
 	var walk func(path string, v reflect.Value)
@@ -83,7 +84,7 @@ func TestSamplesSetEveryField(t *testing.T) {
 	}
 	walk("hello", reflect.ValueOf(hello))
 	walk("refusal", reflect.ValueOf(refusal))
-	for _, s := range slices.Concat(samples(), stateSamples(), sharedSamples(), signedSamples()) {
+	for _, s := range slices.Concat(samples(), stateSamples(), sharedSamples(), signedSamples(), groupSamples()) {
 		walk(s.name, reflect.ValueOf(s.msg))
 	}
 }

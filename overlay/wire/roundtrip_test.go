@@ -17,7 +17,7 @@ import (
 
 func TestSamplesAreEqualAfterDecoding(t *testing.T) {
 	seen := map[string]bool{}
-	for _, s := range slices.Concat(samples(), stateSamples(), sharedSamples(), signedSamples()) {
+	for _, s := range slices.Concat(samples(), stateSamples(), sharedSamples(), signedSamples(), groupSamples()) {
 		seen[s.name] = true
 		if got := Type(s.msg); got != s.name {
 			t.Errorf("%T is called %q, want %q", s.msg, got, s.name)
@@ -39,7 +39,7 @@ func TestSamplesAreEqualAfterDecoding(t *testing.T) {
 
 // Links encode a broadcast while applications read the same entries. Only the race detector finds a mistake here.
 func TestAppendOnlyReadsTheMessage(t *testing.T) {
-	for _, s := range slices.Concat(samples(), stateSamples(), sharedSamples(), signedSamples()) {
+	for _, s := range slices.Concat(samples(), stateSamples(), sharedSamples(), signedSamples(), groupSamples()) {
 		var links sync.WaitGroup
 		for range 2 {
 			links.Go(func() { Append(nil, s.msg) })
@@ -124,7 +124,7 @@ func TestASignedEntryKeepsTheFieldsOfLaterVersions(t *testing.T) {
 
 // A parsed message must not change when its buffer is used again.
 func TestParsedMessagesShareNoMemoryWithTheFrame(t *testing.T) {
-	for _, s := range slices.Concat(samples(), stateSamples(), sharedSamples(), signedSamples()) {
+	for _, s := range slices.Concat(samples(), stateSamples(), sharedSamples(), signedSamples(), groupSamples()) {
 		frame := Append(nil, s.msg)
 		got, err := Parse(frame)
 		if err != nil {
@@ -179,7 +179,7 @@ func generators() []*rapid.Generator[protocol.Message] {
 		of[protocol.SyncRecords](), of[protocol.Call](), of[protocol.CallAccepted](), of[protocol.CallDuplicate](), of[protocol.Echo](), of[protocol.OrphanResults](),
 		of[protocol.Cancel](), of[protocol.Pull](), of[protocol.CallBody](), of[protocol.Ask](), of[protocol.Answer](), of[protocol.StatusAsk](),
 		of[protocol.StatusAnswer](), of[protocol.Help](), of[protocol.Helpless](),
-		of[protocol.StateDigest](), of[protocol.StatePull](), of[protocol.StateReplicas](),
+		of[protocol.StateDigest](), of[protocol.StatePull](), of[protocol.StateReplicas](), of[protocol.GroupUpdate](),
 	}
 }
 

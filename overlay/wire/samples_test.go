@@ -182,6 +182,18 @@ func signedSamples() []sample {
 	}
 }
 
+// groupSamples has the messages of state groups, which were added in version 5.
+func groupSamples() []sample {
+	return []sample{
+		{"state_digest", protocol.StateDigest{Digest: 7, Changed: true, Group: "shop"}},
+		{"state_pull", protocol.StatePull{Group: "shop"}},
+		{"state_replicas", protocol.StateReplicas{Group: "shop", Syncing: true}},
+		{"group_update", protocol.GroupUpdate{Group: "shop", Origin: id(0xa1), Until: id(0xb2), Update: protocol.StateUpdate{
+			Incarnation: 1700000000000, After: 7, Version: 8, Delete: []string{"online@shop/user:3"},
+		}}},
+	}
+}
+
 // goldens returns all frames that must never change, with their names.
 func goldens() []struct {
 	name  string
@@ -206,7 +218,7 @@ func goldens() []struct {
 	timed.Clock = 1700000000123
 	add("hello", AppendHello(nil, timed))
 	add("sync_records", Append(nil, protocol.SyncRecords{Records: signed()}))
-	for _, s := range slices.Concat(stateSamples(), sharedSamples(), signedSamples()) {
+	for _, s := range slices.Concat(stateSamples(), sharedSamples(), signedSamples(), groupSamples()) {
 		add(s.name, Append(nil, s.msg))
 	}
 	return all

@@ -8,8 +8,8 @@ import (
 
 // Messages of the replicated state.
 
-func (c *codec) stateUpdate(u *protocol.StateUpdate) {
-	s := c.begin(bodyState, 0)
+func (c *codec) stateUpdate(field uint8, u *protocol.StateUpdate) {
+	s := c.begin(field, 0)
 	number(c, 1, &u.Incarnation)
 	number(c, 2, &u.After)
 	number(c, 3, &u.Version)
@@ -24,6 +24,7 @@ func (c *codec) stateUpdate(u *protocol.StateUpdate) {
 func (c *codec) stateDigest(m *protocol.StateDigest) {
 	c.fixed8(1, &m.Digest)
 	c.flag(2, &m.Changed)
+	c.text(3, &m.Group, protocol.MaxName)
 }
 
 func (c *codec) statePull(m *protocol.StatePull) {
@@ -35,6 +36,7 @@ func (c *codec) statePull(m *protocol.StatePull) {
 	}
 	c.hashes(2, &m.Hashes)
 	c.text(3, &m.After, protocol.MaxName)
+	c.text(4, &m.Group, protocol.MaxName)
 }
 
 func (c *codec) stateReplicas(m *protocol.StateReplicas) {
@@ -55,6 +57,15 @@ func (c *codec) stateReplicas(m *protocol.StateReplicas) {
 	c.flag(2, &m.More)
 	c.sharedEntries(3, &m.Shared)
 	c.text(4, &m.Next, protocol.MaxName)
+	c.text(5, &m.Group, protocol.MaxName)
+	c.flag(6, &m.Syncing)
+}
+
+func (c *codec) groupUpdate(m *protocol.GroupUpdate) {
+	c.text(1, &m.Group, protocol.MaxName)
+	c.mustID(2, &m.Origin)
+	c.mustID(3, &m.Until)
+	c.stateUpdate(4, &m.Update)
 }
 
 // sum encodes or decodes a SHA-256 hash.
@@ -148,6 +159,10 @@ func (c *codec) readState(code code) protocol.Message {
 	case codeStateReplicas:
 		var m protocol.StateReplicas
 		c.stateReplicas(&m)
+		return m
+	case codeGroupUpdate:
+		var m protocol.GroupUpdate
+		c.groupUpdate(&m)
 		return m
 	default:
 		if code < firstOptional {

@@ -70,7 +70,7 @@ func (s *Service) beginRead(ctx context.Context, bucket string) *errcode.Error {
 		return errcode.Errorf(errcode.NotAllowed, "%v", denied)
 	}
 	s.awaitSynced(ctx)
-	return nil
+	return s.checkGroup(bucket)
 }
 
 // take counts the memory of a response with entries. Their values exist once more in the message, and once more in its encoding, where

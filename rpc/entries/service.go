@@ -40,6 +40,8 @@ type Config struct {
 	Permit *permit.Policy
 	// Memory limits the responses with whole buckets. nil means no limit.
 	Memory *memory.Budget
+	// Groups are the state groups of this node.
+	Groups []string
 	// Majority reports whether this node sees more than half of the members.
 	Majority func() bool
 }

@@ -95,7 +95,7 @@ func (s *Service) checkWrite(uid uint32, bucket, key string) (full string, err *
 	if denied := s.cfg.Permit.Write(uid, bucket); denied != nil {
 		return "", errcode.Errorf(errcode.NotAllowed, "%v", denied)
 	}
-	return full, nil
+	return full, s.checkGroup(bucket)
 }
 
 // delete deletes an entry of a holder, or any entry of the user if the holder has no ID.

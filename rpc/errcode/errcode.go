@@ -34,6 +34,7 @@ const (
 	APIMethodUnknown    Reason = "API_METHOD_UNKNOWN"
 	FaultsOff           Reason = "FAULTS_OFF"
 	StateFull           Reason = "STATE_FULL"
+	NotInGroup          Reason = "NOT_IN_GROUP"
 	WritesTooFast       Reason = "WRITES_TOO_FAST"
 	ShuttingDown        Reason = "SHUTTING_DOWN"
 )
@@ -84,6 +85,7 @@ var explanations = []Explanation{
 	{APIMethodUnknown, codeUnsupported, "The local API has no such service or method. The message lists those that exist.", "Check the path of the HTTP request. The method of an application goes into the field `method`."},
 	{FaultsOff, codePrecondition, "Fault injection is disabled on this node.", "Set faults.allowed: true in this node's configuration. Do not do this in production."},
 	{StateFull, codeExhausted, "The entry does not fit into the limits of the replicated state. No node has it. The message names the limit.", "Delete entries, or write smaller values."},
+	{NotInGroup, codePrecondition, "The name of the bucket ends with @ and a state group, and this node is not in this group.", "Use the bucket on a node of the group, or add the group to state.groups and restart this sidecar."},
 	{WritesTooFast, codeExhausted, "The applications on this node write entries faster than the sidecar accepts them. No node has this one.", "Wait for the response to a write before you send many more. Collect changes, and write less often."},
 	{ShuttingDown, codeUnavailable, "The sidecar is shutting down.", "Connect again when the sidecar has restarted."},
 }

@@ -71,6 +71,14 @@ func CheckName(name string) string {
 	return ""
 }
 
+// CheckStateGroup returns what is wrong with the name of a state group, or an empty string.
+func CheckStateGroup(name string) string {
+	if name == "" || len(name) > 63 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-_") != "" {
+		return "must consist of 1 to 63 lower-case letters, digits, - and _"
+	}
+	return ""
+}
+
 // Duration parses a duration of a request, such as "500ms". An empty text selects the default.
 func Duration(field, text string, byDefault, atMost time.Duration) (time.Duration, *errcode.Error) {
 	if text == "" {

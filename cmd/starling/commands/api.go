@@ -70,6 +70,11 @@ func limitAndExplain(send connect.UnaryFunc) connect.UnaryFunc {
 	}
 }
 
+// CodeError is the code in an error of the API, such as STATE_FULL. errors.Is finds it.
+type CodeError string
+
+func (c CodeError) Error() string { return string(c) }
+
 // explain removes the terms of the protocol from an error of the API, and adds the exit code of the command.
 func explain(err error) error {
 	var failed *connect.Error
@@ -78,7 +83,7 @@ func explain(err error) error {
 	}
 	err = errors.New(failed.Message())
 	if code := errorCode(failed); code != "" {
-		err = fmt.Errorf("%w (%s)", err, code)
+		err = fmt.Errorf("%w (%w)", err, CodeError(code))
 	} else if failed.Code() == connect.CodeUnavailable {
 		err = fmt.Errorf("the sidecar did not complete the response: %w", err)
 	}

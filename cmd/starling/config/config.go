@@ -224,6 +224,10 @@ type State struct {
 	// it does not exist. Set it on at least one node that starts together with the others, or on all of them. Each cluster needs its own
 	// folder. After a stop of more than three days, restore the entries with `starling state restore`. If empty, nothing is saved.
 	Folder string `yaml:"folder" eg:"/var/lib/starling/state"`
+	// State groups that this node belongs to. Only the nodes of the group shop have the buckets whose names end with @shop, such as
+	// carts@shop. All nodes have the buckets without an @. Put at least two nodes into each group, or set state.folder: the entries
+	// of a group are lost when its last node stops. At most 8 groups.
+	Groups []string `yaml:"groups" eg:"[shop]"`
 }
 
 // Tracing configures the export of spans.

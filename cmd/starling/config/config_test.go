@@ -195,6 +195,10 @@ func TestValidateReportsMissingAndConflictingKeys(t *testing.T) {
 		{"two of a kind", "cluster: a\n" + key + "discovery: {sources: [{kind: static, contacts: ['a:1']}, {kind: static, contacts: ['b:1']}]}\n", "set a different name"},
 		{"a rule that another one hides", "cluster: a\n" + key + "api: {rules: [{name: '*', serve_uids: [1]}, {name: pay, serve_uids: [2]}]}\n", "api.rules[1].serve_uids: has no effect, because api.rules[0] (*)"},
 		{"large message", "cluster: a\n" + key + "api: {queue_bytes: 1MiB}\n", "api.message_max: must not be greater than api.queue_bytes (1MiB), but is 4MiB"},
+		{"a bucket in place of a state group", "state: {groups: [carts@shop]}\n", `state.groups[0]: "carts@shop" must consist of`},
+		{"a state group twice", "state: {groups: [a, a]}\n", `state.groups[1]: "a" is listed twice`},
+		{"many state groups", "state: {groups: [a, b, c, d, e, f, g, h, i]}\n", "has 9 groups; the limit is 8"},
+		{"the tag of a state group", "tags: {starling.state.shop: x}\n", "is reserved; use state.groups"},
 		{"no names", "cluster: a\n" + key + "discovery: {sources: [{kind: dns}]}\n", "names: must have 1 to 64 entries, not 0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/fields"
 	"github.com/starlingmesh/starling/rpc/permit"
 )
 
@@ -29,6 +30,7 @@ func (c *Config) Validate(file string) error {
 	v.text("cluster", c.Cluster, protocol.MaxName)
 	v.text("name", c.Name, protocol.MaxName)
 	v.entry(c)
+	v.stateGroups(c)
 	v.address("listen", c.Listen, true)
 	v.address("advertise", c.Advertise, false)
 	v.address("http.listen", c.HTTP.Listen, true)
@@ -148,6 +150,26 @@ func (v *validation) entry(c *Config) {
 			key = "advertise"
 		}
 		v.add(key, "%s", over)
+	}
+}
+
+// stateGroups checks the state groups. The node publishes each one as a tag.
+func (v *validation) stateGroups(c *Config) {
+	for i, name := range c.State.Groups {
+		if why := fields.CheckStateGroup(name); why != "" {
+			v.add(fmt.Sprintf("state.groups[%d]", i), "%.70q %s", name, why)
+		} else if slices.Index(c.State.Groups, name) < i {
+			v.add(fmt.Sprintf("state.groups[%d]", i), "%q is listed twice", name)
+		}
+	}
+	switch n := len(c.State.Groups); {
+	case n > protocol.MaxStateGroups:
+		v.add("state.groups", "has %d groups; the limit is %d", n, protocol.MaxStateGroups)
+	case n > 0 && n+len(c.Tags) > protocol.MaxTags:
+		v.add("state.groups", "each group needs a tag, and a node can have %d tags; remove some from tags", protocol.MaxTags)
+	}
+	for _, name := range protocol.StateGroups(protocol.TagList(c.Tags)) {
+		v.add("tags", "the key %.70q is reserved; use state.groups", protocol.TagStateGroup+name)
 	}
 }
 

@@ -168,18 +168,21 @@ func (d *Doctor) facts(now time.Time) health.Facts {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-func nodesOf(roster *protocol.Roster) []health.Node {
-	name := func(id peer.ID) string {
+func namesOf(roster *protocol.Roster, ids []peer.ID) (names []string) {
+	for _, id := range ids {
+		name := id.Short()
 		if m := roster.Get(id); m != nil {
-			return m.Entry.Name
+			name = m.Entry.Name
 		}
-		return id.Short()
+		names = append(names, name)
 	}
+	return names
+}
+
+func nodesOf(roster *protocol.Roster) []health.Node {
 	unreached := map[peer.ID][]string{}
 	for _, u := range roster.Unreached {
-		for _, by := range u.By {
-			unreached[u.ID] = append(unreached[u.ID], name(by))
-		}
+		unreached[u.ID] = namesOf(roster, u.By)
 	}
 	nodes := make([]health.Node, 0, len(roster.Members))
 	for _, m := range roster.Members {

@@ -59,6 +59,9 @@ func throttled(root fs.FS) (total uint64) {
 func (d *Doctor) addRecent(f *health.Facts) {
 	overdue, mesh := d.Calls.Overdue(), d.Mesh.Stats()
 	f.StateFull = f.Now.Before(mesh.Core.State.FullUntil)
+	for _, g := range mesh.Core.State.Groups {
+		f.Groups = append(f.Groups, health.Group{Name: g.Name, Nodes: g.Nodes, Silent: namesOf(d.Mesh.Roster(), g.Silent)})
+	}
 	partition, conflicts := d.Calls.Entries.BothSides()
 	f.PartitionEnded, f.Conflicts = partition.Until, conflicts
 	f.Saved = health.Saved(d.Saver.Status())

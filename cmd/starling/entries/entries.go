@@ -35,11 +35,13 @@ entry of a bucket decides its policy:
   siblings  The same, but values that were written at the same time all stay until an application merges them.
   counter   "starling state add" adds numbers. No addition is lost.
 
+A bucket such as carts@shop exists only on the nodes that have shop in state.groups.
+
 If all nodes stop, all entries are lost, unless state.folder is set in the configuration. Then only owned entries are lost.`,
 		Example: "  starling state put online user:42 web --hold   # until Ctrl-C\n  starling state put flags dark-mode on\n" +
 			"  starling state add visits 2026-12-24\n  starling state list online\n  starling state watch flags",
 	}
-	c.AddCommand(stateList(), statePut(), stateAdd(), stateDelete(), stateWatch(), stateConflicts(), stateLeaders(), stateRestore())
+	c.AddCommand(stateGet(), stateList(), statePut(), stateAdd(), stateDelete(), stateWatch(), stateConflicts(), stateLeaders(), stateRestore())
 	return c
 }
 

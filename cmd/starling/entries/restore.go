@@ -16,6 +16,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/snapshot"
 	"github.com/starlingmesh/starling/cmd/starling/term"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/state"
 )
@@ -47,7 +48,7 @@ Keys that exist are not changed, and entries that have expired are not restored.
 }
 
 // restore writes the entries whose keys do not exist. It returns the number of written keys, and of all keys. A bucket whose entries have another
-// policy now does not prevent that the others are restored.
+// policy now, or that belongs to another state group, does not prevent that the others are restored.
 func restore(ctx context.Context, api commands.API, entries []protocol.SharedEntry) (restored, all int, err error) {
 	old, buckets := state.New(), map[string]bool{}
 	for i := range entries {
@@ -58,12 +59,16 @@ func restore(ctx context.Context, api commands.API, entries []protocol.SharedEnt
 	var refused []error
 	for _, bucket := range slices.Sorted(maps.Keys(buckets)) {
 		policy := old.Policy(bucket)
-		for _, it := range old.Since(bucket, "", state.Position{}, 0).Items {
-			if len(it.Entries) == 0 || hasExpired(it.Entries[0]) {
-				continue
-			}
-			all++
+		items := slices.DeleteFunc(old.Since(bucket, "", state.Position{}, 0).Items, func(it state.Item) bool {
+			return len(it.Entries) == 0 || hasExpired(it.Entries[0])
+		})
+		all += len(items)
+		for _, it := range items {
 			present, err := api.ListEntries(ctx, &starlingv1.ListEntriesRequest{Bucket: bucket, Key: it.Key})
+			if errors.Is(err, commands.CodeError(errcode.NotInGroup)) {
+				refused = append(refused, fmt.Errorf("bucket %s was not restored: this node is not in its state group; restore the file on a node of the group too", bucket))
+				break
+			}
 			if err != nil {
 				return restored, all, err
 			}

@@ -21,6 +21,7 @@ const (
 	CheckApps        = "applications"
 	CheckPartition   = "partition"
 	CheckState       = "state"
+	CheckGroups      = "groups"
 	CheckConflicts   = "conflicts"
 	CheckSaved       = "saved"
 )
@@ -39,6 +40,7 @@ var Checks = [][2]string{
 	{CheckApps, "applications of the node often reply too late"},
 	{CheckPartition, "several members went down within seconds"},
 	{CheckState, "the sidecar has no memory for all entries of the replicated state"},
+	{CheckGroups, "nodes of a state group cannot exchange entries"},
 	{CheckConflicts, "keys of the replicated state were changed on both sides of a partition"},
 	{CheckSaved, "the sidecar cannot write to `state.folder`"},
 }
@@ -74,6 +76,7 @@ type Facts struct {
 	Conflicts                        int    // keys of the replicated state that were changed on both sides of the last partition
 	PartitionEnded                   time.Time
 	Saved                            Saved
+	Groups                           []Group
 	StateFull                        bool // entries of other nodes were ignored in the last minute, because there are too many
 
 	// These numbers are of the last minute.
@@ -122,6 +125,7 @@ func Check(f Facts) (Status, []Finding) {
 	findings = append(findings, f.cache()...)
 	findings = append(findings, f.applications()...)
 	findings = append(findings, f.state()...)
+	findings = append(findings, f.groups()...)
 	findings = append(findings, f.Saved.written()...)
 	for i := range findings {
 		if findings[i].OK {

@@ -52,6 +52,7 @@ func TestFindings(t *testing.T) {
 		{"a full disk", func(f *Facts) { f.CacheFile, f.CacheError = "/data/contacts", "write /data/x: no space left on device" }, "no space left"},
 		{"some late replies of many", func(f *Facts) { f.Overdue, f.Served = 10, 1000 }, ""},
 		{"a slow application", func(f *Facts) { f.Overdue, f.Served, f.LastOverdue = 12, 100, "m of the application a" }, "12 requests had no reply before their deadline in the last minute, the last one for m"},
+		{"a silent node in a state group", func(f *Facts) { f.Groups = []Group{{Name: "shop", Nodes: 2, Silent: []string{"web-2"}}} }, "30s or more: web-2"},
 		{"too many entries", func(f *Facts) { f.StateFull = true }, "entries of other nodes are missing"},
 		{"a rejected node is only noted", func(f *Facts) {
 			f.Strangers = []Stranger{{Host: "10.0.0.9", Means: "x", Fix: "y", Count: 1, Last: now}}

@@ -65,6 +65,32 @@ func (f Facts) state() []Finding {
 	}}
 }
 
+// Group is a state group of the node.
+type Group struct {
+	Name   string
+	Nodes  int      // living ones, including this one
+	Silent []string // names of living nodes that do not respond to the messages of the group
+}
+
+// groups returns one finding for each state group.
+func (f Facts) groups() (findings []Finding) {
+	for _, g := range f.Groups {
+		c := Finding{
+			Name: CheckGroups, OK: len(g.Silent) == 0, What: fmt.Sprintf("the nodes of the state group %s exchange entries", g.Name),
+			Saw: fmt.Sprintf("%d nodes", g.Nodes),
+			Fix: "allow direct connections between all nodes of the group; until then, their entries can differ",
+		}
+		switch {
+		case !c.OK:
+			c.Saw = "alive, but without a response for 30s or more: " + list(g.Silent)
+		case g.Nodes == 1:
+			c.Saw = "no other running node has a copy"
+		}
+		findings = append(findings, c)
+	}
+	return findings
+}
+
 // Saved is the file with the settings and counters of the replicated state.
 type Saved struct {
 	Folder      string // state.folder; empty: nothing is saved

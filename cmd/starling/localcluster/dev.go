@@ -16,6 +16,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/commands"
 	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/rpc/fields"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -54,6 +55,7 @@ Commands on standard input:
 		Args:    term.NoArgs,
 	}
 	nodes := c.Flags().Int("nodes", 5, "`number` of nodes, from 1 to 100")
+	groups := c.Flags().StringArray("state-group", nil, "put nodes into a state group, given as `name=1,2`, or only the name for all nodes; repeatable")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *nodes < 1 || *nodes > 100 {
@@ -64,6 +66,9 @@ Commands on standard input:
 			return err
 		}
 		d := &dev{Cluster: f, w: c.OutOrStdout()}
+		if err := d.setGroups(*groups); err != nil {
+			return errors.Join(err, f.Close())
+		}
 		if *output == "json" {
 			d.json, d.w = d.w, io.Discard
 		}
@@ -80,6 +85,30 @@ type dev struct {
 	*Cluster
 	w    io.Writer // for people
 	json io.Writer // for a program; can be nil
+}
+
+// setGroups applies the flags --state-group to the configurations of the nodes.
+func (d *dev) setGroups(flags []string) error {
+	groups := map[string][]string{} // by node
+	for _, flag := range flags {
+		name, numbers, some := strings.Cut(flag, "=")
+		if why := fields.CheckStateGroup(name); why != "" {
+			return term.Usagef("invalid value %q for --state-group: the name %s", flag, why)
+		}
+		nodes, err := d.nodes([]string{numbers}, 0)
+		if !some {
+			nodes = d.Nodes()
+		} else if err != nil {
+			return term.Usagef("invalid value %q for --state-group: list nodes from 1 to %d, as in %s=1,2", flag, len(d.Nodes()), name)
+		}
+		for _, b := range nodes {
+			groups[b.Name] = append(groups[b.Name], fmt.Sprintf("%q", name))
+		}
+	}
+	d.Change = func(node string, s *Settings) {
+		s.ExtraYAML += "state: {groups: [" + strings.Join(groups[node], ", ") + "]}\n"
+	}
+	return nil
 }
 
 // printSockets prints the sockets of all nodes as one line of JSON.

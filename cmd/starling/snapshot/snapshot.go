@@ -20,8 +20,11 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -48,8 +51,9 @@ type Mesh interface {
 
 // Config configures a Saver.
 type Config struct {
-	Folder  string // empty: nothing is saved
-	Cluster string // a file of another cluster is not read
+	Folder  string   // empty: nothing is saved
+	Cluster string   // a file of another cluster is not read
+	Groups  []string // the state groups of the node
 	// ReadFor is the maximum age of a file that is read. It must not be longer than the time for which nodes remember deletions.
 	ReadFor time.Duration
 }
@@ -107,6 +111,7 @@ func (s *Saver) read(now time.Time) {
 	default:
 		s.mesh.Submit(protocol.MergeShared{Entries: saved.Entries})
 		s.log.Info("read the saved settings and counters", "path", s.path(), "saved", saved.At, "entries", len(saved.Entries))
+		s.keepOtherGroups(saved.At, saved.Entries)
 		return
 	}
 	s.status.Unused, s.status.Why = s.unusedPath(), err.Error()
@@ -115,6 +120,29 @@ func (s *Saver) read(now time.Time) {
 	}
 	s.log.Warn("did not read the saved settings and counters; if all nodes were stopped, restore them with starling state restore",
 		"path", s.status.Unused, "why", err)
+}
+
+// keepOtherGroups writes the entries of groups that the node has left to another file. The next file will not have them, so a mistake in
+// state.groups would otherwise delete their last copy.
+func (s *Saver) keepOtherGroups(at time.Time, entries []protocol.SharedEntry) {
+	var others []*protocol.SharedEntry
+	groups := map[string]bool{}
+	for i := range entries {
+		if group := protocol.GroupOfKey(entries[i].Key); group != "" && !slices.Contains(s.cfg.Groups, group) {
+			others, groups[group] = append(others, &entries[i]), true
+		}
+	}
+	if len(others) == 0 {
+		return
+	}
+	path, names := s.unusedPath(), strings.Join(slices.Sorted(maps.Keys(groups)), ", ")
+	err := discovery.ReplaceFile(path, func(w io.Writer) error { return write(w, head{format, s.cfg.Cluster, at}, others) })
+	if err != nil && os.Rename(s.path(), path) != nil { // renaming also works on a full disk
+		path = s.path()
+	}
+	s.status.Unused, s.status.Why = path, "it has the entries of groups that are not in state.groups: "+names
+	s.log.Warn("did not read the saved entries of groups that are not in state.groups; if they are still needed, run starling state restore on a node of the group",
+		"path", path, "groups", names)
 }
 
 // unusedPath returns a path that does not exist. Earlier unused files must stay until an operator has looked at them.

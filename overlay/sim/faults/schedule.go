@@ -102,6 +102,9 @@ func (s *Schedule) config(log func(string)) sim.Config {
 		c.Core.PoolMax, c.Core.PoolQueue = 8, 4
 		c.Core.Calls.Receiver.KeptBytes = 64 << 10
 	}
+	if c.Seed%3 == 0 {
+		c.Groups = sim.OverlappingGroups
+	}
 	return c
 }
 
@@ -198,12 +201,14 @@ func (s *Schedule) write() {
 	if n == nil || s.isOver && s.world.Now() > s.endedAt+20*time.Second { // nothing changes when the nodes are compared
 		return
 	}
-	if key := fmt.Sprint("key", s.rng.IntN(3)); s.chance(0.3) {
-		n.Erase(key)
-	} else {
-		n.Write(key)
+	for _, group := range n.Groups() {
+		if key := sim.KeyIn(group, fmt.Sprint("key", s.rng.IntN(3))); s.chance(0.3) {
+			n.Erase(key)
+		} else {
+			n.Write(key)
+		}
+		n.WriteSharedIn(group, protocol.SharedOp(s.rng.IntN(int(protocol.SharedAdd)+1)))
 	}
-	n.WriteShared(protocol.SharedOp(s.rng.IntN(int(protocol.SharedAdd) + 1)))
 }
 
 // fault causes the next fault, unless the plan leaves it out, and schedules another one.

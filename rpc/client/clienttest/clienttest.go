@@ -33,6 +33,7 @@ type Cluster struct {
 	t     testing.TB
 	dir   string
 	name  string
+	tags  []protocol.Tag   // of all nodes
 	nodes map[string]*node // the running ones by name
 }
 
@@ -41,14 +42,18 @@ type node struct {
 	stop func()
 }
 
-// Start starts the nodes node-1, node-2 and so on, and waits until they know each other. The cluster ends with the test.
-func Start(t testing.TB, nodes int) *Cluster {
+// Start starts the nodes node-1, node-2 and so on, and waits until they know each other. The cluster ends with the test. All nodes are
+// in the given state groups: with "shop", they have buckets such as carts@shop.
+func Start(t testing.TB, nodes int, stateGroups ...string) *Cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "starling") //nolint:usetesting // that path can be too long for a socket
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &Cluster{t: t, dir: dir, name: filepath.Base(dir), nodes: map[string]*node{}}
+	for _, group := range slices.Compact(slices.Sorted(slices.Values(stateGroups))) {
+		c.tags = append(c.tags, protocol.StateGroupTag(group))
+	}
 	t.Cleanup(func() {
 		for name := range c.nodes {
 			c.Kill(name)
@@ -111,13 +116,14 @@ func (c *Cluster) get(name string) *node {
 func (c *Cluster) run(name string) {
 	c.t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	cfg := overlay.Default()
+	cfg, callsCfg := overlay.Default(), rpc.Defaults()
+	cfg.Tags, callsCfg.Tags = c.tags, c.tags
 	cfg.Cluster, cfg.Name, cfg.Listen, cfg.Insecure, cfg.Faults = c.name, name, "127.0.0.1:0", true, true
 	mesh, err := overlay.New(cfg, log)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	calls, err := rpc.New(mesh, rpc.Defaults())
+	calls, err := rpc.New(mesh, callsCfg)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -66,3 +66,22 @@ func TestAClusterFailsAndRecovers(t *testing.T) {
 	cluster.Heal()
 	until("healed", func(got map[string]client.Verdict) bool { return got["node-3"] == client.NoHandler })
 }
+
+func TestTheNodesCanBeInAStateGroup(t *testing.T) {
+	cluster := clienttest.Start(t, 2, "shop")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := counter(t, cluster.Socket("node-1"), "").Bucket("carts@shop").Put(ctx, "ada", client.Text("milk")); err != nil {
+		t.Fatal(err)
+	}
+	carts, err := counter(t, cluster.Socket("node-2"), "").Bucket("carts@shop").Mirror(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for key := range carts.Changes(ctx) {
+		if key == "ada" {
+			return
+		}
+	}
+	t.Error("the entry has not reached node-2")
+}

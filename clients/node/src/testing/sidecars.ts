@@ -13,8 +13,10 @@ export class Sidecars {
     this.sockets = Object.fromEntries([...output.matchAll(/(\S+) +STARLING_SOCKET=(\S+)/g)].map(m => [m[1], m[2]]));
   }
 
-  static async start({ nodes = 3, program = 'starling' } = {}): Promise<Sidecars> {
-    const child = spawn(program, ['dev', '--nodes', String(nodes)], { stdio: ['pipe', 'pipe', 'inherit'] });
+  /** All nodes are in `stateGroups`: with `['shop']`, they have buckets such as `carts@shop`. */
+  static async start({ nodes = 3, program = 'starling', stateGroups = [] as string[] } = {}): Promise<Sidecars> {
+    const groups = stateGroups.map(name => `--state-group=${name}`);
+    const child = spawn(program, ['dev', '--nodes', String(nodes), ...groups], { stdio: ['pipe', 'pipe', 'inherit'] });
     try {
       await once(child, 'spawn');
     } catch (error) {

@@ -3,6 +3,7 @@
 import re
 import shutil
 import subprocess
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -12,8 +13,9 @@ if TYPE_CHECKING:
 class Sidecars:
     """A cluster of real sidecars on this machine. It needs the program `starling`."""
 
-    def __init__(self, nodes: int = 3, program: str = "starling") -> None:
-        self._command = [program, "dev", "--nodes", str(nodes)]
+    def __init__(self, nodes: int = 3, program: str = "starling", *, state_groups: Sequence[str] = ()) -> None:
+        """All nodes are in `state_groups`: with ["shop"], they have buckets such as carts@shop."""
+        self._command = [program, "dev", "--nodes", str(nodes), *(f"--state-group={name}" for name in state_groups)]
         self.sockets: dict[str, str] = {}
         """The path of the socket of each node, by name: node-1, node-2 and so on."""
 

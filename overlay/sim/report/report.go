@@ -1,4 +1,5 @@
-package sim
+// Package report counts the events of simulations, and prints the numbers. It does not judge them.
+package report
 
 import (
 	"fmt"
@@ -17,8 +18,8 @@ type Report struct {
 	Lost, Wanted, Calls, Casts, Delivered, Gaps, Changes int
 }
 
-// NewReport returns an empty report.
-func NewReport() Report {
+// New returns an empty report.
+func New() Report {
 	return Report{
 		Faults: map[string]int{}, Messages: map[string]int{}, Ignored: map[string]int{}, Dials: map[string]int{},
 		Downs: map[string]int{}, Verdicts: map[string]int{}, Fatals: map[string]int{},
