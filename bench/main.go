@@ -18,6 +18,7 @@ import (
 
 // options select what is measured, and for how long.
 type options struct {
+	group     bool
 	sizes     []int
 	starling  []string // source trees
 	systems   []string
@@ -55,6 +56,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.json, "json", "", "write the results to this `file`")
 	f.StringVar(&o.from, "from", "", "read the results from a `file` that -json wrote, instead of measuring")
 	f.BoolVar(&o.report, "report", false, "write docs/benchmarks.md and its figures")
+	f.BoolVar(&o.group, "group", false, "also measure a bucket of a state group that all nodes are in")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directory with configurations and logs")
 	if err := f.Parse(args); err != nil {
 		return o, err
@@ -155,6 +157,9 @@ func prepare(o options, s suite, builds []*build, l *lab) ([]*system, error) {
 			name = o.starling[i]
 		}
 		all = append(all, &system{name: name, start: b.starling(s.name)})
+	}
+	if o.group && s.name == "state" {
+		all = append(all, &system{name: "state group", start: builds[0].starling("group")})
 	}
 	for _, other := range s.systems {
 		if !slices.Contains(o.systems, other.program) {

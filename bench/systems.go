@@ -48,12 +48,15 @@ func (b *build) start(l *lab, hosts []string, suite string) ([]node, error) {
 	}
 	return each(hosts, func(i int) (n node, err error) {
 		n.local = true
-		name := fmt.Sprintf("%s-%d-%d", filepath.Base(b.sidecar), len(hosts), i)
+		name := fmt.Sprintf("%s-%s-%d-%d", filepath.Base(b.sidecar), suite, len(hosts), i)
 		socket, config := l.file(name+".sock"), l.file(name+".yaml")
 		text := fmt.Sprintf("cluster: bench\nname: node-%d\nlisten: %s:7827\nsecurity: {key: %s}\napi: {socket: %q}\nadmin: {socket: %q}\n"+
 			"discovery:\n  sources:\n    - {kind: static, contacts: [%s]}\n",
 			i, hosts[i], strings.TrimSpace(string(key)), socket, l.file(name+".admin"),
 			strings.Join(withPort(hosts[:min(contacts, len(hosts))], 7827), ", "))
+		if suite == "group" {
+			text += "state: {groups: [all]}\n"
+		}
 		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 			return n, err
 		}

@@ -2,6 +2,7 @@
 //
 //	starling calls SOCKET   makes calls and publishes messages
 //	starling state SOCKET   reads and writes entries of the replicated state
+//	starling group SOCKET   does the same in the state group "all"
 package main
 
 import (
@@ -20,11 +21,14 @@ const (
 )
 
 func main() {
-	run := calls
-	if os.Args[1] == "state" {
-		run = state
+	switch ctx, socket := context.Background(), os.Args[2]; os.Args[1] {
+	case "state":
+		load.Exit(state(ctx, socket, "bench"))
+	case "group":
+		load.Exit(state(ctx, socket, "bench@all"))
+	default:
+		load.Exit(calls(ctx, socket))
 	}
-	load.Exit(run(context.Background(), os.Args[2]))
 }
 
 func calls(ctx context.Context, socket string) error {

@@ -14,12 +14,12 @@ import (
 const writers = 16 // concurrent requests of Publish
 
 // state is the application that reads and writes entries. It reads from a copy of the bucket that the Go package keeps.
-func state(ctx context.Context, socket string) error {
+func state(ctx context.Context, socket, name string) error {
 	sidecar, err := client.Dial(ctx, client.Options{Socket: socket, Application: "bench", Wait: true})
 	if err != nil {
 		return err
 	}
-	bucket := sidecar.Bucket("bench")
+	bucket := sidecar.Bucket(name)
 	entries, err := bucket.Mirror(ctx)
 	if err != nil {
 		return err
