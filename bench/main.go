@@ -56,7 +56,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.json, "json", "", "write the results to this `file`")
 	f.StringVar(&o.from, "from", "", "read the results from a `file` that -json wrote, instead of measuring")
 	f.BoolVar(&o.report, "report", false, "write docs/benchmarks.md and its figures")
-	f.BoolVar(&o.group, "group", false, "also measure a bucket of a state group that all nodes are in")
+	f.BoolVar(&o.group, "group", false, "also measure a bucket of a state group that all nodes are in; with 64 nodes, the additional cluster can overload two cores")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directory with configurations and logs")
 	if err := f.Parse(args); err != nil {
 		return o, err

@@ -56,11 +56,6 @@ func fitInto(b *memory.Budget, o *overlay.Config) {
 	lower(&casts.OrderTotal, 16)
 	o.Core.State.TotalBytes = min(o.Core.State.TotalBytes, max(int(b.Max()/8), protocol.MaxStateOwner))
 	o.Core.State.Shared.Bytes = min(o.Core.State.Shared.Bytes, max(int(b.Max()/16), 2<<20))
-	if n := int64(len(protocol.StateGroups(o.Tags))); n > 0 { // together, the groups get the same shares once more
-		group := &o.Core.GroupState
-		group.TotalBytes = min(group.TotalBytes, int(b.Max()/8/n))
-		group.Shared.Bytes = min(group.Shared.Bytes, int(b.Max()/16/n))
-	}
 	lower(&o.Limits.Inbox, 16)
 	lower(&o.Core.Calls.Caller.Requests.FetchBytes, 4)
 }

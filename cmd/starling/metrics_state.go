@@ -24,7 +24,7 @@ func stateMetrics() []metric {
 		},
 		{
 			name: "state_group_bytes", kind: gauge, help: "Memory of the entries of a state group. It is a part of starling_state_bytes.", labels: by,
-			watch: "Each group has its own [limit](limits.md).",
+			watch: "The groups of a node share one [limit](limits.md).",
 			read: func(s *sample, set setter) {
 				for _, g := range s.overlay.Core.State.Groups {
 					set(float64(g.Bytes), g.Name)

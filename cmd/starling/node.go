@@ -76,7 +76,8 @@ func newNode(ctx context.Context, cfg config.Config, budget *memory.Budget, log 
 		return n, err
 	}
 	n.saver = snapshot.New(snapshot.Config{
-		Folder: cfg.State.Folder, Cluster: cfg.Cluster, Groups: cfg.State.Groups, ReadFor: oc.Core.State.Shared.RememberFor,
+		Folder: cfg.State.Folder, Cluster: cfg.Cluster, Groups: cfg.State.Groups,
+		Bytes: oc.Core.State.Shared.MergedBytes(), ReadFor: oc.Core.State.Shared.RememberFor,
 	}, n.mesh, log.Logger)
 	self := describeSelf(cfg, n.keys, n.mesh)
 	n.relay = newRelay(n.mesh)

@@ -14,12 +14,11 @@ import (
 
 // Config has the parameters of all state machines. Start with Default.
 type Config struct {
-	Views      hyparview.Config
-	Broadcast  plumtree.Config
-	Directory  directory.Config
-	Calls      multicall.Config
-	State      state.Config
-	GroupState state.Config // of each state group
+	Views     hyparview.Config
+	Broadcast plumtree.Config
+	Directory directory.Config
+	Calls     multicall.Config
+	State     state.Config
 
 	// PoolMax is the maximum number of pooled links: links to nodes outside of the active view. Each one
 	// needs about 100 KB on both nodes.
@@ -37,15 +36,14 @@ type Config struct {
 // Default returns the configuration of a released node.
 func Default() Config {
 	return Config{
-		Views: hyparview.Default(), Broadcast: plumtree.Default(), Directory: directory.Default(), Calls: multicall.Default(),
-		State: state.Default(), GroupState: state.Default(),
+		Views: hyparview.Default(), Broadcast: plumtree.Default(), Directory: directory.Default(), Calls: multicall.Default(), State: state.Default(),
 		PoolMax: 512, PoolIdle: 30 * time.Second, PoolQueue: 256, DialTimeout: time.Second, Drain: 5 * time.Second,
 	}
 }
 
 // Validate returns errors for all invalid values.
 func (c *Config) Validate() error {
-	errs := []error{c.Views.Validate(), c.Broadcast.Validate(), c.Directory.Validate(), c.Calls.Validate(), c.State.Validate(), c.GroupState.Validate()}
+	errs := []error{c.Views.Validate(), c.Broadcast.Validate(), c.Directory.Validate(), c.Calls.Validate(), c.State.Validate()}
 	if c.PoolMax < 8 {
 		errs = append(errs, fmt.Errorf("core: pool_max must be at least 8, not %d", c.PoolMax))
 	}

@@ -65,8 +65,8 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, now time.Time) *Core {
 	c.views = hyparview.New(cfg.Views, c.dir.Self().Info(), now, rng)
 	c.tree = plumtree.New(self.ID, cfg.Broadcast)
 	c.calls = multicall.New(cfg.Calls, self.ID, c.dir, rng, now)
-	cfg.State.Sign, cfg.GroupState.Sign = cfg.Directory.Sign, cfg.Directory.Sign
-	c.state = groups.New(cfg.State, cfg.GroupState, c.dir, now)
+	cfg.State.Sign = cfg.Directory.Sign
+	c.state = groups.New(cfg.State, c.dir, now)
 	c.heal = newHeal(self.ID, rng, now)
 	c.dir.SetComponent(c.heal.Component())
 	c.next = c.deadline()

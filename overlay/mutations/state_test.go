@@ -87,7 +87,7 @@ var state = []mutation{
 	},
 	{
 		"R9", "entries of other nodes have no limit", "overlay/state/shared/store.go",
-		"!s.fits(old, &e, s.cfg.Bytes*5/4)", "false",
+		"!s.fits(old, &e, s.cfg.MergedBytes())", "false",
 		property("overlay/state/shared", "TestHostileEntriesBreakNothing"), "R9: ",
 	},
 	{
@@ -126,8 +126,13 @@ var state = []mutation{
 		test("overlay/sim", "TestEntriesOfAGroupAreNotAcceptedAmongThoseForAllNodes"), "R11: ",
 	},
 	{
+		"R12", "a second copy of a response completes the pull", "overlay/state/exchange.go",
+		`case m.Next != "":`, "case false:",
+		property("overlay/state", "TestANewNodeIsSyncingUntilItHasAllEntries"), "R12: ",
+	},
+	{
 		"R12", "a pull from another new node is enough", "overlay/state/sync.go",
-		" && !s.pull.partial", "",
+		" && !l.partial", "",
 		test("overlay/sim", "TestEntriesOfAGroupSurviveWhenAllItsNodesAreReplaced"), "R12: ",
 	},
 	{

@@ -201,3 +201,24 @@ func TestAChangeThatIsTooLargeForAnUpdateIsPulled(t *testing.T) {
 		t.Errorf("%d updates were sent although they were too large", n)
 	}
 }
+
+func TestTheGroupsOfANodeShareOneLimit(t *testing.T) {
+	cfg := LAN(1)
+	cfg.Groups = OverlappingGroups
+	cfg.Core.State.OwnerBytes, cfg.Core.State.TotalBytes, cfg.Core.State.Shared.Bytes = 100_000, 100_000, 100_000
+	n, value := New(cfg).Start(), strings.Repeat("x", 60_000)
+	for _, c := range []struct {
+		key  string
+		fits bool
+	}{{"k@a", true}, {"k@b", false}, {"k", true}} {
+		for _, in := range []protocol.Input{protocol.WriteState{Key: c.key, Value: value}, protocol.WriteShared{Key: c.key, Value: value}} {
+			written := slices.ContainsFunc(n.core.Step(n.clock(), in), func(o protocol.Output) bool {
+				w, ok := o.(protocol.StateWritten)
+				return ok && w.Err == ""
+			})
+			if written != c.fits {
+				t.Errorf("R5: %T of %s: written is %v", in, c.key, written)
+			}
+		}
+	}
+}

@@ -58,8 +58,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("state: update bytes is %d and chunk bytes %d; they must be greater than 0", c.UpdateBytes, c.ChunkBytes)
 	case c.OwnerBytes < largest || c.ChunkBytes+c.OwnerBytes > protocol.MaxFrame-frameSpare:
 		return fmt.Errorf("state: owner bytes is %d; choose at least %d, and with chunk bytes (%d) at most %d", c.OwnerBytes, largest, c.ChunkBytes, protocol.MaxFrame-frameSpare)
-	case c.TotalBytes < replicaBytes+largest:
-		return fmt.Errorf("state: total bytes is %d; choose at least %d", c.TotalBytes, replicaBytes+largest)
+	case c.TotalBytes < c.OwnerBytes:
+		return fmt.Errorf("state: total bytes is %d; choose at least owner bytes (%d)", c.TotalBytes, c.OwnerBytes)
 	}
 	return c.Shared.Validate()
 }

@@ -16,6 +16,15 @@ type link struct {
 	heard   bool   // it has sent one
 	differs bool   // it was different from the own one
 	wanted  bool   // pull from the peer if the digests still differ
+	partial bool   // the peer was syncing itself when it sent a response
+}
+
+// link returns the link with an ID, or nil.
+func (s *State) link(id protocol.LinkID) *link {
+	if i := slices.IndexFunc(s.links, func(l link) bool { return l.id == id }); i >= 0 {
+		return &s.links[i]
+	}
+	return nil
 }
 
 // pull is the pull that runs now, and what follows it.
@@ -24,7 +33,6 @@ type pull struct {
 	ends      time.Time       // when it has failed
 	turnEnds  time.Time       // when other peers have their turn, even if this one has more
 	after     string          // the last shared entry that the peer has sent
-	partial   bool            // the peer was syncing itself
 	spreadAt  time.Time       // when to inform the peers about what pulls have changed; zero: nothing
 	shared    bool            // pulls have changed shared entries since spreadAt was set
 	missing   bool            // an update is missing
@@ -106,11 +114,10 @@ func (s *State) spread(out *protocol.Out) {
 
 // compare decides whether to pull from a peer. While applications write, digests differ although nothing is missing.
 func (s *State) compare(now time.Time, id protocol.LinkID, m protocol.StateDigest, out *protocol.Out) {
-	i := slices.IndexFunc(s.links, func(l link) bool { return l.id == id })
-	if i < 0 {
+	l := s.link(id)
+	if l == nil {
 		return
 	}
-	l := &s.links[i]
 	differs := m.Digest != s.sum()
 	l.wanted = differs && (l.wanted || m.Changed || l.differs || !l.heard)
 	l.digest, l.heard, l.differs = m.Digest, true, differs
@@ -153,7 +160,7 @@ func (s *State) startPull(now time.Time, id protocol.LinkID, out *protocol.Out) 
 }
 
 func (s *State) endPull(now time.Time, out *protocol.Out) {
-	s.pull.link, s.pull.ends, s.pull.after, s.pull.partial = 0, time.Time{}, "", false
+	s.pull.link, s.pull.ends, s.pull.after = 0, time.Time{}, ""
 	s.pullNext(now, out)
 	s.reportSynced(out)
 }
@@ -234,20 +241,22 @@ func (s *State) receive(now time.Time, id protocol.LinkID, from peer.ID, m proto
 	if changed && s.pull.spreadAt.IsZero() {
 		s.pull.spreadAt = now.Add(spreadAfter)
 	}
-	s.pull.partial = s.pull.partial || id == s.pull.link && m.Syncing
+	if l := s.link(id); l != nil && m.Syncing {
+		l.partial = true
+	}
 	switch {
 	case id != s.pull.link: // late
 	case !now.Before(s.pull.turnEnds):
-		for i := range s.links {
-			l := &s.links[i]
-			l.wanted = l.wanted || l.id == id // if the digests still differ, it continues after the others
-		}
+		s.link(id).wanted = true // if the digests still differ, it continues after the others
 		s.endPull(now, out)
 	case m.Next != s.pull.after && m.Next != "":
 		s.pull.after = m.Next
 		s.startPull(now, id, out)
+	case m.Next != "": // the response to an earlier pull, which has ended early; the one to this pull follows
 	case m.More && changed:
 		s.startPull(now, id, out)
+	case m.More, now.Before(s.pull.notBefore): // entries are missing
+		s.endPull(now, out)
 	default:
 		s.completePull(now, out)
 	}

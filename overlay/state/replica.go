@@ -110,10 +110,14 @@ func (s *State) resize(r *replica, grows int) {
 
 // fits reports whether a replica can grow by some bytes. If necessary, it deletes replicas that will not be shown again.
 func (s *State) fits(r *replica, grows int) bool {
-	if s.bytes+grows > s.cfg.TotalBytes {
+	limit := s.cfg.TotalBytes
+	for _, other := range s.sharing {
+		limit -= other.bytes
+	}
+	if s.bytes+grows > limit {
 		s.forget(func(other *replica) bool { return other != r && s.hasEnded(other) })
 	}
-	return s.bytes+grows <= s.cfg.TotalBytes
+	return s.bytes+grows <= limit
 }
 
 // show shows or hides a replica if the status of its owner, or its incarnation, requires it.

@@ -29,6 +29,8 @@ type State struct {
 	digest    uint64             // of the visible replicas
 	strangers int                // see strangersMax
 
+	sharing []*State // see ShareLimits
+
 	own         *replica            // of this node's own entries; one of replicas
 	incarnation uint64              // of this node
 	unsent      map[string]struct{} // keys of own entries that have changed since the last update
@@ -67,6 +69,12 @@ func New(cfg Config, self peer.ID, incarnation uint64, members Members, now time
 	s.own.visible, s.own.checked = true, true
 	s.add(s.own)
 	return s
+}
+
+// ShareLimits makes the entries of two States count in the limits of both.
+func (s *State) ShareLimits(other *State) {
+	s.sharing, other.sharing = append(s.sharing, other), append(other.sharing, s)
+	s.shared.ShareLimit(other.shared)
 }
 
 // MemberChanged must be called when the status or the incarnation of another node has changed.

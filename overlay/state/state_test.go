@@ -294,6 +294,7 @@ func TestADamagedReplicaIsReplaced(t *testing.T) {
 	now := time.Unix(1_000_000, 0)
 	owner, other := New(Default(), idOf(1), 1, everyMemberIsAlive{}, now), New(Default(), idOf(2), 1, everyMemberIsAlive{}, now)
 	var out protocol.Out
+	other.NeighborUp(1, &out)
 	pull := func() (ignored []string) {
 		other.startPull(now, 1, &out)
 		owner.Receive(now, 1, idOf(2), out.List[len(out.List)-1].(protocol.Send).Msg, &out)
@@ -332,7 +333,7 @@ func TestInvalidConfigurationsAreRefused(t *testing.T) {
 		"digest every": func(c *Config) { c.DigestEvery = 0 },
 		"chunk bytes":  func(c *Config) { c.ChunkBytes = 0 },
 		"owner bytes":  func(c *Config) { c.OwnerBytes = protocol.MaxFrame },
-		"total bytes":  func(c *Config) { c.TotalBytes = protocol.MaxStateValue },
+		"total bytes":  func(c *Config) { c.TotalBytes = c.OwnerBytes - 1 },
 	} {
 		cfg := Default()
 		if change(&cfg); cfg.Validate() == nil || !strings.Contains(cfg.Validate().Error(), name) {

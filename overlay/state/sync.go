@@ -52,8 +52,10 @@ func (s *State) PullFromAll(now time.Time, out *protocol.Out) {
 // completePull ends a pull in which the peer has sent everything.
 func (s *State) completePull(now time.Time, out *protocol.Out) {
 	s.hasPulled = true
-	if s.IsSyncing() && !s.pull.partial {
+	l := s.link(s.pull.link)
+	if s.IsSyncing() && !l.partial {
 		s.confirmed = true
 	}
+	l.partial = false
 	s.endPull(now, out)
 }

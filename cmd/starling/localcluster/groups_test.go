@@ -2,6 +2,7 @@ package localcluster_test
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -58,15 +59,19 @@ func TestOnlyTheNodesOfAStateGroupHaveItsBuckets(t *testing.T) {
 	// They also survive a mistake in the configuration.
 	w.Node(1).Stop()
 	start(1, "shpo")
-	awaitFinding(w, w.Node(1), "groups that are not in state.groups: shop")
-	restore := "state restore " + filepath.Join(dir, "node-1", "entries.unused")
-	await(1, restore, 1, "bucket carts@shop was not restored")
+	kept := filepath.Join(dir, "node-1", "entries@shop")
+	await(1, "state restore "+kept, 1, "bucket carts@shop was not restored")
 	w.Node(1).Stop()
 	start(1, "shop")
-	await(1, restore, 0, "restored 1 of 1 keys")
+	await(1, "state get carts@shop ada", 0, "milk")
 
 	// A node that joins the group copies them.
 	w.Node(3).Stop()
 	start(3, "shop")
 	await(3, "state get carts@shop ada", 0, "milk")
+
+	w.Node(1).Stop()
+	if _, err := os.Stat(kept); err == nil {
+		t.Errorf("%s still exists after the node has saved all entries", kept)
+	}
 }

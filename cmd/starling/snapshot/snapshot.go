@@ -7,6 +7,11 @@
 // what was deleted meanwhile, see overlay/state/shared. Older files are kept under another name, and are not read. Only an operator can know
 // that all nodes were stopped, so that nothing was deleted. Then `starling state restore` writes the entries again.
 //
+// # Entries that the node does not keep
+//
+// A mistake in the configuration must not delete the last copy of an entry. The entries of a state group that the node has left move to a file of
+// their own, which it reads when it is in the group again. A file that does not fit into the memory is kept like an old one.
+//
 // # Errors
 //
 // The sidecar works without the file. Errors are in the log and in [Status], which `starling check` shows. The last complete file stays until
@@ -20,11 +25,9 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -54,6 +57,7 @@ type Config struct {
 	Folder  string   // empty: nothing is saved
 	Cluster string   // a file of another cluster is not read
 	Groups  []string // the state groups of the node
+	Bytes   int      // the size of the entries without a group that the node accepts, and that of the entries of all its groups
 	// ReadFor is the maximum age of a file that is read. It must not be longer than the time for which nodes remember deletions.
 	ReadFor time.Duration
 }
@@ -65,9 +69,12 @@ type Saver struct {
 	log    *slog.Logger
 	copied chan protocol.SharedCopied
 
-	saving  sync.Mutex // held while the file is written; guards digest and savedAt
+	readCommon, readGroups int // bytes of the entries that were read, see Config.Bytes
+
+	saving  sync.Mutex // held while the file is written; guards digest, savedAt and merged
 	digest  uint64     // of the entries in the file
 	savedAt time.Time
+	merged  []string // files of groups that were read, and are not needed after the next save
 
 	mu     sync.Mutex // guards status
 	status Status
@@ -86,22 +93,30 @@ func New(cfg Config, mesh Mesh, log *slog.Logger) *Saver {
 	s := &Saver{cfg: cfg, mesh: mesh, log: log, copied: make(chan protocol.SharedCopied, 1), status: Status{Folder: cfg.Folder}}
 	if cfg.Folder != "" {
 		s.removeParts()
-		s.read(time.Now())
+		s.read(s.path(), time.Now())
+		for _, group := range cfg.Groups {
+			if path := s.groupPath(group); s.read(path, time.Now()) {
+				s.merged = append(s.merged, path)
+			}
+		}
 	}
 	return s
 }
 
 func (s *Saver) path() string { return filepath.Join(s.cfg.Folder, fileName) }
 
-// read passes the entries in the file to the overlay, or renames the file if it cannot be used.
-func (s *Saver) read(now time.Time) {
-	saved, err := Read(s.path())
+// groupPath returns the path of the file for a group that the node has left.
+func (s *Saver) groupPath(group string) string { return s.path() + "@" + group }
+
+// read passes the entries in a file to the overlay, and reports whether it did. It renames a file that cannot be used.
+func (s *Saver) read(path string, now time.Time) bool {
+	saved, err := Read(path)
 	switch age := now.Sub(saved.At); {
 	case errors.Is(err, fs.ErrNotExist):
-		return
+		return false
 	case err != nil:
 	case len(saved.Entries) == 0:
-		return
+		return false
 	case saved.Cluster != s.cfg.Cluster:
 		err = fmt.Errorf("it belongs to the cluster %s", saved.Cluster)
 	case age < -futureMax:
@@ -109,40 +124,45 @@ func (s *Saver) read(now time.Time) {
 	case age > s.cfg.ReadFor:
 		err = fmt.Errorf("it was saved on %s, and after %v entries could return that were deleted since", saved.At.Format(time.RFC3339), s.cfg.ReadFor)
 	default:
-		s.mesh.Submit(protocol.MergeShared{Entries: saved.Entries})
-		s.log.Info("read the saved settings and counters", "path", s.path(), "saved", saved.At, "entries", len(saved.Entries))
-		s.keepOtherGroups(saved.At, saved.Entries)
-		return
+		if err = s.merge(saved.At, saved.Entries); err == nil {
+			s.log.Info("read the saved settings and counters", "path", path, "saved", saved.At, "entries", len(saved.Entries))
+			return true
+		}
 	}
 	s.status.Unused, s.status.Why = s.unusedPath(), err.Error()
-	if os.Rename(s.path(), s.status.Unused) != nil {
-		s.status.Unused = s.path()
+	if os.Rename(path, s.status.Unused) != nil {
+		s.status.Unused = path
 	}
 	s.log.Warn("did not read the saved settings and counters; if all nodes were stopped, restore them with starling state restore",
 		"path", s.status.Unused, "why", err)
+	return false
 }
 
-// keepOtherGroups writes the entries of groups that the node has left to another file. The next file will not have them, so a mistake in
-// state.groups would otherwise delete their last copy.
-func (s *Saver) keepOtherGroups(at time.Time, entries []protocol.SharedEntry) {
-	var others []*protocol.SharedEntry
-	groups := map[string]bool{}
+// merge passes saved entries to the overlay. It returns an error if the file must be kept, because the next one would lack some of them.
+func (s *Saver) merge(at time.Time, entries []protocol.SharedEntry) error {
+	others := map[string][]*protocol.SharedEntry{}
 	for i := range entries {
-		if group := protocol.GroupOfKey(entries[i].Key); group != "" && !slices.Contains(s.cfg.Groups, group) {
-			others, groups[group] = append(others, &entries[i]), true
+		switch group := protocol.GroupOfKey(entries[i].Key); {
+		case group == "":
+			s.readCommon += entries[i].Size()
+		case slices.Contains(s.cfg.Groups, group):
+			s.readGroups += entries[i].Size()
+		default:
+			others[group] = append(others[group], &entries[i])
 		}
 	}
-	if len(others) == 0 {
-		return
+	s.mesh.Submit(protocol.MergeShared{Entries: entries})
+	for group, list := range others {
+		path := s.groupPath(group)
+		if err := discovery.ReplaceFile(path, func(w io.Writer) error { return write(w, head{format, s.cfg.Cluster, at}, list) }); err != nil {
+			return fmt.Errorf("it has entries of the group %s, which is not in state.groups, and they cannot be saved separately: %w", group, err)
+		}
+		s.log.Warn("saved entries belong to a group that is not in state.groups; the sidecar reads them if you add the group again within three days", "group", group, "path", path)
 	}
-	path, names := s.unusedPath(), strings.Join(slices.Sorted(maps.Keys(groups)), ", ")
-	err := discovery.ReplaceFile(path, func(w io.Writer) error { return write(w, head{format, s.cfg.Cluster, at}, others) })
-	if err != nil && os.Rename(s.path(), path) != nil { // renaming also works on a full disk
-		path = s.path()
+	if max(s.readCommon, s.readGroups) > s.cfg.Bytes {
+		return errors.New("only some of its entries fit into the memory; raise the memory limit of the sidecar")
 	}
-	s.status.Unused, s.status.Why = path, "it has the entries of groups that are not in state.groups: "+names
-	s.log.Warn("did not read the saved entries of groups that are not in state.groups; if they are still needed, run starling state restore on a node of the group",
-		"path", path, "groups", names)
+	return nil
 }
 
 // unusedPath returns a path that does not exist. Earlier unused files must stay until an operator has looked at them.
@@ -158,7 +178,7 @@ func (s *Saver) unusedPath() string {
 
 // removeParts removes the incomplete files of processes that were killed. Another sidecar can use the same folder, and write one now.
 func (s *Saver) removeParts() {
-	parts, _ := filepath.Glob(s.path() + ".*.tmp") // the pattern is valid
+	parts, _ := filepath.Glob(s.path() + "[.@]*.tmp") // the pattern is valid
 	for _, part := range parts {
 		if info, err := os.Stat(part); err == nil && time.Since(info.ModTime()) > time.Hour {
 			_ = os.Remove(part) // if this fails, so does the next write, which reports it
@@ -204,6 +224,10 @@ func (s *Saver) Save(ctx context.Context) {
 	}
 	if err == nil {
 		s.digest, s.savedAt = all.Digest, now
+		for _, path := range s.merged {
+			_ = os.Remove(path) // to read it once more has no effect
+		}
+		s.merged = nil
 	}
 	s.report(err)
 }

@@ -37,7 +37,7 @@ func (m *mesh) Submit(in protocol.Input) {
 // start starts a node that uses a folder.
 func start(folder, cluster string, id byte) *mesh {
 	m := &mesh{Store: shared.New(shared.Default(), peer.ID{id})}
-	m.saver = New(Config{Folder: folder, Cluster: cluster, ReadFor: shared.Default().RememberFor}, m, slog.New(slog.DiscardHandler))
+	m.saver = New(Config{Folder: folder, Cluster: cluster, Bytes: shared.Default().Bytes, ReadFor: shared.Default().RememberFor}, m, slog.New(slog.DiscardHandler))
 	return m
 }
 
@@ -107,7 +107,7 @@ func TestAFileThatIsNotReadStaysUnderAnotherName(t *testing.T) {
 				if test.wait < 0 {
 					now = now.Add(test.wait)
 				}
-				m.saver.read(now)
+				m.saver.read(m.saver.path(), now)
 				st := m.saver.Status()
 				if m.Len() > 0 || st.Unused != path+".unused" || !strings.Contains(st.Why, test.why) {
 					t.Errorf("%d entries, %+v", m.Len(), st)
@@ -199,4 +199,21 @@ func FuzzAnyFileIsReadOrRejected(f *testing.F) {
 	}
 	f.Add(b.Bytes())
 	f.Fuzz(func(t *testing.T, b []byte) { _, _ = read(bytes.NewReader(b)) })
+}
+
+func TestAFileThatDoesNotFitIntoTheMemoryIsKept(t *testing.T) {
+	for _, key := range []string{"flags/large", "carts@shop/large"} {
+		folder := t.TempDir()
+		before := start(folder, "c", 1)
+		before.put(key, strings.Repeat("x", 10_000))
+		before.saver.Save(t.Context())
+
+		small := shared.Config{RememberFor: time.Hour, Bytes: 1000}
+		m := &mesh{Store: shared.New(small, peer.ID{2})}
+		m.saver = New(Config{Folder: folder, Cluster: "c", Groups: []string{"shop"}, Bytes: small.MergedBytes(), ReadFor: time.Hour}, m, slog.New(slog.DiscardHandler))
+		m.saver.Save(t.Context())
+		if kept, err := Read(m.saver.Status().Unused); err != nil || len(kept.Entries) != 1 {
+			t.Errorf("%s is lost: %v", key, err)
+		}
+	}
 }

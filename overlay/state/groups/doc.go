@@ -2,13 +2,14 @@
 // is a set of nodes with buckets that the other nodes do not have. The name of such a bucket ends with the group: "carts@shop". So nodes
 // cannot disagree about where a bucket belongs. A node names its groups in its tags, and keeps them until it ends.
 //
-// Each part is a [state.State], with the same promises and with its own limits. This package decides only where the messages of a
+// Each part is a [state.State], with the same promises. The groups of a node share one set of limits: with a fixed share for each, a node that
+// joins one more group could not keep the entries that it has. This package decides only where the messages of a
 // group go. It is a state machine without I/O, clock and locks.
 //
 // # Promises
 //
 //   - R11: A node outside of a group receives no message of this group, and shows none of its entries.
-//   - R12: A new node is synced only when it has the entries of its groups, if a living node has them. It waits for at most a minute.
+//   - R12: A new node is synced only when it has the entries of its groups, if a living, synced node has them. It waits for at most a minute.
 //
 // A group is no protection against other members, because each one can name any group in its tags.
 //

@@ -38,13 +38,17 @@ type States struct {
 	inner   protocol.Out // outputs of a group that are not routed yet
 }
 
-// New returns the common part, and one part for each state group in the tags of this node. It panics if a configuration is invalid.
-func New(common, ofGroup state.Config, members Members, now time.Time) *States {
+// New returns the common part, and one part for each state group in the tags of this node. It panics if the configuration is invalid.
+func New(cfg state.Config, members Members, now time.Time) *States {
 	self := members.Self()
-	s := &States{Common: state.New(common, self.ID, self.Incarnation, members, now), members: members}
+	s := &States{Common: state.New(cfg, self.ID, self.Incarnation, members, now), members: members}
 	for _, name := range protocol.StateGroups(self.Tags) {
-		ofGroup.Group = name
-		s.groups = append(s.groups, &group{State: state.New(ofGroup, self.ID, self.Incarnation, members, now), name: name, self: self.ID})
+		cfg.Group = name
+		part := state.New(cfg, self.ID, self.Incarnation, members, now)
+		for _, g := range s.groups {
+			part.ShareLimits(g.State)
+		}
+		s.groups = append(s.groups, &group{State: part, name: name, self: self.ID})
 	}
 	return s
 }

@@ -28,6 +28,9 @@ func (c *Config) Validate() error {
 	return nil
 }
 
+// MergedBytes returns the limit for deletions, and for the entries of other nodes.
+func (c *Config) MergedBytes() int { return c.Bytes * 5 / 4 }
+
 // skew is the maximum difference between the clocks of two nodes.
 func (c *Config) skew() time.Duration { return c.RememberFor / 24 }
 

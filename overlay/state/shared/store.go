@@ -24,6 +24,8 @@ type Store struct {
 	added   map[uint32]int // bytes that the writes of each user of this machine have added
 	changes []*entry       // that applications have not seen yet
 
+	sharing []*Store // see ShareLimit
+
 	expiry deadline.Queue[string]             // of keys
 	timers map[string]*deadline.Timer[string] // in expiry, by key
 
@@ -43,6 +45,20 @@ func New(cfg Config, self peer.ID) *Store {
 		panic(err.Error())
 	}
 	return &Store{cfg: cfg, self: self, timers: map[string]*deadline.Timer[string]{}, added: map[uint32]int{}}
+}
+
+// ShareLimit makes the entries of two Stores count in the limits of both.
+func (s *Store) ShareLimit(other *Store) {
+	s.sharing, other.sharing = append(s.sharing, other), append(other.sharing, s)
+}
+
+// used returns the bytes that count in the limit.
+func (s *Store) used() int {
+	bytes := s.bytes
+	for _, other := range s.sharing {
+		bytes += other.bytes
+	}
+	return bytes
 }
 
 // stampOf returns a time as a hybrid logical clock.
@@ -219,14 +235,14 @@ func (s *Store) replace(e *entry, w *protocol.WriteShared, stamp uint64) {
 // limit returns the limit for a write. A deletion needs memory too, and must be possible when the memory is full.
 func (s *Store) limit(op protocol.SharedOp) int {
 	if op == protocol.SharedDelete || op == protocol.SharedRemove {
-		return s.cfg.Bytes * 5 / 4
+		return s.cfg.MergedBytes()
 	}
 	return s.cfg.Bytes
 }
 
 func (s *Store) fits(old, e *entry, limit int) bool {
 	grows := growth(old, e)
-	return grows <= 0 || s.bytes+grows <= limit
+	return grows <= 0 || s.used()+grows <= limit
 }
 
 // growth returns how many bytes more an entry needs than the old one, which can be nil.
@@ -245,7 +261,10 @@ func (s *Store) leavesRoom(old, e *entry, w *protocol.WriteShared) bool {
 		limit += limit / 8
 	}
 	grows, own := growth(old, e), min(s.added[w.User], s.bytes)
-	return grows <= 0 || own+grows <= (limit-(s.bytes-own))*7/8
+	for _, other := range s.sharing {
+		own += min(other.added[w.User], other.bytes)
+	}
+	return grows <= 0 || own+grows <= (limit-(s.used()-own))*7/8
 }
 
 // Update returns what other nodes need to know about a write of this node. From the counts, it has only the one that this node has changed
@@ -289,7 +308,7 @@ func (s *Store) Merge(now time.Time, in *protocol.SharedEntry) (changed bool, wh
 	if len(e.Counts) > protocol.MaxSharedCounts {
 		return false, WhyMalformed // memory would not help
 	}
-	if !s.fits(old, &e, s.cfg.Bytes*5/4) {
+	if !s.fits(old, &e, s.cfg.MergedBytes()) {
 		return false, WhyFull
 	}
 	return s.set(old, e), ""

@@ -1,0 +1,65 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+type noMembers struct{}
+
+func (noMembers) Member(peer.ID) *protocol.Member { return nil }
+
+// A copy needs many responses. Meanwhile pulls end and begin again, so responses to earlier ones arrive at any time.
+func TestANewNodeIsSyncingUntilItHasAllEntries(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		const entries = 12
+		now, cfg, out := time.Unix(1_700_000_000, 0), Default(), &protocol.Out{}
+		cfg.Group, cfg.ChunkBytes = "shop", 1000
+		old := New(cfg, peer.ID{1}, 1, noMembers{}, now)
+		for i := range entries {
+			old.WriteShared(now, &protocol.WriteShared{Key: fmt.Sprint("carts@shop/", i)}, &protocol.Out{})
+		}
+		old.Confirmed(out)
+		fits := rapid.Bool().Draw(t, "fits")
+		if !fits {
+			cfg.Shared.Bytes = 2000
+		}
+		fresh := New(cfg, peer.ID{2}, 1, noMembers{}, now)
+		fresh.NeighborUp(1, out)
+		deliver := func(i int) {
+			send, _ := out.List[i].(protocol.Send)
+			out.List = slices.Delete(out.List, i, i+1)
+			switch m := send.Msg.(type) {
+			case protocol.StatePull:
+				old.Receive(now, 1, fresh.self, m, out)
+			case protocol.StateReplicas:
+				fresh.Receive(now, 1, old.self, m, out)
+			default:
+			}
+			if has := fresh.Stats().Entries; !fresh.IsSyncing() && has < entries {
+				t.Fatalf("R12: the node is synced with %d of %d entries", has, entries)
+			}
+		}
+		for range 40 {
+			if len(out.List) == 0 || rapid.IntRange(0, 5).Draw(t, "interrupt") == 5 {
+				fresh.EndPull(now, 1, out)
+				fresh.PullFromAll(now, out)
+			} else {
+				deliver(rapid.IntRange(0, len(out.List)-1).Draw(t, "message"))
+			}
+		}
+		for len(out.List) > 0 {
+			deliver(0)
+		}
+		if fits && fresh.IsSyncing() {
+			t.Fatal("the copy does not end")
+		}
+	})
+}
