@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -46,10 +47,40 @@ const lastMax = 8192
 // reports what it missed, also if the origin sends nothing more. From the number of repeats, the peer knows the minimum age of the last
 // broadcast. The origin itself will still repeat a recent one.
 func (t *Tree) Returned(now time.Time, link protocol.LinkID, out *protocol.Out) {
-	n, left := t.neighbor(link), lastMax
-	if n == nil {
-		return
+	if n := t.neighbor(link); n != nil {
+		t.sendLasts(now, n, time.Time{}, out)
 	}
+}
+
+// formerPeer is a peer whose link has ended.
+type formerPeer struct {
+	id  peer.ID
+	met time.Time
+}
+
+// formerMax is the number of former peers that a node remembers.
+const formerMax = 32
+
+func (t *Tree) remember(n *neighbor) {
+	if len(t.former) == formerMax {
+		t.former = slices.Delete(t.former, 0, 1)
+	}
+	t.former = append(t.former, formerPeer{n.peer, n.met})
+}
+
+// reconnected sends last sequence numbers to a former peer. Under overload, links can break for many seconds although no node is declared
+// down. Broadcasts from before its first link are left out, because they can be older than the peer.
+func (t *Tree) reconnected(now time.Time, n *neighbor, out *protocol.Out) {
+	if i := slices.IndexFunc(t.former, func(f formerPeer) bool { return f.id == n.peer }); i >= 0 {
+		n.met = t.former[i].met
+		t.former = slices.Delete(t.former, i, i+1)
+		t.sendLasts(now, n, n.met, out)
+	}
+}
+
+// sendLasts sends the last number of each sequence that had a broadcast since a time.
+func (t *Tree) sendLasts(now time.Time, n *neighbor, from time.Time, out *protocol.Out) {
+	left := lastMax
 	send := func(k key, seq uint64, since time.Time) {
 		repeat := uint8(0)
 		for _, after := range t.cfg.LastAfter {
@@ -57,9 +88,10 @@ func (t *Tree) Returned(now time.Time, link protocol.LinkID, out *protocol.Out) 
 				repeat++
 			}
 		}
-		if repeat > 0 && seq > 0 && left > 0 && !isCompared(k.stream) && k.origin != n.peer {
+		exists := isValid(protocol.Range{Origin: k.origin, From: seq, To: seq}) // not the number before the first one of a series
+		if repeat > 0 && !since.Before(from) && exists && left > 0 && !isCompared(k.stream) && k.origin != n.peer {
 			left--
-			out.Add(protocol.Send{Link: link, Msg: protocol.Last{ID: protocol.MsgID{Origin: k.origin, Stream: k.stream, Seq: seq}, Repeat: repeat}})
+			out.Add(protocol.Send{Link: n.link, Msg: protocol.Last{ID: protocol.MsgID{Origin: k.origin, Stream: k.stream, Seq: seq}, Repeat: repeat}})
 		}
 	}
 	for i := range t.streams {

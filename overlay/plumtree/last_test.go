@@ -32,3 +32,57 @@ func TestLastNumbersOfAPeerHideNoBroadcastOnItsWay(t *testing.T) {
 		t.Errorf("the broadcast was not delivered: %v", out.List)
 	}
 }
+
+// The link is down while the origin repeats its last sequence number. An overloaded peer is not declared down for that. Afterwards it lacks
+// more broadcasts than it can request, or they are not in the cache any more.
+func TestAPeerThatConnectsAgainLearnsWhatItMissed(t *testing.T) {
+	for _, downFor := range []time.Duration{10 * time.Second, 40 * time.Second} {
+		const sent = 100
+		cfg, now := Default(), begin
+		cfg.MissingMax = 64
+		trees, outs, accounted := [2]*Tree{New(nodeID(1), cfg), New(nodeID(2), cfg)}, [2]protocol.Out{}, uint64(0)
+		run := func(link protocol.LinkID, d time.Duration) { // link 0: not connected
+			for end := now.Add(d); now.Before(end); now = now.Add(10 * time.Millisecond) {
+				for i, tree := range trees {
+					tree.Wake(now, &outs[i])
+					for _, o := range outs[i].List {
+						switch o := o.(type) {
+						case protocol.Send:
+							trees[1-i].Receive(now, link, tree.self, o.Msg, &outs[1-i])
+						case protocol.Gap:
+							accounted += o.Count
+						case protocol.DeliverBody:
+							if !o.Local {
+								accounted++
+							}
+						default:
+						}
+					}
+					outs[i].List = nil
+				}
+			}
+		}
+		connectFor := func(link protocol.LinkID, d time.Duration) {
+			for i, tree := range trees {
+				tree.NeighborUp(now, link, trees[1-i].self, &outs[i])
+			}
+			run(link, d)
+			for i, tree := range trees {
+				tree.NeighborDown(now, link, &outs[i])
+			}
+		}
+		trees[0].Publish(now, 1, protocol.CastBody{Method: "older than the peer"}, &outs[0])
+		run(0, time.Minute)
+		connectFor(1, 10*time.Second)
+		trees[0].Publish(now, 2, protocol.CastBody{Method: "t"}, &outs[0]) // the peer counts from the first broadcast that it knows
+		connectFor(2, time.Second)
+		for range sent - 1 {
+			trees[0].Publish(now, 2, protocol.CastBody{Method: "t"}, &outs[0])
+		}
+		run(0, downFor)
+		connectFor(3, time.Minute)
+		if accounted != sent {
+			t.Errorf("P4: after %v without a link, %d of %d broadcasts were delivered or reported as missed", downFor, accounted, sent)
+		}
+	}
+}

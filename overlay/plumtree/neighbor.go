@@ -12,7 +12,8 @@ import (
 type neighbor struct {
 	link protocol.LinkID
 	peer peer.ID
-	lazy uint32 // bit i is set if the link is lazy for stream i; so each link is eager or lazy (P1)
+	met  time.Time // when its first link came up, as far as this node remembers
+	lazy uint32    // bit i is set if the link is lazy for stream i; so each link is eager or lazy (P1)
 
 	announce   []*cached // for the next IHave
 	announceAt time.Time // when it is sent; zero: nothing to announce
@@ -72,7 +73,8 @@ func (t *Tree) NeighborUp(now time.Time, link protocol.LinkID, id peer.ID, out *
 	if t.firstUp.IsZero() {
 		t.firstUp = now
 	}
-	t.neighbors = append(t.neighbors, &neighbor{link: link, peer: id})
+	n := &neighbor{link: link, peer: id, met: now}
+	t.neighbors = append(t.neighbors, n)
 	t.cache.expire(now.Add(-t.cfg.CacheFor))
 	var recent []numbered
 	for _, e := range t.cache.queue {
@@ -83,6 +85,7 @@ func (t *Tree) NeighborUp(now time.Time, link protocol.LinkID, id peer.ID, out *
 	ranges(recent, func(stream uint8, list []protocol.Range) {
 		out.Add(protocol.Send{Link: link, Msg: protocol.IHave{Stream: stream, Ranges: list}})
 	})
+	t.reconnected(now, n, out)
 }
 
 // NeighborDown is called when a link has left the active view. Broadcasts that were requested over it are
@@ -91,6 +94,7 @@ func (t *Tree) NeighborDown(now time.Time, link protocol.LinkID, out *protocol.O
 	if t.neighbor(link) == nil {
 		return
 	}
+	t.remember(t.neighbor(link))
 	t.neighbors = slices.DeleteFunc(t.neighbors, func(n *neighbor) bool { return n.link == link })
 	t.cache.forgetLink(link)
 	for _, w := range t.sortedWindows(func(w *window) bool { return len(w.missing) > 0 }) {

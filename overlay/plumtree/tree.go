@@ -34,8 +34,9 @@ const (
 type Tree struct {
 	self      peer.ID
 	cfg       Config
-	neighbors []*neighbor // in the order in which their links came up
-	firstUp   time.Time   // when the first link came up
+	neighbors []*neighbor  // in the order in which their links came up
+	former    []formerPeer // the last ones, the oldest first
+	firstUp   time.Time    // when the first link came up
 	streams   [protocol.Streams]stream
 	cache     cache
 
