@@ -61,6 +61,7 @@ func coreConfig(c config.Config) core.Config {
 	o := core.Default()
 	o.Drain = c.ShutdownTimeout
 	o.DialTimeout, o.Views.DialTimeout = c.Tuning.DialTimeout, c.Tuning.DialTimeout
+	o.Views.RequestTimeout = max(o.Views.RequestTimeout, c.Tuning.DialTimeout/2) // where connections are slow, responses are too
 	o.Views.Active, o.Views.Floor, o.Views.Passive = c.Tuning.Peers, c.Tuning.Peers-1, 6*c.Tuning.Peers
 	dir := &o.Directory
 	for _, d := range []*time.Duration{

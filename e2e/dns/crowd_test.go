@@ -50,7 +50,8 @@ func TestManyNodesThatStartTogetherWithOneNameFormOneCluster(t *testing.T) {
 		}
 		set.Listen = nodeIP(i) + ":" + podPort
 		set.Sources = fmt.Sprintf("[{kind: dns, names: [pods.%s], port: %s, nameservers: [%q]}]", origin, podPort, s.addr)
-		set.ExtraYAML = clustertest.HTTP
+		// A hundred nodes share each core. With the default timeouts, a slow machine cancels and repeats handshakes without end.
+		set.ExtraYAML = clustertest.HTTP + "\ntuning: {dial_timeout: 30s, handshake_timeout: 30s, detection_factor: 10}\n"
 		last = time.Now()
 	}})
 	before, began := readListenDrops(t), time.Now()

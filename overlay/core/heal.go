@@ -35,6 +35,8 @@ type heal struct {
 	rng   *rand.Rand
 	start time.Time
 
+	timeout time.Duration // of a probe; at least probeTimeout
+
 	beacons   peer.Map[time.Time] // the last beacon of each origin
 	beaconAt  time.Time           // when this node sends its next beacon, unless it receives one of a lower ID
 	component peer.ID             // zero: unknown
@@ -69,7 +71,7 @@ type healWants struct {
 }
 
 func newHeal(self peer.ID, rng *rand.Rand, now time.Time) *heal {
-	h := &heal{self: self, rng: rng, start: now, size: 1, stale: true, tickAt: now.Add(time.Second)}
+	h := &heal{self: self, rng: rng, start: now, timeout: probeTimeout, size: 1, stale: true, tickAt: now.Add(time.Second)}
 	h.beaconAt = now.Add(beaconEvery + h.upTo(beaconEvery)) // random, because the first beacon stops those of higher IDs
 	return h
 }
@@ -170,7 +172,7 @@ func (h *heal) dial(t *target, out *protocol.Out) {
 	h.seq++
 	p := probe{tag: protocol.DialTag(protocol.OwnerHeal, h.seq), key: t.key}
 	h.probes = append(h.probes, p)
-	out.Add(protocol.Dial{Tag: p.tag, Owner: protocol.OwnerHeal, Kind: protocol.LinkProbe, Addrs: t.addrs, Timeout: probeTimeout})
+	out.Add(protocol.Dial{Tag: p.tag, Owner: protocol.OwnerHeal, Kind: protocol.LinkProbe, Addrs: t.addrs, Timeout: h.timeout})
 }
 
 func (h *heal) findProbe(tag uint64) int {
@@ -182,7 +184,7 @@ func (h *heal) findProbe(tag uint64) int {
 // LinkUp is called when the connection of a probe is open. It asks the node for its component.
 func (h *heal) LinkUp(now time.Time, up protocol.LinkUp, out *protocol.Out) {
 	p := &h.probes[h.findProbe(up.Tag)]
-	p.link, p.until = up.Link, now.Add(probeTimeout)
+	p.link, p.until = up.Link, now.Add(h.timeout)
 	out.Add(protocol.Send{Link: up.Link, Msg: protocol.Ping{
 		Seq: h.seq, Sent: now.Sub(h.start), Component: h.component, Size: uint32(h.size),
 	}})

@@ -283,3 +283,13 @@ func TestAClusterMakesAtMostTenProbesPerSecond(t *testing.T) {
 		}
 	}
 }
+
+func TestProbesUseALongDialTimeout(t *testing.T) {
+	cfg := Default()
+	cfg.DialTimeout = 10 * time.Second
+	var out protocol.Out
+	New(cfg, protocol.Entry{ID: peer.ID{1}, Name: "a"}, rand.New(rand.NewPCG(1, 1)), time.Unix(1000, 0)).heal.dial(&target{}, &out)
+	if got := out.List[0].(protocol.Dial).Timeout; got != cfg.DialTimeout {
+		t.Errorf("the timeout is %v, so a partition of a slow network would never end", got)
+	}
+}
