@@ -105,7 +105,7 @@ chart-test: ## render the Helm chart and validate it against the Kubernetes type
 
 e2e: ## test with real networks, name servers and a Kubernetes cluster (32 minutes; as root; installs what is missing)
 	failed=0; \
-	(cd e2e && go test -p 1 -count=1 -timeout 15m -v ./...) || failed=1; \
+	(cd e2e && go test -p 1 -count=1 -timeout 30m -v ./...) || failed=1; \
 	(cd e2e/kube && go test -p 1 -count=1 -timeout 30m -v . ./cluster) || failed=1; \
 	exit $$failed
 

@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"path/filepath"
+	"runtime"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -77,9 +80,15 @@ func (s *sidecar) start() {
 	s.t.Cleanup(s.stop)
 }
 
+// dial connects to a socket. Like a blocking connect, it waits while the queue of the listener is full.
 func dial(ctx context.Context, socket string) (net.Conn, error) {
 	var d net.Dialer
-	return d.DialContext(ctx, "unix", socket)
+	for {
+		if c, err := d.DialContext(ctx, "unix", socket); !errors.Is(err, syscall.EAGAIN) {
+			return c, err
+		}
+		runtime.Gosched()
+	}
 }
 
 // post sends a request to RpcService as curl does, and returns the response.

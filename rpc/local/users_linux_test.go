@@ -2,13 +2,11 @@ package local
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -79,10 +77,6 @@ var others = map[string]func(*sidecar) string{
 		closed := make(chan string, 1)
 		for n := 1; ; n++ {
 			c, err := dial(s.t.Context(), s.socket)
-			for errors.Is(err, syscall.EAGAIN) { // the sidecar is slower
-				runtime.Gosched()
-				c, err = dial(s.t.Context(), s.socket)
-			}
 			if err != nil {
 				return err.Error()
 			}
