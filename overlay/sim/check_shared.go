@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -17,12 +18,19 @@ const (
 // sharedState is what the applications of a node see.
 type sharedState struct {
 	entries map[string]protocol.SharedEntry
-	gone    map[string]bool  // values that the node has shown, and does not show any more
-	added   map[string]int64 // to the counter of each group, by this node
+	gone    map[versionID]bool // versions that the node has shown, and does not show any more
+	added   map[string]int64   // to the counter of each group, by this node
+}
+
+// versionID identifies a write. Its value does not, because a paused node can get several writes with the same value.
+type versionID struct {
+	key    string
+	writer peer.ID
+	stamp  uint64
 }
 
 func newSharedState() sharedState {
-	return sharedState{entries: map[string]protocol.SharedEntry{}, gone: map[string]bool{}, added: map[string]int64{}}
+	return sharedState{entries: map[string]protocol.SharedEntry{}, gone: map[versionID]bool{}, added: map[string]int64{}}
 }
 
 // WriteShared changes a shared entry that all nodes have.
@@ -48,14 +56,16 @@ func (n *Node) WriteSharedIn(group string, op protocol.SharedOp) {
 func (n *Node) sharedChanged(o protocol.SharedChanged) {
 	for _, e := range o.Entries {
 		n.mayShow(e.Key)
-		shown := map[string]bool{}
+		shown := map[versionID]bool{}
 		for _, v := range e.Versions {
-			if shown[v.Value] = true; n.shared.gone[v.Value] && !n.world.lied {
-				n.world.Fail("R7: %v shows the value %q again", n, v.Value)
+			id := versionID{e.Key, v.Writer, v.Stamp}
+			if shown[id] = true; n.shared.gone[id] && !n.world.lied {
+				n.world.Fail("R7: %v shows the value %q of %s again", n, v.Value, e.Key)
 			}
 		}
 		for _, v := range n.shared.entries[e.Key].Versions {
-			n.shared.gone[v.Value] = !shown[v.Value]
+			id := versionID{e.Key, v.Writer, v.Stamp}
+			n.shared.gone[id] = !shown[id]
 		}
 		n.shared.entries[e.Key] = *e
 	}

@@ -38,3 +38,23 @@ func TestCallsUseALinkThatStalledWhenItWasOpened(t *testing.T) {
 		}
 	})
 }
+
+// The check of R7 recognized a write by its value. A paused node gets several writes with the same value, so the check reported that a replaced
+// setting had returned when it saw the value of another key (seed 18 of TestSwarm).
+func TestEqualValuesOfTwoKeysAreDifferentWrites(t *testing.T) {
+	w := startSettled(t, 1, 3)
+	a, b := w.Nodes[0], w.Nodes[1]
+	w.Pause(a)
+	a.WriteShared(protocol.SharedPut)
+	a.WriteShared(protocol.SharedMerge)
+	w.Resume(a)
+	w.Run(time.Second)
+	b.WriteShared(protocol.SharedPut)
+	w.Run(time.Second)
+	b.give(protocol.WriteShared{Op: protocol.SharedMerge, Key: siblings, Value: "another sibling", Seen: []protocol.SharedReplaced{}})
+	w.Run(time.Second)
+	mustBeValid(t, w)
+	if got := a.shared.entries[siblings].Versions; len(got) != 2 {
+		t.Errorf("the siblings are %+v, want two", got)
+	}
+}
