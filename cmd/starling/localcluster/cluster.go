@@ -22,10 +22,11 @@ import (
 type Cluster struct {
 	Options
 
-	dir     string
-	cluster string
-	nodes   []*Node
-	spawn   *spawner
+	dir      string
+	cluster  string
+	nodes    []*Node
+	replaced []string // node IDs of the sidecars that Restart has replaced
+	spawn    *spawner
 }
 
 // Options configure a cluster.
@@ -172,7 +173,14 @@ func (f *Cluster) Restart(ctx context.Context, b *Node) error {
 	if b.sidecar.gone.Err() == nil {
 		return fmt.Errorf("the sidecar of %s is already running", b.Name)
 	}
+	f.replaced = append(f.replaced, b.id)
 	return errors.Join(f.StartSidecar(b), b.connect(ctx), f.tellContacts())
+}
+
+// IsServing reports whether a member is alive and serves the method of the example application. A sidecar that Restart has replaced does
+// not count, although other nodes list it as alive until they notice its end.
+func (f *Cluster) IsServing(m client.Member) bool {
+	return m.Status == "alive" && slices.Contains(m.Handlers, EchoMethod) && !slices.Contains(f.replaced, m.NodeID)
 }
 
 // StartApp starts the application of a node, also after KillApp. It does nothing if the cluster runs without applications.
@@ -218,7 +226,7 @@ func (f *Cluster) AwaitAll(ctx context.Context, alive int, except ...*Node) erro
 	var wg sync.WaitGroup
 	for i, b := range f.nodes {
 		if b.client != nil && !slices.Contains(except, b) {
-			wg.Go(func() { failed[i] = b.awaitServing(ctx, alive) })
+			wg.Go(func() { failed[i] = f.awaitServing(ctx, b, alive) })
 		}
 	}
 	wg.Wait()
@@ -226,12 +234,12 @@ func (f *Cluster) AwaitAll(ctx context.Context, alive int, except ...*Node) erro
 }
 
 // awaitServing waits until one node knows all members and their methods.
-func (b *Node) awaitServing(ctx context.Context, alive int) error {
+func (f *Cluster) awaitServing(ctx context.Context, b *Node, alive int) error {
 	for {
-		members, err := b.client.Members(ctx, client.Serving(EchoMethod))
+		members, err := b.client.Members(ctx)
 		serving := 0
 		for _, m := range members {
-			if m.Status == "alive" {
+			if f.IsServing(m) {
 				serving++
 			}
 		}

@@ -19,6 +19,7 @@ type Node struct {
 	Name string
 
 	dir     string
+	id      string // node ID of the current sidecar
 	address string // address for connections from other sidecars
 	sidecar *process
 	app     *process
@@ -36,7 +37,7 @@ func (b *Node) AdminSocket() string { return filepath.Join(b.dir, b.Name, "admin
 // Client returns a connection of this program to the sidecar.
 func (b *Node) Client() *client.Client { return b.client }
 
-// connect waits for the socket of the sidecar, and reads the address that the kernel has selected.
+// connect waits for the socket of the sidecar, and reads its node ID and the address that the kernel has selected.
 func (b *Node) connect(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -60,6 +61,7 @@ func (b *Node) connect(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w%s", b.Name, err, b.lastWords())
 	}
+	b.id = status.GetSelf().GetNodeId()
 	if addresses := status.GetSelf().GetAddresses(); len(addresses) > 0 {
 		b.address = addresses[0]
 	}

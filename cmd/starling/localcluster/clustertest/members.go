@@ -17,7 +17,7 @@ func (w *Cluster) Complete(members int, except ...*localcluster.Node) error {
 	_, err := w.directories(func(b *localcluster.Node, list []client.Member) error {
 		good := 0
 		for _, m := range list {
-			if m.Status == "alive" && slices.Contains(m.Handlers, localcluster.EchoMethod) {
+			if w.IsServing(m) {
 				good++
 			}
 		}
