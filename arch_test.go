@@ -112,7 +112,7 @@ var ours = map[string][]string{
 	"cmd/starling/config":                   {"rpc/fields", "discovery", "overlay", "overlay/keys", "overlay/protocol", "rpc", "rpc/permit", "strategies/*"},
 	"cmd/starling/term":                     {},
 	"cmd/starling/child":                    {"cmd/starling/term"},
-	"cmd/starling/lead":                     {"cmd/starling/child", "cmd/starling/commands", "rpc/starling/v1"},
+	"cmd/starling/lead":                     {"cmd/starling/child", "cmd/starling/commands", "cmd/starling/term", "rpc/starling/v1"},
 	"cmd/starling/inject":                   {"cmd/starling/term"},
 	"cmd/starling/inject/injecttest":        {},
 	"cmd/starling/health":                   {},

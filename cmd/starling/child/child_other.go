@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// EndsWithUs returns nil, because this system has no such attribute.
-func EndsWithUs() *syscall.SysProcAttr { return nil }
+// EndsWithUs returns empty attributes, because this system cannot end a child with its parent.
+func EndsWithUs() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
 
 // ReapOrphans does nothing.
 func ReapOrphans(context.Context) {}

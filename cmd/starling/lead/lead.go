@@ -3,10 +3,9 @@ package lead
 
 import (
 	"context"
-	"fmt"
+	"os"
 	"os/exec"
 	"runtime"
-	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
@@ -14,11 +13,9 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/child"
 	"github.com/starlingmesh/starling/cmd/starling/commands"
+	"github.com/starlingmesh/starling/cmd/starling/term"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
-
-// stopTime is how long a command may take to end after this node has lost the role.
-const stopTime = 10 * time.Second
 
 // Command is `starling lead`.
 func Command() *cobra.Command {
@@ -32,13 +29,14 @@ a second later.
 COMMAND should run all the time. When it ends, "starling lead" gives the role back and returns its exit
 code, and the next node runs COMMAND. So a nightly job would run once on each node.
 
-Each side of a partition has a leader. With --majority, only the larger side has one. If COMMAND takes longer
-than a second to end after this node has lost the role, another node may already run it. So COMMAND must be able to
-run twice. If it must not, use a lock of etcd or a Lease of Kubernetes.
+Each side of a partition has a leader. With --majority, the leader on the smaller side stops when it notices the
+partition. The larger side can have a new leader some seconds before that. Another node may also run COMMAND
+already if it takes longer than a second to end. So COMMAND must be able to run twice. If it must not, use a lock
+of etcd or a Lease of Kubernetes.
 
-If this node loses the role, or if its sidecar stops or does not respond for three seconds, COMMAND gets SIGTERM,
-and SIGKILL 10 seconds later. Then "starling lead" waits for the role again. "starling state leaders" shows
-which node leads.`,
+If this node loses the role, or if its sidecar stops or does not respond for three seconds, COMMAND and the
+processes that it has started get SIGTERM, and SIGKILL 10 seconds later. Then "starling lead" waits for the role
+again. COMMAND cannot read from a terminal. "starling state leaders" shows which node leads.`,
 		Example: "  starling lead exporter -- ./export-metrics\n  starling lead --majority cleanup -- sh -c 'while sleep 60; do ./clean; done'",
 		Args:    cobra.MinimumNArgs(2),
 	}
@@ -70,8 +68,8 @@ which node leads.`,
 		}()
 		runtime.LockOSThread() // the kernel signals the command when the thread that started it ends
 		defer runtime.UnlockOSThread()
-		l := leader{command: c, args: args[1:]}
-		if ended, err := l.run(leading); ended {
+		child.ReapOrphans(context.WithoutCancel(ctx)) // a job has not ended while one of its processes is a zombie
+		if ended, err := lead(leading, func() *exec.Cmd { return process(c, args[1:]) }); ended {
 			return err
 		}
 		return <-failed
@@ -79,62 +77,48 @@ which node leads.`,
 	return c
 }
 
-// leader runs a command while this node leads.
-type leader struct {
-	command *cobra.Command
-	args    []string
-	process *exec.Cmd  // nil: does not run
-	ended   chan error // receives the result of the process
+// process returns the command with the input and output of c.
+func process(c *cobra.Command, args []string) *exec.Cmd {
+	p := exec.Command(args[0], args[1:]...) //nolint:noctx // it is ended by signals
+	p.Stdin, p.Stdout, p.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
+	if f, ok := p.Stdin.(*os.File); ok && term.IsTerminal(f) {
+		p.Stdin = nil // the kernel suspends a process group in the background that reads from a terminal
+	}
+	return p
 }
 
-// run starts and stops the command until it ends by itself, or until the channel is closed. The channel has the time for which this node
+// lead starts and stops a command until it ends by itself, or until the channel is closed. The channel has the time for which this node
 // leads unless there is another value, or 0 if it does not lead.
-func (l *leader) run(leading <-chan time.Duration) (ended bool, err error) {
+func lead(leading <-chan time.Duration, command func() *exec.Cmd) (ended bool, err error) {
+	var running *job // nil: none
+	var exited <-chan struct{}
 	var expired <-chan time.Time
+	stop := func() {
+		if running != nil {
+			running.stop()
+		}
+		running, exited = nil, nil
+	}
+	defer stop()
 	for {
 		select {
 		case valid, open := <-leading:
-			if !open || valid == 0 {
-				l.stop()
-			}
-			if !open {
-				return false, nil
-			}
 			expired = time.After(valid)
-			if valid > 0 && l.process == nil {
-				if err := l.start(); err != nil {
+			switch {
+			case !open:
+				return false, nil
+			case valid == 0:
+				stop()
+			case running == nil:
+				if running, err = startJob(command()); err != nil {
 					return true, err
 				}
+				exited = running.ended
 			}
 		case <-expired: // the sidecar hangs, and another node may lead soon
-			l.stop()
-		case err := <-l.ended:
-			return true, child.ExitOf(err)
+			stop()
+		case <-exited:
+			return true, child.ExitOf(running.err)
 		}
 	}
-}
-
-func (l *leader) start() error {
-	p := exec.Command(l.args[0], l.args[1:]...) //nolint:noctx // it is ended by signals
-	p.Stdin, p.Stdout, p.Stderr = l.command.InOrStdin(), l.command.OutOrStdout(), l.command.ErrOrStderr()
-	p.SysProcAttr = child.EndsWithUs()
-	if err := p.Start(); err != nil {
-		return fmt.Errorf("start %s: %w", p.Path, err)
-	}
-	ended := make(chan error, 1)
-	l.process, l.ended = p, ended
-	go func() { ended <- p.Wait() }()
-	return nil
-}
-
-func (l *leader) stop() {
-	if l.process == nil {
-		return
-	}
-	p := l.process.Process
-	_ = p.Signal(syscall.SIGTERM) // an error means that it has ended
-	kill := time.AfterFunc(stopTime, func() { _ = p.Kill() })
-	<-l.ended //nolint:errcheck // a signal has ended it
-	kill.Stop()
-	l.process, l.ended = nil, nil
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -126,6 +127,49 @@ func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
 		t.Fatal(err)
 	}
 	want("leads\nstops\nleads\n")
+}
+
+// A shell does not pass signals on. Its children would continue the work while another node leads.
+func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
+	if _, err := exec.LookPath("pgrep"); err != nil {
+		t.Skip("needs pgrep, from the package procps")
+	}
+	for name, end := range map[string]func(sidecar *localcluster.Node, lead, shell int) error{
+		"the sidecar is killed":       func(b *localcluster.Node, _, _ int) error { b.Kill(); return nil },
+		"starling lead is terminated": func(_ *localcluster.Node, lead, _ int) error { return syscall.Kill(lead, syscall.SIGTERM) },
+		"starling lead is killed":     func(_ *localcluster.Node, lead, _ int) error { return syscall.Kill(lead, syscall.SIGKILL) },
+		"the shell is killed":         func(_ *localcluster.Node, _, shell int) error { return syscall.Kill(shell, syscall.SIGKILL) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := clustertest.Start(t, localcluster.Options{Nodes: 1, NoApps: true})
+			c := exec.CommandContext(t.Context(), clustertest.Binary(), "lead", "cleanup", "--socket", w.Node(1).Socket(), "--",
+				"sh", "-c", `(trap 'echo stops; exit' TERM; sleep 60 & echo $$; wait; echo continued); true`)
+			out, in, err := os.Pipe()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer out.Close()
+			c.Stdout = in
+			if err := errors.Join(c.Start(), in.Close()); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = c.Wait() }) // t.Context has ended
+			var shell int
+			var last string
+			if _, err := fmt.Fscanln(out, &shell); err != nil {
+				t.Fatal(err)
+			}
+			w.Await("the guard has joined the process group", time.Second, func() error {
+				return exec.CommandContext(t.Context(), "pgrep", "-g", strconv.Itoa(shell), "-f", "read -r line").Run()
+			})
+			if err := end(w.Node(1), c.Process.Pid, shell); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := fmt.Fscanln(out, &last); last != "stops" {
+				t.Errorf("the child of the shell got no SIGTERM: %q, %v", last, err)
+			}
+		})
+	}
 }
 
 func leads(out *lines, b *localcluster.Node) error {
