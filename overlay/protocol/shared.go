@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"math"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -75,6 +76,30 @@ func (e *SharedEntry) Size() int {
 		size += expiryBytes
 	}
 	return size
+}
+
+// SumOf returns the sum of counts. If it does not fit into an int64, SumOf returns the nearest number that does, and false. That can happen although each
+// node refuses such an addition, because nodes add at the same time.
+func SumOf(counts []SharedCount) (sum int64, exact bool) {
+	wraps := 0
+	for i := range counts {
+		n := counts[i].Sum
+		switch next := sum + n; {
+		case n > 0 && next < sum:
+			wraps++
+		case n < 0 && next > sum:
+			wraps--
+		}
+		sum += n
+	}
+	switch {
+	case wraps > 0:
+		return math.MaxInt64, false
+	case wraps < 0:
+		return math.MinInt64, false
+	default:
+		return sum, true
+	}
 }
 
 // CounterEnds returns when the counter expires, or 0 if it does not.

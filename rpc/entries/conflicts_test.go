@@ -50,6 +50,11 @@ func TestConflictsNameTheKeysThatBothSidesOfAPartitionChanged(t *testing.T) {
 		both("flags", "gone", "lww", "on", protocol.WriteShared{Op: protocol.SharedDelete})
 		both("flags", "equal", "lww", "on", protocol.WriteShared{Value: "text/plain; charset=utf-8\x00on"})
 		both("carts", "42", "siblings", "milk", protocol.WriteShared{Value: "\x00bread", Op: protocol.SharedMerge})
+		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "carts", Key: "local", Value: text("milk")}, "")
+		read := list(t, s, "carts").GetEntries()[2].GetContext()
+		for _, value := range []string{"tea", "eggs"} { // two applications on this side
+			putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "carts", Key: "local", Value: text(value), Context: read}, "")
+		}
 		if _, out := conflictsOf(t, s, ""); out.GetPartition() != nil {
 			t.Errorf("the partition has not ended: %v", out.GetPartition())
 		}
@@ -63,7 +68,8 @@ func TestConflictsNameTheKeysThatBothSidesOfAPartitionChanged(t *testing.T) {
 		both("flags", "later", "lww", "1", protocol.WriteShared{Value: "\x002"})
 
 		got, out := conflictsOf(t, s, "")
-		want(t, got, "carts/42 siblings true b=bread a=milk", "flags/before lww false b=2 a=1", "flags/dark lww true b=off a=on", "flags/gone lww true b= a=on", "flags/later lww false b=2 a=1")
+		want(t, got, "carts/42 siblings true b=bread a=milk", "carts/local siblings false a=eggs a=tea",
+			"flags/before lww false b=2 a=1", "flags/dark lww true b=off a=on", "flags/gone lww true b= a=on", "flags/later lww false b=2 a=1")
 		if p := out.GetPartition(); !p.GetFrom().AsTime().Equal(from) || !p.GetUntil().AsTime().Equal(until) || strings.Join(p.GetNodes(), " ") != "b" {
 			t.Errorf("%v; want b from %v until %v", p, from, until)
 		}

@@ -29,8 +29,8 @@ const (
 func encode(mediaType string, data []byte) string { return mediaType + "\x00" + string(data) }
 
 // newEntries returns the entries of an item, and the values that have lost.
-func newEntries(roster *protocol.Roster, it *state.Item) (entries, lost []*starlingv1.Entry) {
-	known := contextOf(it.Seen)
+func newEntries(roster *protocol.Roster, bucket string, it *state.Item) (entries, lost []*starlingv1.Entry) {
+	known := contextOf(state.FullKey(bucket, it.Key), it.Seen)
 	for _, e := range it.Entries {
 		entries = append(entries, newEntry(roster, it.Key, known, e))
 	}
@@ -113,7 +113,7 @@ func (s *Service) ListEntries(ctx context.Context, r *starlingv1.ListEntriesRequ
 	memory.HandOver(ctx, b, taken)
 	out, roster := &starlingv1.ListEntriesResponse{Policy: string(s.store.Policy(r.GetBucket()))}, s.mesh.Roster()
 	for i := range items {
-		entries, lost := newEntries(roster, &items[i])
+		entries, lost := newEntries(roster, r.GetBucket(), &items[i])
 		out.Entries, out.Lost = append(out.Entries, entries...), append(out.Lost, lost...)
 	}
 	return out, nil
@@ -132,11 +132,11 @@ func (s *Service) revision(p state.Position) string {
 	return fmt.Sprintf("%s%d-%d", s.process, p.Revision, p.Since)
 }
 
-func (s *Service) newChanges(got *state.Changes) *starlingv1.WatchEntriesResponse {
+func (s *Service) newChanges(bucket string, got *state.Changes) *starlingv1.WatchEntriesResponse {
 	out, roster := &starlingv1.WatchEntriesResponse{Revision: s.revision(got.Next), Reset_: got.Reset, More: got.More}, s.mesh.Roster()
 	for i := range got.Items {
 		c := &starlingv1.KeyChange{Key: got.Items[i].Key}
-		c.Entries, c.Lost = newEntries(roster, &got.Items[i])
+		c.Entries, c.Lost = newEntries(roster, bucket, &got.Items[i])
 		out.Changes = append(out.Changes, c)
 	}
 	return out
@@ -169,7 +169,7 @@ func (s *Service) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRe
 					return context.Cause(ctx)
 				}
 			}
-			sent := send(s.newChanges(&got))
+			sent := send(s.newChanges(r.GetBucket(), &got))
 			b.Give(taken)
 			if sent != nil {
 				return sent
@@ -212,7 +212,7 @@ func (s *Service) AwaitEntries(ctx context.Context, r *starlingv1.AwaitEntriesRe
 				return nil, err
 			}
 			memory.HandOver(ctx, b, taken)
-			return s.newChanges(&got), nil
+			return s.newChanges(r.GetBucket(), &got), nil
 		}
 		select {
 		case <-changed:

@@ -1,6 +1,7 @@
 package entries
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -12,6 +13,7 @@ import (
 	"github.com/starlingmesh/starling/memory"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rendezvous"
 	"github.com/starlingmesh/starling/rpc/errcode"
 	"github.com/starlingmesh/starling/rpc/fields"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -21,14 +23,14 @@ import (
 // keepSharedMax is the maximum time after which an entry that belongs to no node expires.
 const keepSharedMax = 10 * 365 * 24 * time.Hour
 
-// policy returns the policy of a bucket for a write. An application can name the policy that it expects.
-func (s *Service) policy(bucket string, expected state.Policy) (state.Policy, *errcode.Error) {
+// policy returns the policy for a write to a key. An application can name the policy that it expects.
+func (s *Service) policy(bucket, key string, expected state.Policy) (state.Policy, *errcode.Error) {
 	switch expected {
 	case "", state.Owned, state.LWW, state.Siblings, state.Counter:
 	default:
-		return "", errcode.Errorf(errcode.BadRequest, "policy %.40q does not exist; use owned, lww or siblings, or AddToEntry for a counter", string(expected))
+		return "", errcode.Errorf(errcode.BadRequest, "policy %.40q does not exist; use owned, lww or siblings", string(expected))
 	}
-	switch present := s.store.Policy(bucket); {
+	switch present := s.store.PolicyOf(bucket, key, expected); {
 	case present == "" || expected == "" || expected == present:
 		return cmp.Or(present, expected, state.LWW), nil
 	default:
@@ -45,17 +47,17 @@ func (s *Service) putShared(ctx context.Context, policy state.Policy, in protoco
 	w := protocol.WriteShared{Key: in.Key, Value: in.Value, Keep: keep}
 	switch {
 	case policy == state.Counter:
-		return errcode.Errorf(errcode.BadRequest, "the entries of bucket %.40q are counters; use AddToEntry", r.GetBucket())
+		return errcode.Errorf(errcode.BadRequest, "the key %.40q has the policy counter, so you cannot write a value to it; add a number instead", r.GetKey())
 	case policy == state.LWW && r.GetContext() != "":
 		return errcode.Errorf(errcode.BadRequest, "context is only for the policy siblings; with the policy lww, a new value replaces all others")
 	case policy == state.Siblings:
-		seen, err := parseContext(r.GetContext())
+		seen, err := parseContext(in.Key, r.GetContext())
 		if err != nil {
 			return err
 		}
 		if present := s.store.Get(r.GetBucket(), r.GetKey()); len(present.Entries) > 0 && r.GetContext() == "" {
-			if n := len(present.Entries); n > 1 || present.Entries[0].Value != in.Value {
-				return errcode.Errorf(errcode.BadRequest, "the key %.40q has %d values; read them with ListEntries, and write the new value with the context of one of these entries", r.GetKey(), n)
+			if len(present.Entries) > 1 || present.Entries[0].Value != in.Value {
+				return errcode.Errorf(errcode.BadRequest, "the key %.40q exists and has the policy siblings; list its entries, and write the new value with their context", r.GetKey())
 			}
 			seen = present.Seen // the same value again: nothing can get lost
 		}
@@ -70,7 +72,7 @@ func (s *Service) AddToEntry(ctx context.Context, r *starlingv1.AddToEntryReques
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.policy(r.GetBucket(), state.Counter); err != nil {
+	if _, err := s.policy(r.GetBucket(), r.GetKey(), state.Counter); err != nil {
 		return nil, err
 	}
 	keep, err := fields.Duration("keep", r.GetKeep(), 0, keepSharedMax)
@@ -103,12 +105,22 @@ func (s *Service) submitShared(in protocol.WriteShared, uid uint32, done func(*e
 	return err
 }
 
-// seenBytes is the size of one element of a context.
-const seenBytes = peer.IDLen + 16
+// A context has a hash of its key, and then one element for each writer. With another key, it would replace values that the application has not read.
+const (
+	keyHashBytes = 4
+	seenBytes    = peer.IDLen + 16
+)
 
-// contextOf returns what an application has read, as text.
-func contextOf(seen []protocol.SharedReplaced) string {
-	var b []byte
+func keyHash(full string) []byte {
+	return binary.BigEndian.AppendUint32(nil, uint32(rendezvous.Rank(full)))
+}
+
+// contextOf returns what an application has read of a key in the overlay, as text.
+func contextOf(full string, seen []protocol.SharedReplaced) string {
+	if len(seen) == 0 {
+		return ""
+	}
+	b := keyHash(full)
 	for _, r := range seen {
 		b = append(b, r.Writer[:]...)
 		b = binary.BigEndian.AppendUint64(b, r.Stamp)
@@ -118,10 +130,17 @@ func contextOf(seen []protocol.SharedReplaced) string {
 }
 
 // parseContext returns an empty list, and not nil, if the application has read nothing.
-func parseContext(text string) ([]protocol.SharedReplaced, *errcode.Error) {
+func parseContext(full, text string) ([]protocol.SharedReplaced, *errcode.Error) {
+	if text == "" {
+		return []protocol.SharedReplaced{}, nil
+	}
 	b, err := base64.RawURLEncoding.DecodeString(text)
-	if err != nil || len(b)%seenBytes != 0 || len(b) > seenBytes*(protocol.MaxSharedVersions+protocol.MaxSharedReplaced) {
+	if err != nil || len(b)%seenBytes != keyHashBytes || len(b)/seenBytes > protocol.MaxSharedVersions+protocol.MaxSharedReplaced {
 		return nil, errcode.Errorf(errcode.BadRequest, "context is invalid; copy it from an entry")
+	}
+	b, isOfKey := bytes.CutPrefix(b, keyHash(full))
+	if !isOfKey {
+		return nil, errcode.Errorf(errcode.BadRequest, "context belongs to another key; copy it from an entry of %.80q", full)
 	}
 	seen := make([]protocol.SharedReplaced, 0, len(b)/seenBytes)
 	for ; len(b) > 0; b = b[seenBytes:] {

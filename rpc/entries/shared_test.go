@@ -1,7 +1,9 @@
 package entries
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -71,7 +73,7 @@ func TestAnApplicationMergesSiblings(t *testing.T) {
 			t.Fatal(both)
 		}
 		merged := &starlingv1.PutEntryRequest{Bucket: "carts", Key: "42", Value: text("milk, bread")}
-		putInto(t, s, merged, "has 2 values; read them")
+		putInto(t, s, merged, "list its entries")
 		merged.Context = "x"
 		putInto(t, s, merged, "context is invalid")
 		merged.Context = both[0].GetContext()
@@ -132,7 +134,7 @@ func TestAnAdditionWinsOverARemovalAtTheSameTime(t *testing.T) {
 	withEntries(t, func(t *testing.T, s *Service) {
 		element := &starlingv1.PutEntryRequest{Bucket: "members", Key: "ada", Value: text("in"), Policy: "siblings"}
 		putInto(t, s, element, "")
-		seen, _ := parseContext(list(t, s, "members").GetEntries()[0].GetContext())
+		seen, _ := parseContext("members/ada", list(t, s, "members").GetEntries()[0].GetContext())
 		b := shared.New(shared.Default(), rpctest.ID(2))
 		b.Write(time.Now(), &protocol.WriteShared{Key: "members/ada", Op: protocol.SharedRemove, Seen: seen})
 		putInto(t, s, element, "") // node a adds it again before it receives the removal
@@ -157,11 +159,13 @@ func TestTwoNodesAddTheSameElement(t *testing.T) {
 			t.Errorf("then it has %v", got)
 		}
 		element.Value = text("out")
-		putInto(t, s, element, "with the context of one of these entries")
+		putInto(t, s, element, "with their context")
 	})
 }
 
-func TestAnExpiredValueIsNotAConflict(t *testing.T) {
+// The value of key a that has lost expires, and is no conflict any more. The value of key b that has won expires, so the key is gone. Its other
+// value had no expiry, and its writer must be able to learn that it has lost.
+func TestOnlyAValueThatHasNotExpiredIsReportedAsLost(t *testing.T) {
 	withEntries(t, func(t *testing.T, s *Service) {
 		expect := func(conflicts, lost int, entries ...string) {
 			t.Helper()
@@ -179,7 +183,9 @@ func TestAnExpiredValueIsNotAConflict(t *testing.T) {
 		concurrent(s, protocol.WriteShared{Key: "flags/b", Value: "\x00off", Keep: time.Hour})
 		expect(2, 2, "b a off", "b b off")
 		time.Sleep(time.Hour)
-		expect(0, 0, "b a off")
+		expect(1, 1, "b a off")
+		lines, _ := conflictsOf(t, s, "flags")
+		want(t, lines, "flags/b lww false b= a=on")
 	})
 }
 
@@ -191,12 +197,92 @@ func TestABucketHasOnePolicy(t *testing.T) {
 		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "online", Key: "b", Value: text("1"), Policy: "lww"}, "have the policy owned, not lww")
 		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "flags", Key: "b", Value: text("1"), Keep: "-1s"}, "keep is -1s; it must be greater than 0")
 		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "x", Key: "b", Value: text("1"), Policy: "LWW"}, "does not exist")
-		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "x", Key: "b", Value: text("1"), Policy: "counter"}, "use AddToEntry")
+		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "x", Key: "b", Value: text("1"), Policy: "counter"}, "add a number instead")
 		if err := s.NewHolder(0).Put("flags", "b", text("1"), nil); err == nil || !strings.Contains(err.Error(), "have the policy lww, not owned") {
 			t.Error(err)
 		}
 		if _, err := s.AddToEntry(t.Context(), &starlingv1.AddToEntryRequest{Bucket: "flags", Key: "a"}); err == nil {
 			t.Error("added to a value")
+		}
+	})
+}
+
+// Both sides of a partition have written the first entries of a bucket.
+func TestEachKeyKeepsItsPolicyInABucketWithSeveral(t *testing.T) {
+	withEntries(t, func(t *testing.T, s *Service) {
+		h := s.NewHolder(0)
+		must := func(err *errcode.Error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		ignore := func(*errcode.Error) {}
+		must(h.Put("mixed", "owned", text("1"), ignore))
+		concurrent(s, protocol.WriteShared{Key: "mixed/counter", Op: protocol.SharedAdd, Add: 1})
+		concurrent(s, protocol.WriteShared{Key: "mixed/lww", Value: "\x001"})
+		concurrent(s, protocol.WriteShared{Key: "mixed/siblings", Op: protocol.SharedMerge, Value: "\x001"})
+
+		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "mixed", Key: "counter", Value: text("50")}, "add a number instead")
+		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "mixed", Key: "siblings", Value: text("2")}, "with their context")
+		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "mixed", Key: "lww", Value: text("2")}, "")
+		must(h.Put("mixed", "owned", text("2"), ignore))
+		for _, key := range []string{"counter", "new"} {
+			if _, err := s.AddToEntry(t.Context(), &starlingv1.AddToEntryRequest{Bucket: "mixed", Key: key, Add: 1}); err != nil {
+				t.Errorf("add to %s: %v", key, err)
+			}
+		}
+		want(t, keysOf(t, s, "mixed"), " counter 2", "a lww 2", " new 1", "a owned 2", "b siblings 1")
+		for _, key := range []string{"counter", "new", "owned", "siblings"} {
+			must(h.Delete("mixed", key, ignore))
+		}
+		want(t, keysOf(t, s, "mixed"), "a lww 2")
+	})
+}
+
+func TestTheContextOfAnotherKeyReplacesNothing(t *testing.T) {
+	withEntries(t, func(t *testing.T, s *Service) {
+		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "carts", Key: "a", Value: text("milk"), Policy: "siblings"}, "")
+		time.Sleep(time.Second)
+		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "carts", Key: "b", Value: text("bread")}, "")
+		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "lists", Key: "a", Value: text("eggs"), Policy: "siblings"}, "")
+		for _, other := range []*starlingv1.Entry{list(t, s, "carts").GetEntries()[1], list(t, s, "lists").GetEntries()[0]} {
+			putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "carts", Key: "a", Value: text("tea"), Context: other.GetContext()}, "belongs to another key")
+		}
+		want(t, keysOf(t, s, "carts"), "a a milk", "a b bread")
+	})
+}
+
+func TestACounterStopsAtItsLimitInsteadOfChangingItsSign(t *testing.T) {
+	for _, limit := range []int64{math.MaxInt64, math.MinInt64} {
+		withEntries(t, func(t *testing.T, s *Service) {
+			add := func(n int64) (int64, error) {
+				out, err := s.AddToEntry(t.Context(), &starlingv1.AddToEntryRequest{Bucket: "sums", Key: "a", Add: n})
+				return out.GetSum(), err
+			}
+			step := int64(cmp.Compare(limit, 0))
+			if _, err := add(step); err != nil {
+				t.Fatal(err)
+			}
+			concurrent(s, protocol.WriteShared{Key: "sums/a", Op: protocol.SharedAdd, Add: limit})
+			want(t, keysOf(t, s, "sums"), fmt.Sprint(" a ", limit))
+			if sum, err := add(step); err == nil {
+				t.Errorf("an addition beyond %d returned %d", limit, sum)
+			}
+			if sum, err := add(-3 * step); err != nil || sum != limit-2*step {
+				t.Errorf("an addition toward 0 returned %d, %v; want %d", sum, err, limit-2*step)
+			}
+		})
+	}
+}
+
+func TestAValueThatIsNamedJSONMustBeJSON(t *testing.T) {
+	withEntries(t, func(t *testing.T, s *Service) {
+		for value, refused := range map[string]string{"{bad": "is not valid JSON", "false": ""} {
+			json := text(value)
+			json.ContentType = "application/json"
+			putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "flags", Key: "a", Value: json}, refused)
 		}
 	})
 }

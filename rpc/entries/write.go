@@ -2,6 +2,7 @@ package entries
 
 import (
 	"context"
+	"encoding/json"
 	"time"
 
 	"github.com/starlingmesh/starling/memory"
@@ -48,7 +49,7 @@ func (h *Holder) Put(bucket, key string, value *starlingv1.Payload, done func(*e
 	if err != nil {
 		return err
 	}
-	if _, err := h.svc.policy(bucket, state.Owned); err != nil {
+	if _, err := h.svc.policy(bucket, key, state.Owned); err != nil {
 		return err
 	}
 	return h.svc.submit(in, h, time.Time{}, done)
@@ -82,6 +83,9 @@ func (s *Service) checkPut(uid uint32, bucket, key string, value *starlingv1.Pay
 	if len(in.Value) > protocol.MaxStateValue {
 		return in, errcode.Errorf(errcode.BadRequest, "value has %d bytes with its content type; the maximum is %d", len(in.Value), protocol.MaxStateValue)
 	}
+	if mediaType == "application/json" && !json.Valid(data) { // each reader would get an error
+		return in, errcode.Errorf(errcode.BadRequest, "value has the content type application/json, but is not valid JSON")
+	}
 	return in, nil
 }
 
@@ -104,7 +108,13 @@ func (s *Service) delete(h *Holder, bucket, key string, done func(*errcode.Error
 	if err != nil {
 		return err
 	}
-	switch s.store.Policy(bucket) {
+	policy := s.store.PolicyOf(bucket, key, "")
+	s.mu.Lock()
+	if s.held.entries[full] != nil { // even if another node has written a shared entry with this key
+		policy = state.Owned
+	}
+	s.mu.Unlock()
+	switch policy {
 	case state.LWW:
 		return s.submitShared(protocol.WriteShared{Key: full, Op: protocol.SharedDelete}, h.uid, done)
 	case state.Siblings, state.Counter:
@@ -237,7 +247,7 @@ func (s *Service) PutEntry(ctx context.Context, r *starlingv1.PutEntryRequest) (
 	if err != nil {
 		return nil, err
 	}
-	policy, err := s.policy(r.GetBucket(), state.Policy(r.GetPolicy()))
+	policy, err := s.policy(r.GetBucket(), r.GetKey(), state.Policy(r.GetPolicy()))
 	if err != nil {
 		return nil, err
 	}

@@ -50,13 +50,18 @@ func (p *Partition) changed(e *protocol.SharedEntry) bool {
 	if p.Until.IsZero() {
 		return false
 	}
-	during := 0
+	var writer peer.ID
 	for i := range e.Versions {
-		if at := e.Versions[i].Written(); at.After(p.From.Add(-clocksDiffer)) && at.Before(p.Until.Add(clocksDiffer)) {
-			during++
+		v := &e.Versions[i]
+		if at := v.Written(); !at.After(p.From.Add(-clocksDiffer)) || !at.Before(p.Until.Add(clocksDiffer)) {
+			continue
 		}
+		if !writer.IsZero() && v.Writer != writer { // two applications on one node can write siblings too
+			return true
+		}
+		writer = v.Writer
 	}
-	return during > 1
+	return false
 }
 
 // Conflict is a key with different values, because nodes have written it without having received the value of the other.

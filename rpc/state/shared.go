@@ -36,10 +36,7 @@ func policyOf(e *protocol.SharedEntry) Policy {
 func (it *Item) showShared(e *protocol.SharedEntry) {
 	policy := policyOf(e)
 	if policy == Counter {
-		sum := int64(0)
-		for _, c := range e.Counts {
-			sum += c.Sum
-		}
+		sum, _ := protocol.SumOf(e.Counts)
 		it.Entries = append(it.Entries, Entry{Value: "application/json\x00" + strconv.FormatInt(sum, 10), Expires: milliseconds(e.CounterEnds())})
 		return
 	}
@@ -71,17 +68,18 @@ func (it *Item) add(e Entry) {
 	}
 }
 
-// withoutExpired returns an entry without expired values. If the value that had won has expired, the others have lost before, so there is nothing
-// to report.
+// withoutExpired returns an entry without expired values. If the value that had won has expired, it stays as a deletion while another value has
+// lost against it. Otherwise that value would disappear without a report.
 func withoutExpired(e *protocol.SharedEntry) *protocol.SharedEntry {
 	expired := func(v protocol.SharedVersion) bool { return v.Deleted && v.Expires > 0 }
 	if !slices.ContainsFunc(e.Versions, expired) {
 		return e
 	}
 	shown := *e
+	winner, losers := e.Versions[:1], slices.DeleteFunc(slices.Clone(e.Versions[1:]), expired)
 	shown.Versions = nil
-	if !expired(e.Versions[0]) {
-		shown.Versions = slices.DeleteFunc(slices.Clone(e.Versions), expired)
+	if !expired(winner[0]) || len(losers) > 0 {
+		shown.Versions = slices.Concat(winner, losers)
 	}
 	return &shown
 }
@@ -110,6 +108,24 @@ func (s *Store) Policy(bucket string) Policy {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.policy(bucket)
+}
+
+// PolicyOf returns the policy for a write to a key, or an empty string if the bucket has no entries.
+//
+// A bucket has keys with different policies if two nodes wrote to it while it was empty on both, as in a partition. Then each key keeps its
+// policy, and a new key can have any of them. wanted selects one; it can be empty.
+func (s *Store) PolicyOf(bucket, key string, wanted Policy) Policy {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	it := s.items[FullKey(bucket, key)]
+	switch {
+	case it != nil && it.policy() != "":
+		return it.policy()
+	case s.policies[policyCount{bucket, wanted}] > 0:
+		return wanted
+	default:
+		return s.policy(bucket)
+	}
 }
 
 func (s *Store) policy(bucket string) Policy {

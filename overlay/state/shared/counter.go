@@ -3,6 +3,8 @@ package shared
 import (
 	"cmp"
 	"slices"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // joinCounts returns the last state of each count in two copies. Only its writer changes a count. Each node of a large cluster can count, so this
@@ -51,13 +53,12 @@ func tidyCounts(all []count, cleared, idle uint64) []count {
 		return all
 	}
 	var sum count
-	for _, c := range all {
-		if isOld(c) || c.Writer.IsZero() {
-			sum.Sum += c.Sum
-			sum.Started = max(sum.Started, c.Changed+1)
-			sum.Expires = max(sum.Expires, c.Expires)
-		}
+	parts := without(all, func(c count) bool { return !isOld(c) && !c.Writer.IsZero() })
+	for _, c := range parts {
+		sum.Started = max(sum.Started, c.Changed+1)
+		sum.Expires = max(sum.Expires, c.Expires)
 	}
+	sum.Sum, _ = protocol.SumOf(parts)
 	sum.Changed = sum.Started
 	rest := without(all, func(c count) bool { return isOld(c) || c.Writer.IsZero() })
 	return slices.Concat([]count{sum}, rest) // the zero ID is the lowest

@@ -188,6 +188,9 @@ func (s *Store) Write(now time.Time, w *protocol.WriteShared) (refused string) {
 		if e.Counts, ok = add(e.Counts, count{Writer: s.self, Started: stamp, Changed: stamp, Sum: w.Add, Expires: stampAfter(stamp, w.Keep)}, since); !ok {
 			return RefusedSum
 		}
+		if sum, exact := protocol.SumOf(e.Counts); !exact && (sum > 0) == (w.Add > 0) { // an addition toward the range is allowed
+			return RefusedSum
+		}
 	} else {
 		s.replace(&e, w, stamp)
 	}
