@@ -119,7 +119,7 @@ func statePut() *cobra.Command {
 	c.Long = c.Short + "." + commands.PayloadHelp
 	socket, payload := commands.SocketFlag(c), commands.PayloadFlag(c)
 	r := &starlingv1.PutEntryRequest{}
-	term.DurationFlag(c, &r.Keep, "keep", "60s", "how long the entry exists unless it is written again; with the policies lww and siblings, the default is forever")
+	term.DurationFlag(c, &r.Keep, "keep", "", "how long the entry exists unless it is written again (default: 60s with the policy owned, otherwise forever)")
 	c.Flags().StringVar(&r.Policy, "policy", "", "`policy` of the bucket: owned, lww or siblings (default: that of its entries, or lww)")
 	c.Flags().StringVar(&r.Context, "context", "", "with the policy siblings: the `context` from \"starling state list --output json\"; the new value replaces the values that you have seen")
 	hold := c.Flags().Bool("hold", false, "keep the entry until this command ends, also if the sidecar restarts")
@@ -133,9 +133,6 @@ func statePut() *cobra.Command {
 			return commands.Follow(ctx, *socket, func(api commands.API) (*connect.ServerStreamForClient[starlingv1.HoldEntryResponse], error) {
 				return api.HoldEntry(ctx, &starlingv1.HoldEntryRequest{Bucket: r.GetBucket(), Key: r.GetKey(), Value: r.GetValue()})
 			}, func(*starlingv1.HoldEntryResponse) (bool, error) { return true, nil }, func() {})
-		}
-		if !c.Flags().Changed("keep") {
-			r.Keep = "" // the default depends on the policy
 		}
 		api, err := commands.Find(ctx, *socket)
 		if err != nil {
@@ -158,6 +155,12 @@ func stateAdd() *cobra.Command {
 	c.Example = "  starling state add visits 2026-12-24\n  starling state add visits 2026-12-24 -- -5   # subtract\n  starling state add visits 2026-12-24 --keep 720h"
 	r := &starlingv1.AddToEntryRequest{Add: 1}
 	term.DurationFlag(c, &r.Keep, "keep", "", "how long the counter exists after the last addition with this flag (default: forever)")
+	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
+		if strings.HasPrefix(err.Error(), "unknown shorthand flag") {
+			return fmt.Errorf("%w; to subtract, write -- before the negative number", err)
+		}
+		return err
+	})
 	return commands.Ask(c, func(ctx context.Context, api commands.API, args []string) (_ *starlingv1.AddToEntryResponse, err error) {
 		r.Bucket, r.Key = args[0], args[1]
 		if len(args) > 2 {
@@ -277,7 +280,11 @@ func printChanges(w io.Writer, r *starlingv1.WatchEntriesResponse) {
 			fmt.Fprintf(w, "%s was deleted\n", term.Visible(ch.GetKey()))
 		}
 		for _, e := range ch.GetEntries() {
-			fmt.Fprintf(w, "%s is %s on %s\n", term.Visible(e.GetKey()), term.Visible(string(e.GetValue().GetData())), e.GetNode())
+			where := "" // a counter has no node, and the writer of a setting may have left the cluster
+			if e.GetNode() != "" {
+				where = " on " + e.GetNode()
+			}
+			fmt.Fprintf(w, "%s is %s%s\n", term.Visible(e.GetKey()), term.Visible(string(e.GetValue().GetData())), where)
 		}
 	}
 }

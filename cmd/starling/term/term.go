@@ -146,7 +146,7 @@ type duration string
 
 func (d *duration) Set(text string) error {
 	if parsed, err := time.ParseDuration(text); err != nil || parsed <= 0 {
-		return errors.New("must be a duration greater than zero, such as 500ms or 5s")
+		return errors.New("must be a duration greater than zero, such as 500ms or 5s; the largest unit is h, so a week is 168h")
 	}
 	*d = duration(text)
 	return nil
