@@ -43,7 +43,7 @@ func measure(ctx context.Context, o options, systems []*system, l *lab) (*Result
 		}
 		if entries {
 			say("%d nodes: traffic and memory", size)
-			if err := r.costs(ctx, systems, size == slices.Min(o.sizes)); err != nil {
+			if err := r.costs(ctx, systems); err != nil {
 				return nil, err
 			}
 		}

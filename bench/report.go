@@ -86,14 +86,11 @@ func (r *Results) entries() [][]string {
 		microseconds := func(workload string) string {
 			return figure(1000 * r.find(c.Nodes, workload, c.System).spread().Median)
 		}
-		s, memory := r.find(c.Nodes, everywhere, c.System), "-"
-		if c.Memory > 0 {
-			memory = figure(c.Memory)
-		}
+		s := r.find(c.Nodes, everywhere, c.System)
 		rows = append(rows, []string{
 			fmt.Sprint(c.Nodes), c.System, microseconds(read), microseconds(write),
 			figure(s.spread().Median), s.spread().quartiles(), figure(s.P99), figure(s.to(r.find(c.Nodes, everywhere, r.Systems[0])).Median),
-			fmt.Sprint(s.Asked), fmt.Sprint(s.Lost), figure(c.Traffic), memory,
+			fmt.Sprint(s.Asked), fmt.Sprint(s.Lost), figure(c.Traffic), figure(c.Memory),
 		})
 	}
 	return rows

@@ -20,7 +20,7 @@ type Cost struct {
 	System  string  `json:"system"`
 	Nodes   int     `json:"nodes"`
 	Traffic float64 `json:"sent_bytes"`   // sent to other nodes for one entry, per node
-	Memory  float64 `json:"memory_bytes"` // for one entry, on a node that has a copy; 0: not measured with this number of nodes
+	Memory  float64 `json:"memory_bytes"` // for one entry, on a node that has a copy
 }
 
 // replicated waits until an entry reaches all nodes.
@@ -82,18 +82,16 @@ func (s *system) write(count int) (map[string]value, error) {
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// costs measures the traffic and, if memory is set, the memory of entries.
-func (r *Results) costs(ctx context.Context, systems []*system, memory bool) error {
+// costs measures the traffic and the memory of entries.
+func (r *Results) costs(ctx context.Context, systems []*system) error {
 	traffic, err := traffic(ctx, systems)
 	if err != nil {
 		return err
 	}
 	for i, s := range systems {
 		c := Cost{System: s.name, Nodes: len(s.nodes), Traffic: traffic[i]}
-		if memory {
-			if c.Memory, err = s.entryMemory(); err != nil {
-				return err
-			}
+		if c.Memory, err = s.entryMemory(); err != nil {
+			return err
 		}
 		r.Costs = append(r.Costs, c)
 	}
@@ -178,11 +176,16 @@ func (s *system) entryMemory() (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if _, err := s.broadcast(filling); err != nil {
+	arrived, err := s.broadcast(filling)
+	if err != nil {
 		return 0, err
 	}
+	each := float64(arrived.asked-arrived.lost) / float64(len(s.nodes)) // with many nodes, dskit does not deliver all of them in time
+	if each == 0 {
+		return 0, fmt.Errorf("%s has delivered none of %d entries", s.name, filling)
+	}
 	after, err := s.storeMB()
-	return (after - before) * 1e6 / filling, err
+	return (after - before) * 1e6 / each, err
 }
 
 // storeMB returns the median memory of the processes that have the entries: sidecars or servers, or applications if there are none.
