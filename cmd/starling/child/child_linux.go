@@ -22,9 +22,20 @@ const orphanAge = time.Second
 // ReapOrphans removes ended processes whose parents ended before them. The kernel assigns such processes to the first process of a
 // container, which must wait for them. In other processes, ReapOrphans does nothing.
 func ReapOrphans(ctx context.Context) {
-	if os.Getpid() != 1 {
-		return
+	if os.Getpid() == 1 {
+		reap(ctx)
 	}
+}
+
+// AdoptOrphans makes this process the parent of its descendants whose parents have ended, and removes them when they end. The first process of
+// some containers never does this.
+func AdoptOrphans(ctx context.Context) {
+	const setChildSubreaper = 36                                             // see prctl(2)
+	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, setChildSubreaper, 1, 0) // after an error, the first process gets the orphans
+	reap(ctx)
+}
+
+func reap(ctx context.Context) {
 	ended := make(chan os.Signal, 1)
 	signal.Notify(ended, syscall.SIGCHLD)
 	go func() {

@@ -12,3 +12,6 @@ func EndsWithUs() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
 
 // ReapOrphans does nothing.
 func ReapOrphans(context.Context) {}
+
+// AdoptOrphans does nothing.
+func AdoptOrphans(context.Context) {}

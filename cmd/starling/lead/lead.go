@@ -5,7 +5,9 @@ import (
 	"context"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
+	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
@@ -34,9 +36,11 @@ partition. The larger side can have a new leader some seconds before that. Anoth
 already if it takes longer than a second to end. So COMMAND must be able to run twice. If it must not, use a lock
 of etcd or a Lease of Kubernetes.
 
-If this node loses the role, or if its sidecar stops or does not respond for three seconds, COMMAND and the
-processes that it has started get SIGTERM, and SIGKILL 10 seconds later. Then "starling lead" waits for the role
-again. COMMAND cannot read from a terminal. "starling state leaders" shows which node leads.`,
+If this node loses the role, or if its sidecar stops or does not respond for three seconds, COMMAND and its
+process group get SIGTERM, and SIGKILL 10 seconds later. Then "starling lead" waits for the role again. If a
+script starts a daemon, or "timeout" without --foreground, these leave the group, and the script must end them.
+
+COMMAND cannot read from a terminal. "starling state leaders" shows which node leads.`,
 		Example: "  starling lead exporter -- ./export-metrics\n  starling lead --majority cleanup -- sh -c 'while sleep 60; do ./clean; done'",
 		Args:    cobra.MinimumNArgs(2),
 	}
@@ -68,7 +72,8 @@ again. COMMAND cannot read from a terminal. "starling state leaders" shows which
 		}()
 		runtime.LockOSThread() // the kernel signals the command when the thread that started it ends
 		defer runtime.UnlockOSThread()
-		child.ReapOrphans(context.WithoutCancel(ctx)) // a job has not ended while one of its processes is a zombie
+		child.AdoptOrphans(ctx)
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGTSTP) // Ctrl-Z would suspend only this process, and nothing would stop the command
 		if ended, err := lead(leading, func() *exec.Cmd { return process(c, args[1:]) }); ended {
 			return err
 		}

@@ -104,7 +104,7 @@ func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
 	w := clustertest.Start(t, localcluster.Options{Nodes: 3, NoApps: true})
 	out := &lines{}
 	c := exec.CommandContext(t.Context(), clustertest.Binary(), "lead", "--majority", "billing", "--socket", w.Node(1).Socket(), "--",
-		"sh", "-c", "trap 'kill $!; echo stops; exit' TERM; echo leads; sleep 1000 & wait")
+		"sh", "-c", "trap 'echo stops; exit' TERM; echo leads; sleep 1000 & wait")
 	c.Stdout, c.Stderr, c.Cancel = out, out, func() error { return c.Process.Signal(os.Interrupt) }
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
@@ -159,8 +159,8 @@ func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
 			if _, err := fmt.Fscanln(out, &shell); err != nil {
 				t.Fatal(err)
 			}
-			w.Await("the guard has joined the process group", time.Second, func() error {
-				return exec.CommandContext(t.Context(), "pgrep", "-g", strconv.Itoa(shell), "-f", "read -r line").Run()
+			w.Await("the guard runs", time.Second, func() error {
+				return exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(c.Process.Pid), "-f", "starling-guard").Run()
 			})
 			if err := end(w.Node(1), c.Process.Pid, shell); err != nil {
 				t.Fatal(err)
