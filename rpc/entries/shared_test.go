@@ -279,10 +279,12 @@ func TestACounterStopsAtItsLimitInsteadOfChangingItsSign(t *testing.T) {
 
 func TestAValueThatIsNamedJSONMustBeJSON(t *testing.T) {
 	withEntries(t, func(t *testing.T, s *Service) {
-		for value, refused := range map[string]string{"{bad": "is not valid JSON", "false": ""} {
-			json := text(value)
-			json.ContentType = "application/json"
-			putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "flags", Key: "a", Value: json}, refused)
+		for _, mediaType := range []string{"application/json", "Application/JSON; charset=utf-8", "application/geo+json"} {
+			for value, refused := range map[string]string{"{bad": "is not valid JSON", "false": ""} {
+				json := text(value)
+				json.ContentType = mediaType
+				putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "flags", Key: "a", Value: json}, refused)
+			}
 		}
 	})
 }

@@ -3,6 +3,7 @@ package entries
 import (
 	"context"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/memory"
@@ -83,10 +84,17 @@ func (s *Service) checkPut(uid uint32, bucket, key string, value *starlingv1.Pay
 	if len(in.Value) > protocol.MaxStateValue {
 		return in, errcode.Errorf(errcode.BadRequest, "value has %d bytes with its content type; the maximum is %d", len(in.Value), protocol.MaxStateValue)
 	}
-	if mediaType == "application/json" && !json.Valid(data) { // each reader would get an error
-		return in, errcode.Errorf(errcode.BadRequest, "value has the content type application/json, but is not valid JSON")
+	if isJSON(mediaType) && !json.Valid(data) { // each reader would get an error
+		return in, errcode.Errorf(errcode.BadRequest, "value has the content type %.40q, but is not valid JSON", mediaType)
 	}
 	return in, nil
+}
+
+// isJSON reports whether the client packages decode a value with this media type as JSON.
+func isJSON(mediaType string) bool {
+	name, _, _ := strings.Cut(strings.ToLower(mediaType), ";")
+	name = strings.TrimSpace(name)
+	return name == "application/json" || strings.HasSuffix(name, "+json")
 }
 
 func (s *Service) checkWrite(uid uint32, bucket, key string) (full string, err *errcode.Error) {
@@ -110,7 +118,7 @@ func (s *Service) delete(h *Holder, bucket, key string, done func(*errcode.Error
 	}
 	policy := s.store.PolicyOf(bucket, key, "")
 	s.mu.Lock()
-	if s.held.entries[full] != nil { // even if another node has written a shared entry with this key
+	if h.id == 0 && s.held.entries[full] != nil || h.id != 0 && s.held.has(h.id, full) { // even if another node has written a shared entry with this key
 		policy = state.Owned
 	}
 	s.mu.Unlock()
