@@ -42,7 +42,7 @@ var broadcast = []mutation{
 		"P7", "the cache has no limit for the number of broadcasts", "overlay/plumtree/cache.go",
 		`for len(c.queue) > cfg.CacheCount || c.bytes > cfg.CacheBytes {`,
 		`for c.bytes > cfg.CacheBytes {`,
-		test("overlay/sim", "TestAHostilePeerIsIgnoredAndHarmsNobody"), "broadcast_too_many_senders: a hostile peer was not ignored for it",
+		test("overlay/sim", "TestAHostilePeerIsIgnoredAndHarmsNobody"), "P7: the number of cached broadcasts has a limit",
 	},
 	{
 		"P8", "announcements are longer than a message may be", "overlay/plumtree/ranges.go",

@@ -72,13 +72,13 @@ var calls = []mutation{
 		"M9", "what an application was handed gets no word when it goes", "rpc/app.go",
 		"for _, t := range tasks {\n\t\tdelete(s.tasks, t.call)\n",
 		"for _, t := range tasks {\n\t\tdelete(s.tasks, t.call)\n\t\tcontinue\n",
-		property("rpc", "TestApplicationsGetEachRequestOnceInOrderAndLeaveNothing"), "",
+		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "",
 	},
 	{
 		"M10", "an application gets the latest request first", "rpc/dispatch.go",
 		"t := a.waiting[0]\n\ta.waiting[0] = nil\n\tif a.waiting = a.waiting[1:]; len(a.waiting) == 0 {",
 		"t := a.waiting[len(a.waiting)-1]\n\tif a.waiting = a.waiting[:len(a.waiting)-1]; len(a.waiting) == 0 {",
-		property("rpc", "TestApplicationsGetEachRequestOnceInOrderAndLeaveNothing"), "M10:",
+		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "M10:",
 	},
 	{
 		"S1", "an invalid frame ends all sessions", "rpc/local/session.go",

@@ -48,7 +48,7 @@ var links = []mutation{
 		"H7", "the end of an old link ends the current one", "overlay/hyparview/links.go",
 		"case stateIdle, stateClosing:\n\tcase stateRequested:\n\t\tif down.Why",
 		"case stateIdle:\n\tcase stateClosing:\n\t\tif current, ok := v.active.Get(l.peer.ID); ok {\n\t\t\tv.replace(current, \"failed\", out)\n\t\t}\n\tcase stateRequested:\n\t\tif down.Why",
-		swarm(1), "",
+		test("overlay/hyparview", "TestMessagesAndTheEndOfAReplacedLinkAreIgnored"), "",
 	},
 	{
 		"H8", "a node is asked during its cool-down", "overlay/hyparview/request.go",

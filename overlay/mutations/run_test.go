@@ -42,6 +42,20 @@ func TestEveryMutationApplies(t *testing.T) {
 	}
 }
 
+// A test that was renamed would not run, and would therefore pass with each mutant.
+func TestTheTestOfEveryMutationExists(t *testing.T) {
+	for _, m := range table {
+		files, _ := filepath.Glob(filepath.Join(root, m.by.pkg, "*_test.go")) // the pattern is valid
+		name, _, _ := strings.Cut(m.by.test, "/")
+		if !slices.ContainsFunc(files, func(file string) bool {
+			text, err := os.ReadFile(file)
+			return err == nil && bytes.Contains(text, []byte("func "+name+"("))
+		}) {
+			t.Errorf("%s: %s has no test %s", m.invariant, m.by.pkg, name)
+		}
+	}
+}
+
 // TestEveryInvariantHasItsMutationOrIsListedAsOpen checks that the table is complete.
 func TestEveryInvariantHasItsMutationOrIsListedAsOpen(t *testing.T) {
 	all := invariants(t)

@@ -57,7 +57,7 @@ var state = []mutation{
 	{
 		"R5", "replicas of other nodes have no limit", "overlay/state/receive.go",
 		"if !s.fits(r, grows) {", "if grows < 0 {",
-		property("overlay/state", "TestHostileMessagesBreakNothing"), "R5: ",
+		test("overlay/state", "TestReplicasOfOtherNodesHaveALimit"), "R5: ",
 	},
 	{
 		"R6", "a writer uses its clock although it has seen a newer value", "overlay/state/shared/store.go",

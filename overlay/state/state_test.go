@@ -279,6 +279,9 @@ func TestHostileMessagesBreakNothing(t *testing.T) {
 			if sum != n.bytes || len(n.own.entries) > 0 {
 				t.Fatalf("the node counts %d bytes and has %d", n.bytes, sum)
 			}
+			if sum > cfg.TotalBytes {
+				t.Fatalf("R5: the node has %d bytes; the limit is %d", sum, cfg.TotalBytes)
+			}
 		}
 	})
 }
