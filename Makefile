@@ -63,7 +63,7 @@ release: ## write programs, packages, image and checksums to dist/ (VERSION=0.1.
 
 ##@ Complete tests. .ci/run runs lint, test and verify, and installs what they need.
 
-verify: ## run all tests: the parts below (40 minutes; as root)
+verify: ## run all tests: the parts below (50 minutes; as root)
 	.ci/verify
 
 coverage: ## compare the statement coverage of test and verify for each package (15 minutes)
