@@ -105,7 +105,8 @@ func (s *Service) submitShared(in protocol.WriteShared, uid uint32, done func(*e
 	return err
 }
 
-// A context has a hash of its key, and then one element for each writer. With another key, it would replace values that the application has not read.
+// A context has a hash of its key, and then one element for each writer. The context of another key is refused, because it would replace
+// values that the application has not read.
 const (
 	keyHashBytes = 4
 	seenBytes    = peer.IDLen + 16

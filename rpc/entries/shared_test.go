@@ -238,13 +238,24 @@ func TestEachKeyKeepsItsPolicyInABucketWithSeveral(t *testing.T) {
 			must(h.Delete("mixed", key, ignore))
 		}
 		want(t, keysOf(t, s, "mixed"), "a lww 2")
+
+		// One key has two policies. Each deletion removes one of its entries.
+		for _, left := range []struct {
+			deleter *Holder
+			entry   string
+		}{{h, "b key shared"}, {s.NewHolder(0), "a key held"}} {
+			bucket := fmt.Sprint("both-", left.deleter.id)
+			must(h.Put(bucket, "key", text("held"), ignore))
+			concurrent(s, protocol.WriteShared{Key: bucket + "/key", Value: "\x00shared"})
+			must(left.deleter.Delete(bucket, "key", ignore))
+			want(t, keysOf(t, s, bucket), left.entry)
+		}
 	})
 }
 
 func TestTheContextOfAnotherKeyReplacesNothing(t *testing.T) {
 	withEntries(t, func(t *testing.T, s *Service) {
 		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "carts", Key: "a", Value: text("milk"), Policy: "siblings"}, "")
-		time.Sleep(time.Second)
 		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "carts", Key: "b", Value: text("bread")}, "")
 		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "lists", Key: "a", Value: text("eggs"), Policy: "siblings"}, "")
 		for _, other := range []*starlingv1.Entry{list(t, s, "carts").GetEntries()[1], list(t, s, "lists").GetEntries()[0]} {

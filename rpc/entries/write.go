@@ -118,8 +118,8 @@ func (s *Service) delete(h *Holder, bucket, key string, done func(*errcode.Error
 	}
 	policy := s.store.PolicyOf(bucket, key, "")
 	s.mu.Lock()
-	if h.id == 0 && s.held.entries[full] != nil || h.id != 0 && s.held.has(h.id, full) { // even if another node has written a shared entry with this key
-		policy = state.Owned
+	if held := s.held.entries[full]; held != nil && (h.id == 0 || held.holder == h.id) {
+		policy = state.Owned // even if another node has written a shared entry with this key
 	}
 	s.mu.Unlock()
 	switch policy {

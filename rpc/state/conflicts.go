@@ -53,7 +53,7 @@ func (p *Partition) changed(e *protocol.SharedEntry) bool {
 	var writer peer.ID
 	for i := range e.Versions {
 		v := &e.Versions[i]
-		if at := v.Written(); !at.After(p.From.Add(-clocksDiffer)) || !at.Before(p.Until.Add(clocksDiffer)) {
+		if at := v.Written(); at.Before(p.From.Add(-clocksDiffer)) || at.After(p.Until.Add(clocksDiffer)) {
 			continue
 		}
 		if !writer.IsZero() && v.Writer != writer { // two applications on one node can write siblings too

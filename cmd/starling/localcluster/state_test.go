@@ -131,16 +131,24 @@ func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
 
 // A shell does not pass signals on. Its children would continue the work while another node leads.
 func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
-	if _, err := exec.LookPath("pgrep"); err != nil {
-		t.Skip("needs pgrep, from the package procps")
-	}
-	for name, end := range map[string]func(sidecar *localcluster.Node, lead, shell int) error{
-		"the sidecar is killed":       func(b *localcluster.Node, _, _ int) error { b.Kill(); return nil },
-		"starling lead is terminated": func(_ *localcluster.Node, lead, _ int) error { return syscall.Kill(lead, syscall.SIGTERM) },
-		"starling lead is killed":     func(_ *localcluster.Node, lead, _ int) error { return syscall.Kill(lead, syscall.SIGKILL) },
-		"the shell is killed":         func(_ *localcluster.Node, _, shell int) error { return syscall.Kill(shell, syscall.SIGKILL) },
+	for name, end := range map[string]func(w *clustertest.Cluster, lead, shell int) error{
+		"the sidecar is killed after Ctrl-Z": func(w *clustertest.Cluster, lead, _ int) error {
+			defer w.Node(1).Kill()
+			return syscall.Kill(lead, syscall.SIGTSTP)
+		},
+		"the shell is killed":         func(_ *clustertest.Cluster, _, shell int) error { return syscall.Kill(shell, syscall.SIGKILL) },
+		"starling lead is terminated": func(_ *clustertest.Cluster, lead, _ int) error { return syscall.Kill(lead, syscall.SIGTERM) },
+		"starling lead is killed": func(w *clustertest.Cluster, lead, _ int) error {
+			w.Await("the guard runs", time.Second, func() error {
+				return exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(lead), "-f", "starling-guard").Run()
+			})
+			return syscall.Kill(lead, syscall.SIGKILL)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if _, err := exec.LookPath("pgrep"); err != nil && name == "starling lead is killed" {
+				t.Skip("needs pgrep, from the package procps, which .ci/run installs")
+			}
 			w := clustertest.Start(t, localcluster.Options{Nodes: 1, NoApps: true})
 			c := exec.CommandContext(t.Context(), clustertest.Binary(), "lead", "cleanup", "--socket", w.Node(1).Socket(), "--",
 				"sh", "-c", `(trap 'echo stops; exit' TERM; sleep 60 & echo $$; wait; echo continued); true`)
@@ -150,6 +158,7 @@ func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
 			}
 			defer out.Close()
 			c.Stdout = in
+			c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as in a shell; otherwise the kernel may discard SIGTSTP
 			if err := errors.Join(c.Start(), in.Close()); err != nil {
 				t.Fatal(err)
 			}
@@ -159,10 +168,7 @@ func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
 			if _, err := fmt.Fscanln(out, &shell); err != nil {
 				t.Fatal(err)
 			}
-			w.Await("the guard runs", time.Second, func() error {
-				return exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(c.Process.Pid), "-f", "starling-guard").Run()
-			})
-			if err := end(w.Node(1), c.Process.Pid, shell); err != nil {
+			if err := end(w, c.Process.Pid, shell); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := fmt.Fscanln(out, &last); last != "stops" {
