@@ -22,7 +22,8 @@ var ErrRoleLost = errors.New("another application leads, or the sidecar does not
 // If the sidecar stops, the client has lost the role at once. If the sidecar hangs, it has lost the role after three seconds. Another node
 // takes over a second later at the earliest.
 //
-// Each side of a partition has a leader. With Majority, only the larger side has one. After the client has lost the role, another application
+// Each side of a partition has a leader. With Majority, the leader on the smaller side stops when it notices the partition, which can take
+// some seconds. After the client has lost the role, another application
 // may lead before work has returned. So work must be able to run twice. If it must not, use a lock of etcd or a Lease of Kubernetes.
 func (c *Client) Lead(ctx context.Context, role string, work func(ctx context.Context) error, opts ...CallOption) error {
 	r := &collect(ctx, callTimeout, callTimeoutMax, opts).lead
@@ -55,8 +56,8 @@ func (c *Client) Lead(ctx context.Context, role string, work func(ctx context.Co
 	}
 }
 
-// Majority makes Lead wait while the local node sees less than a majority of the known members. Then only the larger side of a partition has
-// a leader.
+// Majority makes Lead wait while the local node sees less than a majority of the known members. Then the smaller side of a partition has no
+// leader after it has noticed the partition.
 func Majority() CallOption { return func(o *callOptions) { o.lead.Majority = true } }
 
 // term is the time from getting a role to losing it or giving it back.

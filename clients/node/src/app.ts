@@ -288,7 +288,8 @@ export class App {
    * Another application can lead by then, so work must end soon. This also happens when the sidecar stops, or does not
    * respond for three seconds. Another node takes over a second later at the earliest.
    *
-   * Each side of a partition has a leader. With { majority: true }, only the larger side has one. If work must never run
+   * Each side of a partition has a leader. With { majority: true }, the leader on the smaller side stops when it
+   * notices the partition, which can take some seconds. If work must never run
    * twice, use a lock of etcd or a Lease of Kubernetes.
    */
   lead<T>(role: string, work: (signal: AbortSignal) => T | Promise<T>, options: LeadOptions = {}): Promise<T> {

@@ -32,7 +32,8 @@ func startJob(p *exec.Cmd) (*job, error) {
 	}
 	j := &job{group: p.Process.Pid, ended: make(chan struct{})}
 	guard := exec.Command("/bin/sh", "-c", guardScript, "starling-guard", fmt.Sprint(j.group), fmt.Sprint(stopTime.Seconds())) //nolint:noctx // stop ends it
-	guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}                                                                    // so that it survives a signal to the group of this process
+	// The guard must survive a signal to the process group of this process.
+	guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if _, err := guard.StdinPipe(); err == nil && guard.Start() == nil {
 		j.guard = guard
 	}

@@ -37,8 +37,8 @@ already if it takes longer than a second to end. So COMMAND must be able to run 
 of etcd or a Lease of Kubernetes.
 
 If this node loses the role, or if its sidecar stops or does not respond for three seconds, COMMAND and its
-process group get SIGTERM, and SIGKILL 10 seconds later. Then "starling lead" waits for the role again. If a
-script starts a daemon, or "timeout" without --foreground, these leave the group, and the script must end them.
+process group get SIGTERM, and SIGKILL 10 seconds later. Then "starling lead" waits for the role again. Daemons
+leave the process group, and so does "timeout" without --foreground. A script that starts them must end them.
 
 COMMAND cannot read from a terminal. "starling state leaders" shows which node leads.`,
 		Example: "  starling lead exporter -- ./export-metrics\n  starling lead --majority cleanup -- sh -c 'while sleep 60; do ./clean; done'",

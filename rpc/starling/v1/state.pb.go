@@ -1468,7 +1468,8 @@ type LeadRequest struct {
 	// The name of the role.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Do not lead while this node sees less than a majority of the known members, as in GetStatus.
-	// Then only the larger side of a partition has a leader.
+	// Then the leader on the smaller side of a partition stops when it notices the partition. The larger side can have a
+	// new leader some seconds before that.
 	Majority      bool `protobuf:"varint,2,opt,name=majority,proto3" json:"majority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

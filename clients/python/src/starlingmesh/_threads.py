@@ -187,7 +187,8 @@ class App(Base):
         If the application loses the role, role.lost is set, and the block must end soon. This also happens when the
         sidecar stops, or does not respond for three seconds. Another node takes over a second later at the earliest.
 
-        Each side of a partition has a leader. With majority=True, only the larger side has one. If the work must never
+        Each side of a partition has a leader. With majority=True, the leader on the smaller side stops when it notices
+        the partition, which can take some seconds. If the work must never
         run twice, use a lock of etcd or a Lease of Kubernetes.
         """
         return Role(self, role, majority)
