@@ -30,6 +30,7 @@ func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {
 	b.wait(`document.querySelectorAll("#graph line.other").length > 0`) // connections of other nodes, from their statistics
 	b.picture("well")
 
+	w.Meet(nodes[0], nodes[3])
 	nodes[3].Kill()
 	b.shows("#problems", "node-4 is down: reported down by")
 	b.shows("#members tbody", "node-4") // the first row

@@ -53,6 +53,10 @@ func TestAPodWithoutNetworkIsKnownDownAndWhyAndComesBack(t *testing.T) {
 func (w *world) cutOff(r *record, cable nodes.Cable, there, away []string, meanwhile func()) {
 	w.t.Helper()
 	ids := w.ids("load")
+	for _, p := range away { // calls omit a member that fails in its first 40 seconds, unless the caller has received a message from it
+		_, err := w.starling("load", "call", p, "starling.ping", "--timeout", patience.String())
+		w.must("call "+p+" directly", err)
+	}
 	began := time.Now()
 	w.must("cut them off", cable.Cut(w.t.Context()))
 	mended := false

@@ -28,6 +28,15 @@ func (w *Cluster) Multicall(b *localcluster.Node, opts ...client.CallOption) *cl
 	return a
 }
 
+// Meet makes sure that a node has received a message directly from another one. Otherwise its calls may omit the other node if that one
+// fails in its first 40 seconds, because it looks like a member that never existed. That happens only in clusters of more than six nodes.
+func (w *Cluster) Meet(b, other *localcluster.Node) {
+	w.t.Helper()
+	if a := w.Multicall(b, client.To(other.Name)); a.Summary.Replied != 1 {
+		w.t.Fatalf("%s calls %s: %+v, want a reply", b.Name, other.Name, a.Verdicts)
+	}
+}
+
 // Verdicts returns the verdicts by node name. It reports an error unless there is exactly one verdict for each node of the
 // cluster.
 func (w *Cluster) Verdicts(list []client.NodeVerdict) map[string]client.NodeVerdict {
