@@ -84,14 +84,15 @@ vulnerabilities: ## search for known vulnerabilities in the code and its librari
 
 ##@ Parts of make verify.
 
-# These run in virtual time or without time. The race detector would find nothing in them: one goroutine runs each world.
-SIMULATED := ./overlay/... ./strategies/announce ./strategies/kubernetes/delegate
+# These run in virtual time or without time. The race detector would find nothing in them: one goroutine runs each world. .ci/verify
+# gives them almost no processor time for minutes, so a package whose nodes use real sockets belongs into the target race.
+SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/hostile) ./strategies/announce ./strategies/kubernetes/delegate
 
 all: ## run the simulator, the state explorer, the figures and the property tests in full (12 minutes)
-	go test -vet=off -timeout 60m $(SIMULATED) ./rpc/...
+	go test -vet=off -timeout 60m $(SIMULATED)
 
 race: ## run everything that has goroutines with the race detector (5 minutes)
-	go test -vet=off -race -p 4 -timeout 30m $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/keys ./overlay/link
+	go test -vet=off -race -p 4 -timeout 30m $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/hostile ./overlay/keys ./overlay/link
 	go test -vet=off -race -short -timeout 30m ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
@@ -115,12 +116,12 @@ servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cac
 release-test: ## build the packages, and install the Debian package in a copy of the file system (1 minute; as root)
 	release/test
 
-recipes: ## test the packages for Python and Node, and run the pages that use them (4 minutes)
+recipes: ## test the packages for Python and Node, and run the pages that use them (1 minute)
 recipes: python node
 	go test -count=1 -vet=off -timeout 30m ./cmd/starling -run 'TestDocs/docs/recipes.md|TestDocs/docs/how-to/share-entries.md' -v
 
-conformance: ## run the same scenarios with each client library and with plain HTTP (4 minutes; SDK=python for one; needs Python 3.10 and Node 20)
-	go test -count=1 -timeout 30m ./clients/conformance -sdk $(or $(SDK),all)
+conformance: ## run the same scenarios with each client library and with plain HTTP (2 minutes; SDK=python for one; needs Python 3.10 and Node 20)
+	go test -count=1 -parallel 8 -timeout 30m ./clients/conformance -sdk $(or $(SDK),all)
 
 python: ## lint and test the Python package in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed

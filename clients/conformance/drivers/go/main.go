@@ -93,7 +93,9 @@ func main() {
 		}()
 	}
 	if d.client != nil {
-		_ = d.close(context.Background())
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // the scenario may have paused the sidecar
+		defer cancel()
+		_ = d.close(ctx)
 	}
 }
 
