@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"slices"
@@ -139,9 +140,7 @@ func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
 		"the shell is killed":         func(_ *clustertest.Cluster, _, shell int) error { return syscall.Kill(shell, syscall.SIGKILL) },
 		"starling lead is terminated": func(_ *clustertest.Cluster, lead, _ int) error { return syscall.Kill(lead, syscall.SIGTERM) },
 		"starling lead is killed": func(w *clustertest.Cluster, lead, _ int) error {
-			w.Await("the guard runs", time.Second, func() error {
-				return exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(lead), "-f", "starling-guard").Run()
-			})
+			awaitGuard(t, w, lead)
 			return syscall.Kill(lead, syscall.SIGKILL)
 		},
 	} {
@@ -150,32 +149,69 @@ func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
 				t.Skip("needs pgrep, from the package procps, which .ci/run installs")
 			}
 			w := clustertest.Start(t, localcluster.Options{Nodes: 1, NoApps: true})
-			c := exec.CommandContext(t.Context(), clustertest.Binary(), "lead", "cleanup", "--socket", w.Node(1).Socket(), "--",
-				"sh", "-c", `(trap 'echo stops; exit' TERM; sleep 60 & echo $$; wait; echo continued); true`)
-			out, in, err := os.Pipe()
-			if err != nil {
+			lead, shell, out := leadScript(t, w, `(trap 'echo stops; exit' TERM; sleep 60 & echo $$; wait; echo continued); true`)
+			if err := end(w, lead, shell); err != nil {
 				t.Fatal(err)
 			}
-			defer out.Close()
-			c.Stdout = in
-			c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as in a shell; otherwise the kernel may discard SIGTSTP
-			if err := errors.Join(c.Start(), in.Close()); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = c.Wait() }) // t.Context has ended
-			var shell int
 			var last string
-			if _, err := fmt.Fscanln(out, &shell); err != nil {
-				t.Fatal(err)
-			}
-			if err := end(w, c.Process.Pid, shell); err != nil {
-				t.Fatal(err)
-			}
 			if _, err := fmt.Fscanln(out, &last); last != "stops" {
 				t.Errorf("the child of the shell got no SIGTERM: %q, %v", last, err)
 			}
 		})
 	}
+}
+
+func TestACommandThatIgnoresSIGTERMIsKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for 10 seconds")
+	}
+	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+		t.Run("starling lead is "+signal.String(), func(t *testing.T) {
+			if _, err := exec.LookPath("pgrep"); err != nil {
+				t.Skip("needs pgrep, from the package procps, which .ci/run installs")
+			}
+			t.Parallel()
+			w := clustertest.Start(t, localcluster.Options{Nodes: 1, NoApps: true})
+			lead, _, out := leadScript(t, w, `trap '' TERM; echo $$; sleep 60; echo survived`)
+			awaitGuard(t, w, lead)
+			if err := syscall.Kill(lead, signal); err != nil {
+				t.Fatal(err)
+			}
+			if rest, err := io.ReadAll(out); len(rest) > 0 || err != nil { // the output ends with the last process
+				t.Errorf("the command was not killed: %q, %v", rest, err)
+			}
+		})
+	}
+}
+
+// leadScript runs `starling lead` with a script whose first line of output is the process ID of its shell. It returns both process IDs,
+// and the rest of the output.
+func leadScript(t *testing.T, w *clustertest.Cluster, script string) (lead, shell int, output io.Reader) {
+	t.Helper()
+	c := exec.CommandContext(t.Context(), clustertest.Binary(), "lead", "cleanup", "--socket", w.Node(1).Socket(), "--", "sh", "-c", script)
+	out, in, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = out.Close() })
+	c.Stdout = in
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as in a shell; otherwise the kernel may discard SIGTSTP
+	if err := errors.Join(c.Start(), in.Close()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Wait() }) // t.Context has ended
+	if _, err := fmt.Fscanln(out, &shell); err != nil {
+		t.Fatal(err)
+	}
+	return c.Process.Pid, shell, out
+}
+
+// awaitGuard waits for the process that ends the command if `starling lead` is killed.
+func awaitGuard(t *testing.T, w *clustertest.Cluster, lead int) {
+	t.Helper()
+	w.Await("the guard runs", time.Second, func() error {
+		return exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(lead), "-f", "starling-guard").Run()
+	})
 }
 
 func leads(out *lines, b *localcluster.Node) error {
