@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/starlingmesh/starling/deadline"
@@ -99,7 +100,11 @@ func (d *Directory) doubt(now time.Time, r *record) {
 		return
 	}
 	r.introduced = now
-	if !r.isLiving() || d.linkTo(r.id()) != nil {
+	if !r.isLiving() {
+		return
+	}
+	if d.linkTo(r.id()) != nil {
+		r.heard = now // Heard found no record for the messages that opened the link
 		return
 	}
 	n := &d.newcomers
@@ -112,9 +117,7 @@ func (d *Directory) doubt(now time.Time, r *record) {
 	}
 	r.waits = true
 	n.waiting.Put(r.id(), r)
-	if n.testAt.IsZero() {
-		n.testAt = now
-	}
+	n.testAt = cmp.Or(n.testAt, now)
 }
 
 // newcomers has the new members that are not called yet, and what this node has found out about new members since a time.

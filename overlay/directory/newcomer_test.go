@@ -210,3 +210,18 @@ func TestTheMemberListHasALimitInBytes(t *testing.T) {
 		t.Error("a member that is down was not deleted for a new one")
 	}
 }
+
+// The messages that open a link arrive before the record of the peer.
+func TestANewPeerThatCrashesBeforeItsNextMessageIsNotDoubtful(t *testing.T) {
+	d, out := newDirectory(idOf(0), nil), &protocol.Out{}
+	d.unpublished = false
+	linked, stranger := entryOf(1, "peer", started), entryOf(2, "stranger", started)
+	d.NeighborUp(noon, 1, linked.Info(), out)
+	for e, want := range map[*protocol.Entry]bool{linked: false, stranger: true} {
+		d.apply(noon, &protocol.Record{Entry: e}, idOf(9), out)
+		d.apply(noon, &protocol.Record{Entry: e, Down: e.Incarnation}, idOf(9), out)
+		if m := d.Member(e.ID); m.Status != protocol.StatusDown || m.Doubtful != want {
+			t.Errorf("%s is %v, doubtful: %v, want down and %v", e.Name, m.Status, m.Doubtful, want)
+		}
+	}
+}

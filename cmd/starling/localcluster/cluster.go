@@ -233,18 +233,24 @@ func (f *Cluster) AwaitAll(ctx context.Context, alive int, except ...*Node) erro
 	return errors.Join(failed...)
 }
 
-// awaitServing waits until one node knows all members and their methods.
+// awaitServing waits until one node knows all members and their methods. Up to five nodes all connect to each other, usually within
+// 100 ms. It waits a second for that too, because calls omit a new member that fails before the caller has been connected to it.
 func (f *Cluster) awaitServing(ctx context.Context, b *Node, alive int) error {
-	for {
+	for attempts := 50; ; {
 		members, err := b.client.Members(ctx)
-		serving := 0
+		serving, linked := 0, 0
 		for _, m := range members {
 			if f.IsServing(m) {
 				serving++
+				if m.Self || m.Linked {
+					linked++
+				}
 			}
 		}
 		if err == nil && serving == alive {
-			return nil
+			if attempts--; linked == alive || alive > 5 || attempts == 0 {
+				return nil
+			}
 		}
 		select {
 		case <-ctx.Done():

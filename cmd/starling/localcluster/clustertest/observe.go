@@ -28,8 +28,8 @@ func (w *Cluster) Multicall(b *localcluster.Node, opts ...client.CallOption) *cl
 	return a
 }
 
-// Meet makes sure that a node has received a message directly from another one. Otherwise its calls may omit the other node if that one
-// fails in its first 40 seconds, because it looks like a member that never existed. That happens only in clusters of more than six nodes.
+// Meet makes sure that two nodes have received a message directly from each other. Otherwise a node that fails in its first 40 seconds
+// looks like a member that never existed: calls omit it, and it does not count as down.
 func (w *Cluster) Meet(b, other *localcluster.Node) {
 	w.t.Helper()
 	if a := w.Multicall(b, client.To(other.Name)); a.Summary.Replied != 1 {
