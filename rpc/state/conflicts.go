@@ -18,6 +18,11 @@ const (
 	// noticedWithin is the time after which members of the other side are down at the latest. A node without any connection needs more
 	// than a minute for that.
 	noticedWithin = 3 * time.Minute
+	// briefly is the time within which a member returns that only other nodes could not reach. When a partition ends, each side learns
+	// that the other side has declared its members down.
+	briefly = 2 * time.Second
+	// peerNoticedWithin is the time after its last message within which a peer is down.
+	peerNoticedWithin = 15 * time.Second
 	// partitionNodes is the maximum length of Partition.Nodes.
 	partitionNodes = 100
 )
@@ -102,27 +107,39 @@ func (s *Store) BothSides() (last Partition, keys int) {
 	return s.partition, keys
 }
 
+// absence has the times at which a member went down, and at which this node last received a message from it.
+type absence struct{ down, heard time.Time }
+
+// isPartition reports whether this node could not reach a member that has returned at the given time.
+func (a absence) isPartition(returned time.Time) bool {
+	from := a.down
+	if a.down.Before(returned) && a.down.Sub(a.heard) < peerNoticedWithin {
+		from = a.heard
+	}
+	return returned.Sub(from) >= briefly
+}
+
 // MembersChanged finds partitions. A crashed node does not return, because a restarted one has another ID.
 func (s *Store) MembersChanged(now time.Time, changes []protocol.MemberChange, roster *protocol.Roster) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range changes {
 		id := c.Member.Entry.ID
-		from, wasDown := s.down[id]
+		a, wasDown := s.down[id]
 		switch {
 		case c.Kind == protocol.ChangeDown:
-			s.down[id] = now
+			s.down[id] = absence{down: now, heard: c.Member.Heard}
 			if c.Member.Heard.After(s.heard) {
 				s.heard = c.Member.Heard
 			}
 		case c.Kind == protocol.ChangeUp && wasDown:
-			if from.Before(now) { // otherwise only other nodes could not reach the member
-				s.partition = s.partition.extend(c.Member.Entry.Name, s.lost(from), now)
+			if a.isPartition(now) {
+				s.partition = s.partition.extend(c.Member.Entry.Name, s.lost(a.down), now)
 			}
 			delete(s.down, id)
 		}
 	}
-	maps.DeleteFunc(s.down, func(id peer.ID, _ time.Time) bool { return roster.Get(id) == nil })
+	maps.DeleteFunc(s.down, func(id peer.ID, _ absence) bool { return roster.Get(id) == nil })
 }
 
 // lost returns when this node lost the connection to the other side of a partition, given the time at which a member of that side went

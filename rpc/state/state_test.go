@@ -105,6 +105,31 @@ func TestAPartitionBeginsWithTheLastMessageFromTheOtherSide(t *testing.T) {
 	}
 }
 
+// After a partition, a node learns that the other side has declared the members of its own side down. They return at once.
+func TestAMemberThatOnlyOthersCouldNotReachIsNotPartOfAPartition(t *testing.T) {
+	down := time.UnixMilli(1_700_000_000_000)
+	for _, c := range []struct {
+		what          string
+		silent, lasts time.Duration // before it went down, and until it returned
+		want          bool
+	}{
+		{"a peer on this side", 900 * time.Millisecond, 100 * time.Millisecond, false},
+		{"another member on this side", time.Minute, 100 * time.Millisecond, false},
+		{"a member that went down and returned in one report", 5 * time.Second, 0, false},
+		{"a peer on the other side of a short partition", 4 * time.Second, 100 * time.Millisecond, true},
+		{"a peer behind a firewall that closes connections", 0, time.Minute, true},
+		{"another member on the other side", time.Minute, 5 * time.Second, true},
+	} {
+		m := &protocol.Member{Entry: &protocol.Entry{ID: peer.ID{1}, Name: "n"}, Heard: down.Add(-c.silent)}
+		s, roster := New(), &protocol.Roster{Members: []*protocol.Member{m}}
+		s.MembersChanged(down, []protocol.MemberChange{{Kind: protocol.ChangeDown, Member: m}}, roster)
+		s.MembersChanged(down.Add(c.lasts), []protocol.MemberChange{{Kind: protocol.ChangeUp, Member: m}}, roster)
+		if _, p := s.Conflicts(); slices.Contains(p.Nodes, "n") != c.want {
+			t.Errorf("%s: the partition is %+v, want it with this member: %v", c.what, p, c.want)
+		}
+	}
+}
+
 func TestTheLowestTurnLeads(t *testing.T) {
 	a, b, c := peer.ID{1}, peer.ID{2}, peer.ID{3}
 	for _, test := range []struct {

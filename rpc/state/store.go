@@ -75,10 +75,10 @@ type Store struct {
 	changed  chan struct{} // closed at the next change
 	policies map[policyCount]int
 
-	conflicts map[string]struct{}   // the keys of all items that are conflicts
-	partition Partition             // the last one
-	down      map[peer.ID]time.Time // when members went down that this node still knows
-	heard     time.Time             // the last message from a member that then went down
+	conflicts map[string]struct{} // the keys of all items that are conflicts
+	partition Partition           // the last one
+	down      map[peer.ID]absence // members that are down, and that this node still knows
+	heard     time.Time           // the last message from a member that then went down
 }
 
 type item struct {
@@ -122,7 +122,7 @@ type change struct {
 func New() *Store {
 	return &Store{
 		items: map[string]*item{}, revision: 1, changed: make(chan struct{}), policies: map[policyCount]int{},
-		conflicts: map[string]struct{}{}, down: map[peer.ID]time.Time{},
+		conflicts: map[string]struct{}{}, down: map[peer.ID]absence{},
 	}
 }
 

@@ -40,6 +40,9 @@ func TestSharedEntriesOutliveTheirWritersAndShowConflicts(t *testing.T) {
 	run(alone, "add", "visits", "today", "2")
 	everywhere(w.Nodes(), 2*time.Second, "dark-mode node-1 on", "list", "flags")
 
+	for _, b := range others {
+		w.Meet(alone, b)
+	}
 	fault(t, w, alone, "cut", "*")
 	w.Await("both sides have noticed the partition", 15*time.Second, func() error {
 		for _, b := range w.Nodes() {
