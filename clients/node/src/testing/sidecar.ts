@@ -152,8 +152,7 @@ export class Sidecar {
     for (const node of this.reachable(this)) {
       node.shared.add(id, [complete]);
       node.membersChanged();
-      if (write.expires < Infinity)
-        setTimeout(() => node.membersChanged(), write.expires - performance.now() + 1).unref();
+      if (write.expires < Infinity) at(write.expires, () => node.membersChanged());
     }
   }
 
@@ -206,4 +205,10 @@ export class Sidecar {
 
 function unique(names: string[]): string[] {
   return [...new Set(names)].sort();
+}
+
+/** Calls a function when performance.now() has reached a time. A timer of Node can end too early, and waits at most 24 days. */
+function at(time: number, then: () => void): void {
+  const wait = Math.min(time - performance.now() + 1, 2 ** 31 - 1);
+  setTimeout(() => (performance.now() < time ? at(time, then) : then()), Math.max(wait, 1)).unref();
 }

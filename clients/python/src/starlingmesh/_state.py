@@ -272,9 +272,9 @@ class Role(Following):
             self._expiry.cancel()
         if not response.lead.leading:
             return self._interrupted()
+        self._begun.set()  # first, because an expiry has no effect before
         if valid := response.lead.valid_seconds:  # without another response, the sidecar hangs
             self._expiry = self._app._call_later(valid, self._interrupted)
-        self._begun.set()
 
     def close(self) -> None:
         if self._expiry:
