@@ -262,10 +262,7 @@ func newPorts(t *testing.T, lines []string) ports {
 			continue
 		}
 		seen[address] = true
-		free, err := freePort()
-		if err != nil {
-			t.Fatal(err)
-		}
+		free := freeAddress(t)
 		there, back = append(there, address, free), append(back, free, address)
 	}
 	return ports{strings.NewReplacer(there...), strings.NewReplacer(back...)}

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/starlingmesh/starling/cmd/starling/localcluster/clustertest"
 )
 
 func TestMain(m *testing.M) {
@@ -31,9 +33,8 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(env *testscript.Env) error {
-			port, err := freePort()
-			env.Setenv("PROBES", port)
-			return err
+			env.Setenv("PROBES", freeAddress(t))
+			return nil
 		},
 		Condition: func(name string) (bool, error) {
 			switch name {
@@ -52,13 +53,10 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// freePort is an address that was free a moment ago.
-func freePort() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return l.Addr().String(), l.Close()
+// freeAddress returns an address at which a sidecar can listen.
+func freeAddress(t *testing.T) string {
+	t.Helper()
+	return fmt.Sprintf("127.0.0.1:%d", clustertest.FreePort(t))
 }
 
 // fetch is a program of the scripts: it shows what is at each URL.

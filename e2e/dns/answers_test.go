@@ -45,7 +45,8 @@ func TestRandomSamplesFindAllNodesAndLoseNone(t *testing.T) {
 			}
 			t.Logf("three responses contain %d of %d addresses", len(all), tt.of)
 			cfg := config(s)
-			cfg.MinRefresh, cfg.MaxRefresh = 100*time.Millisecond, 200*time.Millisecond
+			// Four equal samples in a row look like a complete list. The missing nodes must be in one of the responses of the grace period.
+			cfg.MinRefresh, cfg.MaxRefresh = 20*time.Millisecond, 40*time.Millisecond
 			w := discover(t, cfg, grace)
 			w.awaitContacts(10*time.Second, at(hosts(tt.of)...)) // with 1 of 5 it takes 11 queries on average, and with 8 of 60 it takes 33
 			t.Logf("after %d queries", w.health().Observations)

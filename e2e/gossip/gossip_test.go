@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/base64"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,29 +43,9 @@ func newNodes(t *testing.T, nodes int, more string) *gossipNodes {
 	t.Helper()
 	n := &gossipNodes{t: t, dir: t.TempDir(), more: more}
 	for range nodes {
-		n.ports = append(n.ports, freePort(t))
+		n.ports = append(n.ports, clustertest.FreePort(t))
 	}
 	return n
-}
-
-// freePort returns a port that is free for TCP and UDP.
-func freePort(t *testing.T) int {
-	t.Helper()
-	for range 100 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		addr := l.Addr().(*net.TCPAddr)
-		u, err := net.ListenUDP("udp", &net.UDPAddr{IP: addr.IP, Port: addr.Port})
-		_ = l.Close()
-		if err == nil {
-			_ = u.Close()
-			return addr.Port
-		}
-	}
-	t.Fatal("found no free port")
-	return 0
 }
 
 func (n *gossipNodes) contact() string { return fmt.Sprintf("127.0.0.1:%d", n.ports[0]) }
@@ -159,13 +138,13 @@ func TestANodeThatLeavesIsWithdrawnAndAKilledOneIsNot(t *testing.T) {
 // agent starts a Serf agent. It returns functions that run a command of serf, and that return the log.
 func agent(t *testing.T, args ...string) (ask func(words ...string) string, log func() string) {
 	t.Helper()
-	rpc := fmt.Sprintf("127.0.0.1:%d", freePort(t))
+	rpc := fmt.Sprintf("127.0.0.1:%d", clustertest.FreePort(t))
 	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := exec.Command("serf", append([]string{"agent", "-node=other", "-rpc-addr=" + rpc, "-profile=local",
-		fmt.Sprintf("-bind=127.0.0.1:%d", freePort(t)), "-log-level=debug"}, args...)...)
+		fmt.Sprintf("-bind=127.0.0.1:%d", clustertest.FreePort(t)), "-log-level=debug"}, args...)...)
 	c.Stdout, c.Stderr = file, file
 	if err := c.Start(); err != nil {
 		t.Fatal(err)

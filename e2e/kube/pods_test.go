@@ -70,6 +70,8 @@ func TestSlicesReshuffledAboveAHundredEndpointsLoseNobody(t *testing.T) {
 		t.Logf("round %d: slices of %v", round, w.sizes())
 	}
 	// The controller creates the slices again after they were deleted. Until then, a Service with 250 pods has no endpoints.
+	l.wantNobodyLost()
+	deleted := time.Now()
 	w.must("delete the slices", w.api.DiscoveryV1().EndpointSlices(w.ns).DeleteCollection(t.Context(), metav1.DeleteOptions{},
 		metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + service}))
 	w.await("the controller wrote them anew", patience, func() error {
@@ -82,9 +84,15 @@ func TestSlicesReshuffledAboveAHundredEndpointsLoseNobody(t *testing.T) {
 		}
 		return nil
 	})
+	missing := time.Since(deleted)
+	t.Logf("the slices were missing for %v", missing)
 	w.start(pod{name: "one-more", app: service, ips: []string{address(1000)}})
 	l.want(append(pods, pod{ips: []string{address(1000)}})...)
-	l.wantNobodyLost()
+	if missing < 2500*time.Millisecond {
+		l.wantNobodyLost()
+	} else { // the strategy withdraws pods that are missing for 3 s, but they must stay contacts
+		l.wantNobodyForgotten()
+	}
 }
 
 func TestADualStackPodIsOneContactWithBothAddresses(t *testing.T) {

@@ -118,7 +118,7 @@ func TestAWatchOfAForgottenPastLosesNobody(t *testing.T) {
 	}
 	release()
 	line.cut()
-	l.want(four...)
+	l.wantWithin(2*time.Minute, four...) // the backoff has grown while the API server was down
 	l.wantNobodyLost()
 }
 

@@ -112,7 +112,8 @@ func TestNoStatementEndsOrIsolatesANode(t *testing.T) {
 				} else {
 					p.Send(protocol.Gossip{ID: protocol.MsgID{Origin: p.Info().ID, Seq: 1}, Body: protocol.DirectoryBody{Records: all}})
 				}
-				if !c.arrived(p) {
+				// A node that has accepted a record with another name closes the link, possibly before it has responded.
+				if !c.arrived(p) && c.log.count("node="+c.nodes[0].name, "publishes another name") == 0 {
 					t.Error("the node rejected the message, so this test shows nothing")
 				}
 				p.Close()
@@ -213,7 +214,7 @@ func TestAPublishedNameMustBeTheOneOfTheHandshake(t *testing.T) {
 	p := c.member(c.nodes[0], true)
 	p.Send(protocol.SyncRecords{Records: []protocol.Record{{Entry: p.entry("database", soon(), p.Addrs...)}}, More: true})
 	c.await("the log names the hostile node", func() bool {
-		return c.log.count("node="+c.nodes[0].name, "publishes another name", "peer=mallory", "published=database") == 1
+		return c.log.count("node="+c.nodes[0].name, "publishes another name", "peer=mallory", "published=database") > 0 // once for each link
 	})
 	p.Closed()
 	if again, err := Dial(c.nodes[0].Addr().String(), p.Identity, protocol.LinkPool); err == nil {

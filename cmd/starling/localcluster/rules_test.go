@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/cmd/starling/localcluster/clustertest"
@@ -32,16 +33,27 @@ func TestARuleForNodesHoldsInAClusterThatForwardsCalls(t *testing.T) {
 		}
 		return w.Verdicts(r.Verdicts)
 	}
-	for name, v := range call(1) {
-		if !v.OK() {
-			t.Errorf("a node that may call: %s %s: %s", name, v.Verdict, v.Reason)
+	// If a connection is slow, a neighbor passes the request on, and the target rejects it for that reason. So these calls are repeated.
+	w.Await("a node that may call gets all replies", time.Second, func() error {
+		for name, v := range call(1) {
+			if !v.OK() {
+				return fmt.Errorf("%s %s: %s", name, v.Verdict, v.Reason)
+			}
 		}
-	}
-	for name, v := range call(denied) {
-		if name != fmt.Sprint("node-", unaware) && (v.Verdict != "rejected" || v.Executed != client.No || !strings.Contains(v.Reason, "node node-9 may not call payments.pay, because of api.rules[0]")) {
-			t.Errorf("a node that may not call: %s %s, executed %s: %s", name, v.Verdict, v.Executed, v.Reason)
+		return nil
+	})
+	w.Await("a node that may not call learns why", time.Second, func() (err error) {
+		for name, v := range call(denied) {
+			switch {
+			case name == fmt.Sprint("node-", unaware):
+			case v.Verdict != "rejected" || v.Executed != client.No:
+				t.Errorf("a node that may not call: %s %s, executed %s: %s", name, v.Verdict, v.Executed, v.Reason)
+			case !strings.Contains(v.Reason, "node node-9 may not call payments.pay, because of api.rules[0]"):
+				err = fmt.Errorf("%s: %s", name, v.Reason)
+			}
 		}
-	}
+		return err
+	})
 	replied, forwarded := 0, 0
 	for name, v := range call(unaware) {
 		switch {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -172,7 +173,7 @@ func Seeds(t *testing.T, n int) func(name string, s *localcluster.Settings) {
 	listen := map[string]string{}
 	var list []string
 	for i := range n {
-		addr := freeAddress(t)
+		addr := fmt.Sprintf("127.0.0.1:%d", FreePort(t))
 		listen[fmt.Sprintf("node-%d", i+1)] = addr
 		list = append(list, addr)
 	}
@@ -184,23 +185,33 @@ func Seeds(t *testing.T, n int) func(name string, s *localcluster.Settings) {
 	}
 }
 
-// freeAddress returns an address at which no process listens. Its port is below the range from which the kernel selects ports
-// (from 32768 on Linux, from 49152 elsewhere), so that no other process gets it by accident.
-func freeAddress(t *testing.T) string {
+// takenPorts has the results of FreePort.
+var takenPorts sync.Map
+
+// FreePort returns a port that is free for TCP and UDP, and never the same one twice. It is below the range from which the kernel selects
+// ports (from 32768 on Linux, from 49152 elsewhere), so that no other process gets it by accident.
+func FreePort(t *testing.T) int {
 	t.Helper()
+	var lc net.ListenConfig
 	for range 100 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 10000+rand.IntN(20000))
-		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", addr)
+		port := 10000 + rand.IntN(20000)
+		if _, taken := takenPorts.LoadOrStore(port, true); taken {
+			continue
+		}
+		addr := fmt.Sprintf("127.0.0.1:%d", port)
+		tcp, err := lc.Listen(t.Context(), "tcp", addr)
 		if err != nil {
 			continue
 		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
+		udp, err := lc.ListenPacket(t.Context(), "udp", addr)
+		_ = tcp.Close()
+		if err == nil {
+			_ = udp.Close()
+			return port
 		}
-		return addr
 	}
 	t.Fatal("found no free port after 100 attempts")
-	return ""
+	return 0
 }
 
 // checkLogs fails the test if a sidecar has panicked or has a data race. After a failure it shows the end of each log.
