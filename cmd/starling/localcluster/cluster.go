@@ -220,7 +220,7 @@ faults: {allowed: %t}
 }
 
 // AwaitAll waits until each node, without the excepted ones, knows the given number of live members that serve the application's
-// methods.
+// methods, and has noticed the end of the sidecars that Restart has replaced.
 func (f *Cluster) AwaitAll(ctx context.Context, alive int, except ...*Node) error {
 	failed := make([]error, len(f.nodes))
 	var wg sync.WaitGroup
@@ -247,7 +247,8 @@ func (f *Cluster) awaitServing(ctx context.Context, b *Node, alive int) error {
 				}
 			}
 		}
-		if err == nil && serving == alive {
+		replaced := slices.ContainsFunc(members, func(m client.Member) bool { return slices.Contains(f.replaced, m.NodeID) })
+		if err == nil && serving == alive && !replaced {
 			if attempts--; linked == alive || alive > 5 || attempts == 0 {
 				return nil
 			}
