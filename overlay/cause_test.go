@@ -53,18 +53,13 @@ func TestAFailedDialReportsItsCause(t *testing.T) {
 	t.Cleanup(web.Close)
 	t.Cleanup(secureWeb.Close)
 	member, clockWrong := newNode(t, "b"), newNode(t, "c", func(c *Config) { c.Keys = late{c.Keys} })
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = closed.Close()
 	for name, test := range map[string]struct {
 		addr   string
 		change func(*Config)
 		want   Cause // empty: a member
 	}{
 		"a member":                       {addr: member.Addr().String()},
-		"a closed port":                  {addr: closed.Addr().String(), want: CauseRefused},
+		"a closed port":                  {addr: closedPort, want: CauseRefused},
 		"an HTTP server":                 {addr: web.Listener.Addr().String(), want: CauseService},
 		"an HTTPS server":                {addr: secureWeb.Listener.Addr().String(), want: CauseService},
 		"an SSH server":                  {addr: serve(t, func(c net.Conn) { _, _ = c.Write([]byte("SSH-2.0-OpenSSH_9.9\r\n")) }), want: CauseService},

@@ -58,11 +58,6 @@ func TestBothSidesReportTheReasonOfAFailedDial(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = closed.Close()
 	mute, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, and nothing replies
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +75,7 @@ func TestBothSidesReportTheReasonOfAFailedDial(t *testing.T) {
 		"a key of another cluster":     {change: func(c *Config) { c.Keys, c.Cluster = elsewhere, "elsewhere" }, why: protocol.DialTLS, refused: "tls_failed"},
 		"another cluster ID":           {change: func(c *Config) { c.Cluster = "other" }, why: protocol.DialCluster, refused: "other_cluster"},
 		"another node than expected":   {expect: peer.ID{1}, why: protocol.DialOtherNode},
-		"a closed port":                {addr: closed.Addr().String(), why: protocol.DialRefused},
+		"a closed port":                {addr: closedPort, why: protocol.DialRefused},
 		"a process that never replies": {addr: mute.Addr().String(), why: protocol.DialTimeout},
 		"an invalid address":           {addr: "256.256.256.256:1", why: protocol.DialNetwork},
 	} {
@@ -167,15 +162,13 @@ func TestANodeDetectsAConnectionToItself(t *testing.T) {
 
 func TestADialTriesAddressesInOrderAndReportsTheWeakestEvidence(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
-	closed, _ := net.Listen("tcp", "127.0.0.1:0")
-	_ = closed.Close()
 	mute, _ := net.Listen("tcp", "127.0.0.1:0")
 	defer mute.Close()
-	up, failed := a.dials(protocol.LinkProbe, b.me.ID, closed.Addr().String(), b.Addr().String())
+	up, failed := a.dials(protocol.LinkProbe, b.me.ID, closedPort, b.Addr().String())
 	if up.Link == 0 || up.Addr != b.Addr().String() || up.Kind != protocol.LinkProbe {
 		t.Errorf("no link by the second address: %+v %+v", up, failed)
 	}
-	if _, failed := a.dialsWithin(100*time.Millisecond, protocol.LinkProbe, b.me.ID, mute.Addr().String(), closed.Addr().String()); failed.Why != protocol.DialTimeout {
+	if _, failed := a.dialsWithin(100*time.Millisecond, protocol.LinkProbe, b.me.ID, mute.Addr().String(), closedPort); failed.Why != protocol.DialTimeout {
 		t.Errorf("failed as %v: one address was only silent", failed.Why)
 	}
 	if _, failed := a.dials(protocol.LinkProbe, b.me.ID); failed.Why != protocol.DialNoAddress {
@@ -359,3 +352,6 @@ func TestLinksAboveTheLimitAreRejected(t *testing.T) {
 	}
 	awaitRefused(b, "too_many_links", 1)
 }
+
+// closedPort is an address at which nothing listens. The kernel could give a port that a test has released to the next listener.
+const closedPort = "127.0.0.1:1"

@@ -27,6 +27,7 @@ func TestInputsReachTheCoreInOrderAndOutputsTheHandler(t *testing.T) {
 	n.wants(dispatch, protocol.CallDone{Ref: 3})
 	n.Submit(protocol.CancelCall{Ref: 3})
 	await(n, func(r protocol.LocalResult) bool { return r.ID == dispatch.ID })
+	await(n, func(c protocol.CancelCall) bool { return c.Ref == 3 })
 	var refs []uint64
 	for _, in := range n.heard() {
 		if c, ok := in.(protocol.CancelCall); ok {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 func TestABusyUnixSocketDoesNotWakeItsWriter(t *testing.T) {
@@ -46,6 +47,11 @@ func TestABusyUnixSocketDoesNotWakeItsWriter(t *testing.T) {
 	}
 	blocked := make(chan error, 1)
 	go func() { _, err := c.Write(make([]byte, 4<<20)); blocked <- err }()
+	poll := time.NewTicker(time.Millisecond)
+	defer poll.Stop()
+	for end := time.Now().Add(time.Minute); !waitsForRoom() && time.Now().Before(end); { // a fast reader would keep the write from blocking
+		<-poll.C
+	}
 	if _, err := io.CopyN(io.Discard, peer, 4<<20); err != nil {
 		t.Fatal(err)
 	}

@@ -34,15 +34,13 @@ func awaitEntries(t *testing.T, m *client.Mirror, key, want string) {
 		}
 		return strings.Join(list, ", ")
 	}
-	if text() == want {
-		return
-	}
-	for range m.Changes(ctx) {
-		if text() == want {
-			return
+	poll := time.NewTicker(time.Millisecond) // Changes does not report a key that was removed just before the loop began
+	defer poll.Stop()
+	for ; text() != want; <-poll.C {
+		if ctx.Err() != nil {
+			t.Fatalf("%s has the entries %q, want %q", key, text(), want)
 		}
 	}
-	t.Fatalf("%s has the entries %q, want %q", key, text(), want)
 }
 
 func TestAnEntryLivesAsLongAsItsClient(t *testing.T) {

@@ -287,7 +287,7 @@ func TestSidecarsOnOneMachineShareThePort(t *testing.T) {
 				s := build(t, cfg, addr, 1)
 				done.Go(func() { _ = s.Run(ctx, recs[i]) })
 			}
-			deadline := time.NewTimer(20 * time.Second)
+			deadline := time.NewTimer(2 * time.Minute)
 			defer deadline.Stop()
 			again := time.NewTicker(20 * time.Millisecond)
 			defer again.Stop()
@@ -333,7 +333,7 @@ func freePort(t *testing.T) int {
 func TestTheErrorNamesAMissingInterface(t *testing.T) {
 	cfg := config()
 	cfg.Interfaces, cfg.Port = []string{"nowhere0"}, freePort(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	_, err := discovery.Look(ctx, build(t, cfg, "10.0.0.1:1", 1))
 	if err == nil || !strings.Contains(err.Error(), "nowhere0") || discovery.ClassOf(err) != discovery.NotFound {

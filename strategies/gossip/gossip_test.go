@@ -138,6 +138,7 @@ func TestANodeThatExchangesItsStateWhileItLeavesIsWithdrawn(t *testing.T) {
 	for range 10 {
 		_, leave := run(three[1], func(c *serf.Config) {
 			c.LeavePropagateDelay, c.BroadcastTimeout = 0, time.Minute
+			c.MemberlistConfig.ProbeInterval = time.Hour              // a node that considers the hub failed does not leave
 			c.MemberlistConfig.GossipInterval = 50 * time.Millisecond // time for a slow machine to receive a message before the next one
 		}, nil)
 		await(t, "the node", hub.keys, is(three[0]+" "+three[1]))

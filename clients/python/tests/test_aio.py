@@ -57,7 +57,10 @@ def test_a_handler_is_canceled_when_the_caller_gives_up(mesh: Mesh) -> None:
                 raise
 
         async with server, caller:
-            assert (await caller.call("slow", node="node-2", timeout=0.1)).verdict == "timed_out"
+            timeout = 0.1
+            while not started.is_set():  # on a busy machine, the call can end before the handler starts
+                assert (await caller.call("slow", node="node-2", timeout=timeout)).verdict == "timed_out"
+                timeout *= 2
             await canceled.wait()
             canceled.clear()
             started.clear()

@@ -88,6 +88,9 @@ func TestATraceConnectsTheCallerWithTheHandlers(t *testing.T) {
 		t.Fatal(err)
 	}
 	lost := slices.IndexFunc(r.Verdicts, func(v client.NodeVerdict) bool { return v.Name == "node-3" })
+	if lost < 0 {
+		t.Fatalf("node-3 has no result: %+v", r.Verdicts)
+	}
 	await(withSDK, parent+`
   node-2: multicall shop.price
     node-2: shop.price node-1 replied

@@ -112,7 +112,7 @@ func TestServicesJoinByLabelAndByInject(t *testing.T) {
 		t.Errorf("the sidecar of the Job ended with %+v, want exit code 0", end)
 	}
 	w.await("the API server reports that the completed pod does not serve", func() error { return w.serving(done.Name) })
-	if out, err := w.starling(first, "check"); err != nil {
+	if out, err := w.starling(first, "check", "--wait", "1m"); err != nil { // its discovery can be behind the API server
 		t.Errorf("check finds a problem after a completed Job: %v\n%s", err, out)
 	}
 	t.Log(w.helm("test", "starling", "--logs", "--timeout", "2m"))

@@ -18,6 +18,8 @@ func TestFromThreePodsToThirtyAndBack(t *testing.T) {
 	w.awaitMembers("three members", three)
 	thirty := w.scale(30)
 	w.awaitMembers("thirty members, as an old one and others see them", thirty, append(three[:1], thirty[:4]...)...)
+	_, err := w.starling(thirty[0], "await", "30", "--serving", "demo.echo", "--timeout", "2m")
+	w.must("wait for the applications", err)
 	out, err := w.starling(thirty[0], "multicall", "demo.echo", "hello", "--timeout", "20s")
 	w.must("ask everybody", err)
 	w.must("thirty replies", wantAll(table(out, "NODE", "VERDICT"), "replied", thirty))
@@ -75,9 +77,15 @@ func TestTwoReleasesInOneNamespaceNeverMerge(t *testing.T) {
 	for _, p := range append(red, blue...) {
 		w.kubectl("delete", "pod", p, "--wait=false") // new pods get addresses of the same range, including addresses of deleted pods
 	}
-	w.kubectl("rollout", "status", "deployment/red-starling-demo", "--timeout="+patience.String())
-	w.kubectl("rollout", "status", "deployment/blue-starling-demo", "--timeout="+patience.String())
-	red, blue = names(w.pods(demo+",app.kubernetes.io/instance=red")), names(w.pods(demo+",app.kubernetes.io/instance=blue"))
+	w.await("all pods are replaced", func() error {
+		reds, blues := w.pods(demo+",app.kubernetes.io/instance=red"), w.pods(demo+",app.kubernetes.io/instance=blue")
+		if len(reds) != len(red) || len(blues) != len(blue) {
+			return fmt.Errorf("%d red and %d blue pods", len(reds), len(blues))
+		}
+		red, blue = names(reds), names(blues)
+		return nil
+	})
+	w.awaitReady()
 	w.awaitMembers("red knows red, after all were replaced", red)
 	w.awaitMembers("blue knows blue, after all were replaced", blue)
 }
