@@ -123,7 +123,7 @@ func TestTheDebugArchiveHasNoSecrets(t *testing.T) {
 	})
 	for name, want := range map[string]string{
 		"README.txt": "log.txt", "status.json": `"findings"`, "members.json": `"node-1"`, "events.txt": "node-1 ", "faults.json": `"allowed"`,
-		"state.json": `"discovery"`, "metrics.txt": "starling_ready", "config.yaml": "X-Api-Key", "goroutines.txt": "goroutine ", "heap.pprof": "main.",
+		"state.json": `"discovery"`, "metrics.txt": "starling_ready", "config.yaml": "X-Api-Key", "goroutines.txt": "goroutine ", "heap.pprof": "inuse_space",
 		"cpu.pprof": "", "check.txt": "the sidecar is running", "system.txt": "Max open files",
 	} {
 		if text, ok := files[name]; !ok || !strings.Contains(text, want) {
