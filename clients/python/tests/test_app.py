@@ -358,7 +358,9 @@ def test_a_forked_process_must_start_the_app_itself(app: App) -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_run_ends_with_a_signal(mesh: Mesh, number: signal.Signals) -> None:
-    program = "import starlingmesh; app = starlingmesh.App(); app.handle('m')(print); app.run()"
+    # If a script has started the tests in the background, they and their children ignore SIGINT.
+    program = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler); "
+    program += "import starlingmesh; app = starlingmesh.App(); app.handle('m')(print); app.run()"
     process = subprocess.Popen(
         [sys.executable, "-c", program], env={**os.environ, "STARLING_SOCKET": mesh.sockets["node-2"]}
     )
