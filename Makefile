@@ -93,7 +93,7 @@ REAL_TIME := ^(TestContract|TestSidecarsOnOneMachineShareThePort|TestTheErrorNam
 all: ## run the simulator, the state explorer, the figures and the property tests in full (12 minutes)
 	go test -vet=off -timeout 60m -skip '$(REAL_TIME)' $(SIMULATED)
 
-race: ## run everything that has goroutines with the race detector (5 minutes)
+race: ## run everything that has goroutines with the race detector (7 minutes)
 	go test -vet=off -race -p 4 -timeout 30m $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/hostile ./overlay/keys ./overlay/link
 	go test -vet=off -race -short -timeout 30m ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
 

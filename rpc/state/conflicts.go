@@ -18,10 +18,11 @@ const (
 	// noticedWithin is the time after which members of the other side are down at the latest. A node without any connection needs more
 	// than a minute for that.
 	noticedWithin = 3 * time.Minute
-	// briefly is the time within which a member returns that only other nodes could not reach. When a partition ends, each side learns
-	// that the other side has declared its members down.
-	briefly = 2 * time.Second
-	// peerNoticedWithin is the time after its last message within which a peer is down.
+	// absenceMin is the shortest absence of a member that counts as a partition. When a partition ends, a node learns that the other side
+	// has declared the members of its own side down. These members return sooner.
+	absenceMin = 2 * time.Second
+	// peerNoticedWithin is the time that this node needs to notice the failure of a peer. If the last message of a member is older, this
+	// node probably had no link to it, and the absence begins when the member went down.
 	peerNoticedWithin = 15 * time.Second
 	// partitionNodes is the maximum length of Partition.Nodes.
 	partitionNodes = 100
@@ -116,7 +117,7 @@ func (a absence) isPartition(returned time.Time) bool {
 	if a.down.Before(returned) && a.down.Sub(a.heard) < peerNoticedWithin {
 		from = a.heard
 	}
-	return returned.Sub(from) >= briefly
+	return returned.Sub(from) >= absenceMin
 }
 
 // MembersChanged finds partitions. A crashed node does not return, because a restarted one has another ID.

@@ -233,8 +233,8 @@ func (f *Cluster) AwaitAll(ctx context.Context, alive int, except ...*Node) erro
 	return errors.Join(failed...)
 }
 
-// awaitServing waits until one node knows all members and their methods. Up to five nodes all connect to each other, usually within
-// 100 ms. It waits a second for that too, because calls omit a new member that fails before the caller has been connected to it.
+// awaitServing waits until one node knows all members and their methods. In a cluster of up to five nodes, it also waits up to a
+// second for a link to each member. Calls omit a new member that fails before the caller has been connected to it.
 func (f *Cluster) awaitServing(ctx context.Context, b *Node, alive int) error {
 	for attempts := 50; ; {
 		members, err := b.client.Members(ctx)

@@ -272,7 +272,7 @@ class Role(Following):
             self._expiry.cancel()
         if not response.lead.leading:
             return self._interrupted()
-        self._begun.set()  # first, because an expiry has no effect before
+        self._begun.set()  # before the timer starts, because _interrupted ignores a role that has not begun
         if valid := response.lead.valid_seconds:  # without another response, the sidecar hangs
             self._expiry = self._app._call_later(valid, self._interrupted)
 
