@@ -35,11 +35,12 @@ lint: ## run golangci-lint for code and Vale for text, which are built once into
 lint: $(LINT) prose
 	$(LINT) run ./...
 
-# Vale cannot read Go strings. They are in docs/reference/messages.txt, with file names as headings.
+# Vale cannot read Go strings. A test writes them to bin/messages.txt, with file names as headings.
 prose: $(VALE)
-	$(VALE) --output line --glob '!docs/reference/messages.txt' $(TEXT)
+	$(VALE) --output line $(TEXT)
 	$(VALE) --output line $$(git ls-files '*.go' ':!e2e/kube/servers') # comments; a change in e2e/kube/servers builds Kubernetes again
-	grep -v '^\[' docs/reference/messages.txt | $(VALE) --output line --ext .txt
+	mkdir -p bin && go test -vet=off -count=1 . -run TestMessagesAreListed -messages bin/messages.txt
+	grep -v '^\[' bin/messages.txt | $(VALE) --output line --ext .txt
 TEXT := README.md SECURITY.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md config.example.yaml docs charts/starling overlay/wire rpc/client/README.md rpc/starling/v1 spec
 
 $(LINT):
@@ -52,7 +53,6 @@ $(VALE): # it contains parsers in C, which take a few minutes to compile
 
 generate: ## write the generated code, configuration reference, and the chart's README and schema
 	go generate ./...
-	go test . -run TestListOfMessagesIsCurrent -update
 	cd charts/test && go generate .
 
 image: ## write the container image to bin/starling.tar, without Docker (NAME=registry/name:tag, ARCH=amd64, VERSION=…)

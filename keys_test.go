@@ -24,12 +24,16 @@ func TestMessagesAndPagesNameKeysThatExist(t *testing.T) {
 		t.Fatalf("%s has no key api.socket: does this test still read its form?", reference)
 	}
 	key := regexp.MustCompile(`(?:^|[\s(\x60"])((?:api|discovery|security|bootstrap|tuning|overlay|detection|limits)\.[a-z_]+)\b`)
-	files, err := exec.CommandContext(t.Context(), "git", "ls-files", "*.md", "docs/reference/messages.txt", ":!charts").Output() // the chart has values of its own
+	files, err := exec.CommandContext(t.Context(), "git", "ls-files", "*.md", ":!charts").Output() // the chart has values of its own
 	if err != nil {
 		t.Fatal(err)
 	}
+	texts := map[string]string{"a string literal": listMessages(sources(t))}
 	for file := range strings.FieldsSeq(string(files)) {
-		for _, m := range key.FindAllStringSubmatch(read(t, file), -1) {
+		texts[file] = read(t, file)
+	}
+	for file, text := range texts {
+		for _, m := range key.FindAllStringSubmatch(text, -1) {
 			if !known[m[1]] && !strings.HasSuffix(m[1], ".md") && !strings.HasSuffix(m[1], ".sock") {
 				t.Errorf("%s names the configuration key %s, which does not exist", file, m[1])
 			}

@@ -12,10 +12,7 @@ import (
 	"testing"
 )
 
-// messagesFile lists every sentence in the product's string literals, so that `make lint` and people can read them in one place.
-const messagesFile = "docs/reference/messages.txt"
-
-var update = flag.Bool("update", false, "write "+messagesFile+" instead of comparing it")
+var messagesFile = flag.String("messages", "", "write the sentences of the product's string literals to this `file`, for the prose linter")
 
 // prose matches a literal with at least two neighboring words: a sentence, not a key, a name or a format.
 var prose = regexp.MustCompile(`[A-Za-z]{2,}[,:;]? [a-z(%"]*[a-z]{2,}`)
@@ -24,26 +21,22 @@ var prose = regexp.MustCompile(`[A-Za-z]{2,}[,:;]? [a-z(%"]*[a-z]{2,}`)
 var testSupport = []string{"overlay/sim", "overlay/explore", "overlay/mutations", "overlay/sim/faults", "overlay/sim/eventqueue", "overlay/sim/figures",
 	"discovery/discoverytest", "rpc/rpctest", "cmd/starling/localcluster/clustertest"}
 
-func TestListOfMessagesIsCurrent(t *testing.T) {
-	got := listMessages(sources(t))
-	if *update {
-		if err := os.WriteFile(messagesFile, []byte(got), 0o644); err != nil {
+// The prose linter cannot read Go strings, so `make lint` gives it this list.
+func TestMessagesAreListed(t *testing.T) {
+	list := listMessages(sources(t))
+	if want := "security.key"; !strings.Contains(list, want) {
+		t.Errorf("the list of messages does not contain %q: does this test still find string literals?", want)
+	}
+	if *messagesFile != "" {
+		if err := os.WriteFile(*messagesFile, []byte(list), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		return
-	}
-	want, err := os.ReadFile(messagesFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("%s is out of date: run `make generate`, then read what changed in it: each message must make sense without its source", messagesFile)
 	}
 }
 
+// listMessages returns the help texts, log lines, errors and results of the product, with the names of their files as headings.
 func listMessages(all []source) string {
 	var b strings.Builder
-	b.WriteString("Messages that Starling shows: help, logs, errors and results. Written by `make generate` from the string literals.\n")
 	for _, s := range all {
 		if s.test || s.generated || slices.Contains(testSupport, s.pkg) {
 			continue
