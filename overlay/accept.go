@@ -15,7 +15,7 @@ import (
 // accept accepts connections until the listener is closed.
 func (o *Overlay) accept(ctx context.Context) {
 	for {
-		c, err := sock.Accept(ctx, o.listener.AcceptTCP, func(err error, first bool) {
+		c, err := sock.Accept(ctx, o.listener.Accept, func(err error, first bool) {
 			o.acceptErrors.Add(1)
 			if first {
 				o.log.Warn("accepting connections failed; retrying", "err", err)
@@ -66,7 +66,7 @@ func (o *Overlay) serveHandshake(ctx context.Context, v *pendingConn) error {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	v.conn.head = head
-	if err := tune(v.conn.TCPConn, o.cfg.Limits.Unacked, o.cfg.Limits.NotSent); err != nil {
+	if err := v.conn.tune(&o.cfg.Limits); err != nil {
 		v.conn.close(true)
 		return reject(closedEarly, err)
 	}

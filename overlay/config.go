@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -49,11 +50,25 @@ type Config struct {
 	// be this node, or a *DialError. It is called from any goroutine and must not block.
 	Dialed func(addr string, who peer.ID, err error)
 
+	// Network replaces the network of the machine. The zero value is TCP.
+	Network Network
+
 	// Memory is the memory budget of the process. What the node holds counts against it. It can be nil.
 	Memory *memory.Budget
 
 	Core   core.Config
 	Limits Limits
+}
+
+// Network has the functions with which a node uses a network. Addresses of listeners and connections must be *net.TCPAddr.
+// If a connection has the methods SetLinger(int) error or SetUserTimeout(time.Duration) error, the node uses them.
+type Network struct {
+	// Listen opens the port for other nodes. If it is nil, the node listens with TCP.
+	Listen func(ctx context.Context, address string) (net.Listener, error)
+	// Dial connects to another node. If it is nil, the node connects with TCP. Otherwise, members must advertise IP addresses.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// AwaitResume, if set, is called by the event loop before each batch. A test blocks in it to pause the node.
+	AwaitResume func()
 }
 
 // Limits are the limits of connections and queues.

@@ -130,20 +130,33 @@ func (o *Overlay) dialOne(ctx context.Context, d *protocol.Dial, addr string, le
 
 // connect opens a connection to an address and performs the handshake.
 func (o *Overlay) connect(ctx context.Context, addr string, as role) (*established, error) {
-	dialer := net.Dialer{KeepAliveConfig: keepAlive}
-	if !as.expect.IsZero() {
-		dialer.ControlContext = o.checkNamed
-	}
-	c, err := dialer.DialContext(ctx, "tcp", addr)
+	c, err := o.open(ctx, addr, !as.expect.IsZero())
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
 	below := o.wrapTCP(c)
-	if err := tune(below.TCPConn, o.cfg.Limits.Unacked, o.cfg.Limits.NotSent); err != nil {
+	if err := below.tune(&o.cfg.Limits); err != nil {
 		below.close(true)
 		return nil, err
 	}
 	return o.handshake(ctx, below, as)
+}
+
+// open opens a connection. named is true if the address comes from a member, and not from discovery.
+func (o *Overlay) open(ctx context.Context, addr string, named bool) (net.Conn, error) {
+	if dial := o.cfg.Network.Dial; dial != nil {
+		if named {
+			if err := o.checkNamed(ctx, "tcp", addr, nil); err != nil {
+				return nil, err
+			}
+		}
+		return dial(ctx, addr)
+	}
+	dialer := net.Dialer{KeepAliveConfig: keepAlive}
+	if named {
+		dialer.ControlContext = o.checkNamed
+	}
+	return dialer.DialContext(ctx, "tcp", addr)
 }
 
 // keepAlive detects broken connections over which nothing is sent.
@@ -151,11 +164,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interv
 
 // wrapTCP returns the lower layer of a new connection.
 func (o *Overlay) wrapTCP(c net.Conn) *tcpConn {
-	t, ok := c.(*net.TCPConn)
-	if !ok {
-		panic("overlay: a connection that is not TCP")
-	}
-	return &tcpConn{TCPConn: t, sock: sock.New(t), in: &o.bytesIn, out: &o.bytesOut}
+	return &tcpConn{Conn: c, sock: sock.New(c), in: &o.bytesIn, out: &o.bytesOut}
 }
 
 // OpenLane opens an additional connection to the peer of a link. It implements link.Host.

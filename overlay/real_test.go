@@ -21,7 +21,13 @@ type real struct {
 
 func newReal(t testing.TB, name string, contacts ...string) *real {
 	t.Helper()
-	o, err := New(testConfig(t, name), slog.New(slog.DiscardHandler))
+	return startReal(t, testConfig(t, name), contacts...)
+}
+
+func startReal(t testing.TB, cfg Config, contacts ...string) *real {
+	t.Helper()
+	name := cfg.Name
+	o, err := New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
