@@ -200,8 +200,21 @@ await_prompt() { until [ "$(tail -c 2 dev.out)" = "> " ]; do sleep 0.02; done; }
 // endOfStep is printed after each step, with the exit code.
 var endOfStep = regexp.MustCompile("\x1e([0-9]+)\x1e\n")
 
-// pageTimeout is only reached by a page that hangs.
-const pageTimeout = 10 * time.Minute
+// stepTimeout is only reached by a step that hangs.
+const stepTimeout = time.Minute
+
+// A transcript is the output of a page. The end of each step restarts the timer.
+type transcript struct {
+	text  strings.Builder
+	timer *time.Timer
+}
+
+func (o *transcript) Write(p []byte) (int, error) {
+	if bytes.ContainsRune(p, '\x1e') {
+		o.timer.Reset(stepTimeout)
+	}
+	return o.text.Write(p)
+}
 
 // run returns the output of each step.
 func (p *document) run(t *testing.T) []string {
@@ -217,7 +230,7 @@ func (p *document) run(t *testing.T) []string {
 		script += ports.there.Replace(s.command) + "\nprintf '\\036%d\\036\\n' $?\n"
 	}
 	script += "kill -9 0\n" // every process of the page, this bash included
-	ctx, cancel := context.WithTimeout(t.Context(), pageTimeout)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	bash := exec.CommandContext(ctx, "bash", "-c", script)
 	bash.Dir = dir
@@ -228,16 +241,17 @@ func (p *document) run(t *testing.T) []string {
 	bash.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir, "REPOSITORY="+repository)
 	bash.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	bash.Cancel = func() error { return syscall.Kill(-bash.Process.Pid, syscall.SIGKILL) }
-	var out bytes.Buffer
-	bash.Stdout = &out
+	out := &transcript{timer: time.AfterFunc(stepTimeout, cancel)}
+	defer out.timer.Stop()
+	bash.Stdout = out
 	_ = bash.Run() // it kills itself; each step has its own exit code
 
-	text := strings.ReplaceAll(ports.back.Replace(out.String()), dir+"/", "/tmp/")
+	text := strings.ReplaceAll(ports.back.Replace(out.text.String()), dir+"/", "/tmp/")
 	var outputs []string
 	for _, s := range p.steps {
 		end := endOfStep.FindStringSubmatchIndex(text)
 		if end == nil {
-			t.Fatalf("%s\ndid not end within %v:\n%s", s.command, pageTimeout, text)
+			t.Fatalf("%s\ndid not end within %v:\n%s", s.command, stepTimeout, text)
 		}
 		if code := text[end[2]:end[3]]; s.hidden && code != "0" {
 			t.Fatalf("%s\nended with exit code %s:\n%s", s.command, code, text[:end[0]])
@@ -271,10 +285,6 @@ func newPorts(t *testing.T, lines []string) ports {
 // killed is what bash prints about a background process that was killed.
 var killed = regexp.MustCompile(`(?m)^\S+: line [0-9]+: +[0-9]+ Killed .*\n`)
 
-// attempts is how often a page may be run. A page shows what happens on a machine that is not overloaded: where a call waits two
-// seconds for a paused node, a healthy node can be late, too. A page that is wrong is wrong each time.
-const attempts = 3
-
 // check runs the page and compares each output, or writes it into the page.
 func (p *document) check(t *testing.T, path string) {
 	if slices.ContainsFunc(p.steps, func(s step) bool { return strings.TrimSpace(s.command) == "clients" }) {
@@ -297,13 +307,9 @@ func (p *document) check(t *testing.T, path string) {
 		}
 		return
 	}
-	var wrong []string
-	for range attempts {
-		if wrong = p.compare(p.run(t)); len(wrong) == 0 {
-			return
-		}
+	if wrong := p.compare(p.run(t)); len(wrong) > 0 {
+		t.Errorf("%s\n%s\nTo write the real output into the page: UPDATE_DOCS=1 go test ./cmd/starling -run TestDocs", path, strings.Join(wrong, "\n"))
 	}
-	t.Errorf("%s\n%s\nTo write the real output into the page: UPDATE_DOCS=1 go test ./cmd/starling -run TestDocs", path, strings.Join(wrong, "\n"))
 }
 
 // expected is the output of a step in the page.
