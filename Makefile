@@ -1,15 +1,23 @@
 # Each line with "##" is the help text of its target. `make` alone prints them.
 .DEFAULT_GOAL := help
 
+# With -trimpath, a build does not depend on its directory, so all clones share one build cache. They also share the tools in CACHE.
+export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell go env GOFLAGS 2>/dev/null))
+CACHE        := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/starling
 LINT_VERSION := v2.15.0
-LINT         := bin/golangci-lint-$(LINT_VERSION)
+LINT         := $(CACHE)/golangci-lint-$(LINT_VERSION)/golangci-lint
 VALE_VERSION := v3.26.0
-VALE         := bin/vale-$(VALE_VERSION)
+VALE         := $(CACHE)/vale-$(VALE_VERSION)/vale
+
+# Every target that runs Go tests uses GOTEST, so that .ci/run can record them. Example: make race TESTFLAGS=-count=1
+# `make lint` does what go vet does. JUNIT is the prefix of the report files of the tests in other languages.
+GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
 
 .PHONY: recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
+.PHONY: vulnerabilities vet-modules simulator kubernetes
 
 help: ## print this list
-	@awk -F ':.*## ' '/^##@ /{ print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-11s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^##@ /{ print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-15s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Every day. Times are for two cores; the first run also downloads and compiles the dependencies (3 minutes more).
 
@@ -17,10 +25,10 @@ demo: ## start five sidecars, kill one, pause one, and show the results of a cal
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && trap 'exit 130' INT TERM HUP && \
 	go build -buildvcs=false -o "$$dir/starling" ./cmd/starling && "$$dir/starling" demo
 
-# -short selects the quick part of every test; without it, go test runs everything. `make lint` does what go vet does.
+# -short selects the quick part of every test; without it, go test runs everything.
 # RAPID_SEED makes the property tests repeat the same random cases, so that a failure belongs to the change.
-QUICK := go test -short -vet=off -p 4 -timeout 30m $(QUICKFLAGS)
-test check verify all race: export RAPID_SEED ?= 1
+QUICK = $(GOTEST) -short -p 4 $(QUICKFLAGS)
+test check all simulator race: export RAPID_SEED ?= 1
 
 test: ## run the quick tests of every package (under 2 minutes)
 	$(QUICK) ./...
@@ -31,9 +39,9 @@ check: lint
 	$(QUICK) ./...
 	@echo ok
 
-lint: ## run golangci-lint for code and Vale for text, which are built once into bin/ (20 seconds)
+lint: ## run golangci-lint for code and Vale for text, which are built once into ~/.cache (20 seconds)
 lint: $(LINT) prose
-	$(LINT) run ./...
+	$(LINT) run --allow-serial-runners ./...
 
 # Vale cannot read Go strings. A test writes them to bin/messages.txt, with file names as headings.
 prose: $(VALE)
@@ -44,12 +52,10 @@ prose: $(VALE)
 TEXT := README.md SECURITY.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md config.example.yaml docs charts/starling overlay/wire rpc/client/README.md rpc/starling/v1 spec
 
 $(LINT):
-	GOBIN=$(CURDIR)/bin go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
-	mv bin/golangci-lint $@
+	GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 
 $(VALE): # it contains parsers in C, which take a few minutes to compile
-	GOBIN=$(CURDIR)/bin go install github.com/vale-cli/vale/v3/cmd/vale@$(VALE_VERSION)
-	mv bin/vale $@
+	GOBIN=$(@D) go install github.com/vale-cli/vale/v3/cmd/vale@$(VALE_VERSION)
 
 generate: ## write the generated code, configuration reference, and the chart's README and schema
 	go generate ./...
@@ -61,10 +67,10 @@ image: ## write the container image to bin/starling.tar, without Docker (NAME=re
 release: ## write programs, packages, image and checksums to dist/ (VERSION=0.1.0; 3 minutes)
 	release/build $(or $(VERSION),0.0.0-dev)
 
-##@ Complete tests. .ci/run runs lint, test and verify, and installs what they need.
+##@ Complete tests. CI runs a part of them with .ci/run.
 
-verify: ## run all tests: the parts below (50 minutes; as root)
-	.ci/verify
+verify: ## run lint, test and all parts below, and install what they need (50 minutes; as root)
+	.ci/run --all
 
 coverage: ## compare the statement coverage of test and verify for each package (15 minutes)
 	.ci/coverage
@@ -72,7 +78,7 @@ coverage: ## compare the statement coverage of test and verify for each package 
 test-busy: ## run the quick tests three times while other processes use all cores (15 minutes)
 	.ci/busy
 
-soak: ## run what is too long for CI, see docs/soak.md (hours; PART=name for one part)
+soak: ## run what is too long for verify, see docs/soak.md (hours; PART=name for one part)
 	.ci/soak $(PART)
 
 # BENCHFLAGS="-starling ..,/tmp/changed -systems floor" compares two source trees. BENCHFLAGS=-help prints all options.
@@ -84,32 +90,42 @@ vulnerabilities: ## search for known vulnerabilities in the code and its librari
 
 ##@ Parts of make verify.
 
-# These run in virtual time or without time. The race detector would find nothing in them: one goroutine runs each world. .ci/verify
+# These run in virtual time or without time. The race detector would find nothing in them: one goroutine runs each world. .ci/run
 # gives them almost no processor time for minutes, so a package whose nodes use real sockets belongs into the target race.
 SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/hostile) ./strategies/announce ./strategies/kubernetes/delegate
 # These tests of strategies/announce use the real clock. The targets test and race run them.
 REAL_TIME := ^(TestContract|TestSidecarsOnOneMachineShareThePort|TestTheErrorNamesAMissingInterface)$$
 
 all: ## run the simulator, the state explorer, the figures and the property tests in full (12 minutes)
-	go test -vet=off -timeout 60m -skip '$(REAL_TIME)' $(SIMULATED)
+	$(GOTEST) -skip '$(REAL_TIME)' $(SIMULATED)
+
+simulator: ## run only the simulator in full: random clusters with faults, and members that lie
+	$(GOTEST) ./overlay/sim
 
 race: ## run everything that has goroutines with the race detector (7 minutes)
-	go test -vet=off -race -p 4 -timeout 30m $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/hostile ./overlay/keys ./overlay/link
-	go test -vet=off -race -short -timeout 30m ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
+	$(GOTEST) -race -p 4 $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/hostile ./overlay/keys ./overlay/link
+	$(GOTEST) -race -short ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
-	go test -vet=off -p 1 -count=1 -timeout 30m -v ./cmd/starling/localcluster/loadtest
+	$(GOTEST) -p 1 -count=1 -v ./cmd/starling/localcluster/loadtest
 
 spec: ## check the TLA+ models in spec/ and the faults planted in them (7 minutes; needs Java 17)
 	spec/run
 
 chart-test: ## render the Helm chart and validate it against the Kubernetes types (1 minute)
-	cd charts/test && go vet . && go test .
+	cd charts/test && go vet . && $(GOTEST) .
+
+vet-modules: ## compile and vet the modules of the end-to-end tests and of the benchmark
+	for module in e2e e2e/kube bench; do go vet -C $$module ./... || exit; done
+
+kubernetes: ## install the chart, inject sidecars and make a rolling restart on a real Kubernetes cluster (as root; installs what is missing)
+	cd e2e/kube && $(GOTEST) -count=1 -v ./cluster -run '^($(ON_KUBERNETES))$$'
+ON_KUBERNETES := TestAnInstallationWithDefaultsWorks|TestServicesJoinByLabelAndByInject|TestARollingRestartUnderLoadLosesNothing
 
 e2e: ## test with real networks, name servers and a Kubernetes cluster (32 minutes; as root; installs what is missing)
 	failed=0; \
-	(cd e2e && go test -p 1 -count=1 -timeout 30m -v ./...) || failed=1; \
-	(cd e2e/kube && go test -p 1 -count=1 -timeout 30m -v . ./cluster) || failed=1; \
+	(cd e2e && $(GOTEST) -p 1 -parallel 8 -count=1 -v ./...) || failed=1; \
+	(cd e2e/kube && $(GOTEST) -p 1 -parallel 8 -count=1 -v . ./cluster) || failed=1; \
 	exit $$failed
 
 servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cache, and print their paths (9 minutes, once)
@@ -120,24 +136,37 @@ release-test: ## build the packages, and install the Debian package in a copy of
 
 recipes: ## test the packages for Python and Node, and run the pages that use them (1 minute)
 recipes: python node
-	go test -count=1 -vet=off -timeout 30m ./cmd/starling -run 'TestDocs/docs/recipes.md|TestDocs/docs/how-to/share-entries.md' -v
+	$(GOTEST) -count=1 -v ./cmd/starling -run 'TestDocs/docs/recipes.md|TestDocs/docs/how-to/share-entries.md'
 
 conformance: ## run the same scenarios with each client library and with plain HTTP (2 minutes; SDK=python for one; needs Python 3.10 and Node 20)
-	go test -count=1 -parallel 8 -timeout 30m ./clients/conformance -sdk $(or $(SDK),all)
+	$(GOTEST) -count=1 -parallel 8 ./clients/conformance -sdk $(or $(SDK),all)
 
 python: ## lint and test the Python package in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed
-	cd clients/python && .venv/bin/ruff check . && .venv/bin/ruff format --check . && .venv/bin/mypy && .venv/bin/pytest -q
+	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy
+	cd clients/python && .venv/bin/python -m pytest -q $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
-clients/python/.venv/installed: clients/python/pyproject.toml
-	python3 -m venv clients/python/.venv
-	clients/python/.venv/bin/pip install --quiet --editable 'clients/python[dev]'
+# The libraries and tools are installed once for each Python and pyproject.toml. The environment of a clone adds only the package.
+PYTHON_TOOLS := $(CACHE)/python-$(firstword $(shell (python3 -VV; cat clients/python/pyproject.toml) 2>/dev/null | cksum))
+SITE_PACKAGES := -c 'import site; print(site.getsitepackages()[0])'
+
+$(PYTHON_TOOLS)/installed:
+	python3 -m venv $(@D)
+	$(@D)/bin/pip install --quiet './clients/python[dev]' hatchling editables
+	$(@D)/bin/pip uninstall --quiet --yes starlingmesh
+	touch $@
+
+clients/python/.venv/installed: clients/python/pyproject.toml $(PYTHON_TOOLS)/installed
+	python3 -m venv --clear --without-pip $(@D)
+	$(PYTHON_TOOLS)/bin/python $(SITE_PACKAGES) >"$$($(@D)/bin/python $(SITE_PACKAGES))/tools.pth"
+	$(@D)/bin/python -m pip install --quiet --no-deps --no-build-isolation --editable clients/python
 	touch $@
 
 node: ## lint and test the Node package, and install it in an empty folder (1 minute; needs Node 20)
 node: clients/node/node_modules/.package-lock.json
 	go build -buildvcs=false -o bin/starling ./cmd/starling
-	cd clients/node && npm run lint && npm run build && PATH=$(CURDIR)/bin:$$PATH npm test
+	cd clients/node && npm run lint && npm run build && PATH=$(CURDIR)/bin:$$PATH $(if $(JUNIT),$(NODE_REPORTS)) npm test
+NODE_REPORTS = NODE_OPTIONS='--test-reporter=spec --test-reporter-destination=stdout --test-reporter=junit --test-reporter-destination=$(JUNIT).node.xml'
 
 clients/node/node_modules/.package-lock.json: clients/node/package-lock.json
-	cd clients/node && npm ci --ignore-scripts --no-fund --no-audit
+	cd clients/node && npm ci --prefer-offline --ignore-scripts --no-fund --no-audit
