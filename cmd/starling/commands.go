@@ -57,6 +57,7 @@ An application can call a method on every node and gets exactly one result per n
 	add(groupLook, commands.Members(), commands.Status(), commands.Top(), commands.Page(), commands.Events(), commands.Check(version(), checkSources), commands.Ping(), commands.Await(), newDiscover())
 	add(groupAsk, commands.Call(), commands.Multicall(), commands.Cast(), commands.Abcast(), entries.Command())
 	add(groupSetUp, newConfig(), newKeygen(), inject.Command(), commands.Errors(), commands.Drain(), commands.Fault(), commands.Debug(version(), redactedConfig), newVersion())
+	addDeprecatedFlags(root)
 	root.SetHelpCommandGroupID(groupSetUp)
 	root.SetCompletionCommandGroupID(groupSetUp)
 	usage := root.UsageFunc()

@@ -41,6 +41,7 @@ func newConfigValidate() *cobra.Command {
 			file = args[0]
 		}
 		cfg, err := loadConfig(file)
+		printWarnings(c.ErrOrStderr(), cfg)
 		if missing := cfg.MissingFiles(file); len(missing) > 0 {
 			err = term.Exit{Code: term.Usage, Err: errors.Join(err, missing)}
 		}
@@ -51,6 +52,13 @@ func newConfigValidate() *cobra.Command {
 		return nil
 	}
 	return c
+}
+
+// printWarnings prints the deprecated keys of a configuration.
+func printWarnings(w io.Writer, cfg config.Config) {
+	for _, p := range cfg.Warnings {
+		fmt.Fprintf(w, "warning: %s\n", p)
+	}
 }
 
 // loadConfig reads a configuration file. If the file has mistakes, the exit code is that of a wrong command line.

@@ -41,6 +41,7 @@ configuration.`,
 		if err != nil {
 			return err
 		}
+		printWarnings(c.ErrOrStderr(), cfg)
 		shared, err := sharedKeys(cfg)
 		if err != nil {
 			return err

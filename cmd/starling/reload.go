@@ -47,6 +47,7 @@ func (n *node) reload(file string) config.Files {
 	if _, err := n.log.SetLevel(cfg.Log.Level); err != nil {
 		panic(err) // the configuration has been validated
 	}
+	cfg.LogWarnings(n.log.Logger)
 	n.mesh.Deny(cfg.Security.Deny)
 	if changed := config.NeedRestart(n.cfg, cfg); len(changed) > 0 {
 		n.log.Warn("configuration reloaded, but some changes need a restart", "keys", changed)

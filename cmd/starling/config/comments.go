@@ -52,6 +52,7 @@ var comments = map[string]string{
 	"config.Config.Tags":               "Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags.",
 	"config.Config.Tracing":            "Exports each call as OpenTelemetry spans. Off unless endpoint is set.",
 	"config.Config.Tuning":             "Settings for experts. The defaults are meant for clusters of up to a few hundred nodes. Up to 64 nodes were measured with real processes, and up to 1,000 in a simulation.",
+	"config.Config.Warnings":           "Warnings about deprecated keys in the file.",
 	"config.Config.Zone":               "Zone in which this node runs, for example an availability zone. Calls can select nodes by zone.",
 	"config.Discovery.CacheFile":       "File in which the sidecar saves the addresses of up to 256 live members. After a restart, it can connect to them even if no source responds. If empty, nothing is saved.",
 	"config.Discovery.Grace":           "How long an address must be missing from a source before it counts as removed. A suspicious result, such as a suddenly empty list, must also be confirmed over this time. Higher values keep the addresses of stopped nodes for longer; with lower values, a short DNS problem can look like a removal.",

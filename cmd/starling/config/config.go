@@ -31,6 +31,8 @@ import (
 type Config struct {
 	// Files from which the configuration was read.
 	Files Files `yaml:"-"`
+	// Warnings about deprecated keys in the file.
+	Warnings []Problem `yaml:"-"`
 
 	// Name of the cluster, the same on all nodes. Required. Nodes connect only to nodes that have the same cluster name. Give
 	// each cluster its own name: otherwise two clusters can merge when one of them gets an IP address that the other has used

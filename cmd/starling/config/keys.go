@@ -116,7 +116,7 @@ func Explain(path string) (Key, error) {
 		}
 		paths = append(paths, k.Path)
 	}
-	if now := renamed[path]; now != "" {
+	if now := deprecated[path].key; now != "" {
 		return Key{}, fmt.Errorf("%s was replaced by %s", path, now)
 	}
 	return Key{}, fmt.Errorf("unknown key %q%s", path, suggest(path, paths))

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// A Problem is one error in a configuration file.
+// A Problem is one error or warning in a configuration file.
 type Problem struct {
 	File string
 	Line int // 0 if a key is missing
@@ -98,6 +98,8 @@ func parse(file string, text []byte) (Config, Problems) {
 	if err := root.Decode(&c); err != nil && len(s.problems) == 0 {
 		s.problems = Problems{{File: file, What: err.Error()}}
 	}
+	s.applyMoves(root, &c)
+	c.Warnings = s.warnings
 	return c, s.problems
 }
 

@@ -19,6 +19,8 @@ type strict struct {
 	env      func(string) (string, bool)
 	readFile func(string) ([]byte, error)
 	problems Problems
+	warnings []Problem
+	moves    []move
 }
 
 func (s *strict) report(n *node, key, format string, args ...any) {
@@ -86,7 +88,7 @@ func (s *strict) checkKeys(n *node, fields map[string]reflect.StructField, key, 
 		}
 		seen[name.Value] = name.Line
 		f, ok := fields[name.Value]
-		if !ok && s.reportOld(name, value, join(path, name.Value)) {
+		if !ok && s.checkDeprecated(name, value, full, join(path, name.Value)) {
 			continue
 		}
 		if !ok {
@@ -118,7 +120,11 @@ func (s *strict) checkSource(n *node, key string) {
 		return
 	}
 	maps.Copy(fields, fieldsOf(reflect.TypeOf(k.Defaults()).Elem()))
-	s.checkKeys(n, fields, key, "discovery.sources."+k.Name)
+	path := "discovery.sources." + k.Name
+	if path == gossipPath {
+		s.translateLeaveAfter(n, key)
+	}
+	s.checkKeys(n, fields, key, path)
 }
 
 // checkScalar inserts variables and secrets, then decodes the single value, so that an error names its key and line.
