@@ -14,7 +14,7 @@ import (
 )
 
 // jsonCodec reads and writes messages as JSON. Its errors name the fields that exist.
-type jsonCodec struct{}
+type jsonCodec struct{ speller *speller }
 
 // Name returns the codec's part of the content type.
 func (jsonCodec) Name() string { return "json" }
@@ -30,12 +30,12 @@ func (jsonCodec) Marshal(v any) ([]byte, error) {
 }
 
 // Unmarshal reads a message. An empty body is an empty message.
-func (jsonCodec) Unmarshal(data []byte, v any) error {
+func (c jsonCodec) Unmarshal(data []byte, v any) error {
 	m, err := message(v)
 	if err != nil || len(data) == 0 {
 		return err
 	}
-	if err := rawjson.Unmarshal(data, m); err != nil {
+	if err := c.speller.unmarshal(data, m); err != nil {
 		if f := notText.FindStringSubmatch(err.Error()); f != nil && slices.Contains(durations, f[1]) {
 			return fmt.Errorf(`%w; write a duration as text with a unit, such as "500ms" or "1m30s"`, err)
 		}

@@ -140,7 +140,7 @@ func (s *Server) handle(path string, h http.Handler) {
 // Their size is limited by body.
 func (s *Server) options() []connect.HandlerOption {
 	return []connect.HandlerOption{
-		connect.WithCodec(jsonCodec{}), connect.WithCodec(binaryCodec{}), connect.WithCompression("gzip", nil, nil),
+		connect.WithCodec(jsonCodec{&speller{log: s.log}}), connect.WithCodec(binaryCodec{}), connect.WithCompression("gzip", nil, nil),
 		connect.WithInterceptors(interceptor{s.svc}),
 	}
 }
