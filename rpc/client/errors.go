@@ -22,8 +22,13 @@ type Error struct {
 	Code    string // the error code, for example "PAYLOAD_TOO_LARGE"; `starling errors` explains each
 	Message string // for people: the cause and, where one exists, the remedy
 
+	// Deprecated: Use Code, which has the same value.
+	Reason string
+
 	cause error // can be nil
 }
+
+func newError(code, message string) *Error { return &Error{Code: code, Reason: code, Message: message} }
 
 func (e *Error) Error() string { return fmt.Sprintf("%s (%s)", e.Message, e.Code) }
 
@@ -32,7 +37,7 @@ func (e *Error) Unwrap() error { return e.cause }
 
 // notSent is the error of a call that was not sent because ctx ended.
 func notSent(ctx context.Context, code, why string) error {
-	return &Error{Code: code, Message: fmt.Sprintf("%s, nothing was sent: %v", why, ctx.Err()), cause: ctx.Err()}
+	return &Error{Code: code, Reason: code, Message: fmt.Sprintf("%s, nothing was sent: %v", why, ctx.Err()), cause: ctx.Err()}
 }
 
 // failure returns the error of a call, or nil.
@@ -60,9 +65,9 @@ func supported(sidecar *starlingv1.Welcome, start *starlingv1.StartCall) error {
 
 // tooOld returns the error for a feature that the sidecar does not know. It would ignore the field.
 func tooOld(sidecar *starlingv1.Welcome, what string) error {
-	return &Error{Code: "SIDECAR_TOO_OLD", Message: fmt.Sprintf("the sidecar does not support %s; it has version %s: update it", what, sidecar.GetVersion())}
+	return newError("SIDECAR_TOO_OLD", fmt.Sprintf("the sidecar does not support %s; it has version %s: update it", what, sidecar.GetVersion()))
 }
 
 func fromFailure(f *starlingv1.Failure) error {
-	return &Error{Code: f.GetReason(), Message: f.GetMessage()}
+	return newError(f.GetReason(), f.GetMessage())
 }

@@ -94,6 +94,9 @@ type Snapshot struct {
 	Discovery string        // "agrees", "differs" or "unknown"
 	Expected  int           // members that discovery expects; 0 if unknown
 	Coverage  float64       // share of the targets that acknowledged the request, 0 to 1
+
+	// Deprecated: Use Revision, which has the same value.
+	Version uint64
 }
 
 // Summary counts the results of a call.
@@ -137,7 +140,7 @@ func nodeVerdict(v *starlingv1.NodeVerdict) NodeVerdict {
 func snapshot(s *starlingv1.Snapshot) Snapshot {
 	return Snapshot{
 		Revision: s.GetRevision(), Size: int(s.GetSize()), Age: seconds(s.GetAgeSeconds()),
-		Discovery: s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(),
+		Discovery: s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(), Version: uint64(s.GetRevision()),
 	}
 }
 

@@ -27,29 +27,23 @@ const (
 func FindSocket(ctx context.Context, path string) (string, error) {
 	sockets := candidates(path)
 	for i, s := range sockets {
-		conn, err := dialUnix(ctx, s.path)
+		conn, err := dialUnix(ctx, s.Path)
 		if err == nil {
-			return s.path, conn.Close()
+			return s.Path, conn.Close()
 		}
-		sockets[i].err = err
+		sockets[i].Err = err
 	}
-	return "", notFound(sockets)
-}
-
-// candidate is a path where the socket may be.
-type candidate struct {
-	path, source string
-	err          error
+	return "", &PathError{Tried: sockets}
 }
 
 // notFound returns the error for sockets that could not be connected to.
-func notFound(sockets []candidate) error {
+func notFound(sockets []TriedPath) error {
 	var lines []error
 	for _, s := range sockets {
-		if op, ok := errors.AsType[*net.OpError](s.err); ok {
-			s.err = op.Err // the path is already in the line
+		if op, ok := errors.AsType[*net.OpError](s.Err); ok {
+			s.Err = op.Err // the path is already in the line
 		}
-		lines = append(lines, fmt.Errorf("  %s (%s): %w", s.path, s.source, s.err))
+		lines = append(lines, fmt.Errorf("  %s (%s): %w", s.Path, s.From, s.Err))
 	}
 	if len(sockets) > 1 {
 		lines = append(lines, fmt.Errorf("if the sidecar uses another socket, set %s to its path", EnvSocket))
@@ -61,16 +55,16 @@ func notFound(sockets []candidate) error {
 	return fmt.Errorf("cannot connect to a sidecar; check that `starling agent` is running\n%w", tried)
 }
 
-func candidates(path string) []candidate {
+func candidates(path string) []TriedPath {
 	if path != "" {
-		return []candidate{{path: path, source: "option"}}
+		return []TriedPath{{Path: path, From: "option"}}
 	}
 	if env := os.Getenv(EnvSocket); env != "" {
-		return []candidate{{path: env, source: EnvSocket}}
+		return []TriedPath{{Path: env, From: EnvSocket}}
 	}
-	list := []candidate{{path: DefaultSocket, source: "default"}}
+	list := []TriedPath{{Path: DefaultSocket, From: "default"}}
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
-		list = append(list, candidate{path: filepath.Join(dir, "starling", "api.sock"), source: "XDG_RUNTIME_DIR"})
+		list = append(list, TriedPath{Path: filepath.Join(dir, "starling", "api.sock"), From: "XDG_RUNTIME_DIR"})
 	}
 	return list
 }
