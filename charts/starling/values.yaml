@@ -76,7 +76,6 @@ security:
   keyEntry: key
   # Name of the entry in the Secret that contains a second key, which is also accepted. Use it to change the key without downtime. The
   # entry can be missing. Running sidecars read both entries again about a minute after a change of the Secret.
-  # @schema {"minLength": 1}
   acceptKeyEntry: accept_key
   # Networks of the pods, such as 10.0.0.0/8. A sidecar does not connect to other addresses that members of the cluster name. If the list is
   # empty, all addresses except loopback and link-local addresses are allowed.

@@ -145,10 +145,12 @@ node that has pods with local storage.
       - secret:
           name: {{ include "starling.keySecret" . }}
           items: [{key: {{ .Values.security.keyEntry | quote }}, path: key}]
+      {{- if .Values.security.acceptKeyEntry }}
       - secret:
           name: {{ include "starling.keySecret" . }}
           items: [{key: {{ .Values.security.acceptKeyEntry | quote }}, path: accept_key}]
           optional: true
+      {{- end }}
       {{- end }}
 {{- if include "starling.certificates" . }}
 - name: starling-tls

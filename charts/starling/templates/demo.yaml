@@ -54,6 +54,9 @@ spec:
 {{- /* Common parts of the demo pods and the pod of helm test. */}}
 {{- define "starling.demoPod" -}}
 automountServiceAccountToken: false
+{{- if .Values.serviceAccount }}
+serviceAccountName: {{ include "starling.serviceAccountName" . | quote }}
+{{- end }}
 {{- with concat .Values.global.imagePullSecrets .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
