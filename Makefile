@@ -13,7 +13,7 @@ VALE         := $(CACHE)/vale-$(VALE_VERSION)/vale
 # `make lint` does what go vet does. JUNIT is the prefix of the report files of the tests in other languages.
 GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
 
-.PHONY: recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
+.PHONY: compat recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
 .PHONY: vulnerabilities vet-modules simulator kubernetes
 
 help: ## print this list
@@ -105,6 +105,9 @@ simulator: ## run only the simulator in full: random clusters with faults, and m
 race: ## run everything that has goroutines with the race detector (7 minutes)
 	$(GOTEST) -race -p 4 $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/hostile ./overlay/keys ./overlay/link
 	$(GOTEST) -race -short ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
+
+compat: ## check that programs, files and sidecars of the release work with the working tree (1 minute; needs the git history, Python and Node)
+	go test -vet=off -count=1 -parallel 8 -timeout 30m ./internal/compat -compat $(COMPATFLAGS)
 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
 	$(GOTEST) -p 1 -count=1 -v ./cmd/starling/localcluster/loadtest

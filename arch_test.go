@@ -32,6 +32,7 @@ var shared = []string{"closest", "deadline", "histogram", "rendezvous"}
 // row.
 var ours = map[string][]string{
 	".":                                     {},
+	"internal/compat":                       {},
 	"image":                                 {},
 	"closest":                               {},
 	"deadline":                              {},

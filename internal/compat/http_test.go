@@ -69,7 +69,7 @@ func TestRoutesAreKept(t *testing.T) {
 	}{
 		{"MembershipService/ListMembers", `{}`, 200},
 		{"MembershipService/GetStatus", `{}`, 200},
-		{"MembershipService/GetOwner", `{"key": {"text": "k"}}`, 200},
+		{"MembershipService/GetOwner", `{"key": {"key": "k"}}`, 200},
 		{"RpcService/Multicall", `{"method": "starling.ping"}`, 200},
 		{"RpcService/Call", `{"node": "a", "method": "absent"}`, 200},
 		{"RpcService/Call", `{"node": "absent", "method": "m"}`, 404},
