@@ -85,7 +85,9 @@ func encode(fields jsonObject) []byte {
 	var text bytes.Buffer
 	e := json.NewEncoder(&text)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(fields) // the values were decoded from JSON
+	if err := e.Encode(fields); err != nil {
+		panic(err) // the values were decoded from JSON
+	}
 	return text.Bytes()
 }
 
