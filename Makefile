@@ -107,7 +107,7 @@ race: ## run everything that has goroutines with the race detector (7 minutes)
 	$(GOTEST) -race -short ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
 
 compat: ## check that programs, files and sidecars of the release work with the working tree (1 minute; needs the git history, Python and Node)
-	go test -vet=off -count=1 -parallel 8 -timeout 30m ./internal/compat -compat $(COMPATFLAGS)
+	$(GOTEST) -count=1 -parallel 8 ./internal/compat -compat
 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
 	$(GOTEST) -p 1 -count=1 -v ./cmd/starling/localcluster/loadtest
