@@ -128,9 +128,9 @@ linters:
         linters: [dupword, durationcheck, errcheck, forcetypeassert, funlen, gochecksumtype, gosec, noctx, unparam]
       - path: ^e2e/ # made for tests: what it runs and writes is what they say; its modules lie beside the product's
         linters: [gomoddirectives, gosec, noctx]
-      - path: cmd/starling/inject/injecttest/ # generates manifests for tests
+      - path: internal/inject/injecttest/ # generates manifests for tests
         linters: [forcetypeassert, modernize]
-      - path: cmd/starling/health/health\.go$ # a table in its package comment has equal columns
+      - path: internal/health/health\.go$ # a table in its package comment has equal columns
         linters: [dupword]
       - path: _test\.go$
         text: file-length-limit

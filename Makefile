@@ -62,7 +62,7 @@ generate: ## write the generated code, configuration reference, and the chart's 
 	cd charts/test && go generate .
 
 image: ## write the container image to bin/starling.tar, without Docker (NAME=registry/name:tag, ARCH=amd64, VERSION=…)
-	go run ./image $(if $(NAME),-name $(NAME)) $(if $(ARCH),-arch $(ARCH)) $(if $(VERSION),-version $(VERSION))
+	go run ./release/image $(if $(NAME),-name $(NAME)) $(if $(ARCH),-arch $(ARCH)) $(if $(VERSION),-version $(VERSION))
 
 release: ## write programs, packages, image and checksums to dist/ (VERSION=0.1.0; 3 minutes)
 	release/build $(or $(VERSION),0.0.0-dev)
@@ -100,17 +100,17 @@ all: ## run the simulator, the state explorer, the figures and the property test
 	$(GOTEST) -skip '$(REAL_TIME)' $(SIMULATED)
 
 simulator: ## run only the simulator in full: random clusters with faults, and members that lie
-	$(GOTEST) ./overlay/sim
+	$(GOTEST) ./overlay/internal/sim
 
 race: ## run everything that has goroutines with the race detector (7 minutes)
-	$(GOTEST) -race -p 4 $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/hostile ./overlay/keys ./overlay/link
+	$(GOTEST) -race -p 4 $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/hostile ./overlay/keys ./overlay/internal/link
 	$(GOTEST) -race -short ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
 
 compat: ## check that programs, files and sidecars of the release work with the working tree (1 minute; needs the git history, Python and Node)
 	$(GOTEST) -count=1 -parallel 8 ./internal/compat -compat
 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
-	$(GOTEST) -p 1 -count=1 -v ./cmd/starling/localcluster/loadtest
+	$(GOTEST) -p 1 -count=1 -v ./internal/localcluster/loadtest
 
 spec: ## check the TLA+ models in spec/ and the faults planted in them (7 minutes; needs Java 17)
 	spec/run

@@ -21,9 +21,9 @@ import (
 // pure are the packages that only decide. The same inputs at the same times give the same outputs, under the simulator
 // and in production, because there is nothing in them that could know the difference.
 var pure = []string{
-	"deadline", "histogram", "rendezvous", "overlay/peer", "overlay/protocol", "overlay/hyparview", "overlay/plumtree", "overlay/directory", "overlay/directory/config", "overlay/directory/hash", "overlay/state", "overlay/state/groups", "overlay/state/shared", "overlay/multicall",
-	"overlay/multicall/caller", "overlay/multicall/direct", "overlay/multicall/echo", "overlay/multicall/links",
-	"overlay/multicall/once", "overlay/multicall/receiver", "overlay/core", "overlay/wire", "overlay/statement",
+	"deadline", "histogram", "rendezvous", "overlay/peer", "overlay/protocol", "overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory", "overlay/internal/directory/config", "overlay/internal/directory/hash", "overlay/internal/state", "overlay/internal/state/groups", "overlay/internal/state/shared", "overlay/internal/multicall",
+	"overlay/internal/multicall/caller", "overlay/internal/multicall/direct", "overlay/internal/multicall/echo", "overlay/internal/multicall/links",
+	"overlay/internal/multicall/once", "overlay/internal/multicall/receiver", "overlay/internal/core", "overlay/wire", "overlay/statement",
 }
 
 // impureImports would bring in concurrency, the outside world or chance that no seed controls.

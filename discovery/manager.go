@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/deadline"
+	"github.com/starlingmesh/starling/internal/deadline"
 )
 
 const (

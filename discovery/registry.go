@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/rendezvous"
+	"github.com/starlingmesh/starling/internal/rendezvous"
 )
 
 const (

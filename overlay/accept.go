@@ -7,9 +7,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/link"
+	"github.com/starlingmesh/starling/internal/sock"
+	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/sock"
 )
 
 // accept accepts connections until the listener is closed.

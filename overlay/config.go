@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/starlingmesh/starling/memory"
-	"github.com/starlingmesh/starling/overlay/core"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/overlay/internal/core"
+	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/keys"
-	"github.com/starlingmesh/starling/overlay/link"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )

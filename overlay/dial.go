@@ -7,10 +7,10 @@ import (
 	"net"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/link"
+	"github.com/starlingmesh/starling/internal/sock"
+	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/sock"
 )
 
 // dial connects to a node as the core requests it, and reports exactly one result.

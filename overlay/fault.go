@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/link"
+	"github.com/starlingmesh/starling/overlay/internal/link"
 )
 
 // FaultKind is the effect of a fault on the links with a peer.

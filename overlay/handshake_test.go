@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/keys"
-	"github.com/starlingmesh/starling/overlay/link"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"

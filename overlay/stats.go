@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/core"
+	"github.com/starlingmesh/starling/overlay/internal/core"
 	"github.com/starlingmesh/starling/overlay/lag"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"

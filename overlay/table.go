@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/link"
+	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/statement"

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/starlingmesh/starling/overlay/link"
+	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

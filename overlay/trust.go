@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/keys"
-	"github.com/starlingmesh/starling/overlay/link"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

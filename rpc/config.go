@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/observe"
-	"github.com/starlingmesh/starling/rpc/permit"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

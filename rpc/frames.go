@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/codec"
 	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

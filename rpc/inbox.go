@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

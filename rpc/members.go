@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/errcode"
 	"github.com/starlingmesh/starling/rpc/fields"

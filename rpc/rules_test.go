@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/permit"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -10,13 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/starlingmesh/starling/histogram"
+	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/entries"
 	"github.com/starlingmesh/starling/rpc/errcode"
 	"github.com/starlingmesh/starling/rpc/memberlist"
 	"github.com/starlingmesh/starling/rpc/observe"
-	"github.com/starlingmesh/starling/rpc/quota"
 )
 
 // Mesh is the part of the overlay that package rpc uses.

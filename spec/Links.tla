@@ -2,7 +2,7 @@
 (***************************************************************************)
 (* How two nodes agree that they hold a link: request and answer on the    *)
 (* connection itself, dials from both ends at once, evictions, breaks.     *)
-(* This is overlay/hyparview as it is; each action names the functions     *)
+(* This is overlay/internal/hyparview as it is; each action names the functions     *)
 (* that it models. README.md says what is left out, and why.               *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, FiniteSets, TLC

@@ -1,6 +1,6 @@
 ----------------------------- MODULE Multicall ------------------------------
 (***************************************************************************)
-(* One forwarded call to all nodes (round Forwarded of overlay/multicall): *)
+(* One forwarded call to all nodes (round Forwarded of overlay/internal/multicall): *)
 (* receipts, results, orphans and direct requests, while nodes crash and   *)
 (* links break and open. Each operator names the function that it models.  *)
 (* README.md has what is left out, and why.                                *)

@@ -2,7 +2,7 @@
 (***************************************************************************)
 (* One value that every node can write at any time, and that outlives its  *)
 (* writers. Nodes send their copies to each other, in any order. This is   *)
-(* overlay/state/shared; each operator names the function that it models.  *)
+(* overlay/internal/state/shared; each operator names the function that it models.  *)
 (* README.md lists what is left out, and why.                              *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, FiniteSets, TLC

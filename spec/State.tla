@@ -4,7 +4,7 @@
 (* nodes: broadcast updates that get lost or arrive in any order, pulls    *)
 (* from any node, and an owner that others declare down and that returns.  *)
 (* Replicas of different owners never affect each other, so one owner is   *)
-(* enough. This is overlay/state; each action names the function that it   *)
+(* enough. This is overlay/internal/state; each action names the function that it   *)
 (* models. README.md lists what is left out, and why.                      *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, FiniteSets, TLC

@@ -18,7 +18,7 @@ import (
 	"k8s.io/pod-security-admission/api"
 	"k8s.io/pod-security-admission/policy"
 
-	"github.com/starlingmesh/starling/cmd/starling/config"
+	"github.com/starlingmesh/starling/internal/config"
 )
 
 // aKey is a well-formed key that is used only in tests.
@@ -213,7 +213,7 @@ func podsOf(list []runtime.Object) map[string]*corev1.Pod {
 
 // TestTheImageIsTheOneThatIsBuilt checks that `make image` creates an image with the name that the pods use.
 func TestTheImageIsTheOneThatIsBuilt(t *testing.T) {
-	source, err := os.ReadFile("../../image/main.go")
+	source, err := os.ReadFile("../../release/image/main.go")
 	if err != nil {
 		t.Fatal(err)
 	}

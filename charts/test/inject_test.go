@@ -12,10 +12,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
-	"github.com/starlingmesh/starling/cmd/starling/inject"
+	"github.com/starlingmesh/starling/internal/inject"
 )
 
-const podFile = "../../cmd/starling/inject/pod.yaml"
+const podFile = "../../internal/inject/pod.yaml"
 
 // TestThePodThatInjectKnowsIsCurrent renders the template of the chart for a release with a placeholder as its name. It omits the
 // checksum of the configuration, which depends on the release.

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/starlingmesh/starling/cmd/starling/config"
+	"github.com/starlingmesh/starling/internal/config"
 )
 
 // object is a JSON object that will be encoded.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/cmd/starling/logging"
-	"github.com/starlingmesh/starling/cmd/starling/term"
 )
 
 func newAgent() *cobra.Command {

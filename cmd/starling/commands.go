@@ -10,10 +10,10 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/commands"
 	"github.com/starlingmesh/starling/cmd/starling/entries"
-	"github.com/starlingmesh/starling/cmd/starling/inject"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/cmd/starling/lead"
-	"github.com/starlingmesh/starling/cmd/starling/localcluster"
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/internal/inject"
+	"github.com/starlingmesh/starling/internal/localcluster"
 )
 
 // newRoot returns the root command with all other commands. ran is set to true when a command begins, after its arguments were

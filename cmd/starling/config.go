@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/starlingmesh/starling/cmd/starling/config"
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/config"
 )
 
 func newConfig() *cobra.Command {

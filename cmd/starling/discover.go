@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/starlingmesh/starling/cmd/starling/config"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/cmd/starling/logging"
-	"github.com/starlingmesh/starling/cmd/starling/term"
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/config"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/strategies/kubernetes"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/inbox"
 	"github.com/starlingmesh/starling/overlay/protocol"

@@ -10,7 +10,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 )
 
 func main() {

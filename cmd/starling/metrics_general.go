@@ -1,8 +1,8 @@
 package main
 
 import (
-	"github.com/starlingmesh/starling/cmd/starling/health"
-	"github.com/starlingmesh/starling/histogram"
+	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/histogram"
 )
 
 //nolint:funlen // a table

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"github.com/starlingmesh/starling/histogram"
+	"github.com/starlingmesh/starling/internal/histogram"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )

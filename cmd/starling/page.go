@@ -5,8 +5,8 @@ import (
 	"math"
 
 	"github.com/starlingmesh/starling/cmd/starling/commands"
-	"github.com/starlingmesh/starling/cmd/starling/page"
 	"github.com/starlingmesh/starling/cmd/starling/top"
+	"github.com/starlingmesh/starling/internal/page"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/cmd/starling/config"
 	"github.com/starlingmesh/starling/cmd/starling/logging"
+	"github.com/starlingmesh/starling/internal/config"
 )
 
 // Each part of the sidecar checks its own configuration. It must accept the lowest and the highest value of every key.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/starlingmesh/starling/sock"
+	"github.com/starlingmesh/starling/internal/sock"
 )
 
 // probes serves the HTTP endpoints for health checks and metrics. Liveness depends on this process only, not on other nodes.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/config"
+	"github.com/starlingmesh/starling/internal/config"
 )
 
 // filesEvery is the interval at which the files of the configuration are checked for changes.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/starlingmesh/starling/cmd/starling/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 )
 
 func TestMain(m *testing.M) {

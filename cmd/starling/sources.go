@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/config"
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/keys"
 )

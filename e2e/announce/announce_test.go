@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/localcluster"
-	"github.com/starlingmesh/starling/cmd/starling/localcluster/clustertest"
 	"github.com/starlingmesh/starling/e2e/netns"
+	"github.com/starlingmesh/starling/internal/localcluster"
+	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 	"github.com/starlingmesh/starling/overlay/keys"
 )
 

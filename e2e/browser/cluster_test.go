@@ -8,8 +8,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/starlingmesh/starling/cmd/starling/localcluster"
-	"github.com/starlingmesh/starling/cmd/starling/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/localcluster"
+	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/starlingmesh/starling/cmd/starling/page"
 	"github.com/starlingmesh/starling/cmd/starling/top"
+	"github.com/starlingmesh/starling/internal/page"
 	"github.com/starlingmesh/starling/rpc/observe"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

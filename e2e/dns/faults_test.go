@@ -8,8 +8,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/starlingmesh/starling/cmd/starling/localcluster/clustertest"
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 )
 
 func TestMain(m *testing.M) {

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/localcluster"
-	"github.com/starlingmesh/starling/cmd/starling/localcluster/clustertest"
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/localcluster"
+	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 )
 
 const (

@@ -19,9 +19,9 @@ import (
 	kubeyaml "k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/yaml"
 
-	"github.com/starlingmesh/starling/cmd/starling/inject"
-	"github.com/starlingmesh/starling/cmd/starling/inject/injecttest"
 	"github.com/starlingmesh/starling/e2e/kube/build"
+	"github.com/starlingmesh/starling/internal/inject"
+	"github.com/starlingmesh/starling/internal/inject/injecttest"
 )
 
 // readAsKubectl returns the objects of a stream, as kubectl reads it.
@@ -85,7 +85,7 @@ func injected(t *testing.T, manifests string) string {
 	return out.String()
 }
 
-// cmd/starling/inject checks that the text and its meaning stay as they are.
+// internal/inject checks that the text and its meaning stay as they are.
 func TestInjectedManifestsAreAccepted(t *testing.T) {
 	const count = 300
 	accepted := 0

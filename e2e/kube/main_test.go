@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/starlingmesh/starling/cmd/starling/localcluster/clustertest"
 	"github.com/starlingmesh/starling/e2e/kube/apart"
 	"github.com/starlingmesh/starling/e2e/kube/build"
 	"github.com/starlingmesh/starling/e2e/kube/plane"
+	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 )
 
 // control is the control plane for all tests. Each test has its own namespace. The tests do not run in parallel, because some of

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/keys"
-	"github.com/starlingmesh/starling/overlay/link"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/statement"
 	"github.com/starlingmesh/starling/overlay/wire"

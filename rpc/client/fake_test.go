@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
-	"github.com/starlingmesh/starling/rpc/rawsession"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

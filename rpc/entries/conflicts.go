@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/state"
 )

@@ -1,4 +1,4 @@
-// Package entries lets local applications use the replicated state (see overlay/state). It implements StateService of the API. It checks
+// Package entries lets local applications use the replicated state (see overlay/internal/state). It implements StateService of the API. It checks
 // requests, limits what applications write, deletes their entries when they end, and decides which one of them leads. It does not know
 // connections or encodings. Package rpc/state has the entries of all nodes.
 //

@@ -13,11 +13,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/starlingmesh/starling/memory"
-	"github.com/starlingmesh/starling/overlay/directory"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/permit"
+	"github.com/starlingmesh/starling/overlay/internal/directory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/permit"
 	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -3,10 +3,10 @@ package entries
 import (
 	"time"
 
-	"github.com/starlingmesh/starling/deadline"
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/quota"
 )
 
 // UserBytes limits the entries of one user. Package quota leaves the rest of the node's limit to other users.

@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/permit"
+	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/errcode"
 	"github.com/starlingmesh/starling/rpc/fields"
-	"github.com/starlingmesh/starling/rpc/permit"
-	"github.com/starlingmesh/starling/rpc/quota"
 	"github.com/starlingmesh/starling/rpc/state"
 )
 

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/rendezvous"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rendezvous"
 	"github.com/starlingmesh/starling/rpc/errcode"
 	"github.com/starlingmesh/starling/rpc/fields"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/overlay/internal/state/shared"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/overlay/state/shared"
 	"github.com/starlingmesh/starling/rpc/errcode"
 	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/quota"
+	"github.com/starlingmesh/starling/internal/sock"
 	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/quota"
-	"github.com/starlingmesh/starling/sock"
 )
 
 // User is the user and the primary group of the process at the other end of a connection, as the kernel reported them when it connected.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/rpc/errcode"
 )
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/starlingmesh/starling/rpc/codec"
+	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/rpc/rawjson"
 )
 

@@ -1,9 +1,9 @@
 package local
 
 import (
+	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/codec"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"pgregory.net/rapid"
 
+	"github.com/starlingmesh/starling/internal/rawsession"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/rawsession"
 	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

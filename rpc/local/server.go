@@ -13,11 +13,11 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/quota"
+	"github.com/starlingmesh/starling/internal/rawsession"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/quota"
-	"github.com/starlingmesh/starling/rpc/rawsession"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
 

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/starlingmesh/starling/memory"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/permit"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/closest"
+	"github.com/starlingmesh/starling/internal/closest"
+	"github.com/starlingmesh/starling/internal/rendezvous"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rendezvous"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/state/shared"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/overlay/state/shared"
 )
 
 // Upper processes the outputs of the overlay, as rpc.Service does.

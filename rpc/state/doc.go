@@ -1,10 +1,10 @@
-// Package state keeps the entries that all nodes show (see overlay/state) for the applications of this node. It finds them by
+// Package state keeps the entries that all nodes show (see overlay/internal/state) for the applications of this node. It finds them by
 // bucket and key, numbers their changes for watches, and decides who leads. It does not know the API or what local applications write.
 //
 // A bucket is the first part of a key in the overlay, so it needs no configuration and exists as long as it has an entry. Several
 // nodes can have an entry with the same key, and applications see all of them.
 //
-// Entries can also belong to no node (see overlay/state/shared). Then the bucket has another [Policy], which decides what applications see
+// Entries can also belong to no node (see overlay/internal/state/shared). Then the bucket has another [Policy], which decides what applications see
 // after several nodes have written the same key.
 //
 // # Watches
@@ -15,7 +15,7 @@
 //
 // # Conflicts
 //
-// If two nodes write a key without having received the value of the other, the entry has both values, see package overlay/state/shared.
+// If two nodes write a key without having received the value of the other, the entry has both values, see package overlay/internal/state/shared.
 // [Store.Conflicts] returns these keys. A member that was down and returns with the same ID was not restarted. So there was a partition, or
 // the member was suspended. If at least two of the values were written in this time, both sides have changed the key.
 //

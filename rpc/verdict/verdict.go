@@ -3,8 +3,8 @@
 package verdict
 
 import (
+	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/codec"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/starlingmesh/starling/sock"
+	"github.com/starlingmesh/starling/internal/sock"
 )
 
 const (

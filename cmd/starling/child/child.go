@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"syscall"
 
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 )
 
 // ExitOf returns the exit code of a command as the exit code of this process. failed is the error of its Wait. If a signal has terminated

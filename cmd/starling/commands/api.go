@@ -18,7 +18,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/rpc/rawjson"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"

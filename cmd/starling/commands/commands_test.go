@@ -20,7 +20,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/rpc/local"

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/health"
 	"github.com/starlingmesh/starling/cmd/starling/snapshot"
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/health"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"

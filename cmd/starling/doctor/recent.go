@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/cgroup"
-	"github.com/starlingmesh/starling/cmd/starling/health"
+	"github.com/starlingmesh/starling/internal/cgroup"
+	"github.com/starlingmesh/starling/internal/health"
 )
 
 // counts has counters of this process at one time.

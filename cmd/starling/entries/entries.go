@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/starlingmesh/starling/cmd/starling/commands"
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/commands"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/cmd/starling/snapshot"
-	"github.com/starlingmesh/starling/cmd/starling/term"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

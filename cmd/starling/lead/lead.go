@@ -15,7 +15,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/child"
 	"github.com/starlingmesh/starling/cmd/starling/commands"
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

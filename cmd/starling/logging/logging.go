@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/config"
+	"github.com/starlingmesh/starling/internal/config"
 )
 
 // A Logger is a slog.Logger with a level that can be changed at any time.

@@ -4,7 +4,7 @@
 // # Old files
 //
 // A file is like a node that was suspended since the file was written. Its entries can be merged as long as the other nodes remember
-// what was deleted meanwhile, see overlay/state/shared. Older files are kept under another name, and are not read. Only an operator can know
+// what was deleted meanwhile, see overlay/internal/state/shared. Older files are kept under another name, and are not read. Only an operator can know
 // that all nodes were stopped, so that nothing was deleted. Then `starling state restore` writes the entries again.
 //
 // # Entries that the node does not keep

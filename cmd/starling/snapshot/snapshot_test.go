@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/state/shared"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/overlay/state/shared"
 )
 
 // mesh is an overlay with only one node.

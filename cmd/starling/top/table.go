@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/cmd/starling/term"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 )
 
 // Summary describes the cluster in one line.

@@ -85,7 +85,7 @@ func prepare(ctx context.Context) error {
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the application: %w: %s", err, out)
 	}
-	image := exec.CommandContext(ctx, "go", "run", "./image", "-o", built("starling.tar")) // the command of `make image`
+	image := exec.CommandContext(ctx, "go", "run", "./release/image", "-o", built("starling.tar")) // the command of `make image`
 	image.Dir = root
 	out, err := image.CombinedOutput()
 	if err != nil {

@@ -18,9 +18,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/deadline"
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/rendezvous"
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/rendezvous"
 )
 
 const (

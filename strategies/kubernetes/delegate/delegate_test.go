@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/rendezvous"
+	"github.com/starlingmesh/starling/internal/rendezvous"
 )
 
 // cluster is a group of nodes with an API server, in virtual time.

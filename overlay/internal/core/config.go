@@ -1,0 +1,66 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/internal/directory"
+	"github.com/starlingmesh/starling/overlay/internal/hyparview"
+	"github.com/starlingmesh/starling/overlay/internal/multicall"
+	"github.com/starlingmesh/starling/overlay/internal/plumtree"
+	"github.com/starlingmesh/starling/overlay/internal/state"
+)
+
+// Config has the parameters of all state machines. Start with Default.
+type Config struct {
+	Views     hyparview.Config
+	Broadcast plumtree.Config
+	Directory directory.Config
+	Calls     multicall.Config
+	State     state.Config
+
+	// PoolMax is the maximum number of pooled links: links to nodes outside of the active view. Each one
+	// needs about 100 KB on both nodes.
+	PoolMax int
+	// PoolIdle is the time without messages after which a pooled link is closed.
+	PoolIdle time.Duration
+	// PoolQueue is the maximum number of messages that wait until a pooled link is open.
+	PoolQueue int
+	// DialTimeout is the time for opening a pooled link.
+	DialTimeout time.Duration
+	// Drain is the time for which a leaving node waits for its running calls.
+	Drain time.Duration
+}
+
+// Default returns the configuration of a released node.
+func Default() Config {
+	return Config{
+		Views: hyparview.Default(), Broadcast: plumtree.Default(), Directory: directory.Default(), Calls: multicall.Default(), State: state.Default(),
+		PoolMax: 512, PoolIdle: 30 * time.Second, PoolQueue: 256, DialTimeout: time.Second, Drain: 5 * time.Second,
+	}
+}
+
+// Validate returns errors for all invalid values.
+func (c *Config) Validate() error {
+	errs := []error{c.Views.Validate(), c.Broadcast.Validate(), c.Directory.Validate(), c.Calls.Validate(), c.State.Validate()}
+	if c.PoolMax < 8 {
+		errs = append(errs, fmt.Errorf("core: pool_max must be at least 8, not %d", c.PoolMax))
+	}
+	if c.PoolQueue < 1 {
+		errs = append(errs, fmt.Errorf("core: pool_queue must be positive, not %d", c.PoolQueue))
+	}
+	for _, d := range []struct {
+		name string
+		v    time.Duration
+	}{
+		{"pool_idle", c.PoolIdle},
+		{"dial_timeout", c.DialTimeout},
+		{"drain", c.Drain},
+	} {
+		if d.v <= 0 {
+			errs = append(errs, fmt.Errorf("core: %s must be positive, not %v", d.name, d.v))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,34 @@
+package core
+
+import (
+	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/overlay/internal/multicall"
+	"github.com/starlingmesh/starling/overlay/internal/state/groups"
+	"github.com/starlingmesh/starling/overlay/peer"
+)
+
+// Stats has the current state, and counters since the start.
+type Stats struct {
+	Active, Passive []peer.ID           // the views in the order of the IDs
+	Component       peer.ID             // zero: unknown
+	Health          int                 // of this node; 0 is healthy
+	Pooled          int                 // number of pooled links, including those that are being opened
+	Running         int                 // number of calls that applications are processing
+	RoundTrips      histogram.Histogram // of pings to peers
+	Calls           multicall.Stats
+	State           groups.Stats
+}
+
+// Held returns the size of all requests, replies, broadcasts and entries of applications in memory, in bytes. kept is the part of the replies that
+// are kept until the caller has them.
+func (c *Core) Held() (all, kept int) {
+	return c.calls.Held() + c.tree.Held() + c.state.Held(), c.calls.Stats().Receiver.KeptBytes
+}
+
+// Stats returns the statistics.
+func (c *Core) Stats() Stats {
+	return Stats{
+		Active: c.views.Active(), Passive: c.views.Passive(), Component: c.heal.Component(), Health: c.dir.Health(),
+		Pooled: c.pool.entries.Len(), Running: c.running, RoundTrips: c.roundTrips, Calls: c.calls.Stats(), State: c.state.Stats(),
+	}
+}

@@ -1,0 +1,41 @@
+package directory
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/starlingmesh/starling/overlay/internal/directory/hash"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// If a field of an entry is missing in Equal or in the hash, a change of the field never reaches other nodes.
+func TestEqualAndHashIncludeAllFieldsOfAnEntry(t *testing.T) {
+	base := protocol.Entry{ID: idOf(1), Name: "a", Started: 5, Incarnation: 6}
+	typ := reflect.TypeFor[protocol.Entry]()
+	for i := range typ.NumField() {
+		other := base
+		switch f := reflect.ValueOf(&other).Elem().Field(i); f.Kind() {
+		case reflect.Array:
+			f.Index(0).SetUint(f.Index(0).Uint() ^ 1)
+		case reflect.String:
+			f.SetString(f.String() + "x")
+		case reflect.Bool:
+			f.SetBool(!f.Bool())
+		case reflect.Slice:
+			f.Set(reflect.MakeSlice(f.Type(), 1, 1))
+		case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
+			f.SetUint(f.Uint() + 1)
+		default:
+			t.Fatalf("%s: this test does not know how to change a %v", typ.Field(i).Name, f.Kind())
+		}
+		if base.Equal(&other) || other.Equal(&base) {
+			t.Errorf("Equal ignores %s", typ.Field(i).Name)
+		}
+		if hash.Entry(&base) == hash.Entry(&other) {
+			t.Errorf("hash.Entry ignores %s", typ.Field(i).Name)
+		}
+	}
+	if same := base; !base.Equal(&same) {
+		t.Error("Equal returns false for a copy")
+	}
+}

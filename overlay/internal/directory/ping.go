@@ -1,0 +1,214 @@
+package directory
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// link is a link of the active view.
+type link struct {
+	id         protocol.LinkID
+	peer       peer.ID
+	pingAt     time.Time // the next ping
+	pinged     time.Time // the last ping
+	unanswered time.Time // the first ping after the last Pong; zero: none
+	digest     uint64    // the last digest of the peer
+	syncAt     time.Time // no new exchange of records before
+	addr       string    // the address to which this node connected; empty: the peer opened the connection
+}
+
+// NeighborUp is called when a link was added to the active view. The first Ping has the digest,
+// so both nodes compare their records at once.
+func (d *Directory) NeighborUp(now time.Time, id protocol.LinkID, who protocol.PeerInfo, out *protocol.Out) {
+	if !d.enter(now, out) {
+		return
+	}
+	i, known := d.findLink(id)
+	if known {
+		return
+	}
+	d.links = slices.Insert(d.links, i, link{id: id, peer: who.ID})
+	l := &d.links[i]
+	d.reachAt = deadline.Earliest(d.reachAt, now.Add(d.jitter(d.cfg.ProbeEvery/10)))
+	if d.unpublished && d.publishAt.IsZero() {
+		d.publishAt = now.Add(syncWait)
+	}
+	if !d.records.Has(who.ID) && d.tombstones.Len() > 0 {
+		d.sendTombstones(l.id, out)
+	}
+	d.ping(now, l, out)
+	// Peers of one node ping it at different times. So one of them soon detects its failure.
+	l.pingAt = now.Add(time.Duration(d.rng.Int64N(int64(d.cfg.PingEvery)) + 1))
+}
+
+// NeighborDown is called when a link has left the active view. A broken or closed connection
+// starts a probe. An announced end of the link does not.
+func (d *Directory) NeighborDown(now time.Time, id protocol.LinkID, who peer.ID, why protocol.DownWhy, out *protocol.Out) {
+	if !d.enter(now, out) {
+		return
+	}
+	i, known := d.findLink(id)
+	if !known {
+		return
+	}
+	d.links = slices.Delete(d.links, i, i+1)
+	if len(d.links) == 0 {
+		d.aloneSince = now
+	}
+	if why == protocol.DownReset || why == protocol.DownStalled || why == protocol.DownClosed {
+		d.linkBroke(now, who, out)
+	}
+}
+
+func (d *Directory) findLink(id protocol.LinkID) (int, bool) {
+	return slices.BinarySearchFunc(d.links, id, func(l link, id protocol.LinkID) int { return cmp.Compare(l.id, id) })
+}
+
+func (d *Directory) link(id protocol.LinkID) *link {
+	if i, ok := d.findLink(id); ok {
+		return &d.links[i]
+	}
+	return nil
+}
+
+// linkTo returns a link to a peer, or nil.
+func (d *Directory) linkTo(id peer.ID) *link {
+	for i := range d.links {
+		if d.links[i].peer == id {
+			return &d.links[i]
+		}
+	}
+	return nil
+}
+
+// Receive handles a Ping, Pong, SyncHashes or SyncRecords. It can arrive over any link, also over
+// one that is not in the active view.
+func (d *Directory) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg protocol.Message, out *protocol.Out) {
+	if !d.enter(now, out) {
+		return
+	}
+	switch m := msg.(type) {
+	case protocol.Ping:
+		d.complain(now, from, m.Unreached)
+		clock := d.clock(now)
+		out.Add(protocol.Send{Link: id, Msg: protocol.Pong{
+			Seq: m.Seq, Echo: m.Sent, Received: clock, Sent: clock,
+			Digest: d.digest, Component: d.component, Size: uint32(d.living), Load: d.load(),
+		}})
+		d.compare(now, id, m.Digest, out)
+	case protocol.Pong:
+		d.pong(now, id, from, m, out)
+	case protocol.SyncHashes:
+		d.syncHashes(id, from, m, out)
+	case protocol.SyncRecords:
+		d.syncRecords(now, id, from, m, out)
+	default:
+		d.ignore("unexpected_message_type", from, out)
+	}
+	d.Check()
+}
+
+// Heard notes that a message arrived directly from a member. Member shows the time. It does not
+// affect the failure detection, which needs a Pong.
+func (d *Directory) Heard(now time.Time, from peer.ID) {
+	if r, ok := d.records.Get(from); ok {
+		r.heard = now
+		if r.waits {
+			d.endWait(r)
+			d.changed(now, r)
+		}
+	}
+}
+
+func (d *Directory) load() uint8 { return uint8(min(d.health, 255)) }
+
+func (d *Directory) newPing(now time.Time) protocol.Ping {
+	d.pingSeq++
+	return protocol.Ping{
+		Seq: d.pingSeq, Sent: d.clock(now), Digest: d.digest, Component: d.component, Size: uint32(d.living), Load: d.load(),
+	}
+}
+
+func (d *Directory) ping(now time.Time, l *link, out *protocol.Out) {
+	ping := d.newPing(now)
+	ping.Unreached = d.unreached.Has(l.peer)
+	out.Add(protocol.Send{Link: l.id, Msg: ping})
+	l.pinged = now
+	if l.unanswered.IsZero() {
+		l.unanswered = now
+	}
+}
+
+// pingDue sends pings, and finds links without responses.
+func (d *Directory) pingDue(now time.Time, out *protocol.Out) {
+	for i := range d.links {
+		l := &d.links[i]
+		if deadline.Due(now, d.silentAt(l)) {
+			d.linkSilent(now, l, out)
+		}
+		if !now.Before(l.pingAt) {
+			d.ping(now, l, out)
+			l.pingAt = now.Add(d.cfg.PingEvery)
+		}
+	}
+}
+
+// silentAt returns the time at which too many pings of a link have no response. It returns zero
+// if all pings have a response, or if the peer is being probed already.
+func (d *Directory) silentAt(l *link) time.Time {
+	if l.unanswered.IsZero() {
+		return time.Time{}
+	}
+	if q, ok := d.inquiries.Get(l.peer); ok && q.silent == l.id {
+		return time.Time{}
+	}
+	return l.unanswered.Add(d.silentAfter())
+}
+
+func (d *Directory) silentAfter() time.Duration {
+	return time.Duration(d.cfg.MissedMax*(d.health+1)) * d.cfg.PingEvery
+}
+
+func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m protocol.Pong, out *protocol.Out) {
+	sent := d.start.Add(m.Echo)
+	if m.Echo < 0 || sent.After(now) || m.Sent < m.Received || m.Seq > d.pingSeq {
+		d.ignore("unexpected_pong", from, out)
+		return
+	}
+	if p := d.findProbe(func(p *probe) bool { return p.link == id }); p != nil {
+		d.probeSucceeded(now, p, sent, out)
+		d.compare(now, id, m.Digest, out)
+		return
+	}
+	busy := m.Sent - m.Received
+	rtt := max(0, now.Sub(sent)-busy)
+	delayed := !sent.After(d.gapAt) || rtt >= d.silentAfter() // the measurement has a delay of an event loop
+	if !delayed {
+		out.Add(protocol.LinkTiming{Link: id, RTT: rtt, Offset: m.Echo + (now.Sub(sent)-busy)/2 - m.Received})
+	}
+	if l := d.link(id); l != nil {
+		l.unanswered = time.Time{}
+		if q, ok := d.inquiries.Get(l.peer); ok {
+			if q.silent == l.id {
+				q.silent = 0
+			}
+			d.responded(now, q, sent, out)
+		}
+	} else if delayed || rtt > d.cfg.PingEvery {
+		d.Measure(now, id, out)
+	}
+	d.compare(now, id, m.Digest, out)
+}
+
+// Measure sends a Ping over a link that is not in the active view. The LinkTiming of its Pong has
+// the difference of the clocks. If the Pong is delayed, the directory sends another Ping.
+func (d *Directory) Measure(now time.Time, id protocol.LinkID, out *protocol.Out) {
+	if d.enter(now, out) {
+		out.Add(protocol.Send{Link: id, Msg: d.newPing(now)})
+	}
+}

@@ -1,0 +1,159 @@
+package directory
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Roster returns the member list. It returns the same value until something changes, and the same
+// Member for each member that has not changed. Members that are down or have left are included
+// until their records are deleted.
+func (d *Directory) Roster() *protocol.Roster {
+	if d.roster != nil {
+		return d.roster
+	}
+	members := make([]*protocol.Member, 0, d.records.Len())
+	for _, r := range d.records.All() {
+		if r.member == nil {
+			r.member = d.newMember(r)
+		}
+		members = append(members, r.member)
+	}
+	d.roster = &protocol.Roster{Self: d.self.id(), Revision: d.revision, Component: d.component, Members: members, Unreached: d.listUnreached()}
+	return d.roster
+}
+
+// rosterChanged makes the next call of Roster return a new value.
+func (d *Directory) rosterChanged() {
+	d.roster = nil
+	d.revision++
+}
+
+// Len returns the number of members in the roster.
+func (d *Directory) Len() int { return d.records.Len() }
+
+// Member returns what this node knows about a member now, or nil.
+func (d *Directory) Member(id peer.ID) *protocol.Member {
+	if r, ok := d.records.Get(id); ok {
+		return d.newMember(r)
+	}
+	return nil
+}
+
+// Ended reports whether a node is down or has left, and returns its last incarnation.
+func (d *Directory) Ended(id peer.ID) (last uint64, ended bool) {
+	r, ok := d.records.Get(id)
+	if !ok || r.isLiving() {
+		return 0, false
+	}
+	return max(r.down, r.entry.Incarnation), true
+}
+
+func (d *Directory) newMember(r *record) *protocol.Member {
+	why := r.why
+	if r.waits && why == "" {
+		why = "not called yet: many members appeared at once, and this node has not connected to it"
+	}
+	return &protocol.Member{
+		Entry: r.entry, Status: r.status,
+		Since: d.last.Add(r.since.Sub(d.last)), // correct even if the wall clock was changed since
+		Down:  r.down, Why: why, Heard: r.heard, Accused: r.exportOpinions(), Superseded: d.isSuperseded(r), Doubtful: r.isDoubtful(), Unconfirmed: r.waits,
+	}
+}
+
+// Self returns the entry of this node. It must not be changed.
+func (d *Directory) Self() *protocol.Entry { return d.self.entry }
+
+// Synced reports whether this node has received the member list of a peer, or has stopped waiting for it.
+func (d *Directory) Synced() bool { return d.synced || !d.unpublished }
+
+// notifyDue reports all changes since the last report to applications. Members that went down or
+// left come first, so that a name is never up twice.
+func (d *Directory) notifyDue(now time.Time, out *protocol.Out) {
+	if !deadline.Due(now, d.notifyAt) {
+		return
+	}
+	d.notifyAt = time.Time{}
+	records := d.unreported
+	d.unreported = nil
+	slices.SortFunc(records, func(a, b *record) int { return a.id().Compare(b.id()) })
+	var changes []protocol.MemberChange
+	for _, r := range records {
+		if end := d.reportEnd(now, r); end != nil {
+			changes = append(changes, *end)
+		}
+	}
+	for _, r := range records {
+		r.unreported = r.reported == nil && !r.removed && r.isLiving() && (r.waits || d.isNameUp(r))
+		if r.unreported { // until it counts as a member, and the other process with its name has ended
+			d.unreported = append(d.unreported, r)
+		} else {
+			changes = d.reportUp(changes, r)
+		}
+	}
+	if len(changes) > 0 {
+		out.Add(protocol.MembersChanged{Changes: changes})
+	}
+}
+
+// isNameUp reports whether applications know another process with the same name as up.
+func (d *Directory) isNameUp(r *record) bool {
+	for _, c := range d.names[r.entry.Name] {
+		if o, ok := d.records.Get(c.id); ok && o != r && o.reported != nil {
+			return true
+		}
+	}
+	return r != d.self && r.entry.Name == d.self.entry.Name // this node may have no claim yet
+}
+
+// reportEnd returns a change if applications know an incarnation as up that has ended, and nil
+// otherwise. So each incarnation that was up is reported as down or left once.
+func (d *Directory) reportEnd(now time.Time, r *record) *protocol.MemberChange {
+	up := r.reported
+	sameIncarnation := up != nil && (r == d.self || up.Incarnation == r.entry.Incarnation)
+	if up == nil || sameIncarnation && !r.removed && r.isLiving() {
+		return nil
+	}
+	r.reported, r.reportedStatus = nil, 0
+	if sameIncarnation && !r.removed {
+		kind := protocol.ChangeDown
+		if r.status == protocol.StatusLeft {
+			kind = protocol.ChangeLeft
+		}
+		return &protocol.MemberChange{Kind: kind, Member: d.newMember(r)}
+	}
+	why := "went down and returned"
+	if r.removed {
+		why = "removed from the member list"
+	}
+	return &protocol.MemberChange{Kind: protocol.ChangeDown, Member: &protocol.Member{
+		Entry: up, Status: protocol.StatusDown, Since: now, Down: max(r.down, up.Incarnation), Why: why, Heard: r.heard,
+	}}
+}
+
+// reportUp appends the changes of a member that is up.
+func (d *Directory) reportUp(changes []protocol.MemberChange, r *record) []protocol.MemberChange {
+	before, wasSuspect := r.reported, r.reportedStatus == protocol.StatusSuspect
+	if r.removed || !r.isLiving() || (before == r.entry && r.reportedStatus == r.status) {
+		return changes
+	}
+	r.reported, r.reportedStatus = r.entry, r.status
+	m := d.newMember(r)
+	switch {
+	case before == nil:
+		changes = append(changes, protocol.MemberChange{Kind: protocol.ChangeUp, Member: m})
+	case before != r.entry:
+		changes = append(changes, protocol.MemberChange{Kind: protocol.ChangeUpdated, Member: m})
+	}
+	switch isSuspect := r.status == protocol.StatusSuspect; {
+	case isSuspect && !wasSuspect:
+		changes = append(changes, protocol.MemberChange{Kind: protocol.ChangeSuspect, Member: m})
+	case !isSuspect && wasSuspect:
+		changes = append(changes, protocol.MemberChange{Kind: protocol.ChangeUnsuspect, Member: m})
+	}
+	return changes
+}

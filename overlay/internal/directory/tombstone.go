@@ -1,0 +1,190 @@
+package directory
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// purgeEvery is the time between two searches for records and tombstones to delete.
+const purgeEvery = time.Minute
+
+// tombstone replaces the record of a member that was down for a long time.
+type tombstone struct {
+	protocol.Tombstone
+	since time.Time // when this node created or received it
+}
+
+// applyTombstone merges a received tombstone, and reports whether it is new. The tombstone
+// deletes records with the same or a lower incarnation. If the member is alive after all, it
+// replies with its next incarnation.
+func (d *Directory) applyTombstone(now time.Time, t protocol.Tombstone, from peer.ID, out *protocol.Out) bool {
+	if t.ID.IsZero() || !validIncarnation(t.Started, t.Incarnation) || t.Incarnation > t.Started+endedMax {
+		d.ignore("record_invalid_incarnation", from, out)
+		return false
+	}
+	if have, ok := d.tombstones.Get(t.ID); ok && have.Incarnation >= t.Incarnation {
+		return false
+	}
+	if !d.sameProcess(t.ID, t.Name, t.Started) {
+		d.ignore("node_identity_changed", from, out)
+		return false
+	}
+	if d.isTooSoon(now, &t) {
+		d.ignore(WhySettling, from, out)
+		return false
+	}
+	if t.ID == d.self.id() {
+		if d.unpublished || d.leaving || t.Incarnation < d.self.entry.Incarnation {
+			return false
+		}
+		return d.returnAfter(now, t.Incarnation, t.Proof, out)
+	}
+	d.putTombstone(now, t)
+	if r, ok := d.records.Get(t.ID); ok && r.entry.Incarnation <= t.Incarnation {
+		d.remove(now, r)
+	}
+	return true
+}
+
+// sameProcess reports whether the name and the start of a node agree with its record and
+// tombstone. A process never changes them.
+func (d *Directory) sameProcess(id peer.ID, name string, started uint64) bool {
+	if r, ok := d.records.Get(id); ok && (r.entry.Name != name || r.entry.Started != started) {
+		return false
+	}
+	t, ok := d.tombstones.Get(id)
+	return !ok || t.Name == name && t.Started == started
+}
+
+func (d *Directory) putTombstone(now time.Time, t protocol.Tombstone) {
+	if d.tombstones.Len() >= d.cfg.TombstonesMax {
+		var oldest peer.ID
+		var since time.Time
+		for id, t := range d.tombstones.All() {
+			if oldest.IsZero() || t.since.Before(since) {
+				oldest, since = id, t.since
+			}
+		}
+		d.deleteTombstone(oldest)
+	}
+	d.tombstones.Put(t.ID, tombstone{t, now})
+	d.addClaim(now, t.Name, claim{t.Started, t.ID})
+}
+
+func (d *Directory) deleteTombstone(id peer.ID) {
+	t, _ := d.tombstones.Get(id)
+	d.tombstones.Delete(id)
+	if !d.records.Has(id) {
+		d.deleteClaim(t.Name, id)
+	}
+}
+
+// deleteInvented is called with a received record. If the node is unknown, and its tombstone does not agree with the entry, the tombstone
+// is deleted: any member can sign a tombstone, but only the node itself its entry.
+//
+// A hostile member can sign entries with different names, and each node keeps the name that it received first. After the member has ended, all nodes
+// must have the same record. So a record with another name is deleted if the received one replaces it.
+func (d *Directory) deleteInvented(now time.Time, rec *protocol.Record) {
+	e := rec.Entry
+	if r, ok := d.records.Get(e.ID); ok && (r.entry.Name != e.Name || r.entry.Started != e.Started) &&
+		!r.isLiving() && (e.Left || rec.Down >= e.Incarnation) && replaces(e, r.entry) {
+		d.remove(now, r)
+		d.deleteClaim(r.entry.Name, e.ID)
+	}
+	if t, ok := d.tombstones.Get(e.ID); ok && !d.records.Has(e.ID) && (t.Name != e.Name || t.Started != e.Started) {
+		d.deleteTombstone(e.ID)
+	}
+}
+
+// remove deletes a record that has a tombstone.
+func (d *Directory) remove(now time.Time, r *record) {
+	if r.isLiving() {
+		d.living--
+	}
+	d.endWait(r)
+	d.downs.remove(r)
+	d.inquiries.Delete(r.id())
+	d.setUnreached(r.id(), false)
+	d.unsent.Remove(r.id())
+	d.records.Delete(r.id())
+	r.removed = true
+	d.changed(now, r)
+}
+
+// purge replaces the record of a member that is down or has left by a tombstone.
+func (d *Directory) purge(now time.Time, r *record) {
+	e := r.entry
+	t := protocol.Tombstone{ID: e.ID, Name: e.Name, Started: e.Started, Incarnation: r.down, Proof: r.downProof}
+	if r.down < e.Incarnation || r.down > e.Started+endedMax {
+		t = d.newTombstone(e, min(e.Incarnation, e.Started+endedMax))
+	}
+	d.putTombstone(now, t)
+	d.remove(now, r)
+}
+
+// newTombstone returns the statement of this node that a process is down up to an incarnation.
+func (d *Directory) newTombstone(e *protocol.Entry, incarnation uint64) protocol.Tombstone {
+	t := protocol.Tombstone{ID: e.ID, Name: e.Name, Started: e.Started, Incarnation: incarnation}
+	d.cfg.Sign(&t)
+	return t
+}
+
+// purgeDue replaces old records by tombstones, and deletes old tombstones.
+func (d *Directory) purgeDue(now time.Time) {
+	if now.Before(d.purgeAt) {
+		return
+	}
+	d.purgeAt = now.Add(purgeEvery)
+	for _, id := range d.records.Keys() {
+		r, _ := d.records.Get(id)
+		keep := d.cfg.PurgeAfter
+		if r.isDoubtful() {
+			keep = d.forgetAfter()
+		}
+		switch {
+		case r == d.self || r.isLiving():
+		case now.Sub(r.since) >= keep:
+			d.purge(now, r)
+		case r.isDoubtful():
+			d.purgeAt = deadline.Earliest(d.purgeAt, r.since.Add(keep))
+		}
+	}
+	for _, id := range d.tombstones.Keys() {
+		if t, _ := d.tombstones.Get(id); now.Sub(t.since) >= d.cfg.TombstoneFor {
+			d.deleteTombstone(id)
+		}
+	}
+}
+
+// hasRoom reports whether there is memory for a received record. r is the known one, or nil. If necessary, it purges members
+// that are down or have left.
+func (d *Directory) hasRoom(now time.Time, r *record, rec *protocol.Record) bool {
+	more := memoryOf(rec.Entry, len(rec.Opinions))
+	if r != nil {
+		more -= r.bytes
+	}
+	for more > 0 && d.bytes+more > d.cfg.BytesMax {
+		if !d.makeRoom(now) || r != nil && r.removed {
+			return false
+		}
+	}
+	return true
+}
+
+// makeRoom purges the member that has been down or left for the longest time. It reports
+// whether there was one.
+func (d *Directory) makeRoom(now time.Time) bool {
+	var oldest *record
+	for _, r := range d.records.All() {
+		if r != d.self && !r.isLiving() && (oldest == nil || r.since.Before(oldest.since)) {
+			oldest = r
+		}
+	}
+	if oldest != nil {
+		d.purge(now, oldest)
+	}
+	return oldest != nil
+}

@@ -1,0 +1,139 @@
+package caller
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// call is an open call of this node.
+type call struct {
+	links.Call
+	ref       uint64
+	forwarded bool     // it has one ID for all targets; otherwise each target is called under its own ID
+	targets   []target // ordered by ID, never grows
+	open      int      // targets without a verdict
+	enough    int      // the number of replies that ends the call; 0: waits for all
+	replied   int
+	late      int  // results that arrived after the verdict
+	done      bool // every target has its verdict
+	unsure    bool // a verdict is not the target's own result, so the target may still work
+
+	// A forwarded call.
+	branches    echo.Branches
+	sent        bool                // the call was sent over at least one link
+	spread      bool                // it has reached all nodes that it can reach
+	returned    bool                // all results that can return this way have returned
+	parents     map[peer.ID]peer.ID // from which node each node has received the call in this round
+	broken      map[edge]bool       // links that broke in this round
+	silent      peer.Set            // nodes that do not respond
+	orphans     []*orphan
+	nodes       int       // limits each of parents, broken and silent, because other nodes can report nodes that do not exist
+	confirmedAt time.Time // last receipt of a target
+	extras      peer.Set  // nodes that returned a result and are not targets
+
+	running   bool      // on this node
+	stopAt    time.Time // the handler on this node is canceled then
+	missingAt time.Time // targets that the call did not reach are called directly then
+	silentAt  time.Time // the same, for targets that may wait for a silent node
+	statusAt  time.Time // silent targets are asked for their progress then
+	endAt     time.Time // all targets get their verdicts then; if they have them, the call is removed
+	timer     deadline.Timer[*call]
+}
+
+// edge is a link over which a call was forwarded.
+type edge struct{ parent, child peer.ID }
+
+// orphan is a node that lost its parent, and returns its results to the caller.
+type orphan struct {
+	node                peer.ID
+	round               uint8
+	final, spread, lost bool
+}
+
+// open reports whether more results are expected.
+func (o *orphan) open() bool { return !o.final && !o.lost }
+
+// target is a node that was called.
+type target struct {
+	member  *protocol.Member
+	request direct.Request
+	stage   protocol.Stage // that the target or another node has reported; 0: none
+	done    bool           // it has its verdict
+}
+
+// isGone reports whether the target is known to be down, or has left the cluster.
+func (t *target) isGone() bool {
+	return t.member.Status == protocol.StatusDown || t.member.Status == protocol.StatusLeft
+}
+
+// confirmed reports whether the target is known to have the call.
+func (t *target) confirmed() bool { return t.stage >= protocol.StageReceived }
+
+// confirm records that the target has the call.
+func (t *target) confirm(stage protocol.Stage) { t.stage = max(t.stage, stage, protocol.StageReceived) }
+
+// find returns a call and one of its targets, or nil.
+func (c *Calls) find(id protocol.CallID, node peer.ID) (*call, *target) {
+	k := c.byID[id]
+	if k == nil {
+		return nil, nil
+	}
+	return k, k.target(node)
+}
+
+// target returns the target that is a node, or nil.
+func (k *call) target(id peer.ID) *target {
+	i, ok := sort.Find(len(k.targets), func(i int) int { return id.Compare(k.targets[i].member.Entry.ID) })
+	if !ok {
+		return nil
+	}
+	return &k.targets[i]
+}
+
+// orphan returns the orphan that is a node, or nil.
+func (k *call) orphan(id peer.ID) *orphan {
+	i := slices.IndexFunc(k.orphans, func(o *orphan) bool { return o.node == id })
+	if i < 0 {
+		return nil
+	}
+	return k.orphans[i]
+}
+
+// update does what follows from a change of a call, and sets its timer.
+func (c *Calls) update(now time.Time, k *call, out *protocol.Out) {
+	c.advance(now, k, out)
+	at := k.endAt
+	if !k.done {
+		at = deadline.Earliest(at, k.stopAt, k.missingAt, k.silentAt, k.statusAt)
+		if !k.returned {
+			at = deadline.Earliest(at, k.branches.Deadline())
+		}
+	}
+	if k.done && (!k.forwarded || k.returned) {
+		c.remove(k)
+	} else {
+		c.timers.Set(&k.timer, at)
+	}
+}
+
+// remove ends all work for a call that is done.
+func (c *Calls) remove(k *call) {
+	i := slices.Index(c.calls, k)
+	if i < 0 {
+		return
+	}
+	c.calls = slices.Delete(c.calls, i, i+1)
+	c.timers.Set(&k.timer, time.Time{})
+	if k.forwarded {
+		delete(c.byID, k.ID)
+		c.numbers.Close(k.ID.Seq)
+	}
+}

@@ -1,0 +1,188 @@
+package caller
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/once"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+const (
+	// downFor is how long a member that is down is still called with "all members".
+	downFor = time.Minute
+	// linger is how long a forwarded call may continue when all targets have their verdicts. Until then, no node can forget
+	// later calls of this node.
+	linger = time.Second
+	// orphanWait is how long the caller waits for the results of nodes behind a broken link before it calls them directly.
+	orphanWait = 300 * time.Millisecond
+)
+
+// Start starts a call: it selects the targets, reports them, and sends the request.
+func (c *Calls) Start(now time.Time, in protocol.StartCall, out *protocol.Out) {
+	if c.stats.Open >= c.cfg.OpenMax {
+		out.Add(protocol.CallRefused{Ref: in.Ref, Why: "this node has too many open calls"})
+		return
+	}
+	roster := c.members.Roster()
+	targets := selectTargets(now, c.self, roster, in.Select)
+	k := &call{ref: in.Ref, enough: in.MinReplies, nodes: 2*len(roster.Members) + 64, open: len(targets), targets: make([]target, len(targets))}
+	k.timer.Owner = k
+	k.Began, k.Deadline = now, now.Add(min(in.Budget, protocol.MaxBudget))
+	k.endAt = k.Deadline.Add(echo.Flush) // the application on this node has a moment to respond
+	k.From, k.Select, k.Request, k.Size = c.members.Self().Info(), in.Select, in.Request, uint32(len(in.Request.Payload))
+	others := 0
+	for i, m := range targets {
+		k.targets[i].member = m
+		if m.Entry.ID != c.self && !k.targets[i].isGone() {
+			others++
+		}
+	}
+	c.calls = append(c.calls, k)
+	c.stats.Open++
+	k.forwarded = others > 0 && !in.Direct && (in.Select.MatchesAll() || others > c.cfg.IndividualMax && others >= min(64, len(roster.Members)/10))
+	if k.forwarded {
+		k.ID, k.Oldest = protocol.CallID{Caller: c.self, Seq: c.numbers.Next()}, c.numbers.Oldest()
+		c.byID[k.ID] = k
+	}
+	out.Add(protocol.CallStarted{Ref: in.Ref, ID: k.ID, Roster: roster, Targets: targets})
+	k.Excluded = c.exclude(now, k, out)
+	switch {
+	case k.forwarded:
+		c.sendForwarded(now, k, out)
+	case !k.done:
+		c.sendIndividually(now, k, out)
+	}
+	c.update(now, k, out)
+}
+
+// selectTargets returns the members that a call is sent to. This includes those that went down a short time ago, so that
+// the caller learns about them, unless a new process has the same name. A node that is selected by its ID is always a
+// target.
+func selectTargets(now time.Time, self peer.ID, roster *protocol.Roster, sel protocol.Selector) []*protocol.Member {
+	targets := make([]*protocol.Member, 0, len(roster.Members))
+	for _, m := range roster.Members {
+		recent := m.Status == protocol.StatusDown && !m.Superseded && now.Sub(m.Since) < downFor
+		switch {
+		case m.Entry.ID == self && sel.NotSelf, !sel.Match(m.Entry), m.Doubtful && sel.IDs == nil:
+		case m.Status == protocol.StatusAlive, m.Status == protocol.StatusSuspect, recent, sel.IDs != nil:
+			targets = append(targets, m)
+		}
+	}
+	return targets
+}
+
+// exclude gives targets that are gone their verdicts, and returns them. A forwarded call names them, so that they do not run
+// it if they are alive after all. If it cannot name all of them, the others are called like any target.
+func (c *Calls) exclude(now time.Time, k *call, out *protocol.Out) []peer.ID {
+	var ids []peer.ID
+	for i := range k.targets {
+		if t := &k.targets[i]; t.isGone() && (!k.forwarded || len(ids) < protocol.MaxExcluded) {
+			ids = append(ids, t.member.Entry.ID)
+			c.give(now, k, t, k.gone(t), out)
+		}
+	}
+	return ids
+}
+
+// sendForwarded sends one call for all targets.
+func (c *Calls) sendForwarded(now time.Time, k *call, out *protocol.Out) {
+	for i := range k.targets {
+		k.targets[i].request.Call = &k.Call
+	}
+	k.statusAt = k.Began.Add(k.Deadline.Sub(k.Began) * 4 / 5)
+	if all := c.linksToAll(k); all != nil && k.Size <= echo.InlineOneHop {
+		c.stats.OneHop++
+		c.send(now, k, echo.OneHop, all, out)
+		return
+	}
+	c.stats.Forwarded++
+	if k.Select.MatchesAll() {
+		c.openLinks(now, k, out)
+	}
+	c.send(now, k, echo.Forwarded, c.links.Neighbors(), out)
+}
+
+// widen sends a call in one hop again as a forwarded call. What is known about links belongs to the earlier round.
+func (c *Calls) widen(now time.Time, k *call, out *protocol.Out) {
+	c.stats.Widened++
+	k.parents, k.broken, k.missingAt = nil, nil, time.Time{}
+	c.send(now, k, echo.Forwarded, c.links.Neighbors(), out)
+}
+
+// send begins a round of a forwarded call.
+func (c *Calls) send(now time.Time, k *call, round uint8, to []links.Link, out *protocol.Out) {
+	k.Round, k.returned = round, false
+	k.branches = echo.Send(now, c.links.Message(now, &k.Call), to, out)
+	k.sent = k.sent || k.branches.Len() > 0
+	c.stats.Sent += uint64(k.branches.Len())
+	c.runHere(now, k, out)
+	c.advance(now, k, out)
+}
+
+// sendIndividually sends a request to each target, under an ID of its own.
+func (c *Calls) sendIndividually(now time.Time, k *call, out *protocol.Out) {
+	c.stats.Individual++
+	for i := range k.targets {
+		t := &k.targets[i]
+		if t.done {
+			continue
+		}
+		id := t.member.Entry.ID
+		numbers, one := c.individual.To(id), k.Call
+		one.ID, one.Oldest = protocol.CallID{Caller: c.self, Target: id, Seq: numbers.Next()}, numbers.Oldest()
+		c.byID[one.ID], t.request.Call = k, &one
+		if id != c.self {
+			t.request.To = t.member
+			c.requests.Start(now, &t.request, out)
+		}
+	}
+	c.runHere(now, k, out)
+	if k.open == 0 {
+		c.finish(now, k, out)
+	}
+}
+
+// runHere passes the request to the applications on this node, if it is a target.
+func (c *Calls) runHere(now time.Time, k *call, out *protocol.Out) {
+	t := k.target(c.self)
+	if t == nil || t.done || k.running {
+		return
+	}
+	k.running, k.stopAt = true, k.Deadline
+	t.confirm(protocol.StageStarted)
+	if why := once.Unwilling(c.members.Self(), c.leaving, k.Select.Draining); why != "" {
+		c.ownResult(now, k, once.Rejected(why), out)
+		return
+	}
+	c.stats.Dispatched++
+	out.Add(protocol.Dispatch{ID: t.request.Call.ID, From: k.From, Direct: true, Request: k.Request, Budget: k.Deadline.Sub(now)})
+}
+
+// stopHere cancels the handler on this node.
+func (c *Calls) stopHere(k *call, why string, out *protocol.Out) {
+	if k.running && !k.stopAt.IsZero() {
+		out.Add(protocol.CancelDispatch{ID: k.target(c.self).request.Call.ID, Why: why})
+	}
+	k.stopAt = time.Time{}
+}
+
+// Result handles the response of the applications on this node to a Dispatch.
+func (c *Calls) Result(now time.Time, id protocol.CallID, result protocol.Result, out *protocol.Out) {
+	k := c.byID[id]
+	if k == nil || !k.running {
+		c.stats.Late++
+		out.Add(protocol.Ignored{Why: "late_handler_reply", Peer: id.Caller})
+		return
+	}
+	c.ownResult(now, k, result, out)
+	c.update(now, k, out)
+}
+
+func (c *Calls) ownResult(now time.Time, k *call, result protocol.Result, out *protocol.Out) {
+	k.running, k.stopAt = false, time.Time{}
+	result.Size = uint32(len(result.Payload))
+	c.result(now, k, protocol.NodeResult{Node: c.self, Incarnation: c.members.Self().Incarnation, Result: result}, out)
+}

@@ -1,0 +1,202 @@
+package echo
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+const (
+	// Flush is how long a relay waits for more results before it sends a PART. Longer: fewer messages, later results.
+	Flush        = 2 * time.Millisecond
+	FlushBytes   = 16 << 10 // of replies, which are sent at once
+	FlushResults = 64       // the same for the number of results
+
+	// ReceiptAfter is when a node sends CALL_ACCEPTED in round OneHop if it has no result yet.
+	ReceiptAfter = 10 * time.Millisecond
+
+	// InlineReply is the largest reply, in bytes, that relays carry. The caller fetches a larger one from its node.
+	InlineReply = 8 << 10
+	// RelayBytes limits the replies that one relay carries for a call. Of all others it reports only the size.
+	RelayBytes = 64 << 10
+)
+
+// Relay is the part of a node in a call that it received over a link. It has a parent, to which it returns its own result
+// and those of the nodes behind it.
+type Relay struct {
+	Branches
+	self      peer.ID
+	id        protocol.CallID
+	caller    protocol.PeerInfo
+	parent    links.Link
+	forwarded bool // the branches are complete
+	orphan    bool // without a parent: reports go to the caller
+	closed    bool // the last report was sent, or the call was canceled
+
+	unsent updates
+	sent   updates // kept, because an orphan repeats them
+	resend bool    // what was sent is lost: the next report repeats it
+	spread bool    // Spread in the last report
+
+	receiptAt time.Time // CALL_ACCEPTED is sent then, in round OneHop
+	flushAt   time.Time // a PART with news is sent then
+	aliveAt   time.Time // an empty PART is sent then
+	interval  time.Duration
+}
+
+// Join makes a node part of a call that it has received from a parent. In round Forwarded, Forward must follow.
+func Join(now time.Time, self peer.ID, parent links.Link, m *protocol.Call, out *protocol.Out) Relay {
+	r := Relay{
+		Branches: Branches{round: m.Round}, self: self, id: m.ID, caller: m.From, parent: parent,
+		interval: AliveMin, aliveAt: now.Add(AliveMin),
+	}
+	if m.Round == OneHop {
+		r.forwarded, r.spread, r.receiptAt = true, true, now.Add(ReceiptAfter)
+		return r
+	}
+	out.Add(protocol.Send{Link: parent.ID, Msg: protocol.CallAccepted{ID: m.ID, Round: m.Round}})
+	r.unsent.receipts = []protocol.Receipt{{Node: self, Parent: parent.Node, Round: m.Round}}
+	return r
+}
+
+// Forward forwards the call over links. m is the call as of now.
+func (r *Relay) Forward(now time.Time, m protocol.Call, to []links.Link, out *protocol.Out) {
+	r.forwarded, r.Branches = true, Send(now, m, to, out)
+}
+
+// Forwarded reports whether the call was forwarded.
+func (r *Relay) Forwarded() bool { return r.forwarded }
+
+// Spread reports whether the call has reached all nodes behind this one that it can reach.
+func (r *Relay) Spread() bool { return r.forwarded && r.Branches.Spread() }
+
+// Leave leaves a parent that is too slow. From now on, this node reports to the caller.
+func (r *Relay) Leave(out *protocol.Out) {
+	if !r.closed && !r.orphan && r.parent.Node != r.caller.ID {
+		out.Add(protocol.Send{Link: r.parent.ID, Msg: protocol.Echo{ID: r.id, Round: r.round, Final: true, Spread: true}})
+		r.orphan, r.resend = true, true
+	}
+}
+
+// Memory returns the approximate memory of all reports that the node has for its parent, in bytes.
+func (r *Relay) Memory() int { return r.unsent.memory() + r.sent.memory() }
+
+// Open reports whether the node still owes its parent a result.
+func (r *Relay) Open() bool { return !r.closed }
+
+// Finished adds the result of this node's own handler.
+func (r *Relay) Finished(result protocol.NodeResult) {
+	limit := InlineReply
+	if r.round == OneHop {
+		limit = InlineOneHop
+	}
+	if len(result.Result.Payload) > limit {
+		result.Result.Payload = nil
+	}
+	r.unsent.addResult(result)
+}
+
+// Echo adds what a child reports.
+func (r *Relay) Echo(now time.Time, on protocol.LinkID, m *protocol.Echo) {
+	r.Branches.Echo(now, on, m)
+	for _, result := range m.Results {
+		if r.unsent.bytes+r.sent.bytes+len(result.Result.Payload) > RelayBytes {
+			result.Result.Payload = nil
+		}
+		r.unsent.addResult(result)
+	}
+	if m.Round == r.round { // receipts of an earlier round name parents that are no longer valid
+		r.unsent.receipts = append(r.unsent.receipts, m.Receipts...)
+	}
+	r.unsent.reports = append(r.unsent.reports, m.PeerReports...)
+}
+
+// Update sends the last report if nothing is missing, and otherwise plans a PART. ready reports whether this node's own
+// handler has finished or will not run.
+func (r *Relay) Update(now time.Time, ready bool, out *protocol.Out) {
+	switch {
+	case r.closed:
+	case ready && r.Resolved():
+		r.report(true, out)
+	case r.unsent.empty() && r.spread == r.Spread():
+	case r.unsent.bytes >= FlushBytes || len(r.unsent.results) >= FlushResults:
+		r.flush(now, out)
+	case r.flushAt.IsZero():
+		r.flushAt = now.Add(Flush)
+	}
+}
+
+// Deadline returns when Wake should be called next, or zero.
+func (r *Relay) Deadline() time.Time {
+	if r.closed {
+		return time.Time{}
+	}
+	return deadline.Earliest(r.flushAt, r.aliveAt, r.receiptAt, r.silentAt)
+}
+
+// Wake does what is due: CALL_ACCEPTED, a PART, and reports about silent branches.
+func (r *Relay) Wake(now time.Time, out *protocol.Out) {
+	if r.closed {
+		return
+	}
+	if deadline.Due(now, r.receiptAt) {
+		r.receiptAt = time.Time{}
+		out.Add(protocol.Send{Link: r.parent.ID, Msg: protocol.CallAccepted{ID: r.id, Round: r.round}})
+	}
+	switch alive := deadline.Due(now, r.aliveAt); {
+	case deadline.Due(now, r.flushAt), alive && !r.unsent.empty():
+		r.flush(now, out)
+	case alive:
+		r.interval = min(2*r.interval, aliveMax)
+		r.aliveAt = now.Add(r.interval)
+		r.report(false, out)
+	}
+	r.unsent.reports = append(r.unsent.reports, r.Silent(now, r.self)...)
+}
+
+// LinkDown handles the end of a link to a node. It returns true if the reports of this node may be lost, and now go to
+// the caller directly.
+func (r *Relay) LinkDown(now time.Time, id protocol.LinkID, node peer.ID, ready bool, out *protocol.Out) bool {
+	if r.closed {
+		return false
+	}
+	if report, lost := r.Down(now, id, r.self); lost {
+		r.unsent.reports = append(r.unsent.reports, report)
+	}
+	if r.parent.ID != id && (!r.orphan || node != r.caller.ID) {
+		return false
+	}
+	r.orphan, r.resend = true, true
+	if !ready || !r.Resolved() {
+		r.flush(now, out)
+	}
+	return true
+}
+
+// ReportLost makes the next report repeat everything, because the caller did not receive the last one.
+func (r *Relay) ReportLost(round uint8) { r.resend = r.resend || round == r.round }
+
+// Expire sends the last report at the deadline, with a list of the nodes that did not finish.
+func (r *Relay) Expire(now time.Time, ready bool, out *protocol.Out) {
+	if r.closed {
+		return
+	}
+	r.unsent.reports = append(r.unsent.reports, r.Pending(now, r.self)...)
+	if !ready {
+		r.unsent.reports = append(r.unsent.reports, protocol.PeerReport{
+			Witness: r.self, Node: r.self, Kind: protocol.ReportPending, Received: true,
+		})
+	}
+	r.report(true, out)
+}
+
+// Cancel ends the call for this node and for the nodes behind it.
+func (r *Relay) Cancel(out *protocol.Out) {
+	if !r.closed {
+		r.closed, r.unsent, r.sent = true, updates{}, updates{}
+		r.Branches.Cancel(r.id, out)
+	}
+}

@@ -1,0 +1,88 @@
+package multicall
+
+import (
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/internal/quick"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+func TestFrequentCallsGoInOneHop(t *testing.T) {
+	const n = 40
+	w := newWorld(t, 11, n)
+	w.connectRandomly(5)
+	for range 12 {
+		ref := w.ask(0, allNodes, []byte("x"), time.Second)
+		w.run(50 * time.Millisecond)
+		if got := count(w.settled(0, ref)); got[protocol.Replied] != n {
+			t.Fatalf("verdicts %v", got)
+		}
+	}
+	if w.sent["KeepOpen"] == 0 || w.sent["KeepOpen"] > n {
+		t.Fatalf("%d links asked for, want at most one to each", w.sent["KeepOpen"])
+	}
+	clear(w.sent)
+	ref := w.ask(0, allNodes, []byte("x"), time.Second)
+	w.run(50 * time.Millisecond)
+	if got := count(w.settled(0, ref)); got[protocol.Replied] != n {
+		t.Fatalf("verdicts %v", got)
+	}
+	if w.sent["Call"] != n-1 || w.sent["Echo"] != n-1 || w.sent["CallAccepted"] != 0 || w.sent["KeepOpen"] != 0 {
+		t.Fatalf("messages %v, want %d Call and %d Echo", w.sent, n-1, n-1)
+	}
+}
+
+func TestOccasionalCallsOpenNoConnections(t *testing.T) {
+	w := newWorld(t, 12, 40)
+	w.connectRandomly(5)
+	for range 20 {
+		ref := w.ask(0, allNodes, nil, time.Second)
+		w.run(4 * time.Second)
+		w.settled(0, ref)
+	}
+	if w.sent["KeepOpen"] != 0 {
+		t.Fatalf("%d links asked for by a caller that asks every 4 s", w.sent["KeepOpen"])
+	}
+}
+
+func TestInALargeClusterNoConnectionsAreOpened(t *testing.T) {
+	w := newWorld(t, 13, 150)
+	w.connectRandomly(5)
+	for range 8 {
+		ref := w.ask(0, allNodes, nil, time.Second)
+		w.run(100 * time.Millisecond)
+		w.settled(0, ref)
+	}
+	if w.sent["KeepOpen"] != 0 {
+		t.Fatal("links were asked for beyond StarMax")
+	}
+}
+
+// Crashes, broken links and pauses during a call in one hop leave one correct verdict for each target.
+func TestRandomFaultsDuringACallInOneHop(t *testing.T) {
+	widened := uint64(0)
+	for seed := range quick.Seeds(300) {
+		w := newWorld(t, seed, 14)
+		w.connectRandomly(4)
+		for i := 1; i < 14; i++ {
+			w.pool(w.nodes[0], w.nodes[i])
+		}
+		for range 1 + w.rng.IntN(4) {
+			w.drawFault()
+		}
+		ref := w.ask(0, allNodes, nil, 2*time.Second)
+		if got := w.nodes[0].calls.Stats().Caller.OneHop; got != 1 {
+			t.Fatalf("seed %d: it was no star", seed)
+		}
+		w.run(5 * time.Second)
+		w.settled(0, ref)
+		widened += w.nodes[0].calls.Stats().Caller.Widened
+		if t.Failed() {
+			t.Fatalf("seed %d", seed)
+		}
+	}
+	if widened == 0 && !testing.Short() {
+		t.Error("no star became a wave: these faults do not test it")
+	}
+}

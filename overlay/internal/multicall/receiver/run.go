@@ -1,0 +1,111 @@
+package receiver
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/once"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// refusal returns why this node does not run a call, or "".
+func (r *Calls) refusal(now time.Time, c *call) string {
+	self := r.members.Self()
+	switch unwilling := once.Unwilling(self, r.leaving, c.Select.Draining); {
+	case !c.Select.Match(self):
+		return "the node is not selected by the call's targets"
+	case unwilling != "":
+		return unwilling
+	case !now.Before(c.Deadline):
+		return "the request arrived after the caller's deadline"
+	case r.started.After(c.Began):
+		return "the node started after the call"
+	}
+	return ""
+}
+
+// decide passes the request to the application, or rejects it.
+func (r *Calls) decide(now time.Time, c *call, out *protocol.Out) {
+	if c.state != undecided {
+		return
+	}
+	switch why := r.refusal(now, c); {
+	case why != "":
+		r.finish(now, c, once.Rejected(why), out)
+	case !c.complete():
+		c.state = incomplete
+	default:
+		c.state = running
+		r.stats.Dispatched++
+		out.Add(protocol.Dispatch{ID: c.ID, From: c.From, Direct: c.direct, Request: c.Request, Budget: c.Deadline.Sub(now)})
+	}
+}
+
+// Result handles the response of the application to a Dispatch.
+func (r *Calls) Result(now time.Time, id protocol.CallID, result protocol.Result, out *protocol.Out) {
+	c := r.calls[id]
+	if c == nil || c.state != running {
+		r.stats.Late++
+		out.Add(protocol.Ignored{Why: "late_handler_reply", Peer: id.Caller})
+		return
+	}
+	r.finish(now, c, result, out)
+}
+
+// finish records the result and returns it to all nodes that wait for it.
+func (r *Calls) finish(now time.Time, c *call, result protocol.Result, out *protocol.Out) {
+	result.Size = uint32(len(result.Payload))
+	c.state, c.result = finished, result
+	r.keep(c)
+	for _, l := range c.waiting {
+		own := r.own(c.result)
+		out.Add(protocol.Send{Link: l, Msg: protocol.Answer{ID: c.ID, Node: r.self, Result: &own}})
+	}
+	c.waiting = nil
+	if c.forwarding() {
+		c.relay.Finished(r.own(c.result))
+	}
+	r.update(now, c, out)
+}
+
+// stop ends the handler at the deadline. The application has a moment to report whether it had started.
+func (r *Calls) stop(now time.Time, c *call, out *protocol.Out) {
+	c.stopAt, c.expireAt = time.Time{}, now.Add(echo.Flush)
+	switch c.state {
+	case running:
+		out.Add(protocol.CancelDispatch{ID: c.ID, Why: protocol.DeadlinePassed})
+	case incomplete:
+		r.finish(now, c, protocol.Result{
+			Outcome: protocol.TimedOut, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived,
+			Reason: "the request's payload did not arrive before the deadline",
+		}, out)
+	}
+}
+
+// cancel ends a call on this node and on the nodes behind it.
+func (r *Calls) cancel(now time.Time, c *call, why string, out *protocol.Out) {
+	if c.state == running {
+		out.Add(protocol.CancelDispatch{ID: c.ID, Why: why})
+	}
+	if !c.settled() {
+		c.state = canceled
+	}
+	c.waiting = nil
+	if c.relay != nil {
+		c.relay.Cancel(out)
+	}
+	r.update(now, c, out)
+}
+
+// own returns a result of this node.
+func (r *Calls) own(result protocol.Result) protocol.NodeResult {
+	return protocol.NodeResult{Node: r.self, Incarnation: r.members.Self().Incarnation, Result: result}
+}
+
+// Overloaded returns the result of a call that exceeds a limit of this node.
+func (r *Calls) Overloaded() protocol.NodeResult {
+	return protocol.NodeResult{Node: r.self, Result: protocol.Result{
+		Outcome: protocol.Overloaded, Executed: protocol.ExecutedNo, Stage: protocol.StageFinished,
+		Reason: "the node has too many open calls, or no memory for the request",
+	}}
+}

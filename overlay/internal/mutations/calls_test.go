@@ -1,0 +1,107 @@
+package mutations
+
+// calls are mutations of package multicall.
+var calls = []mutation{
+	{
+		"M1", "a call ends before its last verdict", "overlay/internal/multicall/caller/verdict.go",
+		`if k.open--; k.open == 0 {`,
+		`if k.open--; k.open <= 1 {`,
+		swarm(1), "",
+	},
+	{
+		"M1", "a CALL that crosses ours is answered, too", "overlay/internal/multicall/receiver/receive.go",
+		"if !c.relay.CallDuplicate(on, m.Round) {",
+		"if c.relay.CallDuplicate(on, m.Round); true {",
+		test("overlay/internal/explore", "TestACallGivesEachNodeOneCorrectVerdict"), "M1:",
+	},
+	{
+		"M2", "a call ends five seconds late", "overlay/internal/multicall/caller/start.go",
+		`k.endAt = k.Deadline.Add(echo.Flush)`,
+		`k.endAt = k.Deadline.Add(5 * time.Second)`,
+		swarm(1), "",
+	},
+	{
+		"M3", "who gave no word is said not to have run", "overlay/internal/multicall/caller/verdict.go",
+		"return protocol.ExecutedMaybe\n\t}\n\treturn protocol.ExecutedNo",
+		"return protocol.ExecutedNo\n\t}\n\treturn protocol.ExecutedNo",
+		swarm(1), "",
+	},
+	{
+		"M3", "a request whose connection broke counts as not sent", "overlay/internal/multicall/direct/request.go",
+		"if r.Failure = why; r.state == confirmed {",
+		"if r.MaybeSent = 0; r.state == confirmed {",
+		property("overlay/internal/multicall", "TestEveryVerdictIsAllowed"), "M3:",
+	},
+	{
+		"M4", "the window forgets to mark what it has seen", "overlay/internal/multicall/receiver/table.go",
+		"caller.Add(m.ID.Seq)\n",
+		"",
+		swarm(15), "",
+	},
+	{
+		"M4", "a caller's new window takes what its last one saw for new", "overlay/internal/multicall/once/callers.go",
+		`if !w.lost.Before(began) {`,
+		`if false {`,
+		test("overlay/internal/multicall", "TestANewWindowOfACallerDoesNotRunOldCalls"), "",
+	},
+	{
+		"M5", "a large reply that travels apart is not told as such", "overlay/internal/multicall/receiver/run.go",
+		"result.Size = uint32(len(result.Payload))\n",
+		"",
+		swarm(4), "",
+	},
+	{
+		"M6", "a frame that was held up counts as fresh", "overlay/internal/multicall/links/clock.go",
+		`return max(0, t.Clock(now)-(sent+c.offset)+c.doubtAt(now)/2)`,
+		`return 0`,
+		swarm(1), "",
+	},
+	{
+		"M7", "nobody tells what it knows before it knows all", "overlay/internal/multicall/echo/report.go",
+		"r.flushAt, r.aliveAt = time.Time{}, now.Add(r.interval)\n\tr.report(false, out)\n",
+		"r.flushAt, r.aliveAt = time.Time{}, now.Add(r.interval)\n",
+		test("overlay/internal/sim", "TestAPausedNodeDelaysOnlyItsOwnResult"), "",
+	},
+	{
+		"M8", "one call more than the bound is open", "overlay/internal/multicall/caller/start.go",
+		`if c.stats.Open >= c.cfg.OpenMax {`,
+		`if c.stats.Open > c.cfg.OpenMax {`,
+		swarm(3), "",
+	},
+	{
+		"M9", "what an application was handed gets no word when it goes", "rpc/app.go",
+		"for _, t := range tasks {\n\t\tdelete(s.tasks, t.call)\n",
+		"for _, t := range tasks {\n\t\tdelete(s.tasks, t.call)\n\t\tcontinue\n",
+		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "",
+	},
+	{
+		"M10", "an application gets the latest request first", "rpc/dispatch.go",
+		"t := a.waiting[0]\n\ta.waiting[0] = nil\n\tif a.waiting = a.waiting[1:]; len(a.waiting) == 0 {",
+		"t := a.waiting[len(a.waiting)-1]\n\tif a.waiting = a.waiting[:len(a.waiting)-1]; len(a.waiting) == 0 {",
+		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "M10:",
+	},
+	{
+		"S1", "an invalid frame ends all sessions", "rpc/local/session.go",
+		"if err := app.Receive(frames); err != nil {\n",
+		"if err := app.Receive(frames); err != nil {\n\t\t\ts.svc.Close()\n",
+		property("rpc/local", "TestApplicationsGetCorrectResultsAndDoNotAffectOthers"), "S1",
+	},
+	{
+		"S2", "the queue of an application has no limit", "rpc/dispatch.go",
+		`return a.taskBytes+t.size > a.svc.cfg.QueueBytes && a.taskBytes > 0 || len(a.tasks) >= tasksMax`,
+		`return false`,
+		property("rpc/local", "TestApplicationsGetCorrectResultsAndDoNotAffectOthers"), "S2:",
+	},
+	{
+		"S3", "the event loop waits until an application reads", "rpc/inbox.go",
+		"case b.ready <- struct{}{}:\n\tdefault:\n\t}",
+		"case b.ready <- struct{}{}:\n\t}",
+		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "deadlock",
+	},
+	{
+		"S4", "a reply of another application is accepted", "rpc/app.go",
+		"t := a.tasks[r.GetId()]\n\tif t == nil || t.taken.IsZero() {",
+		"t := a.tasks[r.GetId()]\n\tfor _, other := range s.apps {\n\t\tif t == nil {\n\t\t\tt = other.tasks[r.GetId()]\n\t\t}\n\t}\n\tif t == nil || t.taken.IsZero() {",
+		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "S4:",
+	},
+}

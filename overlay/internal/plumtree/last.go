@@ -1,0 +1,175 @@
+package plumtree
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// A later broadcast shows that an earlier one is missing. To detect a missing last broadcast, its origin repeats its last
+// sequence number after some time. The directory and the replicated state do not need that, because they compare their data.
+//
+// A node that was cut off does not receive these messages. When it returns, its first peer sends it the last sequence number of
+// every origin.
+
+// isCompared reports whether nodes compare the data of a stream, and so notice what they missed.
+func isCompared(streamNo uint8) bool {
+	return streamNo == protocol.DirStream || streamNo == protocol.StateStream
+}
+
+// lastDue returns the time at which this node repeats its last sequence number of a stream, or zero.
+func (t *Tree) lastDue(streamNo uint8) time.Time {
+	s := &t.streams[streamNo]
+	if isCompared(streamNo) || s.seq == 0 || s.repeats == len(t.cfg.LastAfter) {
+		return time.Time{}
+	}
+	return s.sentAt.Add(t.cfg.LastAfter[s.repeats])
+}
+
+func (t *Tree) repeatLast(now time.Time, out *protocol.Out) {
+	for i := range t.streams {
+		if !deadline.Due(now, t.lastDue(uint8(i))) {
+			continue
+		}
+		s := &t.streams[i]
+		s.repeats++
+		t.flood(protocol.Last{ID: protocol.MsgID{Origin: t.self, Stream: uint8(i), Seq: s.seq}, Repeat: uint8(s.repeats)}, 0, out)
+	}
+}
+
+// lastMax is the maximum number of sequences of which a returned peer receives the last number. Each needs about 30 bytes.
+const lastMax = 8192
+
+// Returned is called after NeighborUp if the peer was cut off. It sends the last sequence number of every known origin, so that the peer
+// reports what it missed, also if the origin sends nothing more. From the number of repeats, the peer knows the minimum age of the last
+// broadcast. The origin itself will still repeat a recent one.
+func (t *Tree) Returned(now time.Time, link protocol.LinkID, out *protocol.Out) {
+	if n := t.neighbor(link); n != nil {
+		t.sendLasts(now, n, time.Time{}, out)
+	}
+}
+
+// formerPeer is a peer whose link has ended.
+type formerPeer struct {
+	id  peer.ID
+	met time.Time
+}
+
+// formerMax is the number of former peers that a node remembers.
+const formerMax = 32
+
+func (t *Tree) remember(n *neighbor) {
+	if len(t.former) == formerMax {
+		t.former = slices.Delete(t.former, 0, 1)
+	}
+	t.former = append(t.former, formerPeer{n.peer, n.met})
+}
+
+// reconnected sends last sequence numbers to a former peer. Under overload, links can break for many seconds although no node is declared
+// down. Broadcasts from before its first link are left out, because they can be older than the peer.
+func (t *Tree) reconnected(now time.Time, n *neighbor, out *protocol.Out) {
+	if i := slices.IndexFunc(t.former, func(f formerPeer) bool { return f.id == n.peer }); i >= 0 {
+		n.met = t.former[i].met
+		t.former = slices.Delete(t.former, i, i+1)
+		t.sendLasts(now, n, n.met, out)
+	}
+}
+
+// sendLasts sends the last number of each sequence that had a broadcast since a time.
+func (t *Tree) sendLasts(now time.Time, n *neighbor, from time.Time, out *protocol.Out) {
+	left := lastMax
+	send := func(k key, seq uint64, since time.Time) {
+		repeat := uint8(0)
+		for _, after := range t.cfg.LastAfter {
+			if now.Sub(since) >= after {
+				repeat++
+			}
+		}
+		exists := isValid(protocol.Range{Origin: k.origin, From: seq, To: seq}) // not the number before the first one of a series
+		if repeat > 0 && !since.Before(from) && exists && left > 0 && !isCompared(k.stream) && k.origin != n.peer {
+			left--
+			out.Add(protocol.Send{Link: n.link, Msg: protocol.Last{ID: protocol.MsgID{Origin: k.origin, Stream: k.stream, Seq: seq}, Repeat: repeat}})
+		}
+	}
+	for i := range t.streams {
+		send(key{origin: t.self, stream: uint8(i)}, t.streams[i].seq, t.streams[i].sentAt)
+	}
+	for _, w := range t.sortedWindows(func(w *window) bool { return !isCompared(w.stream) }) {
+		send(w.key, max(w.done, w.lastSeq), w.heardAt)
+	}
+	for _, k := range slices.Backward(t.marks.order) {
+		if t.windows[k] == nil {
+			send(k, t.marks.seqs[k].seq, time.Time{})
+		}
+	}
+}
+
+func (t *Tree) flood(m protocol.Last, except protocol.LinkID, out *protocol.Out) {
+	for _, n := range t.neighbors {
+		if n.link != except && n.peer != m.ID.Origin {
+			out.Add(protocol.Send{Link: n.link, Msg: m})
+		}
+	}
+}
+
+// last handles the last sequence number of an origin. Missing broadcasts are requested at once.
+func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.Out) (why string) {
+	id := m.ID
+	if id.Stream >= protocol.Streams || isCompared(id.Stream) || m.Repeat < 1 ||
+		!isValid(protocol.Range{Origin: id.Origin, From: id.Seq, To: id.Seq}) {
+		return WhyMalformed
+	}
+	if id.Origin == t.self {
+		return ""
+	}
+	t.compare(now, n, id, true, out)
+	k := keyOf(id.Origin, id.Stream, id.Seq)
+	if t.windows[k] == nil {
+		switch old, known := t.marks.seqs[k]; {
+		case known && id.Seq < old.seq:
+			return WhyOld
+		case known && id.Seq == old.seq: // all nodes on this side of a former partition have it
+			return ""
+		case !known && t.isOlderThanNode(now, m):
+			t.marks.set(k, mark{seq: id.Seq}, t.cfg.MarksMax)
+		}
+	}
+	w, isNew := t.openWindow(now, k, id.Seq)
+	switch {
+	case w == nil:
+		return WhyWindowsFull
+	case !isNew && t.isTooHigh(w, id.Seq):
+		if id.Seq > w.refused { // a node that had no window may have accepted it, so the origin must learn about it
+			w.refused = id.Seq
+			t.flood(m, n.link, out)
+		}
+		return WhyJump
+	case id.Seq < w.lastSeq || id.Seq == w.lastSeq && m.Repeat <= w.lastRepeat: // forwarded before
+		return ""
+	}
+	if id.Seq > w.done && id.Seq > w.lastSeq {
+		w.giveUpAt = now.Add(t.cfg.GiveUpAfter)
+	}
+	w.lastSeq, w.lastRepeat = id.Seq, m.Repeat
+	t.flood(m, n.link, out)
+	t.addMissingBelow(now, w, n, id.Seq+1)
+	for i := range w.missing {
+		if m := &w.missing[i]; !m.tried && m.seq <= w.lastSeq {
+			t.askNext(now, w, m)
+		}
+	}
+	t.reschedule(w)
+	return ""
+}
+
+// isOlderThanNode reports whether the last broadcast of an origin was sent before the first link of this node came up.
+func (t *Tree) isOlderThanNode(now time.Time, m protocol.Last) bool {
+	if t.isNew(now) {
+		return true
+	}
+	i := min(int(m.Repeat), len(t.cfg.LastAfter)) - 1
+	return i >= 0 && now.Sub(t.firstUp) < t.cfg.LastAfter[i]
+}

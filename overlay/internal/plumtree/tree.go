@@ -1,0 +1,207 @@
+package plumtree
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Reasons for which a message is ignored. They are labels of a metric.
+const (
+	WhyDuplicate   = "broadcast_duplicate"            // the broadcast is in the cache
+	WhyOld         = "broadcast_already_handled"      // delivered or reported as missing before
+	WhyOwn         = "broadcast_forged_own"           // has the ID of this node, which never sent it
+	WhyMalformed   = "broadcast_malformed"            // an invalid stream, sequence number or range, or no body
+	WhyTooBig      = "broadcast_too_large"            // the body is larger than BodyMax
+	WhyJump        = "broadcast_sequence_too_high"    // the sequence number is more than JumpMax ahead
+	WhyWindowsFull = "broadcast_too_many_senders"     // WindowsMax is reached
+	WhyMissingFull = "broadcast_too_many_missing"     // MissingMax is reached
+	WhyTooWide     = "broadcast_range_too_large"      // the ranges have more numbers than a cache can hold
+	WhyNoNeighbor  = "broadcast_control_not_neighbor" // the link is not in the active view
+)
+
+// Reasons for which Publish refuses a broadcast, for the application.
+const (
+	RefusedSize  = "the message is larger than this node accepts"
+	RefusedRate  = "this node sends too many broadcast messages per second; retry later"
+	RefusedBytes = "this node sends too many broadcast bytes per second; retry later"
+)
+
+// Tree sends and receives the broadcasts of one node. It is not safe for concurrent use. The times that
+// its methods receive must never decrease.
+type Tree struct {
+	self      peer.ID
+	cfg       Config
+	neighbors []*neighbor  // in the order in which their links came up
+	former    []formerPeer // the last ones, the oldest first
+	firstUp   time.Time    // when the first link came up
+	streams   [protocol.Streams]stream
+	cache     cache
+
+	windows      map[key]*window
+	queue        deadline.Queue[*window] // all windows
+	marks        marks
+	missing      int // number of missing broadcasts in all windows
+	waitingBytes int // of all broadcasts that wait for a missing one
+
+	grafts requests // to send at the end of this step
+	misses requests
+
+	published, publishedBytes bucket
+}
+
+type stream struct {
+	seq     uint64    // the last sequence number of this node
+	sentAt  time.Time // when it was sent
+	repeats int       // number of Last messages since
+	forged  bool      // another node uses the numbers of this one, so the next broadcast begins a new series
+	begunAt time.Time // when the series began; zero: it is the first one
+
+	sender  peer.ID   // the origin of the last broadcast
+	mixedAt time.Time // when the origin last changed
+}
+
+// New returns a Tree without links. It panics if the configuration is invalid.
+func New(self peer.ID, cfg Config) *Tree {
+	if err := cfg.Validate(); err != nil {
+		panic(err.Error())
+	}
+	return &Tree{self: self, cfg: cfg, cache: cache{byID: map[protocol.MsgID]*cached{}}, windows: map[key]*window{}, marks: marks{seqs: map[key]mark{}}}
+}
+
+// Held returns the size of all broadcasts in memory, in bytes.
+func (t *Tree) Held() int { return t.cache.bytes + t.waitingBytes }
+
+// Publish broadcasts a body, and delivers it to this node at once. It returns the ID of the broadcast, or
+// the reason of a refusal. The body must not change afterwards.
+func (t *Tree) Publish(now time.Time, streamNo uint8, body protocol.Body, out *protocol.Out) (id protocol.MsgID, refused string) {
+	mustHold(streamNo < protocol.Streams && body != nil, "a broadcast has a stream and a body")
+	size := sizeOf(body)
+	if size > t.cfg.BodyMax+overhead {
+		return id, RefusedSize
+	}
+	if !isCompared(streamNo) { // the others have limits of their own
+		if t.published.left(now, t.cfg.PublishRate, t.cfg.PublishBurst) < 1 {
+			return id, RefusedRate
+		}
+		if t.publishedBytes.left(now, t.cfg.PublishBytes, t.cfg.PublishBytesBurst) < float64(size) {
+			return id, RefusedBytes
+		}
+		t.published.take(1)
+		t.publishedBytes.take(size)
+	}
+	s := &t.streams[streamNo]
+	if s.forged {
+		s.seq, s.begunAt, s.forged = protocol.NewSeries(now), now, false
+	}
+	s.seq++
+	s.sentAt, s.repeats = now, 0
+	id = protocol.MsgID{Origin: t.self, Stream: streamNo, Seq: s.seq}
+	e := newCached(now, id, body, size, 0)
+	t.cache.add(e, &t.cfg)
+	t.noteSender(now, id)
+	t.forward(now, e, out)
+	out.Add(protocol.DeliverBody{ID: id, Body: body, Local: true})
+	return id, ""
+}
+
+// noteSender detects streams with several senders.
+func (t *Tree) noteSender(now time.Time, id protocol.MsgID) {
+	s := &t.streams[id.Stream]
+	if !s.sender.IsZero() && s.sender != id.Origin {
+		s.mixedAt = now
+	}
+	s.sender = id.Origin
+}
+
+// swapHops returns the number of hops by which an announcement must be shorter to replace the parent.
+func (t *Tree) swapHops(now time.Time, streamNo uint8) int {
+	if at := t.streams[streamNo].mixedAt; !at.IsZero() && now.Sub(at) < t.cfg.ManyFor {
+		return t.cfg.SwapMany
+	}
+	return t.cfg.SwapOne
+}
+
+// Receive handles a Gossip, IHave, Graft, GraftMiss, Prune or Last. A Gossip can also arrive over a link that
+// is not in the active view any more.
+func (t *Tree) Receive(now time.Time, link protocol.LinkID, from peer.ID, msg protocol.Message, out *protocol.Out) {
+	n := t.neighbor(link)
+	var why string
+	switch m := msg.(type) {
+	case protocol.Gossip:
+		why = t.gossip(now, link, n, m, out)
+	case protocol.IHave, protocol.Graft, protocol.GraftMiss, protocol.Prune, protocol.Last:
+		if why = WhyNoNeighbor; n != nil {
+			why = t.control(now, n, m, out)
+		}
+	default:
+		panic("plumtree: message of another machine")
+	}
+	if why != "" {
+		out.Add(protocol.Ignored{Why: why, Peer: from})
+	}
+	t.sendRequests(out)
+}
+
+// control handles all messages except Gossip. It returns the reason if the message is ignored.
+func (t *Tree) control(now time.Time, n *neighbor, msg protocol.Message, out *protocol.Out) (why string) {
+	switch m := msg.(type) {
+	case protocol.IHave:
+		return t.iHave(now, n, m, out)
+	case protocol.Graft:
+		return t.graft(now, n, m, out)
+	case protocol.GraftMiss:
+		return t.graftMiss(now, n, m)
+	case protocol.Last:
+		return t.last(now, n, m, out)
+	case protocol.Prune:
+		if m.Stream >= protocol.Streams {
+			return WhyMalformed
+		}
+		n.setLazy(m.Stream)
+	}
+	return ""
+}
+
+// Wake does everything that is due.
+func (t *Tree) Wake(now time.Time, out *protocol.Out) {
+	for _, n := range t.neighbors {
+		if deadline.Due(now, n.announceAt) {
+			n.sendAnnouncements(out)
+		}
+		if deadline.Due(now, n.sendAt) {
+			t.sendRequested(now, n, out)
+		}
+	}
+	for timer := t.queue.Due(now); timer != nil; timer = t.queue.Due(now) {
+		t.wakeWindow(now, timer.Owner, out)
+	}
+	t.repeatLast(now, out)
+	t.cache.expire(now.Add(-t.cfg.CacheFor))
+	t.sendRequests(out)
+}
+
+// Deadline returns the time at which Wake must be called, or zero.
+func (t *Tree) Deadline() time.Time {
+	next := t.queue.First()
+	for _, n := range t.neighbors {
+		next = deadline.Earliest(next, n.announceAt, n.sendAt)
+	}
+	for i := range t.streams {
+		if t.streams[i].seq > 0 {
+			next = deadline.Earliest(next, t.lastDue(uint8(i)))
+		}
+	}
+	if len(t.cache.queue) > 0 {
+		next = deadline.Earliest(next, t.cache.queue[0].at.Add(t.cfg.CacheFor))
+	}
+	return next
+}
+
+func mustHold(ok bool, condition string) {
+	if !ok {
+		panic("plumtree: this must always hold: " + condition)
+	}
+}

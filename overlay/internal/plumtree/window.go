@@ -1,0 +1,348 @@
+package plumtree
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// key identifies a sequence of broadcasts: those of one origin in one stream. If the origin has begun a new series of numbers, that is
+// another sequence.
+type key struct {
+	origin peer.ID
+	stream uint8
+	series uint64
+}
+
+func keyOf(origin peer.ID, stream uint8, seq uint64) key {
+	return key{origin, stream, protocol.SeriesOf(seq)}
+}
+
+func (k key) compare(o key) int {
+	return cmp.Or(cmp.Compare(k.stream, o.stream), k.origin.Compare(o.origin), cmp.Compare(k.series, o.series))
+}
+
+// window is the state of one sequence. Broadcasts up to done are ignored, so each one is delivered at most once
+// (P2).
+type window struct {
+	key
+	timer   deadline.Timer[*window]
+	heard   bool      // a broadcast has arrived; otherwise other nodes have only announced some
+	done    uint64    // all numbers up to this one were delivered, reported as missing, or are older than this node
+	heardAt time.Time // when the last broadcast arrived
+
+	waiting      []waiting // received broadcasts above done, ascending
+	waitingBytes int
+
+	missing   []missing // broadcasts that this node requests, ascending
+	missingAt time.Time // the first deadline of them, or an earlier time
+
+	// startUnknown is set when this node receives the first broadcast of an origin and its number is not 1. The
+	// earlier ones may be on their way, or older than this node. Nothing is delivered until this node has waited
+	// for them. first is the lowest known number.
+	startUnknown time.Time
+	first        uint64
+
+	lastSeq    uint64 // the last number according to the origin
+	lastRepeat uint8
+	giveUpAt   time.Time // when to give up the missing broadcasts up to lastSeq
+	refused    uint64    // the highest last number that was too high; see series.go
+
+	asked []asked
+}
+
+// waiting is a received broadcast that waits for a missing one. In the directory's stream it is delivered already,
+// and body is nil.
+type waiting struct {
+	seq   uint64
+	body  protocol.Body
+	size  int
+	hops  uint16
+	since time.Time // never earlier than that of a lower number
+}
+
+func (w *window) findWaiting(seq uint64) (int, bool) {
+	return slices.BinarySearchFunc(w.waiting, seq, func(a waiting, seq uint64) int { return cmp.Compare(a.seq, seq) })
+}
+
+// has reports whether a broadcast was handled or received.
+func (w *window) has(seq uint64) bool {
+	if seq <= w.done {
+		return true
+	}
+	_, found := w.findWaiting(seq)
+	return found
+}
+
+// highest returns the highest number that was handled or received.
+func (w *window) highest() uint64 {
+	if i := len(w.waiting); i > 0 {
+		return w.waiting[i-1].seq
+	}
+	return w.done
+}
+
+// isOrdered reports whether broadcasts are delivered in order. The directory does not need that.
+func (w *window) isOrdered() bool { return w.stream != protocol.DirStream }
+
+// isIdle reports whether the window has nothing to do.
+func (w *window) isIdle() bool {
+	return len(w.waiting) == 0 && len(w.missing) == 0 && w.startUnknown.IsZero() && w.giveUpAt.IsZero()
+}
+
+// openWindow returns the window of a sequence, and creates it if necessary. seq is a number of the sequence that this
+// node knows now. It returns nil if there are too many windows.
+func (t *Tree) openWindow(now time.Time, k key, seq uint64) (w *window, isNew bool) {
+	if w := t.windows[k]; w != nil {
+		if !w.startUnknown.IsZero() {
+			w.first = min(w.first, seq)
+		}
+		return w, false
+	}
+	if len(t.windows) >= t.cfg.WindowsMax {
+		oldest := t.queue.Peek().Owner
+		if !oldest.isIdle() {
+			return nil, false
+		}
+		t.closeWindow(oldest)
+	}
+	w = &window{key: k, heardAt: now, done: seq - protocol.CountOf(seq)}
+	w.timer.Owner = w
+	old, known := t.marks.seqs[k]
+	switch {
+	case known:
+		w.done, w.heard = old.seq, old.heard
+	case t.isNew(now):
+		w.done = seq - 1
+	case protocol.CountOf(seq) > 1:
+		w.startUnknown, w.first = now, seq
+	}
+	t.windows[k] = w
+	t.reschedule(w)
+	return w, true
+}
+
+// hear is called with the first broadcast of a sequence. If a higher number was announced before, the broadcast seems to be older than this node. But a
+// hostile node can have invented the announcement, so the sequence begins with the broadcast.
+func (w *window) hear(seq uint64) {
+	if !w.heard && seq <= w.done {
+		w.done, w.lastSeq, w.lastRepeat, w.giveUpAt = seq-1, 0, 0, time.Time{}
+	}
+	w.heard = true
+}
+
+// isNew reports whether this node is new. Then unknown broadcasts are probably older than the node.
+func (t *Tree) isNew(now time.Time) bool {
+	return t.firstUp.IsZero() || now.Sub(t.firstUp) < t.cfg.NewFor
+}
+
+// isTooHigh reports whether a number is more than JumpMax ahead.
+func (t *Tree) isTooHigh(w *window, seq uint64) bool {
+	return w.startUnknown.IsZero() && seq > w.done && seq-w.done > t.cfg.JumpMax
+}
+
+// waitsUntil returns the end of the waiting for missing broadcasts that began at the given time. It is GiveUpAfter
+// while any peer may still send the first one, and otherwise T1 + T1/2 of the slowest link.
+func (t *Tree) waitsUntil(w *window, since time.Time) time.Time {
+	requested := len(w.missing) > 0 && (len(w.waiting) == 0 || w.missing[0].seq < w.waiting[0].seq)
+	if requested || !w.isOrdered() {
+		return since.Add(t.cfg.GiveUpAfter)
+	}
+	timeout := t.cfg.GraftAfter
+	for _, n := range t.neighbors {
+		timeout = max(timeout, n.timeout(&t.cfg))
+	}
+	return since.Add(min(timeout+timeout/2, t.cfg.GiveUpAfter))
+}
+
+// receive adds a new broadcast to its window, and delivers all broadcasts that do not wait for a missing one.
+func (t *Tree) receive(now time.Time, w *window, e *cached, out *protocol.Out) {
+	a := waiting{seq: e.id.Seq, body: e.body, size: e.size, hops: e.hops, since: now}
+	if len(w.waiting) == 0 && a.seq == w.done+1 && w.startUnknown.IsZero() { // the usual case
+		w.done = a.seq
+		w.deliver(a, out)
+		t.deliverNext(w, out)
+		return
+	}
+	if !w.isOrdered() {
+		w.deliver(a, out)
+		a.body, a.size = nil, 0
+	}
+	i, _ := w.findWaiting(a.seq)
+	if i < len(w.waiting) {
+		a.since = w.waiting[i].since // the same broadcasts are missing
+	}
+	w.waiting = slices.Insert(w.waiting, i, a)
+	w.waitingBytes += a.size
+	t.waitingBytes += a.size
+	t.deliverNext(w, out)
+	for len(w.waiting) > t.cfg.OrderCount || w.waitingBytes > t.cfg.OrderBytes && len(w.waiting) > 1 || t.waitingBytes > t.cfg.OrderTotal && len(w.waiting) > 0 {
+		t.skipMissing(w, out)
+	}
+}
+
+// deliverNext delivers the broadcasts that directly follow done.
+func (t *Tree) deliverNext(w *window, out *protocol.Out) {
+	for len(w.waiting) > 0 && w.waiting[0].seq == w.done+1 {
+		if !w.startUnknown.IsZero() {
+			t.startAt(w, w.done+1)
+		}
+		a := w.waiting[0]
+		w.waiting[0] = waiting{}
+		w.waiting = w.waiting[1:]
+		w.waitingBytes -= a.size
+		t.waitingBytes -= a.size
+		w.done = a.seq
+		if a.body != nil {
+			w.deliver(a, out)
+		}
+	}
+	if len(w.waiting) == 0 {
+		w.waiting = nil
+	}
+	if w.lastSeq <= w.done {
+		w.giveUpAt = time.Time{}
+	}
+	t.removeMissingUpTo(w, w.done)
+}
+
+func (w *window) deliver(a waiting, out *protocol.Out) {
+	out.Add(protocol.DeliverBody{ID: protocol.MsgID{Origin: w.origin, Stream: w.stream, Seq: a.seq}, Body: a.body, Hops: a.hops})
+}
+
+// skipMissing gives up the missing broadcasts before the first one that waits.
+func (t *Tree) skipMissing(w *window, out *protocol.Out) {
+	mustHold(len(w.waiting) > 0, "a broadcast waits for the missing ones")
+	t.startAtFirst(w)
+	if len(w.waiting) > 0 {
+		t.giveUp(w, w.waiting[0].seq-1, out)
+	}
+	t.deliverNext(w, out)
+}
+
+// startAtFirst assumes that broadcasts below the lowest known number are older than this node.
+func (t *Tree) startAtFirst(w *window) {
+	if !w.startUnknown.IsZero() {
+		t.startAt(w, w.first)
+		t.removeMissingUpTo(w, w.done)
+	}
+}
+
+// startAt sets the number with which a sequence begins. Until then, this node could not notice that a number is too high. A hostile node can have
+// sent such a number, and all broadcasts up to it would be ignored.
+func (t *Tree) startAt(w *window, first uint64) {
+	w.startUnknown, w.done = time.Time{}, first-1
+	if t.isTooHigh(w, w.lastSeq) {
+		w.lastSeq, w.lastRepeat, w.giveUpAt = 0, 0, time.Time{}
+	}
+	for i := len(w.waiting) - 1; i >= 0 && t.isTooHigh(w, w.waiting[i].seq); i-- {
+		w.waitingBytes -= w.waiting[i].size
+		t.waitingBytes -= w.waiting[i].size
+		w.waiting = w.waiting[:i]
+	}
+}
+
+// giveUp reports the missing broadcasts up to a number as a gap.
+func (t *Tree) giveUp(w *window, seq uint64, out *protocol.Out) {
+	if seq <= w.done {
+		return
+	}
+	w.heard = true // a broadcast that is reported as missing must not arrive later
+	if w.isOrdered() {
+		out.Add(protocol.Gap{Origin: w.origin, Stream: w.stream, Count: seq - w.done})
+	}
+	w.done = seq
+	t.removeMissingUpTo(w, seq)
+}
+
+// wakeWindow does everything that is due in a window.
+func (t *Tree) wakeWindow(now time.Time, w *window, out *protocol.Out) {
+	t.requestDue(now, w)
+	if !w.startUnknown.IsZero() && !now.Before(t.waitsUntil(w, w.startUnknown)) {
+		t.startAtFirst(w)
+		t.deliverNext(w, out)
+	}
+	for w.startUnknown.IsZero() && len(w.waiting) > 0 && !now.Before(t.waitsUntil(w, w.waiting[0].since)) {
+		t.skipMissing(w, out)
+	}
+	if deadline.Due(now, w.giveUpAt) {
+		w.giveUpAt = time.Time{}
+		if len(w.waiting) > 0 { // these have their own deadlines
+			w.giveUpAt = now.Add(t.cfg.GiveUpAfter)
+		} else {
+			t.startAtFirst(w)
+			t.giveUp(w, w.lastSeq, out)
+		}
+	}
+	if w.isIdle() && !now.Before(w.heardAt.Add(t.cfg.WindowFor)) {
+		t.closeWindow(w)
+		return
+	}
+	t.reschedule(w)
+}
+
+// reschedule sets the timer of a window. It must be called after each change.
+func (t *Tree) reschedule(w *window) {
+	next := deadline.Earliest(w.giveUpAt, w.missingAt)
+	switch {
+	case w.isIdle():
+		next = w.heardAt.Add(t.cfg.WindowFor)
+	case !w.startUnknown.IsZero():
+		next = deadline.Earliest(next, t.waitsUntil(w, w.startUnknown))
+	case len(w.waiting) > 0:
+		next = deadline.Earliest(next, t.waitsUntil(w, w.waiting[0].since))
+	}
+	mustHold(!next.IsZero(), "P6: each window has a timer")
+	t.queue.Set(&w.timer, next)
+	t.checkWindow(w, checkedMax)
+}
+
+// closeWindow deletes an idle window. Its highest number is kept.
+func (t *Tree) closeWindow(w *window) {
+	mustHold(w.isIdle(), "a window is idle when it is closed")
+	t.marks.set(w.key, mark{w.done, w.heard}, t.cfg.MarksMax)
+	delete(t.windows, w.key)
+	t.queue.Set(&w.timer, time.Time{})
+}
+
+// sortedWindows returns some of the windows. There can be tens of thousands, so to sort all of them takes too long when peers come and go.
+func (t *Tree) sortedWindows(which func(*window) bool) (list []*window) {
+	for _, w := range t.windows { // any order: sorted below
+		if which(w) {
+			list = append(list, w)
+		}
+	}
+	slices.SortFunc(list, func(a, b *window) int { return a.compare(b.key) })
+	return list
+}
+
+// marks has the highest number of each sequence whose window was closed. If there are too many, the oldest marks are
+// deleted.
+type marks struct {
+	seqs  map[key]mark
+	order []key // the oldest one first
+}
+
+// mark has done and heard of a closed window.
+type mark struct {
+	seq   uint64
+	heard bool
+}
+
+func (m *marks) set(k key, next mark, limit int) {
+	old, known := m.seqs[k]
+	if !known {
+		m.order = append(m.order, k)
+	}
+	if next.seq >= old.seq || next.heard && !old.heard {
+		m.seqs[k] = next
+	}
+	if len(m.order) > limit {
+		delete(m.seqs, m.order[0])
+		m.order = m.order[1:]
+	}
+}

@@ -1,0 +1,92 @@
+package figures
+
+import (
+	"flag"
+	"fmt"
+	"math"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var page = flag.Bool("page", false, "write docs/figures/protocols.md and its diagrams from the committed report")
+
+const docs = "../../../../docs/figures/"
+
+const introduction = `# Figures of the protocols
+
+How Starling's protocols behave in a simulation, next to the figures of the papers that they implement. The time is simulated,
+so the figures are the same on every machine. ` + "`make soak PART=figures`" + ` repeats them.
+
+Links have a latency of 0.2 to 0.8 ms and lose nothing, and applications reply within 0.5 ms. Each figure comes from one random
+seed. The papers used 10,000 nodes; the first column has our number.
+
+* **Broadcasts at once** are 50 broadcasts in the ten seconds after a crash. They count as received until two seconds after the
+  last one, so repairs are included. The HyParView paper sends 1,000 broadcasts before any repair.
+* **Redundancy** is the number of unnecessary copies of a broadcast per node.
+
+![reached after a crash](crash.svg)
+![messages of a call to all nodes](calls.svg)
+
+| nodes | figure | paper | goal | measured | goal met |
+|---|---|---|---|---|---|
+`
+
+// TestPageHasTheFiguresOfTheReport compares the page with the committed report, or writes it.
+func TestPageHasTheFiguresOfTheReport(t *testing.T) {
+	report := readReport(t)
+	text := introduction
+	for _, key := range sortedKeys(report) {
+		text += "| " + strings.Join(report[key], " | ") + " |\n"
+	}
+	for name, want := range map[string]string{
+		"protocols.md": text,
+		"crash.svg":    plot("% of the other nodes that broadcasts reach, by % of crashed nodes; hollow: in the paper", report, `figure 2: (\d+) % crash, broadcasts at once`),
+		"calls.svg":    plot("messages per node of a call to all nodes, by number of nodes", report, `^(\d+) \| call to all nodes: messages`),
+	} {
+		if *page {
+			if err := os.WriteFile(docs+name, []byte(want), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			continue
+		}
+		if got, err := os.ReadFile(docs + name); err != nil || string(got) != want {
+			t.Errorf("%s does not match the report; run make soak PART=figures (%v)", name, err)
+		}
+	}
+}
+
+// plot returns a diagram of the figures that match a pattern. The first group of the pattern is the x value. If there are
+// several for the same x, the one with the most nodes counts.
+func plot(title string, report map[string][]string, pattern string) string {
+	re := regexp.MustCompile(pattern)
+	ours, papers := map[float64]float64{}, map[float64]float64{}
+	var xs []float64
+	maxX, maxY := 1.0, 1.0
+	for _, key := range sortedKeys(report) {
+		m := re.FindStringSubmatch(key)
+		if m == nil {
+			continue
+		}
+		x, y := number(m[1]), number(report[key][4])
+		if _, again := ours[x]; !again {
+			xs = append(xs, x)
+		}
+		ours[x], papers[x] = y, number(report[key][2])
+		maxX, maxY = max(maxX, x), max(maxY, y)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="520" height="300" font-family="sans-serif" font-size="11">`+
+		"\n"+`<text x="20" y="20" font-size="12">%s</text>`+"\n"+`<path d="M40 40V260H480" fill="none" stroke="black"/>`+"\n", title)
+	for _, x := range xs {
+		left, top := 40+400*x/maxX, func(y float64) float64 { return 260 - 200*y/maxY }
+		if papers[x] > 0 {
+			fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="5" fill="none" stroke="gray"/>`+"\n", left, top(papers[x]))
+		}
+		fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="3"/><text x="%.0f" y="%.0f">%g</text><text x="%.0f" y="275">%g</text>`+"\n",
+			left, top(ours[x]), left+6, top(ours[x])-6, math.Round(ours[x]*100)/100, left-5, x)
+	}
+	b.WriteString("</svg>\n")
+	return b.String()
+}

@@ -1,0 +1,72 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/internal/state/shared"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Config has the parameters of a State. Start with Default.
+type Config struct {
+	// Sign signs the statements of this node. If it is nil, nothing is signed. The core sets it.
+	Sign func(protocol.Statement)
+	// Group is the state group whose entries the State has, see package groups. Empty means the entries that all nodes have.
+	Group string
+
+	// GatherFor is the minimum time between two updates of this node. Changes in between are sent together. If it is too
+	// short, a node that changes often sends many small broadcasts.
+	GatherFor time.Duration
+	// DigestEvery is the time between two digests to a peer. A node that has missed the last update of an owner notices it
+	// after one to two of them.
+	DigestEvery time.Duration
+	// PullTimeout is the time after which a node pulls from another peer, because the first one has not replied.
+	PullTimeout time.Duration
+	// FullFor is the time for which a node without memory for a replica does not pull.
+	FullFor time.Duration
+
+	// UpdateBytes is the size at which an update is sent before GatherFor is over.
+	UpdateBytes int
+	// ChunkBytes is the size at which the response to a pull ends. It can be larger by one replica.
+	ChunkBytes int
+	// OwnerBytes limits the entries of one node. They must fit into one message.
+	OwnerBytes int
+	// TotalBytes limits the entries of all nodes together.
+	TotalBytes int
+
+	// Shared is for the entries that belong to no node. They have their own limit.
+	Shared shared.Config
+}
+
+// Default returns the configuration of a released node.
+func Default() Config {
+	return Config{
+		GatherFor: 10 * time.Millisecond, DigestEvery: 5 * time.Second, PullTimeout: 10 * time.Second, FullFor: time.Minute,
+		UpdateBytes: 256 << 10, ChunkBytes: 1 << 20, OwnerBytes: protocol.MaxStateOwner, TotalBytes: 64 << 20,
+		Shared: shared.Default(),
+	}
+}
+
+// Validate returns an error for the first invalid value.
+func (c *Config) Validate() error {
+	largest := protocol.StateOverhead + protocol.MaxName + protocol.MaxStateValue
+	switch {
+	case c.GatherFor < 0 || c.DigestEvery <= 0 || c.PullTimeout <= 0 || c.FullFor <= 0:
+		return fmt.Errorf("state: digest every is %v, pull timeout %v and full for %v; they must be greater than 0", c.DigestEvery, c.PullTimeout, c.FullFor)
+	case c.UpdateBytes <= 0 || c.ChunkBytes <= 0:
+		return fmt.Errorf("state: update bytes is %d and chunk bytes %d; they must be greater than 0", c.UpdateBytes, c.ChunkBytes)
+	case c.OwnerBytes < largest || c.ChunkBytes+c.OwnerBytes > protocol.MaxFrame-frameSpare:
+		return fmt.Errorf("state: owner bytes is %d; choose at least %d, and with chunk bytes (%d) at most %d", c.OwnerBytes, largest, c.ChunkBytes, protocol.MaxFrame-frameSpare)
+	case c.TotalBytes < c.OwnerBytes:
+		return fmt.Errorf("state: total bytes is %d; choose at least owner bytes (%d)", c.TotalBytes, c.OwnerBytes)
+	}
+	return c.Shared.Validate()
+}
+
+const (
+	// replicaBytes is what a replica counts in addition to its entries. It is more than a message needs for it.
+	replicaBytes = 512
+	// frameSpare is the space in a frame for everything except replicas, in bytes.
+	frameSpare = 64 << 10
+)
