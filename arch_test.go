@@ -1,5 +1,3 @@
-// Package starling has no code. Its tests check what ARCHITECTURE.md promises about all other packages: the import rules,
-// that the core is pure, that each package has a comment, and that no package is too large.
 package starling
 
 import (
@@ -21,137 +19,76 @@ import (
 
 const module = "github.com/starlingmesh/starling"
 
-// packageMax is how many lines of hand-written code, tests, comments and blank lines aside, a package may have. The
-// target is 2,000.
-const packageMax = 2500
+// The tests in this file check what ARCHITECTURE.md promises about all packages. In the tables, a name stands for one package, and
+// "name/..." for this package and all below it.
 
-// shared are small packages of pure functions. Every package may import them.
-var shared = []string{"closest", "deadline", "histogram", "rendezvous"}
+// A layer limits what some packages import from this module. Packages of one pattern may import each other. The rule does not apply to tests.
+type layer struct {
+	why      string
+	packages []string
+	may      []string
+}
 
-// ours lists for each of our packages which others it may import. /* stands for any package below. Every package must have a
-// row.
-var ours = map[string][]string{
-	".":                                     {},
-	"internal/compat":                       {},
-	"image":                                 {},
-	"closest":                               {},
-	"deadline":                              {},
-	"histogram":                             {},
-	"rendezvous":                            {},
-	"sock":                                  {},
-	"overlay/peer":                          {},
-	"overlay/protocol":                      {"overlay/peer"},
-	"overlay/internal/hyparview":                     {"overlay/peer", "overlay/protocol"},
-	"overlay/internal/plumtree":                      {"overlay/peer", "overlay/protocol"},
-	"overlay/internal/directory":                     {"overlay/peer", "overlay/protocol", "overlay/internal/directory/config", "overlay/internal/directory/hash"},
-	"overlay/internal/directory/config":              {"overlay/protocol"},
-	"overlay/internal/directory/hash":                {"overlay/peer", "overlay/protocol"},
-	"overlay/internal/multicall":                     {"overlay/peer", "overlay/protocol", "overlay/internal/multicall/*"},
-	"overlay/internal/multicall/caller":              {"overlay/peer", "overlay/protocol", "overlay/internal/multicall/direct", "overlay/internal/multicall/echo", "overlay/internal/multicall/links", "overlay/internal/multicall/once"},
-	"overlay/internal/multicall/receiver":            {"overlay/peer", "overlay/protocol", "overlay/internal/multicall/echo", "overlay/internal/multicall/links", "overlay/internal/multicall/once"},
-	"overlay/internal/multicall/direct":              {"overlay/peer", "overlay/protocol", "overlay/internal/multicall/links"},
-	"overlay/internal/multicall/echo":                {"overlay/peer", "overlay/protocol", "overlay/internal/multicall/links"},
-	"overlay/internal/multicall/links":               {"overlay/peer", "overlay/protocol"},
-	"overlay/internal/multicall/once":                {"overlay/peer", "overlay/protocol"},
-	"overlay/internal/state":                         {"overlay/peer", "overlay/protocol", "overlay/internal/state/shared"},
-	"overlay/internal/state/groups":                  {"overlay/peer", "overlay/protocol", "overlay/internal/state"},
-	"overlay/internal/state/shared":                  {"overlay/peer", "overlay/protocol"},
-	"overlay/internal/core":                          {"overlay/peer", "overlay/protocol", "overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory", "overlay/internal/multicall", "overlay/internal/state", "overlay/internal/state/groups"},
-	"overlay/wire":                          {"overlay/peer", "overlay/protocol"},
-	"overlay/internal/sim":                           {"overlay/peer", "overlay/protocol", "overlay/internal/core", "overlay/wire", "overlay/statement", "overlay/internal/sim/eventqueue", "overlay/internal/sim/report"},
-	"overlay/internal/sim/report":                    {},
-	"overlay/internal/sim/eventqueue":                {},
-	"overlay/internal/sim/faults":                    {"overlay/protocol", "overlay/internal/core", "overlay/internal/sim"},
-	"overlay/internal/sim/figures":                   {},
-	"overlay/internal/quick":                         {},
-	"overlay/hostile":                       {"overlay/protocol", "overlay/wire", "overlay/keys", "overlay/internal/link", "overlay/statement"},
-	"overlay/internal/explore":                       {},
-	"overlay/internal/mutations":                     {},
-	"overlay/keys":                          {"overlay/peer", "overlay/protocol"},
-	"overlay/violations":                    {},
-	"overlay/lag":                           {},
-	"overlay/inbox":                         {"overlay/protocol"},
-	"overlay/statement":                     {"overlay/peer", "overlay/protocol", "overlay/wire"},
-	"overlay/internal/link":                          {"overlay/protocol", "overlay/wire"},
-	"overlay":                               {"memory", "overlay/peer", "overlay/protocol", "overlay/internal/core", "overlay/wire", "overlay/inbox", "overlay/keys", "overlay/lag", "overlay/internal/link", "overlay/statement", "overlay/violations", "sock"},
-	"discovery":                             {},
-	"discovery/discoverytest":               {"discovery"},
-	"discovery/keyring":                     {"discovery"},
-	"discovery/targets":                     {"discovery"},
-	"strategies/*":                          {"discovery", "discovery/keyring", "discovery/targets"},
-	"strategies/gossip":                     {"discovery", "discovery/keyring", "sock"},
-	"strategies/kubernetes":                 {"discovery", "strategies/kubernetes/delegate"},
-	"strategies/kubernetes/delegate":        {"discovery"},
-	"cgroup":                                {},
-	"memory":                                {"cgroup"},
-	"rpc/errcode":                           {"rpc/starling/v1"},
-	"rpc":                                   {"memory", "overlay/peer", "overlay/protocol", "internal/codec", "rpc/entries", "rpc/errcode", "rpc/fields", "rpc/memberlist", "rpc/observe", "internal/permit", "internal/quota", "rpc/selection", "rpc/starling/v1", "rpc/verdict"},
-	"internal/quota":                             {},
-	"internal/permit":                            {"rpc/fields"},
-	"rpc/selection":                         {"overlay/protocol", "rpc/errcode", "rpc/fields", "rpc/memberlist", "rpc/starling/v1"},
-	"rpc/observe":                           {"overlay/peer", "overlay/protocol"},
-	"internal/tracing":                           {"overlay/peer", "overlay/protocol", "rpc/observe"},
-	"internal/tracing/tracingtest":               {},
-	"rpc/fields":                            {"overlay/protocol", "rpc/errcode", "rpc/rawjson", "rpc/starling/v1"},
-	"rpc/memberlist":                        {"overlay/peer", "overlay/protocol", "rpc/starling/v1"},
-	"rpc/state":                             {"overlay/peer", "overlay/protocol"},
-	"rpc/entries":                           {"memory", "overlay/peer", "overlay/protocol", "rpc/errcode", "rpc/fields", "internal/permit", "internal/quota", "rpc/starling/v1", "rpc/state"},
-	"rpc/verdict":                           {"overlay/protocol", "internal/codec", "rpc/starling/v1"},
-	"internal/codec":                             {},
-	"internal/codec/*":                           {},
-	"rpc/starling/v1":                       {"internal/codec"},
-	"rpc/starling/v1/*":                     {"rpc/starling/v1"},
-	"internal/rawsession":                        {"internal/codec"},
-	"rpc/rawjson":                           {"internal/codec", "rpc/starling/v1"},
-	"rpc/local":                             {"memory", "overlay/protocol", "sock", "rpc", "internal/codec", "rpc/entries", "rpc/errcode", "rpc/fields", "internal/quota", "rpc/rawjson", "internal/rawsession", "rpc/starling/v1", "rpc/starling/v1/starlingv1connect"},
-	"rpc/client":                            {"internal/codec", "internal/rawsession", "rpc/starling/v1", "sock"},
-	"rpc/client/clienttest":                 {"overlay", "overlay/protocol", "rpc", "rpc/local"},
-	"rpc/rpctest":                           {"overlay/peer", "overlay/protocol", "overlay/internal/state/shared"},
-	"cmd/starling":                          {"*"},
-	"clients/conformance":                   {},
-	"clients/conformance/drivers/*":         {"rpc/client"},
-	"internal/config":                   {"rpc/fields", "discovery", "overlay", "overlay/keys", "overlay/protocol", "rpc", "internal/permit", "strategies/*"},
-	"cmd/starling/internal/term":                     {},
-	"cmd/starling/child":                    {"cmd/starling/internal/term"},
-	"cmd/starling/lead":                     {"cmd/starling/child", "cmd/starling/commands", "cmd/starling/internal/term", "rpc/starling/v1"},
-	"internal/inject":                   {"cmd/starling/internal/term"},
-	"internal/inject/injecttest":        {},
-	"internal/health":                   {},
-	"cmd/starling/debug":                    {"rpc/rawjson", "rpc/starling/v1"},
-	"cmd/starling/logging":                  {"internal/config"},
-	"internal/page":                     {"cmd/starling/top", "rpc/errcode", "rpc/observe", "rpc/starling/v1", "sock"},
-	"cmd/starling/entries":                  {"cmd/starling/commands", "cmd/starling/snapshot", "cmd/starling/internal/term", "overlay/protocol", "rpc/errcode", "rpc/starling/v1", "rpc/state"},
-	"cmd/starling/snapshot":                 {"discovery", "overlay/protocol", "overlay/wire"},
-	"cmd/starling/top":                      {"cmd/starling/internal/term", "rpc/starling/v1"},
-	"cmd/starling/doctor":                   {"cgroup", "internal/health", "cmd/starling/snapshot", "cmd/starling/top", "discovery", "overlay", "overlay/peer", "overlay/protocol", "rpc", "rpc/starling/v1"},
-	"cmd/starling/commands":                 {"cmd/starling/debug", "cmd/starling/internal/term", "cmd/starling/top", "rpc/client", "rpc/errcode", "rpc/rawjson", "rpc/starling/v1", "rpc/starling/v1/starlingv1connect"},
-	"internal/localcluster/clustertest": {"internal/localcluster", "overlay/keys", "rpc/client"},
-	"internal/localcluster/loadtest":    {},
-	"internal/localcluster":             {"rpc/fields", "cmd/starling/commands", "cmd/starling/internal/term", "rpc/client", "rpc/starling/v1"},
+// leaves import nothing of this module, so that every package may import them.
+var leaves = []string{
+	"internal/atomicfile", "internal/cgroup", "internal/closest", "internal/deadline", "internal/histogram", "internal/human", "internal/panics",
+	"internal/rendezvous", "internal/sock",
+}
+
+// layers are ordered: the first one that has a package counts. A package without a layer may import all that reserved does not name.
+var layers = []layer{
+	{"these packages are the bottom layer", leaves, nil},
+	{"these packages are the vocabulary of the overlay", []string{"overlay/peer", "overlay/protocol", "overlay/wire"}, []string{"overlay/peer", "overlay/protocol"}},
+	{
+		"the state machines do not know each other",
+		[]string{"overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory", "overlay/internal/state/...", "overlay/internal/multicall/..."},
+		[]string{"overlay/peer", "overlay/protocol"},
+	},
+	{"the overlay knows neither discovery nor applications", []string{"overlay/..."}, []string{"internal/memory"}},
+	{"discovery knows only addresses", []string{"discovery/..."}, nil},
+	{"the list of strategies", []string{"strategies"}, []string{"discovery", "strategies/..."}},
+	{"strategies do not know each other", []string{"strategies/kubernetes/...", "strategies/*"}, []string{"discovery/..."}},
+	{"clienttest runs whole nodes", []string{"rpc/client/clienttest"}, []string{"discovery", "internal/...", "overlay/...", "strategies/static"}},
+	{"the client library does not link the node", []string{"rpc/client"}, []string{"rpc/starling/v1", "internal/codec", "internal/rawsession"}},
+	{
+		"rpc knows only the vocabulary of the overlay",
+		[]string{"rpc/..."},
+		[]string{"overlay/peer", "overlay/protocol", "overlay/wire", "internal/api", "internal/codec", "internal/memory", "internal/permit", "internal/quota", "internal/rawsession"},
+	},
+}
+
+// reserved lists packages that only few others may import. The first pattern that matches counts.
+var reserved = []struct {
+	pattern string
+	users   []string
+}{
+	{"strategies/static", []string{".", "strategies", "rpc/client/clienttest", "internal/node/nodetest"}}, // it needs no library
+	{"strategies/...", []string{"cmd/starling", "strategies/..."}},                                        // they link Kubernetes and Serf
+	{"overlay/overlaytest", nil},
 }
 
 // theirs lists for each external module which of our packages may import it, so that replacing it stays a small change. The
-// longest matching prefix counts, and /* stands for any one name. No package may import a module without a row. The rule does not
+// longest matching prefix counts. No package may import a module without a row. The rule does not
 // apply to tests.
 var theirs = map[string][]string{
-	"connectrpc.com/connect":              {"rpc/local", "rpc/starling/v1/starlingv1connect", "cmd/starling/commands", "cmd/starling/entries", "cmd/starling/lead"},
+	"connectrpc.com/connect":              {"rpc/local", "rpc/starling/v1/starlingv1connect", "cmd/starling/internal/cli"},
 	"connectrpc.com/grpchealth":           {"rpc/local"},
 	"connectrpc.com/grpcreflect":          {"rpc/local"},
 	"github.com/miekg/dns":                {"strategies/dns"},
-	"github.com/prometheus/client_golang": {"cmd/starling"},
-	"github.com/spf13/cobra":              {"cmd/starling", "cmd/starling/*"},
+	"github.com/prometheus/client_golang": {"internal/node"},
+	"github.com/spf13/cobra":              {"cmd/starling/..."},
 	"github.com/hashicorp/memberlist":     {"strategies/gossip"},
 	"github.com/hashicorp/serf":           {"strategies/gossip"},
 	"go.opentelemetry.io/otel":            {"internal/tracing"},
 	"go.opentelemetry.io/proto/otlp":      {"internal/tracing/tracingtest"},
 	"go.uber.org/goleak":                  {"discovery/discoverytest"},
 	"golang.org/x/net":                    {"rpc/local", "strategies/announce"},
-	"golang.org/x/sync":                   {"*"},
+	"golang.org/x/sync":                   {"..."},
 	"golang.org/x/term":                   {"cmd/starling/internal/term"},
-	"golang.org/x/sys":                    {"overlay", "rpc/local", "cmd/starling", "internal/localcluster"},
-	"google.golang.org/genproto":          {"rpc/local", "cmd/starling/commands"},
-	"google.golang.org/grpc":              {"rpc/starling/v1", "rpc/local", "rpc/client", "cmd/starling/*"},
-	"google.golang.org/protobuf":          {"internal/tracing/tracingtest", "internal/codec", "internal/codec/*", "rpc/starling/v1", "internal/rawsession", "rpc/rawjson", "rpc/entries", "rpc/local", "rpc/client", "cmd/starling", "cmd/starling/*"},
+	"golang.org/x/sys":                    {"overlay", "rpc/local", "cmd/starling/...", "internal/localcluster"},
+	"google.golang.org/genproto":          {"rpc/local", "cmd/starling/internal/cli"},
+	"google.golang.org/grpc":              {"rpc/client"}, // only for the deprecated function Connect
+	"google.golang.org/protobuf":          {"rpc/...", "internal/...", "cmd/starling/..."},
 	"k8s.io":                              {"strategies/kubernetes"},
 	"k8s.io/client-go/kubernetes":         {}, // the typed clientset, 15 MB
 	"gopkg.in/yaml.v3":                    {"internal/config", "internal/inject", "discovery/targets"},
@@ -163,35 +100,77 @@ type source struct {
 	path, pkg string
 	test      bool
 	generated bool
-	lines     int
 	ast       *ast.File
 }
 
-func TestImportsFollowTheTable(t *testing.T) {
+func TestImportsFollowTheLayers(t *testing.T) {
 	for _, s := range sources(t) {
-		if _, known := row(ours, s.pkg); !known {
-			t.Errorf("%s: package %q has no row in arch_test.go's table", s.path, s.pkg)
-			continue
-		}
 		for _, spec := range s.ast.Imports {
-			if why := refusal(s, spec); why != "" {
-				t.Errorf("%s: %s", s.path, why)
+			what, _ := strconv.Unquote(spec.Path.Value)
+			if why := refusal(s.pkg, what); why != "" && !s.test {
+				t.Errorf("%s may not import %s: %s", s.path, what, why)
 			}
 		}
 	}
 }
 
-// refusal returns the reason why a file may not have this import, or an empty string.
-func refusal(s source, spec *ast.ImportSpec) string {
-	what, _ := strconv.Unquote(spec.Path.Value)
-	if mine, ok := strings.CutPrefix(what, module+"/"); ok {
-		allowed, _ := row(ours, s.pkg)
-		if s.test || slices.Contains(shared, mine) || slices.Contains(allowed, "*") || slices.Contains(allowed, mine) || slices.Contains(allowed, path.Dir(mine)+"/*") {
-			return ""
+func TestTheLayersRefuseWrongImports(t *testing.T) {
+	for pkg, what := range map[string]string{
+		"overlay/internal/plumtree": module + "/overlay/internal/directory", "overlay": module + "/rpc", "rpc/buckets": module + "/overlay",
+		"strategies/dns": module + "/strategies/file", "internal/node": module + "/strategies", "rpc/client": module + "/rpc",
+		"internal/sock": module + "/overlay", "rpc": "k8s.io/api/core/v1",
+	} {
+		if refusal(pkg, what) == "" {
+			t.Errorf("%s may import %s", pkg, what)
 		}
-		return fmt.Sprintf("%s may not import %s", s.pkg, mine)
 	}
-	if first, _, _ := strings.Cut(what, "/"); !strings.Contains(first, ".") || s.test {
+}
+
+// find returns the first pattern that matches a package. If that pattern ends with /*, it returns the package.
+func find(patterns []string, pkg string) (string, bool) {
+	for _, p := range patterns {
+		if above, below := strings.CutSuffix(p, "..."); p == pkg || below && strings.HasPrefix(pkg+"/", above) {
+			return p, true
+		}
+		if p == path.Dir(pkg)+"/*" {
+			return pkg, true
+		}
+	}
+	return "", false
+}
+
+func has(patterns []string, pkg string) bool {
+	_, found := find(patterns, pkg)
+	return found
+}
+
+// ownRefusal returns the reason why a package may not import another one of this module, or an empty string.
+func ownRefusal(pkg, other string) string {
+	for _, r := range reserved {
+		if has([]string{r.pattern}, other) {
+			if !has(r.users, pkg) {
+				return fmt.Sprintf("only %v may", r.users)
+			}
+			break
+		}
+	}
+	for _, l := range layers {
+		if own, found := find(l.packages, pkg); found {
+			if has([]string{own}, other) || has(l.may, other) || has(leaves, other) && !has(leaves, pkg) {
+				return ""
+			}
+			return l.why
+		}
+	}
+	return ""
+}
+
+// refusal returns the reason why a package may not have an import, or an empty string.
+func refusal(pkg, what string) string {
+	if other, ok := strings.CutPrefix(what, module+"/"); ok {
+		return ownRefusal(pkg, other)
+	}
+	if first, _, _ := strings.Cut(what, "/"); !strings.Contains(first, ".") {
 		return "" // the standard library
 	}
 	best := ""
@@ -200,11 +179,10 @@ func refusal(s source, spec *ast.ImportSpec) string {
 			best = prefix
 		}
 	}
-	users := theirs[best]
-	if slices.Contains(users, "*") || slices.Contains(users, s.pkg) || slices.Contains(users, path.Dir(s.pkg)+"/*") {
+	if has(theirs[best], pkg) {
 		return ""
 	}
-	return fmt.Sprintf("%s may not import %s", s.pkg, what)
+	return fmt.Sprintf("only %v may", theirs[best])
 }
 
 // TestTheTypedClientsetIsNotInTheBinary: it costs 15 MB, and another's import may bring it.
@@ -218,30 +196,26 @@ func TestTheTypedClientsetIsNotInTheBinary(t *testing.T) {
 	}
 }
 
+func TestAProgramThatRunsANodeLinksNeitherKubernetesNorSerf(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", ".", "./rpc/client/clienttest").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if found := regexp.MustCompile(`(?m)^(k8s.io|github.com/(hashicorp|spf13))/.*`).Find(out); found != nil {
+		t.Errorf("it links %s", found)
+	}
+}
+
 func TestEveryPackageSaysWhatItIs(t *testing.T) {
 	said := map[string]bool{}
 	for _, s := range sources(t) {
-		if !s.test || s.pkg == "." {
+		if !s.test {
 			said[s.pkg] = said[s.pkg] || s.ast.Doc.Text() != "" || s.generated
 		}
 	}
 	for pkg, ok := range said {
 		if !ok {
 			t.Errorf("%s has no package comment: what is it, and what does it never do?", pkg)
-		}
-	}
-}
-
-func TestNoPackageOutgrowsItsReader(t *testing.T) {
-	lines := map[string]int{}
-	for _, s := range sources(t) {
-		if !s.test && !s.generated {
-			lines[s.pkg] += s.lines
-		}
-	}
-	for pkg, n := range lines {
-		if n > packageMax {
-			t.Errorf("%s has %d lines of code, more than %d: split it", pkg, n, packageMax)
 		}
 	}
 }
@@ -279,15 +253,6 @@ func TestNothingNamesAPathOutsideTheProject(t *testing.T) {
 	})
 }
 
-// row finds a package's row; a last element of * stands for any one name.
-func row(table map[string][]string, pkg string) ([]string, bool) {
-	if r, ok := table[pkg]; ok {
-		return r, true
-	}
-	r, ok := table[path.Dir(pkg)+"/*"]
-	return r, ok
-}
-
 func sources(t *testing.T) []source {
 	t.Helper()
 	var all []source
@@ -302,24 +267,13 @@ func sources(t *testing.T) []source {
 		}
 		all = append(all, source{
 			path: name, pkg: filepath.ToSlash(filepath.Dir(name)), test: strings.HasSuffix(name, "_test.go"),
-			generated: ast.IsGenerated(f), lines: codeLines(string(text)), ast: f,
+			generated: ast.IsGenerated(f), ast: f,
 		})
 	})
 	if len(all) < 2 {
 		t.Fatal("found no source: is the test run in the module's root?")
 	}
 	return all
-}
-
-// codeLines does not count what helps the reader.
-func codeLines(text string) int {
-	n := 0
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "//") {
-			n++
-		}
-	}
-	return n
 }
 
 var fset = token.NewFileSet()

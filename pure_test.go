@@ -21,9 +21,11 @@ import (
 // pure are the packages that only decide. The same inputs at the same times give the same outputs, under the simulator
 // and in production, because there is nothing in them that could know the difference.
 var pure = []string{
-	"deadline", "histogram", "rendezvous", "overlay/peer", "overlay/protocol", "overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory", "overlay/internal/directory/config", "overlay/internal/directory/hash", "overlay/internal/state", "overlay/internal/state/groups", "overlay/internal/state/shared", "overlay/internal/multicall",
-	"overlay/internal/multicall/caller", "overlay/internal/multicall/direct", "overlay/internal/multicall/echo", "overlay/internal/multicall/links",
-	"overlay/internal/multicall/once", "overlay/internal/multicall/receiver", "overlay/internal/core", "overlay/wire", "overlay/statement",
+	"internal/deadline", "internal/histogram", "internal/rendezvous", "overlay/peer", "overlay/protocol", "overlay/wire",
+	"overlay/internal/core", "overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory",
+	"overlay/internal/state", "overlay/internal/state/shared", "overlay/internal/multicall",
+	"overlay/internal/multicall/caller", "overlay/internal/multicall/direct", "overlay/internal/multicall/echo",
+	"overlay/internal/multicall/links", "overlay/internal/multicall/once", "overlay/internal/multicall/receiver",
 }
 
 // impureImports would bring in concurrency, the outside world or chance that no seed controls.
@@ -44,9 +46,7 @@ const anyOrder = "any order:"
 func TestTheCoreIsPure(t *testing.T) {
 	var dirs []string
 	for _, pkg := range pure {
-		if _, err := os.Stat(pkg); err == nil {
-			dirs = append(dirs, "./"+pkg)
-		}
+		dirs = append(dirs, "./"+pkg)
 	}
 	exports := exportData(t, dirs...)
 	byPkg := map[string][]source{}

@@ -2,11 +2,11 @@ package discovery
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
+
+	"github.com/starlingmesh/starling/internal/atomicfile"
 )
 
 // ReadFile returns the content of a file without a byte order mark, which Windows editors write. A file with more than limit
@@ -37,19 +37,6 @@ func WriteFile(path string, data []byte) error {
 }
 
 // ReplaceFile is WriteFile for data that write produces in parts.
-func ReplaceFile(path string, write func(io.Writer) error) (err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(f.Name())
-		}
-	}()
-	err = cmp.Or(write(f), f.Sync(), f.Close())
-	if err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+func ReplaceFile(path string, write func(io.Writer) error) error {
+	return atomicfile.Replace(path, write)
 }

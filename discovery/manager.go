@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/panics"
+
 	"github.com/starlingmesh/starling/internal/deadline"
 )
 
@@ -74,12 +76,12 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.mu.Unlock()
 	if m.cfg.CacheFile != "" {
 		m.loadCache()
-		wg.Go(func() { m.keepCache(ctx) })
+		panics.From(ctx).Go(&wg, func() { m.keepCache(ctx) })
 	}
 	for i := range m.sources {
-		wg.Go(func() { m.keepRunning(ctx, i) })
+		panics.From(ctx).Go(&wg, func() { m.keepRunning(ctx, i) })
 	}
-	wg.Go(func() { m.deliver(ctx) })
+	panics.From(ctx).Go(&wg, func() { m.deliver(ctx) })
 	m.loop(ctx)
 	return nil
 }

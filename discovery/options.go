@@ -18,6 +18,13 @@ type Options interface {
 	Source(Sidecar) (Source, error)
 }
 
+// Kind is one kind of source in the configuration file.
+type Kind struct {
+	Name     string
+	Main     string         // key without which the source finds nothing; config.example.yaml shows it
+	Defaults func() Options // returns a pointer to the options of the kind, with their defaults
+}
+
 // Sidecar describes the sidecar that uses a source.
 type Sidecar struct {
 	Cluster string // name of the cluster

@@ -40,7 +40,7 @@ func (o *Overlay) accepted(ctx context.Context, c *tcpConn) {
 		c.close(true)
 		return
 	}
-	o.wg.Go(func() {
+	o.panics.Go(&o.wg, func() {
 		err := o.serveHandshake(ctx, v)
 		if !o.pending.remove(v) && v.handshaking {
 			err = reject(tooManyHandshakes, errors.New("closed before its handshake was complete, to make room for others"))

@@ -25,7 +25,7 @@ func (o *Overlay) dial(d protocol.Dial) {
 		o.dialFailed(protocol.DialFailed{Tag: d.Tag, Why: protocol.DialLocal})
 		return
 	}
-	o.wg.Go(func() {
+	o.panics.Go(&o.wg, func() {
 		defer func() { <-o.dialing }()
 		ctx, cancel := context.WithTimeout(o.running, d.Timeout)
 		defer cancel()

@@ -7,7 +7,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/overlay/statement"
+	"github.com/starlingmesh/starling/overlay/wire"
 )
 
 func newKey(t testing.TB) *keys.Node {
@@ -71,14 +71,14 @@ func BenchmarkCheck(b *testing.B) {
 			ID: k.ID, Name: "orders-7d9f8b6c5-x2x9z", Started: 1_700_000_000_000, Incarnation: 1_700_000_000_000, Version: uint64(i + 1),
 			Addrs: []string{"10.0.12.34:7827"}, Zone: "eu-central-1a", Handlers: []string{"cache/flush", "orders/get"}, Streams: 1, VersionMin: 2, VersionMax: 2,
 		}
-		statement.Sign(&e, k.Sign)
+		wire.Sign(&e, k.Sign)
 		messages[i] = protocol.SyncRecords{Records: []protocol.Record{{Entry: &e}}}
 		if i == 0 {
 			b.Logf("the entry has %d bytes, of which the proof is %d", len(e.Signed), protocol.ProofLen)
 		}
 	}
 	check := func(b *testing.B, s *signatures, i int) {
-		if err := statement.Check(messages[i%members], s.verify); err != nil {
+		if err := wire.Check(messages[i%members], s.verify); err != nil {
 			b.Fatal(err)
 		}
 	}

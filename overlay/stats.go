@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/internal/core"
-	"github.com/starlingmesh/starling/overlay/lag"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
@@ -27,7 +26,7 @@ type Stats struct {
 	Dials               map[DialCount]uint64
 	Unread              map[string]uint64 // invalid frames, by reason; all except newer_version have ended their link
 	Ignored             map[string]uint64 // messages without effect, by reason
-	Lag                 lag.Stats
+	Lag                 LagStats
 	Core                core.Stats // at most one second old
 }
 
@@ -40,7 +39,7 @@ type counters struct {
 	unread            countBy[string]
 	ignored           countBy[string]
 	frames            struct{ in, out frameCounts }
-	lag               lag.Counts
+	lag               lagCounts
 	publishedAt       time.Time // owned by the loop
 }
 

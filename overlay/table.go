@@ -11,7 +11,6 @@ import (
 	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/overlay/statement"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 
@@ -144,7 +143,7 @@ func (t *table) close() []*link.Link {
 func (o *Overlay) newLink(g *established, addr string) *link.Link {
 	h := &host{o: o, verify: o.signatures.verify}
 	l := link.New(h, o.cfg.Limits.Link, o.log)
-	h.link = l
+	h.link, l.Panics = l, o.panics
 	l.ID, l.Theirs, l.Kind, l.Peer, l.Addr = g.id, g.hello.Lane, g.hello.Kind, g.hello.Self, addr
 	return l
 }
@@ -157,7 +156,7 @@ func (o *Overlay) linkUp(l *link.Link, g *established, up protocol.LinkUp) {
 		o.updateAddrs()
 	}
 	o.applyFaultsTo(l)
-	o.wg.Go(func() { l.Run(g.conn, g.in, up, func() { o.table.remove(l) }) })
+	o.panics.Go(&o.wg, func() { l.Run(g.conn, g.in, up, func() { o.table.remove(l) }) })
 }
 
 // checkNames closes the links to nodes that publish another name than the one in their handshake. A node never changes its
@@ -177,12 +176,12 @@ func (o *Overlay) checkNames() {
 type host struct {
 	o      *Overlay
 	link   *link.Link
-	verify statement.Verify // signatures.verify, which would need memory for each message
+	verify wire.Verify // signatures.verify, which would need memory for each message
 }
 
 func (h host) Post(in protocol.Input)                   { h.o.inbox.Post(in) }
 func (h host) PostFrames(in []protocol.Input, size int) { h.o.inbox.PostFrames(h.link.ID, in, size) }
-func (h host) Check(m protocol.Message) error           { return statement.Check(m, h.verify) }
+func (h host) Check(m protocol.Message) error           { return wire.Check(m, h.verify) }
 
 func (h host) Unread(why string) {
 	h.o.unread.add(why)

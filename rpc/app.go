@@ -7,14 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/entries"
-	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/fields"
+	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
-	"github.com/starlingmesh/starling/rpc/verdict"
 )
 
 // App is a connected application with its queues. Its transport calls Take when Ready has a value, and Detach at the end. The
@@ -24,13 +22,13 @@ type App struct {
 	name    string
 	uid     uint32
 	memory  *memory.Budget // of the user
-	entries *entries.Holder
+	entries *buckets.Holder
 	ctx     context.Context // ends when the application is detached
 	end     context.CancelFunc
 	updates chan *starlingv1.ServerFrame // of open calls; they wait until the application reads them
 
 	// Service.mu guards the rest.
-	gone       *errcode.Error // why the application was detached; nil while it is connected
+	gone       *api.Error // why the application was detached; nil while it is connected
 	registered registration
 
 	inbox  inbox             // results of its calls and other responses
@@ -61,15 +59,15 @@ type registration struct {
 }
 
 // Attach adds an application. The first frame that Take returns is the Welcome. uid is the user of the application's process.
-func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *errcode.Error) {
+func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error) {
 	roster := s.mesh.Roster()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return nil, errcode.ErrShuttingDown()
+		return nil, api.ErrShuttingDown()
 	}
 	if !s.appsOf.Take(uid) {
-		return nil, errcode.Errorf(errcode.TooManyApplications, "uid %d has %d connected applications and cannot have more (api.applications_max)", uid, s.appsOf.Of(uid))
+		return nil, api.Errorf(api.TooManyApplications, "uid %d has %d connected applications and cannot have more (api.applications_max)", uid, s.appsOf.Of(uid))
 	}
 	a := &App{
 		svc: s, name: truncate(hello.GetApplication(), protocol.MaxName), uid: uid, memory: s.cfg.Memory.User(uid), entries: s.Entries.NewHolder(uid),
@@ -77,7 +75,7 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *errcode.Er
 		credit: min(int(cmp.Or(hello.GetRequests(), requestsDefault)), s.cfg.HandlersMax),
 		window: min(int(cmp.Or(hello.GetEventBytes(), math.MaxInt32)), s.cfg.EventBytes),
 	}
-	a.ctx, a.end = context.WithCancel(memory.WithUser(context.Background(), uid))
+	a.ctx, a.end = context.WithCancel(api.WithUser(context.Background(), uid))
 	s.apps = append(s.apps, a)
 	a.put(item{size: frameSize, frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Welcome{Welcome: &starlingv1.Welcome{
 		NodeId: roster.Self.String(), Name: nodeName(roster, roster.Self), Version: s.cfg.Version,
@@ -87,35 +85,35 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *errcode.Er
 }
 
 // Register replaces the methods, topics, groups and tags of the application.
-func (a *App) Register(r *starlingv1.Register) *errcode.Error {
+func (a *App) Register(r *starlingv1.Register) *api.Error {
 	s := a.svc
 	for _, l := range []struct {
 		field string
 		names []string
 	}{{"methods", r.GetMethods()}, {"topics", r.GetTopics()}, {"groups", r.GetGroups()}} {
 		if len(l.names) > namesMax {
-			return errcode.Errorf(errcode.TooManyHandlers, "%d %s are registered; the maximum is %d", len(l.names), l.field, namesMax)
+			return api.Errorf(api.TooManyHandlers, "%d %s are registered; the maximum is %d", len(l.names), l.field, namesMax)
 		}
 		for _, n := range l.names {
-			if wrong := fields.CheckName(n); wrong != "" {
-				return errcode.Errorf(errcode.BadRequest, "%s: %.40q %s", l.field, n, wrong)
+			if wrong := api.CheckName(n); wrong != "" {
+				return api.Errorf(api.BadRequest, "%s: %.40q %s", l.field, n, wrong)
 			}
-			if l.field == "methods" && fields.BuiltIn(n) {
-				return errcode.Errorf(errcode.BadRequest, "methods: %q is reserved; names that begin with %q are built-in methods", n, fields.BuiltInPrefix)
+			if l.field == "methods" && api.BuiltIn(n) {
+				return api.Errorf(api.BadRequest, "methods: %q is reserved; names that begin with %q are built-in methods", n, api.BuiltInPrefix)
 			}
 			if l.field == "groups" {
 				continue
 			}
 			if denied := s.cfg.Permit.Serve(a.uid, n); denied != nil {
-				return errcode.Errorf(errcode.NotAllowed, "%v", denied)
+				return api.Errorf(api.NotAllowed, "%v", denied)
 			}
 		}
 	}
-	if err := fields.CheckPairs("tags", r.GetTags(), protocol.MaxTags); err != nil {
+	if err := api.CheckPairs("tags", r.GetTags(), protocol.MaxTags); err != nil {
 		return err
 	}
 	if len(protocol.StateGroups(protocol.TagList(r.GetTags()))) > 0 {
-		return errcode.Errorf(errcode.BadRequest, "tags: keys that begin with %q are reserved; set state.groups in the configuration of the sidecar", protocol.TagStateGroup)
+		return api.Errorf(api.BadRequest, "tags: keys that begin with %q are reserved; set state.groups in the configuration of the sidecar", protocol.TagStateGroup)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,7 +126,7 @@ func (a *App) Register(r *starlingv1.Register) *errcode.Error {
 	for i, most := range [...]int{protocol.MaxHandlers, protocol.MaxGroups, protocol.MaxTags} {
 		if all[i]-others[i] > (most-others[i])*7/8 { // the rest is for other users
 			a.serve(old)
-			return errcode.Errorf(errcode.TooManyHandlers, "this node would have %d methods, %d groups and %d tags in total; the maximum is %d methods, %d groups and %d tags, and one user can have seven eighths of it",
+			return api.Errorf(api.TooManyHandlers, "this node would have %d methods, %d groups and %d tags in total; the maximum is %d methods, %d groups and %d tags, and one user can have seven eighths of it",
 				all[0], all[1], all[2], protocol.MaxHandlers, protocol.MaxGroups, protocol.MaxTags)
 		}
 	}
@@ -179,8 +177,8 @@ func (a *App) Ended() <-chan struct{} { return a.ctx.Done() }
 func (a *App) put(it item) {
 	s := a.svc
 	if a.gone == nil && a.inbox.bytes > 0 && a.inbox.bytes+it.size > s.cfg.ReplyBytes {
-		s.count("refused", string(errcode.TooSlow))
-		s.detach(a, errcode.Errorf(errcode.TooSlow, "connection closed: the application did not read its results, and %s are waiting", sizeText(a.inbox.bytes)))
+		s.count("refused", string(api.TooSlow))
+		s.detach(a, api.Errorf(api.TooSlow, "connection closed: the application did not read its results, and %s are waiting", sizeText(a.inbox.bytes)))
 	}
 	if a.gone != nil {
 		a.memory.Give(it.held)
@@ -195,7 +193,7 @@ const takeBytes = 512 << 10
 // Take appends up to most frames to dst. Results of calls come first, then requests, if the application can handle more, then events,
 // if it has confirmed enough of the earlier ones, and then changes of the members. When the application has been detached, Take
 // returns the reason.
-func (a *App) Take(dst []*starlingv1.ServerFrame, most int) ([]*starlingv1.ServerFrame, *errcode.Error) {
+func (a *App) Take(dst []*starlingv1.ServerFrame, most int) ([]*starlingv1.ServerFrame, *api.Error) {
 	s := a.svc
 	size, end := 0, len(dst)+most
 	more := func() bool { return len(dst) < end && size < takeBytes }
@@ -246,13 +244,13 @@ func (a *App) Take(dst []*starlingv1.ServerFrame, most int) ([]*starlingv1.Serve
 
 // Detach ends the session of the application. Callers whose requests it has received get the verdict handler_gone. The other
 // requests go to another application that serves the method, or are rejected.
-func (a *App) Detach(why *errcode.Error) {
+func (a *App) Detach(why *api.Error) {
 	a.svc.mu.Lock()
 	defer a.svc.mu.Unlock()
 	a.svc.detach(a, why)
 }
 
-func (s *Service) detach(a *App, why *errcode.Error) {
+func (s *Service) detach(a *App, why *api.Error) {
 	if a.gone != nil {
 		return
 	}
@@ -341,7 +339,7 @@ func (s *Service) applications() []*starlingv1.Application {
 
 // Reply takes the result of a request, or the confirmation of an event. It reports whether the result was discarded, because the
 // caller no longer waits or the request already has a result.
-func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *errcode.Error) {
+func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *api.Error) {
 	s := a.svc
 	result, err := s.result(r)
 	if err != nil {
@@ -364,7 +362,7 @@ func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *errcode.Error) {
 		if !late {
 			s.countOverdue(t)
 		}
-		result = verdict.GaveUp(r.GetError().GetMessage())
+		result = gaveUp(r.GetError().GetMessage())
 	}
 	s.endTask(t)
 	s.handlerTimes.Observe(t.method, result.Outcome.String(), time.Since(t.taken))

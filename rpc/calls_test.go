@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -113,14 +113,14 @@ func TestOpenCallsAreLimited(t *testing.T) { // M8
 	r := &starlingv1.MulticallRequest{Method: "m"}
 	s.start(a, multicall(1, r))
 	s.start(a, multicall(2, r))
-	if got := s.refusal(a, multicall(3, r)); got != errcode.TooManyCalls {
+	if got := s.refusal(a, multicall(3, r)); got != api.TooManyCalls {
 		t.Errorf("a third call of one application: %v", got)
 	}
 	s.start(b, multicall(1, r))
-	if got := s.refusal(b, multicall(2, r)); got != errcode.TooManyCalls {
+	if got := s.refusal(b, multicall(2, r)); got != api.TooManyCalls {
 		t.Errorf("a fourth call in total: %v", got)
 	}
-	if got := s.refusal(b, multicall(1, r)); got != errcode.BadFrame {
+	if got := s.refusal(b, multicall(1, r)); got != api.BadFrame {
 		t.Errorf("an ID that is in use: %v", got)
 	}
 	if s.counter("refused", "TOO_MANY_CALLS") != 2 {
@@ -148,7 +148,7 @@ func TestCastsPerSecondAreLimited(t *testing.T) {
 		}
 		refused := 0
 		for range cap(refusals) {
-			if err, ok := errors.AsType[*errcode.Error](<-refusals); ok && err.Reason == errcode.CastsTooFast {
+			if err, ok := errors.AsType[*api.Error](<-refusals); ok && err.Reason == api.CastsTooFast {
 				refused++
 			}
 		}
@@ -258,7 +258,7 @@ func TestCloseEndsSessionsAndCalls(t *testing.T) {
 	a := s.app("app")
 	s.start(a, multicall(1, &starlingv1.MulticallRequest{Method: "m"}))
 	s.Close()
-	if _, err := a.Take(nil, 1); err == nil || err.Reason != errcode.ShuttingDown {
+	if _, err := a.Take(nil, 1); err == nil || err.Reason != api.ShuttingDown {
 		t.Errorf("the session ended with %v", err)
 	}
 	if err := s.multicallOrAbcast("")(t.Context()); err == nil || errors.Is(err, ErrInterrupted) {
@@ -280,7 +280,7 @@ func TestAnInterruptedCallDoesNotReturnAnError(t *testing.T) {
 }
 
 func TestEveryErrorCodeHasAnExplanation(t *testing.T) {
-	for _, e := range errcode.Reasons() {
+	for _, e := range api.Reasons() {
 		if e.Means == "" || e.Do == "" || e.Code == 0 {
 			t.Errorf("%s has no explanation", e.Reason)
 		}
@@ -292,7 +292,7 @@ func TestEveryVerdictHasAnExplanation(t *testing.T) {
 	for v := protocol.Replied; v <= protocol.NotAttempted; v++ {
 		want[v.String()] = true
 	}
-	for _, e := range errcode.ExplainedVerdicts() {
+	for _, e := range api.ExplainedVerdicts() {
 		if !want[e.Verdict] {
 			t.Errorf("%s is explained twice, or does not exist", e.Verdict)
 		}

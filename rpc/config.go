@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/panics"
+
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/observe"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -48,11 +49,13 @@ type Config struct {
 	// Permit decides which users and nodes may call and serve methods. nil allows everything.
 	Permit *permit.Policy
 	// Observer receives the steps of calls. It may be nil.
-	Observer observe.Observer
+	Observer Observer
 	// Expected returns the number of members that discovery expects, and whether it is known. It may be nil.
 	Expected func() (members int, known bool)
 	// AddChecks adds to the status what other parts of the sidecar know: joined, ready, waiting and findings. It may be nil.
 	AddChecks func(*starlingv1.GetStatusResponse)
+	// Panics receives the panics of timers and goroutines. It can be nil.
+	Panics panics.Handler
 }
 
 // Defaults returns the limits for an ordinary node.

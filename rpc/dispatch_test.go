@@ -8,8 +8,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -175,7 +175,7 @@ func TestADisconnectedApplicationLeavesNothingBehind(t *testing.T) { // M9
 		t.Fatal(err)
 	}
 	own := s.start(a, multicall(7, &starlingv1.MulticallRequest{Method: "x"}))
-	a.Detach(errcode.Errorf(errcode.ShuttingDown, "gone"))
+	a.Detach(api.Errorf(api.ShuttingDown, "gone"))
 	s.wantResult(running, protocol.HandlerGone, protocol.ExecutedMaybe)
 	s.wantNoResult(waiting)
 	s.reply(b, s.takeRequest(b).GetId(), "") // the first application never received it
@@ -258,7 +258,7 @@ func TestACastIsConfirmedBeforeItRuns(t *testing.T) {
 		t.Error("the request is not marked as one-way")
 	}
 	s.reply(a, r.GetId(), "")
-	a.Detach(errcode.Errorf(errcode.ShuttingDown, "gone"))
+	a.Detach(api.Errorf(api.ShuttingDown, "gone"))
 	s.wantResult(id, protocol.Replied, protocol.ExecutedMaybe)
 }
 
@@ -271,7 +271,7 @@ func TestAConfirmedAbcastWaitsForAllSubscribers(t *testing.T) {
 	}{
 		{"both confirm", func(s *testService, a *App, id uint32) { s.reply(a, id, "") }, protocol.Replied, protocol.ExecutedYes},
 		{"one fails", func(_ *testService, a *App, id uint32) { _, _ = a.Reply(errorReply(id, "", "")) }, protocol.AppError, protocol.ExecutedYes},
-		{"one disconnects", func(_ *testService, a *App, _ uint32) { a.Detach(errcode.Errorf(errcode.ShuttingDown, "gone")) }, protocol.HandlerGone, protocol.ExecutedMaybe},
+		{"one disconnects", func(_ *testService, a *App, _ uint32) { a.Detach(api.Errorf(api.ShuttingDown, "gone")) }, protocol.HandlerGone, protocol.ExecutedMaybe},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newTestService(t)
@@ -347,11 +347,11 @@ func TestTheNodeAnnouncesWhatItServes(t *testing.T) {
 		t.Errorf("announced %+v", up)
 	}
 	for _, name := range []string{"", "/x", "starling.x", "a\nb", strings.Repeat("x", 255), "\xff"} {
-		if err := a.Register(&starlingv1.Register{Methods: []string{name}}); err == nil || err.Reason != errcode.BadRequest {
+		if err := a.Register(&starlingv1.Register{Methods: []string{name}}); err == nil || err.Reason != api.BadRequest {
 			t.Errorf("method %q: %v", name, err)
 		}
 	}
-	a.Detach(errcode.Errorf(errcode.ShuttingDown, "gone"))
+	a.Detach(api.Errorf(api.ShuttingDown, "gone"))
 	if up := s.inputs[len(s.inputs)-1].(protocol.UpdateSelf); len(up.Handlers)+len(up.Groups) > 0 || up.Streams != 0 {
 		t.Errorf("announced after the end: %+v", up)
 	}

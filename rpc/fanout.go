@@ -6,7 +6,6 @@ import (
 	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
-	"github.com/starlingmesh/starling/rpc/verdict"
 )
 
 // fanOut is a request that every application on this node that serves the method gets. The overlay expects one result from each node, so
@@ -41,7 +40,7 @@ func (s *Service) join(t *task, r protocol.Result) {
 		return
 	}
 	f.open = slices.Delete(slices.Clone(f.open), i, i+1) // the caller may iterate over the old list
-	v := verdict.New(r.Outcome, &r)
+	v := newVerdict(r.Outcome, &r)
 	v.Application = t.app.name
 	if size := codec.Size(v); f.size+size > s.cfg.MessageMax || !s.cfg.Memory.Take(size) {
 		v.Payload, v.Error = nil, nil
@@ -52,7 +51,7 @@ func (s *Service) join(t *task, r protocol.Result) {
 	f.results = append(f.results, v)
 	if len(f.open) == 0 {
 		delete(s.fanOuts, f.call)
-		s.submitResult(f.call, verdict.Join(f.results))
+		s.submitResult(f.call, joinVerdict(f.results))
 		s.cfg.Memory.Give(f.size)
 	}
 }

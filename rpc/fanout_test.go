@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -24,7 +24,7 @@ func TestEachApplicationOfANodeHasItsOwnResult(t *testing.T) {
 	if _, err := apps["failing"].Reply(&starlingv1.Reply{Id: s.takeRequest(apps["failing"]).GetId(), Outcome: &starlingv1.Reply_Error{Error: failed}}); err != nil {
 		t.Fatal(err)
 	}
-	apps["gone"].Detach(errcode.Errorf(errcode.ShuttingDown, "gone"))
+	apps["gone"].Detach(api.Errorf(api.ShuttingDown, "gone"))
 	slow := s.takeRequest(apps["slow"])
 	if len(slow.GetMetadata()) > 0 {
 		t.Errorf("the application sees fields of the sidecar: %v", slow.GetMetadata())
@@ -59,10 +59,10 @@ func TestEachApplicationOfANodeHasItsOwnResult(t *testing.T) {
 	if sum := done.GetSummary(); len(done.GetVerdicts()) != 7 || sum.GetAsked() != 7 || sum.GetReplied() != 2 || done.GetSnapshot().GetCoverage() != 1 {
 		t.Errorf("%d results, summary %v, coverage %v; want 7 results of 3 nodes", len(done.GetVerdicts()), sum, done.GetSnapshot().GetCoverage())
 	}
-	if s.refusal(caller, multicall(2, &starlingv1.MulticallRequest{Method: "served", Metadata: map[string]string{applicationsKey: "all"}})) != errcode.BadRequest {
+	if s.refusal(caller, multicall(2, &starlingv1.MulticallRequest{Method: "served", Metadata: map[string]string{applicationsKey: "all"}})) != api.BadRequest {
 		t.Error("an application can set a field of the sidecar")
 	}
-	if s.refusal(caller, multicall(2, &starlingv1.MulticallRequest{Method: "served", Targets: &starlingv1.Selector{Applications: "some"}})) != errcode.BadRequest {
+	if s.refusal(caller, multicall(2, &starlingv1.MulticallRequest{Method: "served", Targets: &starlingv1.Selector{Applications: "some"}})) != api.BadRequest {
 		t.Error("an unknown value of applications is accepted")
 	}
 }
@@ -84,7 +84,7 @@ func TestANodePublishesTheTagsOfItsApplications(t *testing.T) {
 	if got := published(); len(got) != 2 || got["http"] != "10.0.0.1:80" || got["rack"] != "7" {
 		t.Errorf("the tags are %v, want those of the configuration and of the first application", got)
 	}
-	first.Detach(errcode.Errorf(errcode.ShuttingDown, "gone"))
+	first.Detach(api.Errorf(api.ShuttingDown, "gone"))
 	if got := published(); got["http"] != "10.0.0.1:81" {
 		t.Errorf("the tags are %v, want that of the second application", got)
 	}

@@ -4,17 +4,17 @@ import (
 	"context"
 	"errors"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // Receive processes the frames of one message of a session. After an error the session must end.
-func (a *App) Receive(frames []*starlingv1.ClientFrame) *errcode.Error {
+func (a *App) Receive(frames []*starlingv1.ClientFrame) *api.Error {
 	if len(frames) > framesMax {
-		return errcode.Errorf(errcode.BadFrame, "a message has %d frames; the maximum is %d", len(frames), framesMax)
+		return api.Errorf(api.BadFrame, "a message has %d frames; the maximum is %d", len(frames), framesMax)
 	}
 	for _, f := range frames {
 		if err := a.receive(f); err != nil {
@@ -24,13 +24,13 @@ func (a *App) Receive(frames []*starlingv1.ClientFrame) *errcode.Error {
 	return nil
 }
 
-func (a *App) receive(f *starlingv1.ClientFrame) *errcode.Error {
+func (a *App) receive(f *starlingv1.ClientFrame) *api.Error {
 	switch f := f.GetFrame().(type) {
 	case *starlingv1.ClientFrame_Start:
 		return a.start(f.Start)
 	case *starlingv1.ClientFrame_Reply:
 		if _, err := a.Reply(f.Reply); err != nil {
-			return errcode.Errorf(errcode.BadFrame, "reply %d: %s", f.Reply.GetId(), err.Text)
+			return api.Errorf(api.BadFrame, "reply %d: %s", f.Reply.GetId(), err.Text)
 		}
 	case *starlingv1.ClientFrame_Cancel:
 		a.cancel(f.Cancel.GetId())
@@ -43,9 +43,9 @@ func (a *App) receive(f *starlingv1.ClientFrame) *errcode.Error {
 		}
 		a.respond(&starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: r}}, responseSize)
 	case *starlingv1.ClientFrame_Hello:
-		return errcode.Errorf(errcode.BadFrame, "a session can have only one Hello")
+		return api.Errorf(api.BadFrame, "a session can have only one Hello")
 	default:
-		return errcode.Errorf(errcode.BadFrame, "unknown frame type; the sidecar may be older than the client")
+		return api.Errorf(api.BadFrame, "unknown frame type; the sidecar may be older than the client")
 	}
 	return nil
 }
@@ -57,11 +57,11 @@ func (a *App) respond(f *starlingv1.ServerFrame, size int) {
 }
 
 // start starts a call. If the call is refused, it ends with the reason, and the session goes on.
-func (a *App) start(f *starlingv1.StartCall) *errcode.Error {
+func (a *App) start(f *starlingv1.StartCall) *api.Error {
 	s, ctx := a.svc, context.Background() // these methods return immediately
 	done := &starlingv1.CallDone{Id: f.GetId()}
 	var failed error
-	var err *errcode.Error
+	var err *api.Error
 	switch r := f.GetWhat().(type) {
 	case *starlingv1.StartCall_WatchMembers:
 		err = a.run(f.GetId(), func(ctx context.Context, _ *starlingv1.CallDone) error {
@@ -98,7 +98,7 @@ func (a *App) start(f *starlingv1.StartCall) *errcode.Error {
 	}
 	errors.As(failed, &err)
 	switch {
-	case err != nil && (err.Reason == errcode.BadFrame || err.Reason == errcode.ShuttingDown):
+	case err != nil && (err.Reason == api.BadFrame || err.Reason == api.ShuttingDown):
 		return err
 	case err != nil:
 		done.Result = &starlingv1.CallDone_Failure{Failure: s.Refused(err).Failure()}
@@ -115,7 +115,7 @@ func (a *App) start(f *starlingv1.StartCall) *errcode.Error {
 }
 
 // startCall starts a call to other nodes.
-func (a *App) startCall(f *starlingv1.StartCall) *errcode.Error {
+func (a *App) startCall(f *starlingv1.StartCall) *api.Error {
 	s, id := a.svc, f.GetId()
 	o, err := s.order(f)
 	if err != nil {
@@ -138,23 +138,23 @@ func (a *App) startCall(f *starlingv1.StartCall) *errcode.Error {
 }
 
 // checkID returns an error if an open call has the ID. The caller holds Service.mu.
-func (a *App) checkID(id uint32) *errcode.Error {
+func (a *App) checkID(id uint32) *api.Error {
 	if a.gone != nil {
 		return a.gone
 	}
 	if a.calls[id] != nil {
-		return errcode.Errorf(errcode.BadFrame, "call id %d is in use by an open call", id)
+		return api.Errorf(api.BadFrame, "call id %d is in use by an open call", id)
 	}
 	return nil
 }
 
 // admit returns an error if the application cannot have one more open call. The caller holds Service.mu.
-func (a *App) admit(id uint32) *errcode.Error {
+func (a *App) admit(id uint32) *api.Error {
 	if err := a.checkID(id); err != nil {
 		return err
 	}
 	if len(a.calls) >= a.svc.cfg.AppCallsMax {
-		return errcode.Errorf(errcode.TooManyCalls, "this session has %d open calls, which is the maximum (api.app_calls_max); nothing was sent, retry later", len(a.calls))
+		return api.Errorf(api.TooManyCalls, "this session has %d open calls, which is the maximum (api.app_calls_max); nothing was sent, retry later", len(a.calls))
 	}
 	return nil
 }
@@ -168,7 +168,7 @@ func (a *App) cancel(id uint32) {
 }
 
 // run runs a method that takes time, so that it does not delay other frames. The method ends when the application cancels the call.
-func (a *App) run(id uint32, method func(ctx context.Context, done *starlingv1.CallDone) error) *errcode.Error {
+func (a *App) run(id uint32, method func(ctx context.Context, done *starlingv1.CallDone) error) *api.Error {
 	s := a.svc
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,11 +178,11 @@ func (a *App) run(id uint32, method func(ctx context.Context, done *starlingv1.C
 	ctx, cancel := context.WithCancel(a.ctx)
 	ctx, taken := memory.HoldResponse(ctx)
 	a.calls[id] = cancel
-	s.waiting.Go(func() {
+	s.cfg.Panics.Go(&s.waiting, func() {
 		defer cancel()
 		done := &starlingv1.CallDone{Id: id}
 		err := method(ctx, done)
-		if refused, ok := errors.AsType[*errcode.Error](err); ok {
+		if refused, ok := errors.AsType[*api.Error](err); ok {
 			done.Result = &starlingv1.CallDone_Failure{Failure: s.Refused(refused).Failure()}
 		} else if err != nil { // the application canceled the call
 			done.Result = nil
@@ -196,7 +196,7 @@ func (a *App) run(id uint32, method func(ctx context.Context, done *starlingv1.C
 }
 
 // written ends a call that has written an entry. It does not count as an open call, because an application can write many entries at once.
-func (a *App) written(done *starlingv1.CallDone, refused *errcode.Error) {
+func (a *App) written(done *starlingv1.CallDone, refused *api.Error) {
 	if refused != nil {
 		done.Result = &starlingv1.CallDone_Failure{Failure: a.svc.Refused(refused).Failure()}
 	}

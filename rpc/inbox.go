@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/memory"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -80,7 +81,7 @@ func replyCost(size int) int { return size * 7 / 3 }
 // HoldResponse returns a context for the calls that are made for one request of a user. The memory of their results stays counted until
 // release is called, which the transport does when it has written the response.
 func (s *Service) HoldResponse(ctx context.Context, uid uint32) (_ context.Context, release func()) {
-	ctx, taken := memory.HoldResponse(memory.WithUser(ctx, uid))
+	ctx, taken := memory.HoldResponse(api.WithUser(ctx, uid))
 	return ctx, func() { s.cfg.Memory.User(uid).Give(taken()) }
 }
 

@@ -5,20 +5,16 @@ import (
 	"errors"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/fields"
-	"github.com/starlingmesh/starling/rpc/memberlist"
-	"github.com/starlingmesh/starling/rpc/selection"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // members returns the present member list. All work on lists happens outside of Service.mu.
-func (s *Service) members() *memberlist.List { return s.lists.List(s.mesh.Roster(), s.links.Load()) }
+func (s *Service) members() *memberList { return s.lists.List(s.mesh.Roster(), s.links.Load()) }
 
 // snapshot describes a member list.
-func (s *Service) snapshot(l *memberlist.List) *starlingv1.Snapshot {
+func (s *Service) snapshot(l *memberList) *starlingv1.Snapshot {
 	snap := &starlingv1.Snapshot{}
 	if s.cfg.Expected != nil {
 		if n, known := s.cfg.Expected(); known {
@@ -63,7 +59,7 @@ func (s *Service) membersChanged(out protocol.MembersChanged) {
 // ListMembers returns the selected members.
 func (s *Service) ListMembers(_ context.Context, r *starlingv1.ListMembersRequest) (*starlingv1.ListMembersResponse, error) {
 	l := s.members()
-	sel, err := selection.Of(l, r.GetSelect())
+	sel, err := selectionOf(l, r.GetSelect())
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +69,7 @@ func (s *Service) ListMembers(_ context.Context, r *starlingv1.ListMembersReques
 // GetOwner returns the member that owns a key. A call by key goes to the same member.
 func (s *Service) GetOwner(_ context.Context, r *starlingv1.GetOwnerRequest) (*starlingv1.GetOwnerResponse, error) {
 	l := s.members()
-	i, err := selection.Owner(l, r.GetKey(), r.GetMethod())
+	i, err := selectOwner(l, r.GetKey(), r.GetMethod())
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +79,7 @@ func (s *Service) GetOwner(_ context.Context, r *starlingv1.GetOwnerRequest) (*s
 // Status returns the status of the local node, without applications, counters and the results of checks.
 func (s *Service) Status() *starlingv1.GetStatusResponse {
 	l := s.members()
-	n := memberlist.TakeCensus(l.Roster)
+	n := takeCensus(l.Roster)
 	st := &starlingv1.GetStatusResponse{
 		Version: s.cfg.Version, UptimeSeconds: time.Since(s.started).Seconds(), Snapshot: s.snapshot(l), Links: uint32(len(*l.Linked)),
 		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left),
@@ -116,20 +112,20 @@ func (s *Service) GetStatus(context.Context, *starlingv1.GetStatusRequest) (*sta
 type watcher struct {
 	svc   *Service
 	uid   uint32
-	ready chan struct{}    // has a value when the members have changed; capacity 1
-	seen  *memberlist.List // nil before the first update
+	ready chan struct{} // has a value when the members have changed; capacity 1
+	seen  *memberList   // nil before the first update
 }
 
 // newWatcher returns a new watcher. The caller must close it.
-func (s *Service) newWatcher(ctx context.Context) (*watcher, *errcode.Error) {
-	uid := memory.UserOf(ctx)
+func (s *Service) newWatcher(ctx context.Context) (*watcher, *api.Error) {
+	uid := api.UserOf(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return nil, errcode.ErrShuttingDown()
+		return nil, api.ErrShuttingDown()
 	}
 	if !s.watchesOf.Take(uid) {
-		return nil, errcode.Errorf(errcode.TooManyWatchers, "the applications of uid %d have %d open member watches and cannot have more; share one watch within a process", uid, s.watchesOf.Of(uid))
+		return nil, api.Errorf(api.TooManyWatchers, "the applications of uid %d have %d open member watches and cannot have more; share one watch within a process", uid, s.watchesOf.Of(uid))
 	}
 	w := &watcher{svc: s, uid: uid, ready: make(chan struct{}, 1)}
 	s.watchers[w] = struct{}{}
@@ -152,7 +148,7 @@ func (w *watcher) wake() {
 }
 
 // next returns all members at first, and later the changes up to the list l, or nil if there are none.
-func (w *watcher) next(l *memberlist.List) *starlingv1.WatchMembersResponse {
+func (w *watcher) next(l *memberList) *starlingv1.WatchMembersResponse {
 	u := &starlingv1.WatchMembersResponse{Revision: uint32(l.Roster.Revision)}
 	if w.seen == nil {
 		u.Members = l.Selected(&protocol.Selector{}, false)
@@ -176,7 +172,7 @@ func (w *watcher) wait(ctx context.Context) error {
 	w.svc.mu.Lock()
 	defer w.svc.mu.Unlock()
 	if w.svc.closed {
-		return errcode.ErrShuttingDown()
+		return api.ErrShuttingDown()
 	}
 	return nil
 }
@@ -202,11 +198,11 @@ func (s *Service) WatchMembers(ctx context.Context, send func(*starlingv1.WatchM
 
 // AwaitPeers waits until enough members are alive. If ctx ends first, it returns the cause.
 func (s *Service) AwaitPeers(ctx context.Context, r *starlingv1.AwaitPeersRequest) (*starlingv1.AwaitPeersResponse, error) {
-	timeout, err := fields.Duration("timeout", r.GetTimeout(), awaitTimeout, awaitTimeoutMax)
+	timeout, err := api.Duration("timeout", r.GetTimeout(), awaitTimeout, awaitTimeoutMax)
 	if err != nil {
 		return nil, err
 	}
-	stableFor, err := fields.Duration("stable_for", r.GetStableFor(), 0, awaitTimeoutMax)
+	stableFor, err := api.Duration("stable_for", r.GetStableFor(), 0, awaitTimeoutMax)
 	if err != nil {
 		return nil, err
 	}
@@ -243,7 +239,7 @@ func (s *Service) AwaitPeers(ctx context.Context, r *starlingv1.AwaitPeersReques
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		if errors.As(waitErr, new(*errcode.Error)) { // the service was closed
+		if errors.As(waitErr, new(*api.Error)) { // the service was closed
 			return nil, waitErr
 		}
 	}

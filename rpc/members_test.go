@@ -9,10 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/memberlist"
-	"github.com/starlingmesh/starling/rpc/selection"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -198,7 +196,7 @@ func TestSelectorsSelectMembers(t *testing.T) {
 	if sel := selected(&starlingv1.Selector{Sample: 2, ExcludeSelf: true}); len(sel.IDs) != 2 || slices.Contains(sel.IDs, nodeID(1)) {
 		t.Errorf("a sample became %+v", sel)
 	}
-	for node, want := range map[string]errcode.Reason{"x": errcode.NodeUnknown, "": errcode.BadRequest} {
+	for node, want := range map[string]api.Reason{"x": api.NodeUnknown, "": api.BadRequest} {
 		if got := s.refusal(a, multicall(999, &starlingv1.MulticallRequest{Method: "m", Targets: &starlingv1.Selector{Nodes: []string{node}}})); got != want {
 			t.Errorf("node %q: %v, want %v", node, got, want)
 		}
@@ -231,8 +229,8 @@ func TestACallByKeyGoesToAMemberThatServesTheMethod(t *testing.T) {
 	for _, r := range []*starlingv1.GetOwnerRequest{
 		{Key: &starlingv1.Key{Group: "none"}}, {Key: &starlingv1.Key{}, Method: "none"}, {Key: &starlingv1.Key{Group: "g"}, Method: "x"},
 	} {
-		var refused *errcode.Error
-		if _, err := s.GetOwner(t.Context(), r); !errors.As(err, &refused) || refused.Reason != errcode.NoOwner {
+		var refused *api.Error
+		if _, err := s.GetOwner(t.Context(), r); !errors.As(err, &refused) || refused.Reason != api.NoOwner {
 			t.Errorf("%v: %v", r, err)
 		}
 	}
@@ -251,8 +249,8 @@ func TestAMemberThatLeavesMovesOnlyItsOwnKeys(t *testing.T) {
 	count := map[string]int{}
 	for i := range 4000 {
 		key := &starlingv1.Key{Key: fmt.Sprint("key", i)}
-		old, _ := selection.Owner(before, key, "")
-		now, _ := selection.Owner(after, key, "")
+		old, _ := selectOwner(before, key, "")
+		now, _ := selectOwner(after, key, "")
 		if name := before.Members[old].GetName(); name != "d" && old != now {
 			t.Fatalf("%v moved from %s to %s", key, name, after.Members[now].GetName())
 		}
@@ -269,29 +267,29 @@ func TestARestartedNodeCountsOnceAsAlive(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		others   []*protocol.Member
-		want     memberlist.Census
+		want     census
 		majority bool
 	}{
-		{"alone", nil, memberlist.Census{Alive: 1}, true},
+		{"alone", nil, census{Alive: 1}, true},
 		{"three restarts after a crash", []*protocol.Member{
 			newTestMember(2, "b", down, replaced), newTestMember(3, "b", down, replaced), newTestMember(4, "b", down, replaced), newTestMember(5, "b"),
-		}, memberlist.Census{Alive: 2}, true},
-		{"a restart after a clean end", []*protocol.Member{newTestMember(2, "b", left, replaced), newTestMember(3, "b")}, memberlist.Census{Alive: 2}, true},
+		}, census{Alive: 2}, true},
+		{"a restart after a clean end", []*protocol.Member{newTestMember(2, "b", left, replaced), newTestMember(3, "b")}, census{Alive: 2}, true},
 		{"a restart under another name at the same address", []*protocol.Member{
 			newTestMember(2, "b-x1", down, at("10.0.0.2:7827")), newTestMember(3, "b-x2", left, at("10.0.0.2:7827")), newTestMember(4, "b-x3", at("10.0.0.2:7827")),
-		}, memberlist.Census{Alive: 2}, true},
-		{"the new process is suspect", []*protocol.Member{newTestMember(2, "b", down, replaced), newTestMember(3, "b", suspect)}, memberlist.Census{Alive: 1, Suspect: 1}, true},
-		{"the new process has crashed as well", []*protocol.Member{newTestMember(2, "b", down, replaced), newTestMember(3, "b", down)}, memberlist.Census{Alive: 1, Down: 1}, false},
+		}, census{Alive: 2}, true},
+		{"the new process is suspect", []*protocol.Member{newTestMember(2, "b", down, replaced), newTestMember(3, "b", suspect)}, census{Alive: 1, Suspect: 1}, true},
+		{"the new process has crashed as well", []*protocol.Member{newTestMember(2, "b", down, replaced), newTestMember(3, "b", down)}, census{Alive: 1, Down: 1}, false},
 		{"two nodes that are down had one address, which is free now", []*protocol.Member{
 			newTestMember(2, "b", down, at("10.0.0.2:7827")), newTestMember(3, "c", down, at("10.0.0.2:7827")),
-		}, memberlist.Census{Alive: 1, Down: 2}, false},
-		{"a node that never responded does not count for the majority", []*protocol.Member{newTestMember(2, "b", down, doubtful), newTestMember(3, "c", down, doubtful)}, memberlist.Census{Alive: 1}, true},
-		{"a node that left does not count for the majority", []*protocol.Member{newTestMember(2, "b", left), newTestMember(3, "c", left)}, memberlist.Census{Alive: 1, Left: 2}, true},
+		}, census{Alive: 1, Down: 2}, false},
+		{"a node that never responded does not count for the majority", []*protocol.Member{newTestMember(2, "b", down, doubtful), newTestMember(3, "c", down, doubtful)}, census{Alive: 1}, true},
+		{"a node that left does not count for the majority", []*protocol.Member{newTestMember(2, "b", left), newTestMember(3, "c", left)}, census{Alive: 1, Left: 2}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newTestService(t)
 			s.setMembers(append(slices.Clone(c.others), newTestMember(1, "a", at("10.0.0.1:7827")))...)
-			if got := memberlist.TakeCensus(s.roster); got != c.want || s.Status().GetMajority() != c.majority {
+			if got := takeCensus(s.roster); got != c.want || s.Status().GetMajority() != c.majority {
 				t.Errorf("got %+v, status %v; want %+v and majority %t", got, s.Status(), c.want, c.majority)
 			}
 		})
@@ -312,13 +310,13 @@ func TestANodeWithoutLinksSoonHasNoMajority(t *testing.T) {
 		want("with a link", true)
 		s.Handle(protocol.NeighborDown{Link: 1, Peer: b.ID})
 		want("the link has just ended", true)
-		time.Sleep(memberlist.ReconnectFor)
+		time.Sleep(ReconnectFor)
 		want("without a link", false)
 		s.Handle(protocol.NeighborUp{Link: 2, Peer: b})
 		want("with a new link", true)
 		s.Handle(protocol.NeighborDown{Link: 2, Peer: b.ID})
 		s.setMembers(newTestMember(1, "a"), newTestMember(2, "b", left), newTestMember(3, "c", left))
-		time.Sleep(memberlist.ReconnectFor)
+		time.Sleep(ReconnectFor)
 		want("the others have left", true)
 	})
 }

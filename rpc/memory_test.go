@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -37,13 +37,13 @@ func TestTheMemoryOfACallIsReleasedHoweverItEnds(t *testing.T) {
 			s.take(a)
 		},
 		"the application disconnects before the end": func(s *testService, a *App, ref uint64) {
-			a.Detach(errcode.Errorf(errcode.ShuttingDown, "gone"))
+			a.Detach(api.Errorf(api.ShuttingDown, "gone"))
 			s.addVerdict(ref, 1, protocol.Replied, protocol.ExecutedYes, large)
 			s.Handle(protocol.CallDone{Ref: ref})
 		},
 		"the application disconnects after the end": func(s *testService, a *App, ref uint64) {
 			s.Handle(protocol.CallDone{Ref: ref})
-			a.Detach(errcode.Errorf(errcode.ShuttingDown, "gone"))
+			a.Detach(api.Errorf(api.ShuttingDown, "gone"))
 		},
 		"the overlay refuses the call": func(s *testService, a *App, ref uint64) {
 			s.Handle(protocol.CallRefused{Ref: ref, Why: "because"})
@@ -73,7 +73,7 @@ func TestAListOfEntriesIsCountedUntilTheApplicationHasIt(t *testing.T) {
 	const size = budget / 10
 	for name, end := range map[string]func(*testService, *App){
 		"the application reads it":    func(s *testService, a *App) { s.take(a); s.take(a) },
-		"the application disconnects": func(_ *testService, a *App) { a.Detach(errcode.Errorf(errcode.ShuttingDown, "gone")) },
+		"the application disconnects": func(_ *testService, a *App) { a.Detach(api.Errorf(api.ShuttingDown, "gone")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -251,7 +251,7 @@ func TestApplicationsThatHangLeaveMemoryForOthers(t *testing.T) {
 					t.Errorf("another application received %v, want the message", frames)
 				}
 				for _, a := range append(apps, healthy) {
-					a.Detach(errcode.Errorf(errcode.ShuttingDown, "gone"))
+					a.Detach(api.Errorf(api.ShuttingDown, "gone"))
 				}
 				s.wantUsed("without applications", 0, 0)
 				if s.eventBytes != 0 {

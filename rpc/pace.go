@@ -11,6 +11,7 @@ import (
 func (s *Service) accepted(c *call) {
 	if early := time.Until(c.acceptAt); early > 0 {
 		time.AfterFunc(early, func() {
+			defer s.cfg.Panics.Recover()
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.accepted(c)

@@ -9,9 +9,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
 )
 
 // propertyQueue is how many bytes of requests can wait for one application: a few requests.
@@ -49,7 +49,7 @@ func checkApps(t *testing.T, rt *rapid.T) {
 		"cancel": c.cancelCall, "wait": c.wait, "disconnect": c.disconnect, "": c.check,
 	})
 	for _, a := range c.apps {
-		a.Detach(errcode.Errorf(errcode.ShuttingDown, "over"))
+		a.Detach(api.Errorf(api.ShuttingDown, "over"))
 	}
 	time.Sleep(time.Hour)
 	synctest.Wait()
@@ -157,7 +157,7 @@ func (c *appsModel) disconnect(*rapid.T) {
 		return
 	}
 	a := c.drawApp()
-	a.Detach(errcode.Errorf(errcode.ShuttingDown, "as drawn"))
+	a.Detach(api.Errorf(api.ShuttingDown, "as drawn"))
 	c.apps = slices.DeleteFunc(c.apps, func(b *App) bool { return b == a })
 	delete(c.open, a)
 	c.moved = c.casts // its casts move to other applications, behind those that they have

@@ -4,12 +4,10 @@ import (
 	"maps"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/fields"
-	"github.com/starlingmesh/starling/rpc/selection"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -35,7 +33,7 @@ type order struct {
 }
 
 // order checks a request and translates it.
-func (s *Service) order(f *starlingv1.StartCall) (*order, *errcode.Error) {
+func (s *Service) order(f *starlingv1.StartCall) (*order, *api.Error) {
 	switch r := f.GetWhat().(type) {
 	case *starlingv1.StartCall_Multicall:
 		return s.multicall(kindMulticall, r.Multicall)
@@ -57,11 +55,11 @@ func (s *Service) order(f *starlingv1.StartCall) (*order, *errcode.Error) {
 	case *starlingv1.StartCall_Abcast:
 		return s.abcast(r.Abcast)
 	default:
-		return nil, errcode.Errorf(errcode.BadFrame, "StartCall %d contains no request", f.GetId())
+		return nil, api.Errorf(api.BadFrame, "StartCall %d contains no request", f.GetId())
 	}
 }
 
-func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order, *errcode.Error) {
+func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order, *api.Error) {
 	o, err := s.newOrder(kind, r)
 	if err != nil {
 		return nil, err
@@ -73,12 +71,12 @@ func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order
 		o.all = true
 		o.set(applicationsKey, which)
 	default:
-		return nil, errcode.Errorf(errcode.BadRequest, "targets.applications is %.40q; it must be one or all", which)
+		return nil, api.Errorf(api.BadRequest, "targets.applications is %.40q; it must be one or all", which)
 	}
 	return o, s.targets(o, r.GetTargets())
 }
 
-func (s *Service) abcast(r *starlingv1.AbcastRequest) (*order, *errcode.Error) {
+func (s *Service) abcast(r *starlingv1.AbcastRequest) (*order, *api.Error) {
 	o, err := s.newOrder(kindAbcast, r)
 	if err != nil {
 		return nil, err
@@ -96,7 +94,7 @@ func (s *Service) abcast(r *starlingv1.AbcastRequest) (*order, *errcode.Error) {
 			o.call.Request.Mode = protocol.ModeDeliverHandler
 		}
 	default:
-		return nil, errcode.Errorf(errcode.BadRequest, "confirm is %.40q; it must be none, node or handler", r.GetConfirm())
+		return nil, api.Errorf(api.BadRequest, "confirm is %.40q; it must be none, node or handler", r.GetConfirm())
 	}
 	return o, s.targets(o, r.GetTargets())
 }
@@ -107,40 +105,40 @@ func (s *Service) newOrder(kind string, r interface {
 	GetPayload() *starlingv1.Payload
 	GetMetadata() map[string]string
 },
-) (*order, *errcode.Error) {
+) (*order, *api.Error) {
 	field, name := "method", r.GetMethod()
 	if t, ok := r.(interface{ GetTopic() string }); ok && t.GetTopic() != "" {
 		if name != "" {
-			return nil, errcode.Errorf(errcode.BadRequest, "method and topic are both set; an abcast needs exactly one of them")
+			return nil, api.Errorf(api.BadRequest, "method and topic are both set; an abcast needs exactly one of them")
 		}
 		field, name = "topic", t.GetTopic()
 	}
-	if wrong := fields.CheckName(name); wrong != "" {
-		return nil, errcode.Errorf(errcode.BadRequest, "%s %.40q %s", field, name, wrong)
+	if wrong := api.CheckName(name); wrong != "" {
+		return nil, api.Errorf(api.BadRequest, "%s %.40q %s", field, name, wrong)
 	}
-	data, contentType, err := fields.Content("payload", r.GetPayload())
+	data, contentType, err := api.Content("payload", r.GetPayload())
 	if err != nil {
 		return nil, err
 	}
 	if len(data) > s.cfg.MessageMax {
-		return nil, errcode.Errorf(errcode.PayloadTooLarge, "the payload has %d bytes; the maximum is %d (api.message_max)", len(data), s.cfg.MessageMax)
+		return nil, api.Errorf(api.PayloadTooLarge, "the payload has %d bytes; the maximum is %d (api.message_max)", len(data), s.cfg.MessageMax)
 	}
 	if len(contentType) > protocol.MaxName {
-		return nil, errcode.Errorf(errcode.BadRequest, "content_type has %d bytes; the maximum is %d", len(contentType), protocol.MaxName)
+		return nil, api.Errorf(api.BadRequest, "content_type has %d bytes; the maximum is %d", len(contentType), protocol.MaxName)
 	}
-	if err := fields.CheckPairs("metadata", r.GetMetadata(), MetadataMax); err != nil {
+	if err := api.CheckPairs("metadata", r.GetMetadata(), MetadataMax); err != nil {
 		return nil, err
 	}
 	for key := range r.GetMetadata() {
-		if fields.BuiltIn(key) {
-			return nil, errcode.Errorf(errcode.BadRequest, "metadata: %.40q is reserved; names that begin with %q belong to the sidecar", key, fields.BuiltInPrefix)
+		if api.BuiltIn(key) {
+			return nil, api.Errorf(api.BadRequest, "metadata: %.40q is reserved; names that begin with %q belong to the sidecar", key, api.BuiltInPrefix)
 		}
 	}
 	o := &order{kind: kind, timeout: DefaultTimeout, call: protocol.StartCall{Request: protocol.Request{
 		Mode: protocol.ModeCall, Method: name, ContentType: contentType, Payload: data, Meta: protocol.TagList(r.GetMetadata()),
 	}}}
 	if t, ok := r.(interface{ GetTimeout() string }); ok {
-		o.timeout, err = fields.Duration("timeout", t.GetTimeout(), DefaultTimeout, MaxTimeout)
+		o.timeout, err = api.Duration("timeout", t.GetTimeout(), DefaultTimeout, MaxTimeout)
 	}
 	return o, err
 }
@@ -149,7 +147,7 @@ func (s *Service) newOrder(kind string, r interface {
 // So the overlay and the format of its messages stay the same when the API gets such a field.
 const (
 	// applicationsKey has the value of Selector.applications.
-	applicationsKey = fields.BuiltInPrefix + "applications"
+	applicationsKey = api.BuiltInPrefix + "applications"
 )
 
 // set adds a field that travels in the metadata.
@@ -170,7 +168,7 @@ func attribute(r *protocol.Request, key string) string {
 // metadata returns the metadata for the application.
 func metadata(r *protocol.Request) map[string]string {
 	m := protocol.TagMap(r.Meta)
-	maps.DeleteFunc(m, func(key, _ string) bool { return fields.BuiltIn(key) })
+	maps.DeleteFunc(m, func(key, _ string) bool { return api.BuiltIn(key) })
 	return m
 }
 
@@ -202,9 +200,9 @@ func newEvent(r *protocol.Request, from protocol.PeerInfo) *starlingv1.Event {
 }
 
 // targets selects the nodes of a call.
-func (s *Service) targets(o *order, t *starlingv1.Selector) (err *errcode.Error) {
+func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	list := s.members()
-	if o.call.Select, err = selection.Of(list, t); err != nil {
+	if o.call.Select, err = selectionOf(list, t); err != nil {
 		return err
 	}
 	if t.GetSample() > 0 {
@@ -219,11 +217,11 @@ func (s *Service) target(o *order, r interface {
 	GetNode() string
 	GetKey() *starlingv1.Key
 },
-) *errcode.Error {
+) *api.Error {
 	list := s.members()
-	find := func() (int, *errcode.Error) { return selection.Member(list, r.GetNode()) }
+	find := func() (int, *api.Error) { return selectMember(list, r.GetNode()) }
 	if r.GetKey() != nil {
-		find = func() (int, *errcode.Error) { return selection.Owner(list, r.GetKey(), o.call.Request.Method) }
+		find = func() (int, *api.Error) { return selectOwner(list, r.GetKey(), o.call.Request.Method) }
 	}
 	i, err := find()
 	if err != nil {

@@ -5,9 +5,7 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/observe"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
-	"github.com/starlingmesh/starling/rpc/verdict"
 )
 
 // callVerdict handles the result of a node.
@@ -27,7 +25,7 @@ func (s *Service) callVerdict(v *protocol.CallVerdict) {
 	}
 	var joined []*starlingv1.NodeVerdict // of all applications on the node
 	if c.all && v.Verdict == protocol.Replied {
-		joined = verdict.Split(&v.Result)
+		joined = splitVerdict(&v.Result)
 	}
 	if len(joined) == 0 {
 		s.addVerdict(c, v, c.verdict(v))
@@ -77,7 +75,7 @@ func (s *Service) observeResult(c *call, v *protocol.CallVerdict, name, verdict,
 	if !c.observed {
 		return
 	}
-	step := c.step(observe.CallResult)
+	step := c.step(CallResult)
 	step.Node, step.Name, step.Elapsed = v.Node, name, v.Elapsed
 	step.Verdict, step.Executed, step.Reason = verdict, executed, reason
 	s.observe(step)
@@ -85,7 +83,7 @@ func (s *Service) observeResult(c *call, v *protocol.CallVerdict, name, verdict,
 
 // verdict translates the result of a node.
 func (c *call) verdict(v *protocol.CallVerdict) *starlingv1.NodeVerdict {
-	nv := verdict.New(v.Verdict, &v.Result)
+	nv := newVerdict(v.Verdict, &v.Result)
 	nv.Executed, nv.Stage = v.Executed.String(), v.Stage.String()
 	switch {
 	case v.Verdict != protocol.Replied:

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -54,7 +54,7 @@ func TestRulesForNodesNeedAProvedCaller(t *testing.T) {
 	if err := a.start(abcast(2, &starlingv1.AbcastRequest{Topic: "pay"})); err != nil {
 		t.Fatal(err)
 	}
-	if f := s.done(a).GetFailure(); f.GetReason() != string(errcode.BadRequest) || !strings.Contains(f.GetMessage(), "set confirm to node or handler") {
+	if f := s.done(a).GetFailure(); f.GetReason() != string(api.BadRequest) || !strings.Contains(f.GetMessage(), "set confirm to node or handler") {
 		t.Errorf("a broadcast that its receivers refuse: %v", f)
 	}
 }

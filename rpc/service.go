@@ -10,13 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/histogram"
 	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/entries"
-	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/memberlist"
-	"github.com/starlingmesh/starling/rpc/observe"
+	"github.com/starlingmesh/starling/rpc/buckets"
 )
 
 // Mesh is the part of the overlay that package rpc uses.
@@ -35,11 +33,11 @@ type Service struct {
 	cfg     Config
 	mesh    Mesh
 	started time.Time
-	links   atomic.Pointer[memberlist.Links]
-	lists   memberlist.Cache
+	links   atomic.Pointer[linkSet]
+	lists   memberCache
 	waiting sync.WaitGroup // calls of AwaitPeers in sessions
 	// Entries is the replicated state. It has its own lock.
-	Entries *entries.Service
+	Entries *buckets.Service
 
 	// mu guards the rest. Handle needs it on the event loop of the overlay, so nothing slow may run while it is held.
 	mu       sync.Mutex
@@ -70,7 +68,7 @@ type Service struct {
 	handlerTimes histogram.Table
 	detection    histogram.Histogram
 
-	step observe.Step // the argument of Config.Observer.Observe, reused because it would need memory for each step
+	step Step // the argument of Config.Observer.Observe, reused because it would need memory for each step
 
 	alone     time.Time // when the last link ended; zero: there are links, or there was none yet
 	changed   time.Time // last change of the member list
@@ -92,10 +90,10 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		methods: map[string][]*App{}, topics: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
 		counts: map[Counter]uint64{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{},
 	}
-	s.Entries = entries.New(mesh, entries.Config{
+	s.Entries = buckets.New(mesh, buckets.Config{
 		Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: func() bool { return s.Status().GetMajority() },
 	})
-	s.links.Store(&memberlist.Links{})
+	s.links.Store(&linkSet{})
 	return s, nil
 }
 
@@ -159,7 +157,7 @@ func (s *Service) neighborDown(out protocol.NeighborDown) {
 func (s *Service) Close() {
 	s.mu.Lock()
 	s.closed = true
-	err := errcode.ErrShuttingDown()
+	err := api.ErrShuttingDown()
 	for _, c := range s.calls {
 		s.finish(c, err)
 	}
@@ -194,7 +192,7 @@ func (s *Service) observed() bool { return s.cfg.Observer != nil && s.cfg.Observ
 
 // observe passes a step to the observer. It returns the metadata of the request, which the observer may have replaced. The caller holds
 // s.mu.
-func (s *Service) observe(step observe.Step) []protocol.Tag {
+func (s *Service) observe(step Step) []protocol.Tag {
 	s.step = step
 	s.cfg.Observer.Observe(&s.step)
 	return s.step.Meta
@@ -278,7 +276,7 @@ func (s *Service) Count(name, label string) {
 }
 
 // Refused counts an error of a request and returns it.
-func (s *Service) Refused(err *errcode.Error) *errcode.Error {
+func (s *Service) Refused(err *api.Error) *api.Error {
 	s.Count("refused", string(err.Reason))
 	return err
 }

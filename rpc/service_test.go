@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -197,12 +197,12 @@ func (s *testService) started() protocol.StartCall {
 }
 
 // refusal returns the error code of a call that must not start.
-func (s *testService) refusal(a *App, f *starlingv1.StartCall) errcode.Reason {
+func (s *testService) refusal(a *App, f *starlingv1.StartCall) api.Reason {
 	s.t.Helper()
 	if err := a.start(f); err != nil {
 		return err.Reason
 	}
-	return errcode.Reason(s.done(a).GetFailure().GetReason())
+	return api.Reason(s.done(a).GetFailure().GetReason())
 }
 
 // addVerdict passes the result of a node to the service.

@@ -10,7 +10,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/memberlist"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -56,11 +55,11 @@ func checkWatches(t *testing.T, rt *rapid.T) {
 	c.read()
 	for _, w := range c.watches {
 		for _, m := range c.processes {
-			if known := w.up[m.Entry.Name]; memberlist.IsAlive(m) && (known == nil || known.GetNodeId() != m.Entry.ID.String()) {
+			if known := w.up[m.Entry.Name]; isAlive(m) && (known == nil || known.GetNodeId() != m.Entry.ID.String()) {
 				rt.Fatalf("D11: %s is alive, and a watch that has read everything knows %v", m.Entry.Name, known)
 			}
 		}
-		if n := memberlist.CountAlive(c.Roster()); len(w.up) != n {
+		if n := countAlive(c.Roster()); len(w.up) != n {
 			rt.Fatalf("D11: %d members are alive, and a watch that has read everything knows %d", n, len(w.up))
 		}
 		w.cancel()
@@ -107,7 +106,7 @@ func (c *membersModel) startProcess(*rapid.T) {
 	}).Draw(c.rt, "id")
 	name := rapid.SampledFrom([]string{"x", "y", "z"}).Draw(c.rt, "name")
 	for i, m := range c.processes {
-		if old := *m; m.Entry.Name == name && memberlist.IsAlive(m) {
+		if old := *m; m.Entry.Name == name && isAlive(m) {
 			old.Status, old.Superseded = protocol.StatusDown, true
 			c.processes[i] = &old
 		}
@@ -120,7 +119,7 @@ func (c *membersModel) startProcess(*rapid.T) {
 
 func (c *membersModel) end(*rapid.T) {
 	status := rapid.SampledFrom([]protocol.Status{protocol.StatusDown, protocol.StatusLeft}).Draw(c.rt, "status")
-	c.update(c.drawProcess(memberlist.IsAlive), func(m *protocol.Member, _ *protocol.Entry) { m.Status = status })
+	c.update(c.drawProcess(isAlive), func(m *protocol.Member, _ *protocol.Entry) { m.Status = status })
 }
 
 // comeBack makes a process return in its next incarnation, possibly before its end was published.
@@ -140,13 +139,13 @@ func (c *membersModel) hasSuccessor(m *protocol.Member) bool {
 }
 
 func (c *membersModel) suspect(*rapid.T) {
-	c.update(c.drawProcess(memberlist.IsAlive), func(m *protocol.Member, _ *protocol.Entry) {
+	c.update(c.drawProcess(isAlive), func(m *protocol.Member, _ *protocol.Entry) {
 		m.Status = rapid.SampledFrom([]protocol.Status{protocol.StatusAlive, protocol.StatusSuspect}).Draw(c.rt, "status")
 	})
 }
 
 func (c *membersModel) change(*rapid.T) {
-	c.update(c.drawProcess(memberlist.IsAlive), func(_ *protocol.Member, e *protocol.Entry) { e.Version++ })
+	c.update(c.drawProcess(isAlive), func(_ *protocol.Member, e *protocol.Entry) { e.Version++ })
 }
 
 func (c *membersModel) forget(*rapid.T) {

@@ -2,16 +2,21 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/signal"
 	"runtime"
 	"syscall"
 	"time"
 
+	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/sock"
+
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/cmd/starling/logging"
+	"github.com/starlingmesh/starling/internal/node"
 )
 
 func newAgent() *cobra.Command {
@@ -35,18 +40,15 @@ The sidecar needs a configuration file. "starling config init" writes one.`,
 		hangups := catch(syscall.SIGHUP)
 		defer signal.Stop(hangups)
 		for end := time.Now().Add(*nameWait); ; {
-			n, err := prepare(c, *file)
+			n, log, err := prepare(c, *file)
 			if err != nil {
 				return err
 			}
-			life, stop := context.WithCancel(context.WithoutCancel(c.Context()))
-			go n.reloadOn(life, hangups, *file)
-			err = n.run(c.Context())
-			stop()
-			if !n.nameInUse.Load() || time.Now().After(end) {
+			err = runNode(c.Context(), n, hangups)
+			if !n.NameInUse() || time.Now().After(end) {
 				return err
 			}
-			n.log.Warn("waiting until the other node with this name stops", "err", err)
+			log.Warn("waiting until the other node with this name stops", "err", err)
 			select {
 			case <-c.Context().Done():
 				return nil
@@ -58,16 +60,42 @@ The sidecar needs a configuration file. "starling config init" writes one.`,
 }
 
 // prepare reads the configuration and creates the node, for the commands agent and run.
-func prepare(c *cobra.Command, file string) (*node, error) {
+func prepare(c *cobra.Command, file string) (*node.Node, node.Logger, error) {
 	cfg, err := loadConfig(file)
 	if err != nil {
-		return nil, err
+		return nil, node.Logger{}, err
 	}
 	useCores(cfg.Cores)
-	budget := useMemory()
-	log := logging.New(c.ErrOrStderr(), cfg.Log)
+	sock.TuneAll()
+	log := node.NewLogger(c.ErrOrStderr(), cfg.Log)
 	log.Info("starting the sidecar", "version", version())
-	return newNode(c.Context(), cfg, budget, log)
+	o := node.Options{Config: cfg, Log: log, Version: version(), Memory: useMemory()}
+	if file != "-" {
+		o.Load = func() (config.Config, error) { return loadConfig(file) }
+	}
+	if cfg.API.Socket == "" {
+		return nil, log, errors.New("the socket path is empty; set api.socket")
+	}
+	n, err := node.New(c.Context(), o)
+	return n, log, err
+}
+
+// runNode runs the node until ctx ends. It reloads the configuration for each signal in hangups.
+func runNode(ctx context.Context, n *node.Node, hangups <-chan os.Signal) error {
+	life, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the node has left
+	defer stop()
+	cli.ReapOrphans(life)
+	go func() {
+		for {
+			select {
+			case <-hangups:
+				n.Reload()
+			case <-life.Done():
+				return
+			}
+		}
+	}()
+	return n.Run(ctx)
 }
 
 // useCores limits the number of processor cores, unless n is 0 or GOMAXPROCS is set.

@@ -8,12 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/starlingmesh/starling/cmd/starling/commands"
-	"github.com/starlingmesh/starling/cmd/starling/entries"
+	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/cmd/starling/lead"
-	"github.com/starlingmesh/starling/internal/inject"
-	"github.com/starlingmesh/starling/internal/localcluster"
 )
 
 // newRoot returns the root command with all other commands. ran is set to true when a command begins, after its arguments were
@@ -52,11 +48,11 @@ An application can call a method on every node and gets exactly one result per n
 			root.AddCommand(c)
 		}
 	}
-	add(groupRun, newAgent(), localcluster.Demo(newKey), localcluster.Dev(newKey), newRun(), lead.Command(), commands.Handle())
-	root.AddCommand(localcluster.App())
-	add(groupLook, commands.Members(), commands.Status(), commands.Top(), commands.Page(), commands.Events(), commands.Check(version(), checkSources), commands.Ping(), commands.Await(), newDiscover())
-	add(groupAsk, commands.Call(), commands.Multicall(), commands.Cast(), commands.Abcast(), entries.Command())
-	add(groupSetUp, newConfig(), newKeygen(), inject.Command(), commands.Errors(), commands.Drain(), commands.Fault(), commands.Debug(version(), redactedConfig), newVersion())
+	add(groupRun, newAgent(), cli.Demo(newKey), cli.Dev(newKey), newRun(), cli.Lead(), cli.Handle())
+	root.AddCommand(cli.App())
+	add(groupLook, cli.Members(), cli.Status(), cli.Top(), cli.Page(), cli.Events(), cli.Check(version(), checkSources), cli.Ping(), cli.Await(), newDiscover())
+	add(groupAsk, cli.Call(), cli.Multicall(), cli.Cast(), cli.Abcast(), cli.State())
+	add(groupSetUp, newConfig(), newKeygen(), cli.Inject(), cli.Errors(), cli.Drain(), cli.Fault(), cli.Debug(version(), redactedConfig), newVersion())
 	addDeprecatedFlags(root)
 	root.SetHelpCommandGroupID(groupSetUp)
 	root.SetCompletionCommandGroupID(groupSetUp)

@@ -6,6 +6,8 @@ import (
 	"io"
 	"io/fs"
 
+	"github.com/starlingmesh/starling/internal/human"
+
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
@@ -48,7 +50,7 @@ func newConfigValidate() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(c.OutOrStdout(), "%s is valid: cluster %s, %s\n", file, cfg.Cluster, term.Count(len(cfg.Discovery.Sources), "discovery source", "discovery sources"))
+		fmt.Fprintf(c.OutOrStdout(), "%s is valid: cluster %s, %s\n", file, cfg.Cluster, human.Count(len(cfg.Discovery.Sources), "discovery source", "discovery sources"))
 		return nil
 	}
 	return c

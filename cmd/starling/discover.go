@@ -10,12 +10,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/human"
+
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/cmd/starling/logging"
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/node"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/strategies/kubernetes"
 )
@@ -42,13 +44,7 @@ configuration.`,
 			return err
 		}
 		printWarnings(c.ErrOrStderr(), cfg)
-		shared, err := sharedKeys(cfg)
-		if err != nil {
-			return err
-		}
-		self := describeSelf(cfg, shared, nil)
-		self.Log = logging.New(c.ErrOrStderr(), config.Log{Level: "warn", Format: "text"}).Logger
-		sources, err := newSources(blocks, self)
+		sources, err := node.QuerySources(cfg, blocks, node.NewLogger(c.ErrOrStderr(), config.Log{Level: "warn", Format: "text"}).Logger)
 		if err != nil {
 			return term.Exit{Code: term.Usage, Err: err}
 		}
@@ -136,7 +132,7 @@ func printFound(w io.Writer, source string, found discovery.Found, err error) {
 	if found.Kind == "" {
 		return
 	}
-	term.Fprintf(w, "%s: %s (%s list)\n", source, term.Count(len(found.Candidates), "address", "addresses"), found.Kind)
+	term.Fprintf(w, "%s: %s (%s list)\n", source, human.Count(len(found.Candidates), "address", "addresses"), found.Kind)
 	t := term.NewTable("address", "host", "ready", "labels")
 	for _, c := range found.Candidates {
 		labels := make([]string, 0, len(c.Labels))
@@ -160,13 +156,7 @@ func checkSources(ctx context.Context, file string) ([]*starlingv1.Finding, erro
 	if err != nil {
 		return nil, err
 	}
-	shared, err := sharedKeys(cfg)
-	if err != nil {
-		return nil, err
-	}
-	self := describeSelf(cfg, shared, nil)
-	self.Log = slog.New(slog.DiscardHandler)
-	sources, err := newSources(cfg.Discovery.Sources, self)
+	sources, err := node.QuerySources(cfg, cfg.Discovery.Sources, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +179,7 @@ func checkSource(ctx context.Context, s discovery.Source) *starlingv1.Finding {
 		f.Saw, f.Fix = err.Error(), "run `starling discover -c FILE "+s.Name+"` for details"
 		return f
 	}
-	f.Ok, f.Saw = true, fmt.Sprintf("%s, %d skipped", term.Count(len(found.Candidates), "address", "addresses"), len(found.Skipped))
+	f.Ok, f.Saw = true, fmt.Sprintf("%s, %d skipped", human.Count(len(found.Candidates), "address", "addresses"), len(found.Skipped))
 	return f
 }
 

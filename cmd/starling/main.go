@@ -1,5 +1,5 @@
-// Command starling is the sidecar, and the commands to configure, observe and debug it. This package creates the parts of the
-// sidecar and connects them. It makes no decision about the cluster.
+// Command starling is the sidecar, and the commands to configure, observe and debug it. This package has what belongs to the
+// process: signals, the limits of CPUs and memory, and the list of discovery strategies. Package node has the sidecar itself.
 package main
 
 import (
@@ -10,8 +10,13 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/strategies"
+
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 )
+
+func init() { config.Kinds = strategies.Kinds() }
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)

@@ -13,7 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/starlingmesh/starling/cmd/starling/child"
+	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
+	"github.com/starlingmesh/starling/internal/node"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -34,34 +35,33 @@ configuration. If the sidecar fails or is killed, COMMAND gets SIGTERM.`,
 	c.RunE = func(c *cobra.Command, args []string) error {
 		signals := catch(forwarded...)
 		defer signal.Stop(signals)
-		n, err := prepare(c, *file)
+		n, _, err := prepare(c, *file)
 		if err != nil {
 			return err
 		}
 		p := exec.Command(args[0], args[1:]...) //nolint:noctx // it is ended by signals
 		p.Stdin, p.Stdout, p.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
-		p.Env = append(os.Environ(), client.EnvSocket+"="+n.apps.Addr())
-		p.SysProcAttr = child.EndsWithUs()
-		return runTogether(c.Context(), n, p, signals, *file)
+		p.Env = append(os.Environ(), client.EnvSocket+"="+n.Socket())
+		p.SysProcAttr = cli.EndsWithUs()
+		return runTogether(c.Context(), n, p, signals)
 	}
 	return c
 }
 
 // runTogether runs the node and the command. The node ends last, because the command can use it until its own end.
-func runTogether(ctx context.Context, n *node, p *exec.Cmd, signals <-chan os.Signal, file string) error {
+func runTogether(ctx context.Context, n *node.Node, p *exec.Cmd, signals <-chan os.Signal) error {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	both, life := errgroup.WithContext(life)
-	both.Go(func() error { return n.run(life) })
+	hangups := catch(syscall.SIGHUP)
+	defer signal.Stop(hangups)
+	both.Go(func() error { return runNode(life, n, hangups) })
 	runtime.LockOSThread() // the kernel signals the command when the thread that started it ends
 	defer runtime.UnlockOSThread()
 	if err := p.Start(); err != nil {
 		end()
 		return errors.Join(fmt.Errorf("start %s: %w", p.Path, err), both.Wait())
 	}
-	hangups := catch(syscall.SIGHUP)
-	defer signal.Stop(hangups)
-	both.Go(func() error { n.reloadOn(life, hangups, file); return nil })
 	ended := make(chan struct{})
 	both.Go(func() error { forward(ctx, signals, p.Process, ended); return nil })
 	defer context.AfterFunc(life, func() { _ = p.Process.Signal(syscall.SIGTERM) })() // it may have ended
@@ -71,5 +71,5 @@ func runTogether(ctx context.Context, n *node, p *exec.Cmd, signals <-chan os.Si
 	if err := both.Wait(); err != nil {
 		return err
 	}
-	return child.ExitOf(failed)
+	return cli.ExitOf(failed)
 }

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
-	"runtime/debug"
+
+	"github.com/starlingmesh/starling/internal/node"
 
 	"github.com/spf13/cobra"
 
@@ -32,13 +34,4 @@ var release string
 
 // version returns the version of the release or, if the program was built with `go install`, of the module. A program that was built
 // without a version has the version "devel".
-func version() string {
-	if release != "" {
-		return release
-	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok || info.Main.Version == "" || info.Main.Version == "(devel)" {
-		return "devel"
-	}
-	return info.Main.Version
-}
+func version() string { return cmp.Or(release, node.Version()) }

@@ -14,9 +14,9 @@ import (
 	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/starlingmesh/starling/cmd/starling/top"
+	"github.com/starlingmesh/starling/internal/health"
 	"github.com/starlingmesh/starling/internal/page"
-	"github.com/starlingmesh/starling/rpc/observe"
+	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -53,7 +53,7 @@ func (c *crowd) Ask(context.Context) (*starlingv1.MulticallResponse, error) {
 
 // stats returns the statistics of a member. One of them has a problem.
 func stats(i int) []byte {
-	s := top.Stats{Uptime: 1000, Memory: 30 << 20}
+	s := health.Stats{Uptime: 1000, Memory: 30 << 20}
 	if i == 42 {
 		s.Problems = []string{"certificate: expires in 3 days, on 2027-01-01"}
 	}
@@ -90,18 +90,18 @@ func (c *crowd) Look(context.Context, *starlingv1.MulticallResponse) (*page.View
 
 // call adds a call to all members to the page.
 func (c *crowd) call(p *page.Page, ref uint64) {
-	s := observe.Step{Type: observe.CallRequested, Ref: ref, Kind: "multicall", Method: "cache.clear", Start: time.Now()}
+	s := rpc.Step{Type: rpc.CallRequested, Ref: ref, Kind: "multicall", Method: "cache.clear", Start: time.Now()}
 	p.Calls.Observe(&s)
-	s.Type, s.Targets = observe.CallStarted, c.size
+	s.Type, s.Targets = rpc.CallStarted, c.size
 	p.Calls.Observe(&s)
 	for i := range c.size {
-		r := observe.Step{Type: observe.CallResult, Ref: ref, Name: c.name(i), Verdict: "replied", Elapsed: time.Duration(1+i*7%31) * time.Millisecond}
+		r := rpc.Step{Type: rpc.CallResult, Ref: ref, Name: c.name(i), Verdict: "replied", Elapsed: time.Duration(1+i*7%31) * time.Millisecond}
 		if i%170 == 150 {
 			r.Verdict, r.Executed, r.Reason, r.Elapsed = "unreachable", "maybe", hostile, 31*time.Millisecond
 		}
 		p.Calls.Observe(&r)
 	}
-	s.Type = observe.CallEnded
+	s.Type = rpc.CallEnded
 	p.Calls.Observe(&s)
 }
 

@@ -42,13 +42,17 @@ func (ps Problems) Error() string {
 
 // Load reads and validates a file; "-" is standard input. If the file can be read but has mistakes, the error is a Problems that
 // lists all of them, and the configuration has the defaults in their places.
-func Load(file string) (Config, error) {
+func Load(file string) (Config, error) { return LoadOver(Default(), file, func(*Config) {}) }
+
+// LoadOver is like Load with other defaults. It calls override before it validates the result.
+func LoadOver(defaults Config, file string, override func(*Config)) (Config, error) {
 	var files Files
 	text, err := files.read(file)
 	if err != nil {
 		return Config{Files: files}, fmt.Errorf("read the configuration: %w", err)
 	}
-	c, problems := parse(file, text)
+	c, problems := parse(defaults, file, text)
+	override(&c)
 	c.Files = append(files, c.Files...)
 	if invalid, ok := errors.AsType[Problems](c.Validate(file)); ok {
 		for _, p := range invalid {
@@ -76,7 +80,7 @@ func related(known, other string) bool {
 // Parse applies a configuration file to the defaults. It rejects unknown keys, wrong types and values out of range.
 // Validate checks the rest: required keys, and keys that depend on each other.
 func Parse(file string, text []byte) (Config, error) {
-	c, problems := parse(file, text)
+	c, problems := parse(Default(), file, text)
 	if len(problems) > 0 {
 		return Config{}, problems
 	}
@@ -84,8 +88,7 @@ func Parse(file string, text []byte) (Config, error) {
 }
 
 // parse returns the configuration without the invalid values, and all mistakes.
-func parse(file string, text []byte) (Config, Problems) {
-	c := Default()
+func parse(c Config, file string, text []byte) (Config, Problems) {
 	root, err := parseYAML(text)
 	if err != nil {
 		return c, Problems{{File: file, What: strings.TrimPrefix(err.Error(), "yaml: ")}}

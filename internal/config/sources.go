@@ -1,36 +1,17 @@
 package config
 
 import (
+	"errors"
+	"fmt"
+	"path"
+	"reflect"
+
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/strategies/announce"
-	"github.com/starlingmesh/starling/strategies/dns"
-	"github.com/starlingmesh/starling/strategies/exec"
-	"github.com/starlingmesh/starling/strategies/file"
-	"github.com/starlingmesh/starling/strategies/gossip"
-	"github.com/starlingmesh/starling/strategies/http"
-	"github.com/starlingmesh/starling/strategies/kubernetes"
-	"github.com/starlingmesh/starling/strategies/static"
 )
 
-// Kinds lists the kinds of sources in the order of the documentation. Each kind has the name of its package, so it has only letters and
-// digits.
-var Kinds = []Kind{
-	{"static", "contacts", func() discovery.Options { c := static.Default(); return &c }},
-	{"dns", "names", func() discovery.Options { c := dns.Default(); return &c }},
-	{"file", "path", func() discovery.Options { c := file.Default(); return &c }},
-	{"http", "url", func() discovery.Options { c := http.Default(); return &c }},
-	{"exec", "command", func() discovery.Options { c := exec.Default(); return &c }},
-	{"kubernetes", "services", func() discovery.Options { c := kubernetes.Default(); return &c }},
-	{"gossip", "join", func() discovery.Options { c := gossip.Default(); return &c }},
-	{"announce", "", func() discovery.Options { c := announce.Default(); return &c }},
-}
-
-// Kind is one kind of source.
-type Kind struct {
-	Name     string
-	Main     string                   // key without which the source finds nothing; config.example.yaml shows it
-	Defaults func() discovery.Options // returns a pointer to the options of the kind, with their defaults
-}
+// Kinds are the kinds of sources that a configuration file can name. The binary sets it once, before it reads a file. It is empty in a
+// program that runs a node itself, so that this program does not link all strategies.
+var Kinds []discovery.Kind
 
 // Source is one entry of discovery.sources: the keys that all kinds have, and in Options those of its own kind.
 type Source struct {
@@ -48,18 +29,18 @@ type Source struct {
 }
 
 // newSource returns a source of kind k with the defaults.
-func newSource(k Kind) Source {
+func newSource(k discovery.Kind) Source {
 	return Source{Kind: k.Name, Removal: "two-signal", Options: k.Defaults()}
 }
 
 // kind returns the kind with the given name.
-func kind(name string) (Kind, bool) {
+func kind(name string) (discovery.Kind, bool) {
 	for _, k := range Kinds {
 		if k.Name == name {
 			return k, true
 		}
 	}
-	return Kind{}, false
+	return discovery.Kind{}, false
 }
 
 func kindNames() []string {
@@ -68,4 +49,42 @@ func kindNames() []string {
 		names = append(names, k.Name)
 	}
 	return names
+}
+
+// SourcesOf returns the sources for options that a program has set. It checks them like those of a file. The kind of a source is the name
+// of its package. Further sources of a kind are numbered.
+func SourcesOf(list []discovery.Options) ([]Source, error) {
+	var sources []Source
+	count := map[string]int{}
+	for i, o := range list {
+		v := reflect.Indirect(reflect.ValueOf(o))
+		if !v.IsValid() {
+			return nil, fmt.Errorf("source %d is nil", i)
+		}
+		s := newSource(discovery.Kind{Name: path.Base(v.Type().PkgPath()), Defaults: func() discovery.Options { return o }})
+		if count[s.Kind]++; count[s.Kind] > 1 {
+			s.Name = fmt.Sprintf("%s-%d", s.Kind, count[s.Kind])
+		}
+		if err := errors.Join(checkTags(v), o.Validate()); err != nil {
+			return nil, fmt.Errorf("source %s: %w", s.Label(), err)
+		}
+		sources = append(sources, s)
+	}
+	return sources, nil
+}
+
+// checkTags returns an error for the first field of a struct whose value its tags do not allow.
+func checkTags(v reflect.Value) error {
+	if v.Kind() != reflect.Struct {
+		return nil
+	}
+	for f, value := range v.Fields() {
+		if !f.IsExported() || !isScalar(f.Type) {
+			continue
+		}
+		if why := violation(value, f.Tag); why != "" {
+			return fmt.Errorf("%s %s; begin with the defaults of the strategy, which its function Default returns", f.Name, why)
+		}
+	}
+	return nil
 }

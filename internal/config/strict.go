@@ -107,6 +107,11 @@ var emptySource = node{Kind: mapping, Tag: "!!map"}
 func (s *strict) checkSource(n *node, key string) {
 	fields := fieldsOf(reflect.TypeFor[Source]())
 	names := kindNames()
+	if len(names) == 0 {
+		s.report(n, key, "a node that runs inside a program takes no sources from the file; set Config.Sources in the program")
+		*n = emptySource
+		return
+	}
 	given := child(n, "kind")
 	if given == nil {
 		s.report(n, key, "kind is missing; it must be one of %s", strings.Join(names, ", "))

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/fields"
 )
 
 // socketMax is the maximum length of the path of a unix socket: the size of sun_path without the final zero (unix(7)).
@@ -156,7 +156,7 @@ func (v *validation) entry(c *Config) {
 // stateGroups checks the state groups. The node publishes each one as a tag.
 func (v *validation) stateGroups(c *Config) {
 	for i, name := range c.State.Groups {
-		if why := fields.CheckStateGroup(name); why != "" {
+		if why := api.CheckStateGroup(name); why != "" {
 			v.add(fmt.Sprintf("state.groups[%d]", i), "%.70q %s", name, why)
 		} else if slices.Index(c.State.Groups, name) < i {
 			v.add(fmt.Sprintf("state.groups[%d]", i), "%q is listed twice", name)

@@ -1,6 +1,6 @@
 // Package health defines when a node has joined its cluster and when it is ready, and lists what an operator should correct.
-// `starling check`, `starling status`, /readyz, the metrics and the log show its results. The package reads no clock and opens
-// no connection: the caller provides all facts.
+// `starling check`, `starling status`, /readyz, the metrics and the log show its results. A [Doctor] collects the facts from
+// the parts of a node; the rules read no clock. A [View] computes the rates of `starling top` and the web UI from the statistics of all nodes.
 //
 // These are the rules. In each column, the first entry that applies counts:
 //

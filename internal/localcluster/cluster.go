@@ -18,6 +18,15 @@ import (
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
+// AppCommand is the name of the command that runs the example application of a sidecar.
+const AppCommand = "demo-app"
+
+// Methods of the example application.
+const (
+	EchoMethod  = "demo.echo"  // returns its payload and the name of the node
+	SleepMethod = "demo.sleep" // sleeps for the duration in the payload, e.g. 300ms
+)
+
 // A Cluster has the nodes and their directory. Its methods must be called from one goroutine.
 type Cluster struct {
 	Options

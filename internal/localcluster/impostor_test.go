@@ -9,8 +9,8 @@ import (
 
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
-	"github.com/starlingmesh/starling/overlay/hostile"
 	"github.com/starlingmesh/starling/overlay/keys"
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -37,8 +37,8 @@ func TestACertificateProtectsTheNameOfARunningNode(t *testing.T) {
 	}})
 	wantUndisturbed(t, w, 3)
 	source := authority.issue(t, dir, "mallory").source(t)
-	listen := func(name string) (hostile.Identity, *counted) {
-		who, err := hostile.NewIdentity(cluster, keys.New(), name)
+	listen := func(name string) (overlaytest.Identity, *counted) {
+		who, err := overlaytest.NewIdentity(cluster, keys.New(), name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,12 +49,12 @@ func TestACertificateProtectsTheNameOfARunningNode(t *testing.T) {
 		t.Cleanup(func() { _ = l.Close() })
 		who.Keys, who.Addrs = source, []string{l.Addr().String()}
 		c := &counted{Listener: l}
-		go hostile.Listen(c, who, func(protocol.Message) []protocol.Message { return nil })
+		go overlaytest.Listen(c, who, func(protocol.Message) []protocol.Message { return nil })
 		return who, c
 	}
 	mallory, _ := listen("mallory")
 	impostor, connections := listen("node-2")
-	p, err := hostile.Dial(w.Node(1).Address(), mallory, protocol.LinkOverlay)
+	p, err := overlaytest.Dial(w.Node(1).Address(), mallory, protocol.LinkOverlay)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -96,6 +96,9 @@ func (b *Node) Stop() { b.sidecar.signal(syscall.SIGTERM); <-b.sidecar.gone.Done
 // KillApp ends the example application with SIGKILL.
 func (b *Node) KillApp() { b.app.signal(syscall.SIGKILL); <-b.app.gone.Done() }
 
+// Running reports whether the process of the sidecar exists.
+func (b *Node) Running() bool { return b.sidecar.gone.Err() == nil }
+
 // PID returns the process ID of the sidecar.
 func (b *Node) PID() int { return b.sidecar.pid }
 

@@ -23,8 +23,8 @@ import (
 
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
-	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/keys"
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
@@ -118,10 +118,10 @@ func TestAnotherNodesNameIsRefused(t *testing.T) {
 
 	pretender := authority.issue(t, dir, "node-9")
 	c := secure(t, members[0], pretender.source(t))
-	if err := link.WriteFrame(c, hello(t, c, "node-2")); err != nil {
+	if err := overlaytest.WriteFrame(c, hello(t, c, "node-2")); err != nil {
 		t.Fatal(err)
 	}
-	frame, err := link.NewFrames(c).Next()
+	frame, err := overlaytest.ReadFrame(c)
 	if err == nil {
 		_, err = wire.ParseHello(frame)
 	}
@@ -176,14 +176,14 @@ func TestNonsenseIsRefusedAndCounted(t *testing.T) {
 		{"a member's truncated hello", `starling_overlay_refused_total{reason="invalid_hello"}`, func(t *testing.T) net.Conn {
 			c := secure(t, target, ours)
 			full := hello(t, c, "stranger")
-			if err := link.WriteFrame(c, full[:len(full)/2]); err != nil {
+			if err := overlaytest.WriteFrame(c, full[:len(full)/2]); err != nil {
 				t.Fatal(err)
 			}
 			return c
 		}},
 		{"a member's truncated frame", `starling_overlay_unread_total{reason="truncated"}`, func(t *testing.T) net.Conn {
 			c := member(t, target, ours)
-			if err := link.WriteFrame(c, truncated[:len(truncated)-1]); err != nil {
+			if err := overlaytest.WriteFrame(c, truncated[:len(truncated)-1]); err != nil {
 				t.Fatal(err)
 			}
 			return c
@@ -283,10 +283,10 @@ func hello(t *testing.T, c *tls.Conn, name string) []byte {
 func member(t *testing.T, b *localcluster.Node, source keys.Source) *tls.Conn {
 	t.Helper()
 	c := secure(t, b, source)
-	if err := link.WriteFrame(c, hello(t, c, "stranger")); err != nil {
+	if err := overlaytest.WriteFrame(c, hello(t, c, "stranger")); err != nil {
 		t.Fatal(err)
 	}
-	frame, err := link.NewFrames(c).Next()
+	frame, err := overlaytest.ReadFrame(c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,10 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/commands"
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
 
 // Both sides of a partition write. Afterwards all nodes show the same entries, and report which keys both sides have changed. The entries
@@ -50,7 +51,7 @@ func TestSharedEntriesOutliveTheirWritersAndShowConflicts(t *testing.T) {
 			if b == alone {
 				want = len(others)
 			}
-			if st, err := commands.Connect(b.Socket()).GetStatus(t.Context(), &starlingv1.GetStatusRequest{}); err != nil || int(st.GetDown()) != want {
+			if st, err := starlingv1connect.NewMembershipServiceClient(client.HTTPClient(b.Socket()), client.URL).GetStatus(t.Context(), &starlingv1.GetStatusRequest{}); err != nil || int(st.GetDown()) != want {
 				return fmt.Errorf("for %s, %d nodes are down (%w)", b.Name, st.GetDown(), err)
 			}
 		}
@@ -90,7 +91,7 @@ func wantConflict(t *testing.T, w *clustertest.Cluster, alone *localcluster.Node
 			if b == alone {
 				other = "node-2 node-3"
 			}
-			r, err := commands.Connect(b.Socket()).ListConflicts(t.Context(), &starlingv1.ListConflictsRequest{})
+			r, err := starlingv1connect.NewStateServiceClient(client.HTTPClient(b.Socket()), client.URL).ListConflicts(t.Context(), &starlingv1.ListConflictsRequest{})
 			if err != nil {
 				return err
 			}

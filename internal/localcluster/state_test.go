@@ -15,10 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/commands"
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
 
 // lines collects the output of several processes.
@@ -55,7 +56,7 @@ func TestEntriesAndRolesOfAKilledSidecarEnd(t *testing.T) {
 		t.Helper()
 		w.Await(fmt.Sprintf("%d nodes have entries in %s", len(nodes), bucket), 2*time.Second, func() error {
 			for _, b := range nodes {
-				r, err := commands.Connect(b.Socket()).ListEntries(t.Context(), &starlingv1.ListEntriesRequest{Bucket: bucket})
+				r, err := starlingv1connect.NewStateServiceClient(client.HTTPClient(b.Socket()), client.URL).ListEntries(t.Context(), &starlingv1.ListEntriesRequest{Bucket: bucket})
 				if err != nil {
 					return err
 				}

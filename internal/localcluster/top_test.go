@@ -18,7 +18,7 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/term"
 
-	"github.com/starlingmesh/starling/cmd/starling/top"
+	"github.com/starlingmesh/starling/internal/health"
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -39,11 +39,11 @@ func TestTopShowsTheLoadOfEachNode(t *testing.T) {
 	})
 	w.Await("top shows the calls, and the paused node first", 5*time.Second, func() error {
 		said, code := w.Run("top", "-o", "json", "--socket", w.Node(1).Socket(), "--interval", "100ms")
-		var got struct{ Data top.Sample }
+		var got struct{ Data health.Sample }
 		if err := json.Unmarshal([]byte(said), &got); err != nil || code != 0 {
 			return fmt.Errorf("exit code %d, %w: %s", code, err, said)
 		}
-		nodes := map[string]top.Node{}
+		nodes := map[string]health.NodeSample{}
 		for _, n := range got.Data.Nodes {
 			nodes[n.Name] = n
 		}

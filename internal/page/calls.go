@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/starlingmesh/starling/rpc/observe"
+	"github.com/starlingmesh/starling/rpc"
 )
 
 const (
@@ -83,13 +83,13 @@ func (r *Recorder) stop() {
 func (r *Recorder) Active() bool { return r.on.Load() }
 
 // Observe records a step of a call.
-func (r *Recorder) Observe(s *observe.Step) {
+func (r *Recorder) Observe(s *rpc.Step) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.on.Load() {
 		return
 	}
-	if s.Type == observe.CallRequested {
+	if s.Type == rpc.CallRequested {
 		if !strings.HasPrefix(s.Method, "starling.") { // the page itself pings all members
 			c := &call{Method: strings.Clone(s.Method), Kind: s.Kind, Start: s.Start.UnixMilli(), key: "call/" + strconv.FormatUint(s.Ref, 10)}
 			r.running[s.Ref] = c
@@ -102,9 +102,9 @@ func (r *Recorder) Observe(s *observe.Step) {
 		return
 	}
 	switch s.Type {
-	case observe.CallStarted:
-		c.ID, c.Trace, c.Targets = strings.Clone(s.CallID()), strings.Clone(observe.TraceID(s.Meta)), s.Targets
-	case observe.CallResult:
+	case rpc.CallStarted:
+		c.ID, c.Trace, c.Targets = strings.Clone(s.CallID()), strings.Clone(rpc.TraceID(s.Meta)), s.Targets
+	case rpc.CallResult:
 		one := result{Name: s.Name, Millis: millis(s.Elapsed), Reason: s.Reason}
 		if one.Name == "" {
 			one.Name = s.Node.Short()
@@ -115,7 +115,7 @@ func (r *Recorder) Observe(s *observe.Step) {
 		}
 		c.Results = append(c.Results, one)
 		r.grow(c, resultSize+len(s.Reason))
-	case observe.CallEnded:
+	case rpc.CallEnded:
 		c.end, c.Error = time.Now(), s.Reason
 		c.Millis, c.failed = millis(c.end.Sub(s.Start)), c.failed || s.Reason != ""
 		delete(r.running, s.Ref)

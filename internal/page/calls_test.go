@@ -7,18 +7,18 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/rpc/observe"
+	"github.com/starlingmesh/starling/rpc"
 )
 
 // record records a call with one result for each verdict.
 func record(r *Recorder, ref uint64, method string, verdicts ...string) {
 	start := time.Now()
-	r.Observe(&observe.Step{Type: observe.CallRequested, Ref: ref, Method: method, Start: start})
-	r.Observe(&observe.Step{Type: observe.CallStarted, Ref: ref, Method: method, Start: start, Targets: len(verdicts)})
+	r.Observe(&rpc.Step{Type: rpc.CallRequested, Ref: ref, Method: method, Start: start})
+	r.Observe(&rpc.Step{Type: rpc.CallStarted, Ref: ref, Method: method, Start: start, Targets: len(verdicts)})
 	for _, v := range verdicts {
-		r.Observe(&observe.Step{Type: observe.CallResult, Ref: ref, Name: "node", Verdict: v, Start: start})
+		r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: ref, Name: "node", Verdict: v, Start: start})
 	}
-	r.Observe(&observe.Step{Type: observe.CallEnded, Ref: ref, Start: start})
+	r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: ref, Start: start})
 }
 
 // shown returns the methods of the recorded calls.

@@ -23,7 +23,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/top"
+	"github.com/starlingmesh/starling/internal/health"
 	"github.com/starlingmesh/starling/internal/sock"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -88,8 +88,8 @@ type opening struct {
 	viewers int
 	last    time.Time // when the number of viewers changed
 	replies *starlingv1.MulticallResponse
-	view    top.View
-	nodes   map[string]*top.Node // from the replies, by ID
+	view    health.View
+	nodes   map[string]*health.NodeSample // from the replies, by ID
 	state   state
 	stateAt time.Time
 }

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/cmd/starling/top"
-	"github.com/starlingmesh/starling/rpc/errcode"
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -52,7 +52,7 @@ type summary struct {
 }
 
 // describe returns what a browser needs to know, without calls.
-func describe(v *View, nodes map[string]*top.Node) (state, error) {
+func describe(v *View, nodes map[string]*health.NodeSample) (state, error) {
 	s := state{}
 	facts := map[string]any{
 		"node": summary{v.Cluster, v.Status.GetSelf().GetName(), v.Status.GetVersion(), v.Status.GetAlive(), v.Status.GetSuspect()},
@@ -88,7 +88,7 @@ func describe(v *View, nodes map[string]*top.Node) (state, error) {
 // explanations returns for each verdict what it means and what to do.
 func explanations() map[string][2]string {
 	all := map[string][2]string{}
-	for _, v := range errcode.ExplainedVerdicts() {
+	for _, v := range api.ExplainedVerdicts() {
 		all[v.Verdict] = [2]string{v.Means, v.Do}
 	}
 	return all
@@ -137,12 +137,12 @@ func downFindings(members []*starlingv1.MemberEvidence, now time.Time) []*starli
 }
 
 // statistics returns what the members have replied, by node ID.
-func statistics(view *top.View, members []*starlingv1.MemberEvidence, replies *starlingv1.MulticallResponse) map[string]*top.Node {
+func statistics(view *health.View, members []*starlingv1.MemberEvidence, replies *starlingv1.MulticallResponse) map[string]*health.NodeSample {
 	list := make([]*starlingv1.Member, 0, len(members))
 	for _, m := range members {
 		list = append(list, m.GetMember())
 	}
-	sample, nodes := view.Add(list, replies.GetVerdicts()), map[string]*top.Node{}
+	sample, nodes := view.Add(list, replies.GetVerdicts()), map[string]*health.NodeSample{}
 	for i := range sample.Nodes {
 		n := &sample.Nodes[i]
 		n.RoundTrip = round(n.RoundTrip)
@@ -152,7 +152,7 @@ func statistics(view *top.View, members []*starlingv1.MemberEvidence, replies *s
 }
 
 // nodeFindings returns a finding for each problem that other nodes have replied. This node has findings of its own.
-func nodeFindings(nodes map[string]*top.Node, self string) []*starlingv1.Finding {
+func nodeFindings(nodes map[string]*health.NodeSample, self string) []*starlingv1.Finding {
 	names := map[string][]string{} // by problem
 	for _, n := range nodes {
 		for _, p := range n.Problems {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/rpc/fields"
+	"github.com/starlingmesh/starling/internal/api"
 )
 
 // Problem is a mistake in a rule.
@@ -81,10 +81,10 @@ func checkPattern(name string) string {
 		return "required; set the name of a method or topic, or the beginning of names and a *"
 	case strings.Contains(rest, "*"):
 		return fmt.Sprintf("%q can have a * only at the end", name)
-	case fields.BuiltIn(rest):
-		return fmt.Sprintf("%q: names that begin with %s belong to the sidecar, and all users and nodes can call them", name, fields.BuiltInPrefix)
-	case rest != "" && fields.CheckName(rest) != "":
-		return fmt.Sprintf("%q %s", name, fields.CheckName(rest))
+	case api.BuiltIn(rest):
+		return fmt.Sprintf("%q: names that begin with %s belong to the sidecar, and all users and nodes can call them", name, api.BuiltInPrefix)
+	case rest != "" && api.CheckName(rest) != "":
+		return fmt.Sprintf("%q %s", name, api.CheckName(rest))
 	default:
 		return ""
 	}

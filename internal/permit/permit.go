@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/rpc/fields"
+	"github.com/starlingmesh/starling/internal/api"
 )
 
 // Rule restricts some methods, topics, buckets and roles. Each list is optional. For each list, the first rule counts that has it and whose name matches.
@@ -134,7 +134,7 @@ func (p *Policy) ofNodes(uid uint32, action, name string) *Denied {
 
 // find returns the index of the first rule that has a list and matches a name, or -1.
 func (p *Policy) find(name string, has func(Rule) bool) int {
-	if p == nil || fields.BuiltIn(name) {
+	if p == nil || api.BuiltIn(name) {
 		return -1
 	}
 	return slices.IndexFunc(p.rules, func(r Rule) bool { return has(r) && matches(r.Name, name) })

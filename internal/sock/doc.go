@@ -4,6 +4,6 @@
 // (runtime.sysmon), which then runs for a while. Reads and writes of sockets never block in Go, so this package does not announce
 // them to the runtime. An idle sidecar in a cluster of 16 needs 10 to 25 % less CPU time because of this, and a multicall 10 to 20 %.
 //
-// The Go runtime also wakes up whenever the peer has read from a unix socket. This package ends that for busy sockets, see
-// wakeups_linux.go.
+// The Go runtime also wakes up whenever the peer has read from a unix socket. On request, this package ends that for busy sockets,
+// see NewTuned.
 package sock

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -21,7 +22,7 @@ type Conn struct {
 
 	writeBy time.Time // the deadline for writes; it is set only when a write has to wait
 
-	unix   bool
+	tuned  bool          // see NewTuned
 	writes int           // since the start, or since a write had to wait
 	room   *registration // see wakeups_linux.go; nil until the socket is busy
 }
@@ -38,7 +39,18 @@ type transfer struct {
 
 // New returns a faster connection for a TCP or unix socket. It returns other connections unchanged. Only the writer can
 // set the deadline for writes.
-func New(c net.Conn) net.Conn {
+func New(c net.Conn) net.Conn { return newConn(c, tuneAll.Load()) }
+
+// NewTuned is like New, and also ends the needless wake-ups of a busy unix socket. For this, it changes how the Go runtime has registered
+// the socket.
+func NewTuned(c net.Conn) net.Conn { return newConn(c, true) }
+
+// TuneAll makes New work like NewTuned. Only a main function may call it.
+func TuneAll() { tuneAll.Store(true) }
+
+var tuneAll atomic.Bool
+
+func newConn(c net.Conn, tune bool) net.Conn {
 	sys, ok := c.(syscall.Conn)
 	if !ok {
 		return c
@@ -48,7 +60,7 @@ func New(c net.Conn) net.Conn {
 		return c
 	}
 	_, unix := c.(*net.UnixConn)
-	s := &Conn{Conn: c, raw: raw, unix: unix}
+	s := &Conn{Conn: c, raw: raw, tuned: unix && tune}
 	s.in.step, s.out.step = s.readSome, s.writeSome
 	return s
 }
@@ -103,7 +115,7 @@ func (c *Conn) Write(p []byte) (int, error) {
 // writeSome writes as much as the kernel takes. It returns false if more must be written later.
 func (c *Conn) writeSome(fd uintptr) bool {
 	t := &c.out
-	if c.unix && !t.waits {
+	if c.tuned && !t.waits {
 		c.countWrite(fd)
 	}
 	for len(t.rest) > 0 {

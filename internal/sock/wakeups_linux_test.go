@@ -25,7 +25,7 @@ func TestABusyUnixSocketDoesNotWakeItsWriter(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer peer.Close()
-	c, ok := New(dialed).(*Conn)
+	c, ok := NewTuned(dialed).(*Conn)
 	if !ok {
 		t.Fatal("not a *Conn")
 	}

@@ -31,7 +31,7 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/observe"
+	"github.com/starlingmesh/starling/rpc"
 )
 
 // stateKey is the key in tracestate. Its value is the ID of the span of a call.
@@ -50,16 +50,16 @@ func (t *Tracer) Active() bool { return t != nil }
 
 // Observe creates the spans for the steps of calls. The methods of the sidecar itself have no spans, because
 // `starling top` and the page call them every second.
-func (t *Tracer) Observe(s *observe.Step) {
+func (t *Tracer) Observe(s *rpc.Step) {
 	if t == nil || strings.HasPrefix(s.Method, "starling.") {
 		return
 	}
 	switch s.Type {
-	case observe.CallRequested:
+	case rpc.CallRequested:
 		t.callRequested(s)
-	case observe.RequestReceived:
+	case rpc.RequestReceived:
 		t.requestReceived(s)
-	case observe.RequestEnded:
+	case rpc.RequestEnded:
 		if span := t.requests[s.ID]; span != nil {
 			delete(t.requests, s.ID)
 			setResult(span, s)
@@ -72,7 +72,7 @@ func (t *Tracer) Observe(s *observe.Step) {
 	}
 }
 
-func (t *Tracer) callRequested(s *observe.Step) {
+func (t *Tracer) callRequested(s *rpc.Step) {
 	kind := trace.SpanKindInternal
 	if s.Kind == "abcast" {
 		kind = trace.SpanKindProducer
@@ -84,13 +84,13 @@ func (t *Tracer) callRequested(s *observe.Step) {
 	}
 }
 
-func (t *Tracer) callContinues(c *call, s *observe.Step) {
+func (t *Tracer) callContinues(c *call, s *rpc.Step) {
 	switch s.Type {
-	case observe.CallStarted:
+	case rpc.CallStarted:
 		c.span.SetAttributes(attribute.Int("starling.targets", s.Targets))
-	case observe.CallResult:
+	case rpc.CallResult:
 		t.result(c, s)
-	case observe.CallEnded:
+	case rpc.CallEnded:
 		delete(t.calls, s.Ref)
 		if s.Reason != "" {
 			c.span.SetStatus(codes.Error, s.Reason)
@@ -100,7 +100,7 @@ func (t *Tracer) callContinues(c *call, s *observe.Step) {
 	}
 }
 
-func (t *Tracer) requestReceived(s *observe.Step) {
+func (t *Tracer) requestReceived(s *rpc.Step) {
 	parent := remote(s.Meta)
 	if parent.TraceState().Get(stateKey) == parent.SpanID().String() {
 		parent = parent.WithSpanID(between(parent.SpanID(), t.self))
@@ -120,14 +120,14 @@ func remote(meta []protocol.Tag) trace.SpanContext {
 // start starts the span of a call or of a received request, and replaces the trace context in the metadata. It returns nil if the trace
 // is not sampled. Then the trace context of the application is passed on unchanged. If there is none, the handlers still learn that the
 // trace is not sampled.
-func (t *Tracer) start(s *observe.Step, parent trace.SpanContext, name string, options ...trace.SpanStartOption) trace.Span {
+func (t *Tracer) start(s *rpc.Step, parent trace.SpanContext, name string, options ...trace.SpanStartOption) trace.Span {
 	options = append(options, trace.WithAttributes(system, attribute.String("rpc.method", s.Method)))
 	_, span := t.tracer.Start(trace.ContextWithRemoteSpanContext(context.Background(), parent), name, options...)
 	c := span.SpanContext()
 	if !c.IsSampled() && parent.IsValid() {
 		return nil
 	}
-	if c.IsSampled() && s.Type == observe.CallRequested {
+	if c.IsSampled() && s.Type == rpc.CallRequested {
 		if state, err := c.TraceState().Insert(stateKey, c.SpanID().String()); err == nil {
 			c = c.WithTraceState(state)
 		}
@@ -154,7 +154,7 @@ func replace(meta []protocol.Tag, c trace.SpanContext) []protocol.Tag {
 }
 
 // result adds the span of a target to its call.
-func (t *Tracer) result(c *call, s *observe.Step) {
+func (t *Tracer) result(c *call, s *rpc.Step) {
 	ctx := trace.ContextWithSpan(context.Background(), c.span)
 	if c.answered != s.Node { // otherwise it is the result of another application on the same node
 		ctx = context.WithValue(ctx, wantedID{}, between(c.span.SpanContext().SpanID(), s.Node))
@@ -167,10 +167,10 @@ func (t *Tracer) result(c *call, s *observe.Step) {
 	span.End(trace.WithTimestamp(s.Start.Add(s.Elapsed)))
 }
 
-func callID(s *observe.Step) attribute.KeyValue { return attribute.String("starling.call", s.CallID()) }
+func callID(s *rpc.Step) attribute.KeyValue { return attribute.String("starling.call", s.CallID()) }
 
 // setResult describes the result of a target. "abandoned" is no error: the caller has enough replies, or has canceled the call.
-func setResult(span trace.Span, s *observe.Step) {
+func setResult(span trace.Span, s *rpc.Step) {
 	span.SetAttributes(attribute.String("starling.verdict", s.Verdict), attribute.String("starling.executed", s.Executed))
 	if !slices.Contains([]string{"replied", "delivered", "abandoned"}, s.Verdict) {
 		span.SetAttributes(attribute.String("error.type", s.Verdict))

@@ -14,10 +14,9 @@ import (
 
 	"github.com/starlingmesh/starling/internal/tracing"
 	"github.com/starlingmesh/starling/internal/tracing/tracingtest"
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/observe"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -29,7 +28,7 @@ const (
 // run observes calls of node a, and then sends all spans.
 func run(t *testing.T, endpoint string, sample float64, calls func(*tracing.Tracer)) {
 	t.Helper()
-	tr, err := tracing.New(t.Context(), tracing.Config{Endpoint: endpoint, Sample: sample, Self: rpctest.ID(1), Name: "a"}, slog.New(slog.DiscardHandler))
+	tr, err := tracing.New(t.Context(), tracing.Config{Endpoint: endpoint, Sample: sample, Self: overlaytest.ID(1), Name: "a"}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,16 +48,16 @@ func meta(traceparent string) []protocol.Tag {
 func TestSeveralApplicationsOnANodeHaveOneSpanEach(t *testing.T) {
 	c := tracingtest.New(t)
 	run(t, c.URL, 1, func(tr *tracing.Tracer) {
-		call := observe.Step{Type: observe.CallRequested, Ref: 1, Kind: "multicall", Method: "m", Meta: meta("00-" + id + "-" + caller + "-01"), Start: time.Now()}
+		call := rpc.Step{Type: rpc.CallRequested, Ref: 1, Kind: "multicall", Method: "m", Meta: meta("00-" + id + "-" + caller + "-01"), Start: time.Now()}
 		tr.Observe(&call)
-		request := observe.Step{Type: observe.RequestReceived, ID: protocol.CallID{Seq: 1}, Method: "m", Meta: call.Meta}
+		request := rpc.Step{Type: rpc.RequestReceived, ID: protocol.CallID{Seq: 1}, Method: "m", Meta: call.Meta}
 		tr.Observe(&request)
 		c.Child(protocol.TagMap(request.Meta)["traceparent"], "handler")
-		tr.Observe(&observe.Step{Type: observe.RequestEnded, ID: request.ID, Verdict: "replied"})
+		tr.Observe(&rpc.Step{Type: rpc.RequestEnded, ID: request.ID, Verdict: "replied"})
 		for _, verdict := range []string{"replied", "app_error"} {
-			tr.Observe(&observe.Step{Type: observe.CallResult, Ref: 1, Method: "m", Node: rpctest.ID(1), Name: "a", Verdict: verdict})
+			tr.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Method: "m", Node: overlaytest.ID(1), Name: "a", Verdict: verdict})
 		}
-		tr.Observe(&observe.Step{Type: observe.CallEnded, Ref: 1})
+		tr.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 1})
 	})
 	want := caller + `
   a: multicall m
@@ -75,7 +74,7 @@ func TestSeveralApplicationsOnANodeHaveOneSpanEach(t *testing.T) {
 // TestTheSamplingDecisionIsPassedOn: handlers must not begin a trace of their own for a call that is not sampled.
 func TestTheSamplingDecisionIsPassedOn(t *testing.T) {
 	run(t, "http://127.0.0.1:1", 0, func(tr *tracing.Tracer) {
-		s := observe.Step{Type: observe.CallRequested, Ref: 1, Kind: "call", Method: "m"}
+		s := rpc.Step{Type: rpc.CallRequested, Ref: 1, Kind: "call", Method: "m"}
 		tr.Observe(&s)
 		if len(s.Meta) != 1 || s.Meta[0].Key != "traceparent" || !strings.HasSuffix(s.Meta[0].Value, "-00") {
 			t.Errorf("the metadata is %v, want a traceparent that is not sampled", s.Meta)
@@ -85,7 +84,7 @@ func TestTheSamplingDecisionIsPassedOn(t *testing.T) {
 
 func TestMethodsOfTheSidecarHaveNoSpans(t *testing.T) {
 	run(t, "http://127.0.0.1:1", 1, func(tr *tracing.Tracer) {
-		s := observe.Step{Type: observe.CallRequested, Ref: 1, Kind: "call", Method: rpc.PingMethod}
+		s := rpc.Step{Type: rpc.CallRequested, Ref: 1, Kind: "call", Method: rpc.PingMethod}
 		if tr.Observe(&s); s.Meta != nil {
 			t.Errorf("the metadata is %v, want none", s.Meta)
 		}
@@ -95,7 +94,7 @@ func TestMethodsOfTheSidecarHaveNoSpans(t *testing.T) {
 // TestMetadataWithoutRoomStaysAsItIs: tracing must not make a call fail.
 func TestMetadataWithoutRoomStaysAsItIs(t *testing.T) {
 	run(t, "http://127.0.0.1:1", 1, func(tr *tracing.Tracer) {
-		s := observe.Step{Type: observe.CallRequested, Ref: 1, Kind: "call", Method: "m"}
+		s := rpc.Step{Type: rpc.CallRequested, Ref: 1, Kind: "call", Method: "m"}
 		for i := range protocol.MaxMeta {
 			s.Meta = append(s.Meta, protocol.Tag{Key: string(rune('a' + i))})
 		}
@@ -128,7 +127,7 @@ func TestACollectorThatHangsCostsOnlySpans(t *testing.T) {
 // serve runs a service that is traced while calls runs.
 func serve(t *testing.T, tr *tracing.Tracer, calls func(*rpc.Service)) {
 	t.Helper()
-	mesh, cfg := rpctest.New(rpctest.Echo, "a", "b"), rpc.Defaults()
+	mesh, cfg := overlaytest.NewMesh(overlaytest.Echo, "a", "b"), rpc.Defaults()
 	cfg.Observer = tr
 	s, err := rpc.New(mesh, cfg)
 	if err != nil {
@@ -180,12 +179,12 @@ func BenchmarkMulticall(b *testing.B) {
 	for _, endpoint := range []string{"", "http://127.0.0.1:1"} {
 		b.Run("tracing="+strconv.FormatBool(endpoint != ""), func(b *testing.B) {
 			log := slog.New(slog.DiscardHandler)
-			tr, err := tracing.New(b.Context(), tracing.Config{Endpoint: endpoint, Sample: 1, Self: rpctest.ID(1)}, log)
+			tr, err := tracing.New(b.Context(), tracing.Config{Endpoint: endpoint, Sample: 1, Self: overlaytest.ID(1)}, log)
 			if err != nil {
 				b.Fatal(err)
 			}
-			mesh, cfg := rpctest.New(rpctest.Echo, "a", "b", "c"), rpc.Defaults()
-			cfg.Observer = observe.All(tr, observe.Log(log))
+			mesh, cfg := overlaytest.NewMesh(overlaytest.Echo, "a", "b", "c"), rpc.Defaults()
+			cfg.Observer = rpc.AllObservers(tr, rpc.LogObserver(log))
 			s, err := rpc.New(mesh, cfg)
 			if err != nil {
 				b.Fatal(err)

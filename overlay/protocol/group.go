@@ -6,7 +6,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/peer"
 )
 
-// A state group is a set of nodes with buckets that other nodes do not have. Package state/groups explains it.
+// A state group is a set of nodes with buckets that other nodes do not have. Package state explains it.
 const (
 	// TagStateGroup and the name of a state group are the key of a tag that each node of the group has.
 	TagStateGroup = "starling.state."

@@ -55,7 +55,7 @@ type SharedCount struct {
 }
 
 // What the parts of a shared entry count in addition to keys and values, in bytes. This is the memory that a node needs for them, as measured
-// with package rpc/state.
+// with package rpc/buckets.
 const (
 	entryBytes    = 240
 	versionBytes  = 56

@@ -13,7 +13,7 @@ const (
 	MaxStateEntries  = 1 << 16  // entries of one owner
 	MaxStateReplicas = 1 << 16  // replicas in a StatePull or StateReplicas
 	MaxStateOwner    = 6 << 20  // bytes of all entries of one owner, as StateSize counts them
-	StateOverhead    = 256      // bytes of an entry in addition to key and value, as measured with package rpc/state
+	StateOverhead    = 256      // bytes of an entry in addition to key and value, as measured with package rpc/buckets
 )
 
 // StateSize returns what an entry counts in all limits, which is the memory that a node needs for it.

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/client"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 )
 
 func TestMulticallReturnsOneResultForEachNode(t *testing.T) {
@@ -17,7 +17,7 @@ func TestMulticallReturnsOneResultForEachNode(t *testing.T) {
 		if m.Entry.Name == "c" {
 			return protocol.CallVerdict{Verdict: protocol.Lost, Executed: protocol.ExecutedMaybe, Stage: protocol.StageReceived, Reason: "it went down", Attempts: 2}, true
 		}
-		return rpctest.Echo(m, r)
+		return overlaytest.Echo(m, r)
 	})
 	c := s.dial()
 	if err := c.Handle(t.Context(), "m", echo); err != nil {
@@ -38,7 +38,7 @@ func TestMulticallReturnsOneResultForEachNode(t *testing.T) {
 }
 
 func TestMulticallStreamYieldsResultsBeforeTheCallEnds(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	release := make(chan struct{})
 	if err := c.Handle(t.Context(), "m", func(ctx context.Context, r *client.Request) (client.Payload, error) {
@@ -66,7 +66,7 @@ func TestMulticallStreamYieldsResultsBeforeTheCallEnds(t *testing.T) {
 }
 
 func TestLeavingTheLoopOfMulticallStreamCancelsTheHandlers(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	canceled := make(chan error, 1)
 	if err := c.Handle(t.Context(), "m", func(ctx context.Context, _ *client.Request) (client.Payload, error) {
@@ -88,7 +88,7 @@ func TestLeavingTheLoopOfMulticallStreamCancelsTheHandlers(t *testing.T) {
 }
 
 func TestTheCallerReceivesErrorsAndPanicsOfAHandler(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	for method, h := range map[string]client.Handler{
 		"typed": func(context.Context, *client.Request) (client.Payload, error) {
@@ -127,7 +127,7 @@ func TestTheCallerReceivesErrorsAndPanicsOfAHandler(t *testing.T) {
 }
 
 func TestAnEmptyReplyIsAReply(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	if err := c.Handle(t.Context(), "m", func(context.Context, *client.Request) (client.Payload, error) { return client.Payload{}, nil }); err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestAnEmptyReplyIsAReply(t *testing.T) {
 }
 
 func TestACallWhosePayloadIsTooLargeIsNotStarted(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	for _, size := range []int{4<<20 + 1, 32 << 20} {
 		_, err := c.Multicall(t.Context(), "m", client.Bytes(make([]byte, size)))
@@ -153,7 +153,7 @@ func TestACallWhosePayloadIsTooLargeIsNotStarted(t *testing.T) {
 }
 
 func TestAHandlerSlowerThanTheTimeoutIsTimedOut(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	release := make(chan struct{})
 	defer close(release)
@@ -178,7 +178,7 @@ func TestAHandlerSlowerThanTheTimeoutIsTimedOut(t *testing.T) {
 }
 
 func TestHandlersRunConcurrently(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	const calls = 20
 	running, release := make(chan struct{}, calls), make(chan struct{})

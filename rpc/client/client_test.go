@@ -13,11 +13,11 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/rpc/local"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(withExamples{m}) }
@@ -25,14 +25,14 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(withExamples{m}) }
 // sidecar is the API server of node "a" in a cluster of three simulated nodes. It can stop and start again on the same socket.
 type sidecar struct {
 	t      *testing.T
-	mesh   *rpctest.Mesh
+	mesh   *overlaytest.Mesh
 	socket string
 	stop   func()
 }
 
-func newSidecar(t *testing.T, others rpctest.Others) *sidecar {
+func newSidecar(t *testing.T, others overlaytest.Others) *sidecar {
 	t.Helper()
-	s := &sidecar{t: t, mesh: rpctest.New(others, "a", "b", "c"), socket: filepath.Join(t.TempDir(), "api.sock")}
+	s := &sidecar{t: t, mesh: overlaytest.NewMesh(others, "a", "b", "c"), socket: filepath.Join(t.TempDir(), "api.sock")}
 	s.start()
 	t.Cleanup(func() { s.stop() })
 	return s
@@ -52,7 +52,7 @@ func (s *sidecar) start() {
 }
 
 // serve runs the API server on the socket until stop is called.
-func serve(ctx context.Context, mesh *rpctest.Mesh, socket string) (stop func() error, err error) {
+func serve(ctx context.Context, mesh *overlaytest.Mesh, socket string) (stop func() error, err error) {
 	log := slog.New(slog.DiscardHandler)
 	svc, err := rpc.New(mesh, rpc.Defaults())
 	if err != nil {
@@ -101,7 +101,7 @@ func awaitSubscriber(t *testing.T, c *client.Client) {
 }
 
 func TestSubscribersReceiveMessagesInOrder(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -151,7 +151,7 @@ func TestSubscribersReceiveMessagesInOrder(t *testing.T) {
 }
 
 func TestTheClientReconnectsToARestartedSidecar(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	if err := c.Handle(t.Context(), "m", echo); err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestTheClientReconnectsToARestartedSidecar(t *testing.T) {
 		t.Error("a call during which the sidecar stopped returned no error")
 	}
 	s.stop() // waits until the stop in the handler has ended
-	down := rpctest.Member(3, "c")
+	down := overlaytest.Member(3, "c")
 	down.Status = protocol.StatusDown
 	s.mesh.Change(protocol.ChangeDown, down)
 	s.start()
@@ -221,7 +221,7 @@ func TestTheClientReconnectsToARestartedSidecar(t *testing.T) {
 }
 
 func TestMembers(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	list, err := c.Members(t.Context())
 	if err != nil || len(list) != 3 || !list[0].Self || list[1].Name != "b" {
@@ -233,7 +233,7 @@ func TestMembers(t *testing.T) {
 			t.Fatalf("%+v, %v", change, err)
 		}
 		if up = append(up, change.Member.Name); len(up) == 3 {
-			s.mesh.Change(protocol.ChangeUp, rpctest.Member(4, "d"))
+			s.mesh.Change(protocol.ChangeUp, overlaytest.Member(4, "d"))
 		}
 		if len(up) == 4 {
 			break
@@ -256,7 +256,7 @@ func TestMembers(t *testing.T) {
 }
 
 func TestOwnerIsTheNodeThatACallByKeySelects(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	if err := c.Handle(t.Context(), "m", echo); err != nil {
 		t.Fatal(err)
@@ -284,7 +284,7 @@ func TestOwnerIsTheNodeThatACallByKeySelects(t *testing.T) {
 }
 
 func TestDialWaitsForTheSidecar(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	s.stop()
 	if _, err := client.Dial(t.Context(), client.Options{Socket: s.socket}); err == nil || !strings.Contains(err.Error(), s.socket) {
 		t.Errorf("without Wait: got %v", err)
@@ -304,7 +304,7 @@ func TestDialWaitsForTheSidecar(t *testing.T) {
 }
 
 func TestCallsOnAClosedClientFail(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	if err := c.Close(); err != nil {
 		t.Error(err)
@@ -315,7 +315,7 @@ func TestCallsOnAClosedClientFail(t *testing.T) {
 }
 
 func TestDrainBeforeCloseLosesNoReply(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	caller := s.dial()
 	for range 50 {
 		app := s.dial()

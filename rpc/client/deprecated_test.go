@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc/client"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 func TestDeprecatedNamesHaveTheValuesOfTheirSuccessors(t *testing.T) {
-	c := newSidecar(t, rpctest.Echo).dial()
+	c := newSidecar(t, overlaytest.Echo).dial()
 	var answer *client.Answer
 	answer, err := c.Multicall(t.Context(), "m", client.Text(""))
 	if err != nil || answer.Snapshot.Version == 0 || answer.Snapshot.Version != uint64(answer.Snapshot.Revision) {
@@ -36,7 +36,7 @@ func TestAPathErrorListsTheSockets(t *testing.T) {
 }
 
 func TestConnectReturnsAConnectionForGRPC(t *testing.T) {
-	conn, err := client.Connect(newSidecar(t, rpctest.Echo).socket)
+	conn, err := client.Connect(newSidecar(t, overlaytest.Echo).socket)
 	if err != nil {
 		t.Fatal(err)
 	}

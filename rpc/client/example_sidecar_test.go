@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/client"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 )
 
 // withExamples runs the tests and examples of this package. For the examples it starts a sidecar in this process, node-1 of
@@ -39,7 +39,7 @@ func startExamples() (stop func() error, err error) {
 	}
 	socket := filepath.Join(dir, "api.sock")
 	ctx, cancel := context.WithCancel(context.Background())
-	end, err := serve(ctx, rpctest.New(otherNodes, "node-1", "node-2", "node-3"), socket)
+	end, err := serve(ctx, overlaytest.NewMesh(otherNodes, "node-1", "node-2", "node-3"), socket)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -71,7 +71,7 @@ func otherNodes(m *protocol.Member, r *protocol.Request) (protocol.CallVerdict, 
 			Reason: "no application on this node serves " + r.Method + ", or any other method",
 		}, true
 	}
-	return rpctest.Echo(m, &protocol.Request{Payload: []byte("17")})
+	return overlaytest.Echo(m, &protocol.Request{Payload: []byte("17")})
 }
 
 // publish repeats a message until an example has received it.

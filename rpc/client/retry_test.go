@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/client"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 )
 
 // attempts counts the requests to each node. No handler runs on node b until its third request, and node c is lost in each.
@@ -26,7 +26,7 @@ func (a *attempts) reply(m *protocol.Member, r *protocol.Request) (protocol.Call
 	case a.of["b"] < 3:
 		return protocol.CallVerdict{Verdict: protocol.NoHandler, Executed: protocol.ExecutedNo, Stage: protocol.StageFinished}, true
 	default:
-		return rpctest.Echo(m, r)
+		return overlaytest.Echo(m, r)
 	}
 }
 

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/rawsession"
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc/client"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 func TestMessagesSentWithNoWaitArriveInOrder(t *testing.T) {
-	s := newSidecar(t, rpctest.Echo)
+	s := newSidecar(t, overlaytest.Echo)
 	receiver, publisher := s.dial(), s.dial()
 	const messages = 5000 // many times the window
 	got := make(chan int, messages)

@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/internal/sock"
-	"github.com/starlingmesh/starling/rpc/errcode"
 )
 
 // User is the user and the primary group of the process at the other end of a connection, as the kernel reported them when it connected.
@@ -113,9 +113,9 @@ func userOf(ctx context.Context) User {
 }
 
 // allowed returns an error if the user of the connection may not use the socket.
-func allowed(ctx context.Context) *errcode.Error {
+func allowed(ctx context.Context) *api.Error {
 	if c, ok := ctx.Value(connKey{}).(*conn); ok && c.denied != "" {
-		return errcode.Errorf(errcode.NotAllowed, "%s", c.denied)
+		return api.Errorf(api.NotAllowed, "%s", c.denied)
 	}
 	return nil
 }

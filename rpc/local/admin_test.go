@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/starlingmesh/starling/rpc/errcode"
+	"github.com/starlingmesh/starling/internal/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
@@ -24,7 +24,7 @@ func (fakeAdmin) Drain(context.Context, *starlingv1.DrainRequest) (*starlingv1.D
 }
 
 func (fakeAdmin) SetFault(context.Context, *starlingv1.SetFaultRequest) (*starlingv1.SetFaultResponse, error) {
-	return nil, errcode.Errorf(errcode.FaultsOff, "fault injection is disabled")
+	return nil, api.Errorf(api.FaultsOff, "fault injection is disabled")
 }
 
 func TestOperatorsHaveTheirOwnSocket(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/memory"
-	"github.com/starlingmesh/starling/rpc/errcode"
 )
 
 const (
@@ -74,7 +74,7 @@ func (b *body) admit() {
 	switch {
 	case b.err != nil:
 	case max(b.size, b.got) > limit:
-		_ = b.reject(errcode.Errorf(errcode.PayloadTooLarge, "the request has more than %d bytes; a payload can have at most %d (api.message_max)", limit, b.srv.messageMax))
+		_ = b.reject(api.Errorf(api.PayloadTooLarge, "the request has more than %d bytes; a payload can have at most %d (api.message_max)", limit, b.srv.messageMax))
 	case need > smallMessage && b.arrival == nil:
 		arrival, err := b.srv.arrivals.Begin(b.ctx, "", arrivalCost*need, func() { _ = b.conn.SetReadDeadline(past) })
 		if err != nil {
@@ -99,7 +99,7 @@ func (b *body) Read(p []byte) (int, error) {
 		b.complete()
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		err = b.reject(errcode.Errorf(errcode.BadRequest, "the request did not arrive completely in time"))
+		err = b.reject(api.Errorf(api.BadRequest, "the request did not arrive completely in time"))
 	}
 	return n, err //nolint:wrapcheck // package connect checks for io.EOF
 }

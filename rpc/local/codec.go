@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/codec"
-	"github.com/starlingmesh/starling/rpc/rawjson"
 )
 
 // jsonCodec reads and writes messages as JSON. Its errors name the fields that exist.
@@ -25,7 +25,7 @@ func (jsonCodec) Marshal(v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := rawjson.Marshal(m)
+	out, err := api.MarshalJSON(m)
 	return append(out, '\n'), err //nolint:wrapcheck // package connect adds the context
 }
 
@@ -99,5 +99,5 @@ func (binaryCodec) Unmarshal(data []byte, v any) error {
 	if err != nil {
 		return err
 	}
-	return rawjson.UnmarshalBinary(data, m) //nolint:wrapcheck // package connect adds the context
+	return api.UnmarshalBinary(data, m) //nolint:wrapcheck // package connect adds the context
 }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/starlingmesh/starling/rpc/rawjson"
+	"github.com/starlingmesh/starling/internal/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -52,10 +52,10 @@ type speller struct {
 }
 
 func (s *speller) unmarshal(text []byte, m proto.Message) error {
-	err := rawjson.Unmarshal(text, m)
+	err := api.UnmarshalJSON(text, m)
 	if err != nil || hasEnumName(m) {
 		if current := s.rewrite(text, m.ProtoReflect().Descriptor().Name()); current != nil {
-			err = rawjson.Unmarshal(current, m)
+			err = api.UnmarshalJSON(current, m)
 		}
 	}
 	return err //nolint:wrapcheck // the codec adds the context

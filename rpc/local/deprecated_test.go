@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/starlingmesh/starling/rpc/rawjson"
+	"github.com/starlingmesh/starling/internal/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -29,7 +29,7 @@ func TestDeprecatedSpellingsMeanTheSameAndAreLoggedOnce(t *testing.T) {
 		{&starlingv1.MulticallRequest{}, `{"call":{"method":"m","minReplies":2}}`, `{"method":"m","min_replies":2}`},
 	} {
 		want := proto.Clone(c.request)
-		if err := rawjson.Unmarshal([]byte(c.current), want); err != nil {
+		if err := api.UnmarshalJSON([]byte(c.current), want); err != nil {
 			t.Fatal(err)
 		}
 		if err := codec.Unmarshal([]byte(c.old), c.request); err != nil || !proto.Equal(c.request, want) {

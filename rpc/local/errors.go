@@ -12,15 +12,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // toConnect returns an error for package connect. It adds the error code as google.rpc.ErrorInfo.
 func toConnect(err error) error {
-	var e *errcode.Error
+	var e *api.Error
 	switch {
 	case errors.As(err, &e):
 		out := connect.NewError(connect.Code(e.Code()), errors.New(e.Text))
@@ -38,7 +38,7 @@ func toConnect(err error) error {
 var errorWriter = connect.NewErrorWriter()
 
 // fail writes an error in the form that the client expects: as a gRPC status or as JSON.
-func (s *Server) fail(w http.ResponseWriter, r *http.Request, err *errcode.Error) {
+func (s *Server) fail(w http.ResponseWriter, r *http.Request, err *api.Error) {
 	if s.svc != nil {
 		err = s.svc.Refused(err)
 	}
@@ -46,22 +46,22 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err *errcode.Error
 }
 
 // check returns an error for a request that no handler can serve. Package connect would respond without a text.
-func (s *Server) check(r *http.Request) *errcode.Error {
+func (s *Server) check(r *http.Request) *api.Error {
 	service, name, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	kind := r.Header.Get("Content-Type")
 	switch m, err := s.method(service, name); {
 	case err != nil:
 		return err
 	case r.Method != http.MethodPost:
-		return errcode.Errorf(errcode.BadRequest, "the HTTP method is %s; send a POST request with a JSON body, as curl -d does", r.Method)
+		return api.Errorf(api.BadRequest, "the HTTP method is %s; send a POST request with a JSON body, as curl -d does", r.Method)
 	case m == nil:
 		return nil
 	case m.IsStreamingClient() && r.ProtoMajor < 2:
-		return errcode.Errorf(errcode.NeedsStream, "%s requires gRPC because it streams in both directions; over HTTP/1.1 use Poll and Respond", name)
+		return api.Errorf(api.NeedsStream, "%s requires gRPC because it streams in both directions; over HTTP/1.1 use Poll and Respond", name)
 	case m.IsStreamingServer() && !contentTypes(kind, "application/grpc", "application/connect+"):
-		return errcode.Errorf(errcode.BadRequest, "%s returns a stream; use gRPC, or the Connect protocol with the content type application/connect+json", name)
+		return api.Errorf(api.BadRequest, "%s returns a stream; use gRPC, or the Connect protocol with the content type application/connect+json", name)
 	case !m.IsStreamingServer() && !contentTypes(kind, "application/grpc", "application/json", "application/proto"):
-		return errcode.Errorf(errcode.BadRequest, "the content type is %.40q; use application/json", kind)
+		return api.Errorf(api.BadRequest, "the content type is %.40q; use application/json", kind)
 	default:
 		return nil
 	}
@@ -72,9 +72,9 @@ func contentTypes(kind string, prefixes ...string) bool {
 }
 
 // method returns the description of a method, or an error that lists what exists. It returns nil for a service that has no description.
-func (s *Server) method(service, name string) (protoreflect.MethodDescriptor, *errcode.Error) {
+func (s *Server) method(service, name string) (protoreflect.MethodDescriptor, *api.Error) {
 	if !slices.Contains(s.services, service) {
-		return nil, errcode.Errorf(errcode.APIMethodUnknown, "no service %.80q; send a POST request to /SERVICE/METHOD, where SERVICE is one of %s", service, strings.Join(s.services, ", "))
+		return nil, api.Errorf(api.APIMethodUnknown, "no service %.80q; send a POST request to /SERVICE/METHOD, where SERVICE is one of %s", service, strings.Join(s.services, ", "))
 	}
 	d, _ := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service))
 	described, ok := d.(protoreflect.ServiceDescriptor)
@@ -88,14 +88,14 @@ func (s *Server) method(service, name string) (protoreflect.MethodDescriptor, *e
 	for i := range described.Methods().Len() {
 		names = append(names, string(described.Methods().Get(i).Name()))
 	}
-	return nil, errcode.Errorf(errcode.APIMethodUnknown, "%s has no method %.80q; its methods are %s", service, name, strings.Join(names, ", "))
+	return nil, api.Errorf(api.APIMethodUnknown, "%s has no method %.80q; its methods are %s", service, name, strings.Join(names, ", "))
 }
 
 // interceptor runs between package connect and the handlers. It counts and translates errors, and completes requests.
 type interceptor struct{ svc *rpc.Service }
 
 func (i interceptor) translate(err error) error {
-	var refused *errcode.Error
+	var refused *api.Error
 	if i.svc != nil && errors.As(err, &refused) {
 		_ = i.svc.Refused(refused) // the same error
 	}

@@ -15,8 +15,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/starlingmesh/starling/internal/rawsession"
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -24,7 +24,7 @@ import (
 // disconnect. Only the overlay is fake. Connections are pipes, so that the test can use a fake clock.
 type sessionsModel struct {
 	rt      *rapid.T
-	mesh    *rpctest.Mesh
+	mesh    *overlaytest.Mesh
 	svc     *rpc.Service
 	srv     *Server
 	pipes   *pipeListener
@@ -74,7 +74,7 @@ func (l *pipeListener) dial() net.Conn {
 func newSessionsModel(t *testing.T, rt *rapid.T) *sessionsModel {
 	t.Helper()
 	w := &sessionsModel{
-		rt: rt, mesh: rpctest.New(echoOrSilence, "a", "b", "c"), calls: map[string]*modelCall{},
+		rt: rt, mesh: overlaytest.NewMesh(echoOrSilence, "a", "b", "c"), calls: map[string]*modelCall{},
 		pipes: &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})},
 	}
 	cfg := rpc.Defaults()

@@ -6,9 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/fields"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -51,11 +50,11 @@ func (l *leases) close() {
 	defer l.mu.Unlock()
 	l.closed = true
 	for _, le := range l.byToken {
-		l.remove(le, errcode.Errorf(errcode.ShuttingDown, "the sidecar is shutting down"))
+		l.remove(le, api.Errorf(api.ShuttingDown, "the sidecar is shutting down"))
 	}
 }
 
-func (l *leases) remove(le *lease, why *errcode.Error) {
+func (l *leases) remove(le *lease, why *api.Error) {
 	delete(l.byToken, le.token)
 	le.expiry.Stop()
 	le.app.Detach(why)
@@ -63,7 +62,7 @@ func (l *leases) remove(le *lease, why *errcode.Error) {
 
 // poll waits for a request or an event.
 func (l *leases) poll(ctx context.Context, r *starlingv1.PollRequest) (*starlingv1.PollResponse, error) {
-	wait, err := fields.Duration("wait", r.GetWait(), pollWait, pollWaitMax)
+	wait, err := api.Duration("wait", r.GetWait(), pollWait, pollWaitMax)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +136,7 @@ func (l *leases) end(token string) (*starlingv1.PollResponse, error) {
 }
 
 // find returns the lease of a Poll, or a new one. It does not expire before polled was called.
-func (l *leases) find(ctx context.Context, r *starlingv1.PollRequest) (*lease, *errcode.Error) {
+func (l *leases) find(ctx context.Context, r *starlingv1.PollRequest) (*lease, *api.Error) {
 	register := &starlingv1.Register{Methods: r.GetMethods(), Topics: r.GetTopics(), Groups: r.GetGroups(), Tags: r.GetTags()}
 	if r.GetLease() == "" {
 		return l.create(ctx, r, register)
@@ -153,7 +152,7 @@ func (l *leases) find(ctx context.Context, r *starlingv1.PollRequest) (*lease, *
 	l.mu.Unlock()
 	switch {
 	case released:
-		err = errcode.Errorf(errcode.LeaseUnknown, "the lease was given back; poll without a lease to get a new one")
+		err = api.Errorf(api.LeaseUnknown, "the lease was given back; poll without a lease to get a new one")
 	case len(r.GetMethods())+len(r.GetTopics())+len(r.GetGroups())+len(r.GetTags()) > 0:
 		err = le.app.Register(register)
 	}
@@ -165,11 +164,11 @@ func (l *leases) find(ctx context.Context, r *starlingv1.PollRequest) (*lease, *
 	return le, nil
 }
 
-func (l *leases) create(ctx context.Context, r *starlingv1.PollRequest, register *starlingv1.Register) (*lease, *errcode.Error) {
+func (l *leases) create(ctx context.Context, r *starlingv1.PollRequest, register *starlingv1.Register) (*lease, *api.Error) {
 	if len(r.GetMethods())+len(r.GetTopics())+len(r.GetTags()) == 0 {
-		return nil, errcode.Errorf(errcode.BadRequest, "the request has no lease, methods or topics; set methods or topics in the first poll, and the returned lease in later polls")
+		return nil, api.Errorf(api.BadRequest, "the request has no lease, methods or topics; set methods or topics in the first poll, and the returned lease in later polls")
 	}
-	keep, err := fields.Duration("keep", r.GetKeep(), leaseKeep, leaseMax)
+	keep, err := api.Duration("keep", r.GetKeep(), leaseKeep, leaseMax)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +186,7 @@ func (l *leases) create(ctx context.Context, r *starlingv1.PollRequest, register
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
-		gone := errcode.Errorf(errcode.ShuttingDown, "the sidecar is shutting down")
+		gone := api.Errorf(api.ShuttingDown, "the sidecar is shutting down")
 		app.Detach(gone)
 		return nil, gone
 	}
@@ -196,12 +195,12 @@ func (l *leases) create(ctx context.Context, r *starlingv1.PollRequest, register
 }
 
 // get returns an existing lease. It does not expire before done was called.
-func (l *leases) get(token string) (*lease, *errcode.Error) {
+func (l *leases) get(token string) (*lease, *api.Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	le := l.byToken[token]
 	if le == nil {
-		return nil, errcode.Errorf(errcode.LeaseUnknown, "the lease %.40q does not exist or has expired; poll without a lease to get a new one", token)
+		return nil, api.Errorf(api.LeaseUnknown, "the lease %.40q does not exist or has expired; poll without a lease to get a new one", token)
 	}
 	le.requests++
 	le.expiry.Stop()
@@ -249,12 +248,12 @@ func (l *leases) expire(le *lease) {
 		le.expiry.Reset(busy)
 		return
 	}
-	why := errcode.Errorf(errcode.LeaseUnknown, "the lease expired: the application did not poll for %v", le.keep)
+	why := api.Errorf(api.LeaseUnknown, "the lease expired: the application did not poll for %v", le.keep)
 	switch {
 	case le.released:
-		why = errcode.Errorf(errcode.LeaseUnknown, "the application gave the lease back")
+		why = api.Errorf(api.LeaseUnknown, "the application gave the lease back")
 	case le.broken:
-		why = errcode.Errorf(errcode.LeaseUnknown, "the connection broke during a poll, and the application did not poll again within %v", brokenKeep)
+		why = api.Errorf(api.LeaseUnknown, "the connection broke during a poll, and the application did not poll again within %v", brokenKeep)
 	}
 	l.remove(le, why)
 }
@@ -262,7 +261,7 @@ func (l *leases) expire(le *lease) {
 // respond returns the reply to a request that poll returned.
 func (l *leases) respond(r *starlingv1.RespondRequest) (*starlingv1.RespondResponse, error) {
 	if r.GetReply().GetId() == 0 {
-		return nil, errcode.Errorf(errcode.BadRequest, "reply.id is missing; set it to the id of the request that Poll returned")
+		return nil, api.Errorf(api.BadRequest, "reply.id is missing; set it to the id of the request that Poll returned")
 	}
 	le, err := l.get(r.GetLease())
 	if err != nil {

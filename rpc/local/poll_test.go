@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/errcode"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -23,7 +23,7 @@ type pollers struct {
 func testLeases(t *testing.T, test func(p pollers)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		mesh := rpctest.New(rpctest.Echo, "a")
+		mesh := overlaytest.NewMesh(overlaytest.Echo, "a")
 		svc, err := rpc.New(mesh, rpc.Defaults())
 		if err != nil {
 			t.Fatal(err)
@@ -81,7 +81,7 @@ func (p pollers) wantVerdict(verdict func() string, want string) {
 func (p pollers) wantUnknown(lease string) {
 	p.Helper()
 	_, err := p.poll(p.Context(), &starlingv1.PollRequest{Lease: lease, Wait: "1ms"})
-	if e, ok := errors.AsType[*errcode.Error](err); !ok || e.Reason != errcode.LeaseUnknown {
+	if e, ok := errors.AsType[*api.Error](err); !ok || e.Reason != api.LeaseUnknown {
 		p.Errorf("the poll ended with %v, want the code LEASE_UNKNOWN", err)
 	}
 }

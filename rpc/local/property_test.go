@@ -13,9 +13,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -40,7 +40,7 @@ func echoOrSilence(m *protocol.Member, r *protocol.Request) (protocol.CallVerdic
 	if m.Entry.Name == "c" {
 		return protocol.CallVerdict{}, false
 	}
-	return rpctest.Echo(m, r)
+	return overlaytest.Echo(m, r)
 }
 
 // TestApplicationsGetCorrectResultsAndDoNotAffectOthers checks S1 to S4, M9, and M1 to M5 as an application sees them, for random actions

@@ -11,13 +11,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/panics"
+
 	"connectrpc.com/connect"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/internal/rawsession"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/errcode"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
 
@@ -37,13 +39,14 @@ const (
 	stopTime = time.Second
 )
 
-// Server serves the API on one unix socket.
+// Server serves the API on one unix socket, and on the connections of Attach.
 type Server struct {
-	ln   net.Listener
-	addr string
-	http *http.Server
-	mux  *http.ServeMux
-	log  *slog.Logger
+	ln       net.Listener // nil without a socket
+	attached *attached
+	addr     string
+	http     *http.Server
+	mux      *http.ServeMux
+	log      *slog.Logger
 
 	svc        *rpc.Service // nil on the socket for operators
 	leases     *leases      // nil on the socket for operators
@@ -69,6 +72,9 @@ func Listen(ctx context.Context, sock Socket, svc *rpc.Service, log *slog.Logger
 	return newAPI(ln, sock.Path, svc, log), nil
 }
 
+// WithoutSocket returns a server for applications that serves only the connections of Attach.
+func WithoutSocket(svc *rpc.Service, log *slog.Logger) *Server { return newAPI(nil, "", svc, log) }
+
 // newAPI returns a server for applications.
 func newAPI(ln net.Listener, addr string, svc *rpc.Service, log *slog.Logger) *Server {
 	limits := svc.Limits()
@@ -87,21 +93,30 @@ func ListenAdmin(ctx context.Context, path string, admin starlingv1connect.Admin
 	if err != nil {
 		return nil, err
 	}
+	return newAdmin(ln, path, admin, log), nil
+}
+
+// AdminWithoutSocket returns a server for operators that serves only the connections of Attach.
+func AdminWithoutSocket(admin starlingv1connect.AdminServiceHandler, log *slog.Logger) *Server {
+	return newAdmin(nil, "", admin, log)
+}
+
+func newAdmin(ln net.Listener, path string, admin starlingv1connect.AdminServiceHandler, log *slog.Logger) *Server {
 	const messageMax = 1 << 20
 	s := newServer(ln, path, messageMax, nil, log)
 	s.handle(starlingv1connect.NewAdminServiceHandler(admin, s.options()...))
 	s.handleStandardServices()
-	return s, nil
+	return s
 }
 
 func newServer(ln net.Listener, addr string, messageMax int, b *memory.Budget, log *slog.Logger) *Server {
 	s := &Server{
 		ln: ln, addr: addr, mux: http.NewServeMux(), log: log, messageMax: messageMax, partTime: partTime, arrivals: memory.NewArrivals(b),
-		openOf: quota.New(requestsMax),
+		openOf: quota.New(requestsMax), attached: newAttached(),
 	}
 	s.idle.L = &s.mu
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		s.fail(w, r, errcode.Errorf(errcode.APIMethodUnknown, "no method %.80q", r.URL.Path))
+		s.fail(w, r, api.Errorf(api.APIMethodUnknown, "no method %.80q", r.URL.Path))
 	})
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	buffer := receiveBuffer(b)
@@ -153,12 +168,16 @@ func (s *Server) Addr() string { return s.addr }
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var err error
+	s.http.BaseContext = func(net.Listener) context.Context { return panics.WithHandler(context.Background(), panics.From(ctx)) }
+	err := http.ErrServerClosed
 	var serving sync.WaitGroup
-	serving.Go(func() {
-		err = s.http.Serve(s.ln)
-		cancel()
-	})
+	serving.Go(func() { _ = s.http.Serve(s.attached) }) // it fails only when it is closed
+	if s.ln != nil {
+		serving.Go(func() {
+			err = s.http.Serve(s.ln)
+			cancel()
+		})
+	}
 	<-ctx.Done()
 	s.stop()
 	if s.leases != nil {
@@ -185,7 +204,7 @@ func (s *Server) Run(ctx context.Context) error {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	uid := userOf(r.Context()).UID
 	if !s.begin(uid) {
-		s.fail(w, r, errcode.Errorf(errcode.TooManyCalls, "the applications of uid %d have too many open requests on this socket; wait for some of them to finish, and retry", uid))
+		s.fail(w, r, api.Errorf(api.TooManyCalls, "the applications of uid %d have too many open requests on this socket; wait for some of them to finish, and retry", uid))
 		return
 	}
 	defer s.end(uid)

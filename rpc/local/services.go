@@ -11,9 +11,9 @@ import (
 	"connectrpc.com/grpchealth"
 	"connectrpc.com/grpcreflect"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/entries"
-	"github.com/starlingmesh/starling/rpc/errcode"
+	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -53,7 +53,7 @@ func (m members) WatchMembers(ctx context.Context, _ *starlingv1.WatchMembersReq
 }
 
 // state serves StateService. The unary methods are those of entries.Service.
-type state struct{ *entries.Service }
+type state struct{ *buckets.Service }
 
 // WatchEntries sends the entries and then their changes.
 func (s state) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRequest, out *connect.ServerStream[starlingv1.WatchEntriesResponse]) error {
@@ -77,7 +77,7 @@ func (s *Server) handleStandardServices() {
 	add := func(path string, h http.Handler) {
 		s.handle(path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if name := strings.TrimPrefix(r.URL.Path, path); !slices.Contains([]string{"Check", "Watch", "ServerReflectionInfo"}, name) {
-				s.fail(w, r, errcode.Errorf(errcode.APIMethodUnknown, "%s has no method %.80q", strings.Trim(path, "/"), name))
+				s.fail(w, r, api.Errorf(api.APIMethodUnknown, "%s has no method %.80q", strings.Trim(path, "/"), name))
 				return
 			}
 			ctx, cancel := context.WithCancel(r.Context())

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/rpctest"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -30,7 +30,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // sidecar is the API of node "a" on a real socket. The nodes "b" and "c" are fake.
 type sidecar struct {
 	t      testing.TB
-	mesh   *rpctest.Mesh
+	mesh   *overlaytest.Mesh
 	svc    *rpc.Service
 	srv    *Server
 	socket string
@@ -47,7 +47,7 @@ func newSidecar(tb testing.TB, change ...func(*rpc.Config, *Socket)) *sidecar {
 // prepareSidecar returns a sidecar that does not run yet.
 func prepareSidecar(tb testing.TB, change ...func(*rpc.Config, *Socket)) *sidecar {
 	tb.Helper()
-	s := &sidecar{t: tb, mesh: rpctest.New(rpctest.Echo, "a", "b", "c"), socket: filepath.Join(tb.TempDir(), "api.sock")}
+	s := &sidecar{t: tb, mesh: overlaytest.NewMesh(overlaytest.Echo, "a", "b", "c"), socket: filepath.Join(tb.TempDir(), "api.sock")}
 	cfg, sock := rpc.Defaults(), Socket{Path: s.socket}
 	for _, f := range change {
 		f(&cfg, &sock)

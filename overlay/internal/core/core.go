@@ -10,7 +10,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/internal/hyparview"
 	"github.com/starlingmesh/starling/overlay/internal/multicall"
 	"github.com/starlingmesh/starling/overlay/internal/plumtree"
-	"github.com/starlingmesh/starling/overlay/internal/state/groups"
+	"github.com/starlingmesh/starling/overlay/internal/state"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -24,7 +24,7 @@ type Core struct {
 	tree  *plumtree.Tree
 	dir   *directory.Directory
 	calls *multicall.Calls
-	state *groups.States
+	state *state.States
 	heal  *heal
 	pool  pool
 
@@ -66,7 +66,7 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, now time.Time) *Core {
 	c.tree = plumtree.New(self.ID, cfg.Broadcast)
 	c.calls = multicall.New(cfg.Calls, self.ID, c.dir, rng, now)
 	cfg.State.Sign = cfg.Directory.Sign
-	c.state = groups.New(cfg.State, c.dir, now)
+	c.state = state.NewStates(cfg.State, c.dir, now)
 	c.heal = newHeal(self.ID, rng, now)
 	c.heal.timeout = max(probeTimeout, cfg.DialTimeout)
 	c.dir.SetComponent(c.heal.Component())

@@ -3,7 +3,7 @@ package core
 import (
 	"github.com/starlingmesh/starling/internal/histogram"
 	"github.com/starlingmesh/starling/overlay/internal/multicall"
-	"github.com/starlingmesh/starling/overlay/internal/state/groups"
+	"github.com/starlingmesh/starling/overlay/internal/state"
 	"github.com/starlingmesh/starling/overlay/peer"
 )
 
@@ -16,7 +16,7 @@ type Stats struct {
 	Running         int                 // number of calls that applications are processing
 	RoundTrips      histogram.Histogram // of pings to peers
 	Calls           multicall.Stats
-	State           groups.Stats
+	State           state.TotalStats
 }
 
 // Held returns the size of all requests, replies, broadcasts and entries of applications in memory, in bytes. kept is the part of the replies that

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/internal/directory/hash"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -165,7 +164,7 @@ func TestTheCommitteeGrowsByThreeMembersPerSecond(t *testing.T) {
 			}
 		}
 		slices.SortFunc(ranks, func(a, b int) int {
-			if hash.Rank(idOf(suspect), 1000, idOf(a)) < hash.Rank(idOf(suspect), 1000, idOf(b)) {
+			if hashRank(idOf(suspect), 1000, idOf(a)) < hashRank(idOf(suspect), 1000, idOf(b)) {
 				return -1
 			}
 			return 1

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/deadline"
-	"github.com/starlingmesh/starling/overlay/internal/directory/hash"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -72,7 +71,7 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 		d.ignore("member_list_too_large", from, out)
 		return changed, nil
 	case !known:
-		r = &record{bucket: hash.Bucket(id)}
+		r = &record{bucket: bucketOf(id)}
 	}
 	before, accused := r.entry, r.isAccused()
 	if !r.merge(now, rec) {

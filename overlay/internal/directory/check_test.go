@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/internal/directory/hash"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -77,9 +76,9 @@ func (c *cluster) wasDeclaredDown(of *node) bool {
 
 // hashOf returns the part of the digest of an exported record.
 func hashOf(rec *protocol.Record) uint64 {
-	sum := hash.Entry(rec.Entry) + hash.Down(rec.Entry.ID, rec.Down)
+	sum := hashEntry(rec.Entry) + hashDown(rec.Entry.ID, rec.Down)
 	for i := range rec.Opinions {
-		sum += hash.Opinion(&rec.Opinions[i])
+		sum += hashOpinion(&rec.Opinions[i])
 	}
 	return sum
 }
@@ -97,7 +96,7 @@ func (c *cluster) checkSums() {
 		for id, r := range n.d.records.All() {
 			if rec := r.export(); r != n.d.self || !n.d.unpublished {
 				digest += hashOf(&rec)
-				buckets[hash.Bucket(id)] += hashOf(&rec)
+				buckets[bucketOf(id)] += hashOf(&rec)
 			}
 			if r.isLiving() {
 				living++

@@ -6,17 +6,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/deadline"
-	"github.com/starlingmesh/starling/overlay/internal/directory/config"
-	"github.com/starlingmesh/starling/overlay/internal/directory/hash"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
-
-// Config has the parameters of a Directory. Start with Default.
-type Config = config.Config
-
-// Default returns the configuration of a released node.
-func Default() Config { return config.Default() }
 
 // Directory is the member list of one node. It is not safe for concurrent use. The times that
 // its methods receive must never decrease. Call Wake when Deadline has passed: from the delay
@@ -114,7 +106,7 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, start time.Time) *Dire
 		quietUntil: start, living: 1,
 	}
 	d.probeAt = start.Add(d.jitter(cfg.ProbeEvery))
-	d.self = &record{entry: &self, bucket: hash.Bucket(self.ID), status: protocol.StatusAlive, since: start}
+	d.self = &record{entry: &self, bucket: bucketOf(self.ID), status: protocol.StatusAlive, since: start}
 	d.records.Put(self.ID, d.self)
 	d.changed(start, d.self)
 	return d

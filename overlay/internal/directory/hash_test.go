@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/starlingmesh/starling/overlay/internal/directory/hash"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -31,7 +30,7 @@ func TestEqualAndHashIncludeAllFieldsOfAnEntry(t *testing.T) {
 		if base.Equal(&other) || other.Equal(&base) {
 			t.Errorf("Equal ignores %s", typ.Field(i).Name)
 		}
-		if hash.Entry(&base) == hash.Entry(&other) {
+		if hashEntry(&base) == hashEntry(&other) {
 			t.Errorf("hash.Entry ignores %s", typ.Field(i).Name)
 		}
 	}

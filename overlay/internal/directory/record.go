@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/internal/directory/hash"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -92,9 +91,9 @@ func (r *record) equals(rec *protocol.Record) bool {
 
 // computeHash returns the record's part of the digest.
 func (r *record) computeHash() uint64 {
-	sum := hash.Entry(r.entry) + hash.Down(r.id(), r.down)
+	sum := hashEntry(r.entry) + hashDown(r.id(), r.down)
 	for i := range r.opinions {
-		sum += hash.Opinion(&r.opinions[i].Opinion)
+		sum += hashOpinion(&r.opinions[i].Opinion)
 	}
 	return sum
 }
@@ -130,7 +129,7 @@ func replaces(a, b *protocol.Entry) bool {
 	case a.Incarnation != b.Incarnation || a.Version != b.Version:
 		return a.Newer(b)
 	}
-	return !a.Equal(b) && hash.Entry(a) > hash.Entry(b)
+	return !a.Equal(b) && hashEntry(a) > hashEntry(b)
 }
 
 // applies reports whether an opinion is about the current entry, and the member is neither
@@ -152,7 +151,7 @@ func (r *record) putOpinion(now time.Time, o protocol.Opinion) bool {
 		return false
 	}
 	// Only a faulty node sends two opinions with one counter. All nodes must keep the same one.
-	if o.Counter == have.Counter && hash.Opinion(&o) < hash.Opinion(have) {
+	if o.Counter == have.Counter && hashOpinion(&o) < hashOpinion(have) {
 		return false
 	}
 	r.opinions[i] = opinion{o, now}
@@ -169,7 +168,7 @@ func (r *record) limitOpinions() {
 		if !o.Accuse {
 			return 0
 		}
-		return hash.Rank(o.Accused, o.Incarnation, o.Author)
+		return hashRank(o.Accused, o.Incarnation, o.Author)
 	}
 	slices.SortStableFunc(r.opinions, func(a, b opinion) int { return cmp.Compare(rank(&a), rank(&b)) })
 	r.opinions = slices.Clip(r.opinions[:protocol.MaxOpinions])

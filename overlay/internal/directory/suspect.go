@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/internal/directory/hash"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -188,7 +187,7 @@ func (d *Directory) suspicionTimeout(e evidence) time.Duration {
 // inCommittee reports whether this node is one of the first n living members that must probe an
 // accused member. All nodes compute the same order.
 func (d *Directory) inCommittee(accused *record, n int) bool {
-	rank := func(r *record) uint64 { return hash.Rank(accused.id(), accused.entry.Incarnation, r.id()) }
+	rank := func(r *record) uint64 { return hashRank(accused.id(), accused.entry.Incarnation, r.id()) }
 	mine := rank(d.self)
 	before := 0
 	for _, r := range d.records.All() {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/panics"
+
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -65,6 +67,7 @@ type Link struct {
 	Kind   protocol.LinkKind
 	Peer   protocol.PeerInfo
 	Addr   string
+	Panics panics.Handler // of its goroutines
 
 	host   Host
 	limits Limits
@@ -107,8 +110,8 @@ func (l *Link) Run(c Conn, in *Frames, up protocol.LinkUp, ended func()) {
 		l.end(protocol.DownHungUp)
 	}
 	l.host.Post(up) // before frames can be received; from now on the core can send
-	l.running.Go(main.write)
-	l.running.Go(func() { main.read(in) })
+	l.Panics.Go(&l.running, main.write)
+	l.Panics.Go(&l.running, func() { main.read(in) })
 	<-l.over
 	l.running.Done()
 	l.running.Wait()
@@ -136,8 +139,8 @@ func (l *Link) attach(p *pipe, c Conn, in *Frames) bool {
 	if !l.adoptLocked(p, c) {
 		return false
 	}
-	l.running.Go(p.write)
-	l.running.Go(func() { p.read(in) })
+	l.Panics.Go(&l.running, p.write)
+	l.Panics.Go(&l.running, func() { p.read(in) })
 	return true
 }
 
@@ -202,7 +205,7 @@ func (l *Link) pipeFor(c class) *pipe {
 	default:
 		l.bulk = l.newPipe()
 		lane := l.bulk
-		l.running.Go(func() { l.openLane(lane) })
+		l.Panics.Go(&l.running, func() { l.openLane(lane) })
 	}
 	return l.bulk
 }

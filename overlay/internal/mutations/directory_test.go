@@ -81,7 +81,7 @@ var directory = []mutation{
 		test("discovery", "TestAFailureWithdrawsNothing"), "",
 	},
 	{
-		"D11", "an application is not notified that a member went down and returned", "rpc/memberlist/changes.go",
+		"D11", "an application is not notified that a member went down and returned", "rpc/memberchanges.go",
 		`return a.Entry.Incarnation == b.Entry.Incarnation }`,
 		`return true }`,
 		property("rpc", "TestAWatchReportsOneUpAndOneEndForEachName"), "D11:",

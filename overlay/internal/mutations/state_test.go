@@ -103,15 +103,15 @@ var state = []mutation{
 	{
 		"R1", "a signature for one group is valid in another one", "overlay/protocol/group.go",
 		"&GroupHead{Group: group, Head: h}", "&GroupHead{Head: h}",
-		test("overlay/statement", "TestEntriesNeedTheSignatureOfTheirOwner"), "",
+		test("overlay/wire", "TestEntriesNeedTheSignatureOfTheirOwner"), "",
 	},
 	{
-		"R4", "no node takes over the part of the ring of a crashed one", "overlay/internal/state/groups/groups.go",
+		"R4", "no node takes over the part of the ring of a crashed one", "overlay/internal/state/groups.go",
 		"if why != protocol.DialLocal {", "if false {",
 		test("overlay/internal/sim", "TestUpdatesPassANodeThatHasFailed"), "R4: ",
 	},
 	{
-		"R11", "the ring has all members", "overlay/internal/state/groups/group.go",
+		"R11", "the ring has all members", "overlay/internal/state/group.go",
 		"!in || e.ID == g.self", "in && e.ID == g.self",
 		test("overlay/internal/sim", "TestAWriteInAGroupNeedsOneMessageForEachOfItsNodes"), "R11: ",
 	},

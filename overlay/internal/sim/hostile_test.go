@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/internal/sim/report"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -333,7 +332,7 @@ func (e *Hostile) newCall(seq uint64, budget time.Duration) protocol.Call {
 var hostileRequest = protocol.Request{Mode: protocol.ModeCall, Method: method}
 
 // attackAll runs all attacks, each against a new cluster, and adds the events to a report.
-func attackAll(t *testing.T, total *report.Report) {
+func attackAll(t *testing.T, total *Report) {
 	t.Helper()
 	for why, attack := range attacks {
 		w, e := attacked(11)
@@ -351,6 +350,6 @@ func attackAll(t *testing.T, total *report.Report) {
 }
 
 func TestAHostilePeerIsIgnoredAndHarmsNobody(t *testing.T) {
-	total := report.New()
+	total := NewReport()
 	attackAll(t, &total)
 }

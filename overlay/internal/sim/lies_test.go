@@ -10,7 +10,6 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/overlay/statement"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 
@@ -106,7 +105,7 @@ func (l *liar) valid(next func() protocol.Message) protocol.Message {
 		if parts != nil {
 			frame = bytes.Join(parts, nil)
 		}
-		if got, err := wire.Parse(frame); err == nil && statement.Check(got, verifyProof) == nil {
+		if got, err := wire.Parse(frame); err == nil && wire.Check(got, verifyProof) == nil {
 			return got
 		}
 	}
@@ -116,7 +115,7 @@ func (l *liar) valid(next func() protocol.Message) protocol.Message {
 // signBy signs a statement if a liar has the key: that of itself or of a node that it has invented.
 func (l *liar) signBy(by peer.ID, s protocol.Statement) {
 	if author := l.node.world.checks.byID[by]; author == nil || author.lie != nil {
-		statement.Sign(s, func(text []byte) protocol.Proof { return proofOf(by, text) })
+		wire.Sign(s, func(text []byte) protocol.Proof { return proofOf(by, text) })
 	}
 }
 

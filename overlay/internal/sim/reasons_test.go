@@ -16,7 +16,7 @@ import (
 )
 
 // stateMachines are the packages that report why they ignore messages.
-var stateMachines = []string{"core", "hyparview", "plumtree", "directory", "state", "state/groups", "state/shared", "multicall", "multicall/*"}
+var stateMachines = []string{"core", "hyparview", "plumtree", "directory", "state", "state/shared", "multicall", "multicall/*"}
 
 // ignoredReasons returns all reasons for Ignored in the source code: the field Why of protocol.Ignored, the arguments of functions
 // with the name ignore, constants with names that begin with Why, and the results of functions with the name invalid.

@@ -6,12 +6,12 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/overlay/statement"
+	"github.com/starlingmesh/starling/overlay/wire"
 )
 
 // sign signs a statement of the node.
 func (n *Node) sign(s protocol.Statement) {
-	statement.Sign(s, func(text []byte) protocol.Proof { return proofOf(n.ID, text) })
+	wire.Sign(s, func(text []byte) protocol.Proof { return proofOf(n.ID, text) })
 }
 
 // proofOf returns what replaces a signature: the ID of the node and a hash of the text.
@@ -37,7 +37,7 @@ func (w *World) isForged(n *Node, m protocol.Message) bool {
 	if !w.cfg.Signed {
 		return false
 	}
-	err := statement.Check(m, verifyProof)
+	err := wire.Check(m, verifyProof)
 	if err != nil && n.core != nil {
 		w.Fail("D12: %v sends a forged statement: %v", n, err)
 	}

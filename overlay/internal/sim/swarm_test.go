@@ -18,7 +18,6 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/internal/sim"
 	"github.com/starlingmesh/starling/overlay/internal/sim/faults"
-	"github.com/starlingmesh/starling/overlay/internal/sim/report"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
@@ -43,7 +42,7 @@ type swarm struct {
 
 // counts are the numbers that -counts keeps.
 type counts struct {
-	Total report.Report
+	Total sim.Report
 	Rich  int // number of simulations with at least five kinds of faults
 	Steps int
 	Sizes []int // the number of nodes of each simulation
@@ -97,7 +96,7 @@ func TestSwarm(t *testing.T) {
 	if testing.Short() {
 		n = min(n, 6)
 	}
-	s := &swarm{counts: counts{Total: report.New()}}
+	s := &swarm{counts: counts{Total: sim.NewReport()}}
 	s.load(t)
 	s.runAll(t, n)
 	for why := range s.counts.Total.Ignored {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/internal/core"
 	"github.com/starlingmesh/starling/overlay/internal/sim/eventqueue"
-	"github.com/starlingmesh/starling/overlay/internal/sim/report"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
@@ -62,7 +61,7 @@ type World struct {
 	checks  checks
 	checkAt time.Duration // the next check of all nodes
 	changes int           // of active views and of running processes
-	Report  report.Report
+	Report  Report
 	failed  string
 
 	steps   int
@@ -73,7 +72,7 @@ type World struct {
 
 // New returns a simulation without nodes.
 func New(cfg Config) *World {
-	w := &World{cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0x5eed)), Report: report.New(), byAddr: map[string]*Host{}, trace: fnv.New64a()}
+	w := &World{cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0x5eed)), Report: NewReport(), byAddr: map[string]*Host{}, trace: fnv.New64a()}
 	w.apps = apps{world: w, runs: map[runKey]*run{}}
 	w.checks.init(w)
 	return w

@@ -15,14 +15,15 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/node"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/local"
+	"github.com/starlingmesh/starling/strategies/static"
 )
 
 // joinMax limits the time until all nodes know each other. Only a machine that does nothing else for the test reaches it.
@@ -30,19 +31,19 @@ const joinMax = time.Minute
 
 // Cluster is a cluster for tests. Its methods end the test if they fail. They must not be called at the same time.
 type Cluster struct {
-	t     testing.TB
-	dir   string
-	name  string
-	tags  []protocol.Tag   // of all nodes
-	nodes map[string]*node // the running ones by name
+	t      testing.TB
+	dir    string
+	name   string
+	groups []string           // state groups of all nodes
+	nodes  map[string]*member // the running ones by name
 }
 
-type node struct {
-	mesh *overlay.Overlay
-	stop func()
+type member struct {
+	*node.Node
+	stopped chan struct{}
 }
 
-// Start starts the nodes node-1, node-2 and so on, and waits until they know each other. The cluster ends with the test. All nodes are
+// Start starts the nodes node-1, node-2 and so on, and waits until they know each other and are ready. The cluster ends with the test. All nodes are
 // in the given state groups: with "shop", they have buckets such as carts@shop.
 func Start(t testing.TB, nodes int, stateGroups ...string) *Cluster {
 	t.Helper()
@@ -50,10 +51,8 @@ func Start(t testing.TB, nodes int, stateGroups ...string) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{t: t, dir: dir, name: filepath.Base(dir), nodes: map[string]*node{}}
-	for _, group := range slices.Compact(slices.Sorted(slices.Values(stateGroups))) {
-		c.tags = append(c.tags, protocol.StateGroupTag(group))
-	}
+	c := &Cluster{t: t, dir: dir, name: filepath.Base(dir), nodes: map[string]*member{}}
+	c.groups = slices.Compact(slices.Sorted(slices.Values(stateGroups)))
 	t.Cleanup(func() {
 		for name := range c.nodes {
 			c.Kill(name)
@@ -83,7 +82,9 @@ func (c *Cluster) Start(node string) {
 // Kill ends a node as if its process had crashed. Applications lose their connection to it. The other nodes notice it after about a second.
 func (c *Cluster) Kill(node string) {
 	c.t.Helper()
-	c.get(node).stop()
+	n := c.get(node)
+	n.Kill()
+	<-n.stopped
 	delete(c.nodes, node)
 }
 
@@ -91,7 +92,7 @@ func (c *Cluster) Kill(node string) {
 func (c *Cluster) Cut(a, b string) {
 	c.t.Helper()
 	for from, to := range map[string]string{a: b, b: a} {
-		if err := c.get(from).mesh.Fault(overlay.Fault{Peer: to, Kind: overlay.FaultCut, For: time.Hour}); err != nil {
+		if err := c.get(from).Overlay().Fault(overlay.Fault{Peer: to, Kind: overlay.FaultCut, For: time.Hour}); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -100,11 +101,11 @@ func (c *Cluster) Cut(a, b string) {
 // Heal removes all blocks. The nodes connect again within seconds.
 func (c *Cluster) Heal() {
 	for _, n := range c.nodes {
-		n.mesh.ClearFaults("")
+		n.Overlay().ClearFaults("")
 	}
 }
 
-func (c *Cluster) get(name string) *node {
+func (c *Cluster) get(name string) *member {
 	c.t.Helper()
 	if c.nodes[name] == nil {
 		c.t.Fatalf("%s is not running; running nodes: %v", name, slices.Sorted(maps.Keys(c.nodes)))
@@ -115,39 +116,37 @@ func (c *Cluster) get(name string) *node {
 // run starts a node that contacts the running ones.
 func (c *Cluster) run(name string) {
 	c.t.Helper()
-	log := slog.New(slog.DiscardHandler)
-	cfg, callsCfg := overlay.Default(), rpc.Defaults()
-	cfg.Tags, callsCfg.Tags = c.tags, c.tags
-	cfg.Cluster, cfg.Name, cfg.Listen, cfg.Insecure, cfg.Faults = c.name, name, "127.0.0.1:0", true, true
-	mesh, err := overlay.New(cfg, log)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	calls, err := rpc.New(mesh, callsCfg)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	api, err := local.Listen(c.t.Context(), local.Socket{Path: c.Socket(name)}, calls, log)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	var contacts []protocol.Contact
+	cfg := config.Default()
+	cfg.Cluster, cfg.Name, cfg.Listen, cfg.State.Groups = c.name, name, "127.0.0.1:0", c.groups
+	cfg.Security.Insecure, cfg.Faults.Allowed, cfg.Bootstrap.StableFor = true, true, 0
+	cfg.API.Socket, cfg.Admin.Socket = c.Socket(name), filepath.Join(c.dir, name+".admin")
+	contacts := static.Default()
 	for _, n := range c.nodes {
-		contacts = append(contacts, protocol.Contact{Addrs: []string{n.mesh.Addr().String()}})
+		contacts.Contacts = append(contacts.Contacts, n.Overlay().Addr().String())
 	}
-	mesh.Contacts(contacts)
-	ctx, cancel := context.WithCancel(context.Background())
-	var parts sync.WaitGroup
-	parts.Go(func() { _ = mesh.Run(ctx, calls) }) // a node that cannot go on is missing in the results of calls
-	parts.Go(func() { _ = api.Run(ctx) })
-	c.nodes[name] = &node{mesh: mesh, stop: func() {
-		calls.Close()
-		cancel()
-		parts.Wait()
-	}}
+	o := node.Options{Config: cfg, Log: node.UseLogger(slog.New(slog.DiscardHandler))}
+	err := cfg.Validate(name)
+	if err == nil && len(contacts.Contacts) > 0 {
+		o.Sources, err = config.SourcesOf([]discovery.Options{contacts})
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	n, err := node.New(c.t.Context(), o)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	m := &member{Node: n, stopped: make(chan struct{})}
+	c.nodes[name] = m
+	go func() {
+		defer close(m.stopped)
+		if err := n.Run(context.Background()); err != nil {
+			c.t.Errorf("%s has stopped: %v", name, err)
+		}
+	}()
 }
 
-// await waits until all nodes know the same number of alive members.
+// await waits until all nodes know the same number of alive members, and are ready.
 func (c *Cluster) await(alive int) {
 	c.t.Helper()
 	end := time.Now().Add(joinMax)
@@ -157,12 +156,18 @@ func (c *Cluster) await(alive int) {
 				c.t.Fatalf("%s knows %d alive nodes after %v, want %d", name, n, joinMax, alive)
 			}
 			n = 0
-			for _, m := range c.nodes[name].mesh.Roster().Members {
+			for _, m := range c.nodes[name].Overlay().Roster().Members {
 				if m.Status == protocol.StatusAlive && m.TakesPart() {
 					n++
 				}
 			}
 			<-time.After(time.Millisecond) // it always expires
+		}
+		ctx, cancel := context.WithDeadline(context.Background(), end)
+		err := c.nodes[name].AwaitReady(ctx)
+		cancel()
+		if err != nil {
+			c.t.Fatalf("%s: %v", name, err)
 		}
 	}
 }

@@ -85,3 +85,13 @@ func TestTheNodesCanBeInAStateGroup(t *testing.T) {
 	}
 	t.Error("the entry has not reached node-2")
 }
+
+func TestTheNodesHaveJoinedAndAreReady(t *testing.T) {
+	cluster := clienttest.Start(t, 2)
+	for _, name := range []string{"node-1", "node-2"} {
+		s, err := counter(t, cluster.Socket(name), "").Status(t.Context())
+		if err != nil || !s.Joined || !s.Ready {
+			t.Errorf("%s: %+v, %v", name, s, err)
+		}
+	}
+}

@@ -46,14 +46,6 @@ var Codes = []Code{
 	{Interrupted, "interrupted by Ctrl-C or SIGTERM"},
 }
 
-// Count returns a number with its noun, such as "1 member" or "3 members".
-func Count[N int | uint32](n N, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
-
 // Exit is an error with an exit code. If Err is nil, the command has already printed the reason.
 type Exit struct {
 	Code int
@@ -110,21 +102,6 @@ func writeJSON(w io.Writer, indent, kind string, data any) error {
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && terminal.IsTerminal(int(f.Fd()))
-}
-
-// Duration formats seconds with three significant digits.
-func Duration(seconds float64) string {
-	d := time.Duration(seconds * float64(time.Second))
-	switch {
-	case d >= 100*time.Second:
-		return d.Round(time.Second).String()
-	case d >= time.Second:
-		return d.Round(10 * time.Millisecond).String()
-	case d >= time.Millisecond:
-		return d.Round(10 * time.Microsecond).String()
-	default:
-		return d.Round(time.Microsecond).String()
-	}
 }
 
 // NoArgs rejects arguments of a command that takes none. The error of cobra.NoArgs calls them unknown commands.

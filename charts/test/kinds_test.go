@@ -1,0 +1,8 @@
+package charttest
+
+import (
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/strategies"
+)
+
+func init() { config.Kinds = strategies.Kinds() }

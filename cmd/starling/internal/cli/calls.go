@@ -1,0 +1,249 @@
+package cli
+
+import (
+	"slices"
+
+	"github.com/starlingmesh/starling/internal/human"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Multicall is `starling multicall`.
+func Multicall() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "multicall METHOD [PAYLOAD]",
+		Short: "Call a method on every node and print one result per node",
+		Long: "Calls METHOD on every member, or on the selected members, and prints one result for each. A result\n" +
+			"has a verdict, such as replied or timed_out, and whether the handler was executed: yes, no, or maybe.\n" +
+			"\"starling errors\" explains the verdicts.\n\n" +
+			"A node that has been down for more than a minute is not called and has no result. Use --expect to notice\n" +
+			"that it is missing.\n\n" +
+			"The exit code is 0 if every node replied, 3 if some did, and 4 if none did." + PayloadHelp,
+		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --expect 5   # fail if fewer than 5 nodes reply\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m",
+		Args:    cobra.RangeArgs(1, 2),
+
+		ValidArgsFunction: completeArgs(methodNames),
+	}
+	r := &starlingv1.MulticallRequest{Targets: &starlingv1.Selector{}}
+	connect, payload := socketFlag(c), PayloadFlag(c)
+	timeoutFlag(c, &r.Timeout)
+	metadataFlag(c, &r.Metadata)
+	selectorFlags(c, r.Targets)
+	c.Flags().Uint32Var(&r.MinReplies, "min-replies", 0, "return after this `number` of replies (0 waits for all)")
+	c.Flags().StringVar(&r.Targets.Applications, "applications", "one", "which applications of a node get the call, if several serve the method: one or all")
+	expect := c.Flags().Int("expect", 0, "exit with code 3 if fewer than this `number` of nodes replied (0: do not check)")
+	stream := c.Flags().Bool("stream", false, "print each result as soon as it arrives")
+	output := term.OutputFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		var err error
+		r.Method = args[0]
+		if r.Payload, err = payload(args[1:]); err != nil {
+			return err
+		}
+		sidecar, err := connect()
+		if err != nil {
+			return err
+		}
+		if *stream {
+			return streamResults(c, *output, sidecar, r, *expect)
+		}
+		response, err := sidecar.Multicall(c.Context(), r)
+		if err != nil {
+			return err
+		}
+		return printResponse(c.OutOrStdout(), *output, response, *expect)
+	}
+	return c
+}
+
+// streamResults prints each result as soon as it arrives.
+func streamResults(c *cobra.Command, format string, sidecar API, r *starlingv1.MulticallRequest, expect int) error {
+	stream, err := sidecar.MulticallStream(c.Context(), r)
+	if err != nil {
+		return explain(err)
+	}
+	defer func() { _ = stream.Close() }() // the response is complete, or an error is returned
+	var verdicts []*starlingv1.NodeVerdict
+	for stream.Receive() {
+		v := stream.Msg().GetVerdict()
+		if v != nil && !v.GetExtra() {
+			verdicts = append(verdicts, &starlingv1.NodeVerdict{Verdict: v.GetVerdict()}) // enough for the exit code
+		}
+		if format == "json" {
+			if err := WriteJSON(c.OutOrStdout(), stream.Msg(), true); err != nil {
+				return err
+			}
+		} else if v != nil {
+			term.Fprintf(c.OutOrStdout(), "%-9s %-20s %-13s %-6s %s\n", human.Duration(v.GetElapsedSeconds()), v.GetName(), v.GetVerdict(), v.GetExecuted(), replyOrReason(v))
+		}
+	}
+	if err := stream.Err(); err != nil {
+		return explain(err)
+	}
+	return exitCode(verdicts, expect)
+}
+
+// Call is `starling call`.
+func Call() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "call NODE METHOD [PAYLOAD]",
+		Short: "Call a method on one node and print its reply",
+		Long: "Calls METHOD on one member and prints the reply of its handler. If there is no reply, it prints the\n" +
+			"verdict and the reason, and the exit code is 4. NODE is the name or ID of the member. With --key, the\n" +
+			"call goes to the member that owns the key, and NODE is omitted." + PayloadHelp,
+		Example: "  starling call cart-0 demo.echo hello\n  starling call --key user:42 --group cache cache.get user:42",
+		Args:    cobra.RangeArgs(1, 3),
+
+		ValidArgsFunction: completeArgs(nodeNames, methodNames),
+	}
+	r := &starlingv1.CallRequest{}
+	connect, target := socketFlag(c), targetFlags(c)
+	timeoutFlag(c, &r.Timeout)
+	metadataFlag(c, &r.Metadata)
+	output := term.OutputFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		t, err := target(args)
+		if err != nil {
+			return err
+		}
+		r.Method, r.Payload, r.Target = t.method, t.payload, &starlingv1.CallRequest_Node{Node: t.node}
+		if t.key != nil {
+			r.Target = &starlingv1.CallRequest_Key{Key: t.key}
+		}
+		sidecar, err := connect()
+		if err != nil {
+			return err
+		}
+		response, err := sidecar.Call(c.Context(), r)
+		if err != nil {
+			return err
+		}
+		return printReply(c.OutOrStdout(), *output, response)
+	}
+	return c
+}
+
+// target is the node that a command sends to, and what it sends. Either node or key is set.
+type target struct {
+	node    string
+	key     *starlingv1.Key
+	method  string
+	payload *starlingv1.Payload
+}
+
+// targetFlags adds the flags of a command that sends to one node. The result reads the arguments NODE METHOD [PAYLOAD]. If --key is set,
+// there is no NODE.
+func targetFlags(c *cobra.Command) func(args []string) (target, error) {
+	payload := PayloadFlag(c)
+	key := &starlingv1.Key{}
+	c.Flags().StringVar(&key.Key, "key", "", "select the member that owns this `key` (consistent hashing); replaces NODE")
+	c.Flags().StringVar(&key.Group, "group", "", "with --key: choose the owner among the members of this `group`")
+	return func(args []string) (t target, err error) {
+		switch {
+		case key.GetKey() != "" && len(args) > 2:
+			return t, term.Usagef("too many arguments: --key replaces NODE, so the arguments are METHOD [PAYLOAD]")
+		case key.GetKey() != "":
+			t.key = key
+		case len(args) < 2:
+			return t, term.Usagef("missing argument: the arguments are NODE METHOD [PAYLOAD]")
+		default:
+			t.node, args = args[0], args[1:]
+		}
+		t.method = args[0]
+		t.payload, err = payload(args[1:])
+		return t, err
+	}
+}
+
+// Cast is `starling cast`.
+func Cast() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "cast NODE METHOD [PAYLOAD]",
+		Short: "Send a message to one node without waiting for a reply",
+		Long: "Sends a message to the handler of METHOD on one member. The command returns as soon as the local sidecar\n" +
+			"has accepted the message. It does not report whether the message was delivered; use \"starling call\" for\n" +
+			"that. NODE is the name or ID of the member." + PayloadHelp,
+		Example: "  starling cast cart-0 cache.flush",
+		Args:    cobra.RangeArgs(1, 3),
+
+		ValidArgsFunction: completeArgs(nodeNames, methodNames),
+	}
+	r := &starlingv1.CastRequest{}
+	connect, target := socketFlag(c), targetFlags(c)
+	metadataFlag(c, &r.Metadata)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		t, err := target(args)
+		if err != nil {
+			return err
+		}
+		r.Method, r.Payload, r.Target = t.method, t.payload, &starlingv1.CastRequest_Node{Node: t.node}
+		if t.key != nil {
+			r.Target = &starlingv1.CastRequest_Key{Key: t.key}
+		}
+		sidecar, err := connect()
+		if err != nil {
+			return err
+		}
+		_, err = sidecar.Cast(c.Context(), r)
+		return err
+	}
+	return c
+}
+
+// Abcast is `starling abcast`.
+func Abcast() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "abcast METHOD [PAYLOAD]",
+		Short: "Send a message to every node",
+		Long: `Sends a message to the handler of METHOD on every member, or on the selected members. With --topic, it
+sends the message to the subscribers of a topic.
+
+Without --confirm, the command returns as soon as the local sidecar has accepted the message. With
+--confirm node, it waits until each sidecar has received the message. With --confirm handler, it waits
+until each handler has processed it. Both print one result per node.` + PayloadHelp,
+		Example: "  starling abcast cache.flush\n  starling abcast config.reload --confirm handler\n  starling abcast --topic prices '{\"sku\": 7}'",
+		Args:    cobra.RangeArgs(0, 2),
+	}
+	r := &starlingv1.AbcastRequest{Targets: &starlingv1.Selector{}}
+	connect, payload := socketFlag(c), PayloadFlag(c)
+	timeoutFlag(c, &r.Timeout)
+	metadataFlag(c, &r.Metadata)
+	selectorFlags(c, r.Targets)
+	c.Flags().StringVar(&r.Topic, "topic", "", "send to the subscribers of this `topic`; replaces METHOD")
+	c.Flags().StringVar(&r.Confirm, "confirm", "none", "what to wait for on each node: none, node or handler")
+	output := term.OutputFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if !slices.Contains([]string{"none", "node", "handler"}, r.GetConfirm()) {
+			return term.Usagef("invalid value %q for --confirm: use none, node or handler", r.GetConfirm())
+		}
+		if r.GetTopic() == "" {
+			if len(args) == 0 {
+				return term.Usagef("missing argument: specify METHOD, or --topic")
+			}
+			r.Method, args = args[0], args[1:]
+		}
+		var err error
+		if r.Payload, err = payload(args); err != nil {
+			return err
+		}
+		sidecar, err := connect()
+		if err != nil {
+			return err
+		}
+		response, err := sidecar.Abcast(c.Context(), r)
+		switch {
+		case err != nil:
+			return err
+		case r.GetConfirm() != "none":
+			return printResponse(c.OutOrStdout(), *output, response, 0)
+		case *output == "json":
+			return WriteJSON(c.OutOrStdout(), response, false)
+		}
+		term.Fprintf(c.OutOrStdout(), "the local sidecar accepted the message for %d members; delivery is not confirmed\n", response.GetSnapshot().GetSize())
+		return nil
+	}
+	return c
+}

@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/health"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Check is `starling check`. version is that of the command. checkSources queries the discovery sources in a configuration file.
+func Check(version string, checkSources func(ctx context.Context, file string) ([]*starlingv1.Finding, error)) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "check",
+		Short:   "Check the local node and the cluster for problems",
+		Long:    "Checks the local sidecar, its discovery sources and its connection to the cluster. For each failed check\nit prints a hint on how to solve the problem. The exit code is 6 if a check failed.",
+		Example: "  starling check\n  starling check --expect 5 -o json\n  starling check --wait 1m          # after a start: until all checks succeed\n  starling check -c starling.yaml   # also query the discovery sources and check their permissions",
+		Args:    term.NoArgs,
+	}
+	connect := socketFlag(c)
+	expect := c.Flags().Uint32("expect", 0, "expected `number` of members (0: the number that discovery finds)")
+	admin := c.Flags().String("admin-socket", "", adminSocketHelp)
+	file := c.Flags().StringP("config", "c", "", "also query the discovery sources in this configuration `file`")
+	wait := c.Flags().Duration("wait", 0, "repeat the checks until they succeed, for at most this long")
+	output := term.OutputFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		sidecar, err := connect()
+		if err != nil {
+			return err
+		}
+		check := func() ([]*starlingv1.Finding, error) {
+			findings, err := checkNode(c.Context(), sidecar, version, *expect)
+			if err != nil {
+				return nil, err
+			}
+			findings = append(findings, checkKnownSources(c.Context(), *admin, sidecar.Socket)...)
+			if *file != "" {
+				more, err := checkSources(c.Context(), *file)
+				if err != nil {
+					return nil, err
+				}
+				findings = append(findings, more...)
+			}
+			return findings, nil
+		}
+		end := time.Now().Add(*wait)
+		findings, err := check()
+		for err == nil && time.Now().Before(end) && slices.ContainsFunc(findings, func(f *starlingv1.Finding) bool { return !f.GetOk() }) {
+			select {
+			case <-c.Context().Done():
+				return c.Context().Err()
+			case <-time.After(time.Second):
+			}
+			findings, err = check()
+		}
+		if err != nil {
+			return err
+		}
+		return printFindings(c.OutOrStdout(), *output, findings)
+	}
+	return c
+}
+
+func checkNode(ctx context.Context, sidecar API, version string, expect uint32) ([]*starlingv1.Finding, error) {
+	s, err := sidecar.GetStatus(ctx, &starlingv1.GetStatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	pinged, err := sidecar.Multicall(ctx, &starlingv1.MulticallRequest{Method: pingMethod, Timeout: "3s"})
+	if err != nil {
+		return nil, err
+	}
+	members, err := sidecar.ListMembers(ctx, &starlingv1.ListMembersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	stats, err := sidecar.Multicall(ctx, &starlingv1.MulticallRequest{Method: health.StatsMethod, Timeout: "3s"})
+	if err != nil {
+		return nil, err
+	}
+	return append([]*starlingv1.Finding{
+		{Ok: true, What: "the sidecar is running", Saw: fmt.Sprintf("%s at %s", s.GetSelf().GetName(), sidecar.Socket)}, checkVersion(s, version),
+		checkKeys(stats.GetVerdicts()),
+	}, health.Findings(s, members.GetMembers(), pinged, expect)...), nil
+}
+
+func checkVersion(s *starlingv1.GetStatusResponse, version string) *starlingv1.Finding {
+	f := &starlingv1.Finding{
+		Ok: s.GetVersion() == version, What: "the command and the sidecar have the same version",
+		Saw: fmt.Sprintf("sidecar %s, command %s", s.GetVersion(), version),
+	}
+	if !f.GetOk() {
+		f.Fix = "use the starling binary of the sidecar's version"
+	}
+	return f
+}
+
+// checkKnownSources returns a finding for each discovery source of the running sidecar.
+func checkKnownSources(ctx context.Context, admin, socket string) []*starlingv1.Finding {
+	service, err := findAdmin(ctx, admin, socket)
+	var e *starlingv1.EvidenceResponse
+	if err == nil {
+		e, err = service.Evidence(ctx, &starlingv1.EvidenceRequest{})
+	}
+	if err != nil { // a user without access to the admin socket can run the other checks
+		return []*starlingv1.Finding{{Ok: true, What: "discovery sources work", Saw: "skipped: " + err.Error()}}
+	}
+	return health.SourceFindings(e.GetSources())
+}
+
+func printFindings(w io.Writer, format string, findings []*starlingv1.Finding) error {
+	failed := false
+	for _, f := range findings {
+		failed = failed || !f.GetOk()
+	}
+	if format == "json" {
+		list := make([]json.RawMessage, len(findings))
+		for i, f := range findings {
+			var err error
+			if list[i], err = api.MarshalJSON(f); err != nil {
+				return fmt.Errorf("encode a finding: %w", err)
+			}
+		}
+		if err := term.WriteJSON(w, "Findings", list); err != nil {
+			return err
+		}
+	} else {
+		printFindingsTable(w, findings)
+	}
+	if failed {
+		return term.Exit{Code: term.Findings}
+	}
+	return nil
+}
+
+func printFindingsTable(w io.Writer, findings []*starlingv1.Finding) {
+	t := term.NewTable("", "check", "result")
+	for _, f := range findings {
+		switch {
+		case !f.GetOk():
+			t.Row(term.Paint("fail", term.Red), f.GetWhat(), f.GetSaw())
+		case f.GetFix() != "":
+			t.Row(term.Paint("note", term.Yellow), f.GetWhat(), f.GetSaw())
+		default:
+			t.Row(term.Paint("ok", term.Green), f.GetWhat(), f.GetSaw())
+			continue
+		}
+		for line := range strings.Lines("hint: " + f.GetFix()) {
+			t.Note("      " + strings.TrimSuffix(line, "\n"))
+		}
+	}
+	t.Write(w)
+}

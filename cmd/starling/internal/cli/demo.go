@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/localcluster"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+const (
+	demoNodes   = 5
+	demoTimeout = 60 * time.Second // for the whole demo, which normally takes a quarter of it
+	demoBudget  = 2 * time.Second  // timeout of a multicall, after which a node that hangs has a result
+)
+
+// Demo returns the command `starling demo`. It shows the main features with real processes in less than half a minute. newKey
+// creates a pre-shared key.
+func Demo(newKey func() string) *cobra.Command {
+	return &cobra.Command{
+		Use:   "demo",
+		Short: "Demonstrate multicall on five nodes, with one node killed and one paused",
+		Long: `Starts a cluster of five nodes on this machine, each with a sidecar and an example application, and calls
+all of them. It then kills one sidecar (SIGKILL), pauses another (SIGSTOP) and calls all nodes again, to
+show the result for each node. Finally it restores both nodes and calls all nodes once more.
+
+The demonstration takes less than a minute. It removes its processes and files when it ends.`,
+		Args: term.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			ctx, cancel := context.WithTimeout(c.Context(), demoTimeout)
+			defer cancel()
+			f, err := localcluster.New(localcluster.Options{Nodes: demoNodes, Key: newKey()})
+			if err != nil {
+				return err
+			}
+			err = (&demo{Cluster: f, w: c.OutOrStdout(), began: time.Now()}).run(ctx)
+			return errors.Join(err, f.Close())
+		},
+	}
+}
+
+type demo struct {
+	*localcluster.Cluster
+	w     io.Writer
+	began time.Time
+}
+
+// This method prints a line with the time since the start.
+func (d *demo) say(format string, args ...any) {
+	fmt.Fprintf(d.w, "\n%5.1f s  %s\n", time.Since(d.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+func (d *demo) run(ctx context.Context) error {
+	nodes := d.Nodes()
+	caller, killed, paused := nodes[0], nodes[3], nodes[4]
+
+	d.say("starting %d nodes, each with a sidecar and an example application", len(nodes))
+	if err := d.Start(ctx); err != nil {
+		return err
+	}
+	if err := d.AwaitAll(ctx, len(nodes)); err != nil {
+		return err
+	}
+	d.say("the cluster is complete; %s calls %s on every node", caller.Name, localcluster.EchoMethod)
+	if err := d.multicall(ctx, caller, nil); err != nil {
+		return err
+	}
+
+	killed.Kill()
+	paused.Pause()
+	d.say("%s was killed (SIGKILL) and %s is paused (SIGSTOP); %s immediately calls every node again", killed.Name, paused.Name, caller.Name)
+	if err := d.multicall(ctx, caller, []*localcluster.Node{killed, paused}); err != nil {
+		return err
+	}
+	d.say("EXECUTED is maybe if a request was sent and no reply arrived: the caller cannot know whether the handler ran")
+
+	paused.Resume()
+	d.say("resuming %s and restarting %s", paused.Name, killed.Name)
+	if err := d.Restart(ctx, killed); err != nil {
+		return err
+	}
+	if err := d.AwaitAll(ctx, len(nodes)); err != nil {
+		return err
+	}
+	d.say("the cluster is complete again; %s calls every node", caller.Name)
+	if err := d.multicall(ctx, caller, nil); err != nil {
+		return err
+	}
+	d.say("done: each call returned one result for each node; next, follow the tutorial in docs/getting-started.md")
+	return nil
+}
+
+// multicall calls all nodes, prints the results and checks them.
+func (d *demo) multicall(ctx context.Context, caller *localcluster.Node, silent []*localcluster.Node) error {
+	results, err := echo(ctx, caller, "hello")
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(d.w)
+	PrintTable(d.w, results)
+	return judge(results.GetVerdicts(), d.Nodes(), silent)
+}
+
+// echo calls the echo method of all nodes through one node.
+func echo(ctx context.Context, b *localcluster.Node, text string) (*starlingv1.MulticallResponse, error) {
+	return Connect(b.Socket()).Multicall(ctx, &starlingv1.MulticallRequest{
+		Method: localcluster.EchoMethod, Payload: &starlingv1.Payload{Body: &starlingv1.Payload_Text{Text: text}}, Timeout: demoBudget.String(),
+	})
+}
+
+// silences are the correct verdicts for a node that was killed or paused a moment ago.
+var silences = []string{"down", "lost", "timed_out", "unreachable"}
+
+// judge returns an error unless there is exactly one verdict for each node: one of silences for the silent nodes, and replied for
+// the others.
+func judge(results []*starlingv1.NodeVerdict, nodes, silent []*localcluster.Node) error {
+	var wrong []error
+	for _, b := range nodes {
+		var got []string
+		for _, v := range results {
+			if v.GetName() == b.Name {
+				got = append(got, v.GetVerdict())
+			}
+		}
+		want := []string{"replied"}
+		if slices.Contains(silent, b) {
+			want = silences
+		}
+		if len(got) != 1 || !slices.Contains(want, got[0]) {
+			wrong = append(wrong, fmt.Errorf("%s: unexpected verdicts %v, expected one of %v", b.Name, got, want))
+		}
+	}
+	if len(results) != len(nodes) {
+		wrong = append(wrong, fmt.Errorf("%d results for %d nodes", len(results), len(nodes)))
+	}
+	return errors.Join(wrong...)
+}

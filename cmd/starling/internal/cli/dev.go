@@ -1,0 +1,321 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/localcluster"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+const devHelp = `  members             list the members that node-1 knows
+  ask [TEXT]          call demo.echo on every node, from node-1
+  ask-from N [TEXT]   call demo.echo on every node, from node N
+  kill N              kill the sidecar of node N (SIGKILL)
+  start N             start the sidecar of node N again
+  pause N             pause the sidecar of node N (SIGSTOP)
+  resume N            resume the sidecar of node N (SIGCONT)
+  cut A B             block the connections between the nodes A and B
+  slow A B 200ms      delay the connections between the nodes A and B
+  heal                remove all blocks and delays
+  help                print this list
+  quit                stop all nodes and exit
+
+N, A and B are the number of a node, or several: "cut 1,2 3,4,5" creates a partition.`
+
+// Dev returns the command `starling dev`, which runs a cluster for experiments.
+func Dev(newKey func() string) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "dev",
+		Short: "Start a test cluster on this machine",
+		Long: `Starts a cluster on this machine. Each node has a sidecar and an example application. The cluster runs
+until you enter "quit" or press Ctrl-C; then its processes and files are removed. In the background, it
+runs until it receives SIGTERM.
+
+It prints the socket of each node. To use another starling command with a node, set STARLING_SOCKET or
+--socket to that path in a second terminal. Your own applications can use these sockets as well. With
+-o json, it prints only one line, for scripts: {"nodes": [{"name": "node-1", "socket": "…"}]}
+
+Commands on standard input:
+
+` + devHelp,
+		Example: "  starling dev --nodes 7\n  starling dev --nodes 3 -o json >cluster.json &   # in a script; stop it with kill",
+		Args:    term.NoArgs,
+	}
+	nodes := c.Flags().Int("nodes", 5, "`number` of nodes, from 1 to 100")
+	groups := c.Flags().StringArray("state-group", nil, "put nodes into a state group, given as `name=1,2`, or only the name for all nodes; repeatable")
+	output := term.OutputFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *nodes < 1 || *nodes > 100 {
+			return term.Usagef("invalid value %d for --nodes: must be between 1 and 100", *nodes)
+		}
+		f, err := localcluster.New(localcluster.Options{Nodes: *nodes, Key: newKey(), Faults: true})
+		if err != nil {
+			return err
+		}
+		d := &dev{Cluster: f, w: c.OutOrStdout()}
+		if err := d.setGroups(*groups); err != nil {
+			return errors.Join(err, f.Close())
+		}
+		if *output == "json" {
+			d.json, d.w = d.w, io.Discard
+		}
+		err = d.run(c.Context(), c.InOrStdin())
+		if c.Context().Err() != nil {
+			err = nil // Ctrl-C is the normal end
+		}
+		return errors.Join(err, f.Close())
+	}
+	return c
+}
+
+type dev struct {
+	*localcluster.Cluster
+	w    io.Writer // for people
+	json io.Writer // for a program; can be nil
+}
+
+// setGroups applies the flags --state-group to the configurations of the nodes.
+func (d *dev) setGroups(flags []string) error {
+	groups := map[string][]string{} // by node
+	for _, flag := range flags {
+		name, numbers, some := strings.Cut(flag, "=")
+		if why := api.CheckStateGroup(name); why != "" {
+			return term.Usagef("invalid value %q for --state-group: the name %s", flag, why)
+		}
+		nodes, err := d.nodes([]string{numbers}, 0)
+		if !some {
+			nodes = d.Nodes()
+		} else if err != nil {
+			return term.Usagef("invalid value %q for --state-group: list nodes from 1 to %d, as in %s=1,2", flag, len(d.Nodes()), name)
+		}
+		for _, b := range nodes {
+			groups[b.Name] = append(groups[b.Name], fmt.Sprintf("%q", name))
+		}
+	}
+	d.Change = func(node string, s *localcluster.Settings) {
+		s.ExtraYAML += "state: {groups: [" + strings.Join(groups[node], ", ") + "]}\n"
+	}
+	return nil
+}
+
+// printSockets prints the sockets of all nodes as one line of JSON.
+func (d *dev) printSockets() error {
+	type node struct {
+		Name   string `json:"name"`
+		Socket string `json:"socket"`
+	}
+	var list struct {
+		Nodes []node `json:"nodes"`
+	}
+	for _, b := range d.Nodes() {
+		list.Nodes = append(list.Nodes, node{b.Name, b.Socket()})
+	}
+	return json.NewEncoder(d.json).Encode(list) //nolint:wrapcheck // the error names the file
+}
+
+// openPage prints the address of the page for browsers.
+func (d *dev) openPage(ctx context.Context) error {
+	r, err := ConnectAdmin(d.Nodes()[0].AdminSocket()).OpenPage(ctx, &starlingv1.OpenPageRequest{Keep: "24h"})
+	if err == nil {
+		fmt.Fprintf(d.w, "\nTo see the cluster in a browser, open %s\n", r.GetUrl())
+	}
+	return err
+}
+
+// isNull reports whether a file is /dev/null, which is the standard input of processes in the background.
+func isNull(r io.Reader) bool {
+	f, ok := r.(*os.File)
+	if !ok {
+		return false
+	}
+	is, err := f.Stat()
+	null, nullErr := os.Stat(os.DevNull)
+	return err == nil && nullErr == nil && os.SameFile(is, null)
+}
+
+func (d *dev) run(ctx context.Context, orders io.Reader) error {
+	began := time.Now()
+	if err := d.Start(ctx); err != nil {
+		return err
+	}
+	if err := d.AwaitAll(ctx, len(d.Nodes())); err != nil {
+		return err
+	}
+	fmt.Fprintf(d.w, "%d nodes formed a cluster in %.1f s\n\n", len(d.Nodes()), time.Since(began).Seconds())
+	for _, b := range d.Nodes() {
+		fmt.Fprintf(d.w, "%-8s STARLING_SOCKET=%s\n", b.Name, b.Socket())
+	}
+	if d.json != nil {
+		if err := d.printSockets(); err != nil {
+			return err
+		}
+	} else if err := d.openPage(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintf(d.w, "\nCommands:\n%s\n", devHelp)
+	if isNull(orders) {
+		<-ctx.Done()
+		return nil
+	}
+	lines := make(chan string)
+	go func() { // runs until the end of standard input, or of the process
+		defer close(lines)
+		for in := bufio.NewScanner(orders); in.Scan(); {
+			lines <- in.Text()
+		}
+	}()
+	for {
+		fmt.Fprint(d.w, "> ")
+		select {
+		case <-ctx.Done():
+			return nil
+		case line, more := <-lines:
+			if !more || line == "quit" {
+				return nil
+			}
+			if err := d.order(ctx, strings.Fields(line)); err != nil {
+				fmt.Fprintf(d.w, "%v\n", err)
+			}
+		}
+	}
+}
+
+// order executes one line of input.
+func (d *dev) order(ctx context.Context, words []string) error {
+	if len(words) == 0 {
+		return nil
+	}
+	verb, args := words[0], words[1:]
+	switch verb {
+	case "help":
+		fmt.Fprintln(d.w, devHelp)
+		return nil
+	case "ask":
+		return d.ask(ctx, d.Nodes()[0], args)
+	case "members":
+		r, err := Connect(d.Nodes()[0].Socket()).ListMembers(ctx, &starlingv1.ListMembersRequest{IncludeGone: true})
+		if err == nil {
+			PrintMembers(d.w, r)
+		}
+		return err
+	case "heal":
+		return d.done(d.heal(ctx), "removed all blocks and delays")
+	case "cut", "slow":
+		return d.done(d.fault(ctx, verb, args), "changed the connections; enter heal to restore them")
+	case "ask-from", "kill", "pause", "resume", "start":
+		list, err := d.nodes(args, 0)
+		for _, b := range list {
+			err = errors.Join(err, d.orderTo(ctx, verb, b, args))
+		}
+		return err
+	default:
+		return fmt.Errorf("unknown command %q; enter help for the list", verb)
+	}
+}
+
+// orderTo executes a command for one node.
+func (d *dev) orderTo(ctx context.Context, verb string, b *localcluster.Node, args []string) error {
+	switch verb {
+	case "ask-from":
+		return d.ask(ctx, b, args[1:])
+	case "kill":
+		b.Kill()
+		return d.done(nil, "killed "+b.Name)
+	case "pause":
+		b.Pause()
+		return d.done(nil, "paused "+b.Name)
+	case "resume":
+		b.Resume()
+		return d.done(nil, "resumed "+b.Name)
+	default:
+		return d.done(d.Restart(ctx, b), "started "+b.Name)
+	}
+}
+
+// done prints a confirmation unless there was an error, which it returns.
+func (d *dev) done(err error, confirmation string) error {
+	if err == nil {
+		fmt.Fprintln(d.w, confirmation)
+	}
+	return err
+}
+
+// nodes returns the nodes that argument i lists by number or name, separated by commas.
+func (d *dev) nodes(args []string, i int) (list []*localcluster.Node, err error) {
+	if len(args) <= i {
+		return nil, errors.New("the number of a node is missing; enter help for the syntax")
+	}
+	for name := range strings.SplitSeq(args[i], ",") {
+		at := slices.IndexFunc(d.Nodes(), func(b *localcluster.Node) bool { return b.Name == name || b.Name == "node-"+name })
+		if at < 0 {
+			return nil, fmt.Errorf("there is no node %s", name)
+		}
+		list = append(list, d.Nodes()[at])
+	}
+	return list, nil
+}
+
+func (d *dev) ask(ctx context.Context, b *localcluster.Node, text []string) error {
+	results, err := echo(ctx, b, strings.Join(text, " "))
+	if err == nil {
+		PrintTable(d.w, results)
+	}
+	return err
+}
+
+// fault blocks or delays the connections between two nodes, or between two lists of nodes.
+func (d *dev) fault(ctx context.Context, verb string, args []string) error {
+	from, err := d.nodes(args, 0)
+	if err != nil {
+		return err
+	}
+	to, err := d.nodes(args, 1)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, b := range to {
+		names = append(names, b.Name)
+	}
+	f := &starlingv1.Fault{Peer: strings.Join(names, ","), Kind: "cut", Duration: "1h"}
+	if verb == "slow" {
+		if len(args) < 3 {
+			return errors.New("the delay is missing; example: slow 1 2 200ms")
+		}
+		f.Kind, f.Value = "delay", args[2]
+	}
+	for _, a := range from {
+		if _, err := ConnectAdmin(a.AdminSocket()).SetFault(ctx, &starlingv1.SetFaultRequest{Fault: f}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *dev) heal(ctx context.Context) error {
+	var failed []error
+	for _, b := range d.Nodes() {
+		if !b.Running() {
+			continue // a killed node has no faults
+		}
+		ctx, cancel := context.WithTimeout(ctx, time.Second) // a paused sidecar does not respond
+		if _, err := ConnectAdmin(b.AdminSocket()).ClearFaults(ctx, &starlingv1.ClearFaultsRequest{}); err != nil {
+			failed = append(failed, fmt.Errorf("%s does not respond; if it is paused, resume it first", b.Name))
+		}
+		cancel()
+	}
+	return errors.Join(failed...)
+}

@@ -1,0 +1,89 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/human"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Drain is `starling drain`.
+func Drain() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "drain",
+		Short: "Stop accepting new calls on the local node",
+		Long: `Makes the local sidecar reject new calls to its applications and notifies the other members. Use it
+before you stop an application that other nodes call. Running calls continue, and the applications can
+still call other nodes. The node remains a member of the cluster.
+
+The command returns immediately. With --wait, it returns when no application is connected any more.`,
+		Example: "  starling drain\n  starling drain --wait 20s   # wait up to 20 seconds for the applications to disconnect\n  starling drain --undo       # accept calls again",
+		Args:    term.NoArgs,
+	}
+	connect := adminFlags(c)
+	r := &starlingv1.DrainRequest{}
+	c.Flags().BoolVar(&r.Undo, "undo", false, "accept calls again")
+	wait := c.Flags().Duration("wait", 0, "wait for the applications to disconnect, at most this long")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if r.GetUndo() && *wait > 0 {
+			return term.Usagef("--undo and --wait cannot be used together")
+		}
+		admin, err := connect(c.Context())
+		if err != nil {
+			return err
+		}
+		response, err := admin.Drain(c.Context(), r)
+		switch {
+		case err != nil:
+			return err
+		case r.GetUndo():
+			fmt.Fprintln(c.OutOrStdout(), "the node accepts calls again")
+			return nil
+		}
+		term.Fprintf(c.OutOrStdout(), "the node rejects new calls; %s still running\n", human.Count(response.GetOpen(), "call is", "calls are"))
+		if *wait <= 0 {
+			return nil
+		}
+		socket, err := client.FindSocket(c.Context(), c.Flag("socket").Value.String())
+		if err != nil {
+			return term.Exit{Code: term.NoAgent, Err: err}
+		}
+		return awaitDisconnected(c.Context(), c.OutOrStdout(), Connect(socket), *wait)
+	}
+	return c
+}
+
+// applicationsInterval is the time between two checks for connected applications.
+const applicationsInterval = 100 * time.Millisecond
+
+// awaitDisconnected waits until no application is connected. A timeout is not an error, because the applications will be stopped anyway.
+func awaitDisconnected(ctx context.Context, w io.Writer, sidecar API, timeout time.Duration) error {
+	ticks := time.NewTicker(applicationsInterval)
+	defer ticks.Stop()
+	for expired := time.After(timeout); ; {
+		s, err := sidecar.GetStatus(ctx, &starlingv1.GetStatusRequest{})
+		if err != nil {
+			return err
+		}
+		if len(s.GetApplications()) == 0 {
+			fmt.Fprintln(w, "all applications have disconnected")
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-expired:
+			term.Fprintf(w, "timeout after %v: applications are still connected\n", timeout)
+			return nil
+		case <-ticks.C:
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Events is `starling events`.
+func Events() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "events",
+		Short: "Watch changes of the member list, or the messages of a topic",
+		Long: `Prints every change of the member list until you press Ctrl-C. It starts with the current members.
+
+With --topic, it prints the messages that are published to a topic, and the number of messages that may
+have been missed. With -o json, it prints one JSON object per line.`,
+		Example: "  starling events\n  starling events --topic prices -o json",
+		Args:    term.NoArgs,
+	}
+	socket := c.Flags().String("socket", "", socketHelp)
+	topic := c.Flags().String("topic", "", "print the messages of this `topic` instead of the changes of the member list")
+	count := c.Flags().Int("count", 0, "exit after this `number` of lines (0: run until Ctrl-C)")
+	output := term.OutputFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		p := eventPrinter{w: c.OutOrStdout(), json: *output == "json", left: *count}
+		var err error
+		if *topic != "" {
+			err = p.messages(c.Context(), *socket, *topic)
+		} else {
+			err = p.changes(c.Context(), *socket)
+		}
+		if c.Context().Err() != nil {
+			err = nil // Ctrl-C is the normal end
+		}
+		return err
+	}
+	return c
+}
+
+// eventPrinter prints lines until their number is reached.
+type eventPrinter struct {
+	w    io.Writer
+	json bool
+	left int // lines to print; 0 or less means no limit
+}
+
+// printed counts a line and reports whether more can follow.
+func (p *eventPrinter) printed() (more bool) {
+	p.left--
+	return p.left != 0
+}
+
+func (p *eventPrinter) text(format string, args ...any) (more bool) {
+	term.Fprintf(p.w, "%s  %s\n", time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+	return p.printed()
+}
+
+// changes prints the members and their changes. If the sidecar stops, it waits for it and prints all members again.
+func (p *eventPrinter) changes(ctx context.Context, socket string) error {
+	return Follow(ctx, socket, func(sidecar API) (*connect.ServerStreamForClient[starlingv1.WatchMembersResponse], error) {
+		return sidecar.WatchMembers(ctx, &starlingv1.WatchMembersRequest{})
+	}, p.update, func() {})
+}
+
+func (p *eventPrinter) update(u *starlingv1.WatchMembersResponse) (more bool, err error) {
+	if p.json {
+		err := WriteJSON(p.w, u, true)
+		return p.printed(), err
+	}
+	line := func(event string, m *starlingv1.Member) bool {
+		return p.text("%-8s %-20s %-8s %s", event, m.GetName(), m.GetStatus(), shortID(m.GetNodeId()))
+	}
+	for _, m := range u.GetMembers() {
+		if !line("known", m) {
+			return false, nil
+		}
+	}
+	for _, change := range u.GetChanges() {
+		if !line(change.GetEvent(), change.GetMember()) {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+func (p *eventPrinter) messages(ctx context.Context, socket, topic string) error {
+	sidecar, err := client.Dial(ctx, client.Options{Socket: socket, Application: "starling events"})
+	if err != nil {
+		return dialError(err)
+	}
+	defer func() { _ = sidecar.Close() }() // never fails
+	for e, err := range sidecar.Subscribe(ctx, topic) {
+		if err != nil {
+			return err
+		}
+		if p.json {
+			if err := WriteJSON(p.w, eventMessage(e), true); err != nil {
+				return err
+			}
+			if !p.printed() {
+				return nil
+			}
+			continue
+		}
+		text := payloadText(e.Payload.Data, e.Payload.ContentType)
+		if e.Gap > 0 {
+			text = fmt.Sprintf("%d missed: %s", e.Gap, e.Reason)
+		}
+		if !p.text("%-20s %s", e.Origin, text) {
+			return nil
+		}
+	}
+	return nil
+}
+
+// eventMessage returns the message of the API for an event of the SDK.
+func eventMessage(e client.Event) *starlingv1.Event {
+	m := &starlingv1.Event{
+		Topic: e.Topic, OriginId: e.OriginID, Origin: e.Origin, Gap: uint32(e.Gap), Reason: e.Reason, Metadata: e.Metadata,
+		EarlierUnknown: e.EarlierUnknown,
+	}
+	if e.Gap == 0 {
+		m.Payload = &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: e.Payload.Data}, ContentType: e.Payload.ContentType}
+	}
+	return m
+}
+
+// dialError adds the exit code to an error of client.Dial.
+func dialError(err error) error {
+	var rejected *client.Error
+	if errors.As(err, &rejected) || errors.Is(err, context.Canceled) {
+		return err
+	}
+	return term.Exit{Code: term.NoAgent, Err: err}
+}

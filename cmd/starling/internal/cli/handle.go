@@ -1,0 +1,106 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// Handle is `starling handle`.
+func Handle() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "handle METHOD [flags] -- COMMAND [ARG...]",
+		Short: "Serve a method by running a command for each call",
+		Long: `Registers a handler for METHOD on the local sidecar and runs COMMAND for each call, until you press
+Ctrl-C. The command reads the payload from standard input and writes the reply to standard output.
+
+If the command exits with a code N other than 0, the caller gets the error "exit_N" with the last
+output on standard error as the message. The command is killed when the deadline of the call expires.
+
+Environment variables of the command: STARLING_METHOD, STARLING_CALLER (the node that called), and
+STARLING_META_<KEY> for each metadata key.`,
+		Example: "  starling handle demo.upper -- tr a-z A-Z\n  starling handle host.load -- cat /proc/loadavg",
+		Args:    cobra.MinimumNArgs(2),
+	}
+	socket := c.Flags().String("socket", "", socketHelp)
+	contentType := c.Flags().String("content-type", "text/plain; charset=utf-8", "content `type` of the replies")
+	concurrency := c.Flags().Int("concurrency", 4, "maximum `number` of calls that run at the same time")
+	group := c.Flags().String("group", "", "join this `group` while the handler is registered")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		ctx := c.Context()
+		if *concurrency < 1 {
+			return term.Usagef("invalid value %d for --concurrency: must be at least 1", *concurrency)
+		}
+		sidecar, err := client.Dial(ctx, client.Options{Socket: *socket, Application: "starling handle " + args[0], Handlers: *concurrency})
+		if err != nil {
+			return dialError(err)
+		}
+		defer func() { _ = sidecar.Close() }() // never fails
+		if *group != "" {
+			if err := sidecar.JoinGroup(ctx, *group); err != nil {
+				return err
+			}
+		}
+		if err := sidecar.Handle(ctx, args[0], runCommand(args[1:], *contentType)); err != nil {
+			return err
+		}
+		fmt.Fprintf(c.ErrOrStderr(), "serving %s on %s; press Ctrl-C to stop\n", args[0], sidecar.Node().Name)
+		<-ctx.Done()
+		return nil
+	}
+	return c
+}
+
+// stderrMax is how many bytes of the standard error of a failed command the caller receives.
+const stderrMax = 1024
+
+// runCommand returns a handler that runs a command for each request.
+func runCommand(args []string, contentType string) client.Handler {
+	return func(ctx context.Context, r *client.Request) (client.Payload, error) {
+		p := exec.CommandContext(ctx, args[0], args[1:]...)
+		p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that the processes that it starts are killed as well
+		p.Cancel = func() error { return syscall.Kill(-p.Process.Pid, syscall.SIGKILL) }
+		p.WaitDelay = time.Second
+		p.Stdin = bytes.NewReader(r.Payload.Data)
+		p.Env = append(os.Environ(), "STARLING_METHOD="+r.Method, "STARLING_CALLER="+r.Caller)
+		for k, v := range r.Metadata {
+			p.Env = append(p.Env, "STARLING_META_"+variableName(k)+"="+v)
+		}
+		var stdout, stderr bytes.Buffer
+		p.Stdout, p.Stderr = &stdout, &stderr
+		err := p.Run()
+		var exited *exec.ExitError
+		switch {
+		case err == nil:
+			return client.Payload{Data: stdout.Bytes(), ContentType: contentType}, nil
+		case errors.As(err, &exited):
+			text := bytes.TrimSpace(stderr.Bytes())
+			return client.Payload{}, &client.AppError{
+				Code: fmt.Sprintf("exit_%d", exited.ExitCode()), Message: string(text[max(0, len(text)-stderrMax):]),
+			}
+		default:
+			return client.Payload{}, &client.AppError{Code: "not_started", Message: err.Error()}
+		}
+	}
+}
+
+// variableName converts a metadata key to a part of the name of an environment variable.
+func variableName(key string) string {
+	return strings.Map(func(r rune) rune {
+		if (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') {
+			return r
+		}
+		return '_'
+	}, strings.ToUpper(key))
+}

@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"os/signal"
+	"runtime"
+	"syscall"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Lead is `starling lead`.
+func Lead() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "lead [flags] NAME -- COMMAND [ARG...]",
+		Short: "Keep a command running on one node of the cluster",
+		Long: `Waits until this node has the role NAME, which one node of the cluster has at a time, and then runs
+COMMAND. Run the same command on several nodes: if the leader goes down, another node takes over about
+a second later.
+
+COMMAND should run all the time. When it ends, "starling lead" gives the role back and returns its exit
+code, and the next node runs COMMAND. So a nightly job would run once on each node.
+
+Each side of a partition has a leader. With --majority, the leader on the smaller side stops when it notices the
+partition. The larger side can have a new leader some seconds before that. Another node may also run COMMAND
+already if it takes longer than a second to end. So COMMAND must be able to run twice. If it must not, use a lock
+of etcd or a Lease of Kubernetes.
+
+If this node loses the role, or if its sidecar stops or does not respond for three seconds, COMMAND and its
+process group get SIGTERM, and SIGKILL 10 seconds later. Then "starling lead" waits for the role again. Daemons
+leave the process group, and so does "timeout" without --foreground. A script that starts them must end them.
+
+COMMAND cannot read from a terminal. "starling state leaders" shows which node leads.`,
+		Example: "  starling lead exporter -- ./export-metrics\n  starling lead --majority cleanup -- sh -c 'while sleep 60; do ./clean; done'",
+		Args:    cobra.MinimumNArgs(2),
+	}
+	r := &starlingv1.LeadRequest{}
+	socket := SocketFlag(c)
+	c.Flags().BoolVar(&r.Majority, "majority", false, "do not lead on the smaller side of a partition")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		r.Name = args[0]
+		ctx, cancel := context.WithCancel(c.Context())
+		defer cancel()
+		leading, failed := make(chan time.Duration), make(chan error, 1)
+		report := func(valid time.Duration) {
+			select {
+			case leading <- valid:
+			case <-ctx.Done():
+			}
+		}
+		go func() {
+			defer close(leading)
+			failed <- Follow(ctx, *socket,
+				func(sidecar API) (*connect.ServerStreamForClient[starlingv1.LeadResponse], error) {
+					return sidecar.Lead(ctx, r)
+				},
+				func(m *starlingv1.LeadResponse) (bool, error) {
+					report(time.Duration(m.GetValidSeconds() * float64(time.Second)))
+					return true, nil
+				},
+				func() { report(0) })
+		}()
+		runtime.LockOSThread() // the kernel signals the command when the thread that started it ends
+		defer runtime.UnlockOSThread()
+		AdoptOrphans(ctx)
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGTSTP) // Ctrl-Z would suspend only this process, and nothing would stop the command
+		if ended, err := lead(leading, func() *exec.Cmd { return process(c, args[1:]) }); ended {
+			return err
+		}
+		return <-failed
+	}
+	return c
+}
+
+// process returns the command with the input and output of c.
+func process(c *cobra.Command, args []string) *exec.Cmd {
+	p := exec.Command(args[0], args[1:]...) //nolint:noctx // it is ended by signals
+	p.Stdin, p.Stdout, p.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
+	if f, ok := p.Stdin.(*os.File); ok && term.IsTerminal(f) {
+		p.Stdin = nil // the kernel suspends a process group in the background that reads from a terminal
+	}
+	return p
+}
+
+// lead starts and stops a command until it ends by itself, or until the channel is closed. The channel has the time for which this node
+// leads unless there is another value, or 0 if it does not lead.
+func lead(leading <-chan time.Duration, command func() *exec.Cmd) (ended bool, err error) {
+	var running *job // nil: none
+	var exited <-chan struct{}
+	var expired <-chan time.Time
+	stop := func() {
+		if running != nil {
+			running.stop()
+		}
+		running, exited = nil, nil
+	}
+	defer stop()
+	for {
+		select {
+		case valid, open := <-leading:
+			expired = time.After(valid)
+			switch {
+			case !open:
+				return false, nil
+			case valid == 0:
+				stop()
+			case running == nil:
+				if running, err = startJob(command()); err != nil {
+					return true, err
+				}
+				exited = running.ended
+			}
+		case <-expired: // the sidecar hangs, and another node may lead soon
+			stop()
+		case <-exited:
+			return true, ExitOf(running.err)
+		}
+	}
+}

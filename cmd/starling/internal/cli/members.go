@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"io"
+	"strings"
+
+	"github.com/starlingmesh/starling/internal/human"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Members is `starling members`.
+func Members() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "members",
+		Short: "List the members of the cluster",
+		Long: `Lists the members of the cluster as the local sidecar knows them.
+
+With --why, it explains the state of one member: the discovery sources that list its address, the
+last contact with it, and the members that report it as unreachable or reachable. This needs access
+to the admin socket.`,
+		Example: "  starling members\n  starling members --gone                # include members that are down or have left\n  starling members --group cache -o json\n  starling members --why cart-1          # explain the state of the member cart-1",
+		Args:    term.NoArgs,
+	}
+	r := &starlingv1.ListMembersRequest{Select: &starlingv1.Selector{}}
+	connect := socketFlag(c)
+	selectorFlags(c, r.Select)
+	c.Flags().BoolVar(&r.IncludeGone, "gone", false, "include members that are down or have left")
+	about := c.Flags().String("why", "", "explain the state of this `member`, given by name, ID or address, or of an address that discovery found")
+	completeFlag(c, "why", nodeNames)
+	admin := c.Flags().String("admin-socket", "", "with --why: "+adminSocketHelp)
+	output := term.OutputFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *about != "" {
+			return explainMember(c, *admin, *about, *output)
+		}
+		sidecar, err := connect()
+		if err != nil {
+			return err
+		}
+		response, err := sidecar.ListMembers(c.Context(), r)
+		switch {
+		case err != nil:
+			return err
+		case *output == "json":
+			return WriteJSON(c.OutOrStdout(), response, false)
+		}
+		PrintMembers(c.OutOrStdout(), response)
+		return nil
+	}
+	return c
+}
+
+// PrintMembers prints the members as a table.
+func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse) {
+	t := term.NewTable("name", "status", "id", "address", "zone", "version", "connected", "handlers")
+	for _, m := range r.GetMembers() {
+		connected := "no"
+		switch {
+		case m.GetSelf():
+			connected = "self"
+		case m.GetLinked():
+			connected = "yes"
+		}
+		t.Row(m.GetName(), term.Paint(m.GetStatus(), statusColor(m.GetStatus())), shortID(m.GetNodeId()), strings.Join(m.GetAddresses(), " "),
+			m.GetZone(), m.GetVersion(), connected, human.ShortList(m.GetHandlers()))
+	}
+	t.Write(w)
+	s := r.GetSnapshot()
+	term.Fprintf(w, "\n%s, unchanged for %s\n", human.Count(len(r.GetMembers()), "member", "members"), human.Duration(s.GetAgeSeconds()))
+	if s.GetDiscovery() == "differs" {
+		term.Fprintf(w, "discovery lists %d nodes; run `starling check`\n", s.GetExpected())
+	}
+}
+
+func statusColor(status string) term.Color {
+	switch status {
+	case "alive":
+		return term.Green
+	case "suspect":
+		return term.Yellow
+	case "down":
+		return term.Red
+	default:
+		return term.Faint
+	}
+}
+
+func shortID(id string) string { return id[:min(8, len(id))] }

@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/starlingmesh/starling/internal/human"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Response is a response with one result for each target: a MulticallResponse or an AbcastResponse.
+type Response interface {
+	proto.Message
+	GetVerdicts() []*starlingv1.NodeVerdict
+	GetSnapshot() *starlingv1.Snapshot
+	GetSummary() *starlingv1.Summary
+}
+
+// printResponse prints the results. The error has the exit code.
+func printResponse(w io.Writer, format string, r Response, expect int) error {
+	code := exitCode(r.GetVerdicts(), expect)
+	if format != "json" {
+		PrintTable(w, r)
+	} else if err := WriteJSON(w, r, false); err != nil {
+		return err
+	}
+	return code
+}
+
+// PrintTable prints the results as a table.
+func PrintTable(w io.Writer, r Response) {
+	t := newResultTable()
+	for _, v := range r.GetVerdicts() {
+		addResult(t, v)
+	}
+	if m, ok := r.(*starlingv1.MulticallResponse); ok {
+		for _, v := range m.GetExtra() {
+			addResult(t, v)
+		}
+	}
+	t.Write(w)
+	s, list := r.GetSummary(), r.GetSnapshot()
+	term.Fprintf(w, "\n%d of %d replied; executed: %d yes, %d no, %d maybe; %s\n",
+		s.GetReplied(), s.GetAsked(), s.GetExecutedYes(), s.GetExecutedNo(), s.GetExecutedMaybe(), human.Duration(s.GetElapsedSeconds()))
+	if list.GetDiscovery() == "differs" {
+		term.Fprintf(w, "discovery lists %d nodes, but the cluster has %d members; run `starling check`\n", list.GetExpected(), list.GetSize())
+	}
+}
+
+func newResultTable() *term.Table {
+	return term.NewTable("node", "verdict", "executed", "stage", "time", "reply or reason")
+}
+
+func addResult(t *term.Table, v *starlingv1.NodeVerdict) {
+	color := term.Red
+	if succeeded(v) {
+		color = term.Green
+	} else if v.GetExecuted() == string(client.Maybe) {
+		color = term.Yellow
+	}
+	t.Row(v.GetName(), term.Paint(v.GetVerdict(), color), v.GetExecuted(), v.GetStage(), human.Duration(v.GetElapsedSeconds()), replyOrReason(v))
+}
+
+func succeeded(v *starlingv1.NodeVerdict) bool {
+	return v.GetVerdict() == string(client.Replied) || v.GetVerdict() == string(client.Delivered)
+}
+
+// replyMax is how many characters of a reply a table shows.
+const replyMax = 100
+
+// replyOrReason describes the result in one line.
+func replyOrReason(v *starlingv1.NodeVerdict) string {
+	text := v.GetReason()
+	switch {
+	case v.GetError() != nil:
+		text = v.GetError().GetCode() + ": " + v.GetError().GetMessage()
+	case succeeded(v):
+		text = payloadText(v.GetPayload().GetData(), v.GetPayload().GetContentType())
+	}
+	if v.GetExtra() {
+		text = "(not a target of this call) " + text
+	}
+	text = strings.Join(strings.Fields(text), " ")
+	if utf8.RuneCountInString(text) > replyMax {
+		text = string([]rune(text)[:replyMax-1]) + "…"
+	}
+	return text
+}
+
+func payloadText(data []byte, contentType string) string {
+	if utf8.Valid(data) {
+		return string(data)
+	}
+	return fmt.Sprintf("%d bytes of %s", len(data), contentType)
+}
+
+// exitCode returns no error if all nodes replied and at least as many as expected. Otherwise the error has the exit code: Failed if no
+// node replied, and Partial if some did.
+func exitCode(verdicts []*starlingv1.NodeVerdict, expect int) error {
+	replied := 0
+	for _, v := range verdicts {
+		if succeeded(v) {
+			replied++
+		}
+	}
+	switch {
+	case len(verdicts) == 0:
+		return term.Exit{Code: term.Failed, Err: errors.New("no node was called: no member matches the selection")}
+	case replied == 0:
+		return term.Exit{Code: term.Failed}
+	case replied < expect:
+		return term.Exit{Code: term.Partial, Err: fmt.Errorf("%d of %d expected nodes replied; run `starling members --gone`", replied, expect)}
+	case replied < len(verdicts):
+		return term.Exit{Code: term.Partial}
+	default:
+		return nil
+	}
+}
+
+// printReply prints the reply of one node without changes, for use in pipes. On a terminal, it replaces control characters. If there is no reply, it prints the result as a table.
+func printReply(w io.Writer, format string, r *starlingv1.CallResponse) error {
+	v := r.GetVerdict()
+	code := exitCode([]*starlingv1.NodeVerdict{v}, 0)
+	switch {
+	case format == "json":
+		if err := WriteJSON(w, r, false); err != nil {
+			return err
+		}
+	case succeeded(v):
+		reply := v.GetPayload().GetData()
+		if term.IsTerminal(w) {
+			reply = []byte(strings.TrimSuffix(term.Lines(string(reply)), "\n") + "\n")
+		}
+		if _, err := w.Write(reply); err != nil {
+			return err
+		}
+	default:
+		t := newResultTable()
+		addResult(t, v)
+		t.Write(w)
+	}
+	return code
+}

@@ -1,0 +1,103 @@
+package health
+
+import (
+	"context"
+	"encoding/json"
+	"runtime/metrics"
+	"slices"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc"
+)
+
+// statsQueue is how many requests for statistics can wait. Each `starling top` in the cluster sends one at a time.
+const statsQueue = 64
+
+// WantsStats takes a request for the statistics of this node. It returns false if the request is another one. The event loop calls it, so
+// that the reply is written by ServeStats. Package rpc does not see the request, and does not count it.
+func (d *Doctor) WantsStats(r *protocol.Dispatch) bool {
+	if r.Request.Method != StatsMethod {
+		return false
+	}
+	select {
+	case d.statsWanted <- r.ID:
+	default:
+		d.Mesh.Submit(protocol.LocalResult{ID: r.ID, Result: protocol.Result{
+			Outcome: protocol.Overloaded, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived, Reason: "too many requests for statistics",
+		}})
+	}
+	return true
+}
+
+// ServeStats replies to the requests for statistics until ctx ends.
+func (d *Doctor) ServeStats(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case id := <-d.statsWanted:
+			text, err := json.Marshal(d.stats())
+			if err != nil {
+				panic(err) // the type has no values that JSON cannot represent
+			}
+			d.Mesh.Submit(protocol.LocalResult{ID: id, Result: protocol.Result{
+				Outcome: protocol.Replied, Executed: protocol.ExecutedYes, Stage: protocol.StageFinished,
+				ContentType: "application/json", Payload: text, Size: uint32(len(text)),
+			}})
+		}
+	}
+}
+
+func (d *Doctor) stats() Stats {
+	status := d.Calls.Status()
+	s := Stats{Version: status.GetVersion(), Uptime: status.GetUptimeSeconds(), Open: d.Calls.Gauges().Requests, Memory: memoryInUse()}
+	for _, id := range d.Mesh.Stats().Core.Active {
+		s.Peers = append(s.Peers, id.Short())
+	}
+	s.Key, s.Accepts = d.Mesh.Authorities()
+	for _, c := range d.Calls.Counters() {
+		switch c.Name {
+		case "started":
+			s.Started += c.Value
+		case "refused":
+			s.Failed += c.Value
+		case "served":
+			s.Served += c.Value
+			if !slices.Contains(notErrors, c.Label) {
+				s.Errors += c.Value
+			}
+		}
+	}
+	times := d.Calls.Durations()
+	for series, h := range times.Calls {
+		if count, _, _ := h.Read(); !slices.Contains(succeeded, series.Result) && !slices.Contains(monitoring, series.Method) {
+			s.Failed += count
+		}
+	}
+	for _, h := range times.Handlers {
+		count, seconds, _ := h.Read()
+		s.Handled += count
+		s.Handling += seconds
+	}
+	_, findings := d.Check()
+	for _, f := range findings {
+		if !f.OK && (f.Nodes == nil || slices.Contains(f.Nodes, status.GetSelf().GetName())) {
+			s.Problems = append(s.Problems, f.Name+": "+f.Saw)
+		}
+	}
+	return s
+}
+
+var (
+	monitoring = []string{StatsMethod, rpc.PingMethod}
+	succeeded  = []string{protocol.Replied.String(), "delivered"}
+	// notErrors are the outcomes of requests for which no application of this node is responsible.
+	notErrors = []string{protocol.Replied.String(), protocol.NoHandler.String(), protocol.Rejected.String()}
+)
+
+// memoryInUse returns how many bytes the Go runtime has received from the operating system and not returned.
+func memoryInUse() uint64 {
+	values := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(values)
+	return values[0].Value.Uint64() - values[1].Value.Uint64()
+}

@@ -1,0 +1,26 @@
+package health
+
+// StatsMethod is a built-in method. A sidecar replies with its Stats as JSON. Earlier versions reply with the verdict `no_handler`.
+const StatsMethod = "starling.stats"
+
+// Stats are the statistics of one sidecar. The counters begin when its process starts.
+type Stats struct {
+	Version string  `json:"version"`
+	Uptime  float64 `json:"uptime_seconds"`
+
+	Started uint64 `json:"started"` // calls and broadcasts that local applications started
+	Failed  uint64 `json:"failed"`  // results of these calls that are not replies, and calls that were refused
+	Served  uint64 `json:"served"`  // requests that arrived for local applications
+	Errors  uint64 `json:"errors"`  // requests that an application of this node should have handled and did not reply to
+
+	Handled  uint64  `json:"handled"`          // requests that a handler has finished
+	Handling float64 `json:"handling_seconds"` // how long these handlers took together
+
+	Open     int      `json:"open_requests"` // requests that handlers work on or that wait for them
+	Memory   uint64   `json:"memory_bytes"`
+	Problems []string `json:"problems,omitempty"` // the failed checks that concern this node
+	Peers    []string `json:"peers,omitempty"`    // the first digits of the IDs of the nodes that this one is connected to
+
+	Key     string   `json:"key"`     // fingerprint of the pre-shared key or certificate authority that this node uses
+	Accepts []string `json:"accepts"` // fingerprints of those that it accepts
+}

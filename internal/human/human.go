@@ -1,0 +1,53 @@
+// Package human formats counts, durations and lists for people. It does not know terminals.
+package human
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+// Count returns a number with its noun, such as "1 member" or "3 members".
+func Count[N int | uint32](n N, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// Duration formats seconds with three significant digits.
+func Duration(seconds float64) string {
+	d := time.Duration(seconds * float64(time.Second))
+	switch {
+	case d >= 100*time.Second:
+		return d.Round(time.Second).String()
+	case d >= time.Second:
+		return d.Round(10 * time.Millisecond).String()
+	case d >= time.Millisecond:
+		return d.Round(10 * time.Microsecond).String()
+	default:
+		return d.Round(time.Microsecond).String()
+	}
+}
+
+// ShortList returns the first names of a list.
+func ShortList(names []string) string {
+	const most = 4
+	if len(names) <= most {
+		return strings.Join(names, " ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], " "), len(names)-most)
+}
+
+// Since returns the time that has passed since t.
+func Since(t *timestamppb.Timestamp) string { return Duration(time.Since(t.AsTime()).Seconds()) }
+
+// Ago returns how long ago t was, or "never" for nil.
+func Ago(t *timestamppb.Timestamp) string {
+	if t == nil {
+		return "never"
+	}
+	return Since(t) + " ago"
+}

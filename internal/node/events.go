@@ -1,0 +1,62 @@
+package node
+
+import (
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Handle passes the events of the overlay on. It implements overlay.Handler. rpc gets all events. Discovery gets the changes of
+// members, and whether this node has no peers.
+func (n *Node) Handle(out protocol.Output) {
+	if d, ok := out.(protocol.Deliver); ok && n.relay.deliver(&d) {
+		return // a message between sidecars, not for applications
+	}
+	if d, ok := out.(protocol.Dispatch); ok && n.doctor.WantsStats(&d) {
+		return
+	}
+	if copied, ok := out.(protocol.SharedCopied); ok {
+		n.saver.Handle(copied)
+		return
+	}
+	n.calls.Handle(out)
+	switch out := out.(type) {
+	case protocol.Fatal:
+		n.nameInUse.Store(out.IsNameInUse())
+	case protocol.MembersChanged:
+		for _, c := range out.Changes {
+			n.memberChanged(c)
+		}
+	case protocol.ContactsWanted:
+		n.finder.Isolated(true)
+	case protocol.NeighborUp:
+		n.finder.Isolated(false)
+	default:
+	}
+}
+
+// dialed reports to discovery how a connection attempt ended. id is the node that was reached. From this, discovery learns which
+// addresses lead to this node, and which ones it should not try for a while.
+func (n *Node) dialed(addr string, id peer.ID, err error) {
+	if id == n.mesh.Self().ID && n.mesh.Owns(addr) {
+		n.finder.Own(addr)
+	}
+	reached := ""
+	if err == nil {
+		reached = id.String()
+	}
+	n.finder.Dialed(addr, reached, err)
+}
+
+// memberChanged reports a change of a member to discovery.
+func (n *Node) memberChanged(c protocol.MemberChange) {
+	id := c.Member.Entry.ID.String()
+	switch c.Kind {
+	case protocol.ChangeUp, protocol.ChangeUpdated:
+		n.finder.Up(id, c.Member.Entry.Addrs)
+	case protocol.ChangeDown:
+		n.finder.Down(id)
+	case protocol.ChangeLeft:
+		n.finder.Left(id)
+	default: // discovery keeps the addresses of suspected members
+	}
+}

@@ -1,0 +1,206 @@
+// Package node creates the parts of a Starling node, connects them, and runs them. The binary, package starling, package clienttest and
+// the tests all use this one wiring.
+//
+// It derives the settings of the parts from the configuration, and serves the admin API, the probes and the metrics. It changes nothing in
+// the process: signals, GOMAXPROCS and the memory limit belong to the caller. It imports no discovery strategy.
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/memnet"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/page"
+	"github.com/starlingmesh/starling/internal/panics"
+	"github.com/starlingmesh/starling/internal/permit"
+	"github.com/starlingmesh/starling/internal/tracing"
+	"github.com/starlingmesh/starling/overlay"
+	"github.com/starlingmesh/starling/overlay/keys"
+	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/rpc/local"
+)
+
+// Options describe a node.
+type Options struct {
+	// Config must be valid. If api.socket is empty, the node has no socket for applications, and one for operators only if admin.socket
+	// is set.
+	Config config.Config
+	// Sources are used in addition to those of Config.
+	Sources []config.Source
+	// Load reads the configuration again, when one of its files has changed or Reload is called. If it is nil, nothing is reloaded.
+	Load func() (config.Config, error)
+	// Log is required.
+	Log Logger
+	// Version is shown to other nodes and to applications. The default is the version of this module.
+	Version string
+	// Memory is the budget for applications and other nodes. nil means no limit.
+	Memory *memory.Budget
+	// Network connects the node with other nodes. The zero value uses TCP.
+	Network overlay.Network
+}
+
+// A Node is one member of a cluster. Its parts are listed in the order of the data: discovery finds addresses, the overlay connects to them
+// and knows the members, rpc calls the members, and the sockets serve applications and operators.
+type Node struct {
+	cfg     config.Config
+	load    func() (config.Config, error)
+	log     Logger
+	version string
+
+	keys      *keys.PreShared // nil if the cluster uses certificates
+	mesh      *overlay.Overlay
+	saver     *buckets.Saver
+	relay     *relay
+	finder    *discovery.Manager
+	tracer    *tracing.Tracer
+	calls     *rpc.Service
+	apps      *local.Server
+	operators *local.Server
+	probes    *probes
+	doctor    *health.Doctor
+	page      *page.Page
+
+	nameInUse atomic.Bool   // the node stopped because another one has its name
+	reloads   chan struct{} // has a value when Reload was called; capacity 1
+	leaving   chan struct{} // closed when an operator has requested the end of the node
+	leaveOnce sync.Once
+	aborted   context.Context // ends with Kill or with a panic, which is the cause
+	abort     context.CancelCauseFunc
+}
+
+// New creates the parts and opens the ports and sockets. Nothing runs until Run is called.
+func New(ctx context.Context, o Options) (*Node, error) {
+	n := &Node{
+		cfg: o.Config, load: o.Load, log: o.Log, version: cmp.Or(o.Version, Version()),
+		reloads: make(chan struct{}, 1), leaving: make(chan struct{}),
+	}
+	n.aborted, n.abort = context.WithCancelCause(context.WithoutCancel(ctx))
+	if err := n.wire(ctx, o); err != nil {
+		n.Close()
+		return nil, err
+	}
+	return n, nil
+}
+
+// wire creates the parts.
+func (n *Node) wire(ctx context.Context, o Options) (err error) {
+	cfg, log := n.cfg, n.log.Logger
+	cfg.LogWarnings(log)
+	n.doctor = health.NewDoctor(log)
+	n.doctor.Expect, n.doctor.StableFor = cfg.Bootstrap.Expect, cfg.Bootstrap.StableFor
+	if n.keys, err = sharedKeys(cfg); err != nil {
+		return fmt.Errorf("security: %w", err)
+	}
+	oc, err := overlayConfig(cfg, n.version, n.keys, log)
+	if err != nil {
+		return err
+	}
+	oc.Dialed, oc.Network = n.dialed, o.Network
+	fitInto(o.Memory, &oc)
+	if n.mesh, err = overlay.New(oc, log); err != nil {
+		return err
+	}
+	n.saver = buckets.NewSaver(buckets.SaverConfig{
+		Folder: cfg.State.Folder, Cluster: cfg.Cluster, Groups: cfg.State.Groups,
+		Bytes: oc.Core.State.Shared.MergedBytes(), ReadFor: oc.Core.State.Shared.RememberFor,
+	}, n.mesh, log)
+	self := describeSelf(cfg, n.keys, n.mesh)
+	n.relay = newRelay(n.mesh)
+	self.Relay, self.Log = n.relay, log
+	sources, err := newSources(slices.Concat(cfg.Discovery.Sources, o.Sources), self)
+	if err != nil {
+		return err
+	}
+	if n.finder, err = discovery.New(sources, discoveryConfig(cfg.Discovery, n.mesh), log); err != nil {
+		return err
+	}
+	calls := rpcConfig(cfg, n.version, o.Memory, countExpected(sources, n.finder), n.doctor.AddTo)
+	n.page = page.New(pageNode{n}, log)
+	if n.tracer, err = tracing.New(ctx, tracingConfig(cfg, n.version, n.mesh), log); err != nil {
+		return err
+	}
+	calls.Panics = panics.Handler(n.abort)
+	calls.Permit = permit.New(cfg.API.Rules, permit.Log(log))
+	calls.Observer = rpc.AllObservers(n.tracer, rpc.LogObserver(log), &n.page.Calls) // the log needs the trace IDs
+	if n.calls, err = rpc.New(n.mesh, calls); err != nil {
+		return err
+	}
+	n.doctor.Mesh, n.doctor.Finder, n.doctor.Calls, n.doctor.Saver = n.mesh, n.finder, n.calls, n.saver
+	if err := n.listen(ctx); err != nil {
+		return err
+	}
+	n.probes, err = newProbes(ctx, n)
+	return err
+}
+
+// listen creates the servers for applications and operators.
+func (n *Node) listen(ctx context.Context) error {
+	socket, err := socketConfig(n.cfg.API)
+	if err != nil {
+		return err
+	}
+	if socket.Path == "" {
+		n.apps = local.WithoutSocket(n.calls, n.log.Logger)
+	} else if n.apps, err = local.Listen(ctx, socket, n.calls, n.log.Logger); err != nil {
+		return err
+	}
+	if path := adminPath(n.cfg); path != "" {
+		n.operators, err = local.ListenAdmin(ctx, path, &admin{n}, n.log.Logger)
+		return err
+	}
+	n.operators = local.AdminWithoutSocket(&admin{n}, n.log.Logger)
+	return nil
+}
+
+// Close releases the ports and sockets of a node. Call it only if Run is never called.
+func (n *Node) Close() {
+	n.Kill()
+	for _, s := range []*local.Server{n.apps, n.operators} {
+		if s != nil {
+			_ = s.Run(n.aborted) // closes and removes the socket
+		}
+	}
+	if n.probes != nil && n.probes.listener != nil {
+		_ = n.probes.listener.Close() // it has accepted nothing
+	}
+	if n.mesh != nil {
+		_ = n.mesh.Close() // the caller has a more important error
+	}
+}
+
+// Client returns a client that is connected in memory. It waits until Run is called.
+func (n *Node) Client(ctx context.Context, o client.Options) (*client.Client, error) {
+	o.Dial = func(ctx context.Context) (net.Conn, error) {
+		ours, theirs := memnet.Pipe()
+		return theirs, n.ServeApplication(ctx, ours)
+	}
+	return client.Dial(ctx, o)
+}
+
+// ServeApplication serves the API on a connection, as if the user of this process had connected to api.socket.
+func (n *Node) ServeApplication(ctx context.Context, c net.Conn) error { return n.apps.Attach(ctx, c) }
+
+// ServeOperator serves the admin API on a connection.
+func (n *Node) ServeOperator(ctx context.Context, c net.Conn) error {
+	return n.operators.Attach(ctx, c)
+}
+
+// Socket returns the path of the socket for applications. It is empty if there is none.
+func (n *Node) Socket() string { return n.cfg.API.Socket }
+
+// Overlay returns the connections to other nodes, for their address, the member list and faults.
+func (n *Node) Overlay() *overlay.Overlay { return n.mesh }
+
+// NameInUse reports whether the node has stopped because another node has its name.
+func (n *Node) NameInUse() bool { return n.nameInUse.Load() }

@@ -1,0 +1,75 @@
+package node
+
+import (
+	"context"
+	"math"
+
+	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/page"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// pageNode provides the facts for the page in the browser. It takes them from where the commands take them.
+type pageNode struct{ *Node }
+
+// Ask requests the statistics of all members, as `starling top` does.
+func (n pageNode) Ask(ctx context.Context) (*starlingv1.MulticallResponse, error) {
+	return n.calls.Multicall(ctx, &starlingv1.MulticallRequest{Method: health.StatsMethod, Timeout: "3s"})
+}
+
+// Look returns the state of the cluster.
+func (n pageNode) Look(ctx context.Context, replies *starlingv1.MulticallResponse) (*page.View, error) {
+	v := &page.View{Cluster: n.cfg.Cluster}
+	var err error
+	if v.Status, err = n.calls.GetStatus(ctx, &starlingv1.GetStatusRequest{}); err != nil {
+		return nil, err
+	}
+	// A node that restarted has a new entry, so that the old one is of no interest.
+	if v.Members, err = n.members(ctx, math.MaxInt, func(m *protocol.Member) bool { return !m.Superseded }); err != nil {
+		return nil, err
+	}
+	faults, err := (&admin{n.Node}).ListFaults(ctx, &starlingv1.ListFaultsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	v.Faults = faults.GetFaults()
+	for _, s := range n.finder.Snapshot().Sources {
+		v.Sources = append(v.Sources, sourceEvidence(s))
+	}
+	for _, u := range n.mesh.Roster().Unreached {
+		for _, by := range u.By {
+			v.Unreached = append(v.Unreached, [2]string{by.String(), u.ID.String()})
+		}
+	}
+	list := make([]*starlingv1.Member, 0, len(v.Members))
+	for _, m := range v.Members {
+		list = append(list, m.GetMember())
+	}
+	v.Findings = append(health.Findings(v.Status, list, asPing(replies, list), 0), health.SourceFindings(v.Sources)...)
+	return v, nil
+}
+
+// asPing returns the replies in the form of a response to a ping. It leaves out members that are down, because the page has a finding of its
+// own for them.
+func asPing(replies *starlingv1.MulticallResponse, members []*starlingv1.Member) *starlingv1.MulticallResponse {
+	down := map[string]bool{}
+	for _, m := range members {
+		down[m.GetNodeId()] = m.GetStatus() == "down"
+	}
+	pinged := &starlingv1.MulticallResponse{Summary: &starlingv1.Summary{ElapsedSeconds: replies.GetSummary().GetElapsedSeconds()}}
+	for _, v := range replies.GetVerdicts() {
+		if down[v.GetNodeId()] {
+			continue
+		}
+		verdict := v.GetVerdict()
+		if verdict == "no_handler" { // the reply of a version without statistics
+			verdict = "replied"
+		}
+		if pinged.Summary.Asked++; verdict == "replied" {
+			pinged.Summary.Replied++
+		}
+		pinged.Verdicts = append(pinged.Verdicts, &starlingv1.NodeVerdict{Name: v.GetName(), Verdict: verdict, Reason: v.GetReason()})
+	}
+	return pinged
+}

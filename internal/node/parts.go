@@ -1,0 +1,156 @@
+package node
+
+import (
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/tracing"
+	"github.com/starlingmesh/starling/overlay"
+	"github.com/starlingmesh/starling/overlay/keys"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/local"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// The functions in this file translate the configuration file into the configurations of the parts.
+
+// shared is nil if the cluster uses certificates.
+func overlayConfig(c config.Config, version string, shared *keys.PreShared, log *slog.Logger) (overlay.Config, error) {
+	o := overlay.Default()
+	name, err := c.NodeName()
+	if err != nil {
+		return o, err
+	}
+	o.Cluster, o.Name, o.Listen, o.Zone, o.Tags = c.Cluster, name, c.Listen, c.Zone, tags(c, version)
+	o.Insecure, o.Faults = c.Security.Insecure, c.Faults.Allowed
+	if c.Advertise != "" {
+		o.Advertise = []string{c.Advertise}
+	}
+	o.Deny, o.AllowedNetworks = c.Security.Deny, c.Security.Networks()
+	switch s := c.Security; {
+	case s.Insecure:
+	case s.CertificateFile == "":
+		o.Keys = shared
+	default:
+		if o.Keys, err = keys.FromFiles(keys.Files{
+			Cert: s.CertificateFile, Key: s.KeyFile, CA: s.AuthorityFile, Identity: keys.Identity(s.Identity),
+		}, log); err != nil {
+			return o, fmt.Errorf("security: %w", err)
+		}
+	}
+	tuneCore(&o, c)
+	o.Limits.Handshake, o.Limits.Handshakes = c.Tuning.HandshakeTimeout, c.Tuning.HandshakesMax
+	o.Limits.Links, o.Limits.Link.WriteStall = c.Tuning.LinksMax, c.Tuning.WriteTimeout
+	return o, nil
+}
+
+// tuneCore sets the configuration of the state machines. Most of their values are not in the configuration file: they are
+// defaults, or follow from other values.
+func tuneCore(all *overlay.Config, c config.Config) {
+	o := &all.Core
+	o.Drain = c.ShutdownTimeout
+	o.DialTimeout, o.Views.DialTimeout = c.Tuning.DialTimeout, c.Tuning.DialTimeout
+	o.Views.RequestTimeout = max(o.Views.RequestTimeout, c.Tuning.DialTimeout/2) // where connections are slow, responses are too
+	o.Views.Active, o.Views.Floor, o.Views.Passive = c.Tuning.Peers, c.Tuning.Peers-1, 6*c.Tuning.Peers
+	dir := &o.Directory
+	for _, d := range []*time.Duration{
+		&dir.PingEvery, &dir.ProbeTimeout, &dir.ProbeEvery, &dir.RankEvery, &dir.SuspectMin, &dir.SuspectMax, &dir.DenyFor,
+	} {
+		*d *= time.Duration(c.Tuning.DetectionFactor)
+	}
+}
+
+// tags returns the tags from the configuration, one for each state group and, unless there are too many, the version of this program.
+func tags(c config.Config, version string) []protocol.Tag {
+	all := map[string]string{}
+	maps.Copy(all, c.Tags)
+	for _, group := range c.State.Groups {
+		tag := protocol.StateGroupTag(group)
+		all[tag.Key] = tag.Value
+	}
+	if len(all) < protocol.MaxTags {
+		all[protocol.TagProgram] = version
+	}
+	return protocol.TagList(all)
+}
+
+func discoveryConfig(c config.Discovery, mesh *overlay.Overlay) discovery.Config {
+	o, self := discovery.Default(), mesh.Self()
+	o.Grace, o.CacheFile = c.Grace, c.CacheFile
+	o.Self, o.SelfAddrs = self.ID.String(), self.Addrs
+	o.Contacts = func(found []discovery.Contact) {
+		contacts := make([]protocol.Contact, 0, len(found))
+		for _, f := range found {
+			contacts = append(contacts, protocol.Contact{Addrs: f.Addrs})
+		}
+		mesh.Contacts(contacts)
+	}
+	return o
+}
+
+func rpcConfig(c config.Config, version string, budget *memory.Budget, expected func() (int, bool), addChecks func(*starlingv1.GetStatusResponse)) rpc.Config {
+	a := c.API
+	return rpc.Config{
+		Version: version, Zone: c.Zone, Tags: tags(c, version), Expected: expected, AddChecks: addChecks, Memory: budget,
+		MessageMax: int(a.MessageMax), CallsMax: a.CallsMax, AppCallsMax: a.AppCallsMax, CastsPerSecond: a.CastsPerSecond,
+		AppsMax: a.ApplicationsMax, HandlersMax: a.HandlersMax,
+		QueueBytes: int(a.QueueBytes), EventBytes: int(a.EventBytes), ReplyBytes: int(a.ReplyBytes),
+	}
+}
+
+func tracingConfig(c config.Config, version string, mesh *overlay.Overlay) tracing.Config {
+	self := mesh.Self()
+	return tracing.Config{
+		Endpoint: c.Tracing.Endpoint, Sample: c.Tracing.Sample, Self: self.ID, Name: self.Name, Cluster: c.Cluster, Version: version,
+	}
+}
+
+func socketConfig(a config.API) (local.Socket, error) {
+	s := local.Socket{Path: a.Socket, AllowedUIDs: ids(a.AllowedUIDs), AllowedGIDs: ids(a.AllowedGIDs)}
+	mode, err := strconv.ParseUint(a.Mode, 8, 32)
+	if err != nil {
+		return s, fmt.Errorf("api.mode: %w", err)
+	}
+	s.Mode = fs.FileMode(mode)
+	if a.Group == "" {
+		return s, nil
+	}
+	gid, err := strconv.Atoi(a.Group)
+	if err != nil {
+		g, lookErr := user.LookupGroup(a.Group)
+		if lookErr != nil {
+			return s, fmt.Errorf("api.group: %w", lookErr)
+		}
+		if gid, err = strconv.Atoi(g.Gid); err != nil {
+			return s, fmt.Errorf("api.group: invalid numeric ID %q of group %s: %w", g.Gid, a.Group, err)
+		}
+	}
+	s.GID = &gid
+	return s, nil
+}
+
+func ids(list []int) []uint32 {
+	out := make([]uint32, 0, len(list))
+	for _, id := range list {
+		out = append(out, uint32(id))
+	}
+	return out
+}
+
+// adminPath returns the path of the socket for operators. It is empty if there is none.
+func adminPath(c config.Config) string {
+	if c.Admin.Socket != "" || c.API.Socket == "" {
+		return c.Admin.Socket
+	}
+	return filepath.Join(filepath.Dir(c.API.Socket), "admin.sock")
+}

@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/starlingmesh/starling/internal/panics"
+)
+
+// Run runs the node until ctx ends, a part fails or panics, or an operator requests the end. If ctx ends, the node leaves the cluster
+// first. Call it once.
+func (n *Node) Run(ctx context.Context) error {
+	work, stop := context.WithCancel(panics.WithHandler(n.aborted, panics.Handler(n.abort))) // the parts must run until the node has left
+	defer stop()
+	parts, work := errgroup.WithContext(work)
+	for _, run := range []func(context.Context) error{
+		n.finder.Run,
+		func(ctx context.Context) error { return n.mesh.Run(ctx, n) },
+		n.saver.Run,
+		n.apps.Run,
+		n.operators.Run,
+		n.probes.run,
+		n.doctor.Run,
+		n.doctor.ServeStats,
+		n.page.Run,
+		n.tracer.Run,
+		n.followConfig,
+		func(work context.Context) error {
+			defer stop()
+			n.awaitEnd(ctx, work)
+			return nil
+		},
+	} {
+		parts.Go(func() error {
+			defer panics.From(work).Recover()
+			return run(work) //nolint:contextcheck // see work
+		})
+	}
+	if socket := n.Socket(); socket != "" {
+		n.log.Info("accepting applications", "socket", socket)
+	}
+	return n.await(parts)
+}
+
+// awaitEnd waits for a reason to stop. Then it does what needs the running parts.
+func (n *Node) awaitEnd(caller, work context.Context) {
+	select {
+	case <-caller.Done():
+		_ = n.leave(work, n.cfg.ShutdownTimeout) // leave logs its error
+	case <-n.leaving:
+	case <-work.Done():
+	}
+	n.calls.Close()
+	if n.aborted.Err() == nil {
+		n.saver.Save(work)
+	}
+}
+
+// panicPatience limits the wait for the parts after a panic, which can leave a lock taken for ever.
+const panicPatience = 5 * time.Second
+
+// await waits until all parts have stopped, and returns the reason.
+func (n *Node) await(parts *errgroup.Group) error {
+	ended := make(chan error, 1)
+	go func() { ended <- parts.Wait() }()
+	select {
+	case err := <-ended:
+		if n.aborted.Err() == nil {
+			return err
+		}
+		ended <- err
+	case <-n.aborted.Done():
+	}
+	cause := context.Cause(n.aborted)
+	if errors.Is(cause, errKilled) {
+		return <-ended
+	}
+	select {
+	case <-ended:
+	case <-time.After(panicPatience):
+	}
+	return fmt.Errorf("the node stopped because of a bug; please report it: %w", cause)
+}
+
+var errKilled = errors.New("the node was killed")
+
+// Kill makes Run return as if the process had crashed: the node does not notify other members, and does not save its entries.
+func (n *Node) Kill() { n.abort(errKilled) }
+
+// notifyTimeout limits the time to notify the other members, after the last call has ended. They usually need less than a second.
+const notifyTimeout = 5 * time.Second
+
+// leave rejects new calls, waits at most drain for running calls, and notifies the other members.
+func (n *Node) leave(ctx context.Context, drain time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, drain+notifyTimeout)
+	defer cancel()
+	n.calls.Drain(true)
+	if err := n.mesh.Leave(ctx); err != nil {
+		n.log.Warn("left the cluster, but some members were not notified; they will report this node as down", "err", err)
+		return fmt.Errorf("leave the cluster: %w", err)
+	}
+	return nil
+}

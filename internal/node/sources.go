@@ -1,0 +1,91 @@
+package node
+
+import (
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/overlay"
+	"github.com/starlingmesh/starling/overlay/keys"
+)
+
+// QuerySources creates sources for a command that queries them without a node. cfg describes the node for which they were configured.
+func QuerySources(cfg config.Config, blocks []config.Source, log *slog.Logger) ([]discovery.Source, error) {
+	shared, err := sharedKeys(cfg)
+	if err != nil {
+		return nil, err
+	}
+	self := describeSelf(cfg, shared, nil)
+	self.Log = log
+	return newSources(blocks, self)
+}
+
+// newSources creates the configured sources. They start nothing and send nothing before they run.
+func newSources(blocks []config.Source, self discovery.Sidecar) ([]discovery.Source, error) {
+	sources := make([]discovery.Source, 0, len(blocks))
+	log := self.Log
+	for _, b := range blocks {
+		self.Log = log.With("source", b.Label())
+		s, err := b.Options.Source(self)
+		if err != nil {
+			return nil, fmt.Errorf("discovery source %s: %w", b.Label(), err)
+		}
+		s.Name, s.Removal = b.Label(), discovery.Removal(b.Removal)
+		sources = append(sources, s)
+	}
+	return sources, nil
+}
+
+// describeSelf returns what sources need to know about this node. shared is nil if the cluster uses certificates, and mesh is nil for a
+// command that only queries sources.
+func describeSelf(c config.Config, shared *keys.PreShared, mesh *overlay.Overlay) discovery.Sidecar {
+	self := discovery.Sidecar{Cluster: c.Cluster, Zone: c.Zone, Addrs: func() []string { return nil }, Keys: shared.Derive}
+	if mesh != nil {
+		info := mesh.Self()
+		self.ID, self.Name = info.ID.String(), info.Name
+		self.Addrs = func() []string { return mesh.Self().Addrs }
+	}
+	return self
+}
+
+// sharedKeys returns the pre-shared keys of the cluster, or nil if it uses certificates.
+func sharedKeys(c config.Config) (*keys.PreShared, error) {
+	list, err := c.Security.PreSharedKeys()
+	if len(list) == 0 || err != nil {
+		return nil, err
+	}
+	return keys.FromKeys(c.Cluster, list...)
+}
+
+// countEvery is the minimum time between two counts of the addresses from discovery. Each call of an application asks for the
+// count, so that it is cached.
+const countEvery = time.Second
+
+// countExpected returns a function that returns the number of members that discovery expects, this node included. known is
+// false if no source lists all nodes.
+func countExpected(sources []discovery.Source, finder *discovery.Manager) func() (members int, known bool) {
+	complete := map[string]bool{} // whether a source lists all nodes, by its name
+	for _, s := range sources {
+		complete[s.Name] = !s.SelfOptional
+	}
+	var mu sync.Mutex
+	var countedAt time.Time
+	var members int
+	var known bool
+	return func() (int, bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		if now := time.Now(); now.Sub(countedAt) > countEvery {
+			countedAt = now
+			snapshot := finder.Snapshot()
+			members, known = snapshot.Listed()+1, false
+			for _, s := range snapshot.Sources {
+				known = known || (complete[s.Source] && s.State == discovery.StateOK)
+			}
+		}
+		return members, known
+	}
+}

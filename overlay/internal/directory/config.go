@@ -1,0 +1,167 @@
+package directory
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Config has the parameters of a member list. Start with Default.
+type Config struct {
+	// Sign signs the statements of this node. The signature must depend only on the statement. If Sign is nil, nothing is
+	// signed.
+	Sign func(protocol.Statement)
+
+	// PingEvery is the time between two pings on a link. A shorter time detects failures
+	// sooner, and costs more messages.
+	PingEvery time.Duration
+	// MissedMax is the number of pings in a row without a response after which a link is
+	// silent. It is multiplied by the node's own health + 1.
+	MissedMax int
+	// ProbeTimeout limits a probe: the connection, the handshake and a ping. It is multiplied by
+	// the node's own health + 1. If it is too short, busy nodes look down.
+	ProbeTimeout time.Duration
+	// ProbeTries is the number of probes that must fail in a row before this node accuses a
+	// member to which it has no link.
+	ProbeTries int
+	// ProbeEvery is the time (± 20 %) between two probes of random members without a link to
+	// this node. They find members whose peers all went down with them.
+	ProbeEvery time.Duration
+	// ProbesMax limits the number of concurrent probes. Each one needs a file descriptor.
+	ProbesMax int
+	// SweepEvery is the minimum time between two such probes during a sweep. A sweep begins
+	// after a failed probe, or when SweepShare percent of the members went down within
+	// SweepWindow.
+	SweepEvery  time.Duration
+	SweepShare  int // percent
+	SweepWindow time.Duration
+	// SweepRow is the number of probes in a row that must succeed to end a sweep.
+	SweepRow int
+
+	// ConfirmAfter is the time between a broken connection and the accusation, if the node
+	// refuses a new connection. It leaves time for a restart of the listener.
+	ConfirmAfter time.Duration
+	// Committee is the number of members that first probe an accused member, and the number
+	// of accusers that declare it down.
+	Committee int
+	// RankEvery is the time after which the next Committee members probe it too.
+	RankEvery time.Duration
+	// SuspectMax is the time after which a single accuser declares a member down. It decreases
+	// to SuspectMin with more accusers (Lifeguard, section IV-B).
+	SuspectMax, SuspectMin time.Duration
+	// DenyFor is the time for which a denial outweighs all accusers.
+	DenyFor time.Duration
+	// GapMax is the longest delay of the node's own event loop after which it still trusts its
+	// measurements. After a longer one it accuses no member for the same time.
+	GapMax time.Duration
+	// AloneFor is the time for which a node without links declares no member down on weak
+	// evidence. The node itself is more likely to be disconnected.
+	AloneFor time.Duration
+	// RecentFor is the time for which a member that went down still counts when the number
+	// of accusers is compared with the number of members, unless the evidence is strong.
+	RecentFor time.Duration
+	// HealthMax is the worst value of the node's own health. 0 is healthy (Lifeguard, section
+	// IV-A).
+	HealthMax int
+
+	// BatchMin and BatchMax limit the time for which a node collects its changes before it
+	// publishes them.
+	BatchMin, BatchMax time.Duration
+	// NotifyAfter is the time for which changes are collected before applications receive
+	// them. So the members behind a network failure are reported together.
+	NotifyAfter time.Duration
+	// SyncEvery is the minimum time between two exchanges of records on a link.
+	SyncEvery time.Duration
+	// ChunkBytes is the estimated size above which records are sent in several messages.
+	// A single record can be larger.
+	ChunkBytes int
+
+	// PurgeAfter is the time for which the record of a member that is down or has left is kept.
+	// TombstoneFor is the time for which its tombstone is kept after that. A node that was
+	// partitioned for longer than both could restore the member.
+	PurgeAfter, TombstoneFor time.Duration
+	// StoppedMax is the longest pause of a process after which it can continue. It must be
+	// shorter than PurgeAfter.
+	StoppedMax time.Duration
+	// EntriesMax and TombstonesMax limit the number of records and tombstones, and BytesMax the memory of the records. Most
+	// records need about 1 KB, and a tombstone at most 700 bytes. If a limit is reached, members that are down or have left
+	// are deleted. If there are none, new members and larger entries are ignored. Old tombstones are deleted.
+	EntriesMax, TombstonesMax, BytesMax int
+	// NewMax is the number of unknown nodes that all peers can introduce within ten seconds. One peer can introduce a quarter
+	// of them. If it is too low, a large cluster needs longer to start. If it is too high, a hostile member can invent more
+	// members than the others can check.
+	NewMax int
+}
+
+// Default returns the configuration of a released node.
+func Default() Config {
+	return Config{
+		PingEvery: time.Second, MissedMax: 3,
+		ProbeTimeout: time.Second, ProbeTries: 3, ProbeEvery: 10 * time.Second, ProbesMax: 64,
+		SweepEvery: 50 * time.Millisecond, SweepShare: 5, SweepWindow: 10 * time.Second, SweepRow: 10,
+		ConfirmAfter: time.Second, Committee: 3, RankEvery: time.Second,
+		SuspectMax: 10 * time.Second, SuspectMin: 3 * time.Second, DenyFor: 5 * time.Second,
+		GapMax: time.Second, AloneFor: time.Minute, RecentFor: time.Minute, HealthMax: 8,
+		BatchMin: 50 * time.Millisecond, BatchMax: 100 * time.Millisecond, NotifyAfter: 100 * time.Millisecond,
+		SyncEvery: 500 * time.Millisecond, ChunkBytes: 256 << 10,
+		PurgeAfter: 24 * time.Hour, TombstoneFor: 7 * 24 * time.Hour, StoppedMax: 12 * time.Hour,
+		EntriesMax: 65_536, TombstonesMax: 65_536, BytesMax: 128 << 20, NewMax: 2048,
+	}
+}
+
+// Validate returns an error for the first value that is out of its range.
+func (c *Config) Validate() error {
+	for _, d := range []struct {
+		name     string
+		is       time.Duration
+		min, max time.Duration
+	}{
+		{"ping_every", c.PingEvery, 10 * time.Millisecond, time.Minute},
+		{"probe_timeout", c.ProbeTimeout, 10 * time.Millisecond, time.Minute},
+		{"probe_every", c.ProbeEvery, c.ProbeTimeout, time.Hour},
+		{"sweep_every", c.SweepEvery, time.Millisecond, c.ProbeEvery},
+		{"sweep_window", c.SweepWindow, time.Second, time.Hour},
+		{"confirm_after", c.ConfirmAfter, 0, time.Minute},
+		{"rank_every", c.RankEvery, 10 * time.Millisecond, time.Minute},
+		{"suspect_min", c.SuspectMin, c.ProbeTimeout, c.SuspectMax},
+		{"suspect_max", c.SuspectMax, c.SuspectMin, time.Hour},
+		{"deny_for", c.DenyFor, c.PingEvery, time.Hour},
+		{"gap_max", c.GapMax, 10 * time.Millisecond, c.StoppedMax},
+		{"alone_for", c.AloneFor, 0, time.Hour},
+		{"recent_for", c.RecentFor, 0, time.Hour},
+		{"batch_min", c.BatchMin, 0, c.BatchMax},
+		{"batch_max", c.BatchMax, c.BatchMin, 10 * time.Second},
+		{"notify_after", c.NotifyAfter, 0, 10 * time.Second},
+		{"sync_every", c.SyncEvery, time.Millisecond, time.Minute},
+		{"purge_after", c.PurgeAfter, time.Minute, 365 * 24 * time.Hour},
+		{"tombstone_for", c.TombstoneFor, c.PurgeAfter, 365 * 24 * time.Hour},
+		{"stopped_max", c.StoppedMax, c.GapMax, c.PurgeAfter},
+	} {
+		if d.is < d.min || d.is > d.max {
+			return fmt.Errorf("membership: %s is %v; it must be between %v and %v", d.name, d.is, d.min, d.max)
+		}
+	}
+	for _, n := range []struct {
+		name         string
+		is, min, max int
+	}{
+		{"missed_max", c.MissedMax, 1, 100},
+		{"probe_tries", c.ProbeTries, 1, 100},
+		{"probes_max", c.ProbesMax, 4, 10_000},
+		{"sweep_share", c.SweepShare, 1, 100},
+		{"sweep_row", c.SweepRow, 1, 1000},
+		{"committee", c.Committee, 1, protocol.MaxOpinions / 2},
+		{"health_max", c.HealthMax, 0, 100},
+		{"chunk_bytes", c.ChunkBytes, 1 << 10, protocol.MaxFrame / 2},
+		{"entries_max", c.EntriesMax, 16, 1 << 20},
+		{"tombstones_max", c.TombstonesMax, 16, 1 << 20},
+		{"bytes_max", c.BytesMax, 1 << 20, 1 << 40},
+		{"new_max", c.NewMax, 4, 1 << 20},
+	} {
+		if n.is < n.min || n.is > n.max {
+			return fmt.Errorf("membership: %s is %d; it must be between %d and %d", n.name, n.is, n.min, n.max)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,183 @@
+package buckets
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/permit"
+	"github.com/starlingmesh/starling/internal/quota"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+const (
+	// WritesPerSecond and BytesPerSecond limit the writes of the applications of one node, because each of them goes to all nodes.
+	WritesPerSecond = 10_000
+	BytesPerSecond  = 2 << 20
+	// requestsMax is the maximum number of requests of one user that stay open.
+	requestsMax = 1024
+	// firstMoments is how long a new sidecar waits for the entries of the other nodes before it answers questions about them.
+	firstMoments = 2 * time.Second
+)
+
+// Mesh is the part of the overlay that the package uses.
+type Mesh interface {
+	// Submit gives an input to the event loop of the overlay and returns immediately. Inputs keep their order. The inputs are WriteState and WriteShared.
+	Submit(in protocol.Input)
+	// Roster returns the members that this node knows. It is never nil and never changes.
+	Roster() *protocol.Roster
+}
+
+// Config has what the service needs from other parts of the sidecar.
+type Config struct {
+	// Permit decides which users may read and write. nil allows everything.
+	Permit *permit.Policy
+	// Memory limits the responses with whole buckets. nil means no limit.
+	Memory *memory.Budget
+	// Groups are the state groups of this node.
+	Groups []string
+	// Majority reports whether this node sees more than half of the members.
+	Majority func() bool
+}
+
+// Service is the replicated state for local applications. Its methods are safe for concurrent use.
+type Service struct {
+	cfg     Config
+	mesh    Mesh
+	process string // identifies this process in revisions
+	store   *Store // has its own lock
+	began   time.Time
+	synced  chan struct{} // closed when this node has the entries of the others
+
+	// mu guards the rest. The event loop of the overlay needs it, so nothing slow may run while it is held.
+	mu      sync.Mutex
+	closed  bool
+	lastRef uint64
+	writes  map[uint64]*write // that the overlay has not confirmed
+	pace    *quota.Pace
+	held    holdings
+	holders uint64 // number of holders so far
+	expiry  *time.Timer
+	open    map[*request]struct{}
+	openOf  *quota.Users
+	roles   map[string]chan struct{} // the roles that local applications have applied for; closed when the application ends
+}
+
+// New returns a Service without entries. It starts no goroutines.
+func New(mesh Mesh, cfg Config) *Service {
+	return &Service{
+		cfg: cfg, mesh: mesh, process: fmt.Sprintf("%x-", time.Now().UnixNano()), store: NewStore(), writes: map[uint64]*write{},
+		pace: quota.NewPace(WritesPerSecond, BytesPerSecond), held: newHoldings(), open: map[*request]struct{}{}, openOf: quota.New(requestsMax),
+		roles: map[string]chan struct{}{}, began: time.Now(), synced: make(chan struct{}),
+	}
+}
+
+// Handle processes an output of the overlay. The event loop calls it with each StateWritten, StateChanged, SharedChanged, StateSynced and MembersChanged, in order.
+func (s *Service) Handle(out protocol.Output) {
+	switch out := out.(type) {
+	case protocol.StateWritten:
+		s.written(out)
+	case protocol.StateChanged:
+		s.store.Apply(out.Changes)
+	case protocol.StateSynced:
+		close(s.synced) // it is reported once
+	case protocol.SharedChanged:
+		s.store.ApplyShared(out.Entries)
+	case protocol.MembersChanged:
+		s.store.MembersChanged(time.Now(), out.Changes, s.mesh.Roster())
+	default:
+	}
+}
+
+// Synced reports whether this node has received the entries that its first peer had.
+func (s *Service) Synced() bool {
+	select {
+	case <-s.synced:
+		return true
+	default:
+		return false
+	}
+}
+
+// awaitSynced waits until this node has the entries of the others, or until firstMoments after its start, because it may be alone. Otherwise
+// applications that continue after a restart of the sidecar would see for a moment that all entries are gone, and take over a role that
+// another node has.
+func (s *Service) awaitSynced(ctx context.Context) {
+	left := time.Until(s.began.Add(firstMoments))
+	if left <= 0 || s.Synced() {
+		return
+	}
+	over := time.NewTimer(left)
+	defer over.Stop()
+	select {
+	case <-s.synced:
+	case <-over.C:
+	case <-ctx.Done():
+	}
+}
+
+// Close ends all open requests and writes with the reason errcode.ShuttingDown.
+func (s *Service) Close() {
+	s.mu.Lock()
+	s.closed = true
+	for r := range s.open {
+		r.cancel(api.ErrShuttingDown())
+	}
+	if s.expiry != nil {
+		s.expiry.Stop()
+	}
+	writes := s.writes
+	s.writes = nil
+	s.mu.Unlock()
+	for _, w := range writes {
+		w.done(api.ErrShuttingDown())
+	}
+}
+
+// request is a request that stays open.
+type request struct{ cancel context.CancelCauseFunc }
+
+// begin returns a context that also ends when the service is closed. The caller must call end.
+func (s *Service) begin(ctx context.Context) (during context.Context, end func(), err *api.Error) {
+	uid := api.UserOf(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return nil, nil, api.ErrShuttingDown()
+	}
+	if !s.openOf.Take(uid) {
+		return nil, nil, api.Errorf(api.TooManyWatchers, "the applications of uid %d have %d open requests for the replicated state and cannot have more; share one watch within a process", uid, s.openOf.Of(uid))
+	}
+	during, cancel := context.WithCancelCause(ctx)
+	r := &request{cancel}
+	s.open[r] = struct{}{}
+	return during, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.open, r)
+		s.openOf.Give(uid)
+		cancel(nil)
+	}, nil
+}
+
+// checkName checks a bucket and a key, and returns the key in the overlay.
+func checkName(bucket, key string) (full string, err *api.Error) {
+	if why := api.CheckName(bucket); why != "" {
+		return "", api.Errorf(api.BadRequest, "bucket %.40q %s", bucket, why)
+	}
+	if strings.Contains(bucket, "/") {
+		return "", api.Errorf(api.BadRequest, "bucket %.40q must not contain a slash", bucket)
+	}
+	full = FullKey(bucket, key)
+	if key == "" {
+		return "", api.Errorf(api.BadRequest, "key must not be empty")
+	}
+	if why := api.CheckName(full); why != "" {
+		return "", api.Errorf(api.BadRequest, "bucket %.40q and key %.40q together %s", bucket, key, why)
+	}
+	return full, nil
+}

@@ -1,0 +1,230 @@
+package rpc
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/closest"
+	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Lists of members are never changed, so that all calls and watches can share them.
+
+// recentlyDown is how long a member that went down is still a target, so that the caller gets a result for it.
+const recentlyDown = 60 * time.Second
+
+// linkSet are the nodes to which the local node is connected. The map is never changed, but replaced.
+type linkSet map[peer.ID]protocol.LinkID
+
+// memberList is one revision of the member list, with the messages that describe the members. It is never changed, so that all calls
+// and watches can share it.
+type memberList struct {
+	Roster  *protocol.Roster
+	Linked  *linkSet
+	Members []*starlingv1.Member // in the order of Roster.Members
+	Alive   int                  // members that are alive or suspect
+
+	byName []int // indexes of Roster.Members, sorted by name and ID
+}
+
+// newMemberList describes the members of a roster. It uses the descriptions of members that have not changed again.
+func newMemberList(roster *protocol.Roster, linked *linkSet, old *memberList) *memberList {
+	l := &memberList{
+		Roster: roster, Linked: linked, Alive: countAlive(roster),
+		Members: make([]*starlingv1.Member, len(roster.Members)), byName: make([]int, len(roster.Members)),
+	}
+	for i, m := range roster.Members {
+		l.byName[i] = i
+		_, isLinked := (*linked)[m.Entry.ID]
+		if known := old.Get(m.Entry.ID); known >= 0 && old.Roster.Members[known] == m && old.Members[known].GetLinked() == isLinked {
+			l.Members[i] = old.Members[known]
+			continue
+		}
+		l.Members[i] = newMember(m, m.Entry.ID == roster.Self, isLinked)
+	}
+	slices.SortFunc(l.byName, func(a, b int) int {
+		return cmp.Or(cmp.Compare(roster.Members[a].Entry.Name, roster.Members[b].Entry.Name), cmp.Compare(a, b))
+	})
+	return l
+}
+
+func newMember(m *protocol.Member, self, linked bool) *starlingv1.Member {
+	e, tags := m.Entry, protocol.TagMap(m.Entry.Tags)
+	version := tags[protocol.TagProgram]
+	delete(tags, protocol.TagProgram)
+	status := m.Status
+	if m.Unconfirmed {
+		status = protocol.StatusSuspect
+	}
+	return &starlingv1.Member{
+		NodeId: e.ID.String(), Name: e.Name, Status: status.String(), Incarnation: float64(e.Incarnation), Addresses: e.Addrs,
+		Zone: e.Zone, Tags: tags, Groups: e.Groups, Handlers: e.Handlers, Self: self, Linked: linked, Version: version,
+	}
+}
+
+// isAlive reports whether a member takes part in calls. A suspect member does.
+func isAlive(m *protocol.Member) bool { return m.TakesPart() }
+
+// countAlive returns the number of members that take part in calls.
+func countAlive(roster *protocol.Roster) int {
+	n := 0
+	for _, m := range roster.Members {
+		if isAlive(m) {
+			n++
+		}
+	}
+	return n
+}
+
+// Get returns the index of the member with the ID, or -1.
+func (l *memberList) Get(id peer.ID) int {
+	if l == nil {
+		return -1
+	}
+	i, ok := slices.BinarySearchFunc(l.Roster.Members, id, func(m *protocol.Member, id peer.ID) int { return m.Entry.ID.Compare(id) })
+	if !ok {
+		return -1
+	}
+	return i
+}
+
+// Selected returns the members that match a selector, sorted by name. Members that are down or left are included only if gone is set.
+//
+// Members that probably never existed are not in the list a minute after they went down.
+func (l *memberList) Selected(sel *protocol.Selector, gone bool) []*starlingv1.Member {
+	list := make([]*starlingv1.Member, 0, len(l.Members))
+	for _, i := range l.byName {
+		if m := l.Roster.Members[i]; (isAlive(m) || gone && (!m.Doubtful || time.Since(m.Since) < recentlyDown)) && l.matches(sel, m) {
+			list = append(list, l.Members[i])
+		}
+	}
+	return list
+}
+
+func (l *memberList) matches(sel *protocol.Selector, m *protocol.Member) bool {
+	return sel.Match(m.Entry) && (!sel.NotSelf || m.Entry.ID != l.Roster.Self)
+}
+
+// Find returns the index of the member with a name or ID, or -1. If several members have the name, it prefers one that is alive, and then
+// the newest process.
+func (l *memberList) Find(node string) int {
+	best := -1
+	first, _ := slices.BinarySearchFunc(l.byName, node, func(i int, name string) int {
+		if l.Roster.Members[i].Entry.Name < name {
+			return -1
+		}
+		return 1
+	})
+	for _, i := range l.byName[first:] {
+		m := l.Roster.Members[i]
+		if m.Entry.Name != node {
+			break
+		}
+		if best < 0 || preferred(m, l.Roster.Members[best]) {
+			best = i
+		}
+	}
+	if id, err := peer.Parse(node); best < 0 && err == nil {
+		best = l.Get(id)
+	}
+	return best
+}
+
+func preferred(m, old *protocol.Member) bool {
+	if isAlive(m) != isAlive(old) {
+		return isAlive(m)
+	}
+	return m.Entry.Started > old.Entry.Started
+}
+
+// Similar suggests the name that a misspelled name may mean.
+func (l *memberList) Similar(name string) string {
+	names := make([]string, 0, len(l.byName))
+	for _, i := range l.byName {
+		names = append(names, l.Roster.Members[i].Entry.Name)
+	}
+	if best := closest.Match(name, names); best != "" {
+		return " (did you mean " + best + "?)"
+	}
+	return ""
+}
+
+// Sample selects n of the matching members at random.
+func (l *memberList) Sample(sel *protocol.Selector, n int) []peer.ID {
+	ids := []peer.ID{}
+	for _, m := range l.Roster.Members {
+		target := isAlive(m) || m.Status == protocol.StatusDown && time.Since(m.Since) < recentlyDown
+		if target && !m.Doubtful && l.matches(sel, m) {
+			ids = append(ids, m.Entry.ID)
+		}
+	}
+	rand.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
+	return ids[:min(n, len(ids), protocol.MaxSelectIDs)]
+}
+
+// Owner returns the index of the member that owns a key, or -1. Among the selected members that are alive and are not draining, this is the
+// one with the highest rank for the key. When a member leaves, only its own keys move.
+func (l *memberList) Owner(sel *protocol.Selector, key string) int {
+	owner, highest := -1, uint64(0)
+	for i, m := range l.Roster.Members {
+		if !isAlive(m) || m.Entry.Draining || !sel.Match(m.Entry) {
+			continue
+		}
+		if score := rendezvous.Rank(m.Entry.Name, key); owner < 0 || score > highest {
+			owner, highest = i, score
+		}
+	}
+	return owner
+}
+
+// census is the number of members by status. A node that was restarted counts once.
+type census struct{ Alive, Suspect, Down, Left int }
+
+// ReconnectFor is the time within which a node that has lost all its links usually has a new one.
+const ReconnectFor = 2 * time.Second
+
+// IsMajority reports whether the local node reaches more than half of the members, or of the expected number if that is higher. Members
+// that left did so in an orderly way, so they do not count. alone is when the last link of the node ended, or zero. Without links it reaches
+// no other member, but it can need more than a minute to declare them down.
+func (c census) IsMajority(expected int, alone time.Time) bool {
+	reached := c.Alive + c.Suspect
+	all := max(reached+c.Down, expected)
+	if !alone.IsZero() && time.Since(alone) >= ReconnectFor {
+		reached = 1
+	}
+	return 2*reached > all
+}
+
+// takeCensus counts the members of a roster. It ignores a process that has ended if a newer process has its name, or if an alive member
+// has one of its addresses: it cannot return, so it must not count against the majority. The same holds for one that never responded.
+func takeCensus(roster *protocol.Roster) (c census) {
+	used := map[string]bool{} // addresses of alive members
+	for _, m := range roster.Members {
+		switch {
+		case !isAlive(m):
+			continue
+		case m.Status == protocol.StatusAlive:
+			c.Alive++
+		default:
+			c.Suspect++
+		}
+		for _, a := range m.Entry.Addrs {
+			used[a] = true
+		}
+	}
+	for _, m := range roster.Members {
+		switch {
+		case isAlive(m) || m.Superseded || m.Doubtful || slices.ContainsFunc(m.Entry.Addrs, func(a string) bool { return used[a] }):
+		case m.Status == protocol.StatusDown:
+			c.Down++
+		default:
+			c.Left++
+		}
+	}
+	return c
+}

@@ -1,0 +1,67 @@
+package rpc
+
+import (
+	"fmt"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// selectionOf translates the selector of a request for the overlay, except for its sample.
+func selectionOf(l *memberList, t *starlingv1.Selector) (protocol.Selector, *api.Error) {
+	sel := protocol.Selector{
+		Zone: t.GetZone(), Group: t.GetGroup(), Handler: t.GetHandler(), Tags: protocol.TagList(t.GetTags()), NotSelf: t.GetExcludeSelf(),
+	}
+	if n := len(t.GetNodes()); n > protocol.MaxSelectIDs {
+		return sel, api.Errorf(api.BadRequest, "targets.nodes has %d entries; the limit is %d", n, protocol.MaxSelectIDs)
+	}
+	if over := sel.Excess(); len(over) > 0 {
+		return sel, api.Errorf(api.BadRequest, "targets.%s %s", over[0].Field, over[0])
+	}
+	seen := make(map[int]bool, len(t.GetNodes()))
+	for _, node := range t.GetNodes() {
+		i, err := selectMember(l, node)
+		if err != nil {
+			return sel, err
+		}
+		if !seen[i] {
+			seen[i] = true
+			sel.IDs = append(sel.IDs, l.Roster.Members[i].Entry.ID)
+		}
+	}
+	return sel, nil
+}
+
+// selectMember returns the index of the member with a name or ID.
+func selectMember(l *memberList, node string) (int, *api.Error) {
+	if node == "" {
+		return -1, api.Errorf(api.BadRequest, "node is empty; set the name or ID of a member")
+	}
+	i := l.Find(node)
+	if i < 0 {
+		return -1, api.Errorf(api.NodeUnknown, "no member has the name or ID %.80q%s; run `starling members` to list the members", node, l.Similar(node))
+	}
+	return i, nil
+}
+
+// selectOwner returns the index of the member that owns a key, among the members of its group that serve the method. An empty group or
+// method means all members.
+func selectOwner(l *memberList, key *starlingv1.Key, method string) (int, *api.Error) {
+	sel := protocol.Selector{Group: key.GetGroup(), Handler: method}
+	if api.BuiltIn(method) {
+		sel.Handler = "" // all members serve it
+	}
+	i := l.Owner(&sel, key.GetKey())
+	if i < 0 {
+		return -1, api.Errorf(api.NoOwner, "no member can own the key: no alive member%s%s", quoted(" of the group ", key.GetGroup()), quoted(" serves the method ", sel.Handler))
+	}
+	return i, nil
+}
+
+func quoted(before, name string) string {
+	if name == "" {
+		return ""
+	}
+	return before + fmt.Sprintf("%.40s", name)
+}

@@ -1,0 +1,118 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Observer receives the steps of calls. The service calls its methods while it holds its lock, so they must return fast, and must not
+// call the service.
+type Observer interface {
+	// Active reports whether the observer needs the steps now. Usually no observer does, and then the service does not describe them.
+	Active() bool
+	// Observe is called with each step of all calls, in order. The Step is valid until it returns.
+	Observe(s *Step)
+}
+
+// AllObservers returns an observer that passes each step to all of these, in order.
+func AllObservers(list ...Observer) Observer { return all(list) }
+
+type all []Observer
+
+func (l all) Active() bool { return slices.ContainsFunc(l, Observer.Active) }
+
+func (l all) Observe(s *Step) {
+	for _, o := range l {
+		o.Observe(s)
+	}
+}
+
+// StepType is what happened in a Step.
+type StepType uint8
+
+// The node of the caller has one CallRequested and one CallEnded for each call. Between them it has one CallStarted, unless the call was
+// refused or is a broadcast, and one CallResult for each target. A node that receives a request has one RequestReceived and one
+// RequestEnded. The node of the caller can be a target, too. Messages that are broadcast have no steps where they arrive.
+const (
+	CallRequested   StepType = iota + 1 // an application has started a call; nothing was sent yet
+	CallStarted                         // the targets were selected
+	CallResult                          // the result of one target is known
+	CallEnded                           // all results are known, or the call has failed
+	RequestReceived                     // a request for the applications of this node has arrived
+	RequestEnded                        // its result is on the way to the caller
+)
+
+// Step is a step of a call.
+type Step struct {
+	Type StepType
+
+	// ID identifies a received request. It is zero in the steps of a call.
+	ID protocol.CallID
+	// Ref identifies a call on the node of its caller. It is zero in the steps of a received request.
+	Ref    uint64
+	Caller peer.ID // the node of the application that made the call; zero in RequestEnded
+	// Kind is multicall, multicall_stream, call, cast or abcast. It is empty for a received request.
+	Kind string
+	// Method is the method or the topic. It is empty in RequestEnded.
+	Method string
+	// Meta is the metadata of the request, for example traceparent. Keys that begin with "starling." belong to package rpc. In
+	// CallRequested and RequestReceived an observer can replace the list, but not change it. It is empty in RequestEnded.
+	Meta []protocol.Tag
+
+	Start   time.Time     // of a call
+	Targets int           // number of nodes, from CallStarted on
+	Budget  time.Duration // of a received request: the time until its deadline
+
+	// Node is the target in CallResult. Name is its name, and that of the caller in RequestReceived. It can be empty if the node is no longer
+	// a member.
+	Node peer.ID
+	Name string
+	// The result in CallResult and RequestEnded.
+	Verdict, Executed string        // see rpc/starling/v1/types.proto
+	Elapsed           time.Duration // from the start of the call until the result of the target
+	// Reason explains the result, for people. In CallEnded it is the error of the call, and empty if there was none.
+	Reason string
+}
+
+// callKey is the metadata key of the call ID. Applications do not get metadata whose names begin with "starling.".
+const callKey = "starling.call"
+
+// CallID returns the text that identifies the call in logs, traces and lists. It is the same on all nodes if an observer of the caller's
+// node has used ShareID.
+func (s *Step) CallID() string {
+	for _, m := range s.Meta {
+		if m.Key == callKey {
+			return m.Value
+		}
+	}
+	if s.Ref > 0 {
+		return fmt.Sprintf("%.8s-%d", s.Caller, s.Ref)
+	}
+	return fmt.Sprintf("%.8s-%.8s-%d", s.ID.Caller, s.ID.Target, s.ID.Seq)
+}
+
+// ShareID sends the call ID to the targets. Call it in CallRequested. The overlay has an ID for each request, but often none for the whole
+// call.
+func (s *Step) ShareID() {
+	shared := slices.ContainsFunc(s.Meta, func(m protocol.Tag) bool { return m.Key == callKey })
+	if !shared && len(s.Meta) < protocol.MaxMeta {
+		s.Meta = append(slices.Clip(s.Meta), protocol.Tag{Key: callKey, Value: s.CallID()})
+	}
+}
+
+// TraceID returns the trace ID of the metadata's traceparent, or an empty string.
+func TraceID(meta []protocol.Tag) string {
+	for _, m := range meta {
+		if m.Key == "traceparent" {
+			if parts := strings.Split(m.Value, "-"); len(parts) >= 4 { // W3C Trace Context, section 3.2
+				return parts[1]
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,63 @@
+package rpc
+
+import (
+	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// newVerdict translates the result of a handler. It does not set the fields that describe the node.
+func newVerdict(verdict protocol.Verdict, r *protocol.Result) *starlingv1.NodeVerdict {
+	var all struct { // one allocation needs less CPU time than three
+		verdict starlingv1.NodeVerdict
+		payload starlingv1.Payload
+		data    starlingv1.Payload_Data
+	}
+	nv, payload := &all.verdict, &all.payload
+	nv.Verdict, nv.Executed, nv.Stage, nv.Reason = verdict.String(), r.Executed.String(), r.Stage.String(), r.Reason
+	all.data.Data = r.Payload
+	payload.Body, payload.ContentType = &all.data, r.ContentType
+	switch verdict {
+	case protocol.Replied:
+		nv.Payload, nv.Reason = payload, ""
+	case protocol.AppError:
+		nv.Error = &starlingv1.AppError{Code: r.Code, Message: r.Reason}
+		if len(r.Payload) > 0 || r.ContentType != "" {
+			nv.Error.Details = payload
+		}
+	}
+	return nv
+}
+
+// joinedType is the content type of joined results. The payload is a MulticallResponse.
+const joinedType = "application/x-starling-results"
+
+// joinVerdict returns the results of several applications on a node as the one result that the overlay transports for each node.
+func joinVerdict(results []*starlingv1.NodeVerdict) protocol.Result {
+	data, err := codec.MarshalAppend(nil, &starlingv1.MulticallResponse{Verdicts: results})
+	if err != nil { // the text of an application is not valid UTF-8
+		return protocol.Result{Outcome: protocol.ResultLost, Executed: protocol.ExecutedMaybe, Stage: protocol.StageFinished, Reason: err.Error()}
+	}
+	return protocol.Result{
+		Outcome: protocol.Replied, Executed: protocol.ExecutedYes, Stage: protocol.StageFinished, ContentType: joinedType, Payload: data,
+	}
+}
+
+// splitVerdict returns the results that Join joined. It returns nil for any other result.
+func splitVerdict(r *protocol.Result) []*starlingv1.NodeVerdict {
+	joined := &starlingv1.MulticallResponse{}
+	if r.ContentType != joinedType || codec.Unmarshal(r.Payload, joined) != nil {
+		return nil
+	}
+	return joined.GetVerdicts()
+}
+
+// gaveUp returns the result of a handler that has returned an error, or nothing, after the end of the call. Usually the error is the
+// end itself ("context canceled"), not an error of the application. It is not known what the handler did before.
+func gaveUp(message string) protocol.Result {
+	reason := "the handler ended without a reply after the deadline"
+	if message != "" {
+		reason = "the handler returned an error after the deadline: " + message
+	}
+	return protocol.Result{Outcome: protocol.TimedOut, Executed: protocol.ExecutedMaybe, Stage: protocol.StageStarted, Reason: reason}
+}
