@@ -1,0 +1,154 @@
+package starling_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/starlingmesh/starling"
+	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/strategies/static"
+)
+
+func configOf(name string) starling.Config {
+	return starling.Config{Cluster: "c", Key: starling.NewKey(), Name: name, Listen: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)}
+}
+
+func start(t *testing.T, cfg starling.Config) *starling.Node {
+	t.Helper()
+	n, err := starling.Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = n.Close() })
+	return n
+}
+
+func fileWith(t *testing.T, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "starling.yaml")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func TestANodeLeavesNothingBehindInTheProcess(t *testing.T) {
+	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+	cpus, memory := runtime.GOMAXPROCS(0), debug.SetMemoryLimit(-1)
+	cfg := configOf("a")
+	cfg.File = fileWith(t, "cores: 7\nzone: z\nname: replaced\n")
+	n := start(t, cfg)
+	c := must(n.Client(t.Context(), client.Options{}))
+	if self := must(c.Members(t.Context()))[0]; self.Name != "a" || self.Zone != "z" {
+		t.Errorf("the node is %+v, want the name from the program and the zone from the file", self)
+	}
+	if runtime.GOMAXPROCS(0) != cpus || debug.SetMemoryLimit(-1) != memory {
+		t.Error("the node has changed the limits of the process")
+	}
+	if err := errors.Join(c.Close(), n.Close(), n.Close()); err != nil {
+		t.Error(err)
+	}
+	if _, err := n.Client(t.Context(), client.Options{Wait: true}); !errors.Is(err, starling.ErrStopped) {
+		t.Errorf("a client after Close: %v", err)
+	}
+}
+
+func TestOtherProcessesCanUseASocket(t *testing.T) {
+	t.Chdir(t.TempDir()) // paths of sockets must be short
+	cfg := configOf("a")
+	cfg.Socket = "api.sock"
+	n := start(t, cfg)
+	c := must(client.Dial(t.Context(), client.Options{Socket: cfg.Socket}))
+	if c.Node().Name != "a" {
+		t.Errorf("the socket leads to %+v", c.Node())
+	}
+	if err := errors.Join(c.Close(), n.Close()); err != nil || len(must(os.ReadDir("."))) > 0 {
+		t.Errorf("sockets are left, or: %v", err)
+	}
+}
+
+func TestStartExplainsAMistake(t *testing.T) {
+	for want, change := range map[string]func(*starling.Config){
+		"cluster: required":  func(c *starling.Config) { c.Cluster = "" },
+		"security: set key":  func(c *starling.Config) { c.Key = "" },
+		"security.key":       func(c *starling.Config) { c.Key = "secret" },
+		"contacts[0]":        func(c *starling.Config) { c.Contacts = []string{"a:b:c"} },
+		"source 0 is nil":    func(c *starling.Config) { c.Sources = []discovery.Options{nil} },
+		"function Default":   func(c *starling.Config) { c.Sources = []discovery.Options{static.Config{Contacts: []string{"a:1"}}} },
+		"set Config.Sources": func(c *starling.Config) { c.File = fileWith(t, "discovery: {sources: [{kind: dns}]}") },
+	} {
+		cfg := configOf("a")
+		change(&cfg)
+		if _, err := starling.Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error is %v, want %q", err, want)
+		}
+	}
+}
+
+// buggy is a source that panics.
+type buggy struct{}
+
+func (buggy) Validate() error { return nil }
+func (b buggy) Source(discovery.Sidecar) (discovery.Source, error) {
+	return discovery.Source{Strategy: b}, nil
+}
+func (buggy) Run(context.Context, discovery.Sink) error { panic("bug in a source") }
+
+// panicsAt is a log handler that panics in the goroutine that logs a message.
+type panicsAt string
+
+func (panicsAt) Enabled(context.Context, slog.Level) bool { return true }
+func (p panicsAt) WithAttrs([]slog.Attr) slog.Handler     { return p }
+func (p panicsAt) WithGroup(string) slog.Handler          { return p }
+func (p panicsAt) Handle(_ context.Context, r slog.Record) error {
+	if strings.Contains(r.Message, string(p)) {
+		panic("bug at " + string(p))
+	}
+	return nil
+}
+
+func TestAPanicOfTheNodeBecomesAnError(t *testing.T) {
+	for want, change := range map[string]func(*starling.Config){
+		"bug in a source": func(c *starling.Config) { c.Sources = []discovery.Options{buggy{}} },
+		"bug at member":   func(c *starling.Config) { c.Log = slog.New(panicsAt("member")) }, // in the event loop
+	} {
+		cfg := configOf("a")
+		cfg.Name, cfg.Contacts = "b", []string{start(t, cfg).Addr()}
+		change(&cfg)
+		n := start(t, cfg)
+		if err := n.Wait(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error is %v, want %q", err, want)
+		}
+		if err := n.Ready(t.Context()); !errors.Is(err, starling.ErrStopped) {
+			t.Errorf("Ready after %s: %v", want, err)
+		}
+	}
+}
+
+func TestReadySaysWhatTheNodeWaitsFor(t *testing.T) {
+	cfg := configOf("a")
+	cfg.File = fileWith(t, "bootstrap: {expect: 2}")
+	n := start(t, cfg)
+	for end := time.Now().Add(time.Minute); ; { // at first, it is starting
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond) // it always expires
+		err := n.Ready(ctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || time.Now().After(end) {
+			t.Fatalf("the error is %v", err)
+		}
+		if strings.Contains(err.Error(), "bootstrap.expect is 2") {
+			return
+		}
+	}
+}
