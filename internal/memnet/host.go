@@ -109,20 +109,24 @@ func (h *Host) Kill() {
 	h.resumeLocked()
 }
 
-// Pipe returns a connection within the machine, like a unix socket. The first end belongs to the host, and is paused and killed
-// with it. The second end belongs to another process.
-func (h *Host) Pipe() (own, other net.Conn) {
+// Pipe returns a connection with another process of the machine, like a unix socket. Each end is paused and killed with its host.
+func (h *Host) Pipe(other *Host) (ours, theirs net.Conn) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
-	a, b := connectLocked(h, &Host{net: h.net, addr: h.addr}, pipeAddr{}, pipeAddr{})
-	if h.killed {
-		a.killLocked()
+	a, b := connectLocked(h, other, pipeAddr{}, pipeAddr{})
+	for _, c := range []*Conn{a, b} {
+		if c.host.killed {
+			c.killLocked()
+		}
 	}
 	return a, b
 }
 
 // Pipe returns the ends of a connection that needs no network. Unlike those of net.Pipe, they have buffers and CloseWrite.
-func Pipe() (net.Conn, net.Conn) { return New(0).Host(netip.Addr{}).Pipe() }
+func Pipe() (net.Conn, net.Conn) {
+	h := New(0).Host(netip.Addr{})
+	return h.Pipe(h)
+}
 
 type pipeAddr struct{}
 

@@ -80,6 +80,11 @@ func Dial(addr string, as Identity, kind protocol.LinkKind) (*Peer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
+	return Connect(raw, as, kind)
+}
+
+// Connect is like Dial for an open connection.
+func Connect(raw net.Conn, as Identity, kind protocol.LinkKind) (*Peer, error) {
 	c := tls.Client(raw, keys.TLS(as.Keys, false))
 	_ = c.SetDeadline(time.Now().Add(handshakeMax))
 	in := link.NewFrames(c)

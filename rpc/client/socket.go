@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/starlingmesh/starling/internal/sock"
 )
 
 const (
@@ -70,8 +72,7 @@ func candidates(path string) []TriedPath {
 }
 
 func dialUnix(ctx context.Context, path string) (net.Conn, error) {
-	var d net.Dialer
-	return d.DialContext(ctx, "unix", strings.TrimPrefix(path, "unix://"))
+	return sock.DialUnix(ctx, strings.TrimPrefix(path, "unix://"))
 }
 
 // HTTPClient returns an HTTP client that connects to the unix socket at path. Use it for requests with JSON, or with the generated
