@@ -12,6 +12,8 @@ VALE         := $(CACHE)/vale-$(VALE_VERSION)/vale
 # Every target that runs Go tests uses GOTEST, so that .ci/run can record them. Example: make race TESTFLAGS=-count=1
 # `make lint` does what go vet does. JUNIT is the prefix of the report files of the tests in other languages.
 GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
+# any joins the names of tests to a pattern for -run.
+any = $(subst $() ,|,$(1))
 
 .PHONY: compat recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
 .PHONY: vulnerabilities vet-modules simulator kubernetes
@@ -122,8 +124,9 @@ vet-modules: ## compile and vet the modules of the end-to-end tests and of the b
 	for module in e2e e2e/kube bench; do go vet -C $$module ./... || exit; done
 
 kubernetes: ## install the chart, inject sidecars and make a rolling restart on a real Kubernetes cluster (as root; installs what is missing)
-	cd e2e/kube && $(GOTEST) -count=1 -v ./cluster -run '^($(ON_KUBERNETES))$$'
-ON_KUBERNETES := TestAnInstallationWithDefaultsWorks|TestServicesJoinByLabelAndByInject|TestARollingRestartUnderLoadLosesNothing
+	@for test in $(ON_KUBERNETES); do grep -q "^func $$test(" e2e/kube/cluster/*_test.go || { echo "there is no test $$test"; exit 1; }; done
+	cd e2e/kube && STARLING_E2E_IMAGE=native $(GOTEST) -count=1 -v ./cluster -run '$(call any,$(ON_KUBERNETES))'
+ON_KUBERNETES := TestAnInstallationWithDefaultsWorks TestServicesJoinByLabelAndByInject TestARollingRestartUnderLoadLosesNothing
 
 e2e: ## test with real networks, name servers and a Kubernetes cluster (32 minutes; as root; installs what is missing)
 	failed=0; \
@@ -139,7 +142,8 @@ release-test: ## build the packages, and install the Debian package in a copy of
 
 recipes: ## test the packages for Python and Node, and run the pages that use them (1 minute)
 recipes: python node
-	$(GOTEST) -count=1 -v ./cmd/starling -run 'TestDocs/docs/recipes.md|TestDocs/docs/how-to/share-entries.md'
+	$(GOTEST) -count=1 -v ./cmd/starling -run '$(call any,$(addprefix TestDocs/,$(RECIPES)))'
+RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
 
 conformance: ## run the same scenarios with each client library and with plain HTTP (2 minutes; SDK=python for one; needs Python 3.10 and Node 20)
 	$(GOTEST) -count=1 -parallel 8 ./clients/conformance -sdk $(or $(SDK),all)

@@ -20,7 +20,7 @@ import (
 
 const (
 	slowest      = 25  // number of tests in the list of the slowest
-	excerptLines = 8   // lines of each failure that the summary repeats
+	excerptLines = 4   // lines from the start and from the end of each failure that the summary repeats
 	excerptWidth = 300 // characters of each of these lines
 )
 
@@ -76,31 +76,34 @@ func summarize(w io.Writer, dir string) error {
 	printFailures(w, all)
 
 	var record strings.Builder
-	count, listed := map[string]int{}, 0
+	count := map[string]int{}
 	file := filepath.Join(dir, "tests.tsv")
 	fmt.Fprintf(w, "\n=== slowest tests (%s has all)\n", file)
-	for _, t := range all {
+	for i, t := range all {
 		fmt.Fprintf(&record, "%.2f\t%s\t%s\t%s\t%s\n", t.seconds, t.result, t.stage, t.suite, t.name)
-		if t.sub {
-			continue
-		}
-		count[t.result]++
-		if listed++; listed <= slowest {
+		if i < slowest { // with subtests, because the time of a test does not include its parallel subtests
 			fmt.Fprintf(w, "%6.1f s  %-11s %s %s\n", t.seconds, t.stage, t.suite, t.name)
+		}
+		if !t.sub {
+			count[t.result]++
 		}
 	}
 	fmt.Fprintf(w, "\n=== stages\n%s\n%d skipped\n%d passed, %d failed\n", &table, count[skipped], count[passed], count[failed])
 	return os.WriteFile(file, []byte(record.String()), 0o600) //nolint:gosec // the user names the directory
 }
 
-// printFailures repeats the last lines of each failure, because some systems keep only the end of a long output.
+// printFailures repeats some lines of each failure, because some systems keep only the end of a long output.
 func printFailures(w io.Writer, all []*test) {
 	for _, t := range all {
 		if t.result != failed {
 			continue
 		}
 		fmt.Fprintf(w, "\n--- FAIL: %s %s (stage %s)\n", t.suite, t.name, t.stage)
-		for _, line := range t.output[max(0, len(t.output)-excerptLines):] {
+		lines := t.output
+		if len(lines) > 2*excerptLines {
+			lines = slices.Concat(lines[:excerptLines], []string{"…"}, lines[len(lines)-excerptLines:])
+		}
+		for _, line := range lines {
 			fmt.Fprintf(w, "%.*s\n", excerptWidth, strings.TrimRight(line, "\n"))
 		}
 	}

@@ -24,7 +24,7 @@ const events = `go test -json ./...
 {"Action":"fail","Package":"a","Elapsed":600}
 {"Action":"build-output","ImportPath":"b","Output":"undefined: x\n"}
 {"Action":"start","Package":"b"}
-{"Action":"fail","Package":"b"}
+{"Action":"fail","Package":"b","FailedBuild":"b"}
 `
 
 func report(t *testing.T, stage ...string) (out, dir string) {
@@ -52,7 +52,7 @@ func report(t *testing.T, stage ...string) (out, dir string) {
 
 func TestEveryKindOfFailureIsCounted(t *testing.T) {
 	out, _ := report(t)
-	for _, want := range []string{"stage lint", "a TestBad", "a TestHangs", "b (package)", "python test_bad"} {
+	for _, want := range []string{"stage lint", "a TestBad", "a TestHangs", "b (package) (stage test)\nundefined: x", "python test_bad"} {
 		if !strings.Contains(out, "--- FAIL: "+want) {
 			t.Errorf("the failure of %s is missing", want)
 		}

@@ -47,7 +47,7 @@ func readStage(dir, stage string) (tests []*test, other []string, err error) {
 		}
 		language := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(file), stage+"."), ".xml")
 		var all suite
-		if err := xml.Unmarshal(text, &all); err != nil { // the tests were killed while they wrote the file
+		if err := xml.Unmarshal(text, &all); err != nil { //nolint:gosec // our own tests wrote it, and may have been killed meanwhile
 			tests = append(tests, &test{suite: language, name: "(report)", result: failed, output: []string{fmt.Sprintln(err)}})
 		}
 		tests = append(tests, all.tests(language)...)
@@ -63,11 +63,12 @@ func readStage(dir, stage string) (tests []*test, other []string, err error) {
 func readEvents(log string) (tests []*test, other []string) {
 	type key struct{ suite, name string }
 	running := map[key]*test{}
+	builds := map[string][]string{}
 	first := map[string]int{} // index in tests at the start of each package, which a stage can test more than once
 	for line := range strings.Lines(log) {
 		var e struct {
-			Action, Package, Test, Output string
-			Elapsed                       float64
+			Action, Package, Test, Output, ImportPath, FailedBuild string
+			Elapsed                                                float64
 		}
 		if json.Unmarshal([]byte(line), &e) != nil || e.Action == "" {
 			other = append(other, line)
@@ -89,6 +90,7 @@ func readEvents(log string) (tests []*test, other []string) {
 			}
 		case e.Output != "":
 			other = append(other, e.Output)
+			builds[e.ImportPath] = append(builds[e.ImportPath], e.Output)
 		case t != nil && (e.Action == passed || e.Action == failed || e.Action == skipped):
 			t.result, t.seconds = e.Action, e.Elapsed
 			if k.name != "" || e.Action != failed {
@@ -97,7 +99,9 @@ func readEvents(log string) (tests []*test, other []string) {
 			if slices.ContainsFunc(tests[first[k.suite]:], func(o *test) bool { return o.suite == k.suite && o.result == failed }) {
 				other = append(other, t.output...)
 			} else {
-				t.name = "(package)"
+				if t.name = "(package)"; e.FailedBuild != "" {
+					t.output = builds[e.FailedBuild]
+				}
 				tests = append(tests, t)
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -87,6 +88,9 @@ func prepare(ctx context.Context) error {
 	}
 	image := exec.CommandContext(ctx, "go", "run", "./release/image", "-o", built("starling.tar")) // the command of `make image`
 	image.Dir = root
+	if os.Getenv("STARLING_E2E_IMAGE") == "native" { // saves one build; TestTheImageIsLoadedAsTheReadmeSays needs all architectures
+		image.Args = append(image.Args, "-arch", runtime.GOARCH)
+	}
 	out, err := image.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("make the image: %w: %s", err, out)
