@@ -90,6 +90,7 @@ func awaitAddresses(t *testing.T, w *clustertest.Cluster, format string, from in
 
 // Virtual machines often have a first address that is the same on all of them and is used only for outgoing connections.
 func TestNodesAdvertiseTheAddressThatReachesTheOthers(t *testing.T) {
+	t.Parallel()
 	v := newVillage(t, 4, "10.0.2.15/24", "192.168.56.%d/24")
 	w := v.start("192.168.56.1:7827")
 	awaitAddresses(t, w, "192.168.56.%d:7827", 1)
@@ -97,11 +98,13 @@ func TestNodesAdvertiseTheAddressThatReachesTheOthers(t *testing.T) {
 }
 
 func TestAllNodesGetOtherAddresses(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ network, at string }{
 		"IPv4": {"10.78.0.%d/24", "10.78.0.%d:7827"},
 		"IPv6": {"fd78::%d/64", "[fd78::%d]:7827"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			const nodes = 7 // with six nodes, all nodes would be connected to each other
 			v := newVillage(t, nodes, c.network)
 			w := v.start(fmt.Sprintf(c.at, 1), fmt.Sprintf(c.at, 2), fmt.Sprintf(c.at, 101), fmt.Sprintf(c.at, 102))
@@ -118,6 +121,7 @@ func TestAllNodesGetOtherAddresses(t *testing.T) {
 }
 
 func TestAMemberBehindAFirewallIsNamedOnBothSides(t *testing.T) {
+	t.Parallel()
 	v := newVillage(t, 3, "10.79.0.%d/24")
 	v.run(3, "nft", "add table inet f; add chain inet f in { type filter hook input priority 0; }; add rule inet f in tcp dport 7827 drop")
 	w := v.start("10.79.0.1:7827")

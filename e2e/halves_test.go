@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -107,8 +108,12 @@ func calmly(so func() error) func() error {
 // A network partition separates the halves for 120 s. In one of the cases, discovery returns only the nodes of the same half
 // during the partition, so the nodes must remember the addresses of the other half.
 func TestTwoHalvesBecomeOneWithinAMinute(t *testing.T) {
+	var cores sync.Mutex // the cases wait at the same time, but only one of them starts, separates or joins its sidecars
 	for name, across := range map[string]bool{"discovery knows each half by itself": false, "discovery vouches for all": true} {
 		t.Run(strings.ReplaceAll(name, " ", "_"), func(t *testing.T) {
+			t.Parallel()
+			cores.Lock()
+			defer cores.Unlock()
 			h, options := newHalves(t)
 			h.say(0, 0, 1)
 			h.say(1, 0, 1)
@@ -125,7 +130,9 @@ func TestTwoHalvesBecomeOneWithinAMinute(t *testing.T) {
 			}
 			w.Await("the left know the left", 2*failure, calmly(func() error { return w.Complete(*halfSize, right...) }))
 			w.Await("the right know the right", 2*failure, calmly(func() error { return w.Complete(*halfSize, left...) }))
+			cores.Unlock()
 			<-time.After(cutFor - time.Since(cut))
+			cores.Lock()
 			if err := w.Complete(*halfSize, right...); err != nil {
 				t.Errorf("at the end of the partition, on the left side: %v", err)
 			}

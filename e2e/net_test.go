@@ -46,6 +46,7 @@ func wantReplies(t *testing.T, w *clustertest.Cluster, from []*localcluster.Node
 // A network partition separates two halves without closing connections. Each half must continue to work, and both must form one
 // cluster again after the partition.
 func TestAPartitionHeals(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t, 8)
 	w := clustertest.Start(t, n.options())
 	left, right := w.Nodes()[:4], w.Nodes()[4:]
@@ -76,6 +77,7 @@ func TestAPartitionHeals(t *testing.T) {
 
 // The cable of one host is disconnected at the switch. Both ends must close their half-open links and free all file descriptors.
 func TestHalfOpenLinksAreDroppedByBothEnds(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t, 6)
 	w := clustertest.Start(t, n.options())
 	alone := w.Node(6)

@@ -119,9 +119,11 @@ func (s *segment) candidates(b *localcluster.Node) float64 {
 }
 
 func TestNodesFindEachOtherWithoutAContact(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []string{"multicast", "broadcast"} {
 		for _, family := range []string{"ipv4", "ipv6"} {
 			t.Run(mode+"/"+family, func(t *testing.T) {
+				t.Parallel()
 				s := newSegment(t, 4, 0, fmt.Sprintf(", mode: %s, family: %s", mode, family))
 				began := time.Now()
 				w := clustertest.Start(t, s.opts)
@@ -140,6 +142,7 @@ func TestNodesFindEachOtherWithoutAContact(t *testing.T) {
 }
 
 func TestNodesWithAnotherKeyAreIgnoredAndCounted(t *testing.T) {
+	t.Parallel()
 	s := newSegment(t, 5, 1, "")
 	w := clustertest.New(t, s.opts)
 	if err := w.Start(w.WaitContext(found)); err != nil {
@@ -167,6 +170,7 @@ func TestNodesWithAnotherKeyAreIgnoredAndCounted(t *testing.T) {
 }
 
 func TestReplaysDoNotKeepAFailedNode(t *testing.T) {
+	t.Parallel()
 	s := newSegment(t, 4, 0, ", family: ipv4")
 	group := &net.UDPAddr{IP: net.ParseIP("239.255.78.27"), Port: 7827}
 	// An attacker on the host of the first node records the packets of the fourth node and replays them.
@@ -228,6 +232,7 @@ func TestReplaysDoNotKeepAFailedNode(t *testing.T) {
 }
 
 func TestAMinuteWithoutANetworkLosesNoNode(t *testing.T) {
+	t.Parallel()
 	s := newSegment(t, 4, 0, "")
 	w := clustertest.Start(t, s.opts)
 	alone := w.Node(4)

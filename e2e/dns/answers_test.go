@@ -11,9 +11,13 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/e2e/netns"
 )
 
 func TestATruncatedResponseWithTwoHundredNodesIsQueriedOverTCP(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	s := newServer(t, first+":"+port)
 	s.serve(s.file(zone(1, 1, pods(hosts(200)...)...)))
 	for _, how := range []string{"", "tcp"} {
@@ -30,8 +34,12 @@ func TestATruncatedResponseWithTwoHundredNodesIsQueriedOverTCP(t *testing.T) {
 }
 
 func TestRandomSamplesFindAllNodesAndLoseNone(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ size, of int }{{8, 20}, {8, 60}, {8, 9}, {1, 5}} {
 		t.Run(fmt.Sprintf("%d of %d", tt.size, tt.of), func(t *testing.T) {
+			if netns.Delegate(t) {
+				return
+			}
 			s := newPowerDNS(t, first+":"+port, zone(1, 1, sample("pods", tt.size, tt.of)))
 			all := map[string]bool{}
 			for range 3 {
@@ -57,6 +65,9 @@ func TestRandomSamplesFindAllNodesAndLoseNone(t *testing.T) {
 }
 
 func TestAChangeIsFoundWithinTheTTLAndTheJitter(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	const ttl = 3
 	bound := ttl*time.Second*12/10 + time.Second // the debounce of the Manager, and the duration of the query
 	s := newBIND(t, second+":"+port, zone(ttl, 1, pods(hosts(5)...)...))
@@ -75,6 +86,9 @@ func TestAChangeIsFoundWithinTheTTLAndTheJitter(t *testing.T) {
 }
 
 func TestAnEmptyResultIsValidForTheNegativeTTL(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	const negative = 3
 	s := newBIND(t, second+":"+port, zone(1, negative))
 	cfg := config(s)
@@ -95,6 +109,9 @@ func TestAnEmptyResultIsValidForTheNegativeTTL(t *testing.T) {
 }
 
 func TestSRVRecordsWithAndWithoutAdditionalAddresses(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	const n = 100
 	var records []string
 	for i, h := range hosts(n) {
@@ -129,6 +146,9 @@ func TestSRVRecordsWithAndWithoutAdditionalAddresses(t *testing.T) {
 }
 
 func TestTheCertificateOfTheServerIsVerified(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	ours, others := newAuthority(t), newAuthority(t)
 	s := newServer(t, first+":"+port)
 	tlsServe := func(a *authority) {
@@ -159,6 +179,9 @@ func TestTheCertificateOfTheServerIsVerified(t *testing.T) {
 }
 
 func TestChangesOfResolvConfAreUsed(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	// resolv.conf cannot contain ports.
 	one := newBIND(t, first+":53", zone(1, 1, pods(hosts(10)...)...))
 	two := newServer(t, second+":53")

@@ -9,6 +9,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/e2e/netns"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 )
 
@@ -20,6 +21,9 @@ func TestMain(m *testing.M) {
 	}
 	if done {
 		os.Exit(code)
+	}
+	if netns.Isolated() {
+		os.Exit(m.Run()) // these tests start no sidecar, so they do not need the binary
 	}
 	clustertest.Main(m)
 }
@@ -35,6 +39,9 @@ const (
 const lasts = 3 * grace
 
 func TestSERVFAILLosesNoNode(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	good := func(s *server) string { return s.file(zone(1, 1, pods(hosts(20)...)...)) }
 	s := newServer(t, first+":"+port)
 	s.serve(good(s))
@@ -50,6 +57,9 @@ func TestSERVFAILLosesNoNode(t *testing.T) {
 }
 
 func TestASingleNXDOMAINLosesNoNode(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	good := func(s *server) string { return s.file(zone(1, 1, pods(hosts(20)...)...)) }
 	s := newServer(t, first+":"+port)
 	s.serve(good(s))
@@ -68,6 +78,9 @@ func TestASingleNXDOMAINLosesNoNode(t *testing.T) {
 }
 
 func TestAPermanentNXDOMAINLosesNoLiveMember(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	s := newServer(t, first+":"+port)
 	s.serve(s.file(zone(1, 1, pods(hosts(20)...)...)))
 	w := discover(t, config(s), grace)
@@ -84,6 +97,9 @@ func TestAPermanentNXDOMAINLosesNoLiveMember(t *testing.T) {
 }
 
 func TestASingleEmptyResponseLosesNoNode(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	s := newBIND(t, second+":"+port, zone(1, 1, pods(hosts(20)...)...))
 	const grace = 10 * time.Second
 	w := discover(t, config(s), grace)
@@ -105,6 +121,9 @@ func TestASingleEmptyResponseLosesNoNode(t *testing.T) {
 }
 
 func TestAKilledOrFrozenServerLosesNoNode(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	s := newBIND(t, second+":"+port, zone(1, 1, pods(hosts(20)...)...))
 	w := discover(t, config(s), grace)
 	w.awaitContacts(look, at(hosts(20)...))
@@ -124,6 +143,9 @@ func TestAKilledOrFrozenServerLosesNoNode(t *testing.T) {
 }
 
 func TestChangesAreFoundWhileOneOfTwoServersFails(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	one := newCoreDNS(t, first+":"+port, always("SERVFAIL"))
 	two := newBIND(t, second+":"+port, zone(1, 1, pods(hosts(19)...)...))
 	w := discover(t, config(one, two), grace)
@@ -146,6 +168,9 @@ func TestChangesAreFoundWhileOneOfTwoServersFails(t *testing.T) {
 }
 
 func TestDroppedAndTruncatedResponsesLoseNoNode(t *testing.T) {
+	if netns.Delegate(t) {
+		return
+	}
 	// These are the addresses that the plugin erratic returns for every name.
 	erratic := []string{"192.0.2.53:" + podPort, "[2001:db8::53]:" + podPort}
 	s := newCoreDNS(t, first+":"+port, "erratic {\n  drop 3\n  truncate 1\n }")

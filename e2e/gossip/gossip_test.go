@@ -71,6 +71,7 @@ func candidates(w *clustertest.Cluster, b *localcluster.Node) float64 {
 }
 
 func TestNodesFindEachOtherWithoutTheirContactAfterARestart(t *testing.T) {
+	t.Parallel()
 	n := newNodes(t, 5, "")
 	began := time.Now()
 	w := clustertest.Start(t, n.options())
@@ -106,6 +107,7 @@ func TestNodesFindEachOtherWithoutTheirContactAfterARestart(t *testing.T) {
 }
 
 func TestANodeThatLeavesIsWithdrawnAndAKilledOneIsNot(t *testing.T) {
+	t.Parallel()
 	n := newNodes(t, 4, "")
 	w := clustertest.Start(t, n.options())
 	killed, left := w.Node(3), w.Node(4)
@@ -172,6 +174,7 @@ func agent(t *testing.T, args ...string) (ask func(words ...string) string, log 
 }
 
 func TestAnAgentWithoutTheLabelIsRejected(t *testing.T) {
+	t.Parallel()
 	n := newNodes(t, 2, "")
 	w := clustertest.Start(t, n.options())
 	serf, _ := agent(t, "-retry-join="+n.contact(), "-retry-interval=1s")
@@ -194,6 +197,7 @@ func TestAnAgentWithoutTheLabelIsRejected(t *testing.T) {
 
 // With the label none and a common key, sidecars and Serf agents can use the same gossip network.
 func TestAnAgentInTheSameGossipNetworkIsNotACandidate(t *testing.T) {
+	t.Parallel()
 	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
 	keys := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(keys, []byte(key+"\n"), 0o600); err != nil {
