@@ -55,7 +55,6 @@ type Options struct {
 // Settings are the configuration of a node. Each field contains YAML.
 type Settings struct {
 	Cluster, Name, Listen, Security, Sources string
-	Rules                                    string // api.rules, if they are not empty
 	ExtraYAML                                string // additional keys, one per line
 }
 
@@ -137,7 +136,7 @@ func (f *Cluster) Start(ctx context.Context) error {
 		return err
 	}
 	for _, b := range f.nodes {
-		if err := f.StartApp(b); err != nil {
+		if err := f.startApp(b); err != nil {
 			return err
 		}
 	}
@@ -192,8 +191,8 @@ func (f *Cluster) IsServing(m client.Member) bool {
 	return m.Status == "alive" && slices.Contains(m.Handlers, EchoMethod) && !slices.Contains(f.replaced, m.NodeID)
 }
 
-// StartApp starts the application of a node, also after KillApp. It does nothing if the cluster runs without applications.
-func (f *Cluster) StartApp(b *Node) error {
+// startApp starts the application of a node. It does nothing if the cluster runs without applications.
+func (f *Cluster) startApp(b *Node) error {
 	if f.NoApps {
 		return nil
 	}
@@ -213,19 +212,15 @@ func (f *Cluster) config(b *Node) string {
 	if f.Change != nil {
 		f.Change(b.Name, &s)
 	}
-	rules := ""
-	if s.Rules != "" {
-		rules = ", rules: " + s.Rules
-	}
 	return fmt.Sprintf(`cluster: %s
 name: %s
 listen: %s
 security: %s
 discovery: {sources: %s}
-api: {socket: %q%s}
+api: {socket: %q}
 admin: {socket: %q}
 faults: {allowed: %t}
-%s`, s.Cluster, s.Name, s.Listen, s.Security, s.Sources, b.Socket(), rules, b.AdminSocket(), f.Faults, s.ExtraYAML)
+%s`, s.Cluster, s.Name, s.Listen, s.Security, s.Sources, b.Socket(), b.AdminSocket(), f.Faults, s.ExtraYAML)
 }
 
 // AwaitAll waits until each node, without the excepted ones, knows the given number of live members that serve the application's

@@ -9,7 +9,6 @@ import (
 
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
-	"github.com/starlingmesh/starling/rpc/client"
 )
 
 // wantWords reports an error for each word that the text does not contain.
@@ -20,42 +19,6 @@ func wantWords(t *testing.T, what, text string, words ...string) {
 			t.Errorf("%s: the message does not contain %q: %s", what, word, text)
 		}
 	}
-}
-
-func TestMistakesOfCallersAreNamed(t *testing.T) {
-	w := clustertest.Start(t, localcluster.Options{Nodes: 3})
-	b := w.Node(1)
-
-	_, err := b.Client().Multicall(t.Context(), localcluster.EchoMethod, client.Bytes(make([]byte, 4<<20+1)))
-	if err == nil {
-		t.Fatal("a payload over the limit was accepted")
-	}
-	wantWords(t, "a payload over the limit", err.Error(), "PAYLOAD_TOO_LARGE", "4194305", "4194304", "message_max")
-	w.WantVerdicts(w.Multicall(b), nil) // the session still works
-
-	a, err := b.Client().Multicall(t.Context(), "demo.ecko", client.Text("hi"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.WantVerdicts(a, w.Nodes(), client.NoHandler)
-	for _, v := range a.Verdicts {
-		wantWords(t, "an unknown method", v.Reason, "demo.ecko", "demo.echo")
-		if v.Executed != client.No {
-			t.Errorf("%s: executed %s", v.Name, v.Executed)
-		}
-	}
-
-	if _, err = b.Client().Call(t.Context(), "node-33", localcluster.EchoMethod, client.Text("hi")); err == nil {
-		t.Fatal("a call to an unknown node returned no error")
-	}
-	wantWords(t, "an unknown node", err.Error(), "NODE_UNKNOWN", "node-33", "did you mean node-3")
-
-	status, answer := curl(t, b, "Multicall", `{"method":"demo.echo","payloda":{"text":"hi"}}`)
-	message, _ := answer["message"].(string)
-	if status != "400" {
-		t.Errorf("an unknown field: HTTP %s", status)
-	}
-	wantWords(t, "an unknown field", message, `"payloda"`)
 }
 
 func TestMistakesOfConfigurationAreNamed(t *testing.T) {
@@ -105,6 +68,27 @@ func withSocket(t *testing.T, b *localcluster.Node, socket string) string {
 	}
 	before := filepath.Join(filepath.Dir(file), "sock")
 	if err := os.WriteFile(file, []byte(strings.ReplaceAll(string(text), before, socket)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// copyConfig writes a copy of a node's configuration with other sockets and one replacement, and returns its path.
+func copyConfig(t *testing.T, b *localcluster.Node, before, after string) string {
+	t.Helper()
+	text, err := os.ReadFile(b.ConfigFile())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(string(text), before) {
+		t.Fatalf("there is no %q in\n%s", before, text)
+	}
+	dir := tempDir(t)
+	changed := strings.ReplaceAll(string(text), b.Socket(), filepath.Join(dir, "sock"))
+	changed = strings.ReplaceAll(changed, b.AdminSocket(), filepath.Join(dir, "admin"))
+	changed = strings.Replace(changed, before, after, 1)
+	file := filepath.Join(dir, "yaml")
+	if err := os.WriteFile(file, []byte(changed), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return file

@@ -93,9 +93,6 @@ func (b *Node) Resume() { b.sidecar.signal(syscall.SIGCONT) }
 // Stop ends the sidecar with SIGTERM. It returns when the sidecar has left the cluster and ended.
 func (b *Node) Stop() { b.sidecar.signal(syscall.SIGTERM); <-b.sidecar.gone.Done() }
 
-// KillApp ends the example application with SIGKILL.
-func (b *Node) KillApp() { b.app.signal(syscall.SIGKILL); <-b.app.gone.Done() }
-
 // Running reports whether the process of the sidecar exists.
 func (b *Node) Running() bool { return b.sidecar.gone.Err() == nil }
 

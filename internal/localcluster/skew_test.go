@@ -157,3 +157,24 @@ func TestNodesWithoutSignaturesAreRejectedAndTheirClientsWork(t *testing.T) {
 		t.Errorf("the old program cannot use the new sidecar: %v: %s", err, out)
 	}
 }
+
+// startAll starts a cluster in which some nodes will reject each other. It does not wait until all nodes know each other.
+func startAll(t *testing.T, o localcluster.Options) *clustertest.Cluster {
+	t.Helper()
+	w := clustertest.New(t, o)
+	if err := w.Start(w.WaitContext(10 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+// wantUndisturbed checks that the members know each other and no other nodes, and that they reply to each other.
+func wantUndisturbed(t *testing.T, w *clustertest.Cluster, members int, strangers ...*localcluster.Node) {
+	t.Helper()
+	w.Await("the members know each other and nobody else", 10*time.Second, func() error { return w.Complete(members, strangers...) })
+	for _, b := range w.Except(strangers...) {
+		if a := w.Multicall(b); a.Summary.Asked != members || a.Summary.Replied != members {
+			t.Errorf("%s: %d asked, %d replied, want %d: %+v", b.Name, a.Summary.Asked, a.Summary.Replied, members, a.Verdicts)
+		}
+	}
+}

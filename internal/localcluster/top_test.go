@@ -2,9 +2,6 @@ package localcluster_test
 
 import (
 	"bytes"
-	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -18,42 +15,9 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/term"
 
-	"github.com/starlingmesh/starling/internal/health"
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
-	"github.com/starlingmesh/starling/rpc/client"
 )
-
-func TestTopShowsTheLoadOfEachNode(t *testing.T) {
-	w := clustertest.Start(t, localcluster.Options{Nodes: 4})
-	w.Node(3).Pause()
-	defer w.Node(3).Resume()
-	ctx, stop := context.WithCancel(t.Context())
-	var calling sync.WaitGroup
-	defer calling.Wait()
-	defer stop()
-	calling.Go(func() {
-		for ticks := time.NewTicker(10 * time.Millisecond); ctx.Err() == nil; <-ticks.C {
-			_, _ = w.Node(2).Client().Call(ctx, "node-1", localcluster.EchoMethod, client.Text("hi")) // a failed call is repeated
-		}
-	})
-	w.Await("top shows the calls, and the paused node first", 5*time.Second, func() error {
-		said, code := w.Run("top", "-o", "json", "--socket", w.Node(1).Socket(), "--interval", "100ms")
-		var got struct{ Data health.Sample }
-		if err := json.Unmarshal([]byte(said), &got); err != nil || code != 0 {
-			return fmt.Errorf("exit code %d, %w: %s", code, err, said)
-		}
-		nodes := map[string]health.NodeSample{}
-		for _, n := range got.Data.Nodes {
-			nodes[n.Name] = n
-		}
-		served, started := nodes["node-1"].Rates, nodes["node-2"].Rates
-		if len(nodes) != 4 || got.Data.Nodes[0].Name != "node-3" || got.Data.Nodes[0].Replied || served == nil || served.Served == 0 || started == nil || started.Started == 0 {
-			return errors.New(said)
-		}
-		return nil
-	})
-}
 
 // console is a terminal in which a command runs.
 type console struct {

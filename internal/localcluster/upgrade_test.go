@@ -241,3 +241,5 @@ func (l *load) check(took time.Duration) {
 		l.t.Errorf("%d replies of %d handlers", len(l.replied), len(l.ran))
 	}
 }
+
+func patient(_ string, s *localcluster.Settings) { s.ExtraYAML = clustertest.SlowDetection }

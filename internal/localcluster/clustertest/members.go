@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/starlingmesh/starling/internal/localcluster"
@@ -23,23 +22,6 @@ func (w *Cluster) Complete(members int, except ...*localcluster.Node) error {
 		}
 		if good != members || len(list) != members {
 			return fmt.Errorf("%s knows %d members, %d of them alive and serving", b.Name, len(list), good)
-		}
-		return nil
-	}, except...)
-	return err
-}
-
-// Serving returns an error unless each node knows exactly this number of members that serve the example application's method.
-func (w *Cluster) Serving(members int, except ...*localcluster.Node) error {
-	_, err := w.directories(func(b *localcluster.Node, list []client.Member) error {
-		good := 0
-		for _, m := range list {
-			if slices.Contains(m.Handlers, localcluster.EchoMethod) {
-				good++
-			}
-		}
-		if good != members {
-			return fmt.Errorf("%s knows %d members that serve", b.Name, good)
 		}
 		return nil
 	}, except...)

@@ -6,7 +6,7 @@
 //		c.Await("the others report it", 7*time.Second, func() error { return c.Complete(2, c.Node(1)) })
 //	})
 //
-// Computing takes no virtual time, so a test can assert the promised times on any machine. time.Sleep costs only the work that
+// Computing takes no virtual time, so a test can assert the promised times on any machine. Waiting costs only the work that
 // the nodes do meanwhile. The order of goroutines, node IDs and the choice of peers remain random.
 //
 // Virtual time stands still while a goroutine waits for a real socket or a mutex. If a test hangs, look in the stacks that
@@ -25,6 +25,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/memnet"
@@ -37,8 +38,9 @@ const (
 	Latency = 500 * time.Microsecond
 	// ClusterName is the name of the cluster, unless the configuration sets another one.
 	ClusterName = "test"
-	// formTime limits the time until all nodes of a new cluster know each other.
-	formTime = 5 * time.Second
+	// formTime limits the time until all nodes of a new cluster know each other. Nodes with few peers that start at the same time
+	// can form separate groups at first.
+	formTime = 3 * time.Minute
 )
 
 // Options describe a cluster.
@@ -161,6 +163,16 @@ func (c *Cluster) Context() context.Context {
 		}
 		return nil, &net.OpError{Op: "dial", Net: "unix", Err: syscall.ENOENT}
 	})
+}
+
+// Go runs a function in a goroutine, and makes the end of the test wait for it. The function must return when the context of the
+// test has ended.
+func (c *Cluster) Go(f func()) { c.running.Go(f) }
+
+// Sleep lets virtual time pass, and returns when the nodes have done all that is due.
+func (c *Cluster) Sleep(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
 }
 
 // Await calls so until it returns nil, and returns how long that took. If that takes longer than limit, it ends the test.

@@ -1,4 +1,4 @@
-package localcluster_test
+package scenarios
 
 import (
 	"context"
@@ -7,8 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/localcluster"
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -36,23 +35,26 @@ func (a *account) check(sent int) error {
 
 // Several publishers send at full speed, while the receivers process nothing. Their queues are too short for all messages.
 func TestEachMessageArrivesOrIsReportedAsMissed(t *testing.T) {
-	w := clustertest.Start(t, localcluster.Options{Nodes: 3, NoApps: true})
+	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true, Config: "api: {message_max: 1MiB, queue_bytes: 1MiB, event_bytes: 1MiB}"}, flood)
+}
+
+func flood(t *testing.T, w world) {
 	ctx, stop := context.WithCancel(t.Context())
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	defer stop()
 	blocked := make(chan struct{})
-	const publishers, each = 8, 5_000 // more than fit into a queue
+	const publishers, each = 8, 1_000 // more than fit into a queue
 	topic, method := make([]account, 3), make([]account, 3)
-	for i, b := range w.Nodes() {
-		w.Serve(b, "flood", func(_ context.Context, r *client.Request) (client.Payload, error) {
+	for i, n := range w.Nodes() {
+		n.Client().Serve("flood", func(_ context.Context, r *client.Request) (client.Payload, error) {
 			<-blocked
 			method[i].add(1, r.Missed)
 			return client.Payload{}, nil
 		})
 		subscribed := make(chan struct{})
 		loops.Go(func() {
-			for e := range b.Client().Subscribe(ctx, "flood") {
+			for e := range n.Client().Subscribe(ctx, "flood") {
 				if e.Payload.String() == "first" {
 					close(subscribed)
 					<-blocked
@@ -61,8 +63,8 @@ func TestEachMessageArrivesOrIsReportedAsMissed(t *testing.T) {
 				}
 			}
 		})
-		w.Await(b.Name+" has subscribed", time.Second, func() error {
-			r, err := b.Client().Publish(ctx, "flood", client.Text("first"), client.ConfirmNode(), client.To(b.Name))
+		w.Await(n.Name+" has subscribed", time.Second, func() error {
+			r, err := n.Client().Publish(ctx, "flood", client.Text("first"), client.ConfirmNode(), client.To(n.Name))
 			if err == nil && !r.Verdicts[0].OK() {
 				err = fmt.Errorf("%s", r.Verdicts[0].Reason)
 			}
@@ -75,9 +77,9 @@ func TestEachMessageArrivesOrIsReportedAsMissed(t *testing.T) {
 		c := w.Nodes()[i%3].Client()
 		wg.Go(func() {
 			for range each {
-				_, err := c.Publish(ctx, "flood", client.Bytes(make([]byte, 512)), client.NoWait(), client.Timeout(clustertest.HangTimeout))
+				_, err := c.Publish(ctx, "flood", client.Bytes(make([]byte, 512)), client.NoWait(), client.Timeout(time.Minute))
 				if err == nil {
-					_, err = c.Abcast(ctx, "flood", client.Text("x"), client.NoWait(), client.Timeout(clustertest.HangTimeout))
+					_, err = c.Abcast(ctx, "flood", client.Bytes(make([]byte, 512)), client.NoWait(), client.Timeout(time.Minute))
 				}
 				if err != nil {
 					t.Error(err)
@@ -87,15 +89,18 @@ func TestEachMessageArrivesOrIsReportedAsMissed(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	for _, b := range w.Nodes() {
-		if err := b.Client().Flush(ctx); err != nil {
+	for _, n := range w.Nodes() {
+		if err := n.Client().Flush(ctx); err != nil {
 			t.Error(err)
 		}
 	}
+	w.Sleep(spread) // all messages arrive
 	close(blocked)
-	for i, b := range w.Nodes() {
-		w.Await(b.Name+" has an account of all messages", 10*time.Second, func() error { return topic[i].check(publishers * each) })
-		w.Await(b.Name+" has an account of all requests", 10*time.Second, func() error { return method[i].check(publishers * each) })
-		t.Logf("%s: %d of %d messages missed, %d requests", b.Name, topic[i].missed, publishers*each, method[i].missed)
+	for i, n := range w.Nodes() {
+		w.Await(n.Name+" has an account of all messages", 10*time.Second, func() error { return topic[i].check(publishers * each) })
+		w.Await(n.Name+" has an account of all requests", 10*time.Second, func() error { return method[i].check(publishers * each) })
+		if topic[i].missed == 0 || method[i].missed == 0 {
+			t.Errorf("%s has missed %d messages and %d requests; the test needs full queues", n.Name, topic[i].missed, method[i].missed)
+		}
 	}
 }
