@@ -223,8 +223,7 @@ func TestEveryPackageSaysWhatItIs(t *testing.T) {
 // TestNoTestSleeps: if a test must wait, the code lacks a seam. Under synctest's clock sleeping costs and guesses nothing.
 func TestNoTestSleeps(t *testing.T) {
 	for _, s := range sources(t) {
-		fake := slices.ContainsFunc(s.ast.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == `"testing/synctest"` })
-		if !s.test || fake {
+		if !s.test || onFakeClock(s) {
 			continue
 		}
 		ast.Inspect(s.ast, func(n ast.Node) bool {

@@ -55,8 +55,11 @@ func examples(c *struct{ Timeout time.Duration }, began time.Time) {
 	_ = time.NewTimer(20 * time.Millisecond) // it always expires
 }
 
+// onFakeClock reports whether a file runs in virtual time. Package nodetest works only there.
 func onFakeClock(s source) bool {
-	return slices.ContainsFunc(s.ast.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == `"testing/synctest"` })
+	return slices.ContainsFunc(s.ast.Imports, func(i *ast.ImportSpec) bool {
+		return i.Path.Value == `"testing/synctest"` || i.Path.Value == `"`+module+`/internal/node/nodetest"`
+	})
 }
 
 // shortLimits returns what sets a short limit without saying that it expires, or compares a duration that was measured.
