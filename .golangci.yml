@@ -122,7 +122,7 @@ linters:
     rules:
       # These take the part of a closed set that is routed to them; their default panics about the rest. That every
       # message, input and output has its place is checked where it matters: in wire, and in core's routing.
-      - path: overlay/(hyparview|plumtree|directory|multicall|state)/|overlay/(loop|overlay)\.go$
+      - path: overlay/internal/(hyparview|plumtree|directory|multicall|state)/|overlay/(loop|overlay)\.go$
         linters: [gochecksumtype]
       - path: _test\.go$
         linters: [dupword, durationcheck, errcheck, forcetypeassert, funlen, gochecksumtype, gosec, noctx, unparam]

@@ -153,7 +153,7 @@ func (s *Service) neighborDown(out protocol.NeighborDown) {
 	}
 }
 
-// Close ends all sessions and open calls with the reason errcode.ShuttingDown.
+// Close ends all sessions and open calls with the reason api.ShuttingDown.
 func (s *Service) Close() {
 	s.mu.Lock()
 	s.closed = true

@@ -79,7 +79,7 @@ func (r *Recorder) stop() {
 	r.running, r.ended, r.bytes, r.skipped = nil, [2][]*call{}, 0, 0
 }
 
-// Active reports whether the page is open. It is a method of observe.Observer.
+// Active reports whether the page is open. It is a method of rpc.Observer.
 func (r *Recorder) Active() bool { return r.on.Load() }
 
 // Observe records a step of a call.

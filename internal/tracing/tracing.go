@@ -45,7 +45,7 @@ type call struct {
 	answered peer.ID // the last target that has a span
 }
 
-// Active reports whether there is a collector. It is a method of observe.Observer.
+// Active reports whether there is a collector. It is a method of rpc.Observer.
 func (t *Tracer) Active() bool { return t != nil }
 
 // Observe creates the spans for the steps of calls. The methods of the sidecar itself have no spans, because

@@ -20,7 +20,7 @@ const (
 	BadString                      // too long, or not valid UTF-8
 	BadEnum                        // an unknown value
 	Missing                        // a required field is missing
-	BadSignature                   // a statement is not signed by its author; package statement checks this
+	BadSignature                   // a statement is not signed by its author; see Check
 )
 
 // NewerVersion is counted in place of a Reason for ErrSkip. It is no error.

@@ -120,7 +120,7 @@ func (s *Service) awaitSynced(ctx context.Context) {
 	}
 }
 
-// Close ends all open requests and writes with the reason errcode.ShuttingDown.
+// Close ends all open requests and writes with the reason api.ShuttingDown.
 func (s *Service) Close() {
 	s.mu.Lock()
 	s.closed = true

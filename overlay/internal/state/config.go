@@ -12,7 +12,7 @@ import (
 type Config struct {
 	// Sign signs the statements of this node. If it is nil, nothing is signed. The core sets it.
 	Sign func(protocol.Statement)
-	// Group is the state group whose entries the State has, see package groups. Empty means the entries that all nodes have.
+	// Group is the state group whose entries the State has, see [States]. Empty means the entries that all nodes have.
 	Group string
 
 	// GatherFor is the minimum time between two updates of this node. Changes in between are sent together. If it is too

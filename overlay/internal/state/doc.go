@@ -91,10 +91,6 @@
 // entries. The response has all entries of the buckets that differ, in several messages if necessary.
 // A response can arrive at any time, because merging twice has no effect.
 //
-// # Groups
-//
-// A node has one more State for each of its state groups. Package groups selects the peers of these, and distributes their updates.
-//
 // # Alternatives
 //
 // Entries with an owner could be shared entries too. But then a deleted entry would have to be
