@@ -103,7 +103,8 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("starling.Config: %w", err)
 	}
-	inner, err := node.New(ctx, node.Options{Config: cfg, Sources: sources, Load: c.load, Log: node.UseLogger(cmp.Or(c.Log, slog.Default()))})
+	log := cmp.Or(c.Log, slog.Default()) //nolint:forbidigo // the default of the program that runs the node
+	inner, err := node.New(ctx, node.Options{Config: cfg, Sources: sources, Load: c.load, Log: node.UseLogger(log)})
 	if err != nil {
 		return nil, err
 	}

@@ -5,4 +5,4 @@ import (
 	"github.com/starlingmesh/starling/strategies"
 )
 
-func init() { config.Kinds = strategies.Kinds() }
+func init() { config.Kinds = strategies.Kinds() } //nolint:gochecknoinits // before the first use of the configuration, also in tests

@@ -16,7 +16,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 )
 
-func init() { config.Kinds = strategies.Kinds() }
+func init() { config.Kinds = strategies.Kinds() } //nolint:gochecknoinits // before the first use of the configuration, also in tests
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)

@@ -14,7 +14,8 @@ import (
 // Run runs the node until ctx ends, a part fails or panics, or an operator requests the end. If ctx ends, the node leaves the cluster
 // first. Call it once.
 func (n *Node) Run(ctx context.Context) error {
-	work, stop := context.WithCancel(panics.WithHandler(n.aborted, panics.Handler(n.abort))) // the parts must run until the node has left
+	caught := panics.Handler(n.abort)
+	work, stop := context.WithCancel(panics.WithHandler(n.aborted, caught)) // the parts must run until the node has left
 	defer stop()
 	parts, work := errgroup.WithContext(work)
 	for _, run := range []func(context.Context) error{
@@ -36,7 +37,7 @@ func (n *Node) Run(ctx context.Context) error {
 		},
 	} {
 		parts.Go(func() error {
-			defer panics.From(work).Recover()
+			defer caught.Recover()
 			return run(work) //nolint:contextcheck // see work
 		})
 	}
@@ -80,7 +81,7 @@ func (n *Node) await(parts *errgroup.Group) error {
 		return <-ended
 	}
 	select {
-	case <-ended:
+	case <-ended: //nolint:errcheck // the panic is the reason
 	case <-time.After(panicPatience):
 	}
 	return fmt.Errorf("the node stopped because of a bug; please report it: %w", cause)
