@@ -39,7 +39,7 @@ func TestAnApplicationKilledInTheMiddleOfACallIsHandlerGone(t *testing.T) {
 		w.Await("all nodes know that it serves nothing", spread, func() error {
 			for _, n := range w.Nodes() {
 				if list, err := n.Client().Members(t.Context(), client.Serving(nodetest.EchoMethod)); err != nil || len(list) != 2 {
-					return fmt.Errorf("%s knows %d members that serve (%v)", n.Name, len(list), err)
+					return fmt.Errorf("%s knows %d members that serve (%w)", n.Name, len(list), err)
 				}
 			}
 			return nil

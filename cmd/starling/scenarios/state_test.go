@@ -130,7 +130,7 @@ func TestSharedEntriesOutliveTheirWritersAndShowConflicts(t *testing.T) {
 		w.Await("both sides have noticed the partition", severalAreDown, func() error {
 			for n, want := range map[*nodetest.Node]int{alone: 2, others[0]: 1, others[1]: 1} {
 				if s, err := n.Client().Status(t.Context()); err != nil || int(s.GetDown()) != want {
-					return fmt.Errorf("for %s, %d nodes are down (%v)", n.Name, s.GetDown(), err)
+					return fmt.Errorf("for %s, %d nodes are down (%w)", n.Name, s.GetDown(), err)
 				}
 			}
 			return nil

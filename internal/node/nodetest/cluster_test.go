@@ -16,7 +16,7 @@ func majority(t *testing.T, c *nodetest.Cluster, want ...*nodetest.Node) error {
 	for has, nodes := range map[bool][]*nodetest.Node{true: want, false: c.Except(want...)} {
 		for _, n := range nodes {
 			if s, err := n.Client().Status(t.Context()); err != nil || s.GetMajority() != has {
-				return fmt.Errorf("%s: majority %t, error %v", n.Name, s.GetMajority(), err)
+				return fmt.Errorf("%s: majority %t, error %w", n.Name, s.GetMajority(), err)
 			}
 		}
 	}
