@@ -37,6 +37,7 @@ const (
 	StateFull           Reason = "STATE_FULL"
 	NotInGroup          Reason = "NOT_IN_GROUP"
 	WritesTooFast       Reason = "WRITES_TOO_FAST"
+	NotJoined           Reason = "NOT_JOINED"
 	ShuttingDown        Reason = "SHUTTING_DOWN"
 )
 
@@ -88,6 +89,7 @@ var explanations = []Explanation{
 	{StateFull, codeExhausted, "The entry does not fit into the limits of the replicated state. No node has it. The message names the limit.", "Delete entries, or write smaller values."},
 	{NotInGroup, codePrecondition, "The name of the bucket ends with @ and a state group, and this node is not in this group.", "Use the bucket on a node of the group, or add the group to state.groups and restart this sidecar."},
 	{WritesTooFast, codeExhausted, "The applications on this node write entries faster than the sidecar accepts them. No node has this one.", "Wait for the response to a write before you send many more. Collect changes, and write less often."},
+	{NotJoined, codeUnavailable, "The node has not joined its cluster within the timeout of the request. Nothing was sent or written. The message has the cause.", "Retry. If the error persists, run `starling check`."},
 	{ShuttingDown, codeUnavailable, "The sidecar is shutting down.", "Connect again when the sidecar has restarted."},
 }
 

@@ -458,7 +458,10 @@ func (*CallRequest_Key) isCallRequest_Target() {}
 type CallResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The result of the node.
-	Verdict       *NodeVerdict `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	Verdict *NodeVerdict `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	// If not empty, the call was by key, and another node may own the key, because the local node has
+	// not joined its cluster. The text has the reason, for people.
+	Incomplete    string `protobuf:"bytes,2,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -498,6 +501,13 @@ func (x *CallResponse) GetVerdict() *NodeVerdict {
 		return x.Verdict
 	}
 	return nil
+}
+
+func (x *CallResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
 }
 
 // CastRequest sends a message to a method on one node without waiting for the node.
@@ -1523,9 +1533,12 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
-	"\x06target\"B\n" +
+	"\x06target\"b\n" +
 	"\fCallResponse\x122\n" +
-	"\averdict\x18\x01 \x01(\v2\x18.starling.v1.NodeVerdictR\averdict\"\x9c\x02\n" +
+	"\averdict\x18\x01 \x01(\v2\x18.starling.v1.NodeVerdictR\averdict\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x02 \x01(\tR\n" +
+	"incomplete\"\x9c\x02\n" +
 	"\vCastRequest\x12\x14\n" +
 	"\x04node\x18\x01 \x01(\tH\x00R\x04node\x12$\n" +
 	"\x03key\x18\x02 \x01(\v2\x10.starling.v1.KeyH\x00R\x03key\x12\x16\n" +

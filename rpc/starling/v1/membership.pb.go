@@ -352,7 +352,9 @@ func (x *GetOwnerRequest) GetMethod() string {
 type GetOwnerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The member that owns the key.
-	Member        *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Member *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	// If not empty, another node may own the key, as in CallResponse.
+	Incomplete    string `protobuf:"bytes,2,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +394,13 @@ func (x *GetOwnerResponse) GetMember() *Member {
 		return x.Member
 	}
 	return nil
+}
+
+func (x *GetOwnerResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
 }
 
 // AwaitPeersRequest describes what to wait for.
@@ -617,7 +626,10 @@ type GetStatusResponse struct {
 	// Why the node is not ready.
 	Waiting string `protobuf:"bytes,17,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Results of the sidecar's own checks.
-	Findings      []*Finding `protobuf:"bytes,18,rep,name=findings,proto3" json:"findings,omitempty"`
+	Findings []*Finding `protobuf:"bytes,18,rep,name=findings,proto3" json:"findings,omitempty"`
+	// The phase of the node: `starting`, `syncing`, `isolated`, `joined` or `leaving`.
+	// docs/concepts.md#life-cycle-of-a-node explains them.
+	Phase         string `protobuf:"bytes,19,opt,name=phase,proto3" json:"phase,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -776,6 +788,13 @@ func (x *GetStatusResponse) GetFindings() []*Finding {
 		return x.Findings
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetPhase() string {
+	if x != nil {
+		return x.Phase
+	}
+	return ""
 }
 
 // Finding is the result of one check.
@@ -982,9 +1001,12 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x06member\x18\x02 \x01(\v2\x13.starling.v1.MemberR\x06member\"M\n" +
 	"\x0fGetOwnerRequest\x12\"\n" +
 	"\x03key\x18\x01 \x01(\v2\x10.starling.v1.KeyR\x03key\x12\x16\n" +
-	"\x06method\x18\x02 \x01(\tR\x06method\"?\n" +
+	"\x06method\x18\x02 \x01(\tR\x06method\"_\n" +
 	"\x10GetOwnerResponse\x12+\n" +
-	"\x06member\x18\x01 \x01(\v2\x13.starling.v1.MemberR\x06member\"\x91\x01\n" +
+	"\x06member\x18\x01 \x01(\v2\x13.starling.v1.MemberR\x06member\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x02 \x01(\tR\n" +
+	"incomplete\"\x91\x01\n" +
 	"\x11AwaitPeersRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12-\n" +
 	"\x06select\x18\x02 \x01(\v2\x15.starling.v1.SelectorR\x06select\x12\x1d\n" +
@@ -996,7 +1018,7 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x05alive\x18\x02 \x01(\rR\x05alive\x12\x16\n" +
 	"\x06wanted\x18\x03 \x01(\rR\x06wanted\x12-\n" +
 	"\amembers\x18\x04 \x03(\v2\x13.starling.v1.MemberR\amembers\"\x12\n" +
-	"\x10GetStatusRequest\"\xbc\x05\n" +
+	"\x10GetStatusRequest\"\xd2\x05\n" +
 	"\x11GetStatusResponse\x12'\n" +
 	"\x04self\x18\x01 \x01(\v2\x13.starling.v1.MemberR\x04self\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -1016,7 +1038,8 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x06joined\x18\x0f \x01(\bR\x06joined\x12\x14\n" +
 	"\x05ready\x18\x10 \x01(\bR\x05ready\x12\x18\n" +
 	"\awaiting\x18\x11 \x01(\tR\awaiting\x120\n" +
-	"\bfindings\x18\x12 \x03(\v2\x14.starling.v1.FindingR\bfindings\x1a;\n" +
+	"\bfindings\x18\x12 \x03(\v2\x14.starling.v1.FindingR\bfindings\x12\x14\n" +
+	"\x05phase\x18\x13 \x01(\tR\x05phase\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"Q\n" +

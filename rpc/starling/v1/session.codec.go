@@ -1792,6 +1792,9 @@ func (m *WatchEntriesRequest) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Resume {
+		e.Bool(3)
+	}
 	if m.Prefix != "" {
 		e.Text(2, m.Prefix)
 	}
@@ -1808,6 +1811,8 @@ func (m *WatchEntriesRequest) Decode(d *codec.Decoder) {
 			m.Bucket = d.Text()
 		case 2<<3 | 2:
 			m.Prefix = d.Text()
+		case 3<<3 | 0:
+			m.Resume = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -1884,6 +1889,9 @@ func (m *LeadRequest) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Resigns {
+		e.Bool(3)
+	}
 	if m.Majority {
 		e.Bool(2)
 	}
@@ -1900,6 +1908,8 @@ func (m *LeadRequest) Decode(d *codec.Decoder) {
 			m.Name = d.Text()
 		case 2<<3 | 0:
 			m.Majority = d.Bool()
+		case 3<<3 | 0:
+			m.Resigns = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2318,6 +2328,9 @@ func (m *CallResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Incomplete != "" {
+		e.Text(2, m.Incomplete)
+	}
 	if m.Verdict != nil {
 		e.Message(1, m.Verdict)
 	}
@@ -2332,6 +2345,8 @@ func (m *CallResponse) Decode(d *codec.Decoder) {
 				m.Verdict = &NodeVerdict{}
 			}
 			d.Message(m.Verdict)
+		case 2<<3 | 2:
+			m.Incomplete = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2453,6 +2468,9 @@ func (m *GetOwnerResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Incomplete != "" {
+		e.Text(2, m.Incomplete)
+	}
 	if m.Member != nil {
 		e.Message(1, m.Member)
 	}
@@ -2467,6 +2485,8 @@ func (m *GetOwnerResponse) Decode(d *codec.Decoder) {
 				m.Member = &Member{}
 			}
 			d.Message(m.Member)
+		case 2<<3 | 2:
+			m.Incomplete = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2525,6 +2545,9 @@ func (m *ListEntriesResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Incomplete != "" {
+		e.Text(4, m.Incomplete)
+	}
 	if m.Policy != "" {
 		e.Text(3, m.Policy)
 	}
@@ -2562,6 +2585,8 @@ func (m *ListEntriesResponse) Decode(d *codec.Decoder) {
 			}
 		case 3<<3 | 2:
 			m.Policy = d.Text()
+		case 4<<3 | 2:
+			m.Incomplete = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2754,6 +2779,9 @@ func (m *WatchEntriesResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Incomplete != "" {
+		e.Text(5, m.Incomplete)
+	}
 	if m.More {
 		e.Bool(4)
 	}
@@ -2788,6 +2816,8 @@ func (m *WatchEntriesResponse) Decode(d *codec.Decoder) {
 			}
 		case 4<<3 | 0:
 			m.More = d.Bool()
+		case 5<<3 | 2:
+			m.Incomplete = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2800,6 +2830,9 @@ func (m *LeadResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Resign {
+		e.Bool(4)
+	}
 	if m.ValidSeconds != 0 {
 		e.Double(3, m.ValidSeconds)
 	}
@@ -2821,6 +2854,8 @@ func (m *LeadResponse) Decode(d *codec.Decoder) {
 			m.Leader = d.Text()
 		case 3<<3 | 1:
 			m.ValidSeconds = d.Double()
+		case 4<<3 | 0:
+			m.Resign = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2917,6 +2952,9 @@ func (m *Snapshot) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Incomplete != "" {
+		e.Text(7, m.Incomplete)
+	}
 	if m.Coverage != 0 {
 		e.Double(6, m.Coverage)
 	}
@@ -2953,6 +2991,8 @@ func (m *Snapshot) Decode(d *codec.Decoder) {
 			m.Expected = uint32(d.Number())
 		case 6<<3 | 1:
 			m.Coverage = d.Double()
+		case 7<<3 | 2:
+			m.Incomplete = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

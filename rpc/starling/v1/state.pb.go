@@ -157,7 +157,9 @@ func (*ListBucketsRequest) Descriptor() ([]byte, []int) {
 type ListBucketsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The buckets, sorted by name.
-	Buckets       []*Bucket `protobuf:"bytes,1,rep,name=buckets,proto3" json:"buckets,omitempty"`
+	Buckets []*Bucket `protobuf:"bytes,1,rep,name=buckets,proto3" json:"buckets,omitempty"`
+	// If not empty, buckets can be missing, as in ListEntriesResponse.
+	Incomplete    string `protobuf:"bytes,2,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,6 +199,13 @@ func (x *ListBucketsResponse) GetBuckets() []*Bucket {
 		return x.Buckets
 	}
 	return nil
+}
+
+func (x *ListBucketsResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
 }
 
 // Bucket describes the entries of a bucket on the local node.
@@ -348,7 +357,10 @@ type ListEntriesResponse struct {
 	// disappear when an application writes the key, or after three days.
 	Lost []*Entry `protobuf:"bytes,2,rep,name=lost,proto3" json:"lost,omitempty"`
 	// The policy of the bucket. Empty if it has no entries.
-	Policy        string `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
+	Policy string `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
+	// If not empty, entries can be missing or outdated, because the local node has not received those of
+	// the other nodes. The text has the reason, for people.
+	Incomplete    string `protobuf:"bytes,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -400,6 +412,13 @@ func (x *ListEntriesResponse) GetLost() []*Entry {
 func (x *ListEntriesResponse) GetPolicy() string {
 	if x != nil {
 		return x.Policy
+	}
+	return ""
+}
+
+func (x *ListEntriesResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
 	}
 	return ""
 }
@@ -741,7 +760,10 @@ type WatchEntriesRequest struct {
 	// The bucket.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	// Watch only keys that begin with this text.
-	Prefix        string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The application still has entries from an earlier watch. If the local node has started without
+	// other nodes, it then delays `reset` until 10 seconds after its start, so that they can connect to it.
+	Resume        bool `protobuf:"varint,3,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -790,6 +812,13 @@ func (x *WatchEntriesRequest) GetPrefix() string {
 	return ""
 }
 
+func (x *WatchEntriesRequest) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
+}
+
 // WatchEntriesResponse has the changes since the previous response.
 type WatchEntriesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -800,7 +829,10 @@ type WatchEntriesResponse struct {
 	// The keys that have changed, with all their present entries.
 	Changes []*KeyChange `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	// There are more changes than fit into one response. The next response has them, without waiting.
-	More          bool `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
+	// If not empty, entries can be missing, as in ListEntriesResponse. The application keeps the keys that
+	// it has. A response with `reset` follows when the node has all entries.
+	Incomplete    string `protobuf:"bytes,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -861,6 +893,13 @@ func (x *WatchEntriesResponse) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *WatchEntriesResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
 }
 
 // KeyChange has the present entries of a key that has changed.
@@ -1470,7 +1509,10 @@ type LeadRequest struct {
 	// Do not lead while this node sees less than a majority of the known members, as in GetStatus.
 	// Then the leader on the smaller side of a partition stops when it notices the partition. The larger side can have a
 	// new leader some seconds before that.
-	Majority      bool `protobuf:"varint,2,opt,name=majority,proto3" json:"majority,omitempty"`
+	Majority bool `protobuf:"varint,2,opt,name=majority,proto3" json:"majority,omitempty"`
+	// The application cancels this request after a response with `resign`, as soon as its work has stopped.
+	// The sidecar waits for that for up to shutdown_timeout. Without this field, it waits for one second.
+	Resigns       bool `protobuf:"varint,3,opt,name=resigns,proto3" json:"resigns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1519,6 +1561,13 @@ func (x *LeadRequest) GetMajority() bool {
 	return false
 }
 
+func (x *LeadRequest) GetResigns() bool {
+	if x != nil {
+		return x.Resigns
+	}
+	return false
+}
+
 // LeadResponse reports who leads.
 type LeadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1528,7 +1577,10 @@ type LeadResponse struct {
 	Leader string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
 	// If there is no further response for this time, the application must assume that it has lost the role. Then
 	// its sidecar hangs, and another node takes over a second later at the earliest. 0 if the application does not lead.
-	ValidSeconds  float64 `protobuf:"fixed64,3,opt,name=valid_seconds,json=validSeconds,proto3" json:"valid_seconds,omitempty"`
+	ValidSeconds float64 `protobuf:"fixed64,3,opt,name=valid_seconds,json=validSeconds,proto3" json:"valid_seconds,omitempty"`
+	// The application has lost the role because its sidecar is leaving. It must stop its work, and then cancel the
+	// request. No other application gets the role meanwhile, see `resigns`.
+	Resign        bool `protobuf:"varint,4,opt,name=resign,proto3" json:"resign,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1584,6 +1636,13 @@ func (x *LeadResponse) GetValidSeconds() float64 {
 	return 0
 }
 
+func (x *LeadResponse) GetResign() bool {
+	if x != nil {
+		return x.Resign
+	}
+	return false
+}
+
 var File_starling_v1_state_proto protoreflect.FileDescriptor
 
 const file_starling_v1_state_proto_rawDesc = "" +
@@ -1596,9 +1655,12 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\v2\x14.starling.v1.PayloadR\x05value\x12\x18\n" +
 	"\acontext\x18\x05 \x01(\tR\acontext\x124\n" +
 	"\aexpires\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x14\n" +
-	"\x12ListBucketsRequest\"D\n" +
+	"\x12ListBucketsRequest\"d\n" +
 	"\x13ListBucketsResponse\x12-\n" +
-	"\abuckets\x18\x01 \x03(\v2\x13.starling.v1.BucketR\abuckets\"d\n" +
+	"\abuckets\x18\x01 \x03(\v2\x13.starling.v1.BucketR\abuckets\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x02 \x01(\tR\n" +
+	"incomplete\"d\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06policy\x18\x02 \x01(\tR\x06policy\x12\x18\n" +
@@ -1607,11 +1669,14 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\x12ListEntriesRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
-	"\x06prefix\x18\x03 \x01(\tR\x06prefix\"\x83\x01\n" +
+	"\x06prefix\x18\x03 \x01(\tR\x06prefix\"\xa3\x01\n" +
 	"\x13ListEntriesResponse\x12,\n" +
 	"\aentries\x18\x01 \x03(\v2\x12.starling.v1.EntryR\aentries\x12&\n" +
 	"\x04lost\x18\x02 \x03(\v2\x12.starling.v1.EntryR\x04lost\x12\x16\n" +
-	"\x06policy\x18\x03 \x01(\tR\x06policy\".\n" +
+	"\x06policy\x18\x03 \x01(\tR\x06policy\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\tR\n" +
+	"incomplete\".\n" +
 	"\x14ListConflictsRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\"\x98\x01\n" +
 	"\x15ListConflictsResponse\x123\n" +
@@ -1633,15 +1698,19 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\tPartition\x12.\n" +
 	"\x04from\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x120\n" +
 	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
-	"\x05nodes\x18\x03 \x03(\tR\x05nodes\"E\n" +
+	"\x05nodes\x18\x03 \x03(\tR\x05nodes\"]\n" +
 	"\x13WatchEntriesRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x16\n" +
-	"\x06prefix\x18\x02 \x01(\tR\x06prefix\"\x8e\x01\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x16\n" +
+	"\x06resume\x18\x03 \x01(\bR\x06resume\"\xae\x01\n" +
 	"\x14WatchEntriesResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\tR\brevision\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x120\n" +
 	"\achanges\x18\x03 \x03(\v2\x16.starling.v1.KeyChangeR\achanges\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"s\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x05 \x01(\tR\n" +
+	"incomplete\"s\n" +
 	"\tKeyChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
 	"\aentries\x18\x02 \x03(\v2\x12.starling.v1.EntryR\aentries\x12&\n" +
@@ -1676,14 +1745,16 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12*\n" +
 	"\x05value\x18\x03 \x01(\v2\x14.starling.v1.PayloadR\x05value\"\x13\n" +
-	"\x11HoldEntryResponse\"=\n" +
+	"\x11HoldEntryResponse\"W\n" +
 	"\vLeadRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\bmajority\x18\x02 \x01(\bR\bmajority\"e\n" +
+	"\bmajority\x18\x02 \x01(\bR\bmajority\x12\x18\n" +
+	"\aresigns\x18\x03 \x01(\bR\aresigns\"}\n" +
 	"\fLeadResponse\x12\x18\n" +
 	"\aleading\x18\x01 \x01(\bR\aleading\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12#\n" +
-	"\rvalid_seconds\x18\x03 \x01(\x01R\fvalidSeconds2\xad\x06\n" +
+	"\rvalid_seconds\x18\x03 \x01(\x01R\fvalidSeconds\x12\x16\n" +
+	"\x06resign\x18\x04 \x01(\bR\x06resign2\xad\x06\n" +
 	"\fStateService\x12P\n" +
 	"\vListBuckets\x12\x1f.starling.v1.ListBucketsRequest\x1a .starling.v1.ListBucketsResponse\x12P\n" +
 	"\vListEntries\x12\x1f.starling.v1.ListEntriesRequest\x1a .starling.v1.ListEntriesResponse\x12U\n" +

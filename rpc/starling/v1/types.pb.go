@@ -543,7 +543,10 @@ type Snapshot struct {
 	// The number of members that discovery expects. 0 if it is not known.
 	Expected uint32 `protobuf:"varint,5,opt,name=expected,proto3" json:"expected,omitempty"`
 	// The share of the targets that acknowledged the request, from 0 to 1.
-	Coverage      float64 `protobuf:"fixed64,6,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	Coverage float64 `protobuf:"fixed64,6,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	// If not empty, members can be missing, because the local node has not reached the nodes that
+	// discovery names. The text has the reason, for people.
+	Incomplete    string `protobuf:"bytes,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +621,13 @@ func (x *Snapshot) GetCoverage() float64 {
 		return x.Coverage
 	}
 	return 0
+}
+
+func (x *Snapshot) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
 }
 
 // Summary counts the results of a call.
@@ -901,7 +911,7 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\x05error\x18\n" +
 	" \x01(\v2\x15.starling.v1.AppErrorR\x05error\x12\x14\n" +
 	"\x05extra\x18\v \x01(\bR\x05extra\x12 \n" +
-	"\vapplication\x18\f \x01(\tR\vapplication\"\xb1\x01\n" +
+	"\vapplication\x18\f \x01(\tR\vapplication\"\xd1\x01\n" +
 	"\bSnapshot\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\rR\brevision\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\rR\x04size\x12\x1f\n" +
@@ -909,7 +919,10 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"ageSeconds\x12\x1c\n" +
 	"\tdiscovery\x18\x04 \x01(\tR\tdiscovery\x12\x1a\n" +
 	"\bexpected\x18\x05 \x01(\rR\bexpected\x12\x1a\n" +
-	"\bcoverage\x18\x06 \x01(\x01R\bcoverage\"\xcd\x01\n" +
+	"\bcoverage\x18\x06 \x01(\x01R\bcoverage\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\a \x01(\tR\n" +
+	"incomplete\"\xcd\x01\n" +
 	"\aSummary\x12\x14\n" +
 	"\x05asked\x18\x01 \x01(\rR\x05asked\x12\x18\n" +
 	"\areplied\x18\x02 \x01(\rR\areplied\x12!\n" +
