@@ -33,7 +33,7 @@ func (s *Store) Buckets() []Bucket {
 		}
 		for _, e := range it.show(name, key).Entries {
 			all[i].Entries++
-			all[i].Bytes += len(key) + len(e.Value)
+			all[i].Bytes += len(key) + e.size()
 		}
 	}
 	slices.SortFunc(all, func(a, b Bucket) int { return cmp.Compare(a.Name, b.Name) })

@@ -3,6 +3,7 @@ package buckets
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -40,7 +41,9 @@ func newEntries(roster *protocol.Roster, bucket string, it *Item) (entries, lost
 
 func newEntry(roster *protocol.Roster, key, known string, e Entry) *starlingv1.Entry {
 	out := &starlingv1.Entry{Key: key, Context: known}
-	if mediaType, data, ok := strings.Cut(e.Value, "\x00"); ok {
+	if e.Counter {
+		out.Value = &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: strconv.AppendInt(nil, e.Sum, 10)}, ContentType: "application/json"}
+	} else if mediaType, data, ok := strings.Cut(e.Value, "\x00"); ok {
 		out.Value = &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: []byte(data)}, ContentType: mediaType}
 	}
 	if e.Expires > 0 {
@@ -130,8 +133,25 @@ func (s *Service) revision(p Position) string {
 	return fmt.Sprintf("%s%d-%d", s.process, p.Revision, p.Since)
 }
 
+// sequence returns a revision of the store as the number that tells a client whether its mirror has a write. It begins with the start of
+// the process in microseconds, so that it continues to rise after a restart.
+func (s *Service) sequence(revision uint64) uint64 {
+	if revision == 0 {
+		return 0
+	}
+	return uint64(max(0, s.began.UnixMicro())) + revision
+}
+
+// sequenceOf returns the sequence of the last change of a key. Each watch of the key sends a response with at least this sequence.
+func (s *Service) sequenceOf(bucket, key string) uint64 {
+	return s.sequence(s.store.Revision(bucket, key))
+}
+
 func (s *Service) newChanges(bucket string, got *Changes) *starlingv1.WatchEntriesResponse {
 	out, roster := &starlingv1.WatchEntriesResponse{Revision: s.revision(got.Next), Reset_: got.Reset, More: got.More}, s.mesh.Roster()
+	if !got.More {
+		out.Sequence = s.sequence(got.Next.Revision)
+	}
 	for i := range got.Items {
 		c := &starlingv1.KeyChange{Key: got.Items[i].Key}
 		c.Entries, c.Lost = newEntries(roster, bucket, &got.Items[i])

@@ -11,13 +11,17 @@ import (
 // not block.
 func (h *Holder) Write(f *starlingv1.StartCall, end func(*starlingv1.CallDone, *api.Error)) *api.Error {
 	done := &starlingv1.CallDone{Id: f.GetId()}
-	written := func(refused *api.Error) { end(done, refused) }
 	if r := f.GetHoldEntry(); r != nil {
-		done.Result = &starlingv1.CallDone_HoldEntry{HoldEntry: &starlingv1.HoldEntryResponse{}}
-		return h.Put(r.GetBucket(), r.GetKey(), r.GetValue(), written)
+		return h.Put(r.GetBucket(), r.GetKey(), r.GetValue(), func(refused *api.Error) {
+			done.Result = &starlingv1.CallDone_HoldEntry{HoldEntry: &starlingv1.HoldEntryResponse{Sequence: h.svc.sequenceOf(r.GetBucket(), r.GetKey())}}
+			end(done, refused)
+		})
 	}
-	done.Result = &starlingv1.CallDone_DeleteEntry{DeleteEntry: &starlingv1.DeleteEntryResponse{}}
-	return h.Delete(f.GetDeleteEntry().GetBucket(), f.GetDeleteEntry().GetKey(), written)
+	r := f.GetDeleteEntry()
+	return h.Delete(r.GetBucket(), r.GetKey(), func(refused *api.Error) {
+		done.Result = &starlingv1.CallDone_DeleteEntry{DeleteEntry: &starlingv1.DeleteEntryResponse{Sequence: h.svc.sequenceOf(r.GetBucket(), r.GetKey())}}
+		end(done, refused)
+	})
 }
 
 // Run carries out ListEntries, ListConflicts, PutEntry and AddToEntry, and WatchEntries and Lead until ctx ends. It sets the result in done, and passes updates to send.

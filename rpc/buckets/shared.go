@@ -6,8 +6,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/binary"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -79,10 +77,9 @@ func (s *Service) AddToEntry(ctx context.Context, r *starlingv1.AddToEntryReques
 	if err := s.writeShared(ctx, protocol.WriteShared{Key: key, Op: protocol.SharedAdd, Add: r.GetAdd(), Keep: keep}); err != nil {
 		return nil, err
 	}
-	out := &starlingv1.AddToEntryResponse{}
-	for _, e := range s.store.Get(r.GetBucket(), r.GetKey()).Entries {
-		_, number, _ := strings.Cut(e.Value, "\x00")
-		out.Sum, _ = strconv.ParseInt(number, 10, 64)
+	out := &starlingv1.AddToEntryResponse{Sequence: s.sequenceOf(r.GetBucket(), r.GetKey())}
+	if entries := s.store.Get(r.GetBucket(), r.GetKey()).Entries; len(entries) > 0 {
+		out.Sum = entries[0].Sum
 	}
 	return out, nil
 }

@@ -17,8 +17,18 @@ const deletedMax = 4096
 // Entry is one entry as applications see it.
 type Entry struct {
 	Owner   peer.ID
-	Value   string
+	Value   string // the media type, a zero byte and the data; empty for a counter
+	Counter bool
+	Sum     int64 // of a counter
 	Expires int64 // in milliseconds since 1970; 0: never, or an owned entry
+}
+
+// size returns the size of the value in bytes. A counter has 64 bits.
+func (e *Entry) size() int {
+	if e.Counter {
+		return 8
+	}
+	return len(e.Value)
 }
 
 // Item has all entries with the same key.
@@ -58,7 +68,7 @@ func (it *Item) size() int {
 	n := len(it.Key)
 	for _, list := range [][]Entry{it.Entries, it.Lost} {
 		for _, e := range list {
-			n += len(it.Key) + len(e.Value)
+			n += len(it.Key) + e.size()
 		}
 	}
 	return n
@@ -218,6 +228,16 @@ func (s *Store) Get(bucket, key string) Item {
 		return it.show(bucket, key)
 	}
 	return Item{Key: key}
+}
+
+// Revision returns the revision of the last change of a key, or 0 if the store does not know the key.
+func (s *Store) Revision(bucket, key string) uint64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if it := s.items[FullKey(bucket, key)]; it != nil {
+		return it.revision
+	}
+	return 0
 }
 
 // Since returns what has changed in a bucket after a position, for keys with a prefix. It ends with the item that exceeds the limit in

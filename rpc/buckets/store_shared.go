@@ -2,7 +2,6 @@ package buckets
 
 import (
 	"slices"
-	"strconv"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -37,7 +36,7 @@ func (it *Item) showShared(e *protocol.SharedEntry) {
 	policy := policyOf(e)
 	if policy == Counter {
 		sum, _ := protocol.SumOf(e.Counts)
-		it.Entries = append(it.Entries, Entry{Value: "application/json\x00" + strconv.FormatInt(sum, 10), Expires: milliseconds(e.CounterEnds())})
+		it.Entries = append(it.Entries, Entry{Counter: true, Sum: sum, Expires: milliseconds(e.CounterEnds())})
 		return
 	}
 	for i, v := range e.Versions {

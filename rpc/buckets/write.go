@@ -257,6 +257,7 @@ func (s *Service) PutEntry(ctx context.Context, r *starlingv1.PutEntryRequest) (
 		return nil, err
 	}
 	out := &starlingv1.PutEntryResponse{Policy: string(policy), Keep: r.GetKeep()}
+	defer func() { out.Sequence = s.sequenceOf(r.GetBucket(), r.GetKey()) }()
 	if policy != Owned {
 		return out, s.putShared(ctx, policy, in, r)
 	}
@@ -272,9 +273,10 @@ func (s *Service) PutEntry(ctx context.Context, r *starlingv1.PutEntryRequest) (
 
 // DeleteEntry deletes an entry of this node, or one that belongs to no node.
 func (s *Service) DeleteEntry(ctx context.Context, r *starlingv1.DeleteEntryRequest) (*starlingv1.DeleteEntryResponse, error) {
-	return &starlingv1.DeleteEntryResponse{}, wait(ctx, func(done func(*api.Error)) *api.Error {
+	err := wait(ctx, func(done func(*api.Error)) *api.Error {
 		return s.delete(&Holder{uid: api.UserOf(ctx)}, r.GetBucket(), r.GetKey(), done)
 	})
+	return &starlingv1.DeleteEntryResponse{Sequence: s.sequenceOf(r.GetBucket(), r.GetKey())}, err
 }
 
 // HoldEntry writes an entry that exists until ctx ends.
@@ -291,7 +293,7 @@ func (s *Service) HoldEntry(ctx context.Context, r *starlingv1.HoldEntryRequest,
 	}); err != nil {
 		return err
 	}
-	if err := send(&starlingv1.HoldEntryResponse{}); err != nil {
+	if err := send(&starlingv1.HoldEntryResponse{Sequence: s.sequenceOf(r.GetBucket(), r.GetKey())}); err != nil {
 		return err
 	}
 	<-ctx.Done()

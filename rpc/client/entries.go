@@ -44,16 +44,18 @@ type held struct{ bucket, key string }
 func (b *Bucket) Put(ctx context.Context, key string, value Payload, opts ...CallOption) error {
 	o := collect(ctx, callTimeout, callTimeoutMax, opts)
 	o.put.Bucket, o.put.Key, o.put.Value, o.put.Keep, o.put.Policy = b.name, valid(key), toPayload(value), o.keep, cmp.Or(o.put.GetPolicy(), "lww")
-	if _, err := b.client.call(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_PutEntry{PutEntry: &o.put}}); err != nil {
+	done, err := b.client.call(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_PutEntry{PutEntry: &o.put}})
+	if err != nil {
 		return fmt.Errorf("put %s/%s: %w", b.name, key, err)
 	}
+	b.awaitMirrors(ctx, done.GetPutEntry().GetSequence())
 	return nil
 }
 
 // Hold writes an entry of this node, or replaces it. Other nodes usually see it within milliseconds. The entry exists until Delete or Close,
 // or until the process or its node dies. If the sidecar restarts, the client writes the entry again.
 //
-// If several processes on a node hold the same key, the last value counts. It disappears with the process that wrote it.
+// If several processes on a node hold the same key, the entry has the latest of their values, and stays until all of them have ended.
 func (b *Bucket) Hold(ctx context.Context, key string, value Payload) error {
 	c, id := b.client, held{b.name, valid(key)}
 	r := &starlingv1.HoldEntryRequest{Bucket: id.bucket, Key: id.key, Value: toPayload(value)}
@@ -61,8 +63,9 @@ func (b *Bucket) Hold(ctx context.Context, key string, value Payload) error {
 	before := c.held[id]
 	c.held[id] = r
 	c.holding.Unlock()
-	_, err := c.callAgain(ctx, &starlingv1.StartCall{What: &starlingv1.StartCall_HoldEntry{HoldEntry: r}})
+	done, err := c.callAgain(ctx, &starlingv1.StartCall{What: &starlingv1.StartCall_HoldEntry{HoldEntry: r}})
 	if err == nil {
+		b.awaitMirrors(ctx, done.GetHoldEntry().GetSequence())
 		return nil
 	}
 	c.holding.Lock()
@@ -96,6 +99,7 @@ func (b *Bucket) Add(ctx context.Context, key string, number int64, opts ...Call
 	if err != nil {
 		return 0, fmt.Errorf("add to %s/%s: %w", b.name, key, err)
 	}
+	b.awaitMirrors(ctx, done.GetAddToEntry().GetSequence())
 	return done.GetAddToEntry().GetSum(), nil
 }
 
@@ -106,9 +110,11 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 	delete(c.held, id)
 	c.holding.Unlock()
 	r := &starlingv1.DeleteEntryRequest{Bucket: id.bucket, Key: id.key}
-	if _, err := c.callAgain(ctx, &starlingv1.StartCall{What: &starlingv1.StartCall_DeleteEntry{DeleteEntry: r}}); err != nil {
+	done, err := c.callAgain(ctx, &starlingv1.StartCall{What: &starlingv1.StartCall_DeleteEntry{DeleteEntry: r}})
+	if err != nil {
 		return fmt.Errorf("delete %s/%s: %w", b.name, key, err)
 	}
+	b.awaitMirrors(ctx, done.GetDeleteEntry().GetSequence())
 	return nil
 }
 
@@ -198,13 +204,18 @@ func (c *Client) follow(ctx context.Context, start *starlingv1.StartCall, receiv
 }
 
 // Mirror returns a copy of the bucket in the memory of this process, as soon as the copy is complete. The client keeps it current until ctx
-// ends.
+// ends. When Put, Hold, Add or Delete of this client has returned, the copy shows that write or a later one.
 func (b *Bucket) Mirror(ctx context.Context) (*Mirror, error) {
-	m := &Mirror{entries: map[string][]Entry{}, lost: map[string][]Entry{}, watches: map[*mirrorWatch]struct{}{}, ended: make(chan struct{})}
+	m := &Mirror{
+		bucket: b.name, entries: map[string][]Entry{}, lost: map[string][]Entry{}, watches: map[*mirrorWatch]struct{}{},
+		ended: make(chan struct{}), advanced: make(chan struct{}),
+	}
+	b.client.mirrors.Store(m, nil)
 	start := &starlingv1.StartCall{What: &starlingv1.StartCall_WatchEntries{WatchEntries: &starlingv1.WatchEntriesRequest{Bucket: b.name}}}
 	complete, failed := make(chan struct{}), make(chan error, 1)
 	b.client.running.Go(func() {
 		defer close(m.ended)
+		defer b.client.mirrors.Delete(m)
 		for first := true; ; pause(ctx, time.Second) {
 			err := b.client.follow(ctx, start, func(f *starlingv1.ServerFrame) bool {
 				m.update(f.GetUpdate().GetEntries())

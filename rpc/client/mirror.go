@@ -13,13 +13,17 @@ import (
 // Mirror is a copy of a bucket. Reading it needs no request. While there is no connection to the sidecar, it keeps the last entries. Its
 // methods are safe for concurrent use.
 type Mirror struct {
-	ended chan struct{} // closed when the copy is no longer updated
+	bucket string
+	ended  chan struct{} // closed when the copy is no longer updated
 
 	mu      sync.RWMutex        // guards the rest
 	entries map[string][]Entry  // the lists are never changed
 	lost    map[string][]Entry  // the same for values that have lost
 	missing map[string]struct{} // keys that a complete list, which arrives in parts, does not have yet
 	watches map[*mirrorWatch]struct{}
+
+	sequence uint64        // of the last write of the node that the copy has
+	advanced chan struct{} // closed when sequence changes
 }
 
 // mirrorWatch is a loop over the changes. A key that changes often is stored once, so a slow loop needs no queue.
@@ -126,7 +130,38 @@ func (m *Mirror) update(u *starlingv1.WatchEntriesResponse) {
 	for key := range m.missing {
 		m.set(&starlingv1.KeyChange{Key: key})
 	}
-	m.missing = nil
+	m.missing, m.sequence = nil, u.GetSequence()
+	close(m.advanced)
+	m.advanced = make(chan struct{})
+}
+
+// awaitMirrors waits until the client's mirrors of the bucket have a write, for at most callTimeout. The write has succeeded in any case.
+func (b *Bucket) awaitMirrors(ctx context.Context, sequence uint64) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	for key := range b.client.mirrors.Range {
+		if m, ok := key.(*Mirror); ok && m.bucket == b.name {
+			m.await(ctx, sequence)
+		}
+	}
+}
+
+func (m *Mirror) await(ctx context.Context, sequence uint64) {
+	for {
+		m.mu.RLock()
+		has, advanced := m.sequence >= sequence, m.advanced
+		m.mu.RUnlock()
+		if has {
+			return
+		}
+		select {
+		case <-advanced:
+		case <-m.ended:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func (m *Mirror) set(c *starlingv1.KeyChange) {

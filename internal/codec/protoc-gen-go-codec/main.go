@@ -122,7 +122,7 @@ func put(f *protogen.Field, value string) string {
 	case kind == protoreflect.MessageKind:
 		return fmt.Sprintf("e.Other(%d, %s)", n, value)
 	case f.Oneof != nil || f.Desc.IsList():
-	case kind == protoreflect.Uint32Kind || kind == protoreflect.Int32Kind || kind == protoreflect.Int64Kind:
+	case kind == protoreflect.Uint32Kind || kind == protoreflect.Uint64Kind || kind == protoreflect.Int32Kind || kind == protoreflect.Int64Kind:
 		return fmt.Sprintf("e.Number(%d, uint64(%s))", n, value)
 	case kind == protoreflect.BoolKind:
 		return fmt.Sprintf("e.Bool(%d)", n)

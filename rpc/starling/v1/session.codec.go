@@ -2599,12 +2599,17 @@ func (m *HoldEntryResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Sequence != 0 {
+		e.Number(1, uint64(m.Sequence))
+	}
 }
 
 // Decode implements codec.Message.
 func (m *HoldEntryResponse) Decode(d *codec.Decoder) {
 	for d.Next() {
 		switch d.Tag {
+		case 1<<3 | 0:
+			m.Sequence = uint64(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2617,12 +2622,17 @@ func (m *DeleteEntryResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Sequence != 0 {
+		e.Number(1, uint64(m.Sequence))
+	}
 }
 
 // Decode implements codec.Message.
 func (m *DeleteEntryResponse) Decode(d *codec.Decoder) {
 	for d.Next() {
 		switch d.Tag {
+		case 1<<3 | 0:
+			m.Sequence = uint64(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2635,6 +2645,9 @@ func (m *PutEntryResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Sequence != 0 {
+		e.Number(3, uint64(m.Sequence))
+	}
 	if m.Keep != "" {
 		e.Text(2, m.Keep)
 	}
@@ -2651,6 +2664,8 @@ func (m *PutEntryResponse) Decode(d *codec.Decoder) {
 			m.Policy = d.Text()
 		case 2<<3 | 2:
 			m.Keep = d.Text()
+		case 3<<3 | 0:
+			m.Sequence = uint64(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2663,6 +2678,9 @@ func (m *AddToEntryResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Sequence != 0 {
+		e.Number(2, uint64(m.Sequence))
+	}
 	if m.Sum != 0 {
 		e.Number(1, uint64(m.Sum))
 	}
@@ -2674,6 +2692,8 @@ func (m *AddToEntryResponse) Decode(d *codec.Decoder) {
 		switch d.Tag {
 		case 1<<3 | 0:
 			m.Sum = int64(d.Number())
+		case 2<<3 | 0:
+			m.Sequence = uint64(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2779,6 +2799,9 @@ func (m *WatchEntriesResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Sequence != 0 {
+		e.Number(6, uint64(m.Sequence))
+	}
 	if m.Incomplete != "" {
 		e.Text(5, m.Incomplete)
 	}
@@ -2818,6 +2841,8 @@ func (m *WatchEntriesResponse) Decode(d *codec.Decoder) {
 			m.More = d.Bool()
 		case 5<<3 | 2:
 			m.Incomplete = d.Text()
+		case 6<<3 | 0:
+			m.Sequence = uint64(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -159,7 +159,9 @@ type ListBucketsResponse struct {
 	// The buckets, sorted by name.
 	Buckets []*Bucket `protobuf:"bytes,1,rep,name=buckets,proto3" json:"buckets,omitempty"`
 	// If not empty, buckets can be missing, as in ListEntriesResponse.
-	Incomplete    string `protobuf:"bytes,2,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete string `protobuf:"bytes,2,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// The buckets that have deleted or expired keys, sorted by name. Nodes remember such a key for three days.
+	Deleted       []*DeletedKeys `protobuf:"bytes,3,rep,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -208,6 +210,86 @@ func (x *ListBucketsResponse) GetIncomplete() string {
 	return ""
 }
 
+func (x *ListBucketsResponse) GetDeleted() []*DeletedKeys {
+	if x != nil {
+		return x.Deleted
+	}
+	return nil
+}
+
+// DeletedKeys describes the deleted and expired keys of a bucket on the local node.
+type DeletedKeys struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The bucket.
+	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// The number of keys.
+	Keys uint32 `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"`
+	// Their memory in bytes.
+	Bytes uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// They need so much memory that new keys in this bucket are refused with `STATE_FULL`.
+	Full          bool `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeletedKeys) Reset() {
+	*x = DeletedKeys{}
+	mi := &file_starling_v1_state_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeletedKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeletedKeys) ProtoMessage() {}
+
+func (x *DeletedKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_state_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeletedKeys.ProtoReflect.Descriptor instead.
+func (*DeletedKeys) Descriptor() ([]byte, []int) {
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DeletedKeys) GetBucket() string {
+	if x != nil {
+		return x.Bucket
+	}
+	return ""
+}
+
+func (x *DeletedKeys) GetKeys() uint32 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *DeletedKeys) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *DeletedKeys) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
 // Bucket describes the entries of a bucket on the local node.
 type Bucket struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -225,7 +307,7 @@ type Bucket struct {
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_starling_v1_state_proto_msgTypes[3]
+	mi := &file_starling_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -237,7 +319,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[3]
+	mi := &file_starling_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -250,7 +332,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Bucket) GetName() string {
@@ -297,7 +379,7 @@ type ListEntriesRequest struct {
 
 func (x *ListEntriesRequest) Reset() {
 	*x = ListEntriesRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[4]
+	mi := &file_starling_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -309,7 +391,7 @@ func (x *ListEntriesRequest) String() string {
 func (*ListEntriesRequest) ProtoMessage() {}
 
 func (x *ListEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[4]
+	mi := &file_starling_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -322,7 +404,7 @@ func (x *ListEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEntriesRequest.ProtoReflect.Descriptor instead.
 func (*ListEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListEntriesRequest) GetBucket() string {
@@ -367,7 +449,7 @@ type ListEntriesResponse struct {
 
 func (x *ListEntriesResponse) Reset() {
 	*x = ListEntriesResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[5]
+	mi := &file_starling_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +461,7 @@ func (x *ListEntriesResponse) String() string {
 func (*ListEntriesResponse) ProtoMessage() {}
 
 func (x *ListEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[5]
+	mi := &file_starling_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +474,7 @@ func (x *ListEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEntriesResponse.ProtoReflect.Descriptor instead.
 func (*ListEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListEntriesResponse) GetEntries() []*Entry {
@@ -434,7 +516,7 @@ type ListConflictsRequest struct {
 
 func (x *ListConflictsRequest) Reset() {
 	*x = ListConflictsRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[6]
+	mi := &file_starling_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -446,7 +528,7 @@ func (x *ListConflictsRequest) String() string {
 func (*ListConflictsRequest) ProtoMessage() {}
 
 func (x *ListConflictsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[6]
+	mi := &file_starling_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -459,7 +541,7 @@ func (x *ListConflictsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConflictsRequest.ProtoReflect.Descriptor instead.
 func (*ListConflictsRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListConflictsRequest) GetBucket() string {
@@ -484,7 +566,7 @@ type ListConflictsResponse struct {
 
 func (x *ListConflictsResponse) Reset() {
 	*x = ListConflictsResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[7]
+	mi := &file_starling_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +578,7 @@ func (x *ListConflictsResponse) String() string {
 func (*ListConflictsResponse) ProtoMessage() {}
 
 func (x *ListConflictsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[7]
+	mi := &file_starling_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +591,7 @@ func (x *ListConflictsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConflictsResponse.ProtoReflect.Descriptor instead.
 func (*ListConflictsResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListConflictsResponse) GetConflicts() []*Conflict {
@@ -554,7 +636,7 @@ type Conflict struct {
 
 func (x *Conflict) Reset() {
 	*x = Conflict{}
-	mi := &file_starling_v1_state_proto_msgTypes[8]
+	mi := &file_starling_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +648,7 @@ func (x *Conflict) String() string {
 func (*Conflict) ProtoMessage() {}
 
 func (x *Conflict) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[8]
+	mi := &file_starling_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +661,7 @@ func (x *Conflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conflict.ProtoReflect.Descriptor instead.
 func (*Conflict) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Conflict) GetBucket() string {
@@ -634,7 +716,7 @@ type ConflictValue struct {
 
 func (x *ConflictValue) Reset() {
 	*x = ConflictValue{}
-	mi := &file_starling_v1_state_proto_msgTypes[9]
+	mi := &file_starling_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +728,7 @@ func (x *ConflictValue) String() string {
 func (*ConflictValue) ProtoMessage() {}
 
 func (x *ConflictValue) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[9]
+	mi := &file_starling_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +741,7 @@ func (x *ConflictValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConflictValue.ProtoReflect.Descriptor instead.
 func (*ConflictValue) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ConflictValue) GetNode() string {
@@ -705,7 +787,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_starling_v1_state_proto_msgTypes[10]
+	mi := &file_starling_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +799,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[10]
+	mi := &file_starling_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +812,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Partition) GetFrom() *timestamppb.Timestamp {
@@ -770,7 +852,7 @@ type WatchEntriesRequest struct {
 
 func (x *WatchEntriesRequest) Reset() {
 	*x = WatchEntriesRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[11]
+	mi := &file_starling_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -782,7 +864,7 @@ func (x *WatchEntriesRequest) String() string {
 func (*WatchEntriesRequest) ProtoMessage() {}
 
 func (x *WatchEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[11]
+	mi := &file_starling_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -795,7 +877,7 @@ func (x *WatchEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEntriesRequest.ProtoReflect.Descriptor instead.
 func (*WatchEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WatchEntriesRequest) GetBucket() string {
@@ -832,14 +914,16 @@ type WatchEntriesResponse struct {
 	More bool `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 	// If not empty, entries can be missing, as in ListEntriesResponse. The application keeps the keys that
 	// it has. A response with `reset` follows when the node has all entries.
-	Incomplete    string `protobuf:"bytes,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete string `protobuf:"bytes,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// The watch has all writes of the local node whose responses have at most this `sequence`. 0 if `more` is set.
+	Sequence      uint64 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchEntriesResponse) Reset() {
 	*x = WatchEntriesResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[12]
+	mi := &file_starling_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +935,7 @@ func (x *WatchEntriesResponse) String() string {
 func (*WatchEntriesResponse) ProtoMessage() {}
 
 func (x *WatchEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[12]
+	mi := &file_starling_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +948,7 @@ func (x *WatchEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEntriesResponse.ProtoReflect.Descriptor instead.
 func (*WatchEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WatchEntriesResponse) GetRevision() string {
@@ -902,6 +986,13 @@ func (x *WatchEntriesResponse) GetIncomplete() string {
 	return ""
 }
 
+func (x *WatchEntriesResponse) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
 // KeyChange has the present entries of a key that has changed.
 type KeyChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -917,7 +1008,7 @@ type KeyChange struct {
 
 func (x *KeyChange) Reset() {
 	*x = KeyChange{}
-	mi := &file_starling_v1_state_proto_msgTypes[13]
+	mi := &file_starling_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -929,7 +1020,7 @@ func (x *KeyChange) String() string {
 func (*KeyChange) ProtoMessage() {}
 
 func (x *KeyChange) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[13]
+	mi := &file_starling_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -942,7 +1033,7 @@ func (x *KeyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyChange.ProtoReflect.Descriptor instead.
 func (*KeyChange) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeyChange) GetKey() string {
@@ -983,7 +1074,7 @@ type AwaitEntriesRequest struct {
 
 func (x *AwaitEntriesRequest) Reset() {
 	*x = AwaitEntriesRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[14]
+	mi := &file_starling_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1086,7 @@ func (x *AwaitEntriesRequest) String() string {
 func (*AwaitEntriesRequest) ProtoMessage() {}
 
 func (x *AwaitEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[14]
+	mi := &file_starling_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1099,7 @@ func (x *AwaitEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitEntriesRequest.ProtoReflect.Descriptor instead.
 func (*AwaitEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AwaitEntriesRequest) GetBucket() string {
@@ -1063,7 +1154,7 @@ type PutEntryRequest struct {
 
 func (x *PutEntryRequest) Reset() {
 	*x = PutEntryRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[15]
+	mi := &file_starling_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1166,7 @@ func (x *PutEntryRequest) String() string {
 func (*PutEntryRequest) ProtoMessage() {}
 
 func (x *PutEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[15]
+	mi := &file_starling_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1179,7 @@ func (x *PutEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutEntryRequest.ProtoReflect.Descriptor instead.
 func (*PutEntryRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PutEntryRequest) GetBucket() string {
@@ -1139,14 +1230,16 @@ type PutEntryResponse struct {
 	// The policy of the bucket.
 	Policy string `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The time after which the entry expires, unless it is written again. Empty if it does not expire.
-	Keep          string `protobuf:"bytes,2,opt,name=keep,proto3" json:"keep,omitempty"`
+	Keep string `protobuf:"bytes,2,opt,name=keep,proto3" json:"keep,omitempty"`
+	// A watch of the key has this write when its `sequence` is at least this number. 0 if there is nothing to wait for.
+	Sequence      uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutEntryResponse) Reset() {
 	*x = PutEntryResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[16]
+	mi := &file_starling_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1251,7 @@ func (x *PutEntryResponse) String() string {
 func (*PutEntryResponse) ProtoMessage() {}
 
 func (x *PutEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[16]
+	mi := &file_starling_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1264,7 @@ func (x *PutEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutEntryResponse.ProtoReflect.Descriptor instead.
 func (*PutEntryResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PutEntryResponse) GetPolicy() string {
@@ -1186,6 +1279,13 @@ func (x *PutEntryResponse) GetKeep() string {
 		return x.Keep
 	}
 	return ""
+}
+
+func (x *PutEntryResponse) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
 }
 
 // AddToEntryRequest has an addition to a counter.
@@ -1206,7 +1306,7 @@ type AddToEntryRequest struct {
 
 func (x *AddToEntryRequest) Reset() {
 	*x = AddToEntryRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[17]
+	mi := &file_starling_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1318,7 @@ func (x *AddToEntryRequest) String() string {
 func (*AddToEntryRequest) ProtoMessage() {}
 
 func (x *AddToEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[17]
+	mi := &file_starling_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1331,7 @@ func (x *AddToEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToEntryRequest.ProtoReflect.Descriptor instead.
 func (*AddToEntryRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddToEntryRequest) GetBucket() string {
@@ -1266,14 +1366,16 @@ func (x *AddToEntryRequest) GetKeep() string {
 type AddToEntryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sum of all additions that the local node knows. Two nodes can get the same sum.
-	Sum           int64 `protobuf:"varint,1,opt,name=sum,proto3" json:"sum,omitempty"`
+	Sum int64 `protobuf:"varint,1,opt,name=sum,proto3" json:"sum,omitempty"`
+	// A watch of the key has this write when its `sequence` is at least this number. 0 if there is nothing to wait for.
+	Sequence      uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddToEntryResponse) Reset() {
 	*x = AddToEntryResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[18]
+	mi := &file_starling_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1387,7 @@ func (x *AddToEntryResponse) String() string {
 func (*AddToEntryResponse) ProtoMessage() {}
 
 func (x *AddToEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[18]
+	mi := &file_starling_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,12 +1400,19 @@ func (x *AddToEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToEntryResponse.ProtoReflect.Descriptor instead.
 func (*AddToEntryResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddToEntryResponse) GetSum() int64 {
 	if x != nil {
 		return x.Sum
+	}
+	return 0
+}
+
+func (x *AddToEntryResponse) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
 	}
 	return 0
 }
@@ -1321,7 +1430,7 @@ type DeleteEntryRequest struct {
 
 func (x *DeleteEntryRequest) Reset() {
 	*x = DeleteEntryRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[19]
+	mi := &file_starling_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1442,7 @@ func (x *DeleteEntryRequest) String() string {
 func (*DeleteEntryRequest) ProtoMessage() {}
 
 func (x *DeleteEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[19]
+	mi := &file_starling_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1455,7 @@ func (x *DeleteEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEntryRequest.ProtoReflect.Descriptor instead.
 func (*DeleteEntryRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteEntryRequest) GetBucket() string {
@@ -1363,16 +1472,18 @@ func (x *DeleteEntryRequest) GetKey() string {
 	return ""
 }
 
-// DeleteEntryResponse has no fields.
+// DeleteEntryResponse is sent when the entry was deleted.
 type DeleteEntryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A watch of the key has this write when its `sequence` is at least this number. 0 if there is nothing to wait for.
+	Sequence      uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteEntryResponse) Reset() {
 	*x = DeleteEntryResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[20]
+	mi := &file_starling_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1495,7 @@ func (x *DeleteEntryResponse) String() string {
 func (*DeleteEntryResponse) ProtoMessage() {}
 
 func (x *DeleteEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[20]
+	mi := &file_starling_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1508,14 @@ func (x *DeleteEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEntryResponse.ProtoReflect.Descriptor instead.
 func (*DeleteEntryResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *DeleteEntryResponse) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
 }
 
 // HoldEntryRequest has an entry.
@@ -1415,7 +1533,7 @@ type HoldEntryRequest struct {
 
 func (x *HoldEntryRequest) Reset() {
 	*x = HoldEntryRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[21]
+	mi := &file_starling_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1545,7 @@ func (x *HoldEntryRequest) String() string {
 func (*HoldEntryRequest) ProtoMessage() {}
 
 func (x *HoldEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[21]
+	mi := &file_starling_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1558,7 @@ func (x *HoldEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldEntryRequest.ProtoReflect.Descriptor instead.
 func (*HoldEntryRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HoldEntryRequest) GetBucket() string {
@@ -1466,14 +1584,16 @@ func (x *HoldEntryRequest) GetValue() *Payload {
 
 // HoldEntryResponse is sent once, when the entry was written.
 type HoldEntryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A watch of the key has this write when its `sequence` is at least this number. 0 if there is nothing to wait for.
+	Sequence      uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HoldEntryResponse) Reset() {
 	*x = HoldEntryResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[22]
+	mi := &file_starling_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1485,7 +1605,7 @@ func (x *HoldEntryResponse) String() string {
 func (*HoldEntryResponse) ProtoMessage() {}
 
 func (x *HoldEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[22]
+	mi := &file_starling_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1498,7 +1618,14 @@ func (x *HoldEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldEntryResponse.ProtoReflect.Descriptor instead.
 func (*HoldEntryResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *HoldEntryResponse) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
 }
 
 // LeadRequest selects a role.
@@ -1519,7 +1646,7 @@ type LeadRequest struct {
 
 func (x *LeadRequest) Reset() {
 	*x = LeadRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[23]
+	mi := &file_starling_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1658,7 @@ func (x *LeadRequest) String() string {
 func (*LeadRequest) ProtoMessage() {}
 
 func (x *LeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[23]
+	mi := &file_starling_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1671,7 @@ func (x *LeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadRequest.ProtoReflect.Descriptor instead.
 func (*LeadRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LeadRequest) GetName() string {
@@ -1587,7 +1714,7 @@ type LeadResponse struct {
 
 func (x *LeadResponse) Reset() {
 	*x = LeadResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[24]
+	mi := &file_starling_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1726,7 @@ func (x *LeadResponse) String() string {
 func (*LeadResponse) ProtoMessage() {}
 
 func (x *LeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[24]
+	mi := &file_starling_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1739,7 @@ func (x *LeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadResponse.ProtoReflect.Descriptor instead.
 func (*LeadResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LeadResponse) GetLeading() bool {
@@ -1655,12 +1782,18 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\v2\x14.starling.v1.PayloadR\x05value\x12\x18\n" +
 	"\acontext\x18\x05 \x01(\tR\acontext\x124\n" +
 	"\aexpires\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x14\n" +
-	"\x12ListBucketsRequest\"d\n" +
+	"\x12ListBucketsRequest\"\x98\x01\n" +
 	"\x13ListBucketsResponse\x12-\n" +
 	"\abuckets\x18\x01 \x03(\v2\x13.starling.v1.BucketR\abuckets\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\tR\n" +
-	"incomplete\"d\n" +
+	"incomplete\x122\n" +
+	"\adeleted\x18\x03 \x03(\v2\x18.starling.v1.DeletedKeysR\adeleted\"c\n" +
+	"\vDeletedKeys\x12\x16\n" +
+	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\rR\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x12\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\"d\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06policy\x18\x02 \x01(\tR\x06policy\x12\x18\n" +
@@ -1702,7 +1835,7 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\x13WatchEntriesRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x16\n" +
-	"\x06resume\x18\x03 \x01(\bR\x06resume\"\xae\x01\n" +
+	"\x06resume\x18\x03 \x01(\bR\x06resume\"\xca\x01\n" +
 	"\x14WatchEntriesResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\tR\brevision\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x120\n" +
@@ -1710,7 +1843,8 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\x04more\x18\x04 \x01(\bR\x04more\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x05 \x01(\tR\n" +
-	"incomplete\"s\n" +
+	"incomplete\x12\x1a\n" +
+	"\bsequence\x18\x06 \x01(\x04R\bsequence\"s\n" +
 	"\tKeyChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
 	"\aentries\x18\x02 \x03(\v2\x12.starling.v1.EntryR\aentries\x12&\n" +
@@ -1726,26 +1860,30 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\v2\x14.starling.v1.PayloadR\x05value\x12\x12\n" +
 	"\x04keep\x18\x04 \x01(\tR\x04keep\x12\x16\n" +
 	"\x06policy\x18\x05 \x01(\tR\x06policy\x12\x18\n" +
-	"\acontext\x18\x06 \x01(\tR\acontext\">\n" +
+	"\acontext\x18\x06 \x01(\tR\acontext\"Z\n" +
 	"\x10PutEntryResponse\x12\x16\n" +
 	"\x06policy\x18\x01 \x01(\tR\x06policy\x12\x12\n" +
-	"\x04keep\x18\x02 \x01(\tR\x04keep\"c\n" +
+	"\x04keep\x18\x02 \x01(\tR\x04keep\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"c\n" +
 	"\x11AddToEntryRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x10\n" +
 	"\x03add\x18\x03 \x01(\x03R\x03add\x12\x12\n" +
-	"\x04keep\x18\x04 \x01(\tR\x04keep\"&\n" +
+	"\x04keep\x18\x04 \x01(\tR\x04keep\"B\n" +
 	"\x12AddToEntryResponse\x12\x10\n" +
-	"\x03sum\x18\x01 \x01(\x03R\x03sum\">\n" +
+	"\x03sum\x18\x01 \x01(\x03R\x03sum\x12\x1a\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\">\n" +
 	"\x12DeleteEntryRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\tR\x03key\"\x15\n" +
-	"\x13DeleteEntryResponse\"h\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\"1\n" +
+	"\x13DeleteEntryResponse\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\"h\n" +
 	"\x10HoldEntryRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12*\n" +
-	"\x05value\x18\x03 \x01(\v2\x14.starling.v1.PayloadR\x05value\"\x13\n" +
-	"\x11HoldEntryResponse\"W\n" +
+	"\x05value\x18\x03 \x01(\v2\x14.starling.v1.PayloadR\x05value\"/\n" +
+	"\x11HoldEntryResponse\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\"W\n" +
 	"\vLeadRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bmajority\x18\x02 \x01(\bR\bmajority\x12\x18\n" +
@@ -1781,79 +1919,81 @@ func file_starling_v1_state_proto_rawDescGZIP() []byte {
 	return file_starling_v1_state_proto_rawDescData
 }
 
-var file_starling_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_starling_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_starling_v1_state_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: starling.v1.Entry
 	(*ListBucketsRequest)(nil),    // 1: starling.v1.ListBucketsRequest
 	(*ListBucketsResponse)(nil),   // 2: starling.v1.ListBucketsResponse
-	(*Bucket)(nil),                // 3: starling.v1.Bucket
-	(*ListEntriesRequest)(nil),    // 4: starling.v1.ListEntriesRequest
-	(*ListEntriesResponse)(nil),   // 5: starling.v1.ListEntriesResponse
-	(*ListConflictsRequest)(nil),  // 6: starling.v1.ListConflictsRequest
-	(*ListConflictsResponse)(nil), // 7: starling.v1.ListConflictsResponse
-	(*Conflict)(nil),              // 8: starling.v1.Conflict
-	(*ConflictValue)(nil),         // 9: starling.v1.ConflictValue
-	(*Partition)(nil),             // 10: starling.v1.Partition
-	(*WatchEntriesRequest)(nil),   // 11: starling.v1.WatchEntriesRequest
-	(*WatchEntriesResponse)(nil),  // 12: starling.v1.WatchEntriesResponse
-	(*KeyChange)(nil),             // 13: starling.v1.KeyChange
-	(*AwaitEntriesRequest)(nil),   // 14: starling.v1.AwaitEntriesRequest
-	(*PutEntryRequest)(nil),       // 15: starling.v1.PutEntryRequest
-	(*PutEntryResponse)(nil),      // 16: starling.v1.PutEntryResponse
-	(*AddToEntryRequest)(nil),     // 17: starling.v1.AddToEntryRequest
-	(*AddToEntryResponse)(nil),    // 18: starling.v1.AddToEntryResponse
-	(*DeleteEntryRequest)(nil),    // 19: starling.v1.DeleteEntryRequest
-	(*DeleteEntryResponse)(nil),   // 20: starling.v1.DeleteEntryResponse
-	(*HoldEntryRequest)(nil),      // 21: starling.v1.HoldEntryRequest
-	(*HoldEntryResponse)(nil),     // 22: starling.v1.HoldEntryResponse
-	(*LeadRequest)(nil),           // 23: starling.v1.LeadRequest
-	(*LeadResponse)(nil),          // 24: starling.v1.LeadResponse
-	(*Payload)(nil),               // 25: starling.v1.Payload
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*DeletedKeys)(nil),           // 3: starling.v1.DeletedKeys
+	(*Bucket)(nil),                // 4: starling.v1.Bucket
+	(*ListEntriesRequest)(nil),    // 5: starling.v1.ListEntriesRequest
+	(*ListEntriesResponse)(nil),   // 6: starling.v1.ListEntriesResponse
+	(*ListConflictsRequest)(nil),  // 7: starling.v1.ListConflictsRequest
+	(*ListConflictsResponse)(nil), // 8: starling.v1.ListConflictsResponse
+	(*Conflict)(nil),              // 9: starling.v1.Conflict
+	(*ConflictValue)(nil),         // 10: starling.v1.ConflictValue
+	(*Partition)(nil),             // 11: starling.v1.Partition
+	(*WatchEntriesRequest)(nil),   // 12: starling.v1.WatchEntriesRequest
+	(*WatchEntriesResponse)(nil),  // 13: starling.v1.WatchEntriesResponse
+	(*KeyChange)(nil),             // 14: starling.v1.KeyChange
+	(*AwaitEntriesRequest)(nil),   // 15: starling.v1.AwaitEntriesRequest
+	(*PutEntryRequest)(nil),       // 16: starling.v1.PutEntryRequest
+	(*PutEntryResponse)(nil),      // 17: starling.v1.PutEntryResponse
+	(*AddToEntryRequest)(nil),     // 18: starling.v1.AddToEntryRequest
+	(*AddToEntryResponse)(nil),    // 19: starling.v1.AddToEntryResponse
+	(*DeleteEntryRequest)(nil),    // 20: starling.v1.DeleteEntryRequest
+	(*DeleteEntryResponse)(nil),   // 21: starling.v1.DeleteEntryResponse
+	(*HoldEntryRequest)(nil),      // 22: starling.v1.HoldEntryRequest
+	(*HoldEntryResponse)(nil),     // 23: starling.v1.HoldEntryResponse
+	(*LeadRequest)(nil),           // 24: starling.v1.LeadRequest
+	(*LeadResponse)(nil),          // 25: starling.v1.LeadResponse
+	(*Payload)(nil),               // 26: starling.v1.Payload
+	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
 }
 var file_starling_v1_state_proto_depIdxs = []int32{
-	25, // 0: starling.v1.Entry.value:type_name -> starling.v1.Payload
-	26, // 1: starling.v1.Entry.expires:type_name -> google.protobuf.Timestamp
-	3,  // 2: starling.v1.ListBucketsResponse.buckets:type_name -> starling.v1.Bucket
-	0,  // 3: starling.v1.ListEntriesResponse.entries:type_name -> starling.v1.Entry
-	0,  // 4: starling.v1.ListEntriesResponse.lost:type_name -> starling.v1.Entry
-	8,  // 5: starling.v1.ListConflictsResponse.conflicts:type_name -> starling.v1.Conflict
-	10, // 6: starling.v1.ListConflictsResponse.partition:type_name -> starling.v1.Partition
-	9,  // 7: starling.v1.Conflict.values:type_name -> starling.v1.ConflictValue
-	25, // 8: starling.v1.ConflictValue.value:type_name -> starling.v1.Payload
-	26, // 9: starling.v1.ConflictValue.written:type_name -> google.protobuf.Timestamp
-	26, // 10: starling.v1.Partition.from:type_name -> google.protobuf.Timestamp
-	26, // 11: starling.v1.Partition.until:type_name -> google.protobuf.Timestamp
-	13, // 12: starling.v1.WatchEntriesResponse.changes:type_name -> starling.v1.KeyChange
-	0,  // 13: starling.v1.KeyChange.entries:type_name -> starling.v1.Entry
-	0,  // 14: starling.v1.KeyChange.lost:type_name -> starling.v1.Entry
-	25, // 15: starling.v1.PutEntryRequest.value:type_name -> starling.v1.Payload
-	25, // 16: starling.v1.HoldEntryRequest.value:type_name -> starling.v1.Payload
-	1,  // 17: starling.v1.StateService.ListBuckets:input_type -> starling.v1.ListBucketsRequest
-	4,  // 18: starling.v1.StateService.ListEntries:input_type -> starling.v1.ListEntriesRequest
-	11, // 19: starling.v1.StateService.WatchEntries:input_type -> starling.v1.WatchEntriesRequest
-	14, // 20: starling.v1.StateService.AwaitEntries:input_type -> starling.v1.AwaitEntriesRequest
-	6,  // 21: starling.v1.StateService.ListConflicts:input_type -> starling.v1.ListConflictsRequest
-	15, // 22: starling.v1.StateService.PutEntry:input_type -> starling.v1.PutEntryRequest
-	17, // 23: starling.v1.StateService.AddToEntry:input_type -> starling.v1.AddToEntryRequest
-	19, // 24: starling.v1.StateService.DeleteEntry:input_type -> starling.v1.DeleteEntryRequest
-	21, // 25: starling.v1.StateService.HoldEntry:input_type -> starling.v1.HoldEntryRequest
-	23, // 26: starling.v1.StateService.Lead:input_type -> starling.v1.LeadRequest
-	2,  // 27: starling.v1.StateService.ListBuckets:output_type -> starling.v1.ListBucketsResponse
-	5,  // 28: starling.v1.StateService.ListEntries:output_type -> starling.v1.ListEntriesResponse
-	12, // 29: starling.v1.StateService.WatchEntries:output_type -> starling.v1.WatchEntriesResponse
-	12, // 30: starling.v1.StateService.AwaitEntries:output_type -> starling.v1.WatchEntriesResponse
-	7,  // 31: starling.v1.StateService.ListConflicts:output_type -> starling.v1.ListConflictsResponse
-	16, // 32: starling.v1.StateService.PutEntry:output_type -> starling.v1.PutEntryResponse
-	18, // 33: starling.v1.StateService.AddToEntry:output_type -> starling.v1.AddToEntryResponse
-	20, // 34: starling.v1.StateService.DeleteEntry:output_type -> starling.v1.DeleteEntryResponse
-	22, // 35: starling.v1.StateService.HoldEntry:output_type -> starling.v1.HoldEntryResponse
-	24, // 36: starling.v1.StateService.Lead:output_type -> starling.v1.LeadResponse
-	27, // [27:37] is the sub-list for method output_type
-	17, // [17:27] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	26, // 0: starling.v1.Entry.value:type_name -> starling.v1.Payload
+	27, // 1: starling.v1.Entry.expires:type_name -> google.protobuf.Timestamp
+	4,  // 2: starling.v1.ListBucketsResponse.buckets:type_name -> starling.v1.Bucket
+	3,  // 3: starling.v1.ListBucketsResponse.deleted:type_name -> starling.v1.DeletedKeys
+	0,  // 4: starling.v1.ListEntriesResponse.entries:type_name -> starling.v1.Entry
+	0,  // 5: starling.v1.ListEntriesResponse.lost:type_name -> starling.v1.Entry
+	9,  // 6: starling.v1.ListConflictsResponse.conflicts:type_name -> starling.v1.Conflict
+	11, // 7: starling.v1.ListConflictsResponse.partition:type_name -> starling.v1.Partition
+	10, // 8: starling.v1.Conflict.values:type_name -> starling.v1.ConflictValue
+	26, // 9: starling.v1.ConflictValue.value:type_name -> starling.v1.Payload
+	27, // 10: starling.v1.ConflictValue.written:type_name -> google.protobuf.Timestamp
+	27, // 11: starling.v1.Partition.from:type_name -> google.protobuf.Timestamp
+	27, // 12: starling.v1.Partition.until:type_name -> google.protobuf.Timestamp
+	14, // 13: starling.v1.WatchEntriesResponse.changes:type_name -> starling.v1.KeyChange
+	0,  // 14: starling.v1.KeyChange.entries:type_name -> starling.v1.Entry
+	0,  // 15: starling.v1.KeyChange.lost:type_name -> starling.v1.Entry
+	26, // 16: starling.v1.PutEntryRequest.value:type_name -> starling.v1.Payload
+	26, // 17: starling.v1.HoldEntryRequest.value:type_name -> starling.v1.Payload
+	1,  // 18: starling.v1.StateService.ListBuckets:input_type -> starling.v1.ListBucketsRequest
+	5,  // 19: starling.v1.StateService.ListEntries:input_type -> starling.v1.ListEntriesRequest
+	12, // 20: starling.v1.StateService.WatchEntries:input_type -> starling.v1.WatchEntriesRequest
+	15, // 21: starling.v1.StateService.AwaitEntries:input_type -> starling.v1.AwaitEntriesRequest
+	7,  // 22: starling.v1.StateService.ListConflicts:input_type -> starling.v1.ListConflictsRequest
+	16, // 23: starling.v1.StateService.PutEntry:input_type -> starling.v1.PutEntryRequest
+	18, // 24: starling.v1.StateService.AddToEntry:input_type -> starling.v1.AddToEntryRequest
+	20, // 25: starling.v1.StateService.DeleteEntry:input_type -> starling.v1.DeleteEntryRequest
+	22, // 26: starling.v1.StateService.HoldEntry:input_type -> starling.v1.HoldEntryRequest
+	24, // 27: starling.v1.StateService.Lead:input_type -> starling.v1.LeadRequest
+	2,  // 28: starling.v1.StateService.ListBuckets:output_type -> starling.v1.ListBucketsResponse
+	6,  // 29: starling.v1.StateService.ListEntries:output_type -> starling.v1.ListEntriesResponse
+	13, // 30: starling.v1.StateService.WatchEntries:output_type -> starling.v1.WatchEntriesResponse
+	13, // 31: starling.v1.StateService.AwaitEntries:output_type -> starling.v1.WatchEntriesResponse
+	8,  // 32: starling.v1.StateService.ListConflicts:output_type -> starling.v1.ListConflictsResponse
+	17, // 33: starling.v1.StateService.PutEntry:output_type -> starling.v1.PutEntryResponse
+	19, // 34: starling.v1.StateService.AddToEntry:output_type -> starling.v1.AddToEntryResponse
+	21, // 35: starling.v1.StateService.DeleteEntry:output_type -> starling.v1.DeleteEntryResponse
+	23, // 36: starling.v1.StateService.HoldEntry:output_type -> starling.v1.HoldEntryResponse
+	25, // 37: starling.v1.StateService.Lead:output_type -> starling.v1.LeadResponse
+	28, // [28:38] is the sub-list for method output_type
+	18, // [18:28] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_state_proto_init() }
@@ -1868,7 +2008,7 @@ func file_starling_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_state_proto_rawDesc), len(file_starling_v1_state_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

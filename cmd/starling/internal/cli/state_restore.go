@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -94,14 +93,11 @@ func restoreKey(ctx context.Context, sidecar API, bucket string, policy buckets.
 	if saved.Expires > 0 {
 		keep = max(time.Millisecond, time.Until(time.UnixMilli(saved.Expires))).String()
 	}
-	mediaType, data, _ := strings.Cut(saved.Value, "\x00")
 	if policy == buckets.Counter {
-		sum, err := strconv.ParseInt(data, 10, 64)
-		if err == nil {
-			_, err = sidecar.AddToEntry(ctx, &starlingv1.AddToEntryRequest{Bucket: bucket, Key: it.Key, Add: sum, Keep: keep})
-		}
+		_, err := sidecar.AddToEntry(ctx, &starlingv1.AddToEntryRequest{Bucket: bucket, Key: it.Key, Add: saved.Sum, Keep: keep})
 		return err
 	}
+	mediaType, data, _ := strings.Cut(saved.Value, "\x00")
 	_, err := sidecar.PutEntry(ctx, &starlingv1.PutEntryRequest{
 		Bucket: bucket, Key: it.Key, Policy: string(policy), Keep: keep,
 		Value: &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: []byte(data)}, ContentType: mediaType},

@@ -87,7 +87,8 @@ type StateServiceClient interface {
 	// user has written on the local node.
 	DeleteEntry(context.Context, *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error)
 	// HoldEntry writes an entry and sends one response. The entry exists as long as the request is open,
-	// so it disappears when the application ends.
+	// so it disappears when the application ends. If several applications of a node hold a key, it has the
+	// latest of their values, and stays until all of them have ended.
 	HoldEntry(context.Context, *v1.HoldEntryRequest) (*connect.ServerStreamForClient[v1.HoldEntryResponse], error)
 	// Lead applies for a role that one application in the cluster has, and sends a response each time it
 	// gets or loses the role. While the application has the role, the response is repeated every second, see
@@ -286,7 +287,8 @@ type StateServiceHandler interface {
 	// user has written on the local node.
 	DeleteEntry(context.Context, *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error)
 	// HoldEntry writes an entry and sends one response. The entry exists as long as the request is open,
-	// so it disappears when the application ends.
+	// so it disappears when the application ends. If several applications of a node hold a key, it has the
+	// latest of their values, and stays until all of them have ended.
 	HoldEntry(context.Context, *v1.HoldEntryRequest, *connect.ServerStream[v1.HoldEntryResponse]) error
 	// Lead applies for a role that one application in the cluster has, and sends a response each time it
 	// gets or loses the role. While the application has the role, the response is repeated every second, see
