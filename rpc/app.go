@@ -21,6 +21,7 @@ type App struct {
 	svc     *Service
 	name    string
 	uid     uint32
+	own     bool           // it is a part of the sidecar
 	memory  *memory.Budget // of the user
 	entries *buckets.Holder
 	ctx     context.Context // ends when the application is detached
@@ -101,7 +102,7 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 			if l.field == "methods" && api.BuiltIn(n) {
 				return api.Errorf(api.BadRequest, "methods: %q is reserved; names that begin with %q are built-in methods", n, api.BuiltInPrefix)
 			}
-			if l.field == "groups" {
+			if l.field == "groups" || a.own {
 				continue
 			}
 			if denied := s.cfg.Permit.Serve(a.uid, n); denied != nil {

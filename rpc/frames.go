@@ -7,7 +7,6 @@ import (
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/internal/memory"
-	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -132,7 +131,7 @@ func (a *App) startCall(f *starlingv1.StartCall) *api.Error {
 		return err
 	}
 	if c.app != nil { // it has not ended yet
-		a.calls[id] = func() { s.mesh.Submit(protocol.CancelCall{Ref: c.ref}) }
+		a.calls[id] = func() { s.cancel(c) }
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 	n := takeCensus(l.Roster)
 	st := &starlingv1.GetStatusResponse{
 		Version: s.cfg.Version, UptimeSeconds: time.Since(s.started).Seconds(), Snapshot: s.snapshot(l), Links: uint32(len(*l.Linked)),
-		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left),
+		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left), ApiRevision: Revision,
 	}
 	if self := l.Get(l.Roster.Self); self >= 0 {
 		st.Self = l.Members[self]

@@ -30,6 +30,7 @@ type order struct {
 	oneWay   bool // the caller does not wait for the targets
 	all      bool // of all applications on each target
 	snapshot *starlingv1.Snapshot
+	rolling  *rolling // nil unless the targets are called in batches
 }
 
 // order checks a request and translates it.
@@ -73,7 +74,10 @@ func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order
 	default:
 		return nil, api.Errorf(api.BadRequest, "targets.applications is %.40q; it must be one or all", which)
 	}
-	return o, s.targets(o, r.GetTargets())
+	if err = s.targets(o, r.GetTargets()); err == nil && r.GetRolling() != nil {
+		o.rolling, err = newRolling(r, s.members(), o.call.Select)
+	}
+	return o, err
 }
 
 func (s *Service) abcast(r *starlingv1.AbcastRequest) (*order, *api.Error) {

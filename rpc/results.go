@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -48,6 +49,10 @@ func (s *Service) addVerdict(c *call, v *protocol.CallVerdict, nv *starlingv1.No
 	s.observeResult(c, v, nv.GetName(), nv.GetVerdict(), nv.GetExecuted(), cmp.Or(nv.GetReason(), nv.GetError().GetMessage()))
 	if !nv.GetExtra() {
 		c.tally(nv)
+	}
+	if c.rolling != nil && !nv.GetExtra() {
+		c.rolling.count(v.Node, nv)
+		nv.ElapsedSeconds = time.Since(c.started).Seconds()
 	}
 	switch {
 	case c.kind == kindStream:

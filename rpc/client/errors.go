@@ -60,6 +60,9 @@ func supported(sidecar *starlingv1.Welcome, start *starlingv1.StartCall) error {
 	if asksAll := start.GetMulticall().GetTargets().GetApplications() + start.GetMulticallStream().GetTargets().GetApplications(); asksAll != "" && sidecar.GetRevision() < 1 {
 		return tooOld(sidecar, "AllApplications")
 	}
+	if (start.GetMulticall().GetRolling() != nil || start.GetMulticallStream().GetRolling() != nil) && sidecar.GetRevision() < 4 {
+		return tooOld(sidecar, "rolling calls")
+	}
 	return nil
 }
 

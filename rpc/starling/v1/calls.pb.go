@@ -43,7 +43,10 @@ type MulticallRequest struct {
 	// Key-value pairs for the handlers. At most 32 pairs. A key has at most 255 bytes, a value at most
 	// 1,024 bytes. Keys that begin with "starling." are reserved. The headers traceparent and tracestate
 	// of the HTTP or gRPC request are added.
-	Metadata      map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Metadata map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Call the targets in batches. A sidecar before revision 4 of the API rejects this field in JSON,
+	// but ignores it in the binary encoding: check GetStatusResponse.api_revision or Welcome.revision.
+	Rolling       *Rolling `protobuf:"bytes,7,opt,name=rolling,proto3" json:"rolling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,6 +123,93 @@ func (x *MulticallRequest) GetMetadata() map[string]string {
 	return nil
 }
 
+func (x *MulticallRequest) GetRolling() *Rolling {
+	if x != nil {
+		return x.Rolling
+	}
+	return nil
+}
+
+// Rolling makes a multicall call its targets in batches, in the order of their names. A batch begins
+// when each node of the previous one has a result. The timeout of the request applies to each batch.
+// After a stop, the remaining targets get the verdict `not_attempted`. Nodes that join during the
+// call are not called, and have that verdict in an extra result. It excludes min_replies.
+type Rolling struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The size of a batch: a number of nodes such as "2", or a share of the targets such as "25%",
+	// which is rounded down to at least one node. Required.
+	Batch string `protobuf:"bytes,1,opt,name=batch,proto3" json:"batch,omitempty"`
+	// The time between two batches, for example "10s". The maximum is 10 minutes.
+	Pause string `protobuf:"bytes,2,opt,name=pause,proto3" json:"pause,omitempty"`
+	// No further batch begins when this many nodes have failed. Each verdict except `replied` is a
+	// failure. 0 selects the default, which is 1.
+	MaxFailures uint32 `protobuf:"varint,3,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`
+	// The maximum time for all batches and pauses, at most 24 hours. A batch does not begin if less
+	// time is left than an earlier one needed. By default there is no limit, except the deadline of the
+	// HTTP or gRPC request.
+	TotalTimeout  string `protobuf:"bytes,4,opt,name=total_timeout,json=totalTimeout,proto3" json:"total_timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rolling) Reset() {
+	*x = Rolling{}
+	mi := &file_starling_v1_calls_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rolling) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rolling) ProtoMessage() {}
+
+func (x *Rolling) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_calls_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rolling.ProtoReflect.Descriptor instead.
+func (*Rolling) Descriptor() ([]byte, []int) {
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Rolling) GetBatch() string {
+	if x != nil {
+		return x.Batch
+	}
+	return ""
+}
+
+func (x *Rolling) GetPause() string {
+	if x != nil {
+		return x.Pause
+	}
+	return ""
+}
+
+func (x *Rolling) GetMaxFailures() uint32 {
+	if x != nil {
+		return x.MaxFailures
+	}
+	return 0
+}
+
+func (x *Rolling) GetTotalTimeout() string {
+	if x != nil {
+		return x.TotalTimeout
+	}
+	return ""
+}
+
 // MulticallResponse has exactly one result for each target.
 type MulticallResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -137,7 +227,7 @@ type MulticallResponse struct {
 
 func (x *MulticallResponse) Reset() {
 	*x = MulticallResponse{}
-	mi := &file_starling_v1_calls_proto_msgTypes[1]
+	mi := &file_starling_v1_calls_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -149,7 +239,7 @@ func (x *MulticallResponse) String() string {
 func (*MulticallResponse) ProtoMessage() {}
 
 func (x *MulticallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[1]
+	mi := &file_starling_v1_calls_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -162,7 +252,7 @@ func (x *MulticallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MulticallResponse.ProtoReflect.Descriptor instead.
 func (*MulticallResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{1}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *MulticallResponse) GetVerdicts() []*NodeVerdict {
@@ -207,7 +297,7 @@ type MulticallStreamResponse struct {
 
 func (x *MulticallStreamResponse) Reset() {
 	*x = MulticallStreamResponse{}
-	mi := &file_starling_v1_calls_proto_msgTypes[2]
+	mi := &file_starling_v1_calls_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -219,7 +309,7 @@ func (x *MulticallStreamResponse) String() string {
 func (*MulticallStreamResponse) ProtoMessage() {}
 
 func (x *MulticallStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[2]
+	mi := &file_starling_v1_calls_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -232,7 +322,7 @@ func (x *MulticallStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MulticallStreamResponse.ProtoReflect.Descriptor instead.
 func (*MulticallStreamResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{2}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MulticallStreamResponse) GetEvent() isMulticallStreamResponse_Event {
@@ -291,7 +381,7 @@ type MulticallEnd struct {
 
 func (x *MulticallEnd) Reset() {
 	*x = MulticallEnd{}
-	mi := &file_starling_v1_calls_proto_msgTypes[3]
+	mi := &file_starling_v1_calls_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -303,7 +393,7 @@ func (x *MulticallEnd) String() string {
 func (*MulticallEnd) ProtoMessage() {}
 
 func (x *MulticallEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[3]
+	mi := &file_starling_v1_calls_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -316,7 +406,7 @@ func (x *MulticallEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MulticallEnd.ProtoReflect.Descriptor instead.
 func (*MulticallEnd) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{3}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MulticallEnd) GetSnapshot() *Snapshot {
@@ -355,7 +445,7 @@ type CallRequest struct {
 
 func (x *CallRequest) Reset() {
 	*x = CallRequest{}
-	mi := &file_starling_v1_calls_proto_msgTypes[4]
+	mi := &file_starling_v1_calls_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -367,7 +457,7 @@ func (x *CallRequest) String() string {
 func (*CallRequest) ProtoMessage() {}
 
 func (x *CallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[4]
+	mi := &file_starling_v1_calls_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -380,7 +470,7 @@ func (x *CallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRequest.ProtoReflect.Descriptor instead.
 func (*CallRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{4}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CallRequest) GetTarget() isCallRequest_Target {
@@ -468,7 +558,7 @@ type CallResponse struct {
 
 func (x *CallResponse) Reset() {
 	*x = CallResponse{}
-	mi := &file_starling_v1_calls_proto_msgTypes[5]
+	mi := &file_starling_v1_calls_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +570,7 @@ func (x *CallResponse) String() string {
 func (*CallResponse) ProtoMessage() {}
 
 func (x *CallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[5]
+	mi := &file_starling_v1_calls_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +583,7 @@ func (x *CallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResponse.ProtoReflect.Descriptor instead.
 func (*CallResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{5}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CallResponse) GetVerdict() *NodeVerdict {
@@ -530,7 +620,7 @@ type CastRequest struct {
 
 func (x *CastRequest) Reset() {
 	*x = CastRequest{}
-	mi := &file_starling_v1_calls_proto_msgTypes[6]
+	mi := &file_starling_v1_calls_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +632,7 @@ func (x *CastRequest) String() string {
 func (*CastRequest) ProtoMessage() {}
 
 func (x *CastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[6]
+	mi := &file_starling_v1_calls_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +645,7 @@ func (x *CastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CastRequest.ProtoReflect.Descriptor instead.
 func (*CastRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{6}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CastRequest) GetTarget() isCastRequest_Target {
@@ -634,7 +724,7 @@ type CastResponse struct {
 
 func (x *CastResponse) Reset() {
 	*x = CastResponse{}
-	mi := &file_starling_v1_calls_proto_msgTypes[7]
+	mi := &file_starling_v1_calls_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +736,7 @@ func (x *CastResponse) String() string {
 func (*CastResponse) ProtoMessage() {}
 
 func (x *CastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[7]
+	mi := &file_starling_v1_calls_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +749,7 @@ func (x *CastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CastResponse.ProtoReflect.Descriptor instead.
 func (*CastResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{7}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CastResponse) GetNodeId() string {
@@ -698,7 +788,7 @@ type AbcastRequest struct {
 
 func (x *AbcastRequest) Reset() {
 	*x = AbcastRequest{}
-	mi := &file_starling_v1_calls_proto_msgTypes[8]
+	mi := &file_starling_v1_calls_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +800,7 @@ func (x *AbcastRequest) String() string {
 func (*AbcastRequest) ProtoMessage() {}
 
 func (x *AbcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[8]
+	mi := &file_starling_v1_calls_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +813,7 @@ func (x *AbcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbcastRequest.ProtoReflect.Descriptor instead.
 func (*AbcastRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{8}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AbcastRequest) GetMethod() string {
@@ -792,7 +882,7 @@ type AbcastResponse struct {
 
 func (x *AbcastResponse) Reset() {
 	*x = AbcastResponse{}
-	mi := &file_starling_v1_calls_proto_msgTypes[9]
+	mi := &file_starling_v1_calls_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +894,7 @@ func (x *AbcastResponse) String() string {
 func (*AbcastResponse) ProtoMessage() {}
 
 func (x *AbcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[9]
+	mi := &file_starling_v1_calls_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +907,7 @@ func (x *AbcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbcastResponse.ProtoReflect.Descriptor instead.
 func (*AbcastResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{9}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AbcastResponse) GetVerdicts() []*NodeVerdict {
@@ -873,7 +963,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_starling_v1_calls_proto_msgTypes[10]
+	mi := &file_starling_v1_calls_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +975,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[10]
+	mi := &file_starling_v1_calls_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +988,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{10}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Request) GetId() uint32 {
@@ -996,7 +1086,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_starling_v1_calls_proto_msgTypes[11]
+	mi := &file_starling_v1_calls_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1098,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[11]
+	mi := &file_starling_v1_calls_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1111,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{11}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Event) GetId() uint32 {
@@ -1105,7 +1195,7 @@ type Reply struct {
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_starling_v1_calls_proto_msgTypes[12]
+	mi := &file_starling_v1_calls_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1207,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[12]
+	mi := &file_starling_v1_calls_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1220,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{12}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Reply) GetId() uint32 {
@@ -1215,7 +1305,7 @@ type PollRequest struct {
 
 func (x *PollRequest) Reset() {
 	*x = PollRequest{}
-	mi := &file_starling_v1_calls_proto_msgTypes[13]
+	mi := &file_starling_v1_calls_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1317,7 @@ func (x *PollRequest) String() string {
 func (*PollRequest) ProtoMessage() {}
 
 func (x *PollRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[13]
+	mi := &file_starling_v1_calls_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1330,7 @@ func (x *PollRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollRequest.ProtoReflect.Descriptor instead.
 func (*PollRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{13}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PollRequest) GetLease() string {
@@ -1316,7 +1406,7 @@ type PollResponse struct {
 
 func (x *PollResponse) Reset() {
 	*x = PollResponse{}
-	mi := &file_starling_v1_calls_proto_msgTypes[14]
+	mi := &file_starling_v1_calls_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1418,7 @@ func (x *PollResponse) String() string {
 func (*PollResponse) ProtoMessage() {}
 
 func (x *PollResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[14]
+	mi := &file_starling_v1_calls_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1431,7 @@ func (x *PollResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollResponse.ProtoReflect.Descriptor instead.
 func (*PollResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{14}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PollResponse) GetLease() string {
@@ -1407,7 +1497,7 @@ type RespondRequest struct {
 
 func (x *RespondRequest) Reset() {
 	*x = RespondRequest{}
-	mi := &file_starling_v1_calls_proto_msgTypes[15]
+	mi := &file_starling_v1_calls_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1509,7 @@ func (x *RespondRequest) String() string {
 func (*RespondRequest) ProtoMessage() {}
 
 func (x *RespondRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[15]
+	mi := &file_starling_v1_calls_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1522,7 @@ func (x *RespondRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RespondRequest.ProtoReflect.Descriptor instead.
 func (*RespondRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{15}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RespondRequest) GetLease() string {
@@ -1460,7 +1550,7 @@ type RespondResponse struct {
 
 func (x *RespondResponse) Reset() {
 	*x = RespondResponse{}
-	mi := &file_starling_v1_calls_proto_msgTypes[16]
+	mi := &file_starling_v1_calls_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1472,7 +1562,7 @@ func (x *RespondResponse) String() string {
 func (*RespondResponse) ProtoMessage() {}
 
 func (x *RespondResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_calls_proto_msgTypes[16]
+	mi := &file_starling_v1_calls_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1485,7 +1575,7 @@ func (x *RespondResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RespondResponse.ProtoReflect.Descriptor instead.
 func (*RespondResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_calls_proto_rawDescGZIP(), []int{16}
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RespondResponse) GetLate() bool {
@@ -1499,7 +1589,7 @@ var File_starling_v1_calls_proto protoreflect.FileDescriptor
 
 const file_starling_v1_calls_proto_rawDesc = "" +
 	"\n" +
-	"\x17starling/v1/calls.proto\x12\vstarling.v1\x1a\x17starling/v1/types.proto\"\xcc\x02\n" +
+	"\x17starling/v1/calls.proto\x12\vstarling.v1\x1a\x17starling/v1/types.proto\"\xfc\x02\n" +
 	"\x10MulticallRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12.\n" +
 	"\apayload\x18\x02 \x01(\v2\x14.starling.v1.PayloadR\apayload\x12/\n" +
@@ -1507,10 +1597,16 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\atimeout\x18\x04 \x01(\tR\atimeout\x12\x1f\n" +
 	"\vmin_replies\x18\x05 \x01(\rR\n" +
 	"minReplies\x12G\n" +
-	"\bmetadata\x18\x06 \x03(\v2+.starling.v1.MulticallRequest.MetadataEntryR\bmetadata\x1a;\n" +
+	"\bmetadata\x18\x06 \x03(\v2+.starling.v1.MulticallRequest.MetadataEntryR\bmetadata\x12.\n" +
+	"\arolling\x18\a \x01(\v2\x14.starling.v1.RollingR\arolling\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdc\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"}\n" +
+	"\aRolling\x12\x14\n" +
+	"\x05batch\x18\x01 \x01(\tR\x05batch\x12\x14\n" +
+	"\x05pause\x18\x02 \x01(\tR\x05pause\x12!\n" +
+	"\fmax_failures\x18\x03 \x01(\rR\vmaxFailures\x12#\n" +
+	"\rtotal_timeout\x18\x04 \x01(\tR\ftotalTimeout\"\xdc\x01\n" +
 	"\x11MulticallResponse\x124\n" +
 	"\bverdicts\x18\x01 \x03(\v2\x18.starling.v1.NodeVerdictR\bverdicts\x12.\n" +
 	"\x05extra\x18\x02 \x03(\v2\x18.starling.v1.NodeVerdictR\x05extra\x121\n" +
@@ -1633,80 +1729,82 @@ func file_starling_v1_calls_proto_rawDescGZIP() []byte {
 	return file_starling_v1_calls_proto_rawDescData
 }
 
-var file_starling_v1_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_starling_v1_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_starling_v1_calls_proto_goTypes = []any{
 	(*MulticallRequest)(nil),        // 0: starling.v1.MulticallRequest
-	(*MulticallResponse)(nil),       // 1: starling.v1.MulticallResponse
-	(*MulticallStreamResponse)(nil), // 2: starling.v1.MulticallStreamResponse
-	(*MulticallEnd)(nil),            // 3: starling.v1.MulticallEnd
-	(*CallRequest)(nil),             // 4: starling.v1.CallRequest
-	(*CallResponse)(nil),            // 5: starling.v1.CallResponse
-	(*CastRequest)(nil),             // 6: starling.v1.CastRequest
-	(*CastResponse)(nil),            // 7: starling.v1.CastResponse
-	(*AbcastRequest)(nil),           // 8: starling.v1.AbcastRequest
-	(*AbcastResponse)(nil),          // 9: starling.v1.AbcastResponse
-	(*Request)(nil),                 // 10: starling.v1.Request
-	(*Event)(nil),                   // 11: starling.v1.Event
-	(*Reply)(nil),                   // 12: starling.v1.Reply
-	(*PollRequest)(nil),             // 13: starling.v1.PollRequest
-	(*PollResponse)(nil),            // 14: starling.v1.PollResponse
-	(*RespondRequest)(nil),          // 15: starling.v1.RespondRequest
-	(*RespondResponse)(nil),         // 16: starling.v1.RespondResponse
-	nil,                             // 17: starling.v1.MulticallRequest.MetadataEntry
-	nil,                             // 18: starling.v1.CallRequest.MetadataEntry
-	nil,                             // 19: starling.v1.CastRequest.MetadataEntry
-	nil,                             // 20: starling.v1.AbcastRequest.MetadataEntry
-	nil,                             // 21: starling.v1.Request.MetadataEntry
-	nil,                             // 22: starling.v1.Event.MetadataEntry
-	nil,                             // 23: starling.v1.PollRequest.TagsEntry
-	(*Payload)(nil),                 // 24: starling.v1.Payload
-	(*Selector)(nil),                // 25: starling.v1.Selector
-	(*NodeVerdict)(nil),             // 26: starling.v1.NodeVerdict
-	(*Snapshot)(nil),                // 27: starling.v1.Snapshot
-	(*Summary)(nil),                 // 28: starling.v1.Summary
-	(*Key)(nil),                     // 29: starling.v1.Key
-	(*AppError)(nil),                // 30: starling.v1.AppError
+	(*Rolling)(nil),                 // 1: starling.v1.Rolling
+	(*MulticallResponse)(nil),       // 2: starling.v1.MulticallResponse
+	(*MulticallStreamResponse)(nil), // 3: starling.v1.MulticallStreamResponse
+	(*MulticallEnd)(nil),            // 4: starling.v1.MulticallEnd
+	(*CallRequest)(nil),             // 5: starling.v1.CallRequest
+	(*CallResponse)(nil),            // 6: starling.v1.CallResponse
+	(*CastRequest)(nil),             // 7: starling.v1.CastRequest
+	(*CastResponse)(nil),            // 8: starling.v1.CastResponse
+	(*AbcastRequest)(nil),           // 9: starling.v1.AbcastRequest
+	(*AbcastResponse)(nil),          // 10: starling.v1.AbcastResponse
+	(*Request)(nil),                 // 11: starling.v1.Request
+	(*Event)(nil),                   // 12: starling.v1.Event
+	(*Reply)(nil),                   // 13: starling.v1.Reply
+	(*PollRequest)(nil),             // 14: starling.v1.PollRequest
+	(*PollResponse)(nil),            // 15: starling.v1.PollResponse
+	(*RespondRequest)(nil),          // 16: starling.v1.RespondRequest
+	(*RespondResponse)(nil),         // 17: starling.v1.RespondResponse
+	nil,                             // 18: starling.v1.MulticallRequest.MetadataEntry
+	nil,                             // 19: starling.v1.CallRequest.MetadataEntry
+	nil,                             // 20: starling.v1.CastRequest.MetadataEntry
+	nil,                             // 21: starling.v1.AbcastRequest.MetadataEntry
+	nil,                             // 22: starling.v1.Request.MetadataEntry
+	nil,                             // 23: starling.v1.Event.MetadataEntry
+	nil,                             // 24: starling.v1.PollRequest.TagsEntry
+	(*Payload)(nil),                 // 25: starling.v1.Payload
+	(*Selector)(nil),                // 26: starling.v1.Selector
+	(*NodeVerdict)(nil),             // 27: starling.v1.NodeVerdict
+	(*Snapshot)(nil),                // 28: starling.v1.Snapshot
+	(*Summary)(nil),                 // 29: starling.v1.Summary
+	(*Key)(nil),                     // 30: starling.v1.Key
+	(*AppError)(nil),                // 31: starling.v1.AppError
 }
 var file_starling_v1_calls_proto_depIdxs = []int32{
-	24, // 0: starling.v1.MulticallRequest.payload:type_name -> starling.v1.Payload
-	25, // 1: starling.v1.MulticallRequest.targets:type_name -> starling.v1.Selector
-	17, // 2: starling.v1.MulticallRequest.metadata:type_name -> starling.v1.MulticallRequest.MetadataEntry
-	26, // 3: starling.v1.MulticallResponse.verdicts:type_name -> starling.v1.NodeVerdict
-	26, // 4: starling.v1.MulticallResponse.extra:type_name -> starling.v1.NodeVerdict
-	27, // 5: starling.v1.MulticallResponse.snapshot:type_name -> starling.v1.Snapshot
-	28, // 6: starling.v1.MulticallResponse.summary:type_name -> starling.v1.Summary
-	26, // 7: starling.v1.MulticallStreamResponse.verdict:type_name -> starling.v1.NodeVerdict
-	3,  // 8: starling.v1.MulticallStreamResponse.end:type_name -> starling.v1.MulticallEnd
-	27, // 9: starling.v1.MulticallEnd.snapshot:type_name -> starling.v1.Snapshot
-	28, // 10: starling.v1.MulticallEnd.summary:type_name -> starling.v1.Summary
-	29, // 11: starling.v1.CallRequest.key:type_name -> starling.v1.Key
-	24, // 12: starling.v1.CallRequest.payload:type_name -> starling.v1.Payload
-	18, // 13: starling.v1.CallRequest.metadata:type_name -> starling.v1.CallRequest.MetadataEntry
-	26, // 14: starling.v1.CallResponse.verdict:type_name -> starling.v1.NodeVerdict
-	29, // 15: starling.v1.CastRequest.key:type_name -> starling.v1.Key
-	24, // 16: starling.v1.CastRequest.payload:type_name -> starling.v1.Payload
-	19, // 17: starling.v1.CastRequest.metadata:type_name -> starling.v1.CastRequest.MetadataEntry
-	24, // 18: starling.v1.AbcastRequest.payload:type_name -> starling.v1.Payload
-	25, // 19: starling.v1.AbcastRequest.targets:type_name -> starling.v1.Selector
-	20, // 20: starling.v1.AbcastRequest.metadata:type_name -> starling.v1.AbcastRequest.MetadataEntry
-	26, // 21: starling.v1.AbcastResponse.verdicts:type_name -> starling.v1.NodeVerdict
-	27, // 22: starling.v1.AbcastResponse.snapshot:type_name -> starling.v1.Snapshot
-	28, // 23: starling.v1.AbcastResponse.summary:type_name -> starling.v1.Summary
-	24, // 24: starling.v1.Request.payload:type_name -> starling.v1.Payload
-	21, // 25: starling.v1.Request.metadata:type_name -> starling.v1.Request.MetadataEntry
-	24, // 26: starling.v1.Event.payload:type_name -> starling.v1.Payload
-	22, // 27: starling.v1.Event.metadata:type_name -> starling.v1.Event.MetadataEntry
-	24, // 28: starling.v1.Reply.payload:type_name -> starling.v1.Payload
-	30, // 29: starling.v1.Reply.error:type_name -> starling.v1.AppError
-	23, // 30: starling.v1.PollRequest.tags:type_name -> starling.v1.PollRequest.TagsEntry
-	10, // 31: starling.v1.PollResponse.request:type_name -> starling.v1.Request
-	11, // 32: starling.v1.PollResponse.event:type_name -> starling.v1.Event
-	12, // 33: starling.v1.RespondRequest.reply:type_name -> starling.v1.Reply
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	25, // 0: starling.v1.MulticallRequest.payload:type_name -> starling.v1.Payload
+	26, // 1: starling.v1.MulticallRequest.targets:type_name -> starling.v1.Selector
+	18, // 2: starling.v1.MulticallRequest.metadata:type_name -> starling.v1.MulticallRequest.MetadataEntry
+	1,  // 3: starling.v1.MulticallRequest.rolling:type_name -> starling.v1.Rolling
+	27, // 4: starling.v1.MulticallResponse.verdicts:type_name -> starling.v1.NodeVerdict
+	27, // 5: starling.v1.MulticallResponse.extra:type_name -> starling.v1.NodeVerdict
+	28, // 6: starling.v1.MulticallResponse.snapshot:type_name -> starling.v1.Snapshot
+	29, // 7: starling.v1.MulticallResponse.summary:type_name -> starling.v1.Summary
+	27, // 8: starling.v1.MulticallStreamResponse.verdict:type_name -> starling.v1.NodeVerdict
+	4,  // 9: starling.v1.MulticallStreamResponse.end:type_name -> starling.v1.MulticallEnd
+	28, // 10: starling.v1.MulticallEnd.snapshot:type_name -> starling.v1.Snapshot
+	29, // 11: starling.v1.MulticallEnd.summary:type_name -> starling.v1.Summary
+	30, // 12: starling.v1.CallRequest.key:type_name -> starling.v1.Key
+	25, // 13: starling.v1.CallRequest.payload:type_name -> starling.v1.Payload
+	19, // 14: starling.v1.CallRequest.metadata:type_name -> starling.v1.CallRequest.MetadataEntry
+	27, // 15: starling.v1.CallResponse.verdict:type_name -> starling.v1.NodeVerdict
+	30, // 16: starling.v1.CastRequest.key:type_name -> starling.v1.Key
+	25, // 17: starling.v1.CastRequest.payload:type_name -> starling.v1.Payload
+	20, // 18: starling.v1.CastRequest.metadata:type_name -> starling.v1.CastRequest.MetadataEntry
+	25, // 19: starling.v1.AbcastRequest.payload:type_name -> starling.v1.Payload
+	26, // 20: starling.v1.AbcastRequest.targets:type_name -> starling.v1.Selector
+	21, // 21: starling.v1.AbcastRequest.metadata:type_name -> starling.v1.AbcastRequest.MetadataEntry
+	27, // 22: starling.v1.AbcastResponse.verdicts:type_name -> starling.v1.NodeVerdict
+	28, // 23: starling.v1.AbcastResponse.snapshot:type_name -> starling.v1.Snapshot
+	29, // 24: starling.v1.AbcastResponse.summary:type_name -> starling.v1.Summary
+	25, // 25: starling.v1.Request.payload:type_name -> starling.v1.Payload
+	22, // 26: starling.v1.Request.metadata:type_name -> starling.v1.Request.MetadataEntry
+	25, // 27: starling.v1.Event.payload:type_name -> starling.v1.Payload
+	23, // 28: starling.v1.Event.metadata:type_name -> starling.v1.Event.MetadataEntry
+	25, // 29: starling.v1.Reply.payload:type_name -> starling.v1.Payload
+	31, // 30: starling.v1.Reply.error:type_name -> starling.v1.AppError
+	24, // 31: starling.v1.PollRequest.tags:type_name -> starling.v1.PollRequest.TagsEntry
+	11, // 32: starling.v1.PollResponse.request:type_name -> starling.v1.Request
+	12, // 33: starling.v1.PollResponse.event:type_name -> starling.v1.Event
+	13, // 34: starling.v1.RespondRequest.reply:type_name -> starling.v1.Reply
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_calls_proto_init() }
@@ -1715,23 +1813,23 @@ func file_starling_v1_calls_proto_init() {
 		return
 	}
 	file_starling_v1_types_proto_init()
-	file_starling_v1_calls_proto_msgTypes[2].OneofWrappers = []any{
+	file_starling_v1_calls_proto_msgTypes[3].OneofWrappers = []any{
 		(*MulticallStreamResponse_Verdict)(nil),
 		(*MulticallStreamResponse_End)(nil),
 	}
-	file_starling_v1_calls_proto_msgTypes[4].OneofWrappers = []any{
+	file_starling_v1_calls_proto_msgTypes[5].OneofWrappers = []any{
 		(*CallRequest_Node)(nil),
 		(*CallRequest_Key)(nil),
 	}
-	file_starling_v1_calls_proto_msgTypes[6].OneofWrappers = []any{
+	file_starling_v1_calls_proto_msgTypes[7].OneofWrappers = []any{
 		(*CastRequest_Node)(nil),
 		(*CastRequest_Key)(nil),
 	}
-	file_starling_v1_calls_proto_msgTypes[12].OneofWrappers = []any{
+	file_starling_v1_calls_proto_msgTypes[13].OneofWrappers = []any{
 		(*Reply_Payload)(nil),
 		(*Reply_Error)(nil),
 	}
-	file_starling_v1_calls_proto_msgTypes[14].OneofWrappers = []any{
+	file_starling_v1_calls_proto_msgTypes[15].OneofWrappers = []any{
 		(*PollResponse_Request)(nil),
 		(*PollResponse_Event)(nil),
 	}
@@ -1741,7 +1839,7 @@ func file_starling_v1_calls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_calls_proto_rawDesc), len(file_starling_v1_calls_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1398,6 +1398,9 @@ func (m *MulticallRequest) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Rolling != nil {
+		e.Message(7, m.Rolling)
+	}
 	e.Map(6, m.Metadata)
 	if m.MinReplies != 0 {
 		e.Number(5, uint64(m.MinReplies))
@@ -1438,6 +1441,11 @@ func (m *MulticallRequest) Decode(d *codec.Decoder) {
 			m.MinReplies = uint32(d.Number())
 		case 6<<3 | 2:
 			d.Map(&m.Metadata)
+		case 7<<3 | 2:
+			if m.Rolling == nil {
+				m.Rolling = &Rolling{}
+			}
+			d.Message(m.Rolling)
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2937,6 +2945,44 @@ func (m *Selector) Decode(d *codec.Decoder) {
 			m.ExcludeSelf = d.Bool()
 		case 8<<3 | 2:
 			m.Applications = d.Text()
+		default:
+			m.unknownFields = d.Unknown(m.unknownFields)
+		}
+	}
+}
+
+// Encode implements codec.Message.
+func (m *Rolling) Encode(e *codec.Encoder) {
+	if m == nil {
+		return
+	}
+	e.Unknown(m.unknownFields)
+	if m.TotalTimeout != "" {
+		e.Text(4, m.TotalTimeout)
+	}
+	if m.MaxFailures != 0 {
+		e.Number(3, uint64(m.MaxFailures))
+	}
+	if m.Pause != "" {
+		e.Text(2, m.Pause)
+	}
+	if m.Batch != "" {
+		e.Text(1, m.Batch)
+	}
+}
+
+// Decode implements codec.Message.
+func (m *Rolling) Decode(d *codec.Decoder) {
+	for d.Next() {
+		switch d.Tag {
+		case 1<<3 | 2:
+			m.Batch = d.Text()
+		case 2<<3 | 2:
+			m.Pause = d.Text()
+		case 3<<3 | 0:
+			m.MaxFailures = uint32(d.Number())
+		case 4<<3 | 2:
+			m.TotalTimeout = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
 
@@ -55,6 +56,10 @@ const responseTime = 5 * time.Second
 // limitAndExplain ends requests to a sidecar that does not respond, and converts the errors of all requests with explain.
 func limitAndExplain(send connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
+		if m, ok := r.Any().(*starlingv1.MulticallRequest); ok && m.GetRolling() != nil { // its timeout applies to each batch
+			response, err := send(ctx, r)
+			return response, explain(err)
+		}
 		limit := responseTime
 		if with, ok := r.Any().(interface{ GetTimeout() string }); ok {
 			timeout, _ := time.ParseDuration(with.GetTimeout()) // the sidecar checks it

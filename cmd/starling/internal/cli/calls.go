@@ -3,6 +3,7 @@ package cli
 import (
 	"slices"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/human"
 
 	"github.com/spf13/cobra"
@@ -21,8 +22,10 @@ func Multicall() *cobra.Command {
 			"\"starling errors\" explains the verdicts.\n\n" +
 			"A node that has been down for more than a minute is not called and has no result. Use --expect to notice\n" +
 			"that it is missing.\n\n" +
+			"With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each\n" +
+			"batch. After a failure, the remaining nodes get the verdict not_attempted.\n\n" +
 			"The exit code is 0 if every node replied, 3 if some did, and 4 if none did." + PayloadHelp,
-		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --expect 5   # fail if fewer than 5 nodes reply\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m",
+		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --expect 5   # fail if fewer than 5 nodes reply\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m\n  starling multicall config.reload --batch 25% --pause 10s",
 		Args:    cobra.RangeArgs(1, 2),
 
 		ValidArgsFunction: completeArgs(methodNames),
@@ -36,6 +39,7 @@ func Multicall() *cobra.Command {
 	c.Flags().StringVar(&r.Targets.Applications, "applications", "one", "which applications of a node get the call, if several serve the method: one or all")
 	expect := c.Flags().Int("expect", 0, "exit with code 3 if fewer than this `number` of nodes replied (0: do not check)")
 	stream := c.Flags().Bool("stream", false, "print each result as soon as it arrives")
+	rolling := rollingFlags(c)
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var err error
@@ -43,11 +47,17 @@ func Multicall() *cobra.Command {
 		if r.Payload, err = payload(args[1:]); err != nil {
 			return err
 		}
+		if r.Rolling, err = rolling(); err != nil {
+			return err
+		}
 		sidecar, err := connect()
+		if err == nil && r.GetRolling() != nil {
+			err = checkRolling(c.Context(), sidecar)
+		}
 		if err != nil {
 			return err
 		}
-		if *stream {
+		if *stream || r.GetRolling() != nil && *output != "json" {
 			return streamResults(c, *output, sidecar, r, *expect)
 		}
 		response, err := sidecar.Multicall(c.Context(), r)
@@ -77,7 +87,9 @@ func streamResults(c *cobra.Command, format string, sidecar API, r *starlingv1.M
 				return err
 			}
 		} else if v != nil {
-			term.Fprintf(c.OutOrStdout(), "%-9s %-20s %-13s %-6s %s\n", human.Duration(v.GetElapsedSeconds()), v.GetName(), v.GetVerdict(), v.GetExecuted(), replyOrReason(v))
+			term.Fprintf(c.OutOrStdout(), "%-9s %-20s %-13s %-6s %s\n", human.Duration(v.GetElapsedSeconds()), v.GetName(), v.GetVerdict(), v.GetExecuted(), api.DescribeResult(v))
+		} else if end := stream.Msg().GetEnd(); r.GetRolling() != nil {
+			printSummary(c.OutOrStdout(), end.GetSummary(), end.GetSnapshot())
 		}
 	}
 	if err := stream.Err(); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -112,7 +113,7 @@ func (p *eventPrinter) messages(ctx context.Context, socket, topic string) error
 			}
 			continue
 		}
-		text := payloadText(e.Payload.Data, e.Payload.ContentType)
+		text := api.PayloadText(e.Payload.Data, e.Payload.ContentType)
 		if e.Gap > 0 {
 			text = fmt.Sprintf("%d missed: %s", e.Gap, e.Reason)
 		}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/starlingmesh/starling/internal/human"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -47,9 +47,12 @@ func PrintTable(w io.Writer, r Response) {
 		}
 	}
 	t.Write(w)
-	s, list := r.GetSummary(), r.GetSnapshot()
-	term.Fprintf(w, "\n%d of %d replied; executed: %d yes, %d no, %d maybe; %s\n",
-		s.GetReplied(), s.GetAsked(), s.GetExecutedYes(), s.GetExecutedNo(), s.GetExecutedMaybe(), human.Duration(s.GetElapsedSeconds()))
+	printSummary(w, r.GetSummary(), r.GetSnapshot())
+}
+
+// printSummary prints the lines below a table of results.
+func printSummary(w io.Writer, s *starlingv1.Summary, list *starlingv1.Snapshot) {
+	term.Fprintf(w, "\n%s\n", api.DescribeSummary(s))
 	if list.GetDiscovery() == "differs" {
 		term.Fprintf(w, "discovery lists %d nodes, but the cluster has %d members; run `starling check`\n", list.GetExpected(), list.GetSize())
 	}
@@ -61,45 +64,12 @@ func newResultTable() *term.Table {
 
 func addResult(t *term.Table, v *starlingv1.NodeVerdict) {
 	color := term.Red
-	if succeeded(v) {
+	if api.Succeeded(v) {
 		color = term.Green
 	} else if v.GetExecuted() == string(client.Maybe) {
 		color = term.Yellow
 	}
-	t.Row(v.GetName(), term.Paint(v.GetVerdict(), color), v.GetExecuted(), v.GetStage(), human.Duration(v.GetElapsedSeconds()), replyOrReason(v))
-}
-
-func succeeded(v *starlingv1.NodeVerdict) bool {
-	return v.GetVerdict() == string(client.Replied) || v.GetVerdict() == string(client.Delivered)
-}
-
-// replyMax is how many characters of a reply a table shows.
-const replyMax = 100
-
-// replyOrReason describes the result in one line.
-func replyOrReason(v *starlingv1.NodeVerdict) string {
-	text := v.GetReason()
-	switch {
-	case v.GetError() != nil:
-		text = v.GetError().GetCode() + ": " + v.GetError().GetMessage()
-	case succeeded(v):
-		text = payloadText(v.GetPayload().GetData(), v.GetPayload().GetContentType())
-	}
-	if v.GetExtra() {
-		text = "(not a target of this call) " + text
-	}
-	text = strings.Join(strings.Fields(text), " ")
-	if utf8.RuneCountInString(text) > replyMax {
-		text = string([]rune(text)[:replyMax-1]) + "…"
-	}
-	return text
-}
-
-func payloadText(data []byte, contentType string) string {
-	if utf8.Valid(data) {
-		return string(data)
-	}
-	return fmt.Sprintf("%d bytes of %s", len(data), contentType)
+	t.Row(v.GetName(), term.Paint(v.GetVerdict(), color), v.GetExecuted(), v.GetStage(), human.Duration(v.GetElapsedSeconds()), api.DescribeResult(v))
 }
 
 // exitCode returns no error if all nodes replied and at least as many as expected. Otherwise the error has the exit code: Failed if no
@@ -107,7 +77,7 @@ func payloadText(data []byte, contentType string) string {
 func exitCode(verdicts []*starlingv1.NodeVerdict, expect int) error {
 	replied := 0
 	for _, v := range verdicts {
-		if succeeded(v) {
+		if api.Succeeded(v) {
 			replied++
 		}
 	}
@@ -134,7 +104,7 @@ func printReply(w io.Writer, format string, r *starlingv1.CallResponse) error {
 		if err := WriteJSON(w, r, false); err != nil {
 			return err
 		}
-	case succeeded(v):
+	case api.Succeeded(v):
 		reply := v.GetPayload().GetData()
 		if term.IsTerminal(w) {
 			reply = []byte(strings.TrimSuffix(term.Lines(string(reply)), "\n") + "\n")
