@@ -25,6 +25,7 @@ type registry struct {
 	members    map[string][]string             // advertised addresses of live members, by node ID
 	memberAt   map[string][]string             // IDs of live members, by advertised address
 	responders map[string]responder            // by address
+	dropped    map[string]struct{}             // addresses that were listed and have no record any more; see withdrawn
 	isolated   bool                            // this node has too few connections
 }
 
@@ -83,6 +84,7 @@ func newRegistry(cfg Config, sources []Source) *registry {
 	r := &registry{
 		cfg: cfg, records: map[string]*record{}, byAddr: map[string]map[*record]struct{}{},
 		members: map[string][]string{}, memberAt: map[string][]string{}, responders: map[string]responder{},
+		dropped: map[string]struct{}{},
 	}
 	for _, s := range sources {
 		removal := s.Removal
@@ -231,6 +233,7 @@ func (r *registry) removeAddr(addr string, rec *record) {
 	delete(r.byAddr[addr], rec)
 	if len(r.byAddr[addr]) == 0 {
 		delete(r.byAddr, addr)
+		r.drop(addr, rec)
 	}
 }
 

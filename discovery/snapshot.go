@@ -82,11 +82,12 @@ type CacheHealth struct {
 }
 
 // Listed returns the number of other nodes that the sources list now. A node that has left and does not serve does not count, because
-// Kubernetes still lists the pod of a completed Job.
+// Kubernetes still lists the pod of a completed Job. Nor does a terminating node that is not alive: a deleted pod stays in that state
+// if its machine is lost.
 func (s Snapshot) Listed() int {
 	n := 0
 	for _, c := range s.Candidates {
-		finished := c.Use == UseLeft && c.Serving == No
+		finished := c.Use == UseLeft && c.Serving == No || c.Use == UseTerminating && !c.Alive
 		if c.Listed && !finished && c.Use != UseSelf && c.Use != UseLedBack && c.Use != UseDuplicate {
 			n++
 		}

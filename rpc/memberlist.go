@@ -15,9 +15,6 @@ import (
 
 // Lists of members are never changed, so that all calls and watches can share them.
 
-// recentlyDown is how long a member that went down is still a target, so that the caller gets a result for it.
-const recentlyDown = 60 * time.Second
-
 // linkSet are the nodes to which the local node is connected. The map is never changed, but replaced.
 type linkSet map[peer.ID]protocol.LinkID
 
@@ -99,7 +96,7 @@ func (l *memberList) Get(id peer.ID) int {
 func (l *memberList) Selected(sel *protocol.Selector, gone bool) []*starlingv1.Member {
 	list := make([]*starlingv1.Member, 0, len(l.Members))
 	for _, i := range l.byName {
-		if m := l.Roster.Members[i]; (isAlive(m) || gone && (!m.Doubtful || time.Since(m.Since) < recentlyDown)) && l.matches(sel, m) {
+		if m := l.Roster.Members[i]; (isAlive(m) || gone && (!m.Doubtful || time.Since(m.Since) < protocol.RecentlyDown)) && l.matches(sel, m) {
 			list = append(list, l.Members[i])
 		}
 	}
@@ -157,9 +154,9 @@ func (l *memberList) Similar(name string) string {
 // Sample selects n of the matching members at random.
 func (l *memberList) Sample(sel *protocol.Selector, n int) []peer.ID {
 	ids := []peer.ID{}
+	now := time.Now()
 	for _, m := range l.Roster.Members {
-		target := isAlive(m) || m.Status == protocol.StatusDown && time.Since(m.Since) < recentlyDown
-		if target && !m.Doubtful && l.matches(sel, m) {
+		if m.IsTarget(now) && l.matches(sel, m) {
 			ids = append(ids, m.Entry.ID)
 		}
 	}
@@ -180,51 +177,4 @@ func (l *memberList) Owner(sel *protocol.Selector, key string) int {
 		}
 	}
 	return owner
-}
-
-// census is the number of members by status. A node that was restarted counts once.
-type census struct{ Alive, Suspect, Down, Left int }
-
-// ReconnectFor is the time within which a node that has lost all its links usually has a new one.
-const ReconnectFor = 2 * time.Second
-
-// IsMajority reports whether the local node reaches more than half of the members, or of the expected number if that is higher. Members
-// that left did so in an orderly way, so they do not count. alone is when the last link of the node ended, or zero. Without links it reaches
-// no other member, but it can need more than a minute to declare them down.
-func (c census) IsMajority(expected int, alone time.Time) bool {
-	reached := c.Alive + c.Suspect
-	all := max(reached+c.Down, expected)
-	if !alone.IsZero() && time.Since(alone) >= ReconnectFor {
-		reached = 1
-	}
-	return 2*reached > all
-}
-
-// takeCensus counts the members of a roster. It ignores a process that has ended if a newer process has its name, or if an alive member
-// has one of its addresses: it cannot return, so it must not count against the majority. The same holds for one that never responded.
-func takeCensus(roster *protocol.Roster) (c census) {
-	used := map[string]bool{} // addresses of alive members
-	for _, m := range roster.Members {
-		switch {
-		case !isAlive(m):
-			continue
-		case m.Status == protocol.StatusAlive:
-			c.Alive++
-		default:
-			c.Suspect++
-		}
-		for _, a := range m.Entry.Addrs {
-			used[a] = true
-		}
-	}
-	for _, m := range roster.Members {
-		switch {
-		case isAlive(m) || m.Superseded || m.Doubtful || slices.ContainsFunc(m.Entry.Addrs, func(a string) bool { return used[a] }):
-		case m.Status == protocol.StatusDown:
-			c.Down++
-		default:
-			c.Left++
-		}
-	}
-	return c
 }

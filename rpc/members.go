@@ -79,7 +79,7 @@ func (s *Service) GetOwner(_ context.Context, r *starlingv1.GetOwnerRequest) (*s
 // Status returns the status of the local node, without applications, counters and the results of checks.
 func (s *Service) Status() *starlingv1.GetStatusResponse {
 	l := s.members()
-	n := takeCensus(l.Roster)
+	n, _ := takeCensus(l.Roster)
 	st := &starlingv1.GetStatusResponse{
 		Version: s.cfg.Version, UptimeSeconds: time.Since(s.started).Seconds(), Snapshot: s.snapshot(l), Links: uint32(len(*l.Linked)),
 		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left), ApiRevision: Revision,

@@ -289,7 +289,7 @@ func TestARestartedNodeCountsOnceAsAlive(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := newTestService(t)
 			s.setMembers(append(slices.Clone(c.others), newTestMember(1, "a", at("10.0.0.1:7827")))...)
-			if got := takeCensus(s.roster); got != c.want || s.Status().GetMajority() != c.majority {
+			if got, _ := takeCensus(s.roster); got != c.want || s.Status().GetMajority() != c.majority {
 				t.Errorf("got %+v, status %v; want %+v and majority %t", got, s.Status(), c.want, c.majority)
 			}
 		})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -18,7 +17,7 @@ func (s *Service) callVerdict(v *protocol.CallVerdict) {
 		return
 	}
 	if c.inbox == nil {
-		s.observeResult(c, v, s.targetName(c, v.Node), v.Verdict.String(), v.Executed.String(), v.Reason)
+		s.observeResult(c, v, s.targetName(c, v), v.Verdict.String(), v.Executed.String(), v.Reason)
 		return
 	}
 	if !v.Extra && v.Stage >= protocol.StageReceived {
@@ -43,7 +42,7 @@ func (s *Service) callVerdict(v *protocol.CallVerdict) {
 // addVerdict adds a result to the call. Usually it is the only one of its node.
 func (s *Service) addVerdict(c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict) {
 	nv.NodeId, nv.ElapsedSeconds, nv.Attempts, nv.Extra = v.Node.String(), v.Elapsed.Seconds(), uint32(v.Attempts), v.Extra
-	nv.Name = s.targetName(c, v.Node)
+	nv.Name = s.targetName(c, v)
 	held := s.hold(c, nv)
 	s.callTimes.Observe(c.call.Request.Method, nv.GetVerdict(), v.Elapsed)
 	s.observeResult(c, v, nv.GetName(), nv.GetVerdict(), nv.GetExecuted(), cmp.Or(nv.GetReason(), nv.GetError().GetMessage()))
@@ -67,12 +66,13 @@ func (s *Service) addVerdict(c *call, v *protocol.CallVerdict, nv *starlingv1.No
 	c.held += held
 }
 
-// targetName returns the name of a target, or an empty string if it is no longer a member.
-func (s *Service) targetName(c *call, id peer.ID) string {
-	if name := nodeName(c.roster, id); name != "" {
+// targetName returns the name of the node of a result. If an unknown node has not sent its name, it returns the ID, which requests
+// accept in place of a name.
+func (s *Service) targetName(c *call, v *protocol.CallVerdict) string {
+	if name := nodeName(c.roster, v.Node); name != "" {
 		return name
 	}
-	return nodeName(s.mesh.Roster(), id) // it joined after the start of the call
+	return cmp.Or(nodeName(s.mesh.Roster(), v.Node), v.Name, v.Node.String()) // it joined after the start of the call
 }
 
 // observeResult passes the result of a target to the observer.

@@ -40,6 +40,18 @@ func (a *admin) Leave(ctx context.Context, r *starlingv1.LeaveRequest) (*starlin
 	return &starlingv1.LeaveResponse{}, err
 }
 
+// ForgetMember removes members that will not return from all member lists.
+func (a *admin) ForgetMember(ctx context.Context, r *starlingv1.ForgetMemberRequest) (*starlingv1.ForgetMemberResponse, error) {
+	response, err := a.calls.ForgetMember(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range response.GetMembers() {
+		a.log.Info("member forgotten by an operator", "peer", m.GetName(), "id", m.GetNodeId())
+	}
+	return response, nil
+}
+
 // SetLogLevel changes the log level until the process ends.
 func (a *admin) SetLogLevel(_ context.Context, r *starlingv1.SetLogLevelRequest) (*starlingv1.SetLogLevelResponse, error) {
 	before, err := a.log.SetLevel(r.GetLevel())

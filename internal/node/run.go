@@ -21,6 +21,10 @@ func (n *Node) Run(ctx context.Context) error {
 	for _, run := range []func(context.Context) error{
 		n.finder.Run,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n) },
+		func(ctx context.Context) error {
+			n.calls.ForgetWithdrawn(ctx, n.finder, n.log.Logger)
+			return nil
+		},
 		n.saver.Run,
 		n.apps.Run,
 		n.operators.Run,

@@ -149,6 +149,7 @@ type NodeResult struct {
 	Node        peer.ID
 	Incarnation uint64
 	Result      Result
+	Name        string // of the node; only if the caller may not know it
 }
 
 // Receipt confirms that a node has received a call, and from which node first.

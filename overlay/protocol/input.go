@@ -25,6 +25,8 @@ type LinkUp struct {
 	// At is when the connection opened, which can be earlier than the time of the
 	// step. Zero: the time of the step.
 	At time.Time
+	// Uptime is for how long the peer has been running. 0: unknown.
+	Uptime time.Duration
 }
 
 // DownWhy is how a link ended.
@@ -131,6 +133,11 @@ type UpdateSelf struct {
 
 // Readdress replaces the addresses that this node publishes.
 type Readdress struct{ Addrs []string }
+
+// Forget removes members that are down or have left from the member lists of all nodes. Other IDs are ignored.
+type Forget struct{ IDs []peer.ID }
+
+func (Forget) input() {}
 
 // Leave makes the node leave the cluster. The core replies with Gone.
 type Leave struct{}

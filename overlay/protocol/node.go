@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -53,6 +54,17 @@ type Hello struct {
 	Key                    []byte // Ed25519 public key, 32 bytes
 	Proof                  []byte // Ed25519 signature, 64 bytes
 	Clock                  uint64 // the sender's wall clock in milliseconds since 1970; 0: not sent
+
+	Uptime time.Duration // since the start of the sender; 0: not sent
+}
+
+// Age returns for how long the sender has been running, or 0 if that is unknown. For a node that does not send Uptime, it is
+// computed from the node's own wall clock.
+func (h *Hello) Age() time.Duration {
+	if h.Uptime != 0 || h.Self.Incarnation == 0 || h.Clock < h.Self.Incarnation {
+		return max(0, h.Uptime)
+	}
+	return time.Duration(min(h.Clock-h.Self.Incarnation, math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond
 }
 
 // Tag is a key-value pair. Lists of tags are sorted by key.
@@ -193,6 +205,9 @@ type Record struct {
 	DownProof Proof  // of the Tombstone with this incarnation
 	Opinions  []Opinion
 	Tombstone *Tombstone
+	// EndedFor is the time for which the sender has known that the node is down or has left. 0: not sent. It is not signed,
+	// and not a part of the digest.
+	EndedFor time.Duration
 }
 
 // RecordsOf returns the records in a message.
@@ -241,6 +256,18 @@ type Member struct {
 	// Unconfirmed is set if many members appeared at once, and the observer does not know yet whether this one exists. Then
 	// Doubtful is set too.
 	Unconfirmed bool
+	// Readmitted is when the node returned after it was forgotten. Zero: it was not forgotten.
+	Readmitted time.Time
+}
+
+// RecentlyDown is the time for which a member that went down is still a target of calls to all members.
+const RecentlyDown = time.Minute
+
+// IsTarget reports whether a call to all members has a result for this one. That includes a member that went down a short time
+// ago, so that the caller learns about it, unless a new process has its name.
+func (m *Member) IsTarget(now time.Time) bool {
+	recent := m.Status == StatusDown && !m.Superseded && now.Sub(m.Since) < RecentlyDown
+	return !m.Doubtful && (m.Status == StatusAlive || m.Status == StatusSuspect || recent)
 }
 
 // TakesPart reports whether the member takes part in calls. A suspect member does.

@@ -137,6 +137,7 @@ type CallVerdict struct {
 	Reason   string // for people
 	Result   Result // with Replied and AppError
 	Extra    bool   // the node replied although it was not a target
+	Name     string // with Extra: the name that the node reports, if any
 }
 
 // CallDone ends a call. All targets have had their CallVerdict.

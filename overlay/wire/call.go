@@ -117,6 +117,7 @@ func (c *codec) nodeResult(field uint8, m *protocol.NodeResult) {
 	c.text(8, &res.ContentType, protocol.MaxName)
 	c.bytes(9, &res.Payload)
 	number(c, 10, &res.Size)
+	c.text(11, &m.Name, protocol.MaxName)
 	c.end(s)
 }
 

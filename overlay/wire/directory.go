@@ -79,6 +79,7 @@ func (c *codec) record(m *protocol.Record) {
 		c.entryProof(5, m.Entry, encoded)
 	}
 	c.proof(6, &m.DownProof)
+	c.duration(7, &m.EndedFor)
 }
 
 // proof encodes or decodes the public key and the signature of a node.

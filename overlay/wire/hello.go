@@ -114,6 +114,7 @@ func (c *codec) hello(h *protocol.Hello) {
 	c.exactly(7, &h.Key, keyLen)
 	c.exactly(8, &h.Proof, proofLen)
 	number(c, 9, &h.Clock)
+	c.duration(10, &h.Uptime)
 }
 
 func (c *codec) refusal(m *Refusal) {

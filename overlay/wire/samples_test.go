@@ -221,5 +221,11 @@ func goldens() []struct {
 	for _, s := range slices.Concat(stateSamples(), sharedSamples(), signedSamples(), groupSamples()) {
 		add(s.name, Append(nil, s.msg))
 	}
+	timed.Uptime = time.Minute
+	add("hello", AppendHello(nil, timed))
+	ended, named := records[0], result
+	ended.EndedFor, named.Name = time.Hour, "web-2"
+	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{ended}}))
+	add("answer", Append(nil, protocol.Answer{ID: callID, Node: named.Node, Result: &named}))
 	return all
 }

@@ -56,6 +56,8 @@ func (c *Core) input(now time.Time, in protocol.Input) {
 	case protocol.Readdress:
 		c.dir.Readdress(now, in.Addrs, out)
 		c.views.SetSelf(c.dir.Self().Info())
+	case protocol.Forget:
+		c.dir.Forget(now, in.IDs, out)
 	case protocol.Leave:
 		c.startLeaving(now)
 	case protocol.Wake:
@@ -75,6 +77,7 @@ func (c *Core) linkUp(now time.Time, in protocol.LinkUp) {
 	}
 	c.calls.LinkUp(in.At, in.Link)
 	out := &c.inner
+	c.dir.Met(now, in.Peer, in.Uptime, out)
 	switch {
 	case in.Kind == protocol.LinkOverlay || l.owner == protocol.OwnerViews:
 		c.views.LinkUp(now, in, out)
@@ -153,6 +156,9 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 	case protocol.ForwardJoin, protocol.Accept, protocol.Refuse, protocol.Bye, protocol.Shuffle, protocol.ShuffleReply:
 		if _, isReply := m.(protocol.ShuffleReply); !isReply && l.kind != protocol.LinkOverlay {
 			out.Add(protocol.Ignored{Why: "neighbor_message_on_wrong_link", Peer: l.peer.ID})
+			return
+		}
+		if c.acceptedByNamesake(l, m) {
 			return
 		}
 		c.views.Receive(now, l.id, l.peer.ID, m, out)

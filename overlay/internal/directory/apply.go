@@ -82,6 +82,9 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 	}
 	switch {
 	case !known:
+		if returns {
+			r.readmitted = now
+		}
 		d.records.Put(id, r)
 		d.addClaim(now, r.entry.Name, claim{r.entry.Started, id})
 	case r.entry != before:
@@ -93,10 +96,23 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 	d.changed(now, r)
 	d.review(now, r, out)
 	if !known {
+		d.backdate(r, rec.EndedFor)
 		d.doubt(now, r)
 	}
 	d.vouch(now, r, out)
 	return true, nil
+}
+
+// backdate is called when a record was added. If the member has ended, it stores how long ago, so that a new node does not call
+// members that crashed long before its start. Earlier versions do not send the time. Most such records are old.
+func (d *Directory) backdate(r *record, endedFor time.Duration) {
+	switch {
+	case r.isLiving():
+	case endedFor > 0:
+		r.earlier = min(endedFor, d.cfg.TombstoneFor)
+	default:
+		r.earlier = protocol.RecentlyDown
+	}
 }
 
 // checkAddrs forgets that a member could not be reached if it has other addresses now.
@@ -156,7 +172,7 @@ func (d *Directory) updateStatus(now time.Time, r *record) {
 			r.introduced = time.Time{} // it exists
 		}
 		d.downs.remove(r)
-		r.status, r.since = status, now
+		r.status, r.since, r.earlier = status, now, 0
 		switch is := r.isLiving(); {
 		case was && !is:
 			d.living--
@@ -200,7 +216,7 @@ func (d *Directory) wentDown(now time.Time, r *record, wasLiving bool) {
 func (d *Directory) members(now time.Time) int {
 	n, enough := d.living, max(d.cfg.Committee, fewMembers)+1
 	for i := len(d.downs) - 1; i >= 0 && n < enough && now.Sub(d.downs[i].since) < d.cfg.RecentFor; i-- {
-		if !d.isSuperseded(d.downs[i]) {
+		if r := d.downs[i]; !d.isSuperseded(r) && r.statusAge(now) < d.cfg.RecentFor {
 			n++
 		}
 	}

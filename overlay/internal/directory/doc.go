@@ -33,8 +33,10 @@
 //     If one of them responds under this name, the new process ends and reports the address.
 //     So if two machines have one name, the first one stays.
 //   - After a restart the old process does not respond: the probe is refused, or it ends after
-//     ProbeTimeout if the machine is down too. Then the new process takes the name, and accuses
-//     the old one, so that other nodes probe it at once.
+//     ProbeTimeout if the machine is down too. Then the new process takes the name, and declares
+//     the old one down.
+//   - A process that is alone is in no member list. So a new process also ends if a handshake
+//     shows an older one with its name.
 //   - A process that was replaced while it did not respond (it was stopped or partitioned) ends
 //     when it finds the newer one. The same holds for two processes that took one name on both
 //     sides of a partition.
@@ -93,7 +95,8 @@
 // Changed records are broadcast on stream 0. Ping and Pong have a digest of all records. If the
 // digests differ, the node with the lower ID sends SyncHashes with the hashes of 256 buckets, and
 // both nodes exchange the records of the buckets that differ in SyncRecords messages
-// (anti-entropy). Records of members that are down or have left are kept for 24 hours. Then a
+// (anti-entropy). Records of members that are down or have left are kept for 24 hours, or until
+// Forget. They do not expire while half of the members are down. Then a
 // tombstone is kept for 7 days, so that an old copy of the record cannot restore the member. A
 // member that never responded is kept only for a minute, see newcomer.go.
 package directory

@@ -106,6 +106,10 @@ func (d *Directory) Admit(now time.Time, joiner protocol.PeerInfo, out *protocol
 	if r, known := d.records.Get(joiner.ID); known && r.status == protocol.StatusLeft {
 		return Superseded, holder
 	}
+	if self := d.self.entry; d.unpublished && !d.leaving && joiner.Name == self.Name && joiner.ID != self.ID { // it has no claim yet
+		d.refused = joiner.ID
+		return NameInUse, self.Info()
+	}
 	decision = Admitted
 	rivals := 0
 	for _, c := range d.names[joiner.Name] {
@@ -163,6 +167,38 @@ func (d *Directory) nameProbed(now time.Time, id peer.ID, name string) {
 	}
 }
 
+// olderBy is the difference of uptimes above which a process is the older one. It covers the rounding in Hello.Age, so that two
+// processes never both yield.
+const olderBy = 2 * time.Millisecond
+
+// Met is called for each new connection, whose handshake has proved the name of the other process. A node that has not joined yet
+// ends if an older process has its name. That one may be alone, and then no member list has it.
+func (d *Directory) Met(now time.Time, who protocol.PeerInfo, uptime time.Duration, out *protocol.Out) {
+	self := d.self.entry
+	if who.Name == self.Name && who.ID != self.ID && d.unpublished && !d.leaving && uptime > d.clock(now)+olderBy && d.enter(now, out) {
+		d.giveUpName(now, who, out)
+	}
+}
+
+// endPredecessors declares the processes down whose name this node takes because they did not respond. Applications see this node
+// only after that, and the usual failure detection needs more than a second.
+func (d *Directory) endPredecessors(now time.Time, out *protocol.Out) {
+	for _, c := range d.names[d.self.entry.Name] {
+		r, known := d.records.Get(c.id)
+		if probed, ok := d.claimants.Get(c.id); known && r.isLiving() && ok && probed.found == Admitted {
+			d.declareDown(now, r, out)
+		}
+	}
+}
+
+// Succeeds reports whether one of the processes may be an earlier one with this node's name. A node that has not joined yet
+// does not know its predecessors.
+func (d *Directory) Succeeds(ids []peer.ID) bool {
+	return len(ids) > 0 && (d.unpublished || slices.ContainsFunc(d.names[d.self.entry.Name], func(c claim) bool {
+		return c.started < d.self.entry.Started && slices.Contains(ids, c.id)
+	}))
+}
+
 // NameTaken reports that another node refused this one because the given process has its name.
 // The directory probes the process before it believes that.
 func (d *Directory) NameTaken(now time.Time, by protocol.PeerInfo, out *protocol.Out) {
@@ -201,6 +237,7 @@ func (d *Directory) nameDue(now time.Time, out *protocol.Out) {
 	case decision == Undecided:
 		d.nameAt = now.Add(d.cfg.ProbeTimeout) // or when the probe ends
 	case d.unpublished && d.synced:
+		d.endPredecessors(now, out)
 		d.publishSelf(now)
 	case !d.unpublished && d.names[d.self.entry.Name][0].id != d.self.id():
 		d.nameAt = now.Add(d.cfg.ProbeEvery) // the newer process does not respond yet

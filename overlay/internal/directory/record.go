@@ -41,6 +41,9 @@ type record struct {
 	why    string    // the reason of the status, for people
 	heard  time.Time // when this node last received a message directly from the member
 
+	earlier    time.Duration // for how long the member had been down or left when this node first heard of it
+	readmitted time.Time     // when this node learned that the member has returned after a tombstone; zero: never
+
 	returned   time.Time // when this node learned about the present incarnation, if it is not the first one; see settle.go
 	introduced time.Time // when a peer introduced it; zero: it certainly exists, see newcomer.go
 	waits      bool      // does not count as a member yet; is in newcomers.waiting
@@ -74,6 +77,18 @@ func (r *record) isLiving() bool {
 // export returns the data that nodes exchange.
 func (r *record) export() protocol.Record {
 	return protocol.Record{Entry: r.entry, Down: r.down, DownProof: r.downProof, Opinions: r.exportOpinions()}
+}
+
+// statusAge returns for how long the member has had its status, also before this node knew it.
+func (r *record) statusAge(now time.Time) time.Duration { return now.Sub(r.since) + r.earlier }
+
+// exportAt is like export, and adds for how long the member has been down or left.
+func (r *record) exportAt(now time.Time) protocol.Record {
+	rec := r.export()
+	if !r.isLiving() {
+		rec.EndedFor = max(1, r.statusAge(now))
+	}
+	return rec
 }
 
 func (r *record) exportOpinions() (list []protocol.Opinion) {
@@ -227,7 +242,7 @@ func memoryOf(e *protocol.Entry, opinions int) int {
 
 // sizeOf returns an upper estimate of the encoded size of a record in bytes.
 func sizeOf(rec *protocol.Record) int {
-	n := 64 + len(rec.DownProof) + (80+protocol.ProofLen)*len(rec.Opinions)
+	n := 80 + len(rec.DownProof) + (80+protocol.ProofLen)*len(rec.Opinions)
 	if rec.Tombstone != nil {
 		n += 48 + len(rec.Tombstone.Name) + protocol.ProofLen
 	}

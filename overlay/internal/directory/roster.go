@@ -60,8 +60,9 @@ func (d *Directory) newMember(r *record) *protocol.Member {
 	}
 	return &protocol.Member{
 		Entry: r.entry, Status: r.status,
-		Since: d.last.Add(r.since.Sub(d.last)), // correct even if the wall clock was changed since
+		Since: d.last.Add(-r.statusAge(d.last)), // correct even if the wall clock was changed since
 		Down:  r.down, Why: why, Heard: r.heard, Accused: r.exportOpinions(), Superseded: d.isSuperseded(r), Doubtful: r.isDoubtful(), Unconfirmed: r.waits,
+		Readmitted: r.readmitted,
 	}
 }
 

@@ -185,7 +185,7 @@ func (d *Directory) publishSoon(now time.Time, r *record) {
 // publish publishes one record at once.
 func (d *Directory) publish(r *record, out *protocol.Out) {
 	d.unsent.Remove(r.id())
-	out.Add(protocol.PublishRecords{Records: []protocol.Record{r.export()}})
+	out.Add(protocol.PublishRecords{Records: []protocol.Record{r.exportAt(d.last)}})
 }
 
 func (d *Directory) batchDue(now time.Time, out *protocol.Out) {
@@ -196,7 +196,7 @@ func (d *Directory) batchDue(now time.Time, out *protocol.Out) {
 	var records []protocol.Record
 	for _, id := range d.unsent.IDs() {
 		if r, ok := d.records.Get(id); ok {
-			records = append(records, r.export())
+			records = append(records, r.exportAt(now))
 		}
 	}
 	d.unsent = peer.Set{}

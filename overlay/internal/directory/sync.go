@@ -58,7 +58,7 @@ func (d *Directory) sendBuckets(id protocol.LinkID, buckets *[protocol.Buckets]b
 			continue
 		}
 		if rec, ok := have[r.id()]; !ok || !r.equals(rec) {
-			byBucket[r.bucket] = append(byBucket[r.bucket], r.export())
+			byBucket[r.bucket] = append(byBucket[r.bucket], r.exportAt(d.last))
 		}
 	}
 	var msg protocol.SyncRecords

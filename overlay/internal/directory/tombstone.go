@@ -37,7 +37,13 @@ func (d *Directory) applyTombstone(now time.Time, t protocol.Tombstone, from pee
 		return false
 	}
 	if t.ID == d.self.id() {
-		if d.unpublished || d.leaving || t.Incarnation < d.self.entry.Incarnation {
+		if d.unpublished || d.leaving {
+			return false
+		}
+		if d.self.readmitted.IsZero() || t.Incarnation >= d.self.entry.Incarnation {
+			d.readmit(now, d.self)
+		}
+		if t.Incarnation < d.self.entry.Incarnation {
 			return false
 		}
 		return d.returnAfter(now, t.Incarnation, t.Proof, out)
@@ -45,6 +51,8 @@ func (d *Directory) applyTombstone(now time.Time, t protocol.Tombstone, from pee
 	d.putTombstone(now, t)
 	if r, ok := d.records.Get(t.ID); ok && r.entry.Incarnation <= t.Incarnation {
 		d.remove(now, r)
+	} else if ok {
+		d.readmit(now, r)
 	}
 	return true
 }
@@ -138,6 +146,7 @@ func (d *Directory) purgeDue(now time.Time) {
 		return
 	}
 	d.purgeAt = now.Add(purgeEvery)
+	minority := d.isMinority()
 	for _, id := range d.records.Keys() {
 		r, _ := d.records.Get(id)
 		keep := d.cfg.PurgeAfter
@@ -145,7 +154,7 @@ func (d *Directory) purgeDue(now time.Time) {
 			keep = d.forgetAfter()
 		}
 		switch {
-		case r == d.self || r.isLiving():
+		case r == d.self || r.isLiving(), minority && d.isMissing(r):
 		case now.Sub(r.since) >= keep:
 			d.purge(now, r)
 		case r.isDoubtful():

@@ -8,12 +8,12 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// directoryAfter returns a directory that knew for the given time that member 1 is down.
+// directoryAfter returns a directory that knew for the given time that member 1 is down. With member 2, it has a majority.
 func directoryAfter(t *testing.T, by time.Duration) (*Directory, time.Time) {
 	t.Helper()
 	d := newDirectory(idOf(0), nil)
 	e := entryOf(1, "old", 1000)
-	d.Delivered(noon, e.ID, protocol.DirectoryBody{Records: []protocol.Record{{Entry: e, Down: 1000}}}, &protocol.Out{})
+	d.Delivered(noon, e.ID, protocol.DirectoryBody{Records: []protocol.Record{{Entry: e, Down: 1000}, {Entry: entryOf(2, "other", 1000)}}}, &protocol.Out{})
 	now := noon
 	for range by / time.Hour {
 		now, _ = wait(d, now, time.Hour)
@@ -29,7 +29,7 @@ func TestRecordsOfMembersThatAreDownAreKeptForADayAndTombstonesForAWeek(t *testi
 	if d.Member(idOf(1)) != nil || d.tombstones.Len() != 1 || len(d.names["old"]) != 1 {
 		t.Fatal("the record was not replaced by a tombstone after a day")
 	}
-	if d.digest != d.self.computeHash() {
+	if other, _ := d.records.Get(idOf(2)); d.digest != d.self.computeHash()+other.computeHash() {
 		t.Fatal("the digest includes a tombstone")
 	}
 	d.purgeAt = now.Add(7*24*time.Hour + time.Minute) // skip the week
@@ -62,7 +62,7 @@ func TestATombstoneHasTheProofOfItsIncarnation(t *testing.T) {
 		if change(&rec); rec.Down > 0 {
 			rec.DownProof = proof(&protocol.Tombstone{ID: idOf(1), Name: "old", Started: 1000, Incarnation: rec.Down})
 		}
-		d.Delivered(noon, idOf(1), protocol.DirectoryBody{Records: []protocol.Record{rec}}, &protocol.Out{})
+		d.Delivered(noon, idOf(1), protocol.DirectoryBody{Records: []protocol.Record{rec, {Entry: entryOf(2, "other", 1000)}}}, &protocol.Out{})
 		now := noon
 		for range 25 {
 			now, _ = wait(d, now, time.Hour)

@@ -200,6 +200,109 @@ func (*LeaveResponse) Descriptor() ([]byte, []int) {
 	return file_starling_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
+// ForgetMemberRequest selects the members to forget. If one of them is unknown or alive, none is
+// forgotten.
+type ForgetMemberRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names or IDs of the members.
+	Nodes []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Forget them even if the local node has no majority. If they are running on the other side of a
+	// partition, both sides can then have a majority.
+	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetMemberRequest) Reset() {
+	*x = ForgetMemberRequest{}
+	mi := &file_starling_v1_admin_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetMemberRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetMemberRequest) ProtoMessage() {}
+
+func (x *ForgetMemberRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_admin_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetMemberRequest.ProtoReflect.Descriptor instead.
+func (*ForgetMemberRequest) Descriptor() ([]byte, []int) {
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ForgetMemberRequest) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *ForgetMemberRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+// ForgetMemberResponse has the members that were forgotten.
+type ForgetMemberResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The members, one for each process.
+	Members       []*Member `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetMemberResponse) Reset() {
+	*x = ForgetMemberResponse{}
+	mi := &file_starling_v1_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetMemberResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetMemberResponse) ProtoMessage() {}
+
+func (x *ForgetMemberResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetMemberResponse.ProtoReflect.Descriptor instead.
+func (*ForgetMemberResponse) Descriptor() ([]byte, []int) {
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ForgetMemberResponse) GetMembers() []*Member {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 // SetLogLevelRequest has the new log level.
 type SetLogLevelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -211,7 +314,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_starling_v1_admin_proto_msgTypes[4]
+	mi := &file_starling_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -223,7 +326,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[4]
+	mi := &file_starling_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -236,7 +339,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -257,7 +360,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_starling_v1_admin_proto_msgTypes[5]
+	mi := &file_starling_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -269,7 +372,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[5]
+	mi := &file_starling_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -282,7 +385,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetLogLevelResponse) GetBefore() string {
@@ -317,7 +420,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_starling_v1_admin_proto_msgTypes[6]
+	mi := &file_starling_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -329,7 +432,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[6]
+	mi := &file_starling_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -342,7 +445,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Fault) GetPeer() string {
@@ -392,7 +495,7 @@ type SetFaultRequest struct {
 
 func (x *SetFaultRequest) Reset() {
 	*x = SetFaultRequest{}
-	mi := &file_starling_v1_admin_proto_msgTypes[7]
+	mi := &file_starling_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +507,7 @@ func (x *SetFaultRequest) String() string {
 func (*SetFaultRequest) ProtoMessage() {}
 
 func (x *SetFaultRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[7]
+	mi := &file_starling_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +520,7 @@ func (x *SetFaultRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFaultRequest.ProtoReflect.Descriptor instead.
 func (*SetFaultRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetFaultRequest) GetFault() *Fault {
@@ -436,7 +539,7 @@ type SetFaultResponse struct {
 
 func (x *SetFaultResponse) Reset() {
 	*x = SetFaultResponse{}
-	mi := &file_starling_v1_admin_proto_msgTypes[8]
+	mi := &file_starling_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +551,7 @@ func (x *SetFaultResponse) String() string {
 func (*SetFaultResponse) ProtoMessage() {}
 
 func (x *SetFaultResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[8]
+	mi := &file_starling_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +564,7 @@ func (x *SetFaultResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFaultResponse.ProtoReflect.Descriptor instead.
 func (*SetFaultResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 // ClearFaultsRequest selects the faults to end.
@@ -475,7 +578,7 @@ type ClearFaultsRequest struct {
 
 func (x *ClearFaultsRequest) Reset() {
 	*x = ClearFaultsRequest{}
-	mi := &file_starling_v1_admin_proto_msgTypes[9]
+	mi := &file_starling_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -487,7 +590,7 @@ func (x *ClearFaultsRequest) String() string {
 func (*ClearFaultsRequest) ProtoMessage() {}
 
 func (x *ClearFaultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[9]
+	mi := &file_starling_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -500,7 +603,7 @@ func (x *ClearFaultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearFaultsRequest.ProtoReflect.Descriptor instead.
 func (*ClearFaultsRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClearFaultsRequest) GetPeer() string {
@@ -521,7 +624,7 @@ type ClearFaultsResponse struct {
 
 func (x *ClearFaultsResponse) Reset() {
 	*x = ClearFaultsResponse{}
-	mi := &file_starling_v1_admin_proto_msgTypes[10]
+	mi := &file_starling_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -533,7 +636,7 @@ func (x *ClearFaultsResponse) String() string {
 func (*ClearFaultsResponse) ProtoMessage() {}
 
 func (x *ClearFaultsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[10]
+	mi := &file_starling_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -546,7 +649,7 @@ func (x *ClearFaultsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearFaultsResponse.ProtoReflect.Descriptor instead.
 func (*ClearFaultsResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClearFaultsResponse) GetCleared() uint32 {
@@ -565,7 +668,7 @@ type ListFaultsRequest struct {
 
 func (x *ListFaultsRequest) Reset() {
 	*x = ListFaultsRequest{}
-	mi := &file_starling_v1_admin_proto_msgTypes[11]
+	mi := &file_starling_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +680,7 @@ func (x *ListFaultsRequest) String() string {
 func (*ListFaultsRequest) ProtoMessage() {}
 
 func (x *ListFaultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[11]
+	mi := &file_starling_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +693,7 @@ func (x *ListFaultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFaultsRequest.ProtoReflect.Descriptor instead.
 func (*ListFaultsRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 // ListFaultsResponse has the active faults.
@@ -606,7 +709,7 @@ type ListFaultsResponse struct {
 
 func (x *ListFaultsResponse) Reset() {
 	*x = ListFaultsResponse{}
-	mi := &file_starling_v1_admin_proto_msgTypes[12]
+	mi := &file_starling_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +721,7 @@ func (x *ListFaultsResponse) String() string {
 func (*ListFaultsResponse) ProtoMessage() {}
 
 func (x *ListFaultsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[12]
+	mi := &file_starling_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +734,7 @@ func (x *ListFaultsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFaultsResponse.ProtoReflect.Descriptor instead.
 func (*ListFaultsResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListFaultsResponse) GetAllowed() bool {
@@ -660,7 +763,7 @@ type EvidenceRequest struct {
 
 func (x *EvidenceRequest) Reset() {
 	*x = EvidenceRequest{}
-	mi := &file_starling_v1_admin_proto_msgTypes[13]
+	mi := &file_starling_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +775,7 @@ func (x *EvidenceRequest) String() string {
 func (*EvidenceRequest) ProtoMessage() {}
 
 func (x *EvidenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[13]
+	mi := &file_starling_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +788,7 @@ func (x *EvidenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvidenceRequest.ProtoReflect.Descriptor instead.
 func (*EvidenceRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *EvidenceRequest) GetAbout() string {
@@ -710,7 +813,7 @@ type EvidenceResponse struct {
 
 func (x *EvidenceResponse) Reset() {
 	*x = EvidenceResponse{}
-	mi := &file_starling_v1_admin_proto_msgTypes[14]
+	mi := &file_starling_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +825,7 @@ func (x *EvidenceResponse) String() string {
 func (*EvidenceResponse) ProtoMessage() {}
 
 func (x *EvidenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[14]
+	mi := &file_starling_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +838,7 @@ func (x *EvidenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvidenceResponse.ProtoReflect.Descriptor instead.
 func (*EvidenceResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EvidenceResponse) GetSources() []*SourceEvidence {
@@ -791,7 +894,7 @@ type SourceEvidence struct {
 
 func (x *SourceEvidence) Reset() {
 	*x = SourceEvidence{}
-	mi := &file_starling_v1_admin_proto_msgTypes[15]
+	mi := &file_starling_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +906,7 @@ func (x *SourceEvidence) String() string {
 func (*SourceEvidence) ProtoMessage() {}
 
 func (x *SourceEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[15]
+	mi := &file_starling_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +919,7 @@ func (x *SourceEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceEvidence.ProtoReflect.Descriptor instead.
 func (*SourceEvidence) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SourceEvidence) GetSource() string {
@@ -919,7 +1022,7 @@ type MemberEvidence struct {
 
 func (x *MemberEvidence) Reset() {
 	*x = MemberEvidence{}
-	mi := &file_starling_v1_admin_proto_msgTypes[16]
+	mi := &file_starling_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -931,7 +1034,7 @@ func (x *MemberEvidence) String() string {
 func (*MemberEvidence) ProtoMessage() {}
 
 func (x *MemberEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[16]
+	mi := &file_starling_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -944,7 +1047,7 @@ func (x *MemberEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberEvidence.ProtoReflect.Descriptor instead.
 func (*MemberEvidence) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MemberEvidence) GetMember() *Member {
@@ -1015,7 +1118,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_starling_v1_admin_proto_msgTypes[17]
+	mi := &file_starling_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1130,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[17]
+	mi := &file_starling_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1143,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Candidate) GetHost() string {
@@ -1097,7 +1200,7 @@ type Listing struct {
 
 func (x *Listing) Reset() {
 	*x = Listing{}
-	mi := &file_starling_v1_admin_proto_msgTypes[18]
+	mi := &file_starling_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1109,7 +1212,7 @@ func (x *Listing) String() string {
 func (*Listing) ProtoMessage() {}
 
 func (x *Listing) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[18]
+	mi := &file_starling_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1122,7 +1225,7 @@ func (x *Listing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listing.ProtoReflect.Descriptor instead.
 func (*Listing) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Listing) GetSource() string {
@@ -1172,7 +1275,7 @@ type OpenPageRequest struct {
 
 func (x *OpenPageRequest) Reset() {
 	*x = OpenPageRequest{}
-	mi := &file_starling_v1_admin_proto_msgTypes[19]
+	mi := &file_starling_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1287,7 @@ func (x *OpenPageRequest) String() string {
 func (*OpenPageRequest) ProtoMessage() {}
 
 func (x *OpenPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[19]
+	mi := &file_starling_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1300,7 @@ func (x *OpenPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPageRequest.ProtoReflect.Descriptor instead.
 func (*OpenPageRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OpenPageRequest) GetKeep() string {
@@ -1219,7 +1322,7 @@ type OpenPageResponse struct {
 
 func (x *OpenPageResponse) Reset() {
 	*x = OpenPageResponse{}
-	mi := &file_starling_v1_admin_proto_msgTypes[20]
+	mi := &file_starling_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1334,7 @@ func (x *OpenPageResponse) String() string {
 func (*OpenPageResponse) ProtoMessage() {}
 
 func (x *OpenPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[20]
+	mi := &file_starling_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1347,7 @@ func (x *OpenPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPageResponse.ProtoReflect.Descriptor instead.
 func (*OpenPageResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OpenPageResponse) GetUrl() string {
@@ -1263,7 +1366,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_starling_v1_admin_proto_msgTypes[21]
+	mi := &file_starling_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1378,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[21]
+	mi := &file_starling_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1391,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 // DumpResponse has the internal state as text.
@@ -1302,7 +1405,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_starling_v1_admin_proto_msgTypes[22]
+	mi := &file_starling_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1417,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[22]
+	mi := &file_starling_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1430,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DumpResponse) GetText() string {
@@ -1351,7 +1454,7 @@ type DebugRequest struct {
 
 func (x *DebugRequest) Reset() {
 	*x = DebugRequest{}
-	mi := &file_starling_v1_admin_proto_msgTypes[23]
+	mi := &file_starling_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1466,7 @@ func (x *DebugRequest) String() string {
 func (*DebugRequest) ProtoMessage() {}
 
 func (x *DebugRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[23]
+	mi := &file_starling_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1479,7 @@ func (x *DebugRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DebugRequest.ProtoReflect.Descriptor instead.
 func (*DebugRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DebugRequest) GetTimeout() string {
@@ -1404,7 +1507,7 @@ type DebugResponse struct {
 
 func (x *DebugResponse) Reset() {
 	*x = DebugResponse{}
-	mi := &file_starling_v1_admin_proto_msgTypes[24]
+	mi := &file_starling_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1519,7 @@ func (x *DebugResponse) String() string {
 func (*DebugResponse) ProtoMessage() {}
 
 func (x *DebugResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[24]
+	mi := &file_starling_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1532,7 @@ func (x *DebugResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DebugResponse.ProtoReflect.Descriptor instead.
 func (*DebugResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DebugResponse) GetFiles() []*DebugFile {
@@ -1456,7 +1559,7 @@ type DebugFile struct {
 
 func (x *DebugFile) Reset() {
 	*x = DebugFile{}
-	mi := &file_starling_v1_admin_proto_msgTypes[25]
+	mi := &file_starling_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1571,7 @@ func (x *DebugFile) String() string {
 func (*DebugFile) ProtoMessage() {}
 
 func (x *DebugFile) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_admin_proto_msgTypes[25]
+	mi := &file_starling_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1584,7 @@ func (x *DebugFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DebugFile.ProtoReflect.Descriptor instead.
 func (*DebugFile) Descriptor() ([]byte, []int) {
-	return file_starling_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_starling_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DebugFile) GetName() string {
@@ -1523,7 +1626,12 @@ const file_starling_v1_admin_proto_rawDesc = "" +
 	"\x04open\x18\x01 \x01(\rR\x04open\"$\n" +
 	"\fLeaveRequest\x12\x14\n" +
 	"\x05drain\x18\x01 \x01(\tR\x05drain\"\x0f\n" +
-	"\rLeaveResponse\"*\n" +
+	"\rLeaveResponse\"A\n" +
+	"\x13ForgetMemberRequest\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"E\n" +
+	"\x14ForgetMemberResponse\x12-\n" +
+	"\amembers\x18\x01 \x03(\v2\x13.starling.v1.MemberR\amembers\"*\n" +
 	"\x12SetLogLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\"-\n" +
 	"\x13SetLogLevelResponse\x12\x16\n" +
@@ -1605,10 +1713,11 @@ const file_starling_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error2\xd9\x05\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error2\xae\x06\n" +
 	"\fAdminService\x12>\n" +
 	"\x05Drain\x12\x19.starling.v1.DrainRequest\x1a\x1a.starling.v1.DrainResponse\x12>\n" +
-	"\x05Leave\x12\x19.starling.v1.LeaveRequest\x1a\x1a.starling.v1.LeaveResponse\x12P\n" +
+	"\x05Leave\x12\x19.starling.v1.LeaveRequest\x1a\x1a.starling.v1.LeaveResponse\x12S\n" +
+	"\fForgetMember\x12 .starling.v1.ForgetMemberRequest\x1a!.starling.v1.ForgetMemberResponse\x12P\n" +
 	"\vSetLogLevel\x12\x1f.starling.v1.SetLogLevelRequest\x1a .starling.v1.SetLogLevelResponse\x12G\n" +
 	"\bSetFault\x12\x1c.starling.v1.SetFaultRequest\x1a\x1d.starling.v1.SetFaultResponse\x12P\n" +
 	"\vClearFaults\x12\x1f.starling.v1.ClearFaultsRequest\x1a .starling.v1.ClearFaultsResponse\x12M\n" +
@@ -1632,78 +1741,83 @@ func file_starling_v1_admin_proto_rawDescGZIP() []byte {
 	return file_starling_v1_admin_proto_rawDescData
 }
 
-var file_starling_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_starling_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_starling_v1_admin_proto_goTypes = []any{
 	(*DrainRequest)(nil),          // 0: starling.v1.DrainRequest
 	(*DrainResponse)(nil),         // 1: starling.v1.DrainResponse
 	(*LeaveRequest)(nil),          // 2: starling.v1.LeaveRequest
 	(*LeaveResponse)(nil),         // 3: starling.v1.LeaveResponse
-	(*SetLogLevelRequest)(nil),    // 4: starling.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),   // 5: starling.v1.SetLogLevelResponse
-	(*Fault)(nil),                 // 6: starling.v1.Fault
-	(*SetFaultRequest)(nil),       // 7: starling.v1.SetFaultRequest
-	(*SetFaultResponse)(nil),      // 8: starling.v1.SetFaultResponse
-	(*ClearFaultsRequest)(nil),    // 9: starling.v1.ClearFaultsRequest
-	(*ClearFaultsResponse)(nil),   // 10: starling.v1.ClearFaultsResponse
-	(*ListFaultsRequest)(nil),     // 11: starling.v1.ListFaultsRequest
-	(*ListFaultsResponse)(nil),    // 12: starling.v1.ListFaultsResponse
-	(*EvidenceRequest)(nil),       // 13: starling.v1.EvidenceRequest
-	(*EvidenceResponse)(nil),      // 14: starling.v1.EvidenceResponse
-	(*SourceEvidence)(nil),        // 15: starling.v1.SourceEvidence
-	(*MemberEvidence)(nil),        // 16: starling.v1.MemberEvidence
-	(*Candidate)(nil),             // 17: starling.v1.Candidate
-	(*Listing)(nil),               // 18: starling.v1.Listing
-	(*OpenPageRequest)(nil),       // 19: starling.v1.OpenPageRequest
-	(*OpenPageResponse)(nil),      // 20: starling.v1.OpenPageResponse
-	(*DumpRequest)(nil),           // 21: starling.v1.DumpRequest
-	(*DumpResponse)(nil),          // 22: starling.v1.DumpResponse
-	(*DebugRequest)(nil),          // 23: starling.v1.DebugRequest
-	(*DebugResponse)(nil),         // 24: starling.v1.DebugResponse
-	(*DebugFile)(nil),             // 25: starling.v1.DebugFile
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-	(*Member)(nil),                // 27: starling.v1.Member
+	(*ForgetMemberRequest)(nil),   // 4: starling.v1.ForgetMemberRequest
+	(*ForgetMemberResponse)(nil),  // 5: starling.v1.ForgetMemberResponse
+	(*SetLogLevelRequest)(nil),    // 6: starling.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),   // 7: starling.v1.SetLogLevelResponse
+	(*Fault)(nil),                 // 8: starling.v1.Fault
+	(*SetFaultRequest)(nil),       // 9: starling.v1.SetFaultRequest
+	(*SetFaultResponse)(nil),      // 10: starling.v1.SetFaultResponse
+	(*ClearFaultsRequest)(nil),    // 11: starling.v1.ClearFaultsRequest
+	(*ClearFaultsResponse)(nil),   // 12: starling.v1.ClearFaultsResponse
+	(*ListFaultsRequest)(nil),     // 13: starling.v1.ListFaultsRequest
+	(*ListFaultsResponse)(nil),    // 14: starling.v1.ListFaultsResponse
+	(*EvidenceRequest)(nil),       // 15: starling.v1.EvidenceRequest
+	(*EvidenceResponse)(nil),      // 16: starling.v1.EvidenceResponse
+	(*SourceEvidence)(nil),        // 17: starling.v1.SourceEvidence
+	(*MemberEvidence)(nil),        // 18: starling.v1.MemberEvidence
+	(*Candidate)(nil),             // 19: starling.v1.Candidate
+	(*Listing)(nil),               // 20: starling.v1.Listing
+	(*OpenPageRequest)(nil),       // 21: starling.v1.OpenPageRequest
+	(*OpenPageResponse)(nil),      // 22: starling.v1.OpenPageResponse
+	(*DumpRequest)(nil),           // 23: starling.v1.DumpRequest
+	(*DumpResponse)(nil),          // 24: starling.v1.DumpResponse
+	(*DebugRequest)(nil),          // 25: starling.v1.DebugRequest
+	(*DebugResponse)(nil),         // 26: starling.v1.DebugResponse
+	(*DebugFile)(nil),             // 27: starling.v1.DebugFile
+	(*Member)(nil),                // 28: starling.v1.Member
+	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
 }
 var file_starling_v1_admin_proto_depIdxs = []int32{
-	6,  // 0: starling.v1.SetFaultRequest.fault:type_name -> starling.v1.Fault
-	6,  // 1: starling.v1.ListFaultsResponse.faults:type_name -> starling.v1.Fault
-	15, // 2: starling.v1.EvidenceResponse.sources:type_name -> starling.v1.SourceEvidence
-	16, // 3: starling.v1.EvidenceResponse.members:type_name -> starling.v1.MemberEvidence
-	17, // 4: starling.v1.EvidenceResponse.candidates:type_name -> starling.v1.Candidate
-	26, // 5: starling.v1.SourceEvidence.last_success:type_name -> google.protobuf.Timestamp
-	26, // 6: starling.v1.SourceEvidence.failing_since:type_name -> google.protobuf.Timestamp
-	27, // 7: starling.v1.MemberEvidence.member:type_name -> starling.v1.Member
-	26, // 8: starling.v1.MemberEvidence.since:type_name -> google.protobuf.Timestamp
-	26, // 9: starling.v1.MemberEvidence.heard:type_name -> google.protobuf.Timestamp
-	18, // 10: starling.v1.Candidate.listings:type_name -> starling.v1.Listing
-	26, // 11: starling.v1.Listing.since:type_name -> google.protobuf.Timestamp
-	26, // 12: starling.v1.Listing.last:type_name -> google.protobuf.Timestamp
-	26, // 13: starling.v1.Listing.withdrawn:type_name -> google.protobuf.Timestamp
-	25, // 14: starling.v1.DebugResponse.files:type_name -> starling.v1.DebugFile
-	0,  // 15: starling.v1.AdminService.Drain:input_type -> starling.v1.DrainRequest
-	2,  // 16: starling.v1.AdminService.Leave:input_type -> starling.v1.LeaveRequest
-	4,  // 17: starling.v1.AdminService.SetLogLevel:input_type -> starling.v1.SetLogLevelRequest
-	7,  // 18: starling.v1.AdminService.SetFault:input_type -> starling.v1.SetFaultRequest
-	9,  // 19: starling.v1.AdminService.ClearFaults:input_type -> starling.v1.ClearFaultsRequest
-	11, // 20: starling.v1.AdminService.ListFaults:input_type -> starling.v1.ListFaultsRequest
-	13, // 21: starling.v1.AdminService.Evidence:input_type -> starling.v1.EvidenceRequest
-	19, // 22: starling.v1.AdminService.OpenPage:input_type -> starling.v1.OpenPageRequest
-	21, // 23: starling.v1.AdminService.Dump:input_type -> starling.v1.DumpRequest
-	23, // 24: starling.v1.AdminService.Debug:input_type -> starling.v1.DebugRequest
-	1,  // 25: starling.v1.AdminService.Drain:output_type -> starling.v1.DrainResponse
-	3,  // 26: starling.v1.AdminService.Leave:output_type -> starling.v1.LeaveResponse
-	5,  // 27: starling.v1.AdminService.SetLogLevel:output_type -> starling.v1.SetLogLevelResponse
-	8,  // 28: starling.v1.AdminService.SetFault:output_type -> starling.v1.SetFaultResponse
-	10, // 29: starling.v1.AdminService.ClearFaults:output_type -> starling.v1.ClearFaultsResponse
-	12, // 30: starling.v1.AdminService.ListFaults:output_type -> starling.v1.ListFaultsResponse
-	14, // 31: starling.v1.AdminService.Evidence:output_type -> starling.v1.EvidenceResponse
-	20, // 32: starling.v1.AdminService.OpenPage:output_type -> starling.v1.OpenPageResponse
-	22, // 33: starling.v1.AdminService.Dump:output_type -> starling.v1.DumpResponse
-	24, // 34: starling.v1.AdminService.Debug:output_type -> starling.v1.DebugResponse
-	25, // [25:35] is the sub-list for method output_type
-	15, // [15:25] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	28, // 0: starling.v1.ForgetMemberResponse.members:type_name -> starling.v1.Member
+	8,  // 1: starling.v1.SetFaultRequest.fault:type_name -> starling.v1.Fault
+	8,  // 2: starling.v1.ListFaultsResponse.faults:type_name -> starling.v1.Fault
+	17, // 3: starling.v1.EvidenceResponse.sources:type_name -> starling.v1.SourceEvidence
+	18, // 4: starling.v1.EvidenceResponse.members:type_name -> starling.v1.MemberEvidence
+	19, // 5: starling.v1.EvidenceResponse.candidates:type_name -> starling.v1.Candidate
+	29, // 6: starling.v1.SourceEvidence.last_success:type_name -> google.protobuf.Timestamp
+	29, // 7: starling.v1.SourceEvidence.failing_since:type_name -> google.protobuf.Timestamp
+	28, // 8: starling.v1.MemberEvidence.member:type_name -> starling.v1.Member
+	29, // 9: starling.v1.MemberEvidence.since:type_name -> google.protobuf.Timestamp
+	29, // 10: starling.v1.MemberEvidence.heard:type_name -> google.protobuf.Timestamp
+	20, // 11: starling.v1.Candidate.listings:type_name -> starling.v1.Listing
+	29, // 12: starling.v1.Listing.since:type_name -> google.protobuf.Timestamp
+	29, // 13: starling.v1.Listing.last:type_name -> google.protobuf.Timestamp
+	29, // 14: starling.v1.Listing.withdrawn:type_name -> google.protobuf.Timestamp
+	27, // 15: starling.v1.DebugResponse.files:type_name -> starling.v1.DebugFile
+	0,  // 16: starling.v1.AdminService.Drain:input_type -> starling.v1.DrainRequest
+	2,  // 17: starling.v1.AdminService.Leave:input_type -> starling.v1.LeaveRequest
+	4,  // 18: starling.v1.AdminService.ForgetMember:input_type -> starling.v1.ForgetMemberRequest
+	6,  // 19: starling.v1.AdminService.SetLogLevel:input_type -> starling.v1.SetLogLevelRequest
+	9,  // 20: starling.v1.AdminService.SetFault:input_type -> starling.v1.SetFaultRequest
+	11, // 21: starling.v1.AdminService.ClearFaults:input_type -> starling.v1.ClearFaultsRequest
+	13, // 22: starling.v1.AdminService.ListFaults:input_type -> starling.v1.ListFaultsRequest
+	15, // 23: starling.v1.AdminService.Evidence:input_type -> starling.v1.EvidenceRequest
+	21, // 24: starling.v1.AdminService.OpenPage:input_type -> starling.v1.OpenPageRequest
+	23, // 25: starling.v1.AdminService.Dump:input_type -> starling.v1.DumpRequest
+	25, // 26: starling.v1.AdminService.Debug:input_type -> starling.v1.DebugRequest
+	1,  // 27: starling.v1.AdminService.Drain:output_type -> starling.v1.DrainResponse
+	3,  // 28: starling.v1.AdminService.Leave:output_type -> starling.v1.LeaveResponse
+	5,  // 29: starling.v1.AdminService.ForgetMember:output_type -> starling.v1.ForgetMemberResponse
+	7,  // 30: starling.v1.AdminService.SetLogLevel:output_type -> starling.v1.SetLogLevelResponse
+	10, // 31: starling.v1.AdminService.SetFault:output_type -> starling.v1.SetFaultResponse
+	12, // 32: starling.v1.AdminService.ClearFaults:output_type -> starling.v1.ClearFaultsResponse
+	14, // 33: starling.v1.AdminService.ListFaults:output_type -> starling.v1.ListFaultsResponse
+	16, // 34: starling.v1.AdminService.Evidence:output_type -> starling.v1.EvidenceResponse
+	22, // 35: starling.v1.AdminService.OpenPage:output_type -> starling.v1.OpenPageResponse
+	24, // 36: starling.v1.AdminService.Dump:output_type -> starling.v1.DumpResponse
+	26, // 37: starling.v1.AdminService.Debug:output_type -> starling.v1.DebugResponse
+	27, // [27:38] is the sub-list for method output_type
+	16, // [16:27] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_admin_proto_init() }
@@ -1718,7 +1832,7 @@ func file_starling_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_admin_proto_rawDesc), len(file_starling_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -49,4 +49,7 @@
 // "Executed: no" is a promise: the handler did not run and will not run for this call. It has three sources only: the
 // target refused, and has recorded that; no byte of the call was written to any connection; or the call itself excludes
 // the target.
+//
+// Users repeat a call by the name of a node, so the promise also covers a new process with the name of the target; see pin
+// and hasNamesake.
 package caller

@@ -207,7 +207,7 @@ func (c *Calls) result(now time.Time, k *call, r protocol.NodeResult, out *proto
 		if !k.done && r.Result.Executed != protocol.ExecutedNo && k.extras.Len() < extrasMax && k.extras.Add(r.Node) {
 			out.Add(protocol.CallVerdict{
 				Ref: k.ref, Node: r.Node, Verdict: r.Result.Outcome, Executed: r.Result.Executed,
-				Stage: r.Result.Stage, Elapsed: now.Sub(k.Began), Reason: r.Result.Reason, Result: r.Result, Extra: true,
+				Stage: r.Result.Stage, Elapsed: now.Sub(k.Began), Reason: r.Result.Reason, Result: r.Result, Extra: true, Name: r.Name,
 			})
 		}
 	case t.done:

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// downFor is how long a member that is down is still called with "all members".
-	downFor = time.Minute
+	// pinMax is the number of targets up to which a call lists them, see pin. Each one adds 16 bytes to each message.
+	pinMax = oneHopMax + 1
 	// linger is how long a forwarded call may continue when all targets have their verdicts. Until then, no node can forget
 	// later calls of this node.
 	linger = time.Second
@@ -58,20 +58,43 @@ func (c *Calls) Start(now time.Time, in protocol.StartCall, out *protocol.Out) {
 	c.update(now, k, out)
 }
 
-// selectTargets returns the members that a call is sent to. This includes those that went down a short time ago, so that
-// the caller learns about them, unless a new process has the same name. A node that is selected by its ID is always a
-// target.
+// selectTargets returns the members that a call is sent to. A node that is selected by its ID is always a target.
 func selectTargets(now time.Time, self peer.ID, roster *protocol.Roster, sel protocol.Selector) []*protocol.Member {
 	targets := make([]*protocol.Member, 0, len(roster.Members))
 	for _, m := range roster.Members {
-		recent := m.Status == protocol.StatusDown && !m.Superseded && now.Sub(m.Since) < downFor
-		switch {
-		case m.Entry.ID == self && sel.NotSelf, !sel.Match(m.Entry), m.Doubtful && sel.IDs == nil:
-		case m.Status == protocol.StatusAlive, m.Status == protocol.StatusSuspect, recent, sel.IDs != nil:
+		if (m.Entry.ID != self || !sel.NotSelf) && sel.Match(m.Entry) && (sel.IDs != nil || m.IsTarget(now)) {
 			targets = append(targets, m)
 		}
 	}
 	return targets
+}
+
+// pin restricts a forwarded call to its targets if one of them may have a successor that this node does not know yet. The
+// successor must not run a call that is reported as not executed for its name. In larger clusters the successor itself
+// refrains, because the call excludes its predecessor. Nodes of earlier versions do not.
+func (c *Calls) pin(k *call) {
+	limit := 0
+	for i := range k.targets {
+		switch m := k.targets[i].member; {
+		case m.Entry.ID == c.self, m.Status == protocol.StatusAlive && !m.Entry.Draining:
+		case isOtherVersion(m.Entry, c.members.Self()):
+			limit = protocol.MaxSelectIDs
+		default:
+			limit = max(limit, pinMax)
+		}
+	}
+	if k.Select.IDs != nil || len(k.targets) > limit {
+		return
+	}
+	for i := range k.targets {
+		k.Select.IDs = append(k.Select.IDs, k.targets[i].member.Entry.ID)
+	}
+}
+
+func isOtherVersion(a, b *protocol.Entry) bool {
+	x, _ := a.Tag(protocol.TagProgram)
+	y, _ := b.Tag(protocol.TagProgram)
+	return x != y
 }
 
 // exclude gives targets that are gone their verdicts, and returns them. A forwarded call names them, so that they do not run
@@ -93,13 +116,15 @@ func (c *Calls) sendForwarded(now time.Time, k *call, out *protocol.Out) {
 		k.targets[i].request.Call = &k.Call
 	}
 	k.statusAt = k.Began.Add(k.Deadline.Sub(k.Began) * 4 / 5)
+	toAll := k.Select.MatchesAll()
+	c.pin(k)
 	if all := c.linksToAll(k); all != nil && k.Size <= echo.InlineOneHop {
 		c.stats.OneHop++
 		c.send(now, k, echo.OneHop, all, out)
 		return
 	}
 	c.stats.Forwarded++
-	if k.Select.MatchesAll() {
+	if toAll {
 		c.openLinks(now, k, out)
 	}
 	c.send(now, k, echo.Forwarded, c.links.Neighbors(), out)

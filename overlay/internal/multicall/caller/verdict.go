@@ -15,6 +15,19 @@ func (k *call) executed(t *target) protocol.Executed {
 	return protocol.ExecutedNo
 }
 
+// hasNamesake reports whether another target has the same name and may run the call. That happens for a moment after a restart.
+func (k *call) hasNamesake(t *target) bool {
+	for i := range k.targets {
+		if o := &k.targets[i]; o != t && o.member.Entry.Name == t.member.Entry.Name && k.mayRun(o) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayRun reports whether a target may have run the call, or may still run it.
+func (k *call) mayRun(t *target) bool { return !t.isGone() || t.request.Call != nil }
+
 // stage returns the last known progress of a target that has not returned a result.
 func (k *call) stage(t *target) protocol.Stage {
 	switch {
@@ -83,6 +96,9 @@ func (c *Calls) give(now time.Time, k *call, t *target, v protocol.CallVerdict, 
 		panic("caller: a second verdict for one target")
 	}
 	own := v.Result.Outcome != 0 // it is the target's own result
+	if !own && v.Executed == protocol.ExecutedNo && k.hasNamesake(t) {
+		v.Executed = protocol.ExecutedMaybe
+	}
 	t.done = true
 	k.unsure = k.unsure || !own && v.Executed != protocol.ExecutedNo
 	v.Ref, v.Node = k.ref, t.member.Entry.ID

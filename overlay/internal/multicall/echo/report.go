@@ -13,7 +13,7 @@ type updates struct {
 	receipts []protocol.Receipt
 	reports  []protocol.PeerReport
 	bytes    int // of the replies
-	reasons  int // bytes of the reasons in the results
+	reasons  int // bytes of the reasons and names in the results
 }
 
 // memory returns the approximate memory of the updates, in bytes.
@@ -26,7 +26,7 @@ func (u *updates) empty() bool { return len(u.results)+len(u.receipts)+len(u.rep
 func (u *updates) addResult(r protocol.NodeResult) {
 	u.results = append(u.results, r)
 	u.bytes += len(r.Result.Payload)
-	u.reasons += len(r.Result.Reason)
+	u.reasons += len(r.Result.Reason) + len(r.Name)
 }
 
 func (u *updates) add(more updates) {
@@ -88,7 +88,7 @@ func split[T any](list []T) (now, later []T) {
 func splitResults(list []protocol.NodeResult) (now, later []protocol.NodeResult) {
 	bytes := 0
 	for i := range list {
-		bytes += len(list[i].Result.Payload) + len(list[i].Result.Reason) + 128
+		bytes += len(list[i].Result.Payload) + len(list[i].Result.Reason) + len(list[i].Name) + 128
 		if i > 0 && (i == protocol.MaxResults || bytes > protocol.MaxFrame/2) {
 			return list[:i:i], list[i:]
 		}

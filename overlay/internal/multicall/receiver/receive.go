@@ -49,7 +49,7 @@ func (r *Calls) join(now time.Time, c *call, on protocol.LinkID, from protocol.P
 	c.joined = echo.Join(now, r.self, links.Link{ID: on, Node: from.ID}, &c.Call.Call, out)
 	c.relay = &c.joined
 	if c.state == finished { // in an earlier round, or for a direct request
-		c.relay.Finished(r.own(c.result))
+		c.relay.Finished(r.relayed(c))
 	}
 	if !r.needsPayload(now, c) {
 		r.forward(now, c, out)

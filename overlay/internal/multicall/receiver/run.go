@@ -63,7 +63,7 @@ func (r *Calls) finish(now time.Time, c *call, result protocol.Result, out *prot
 	}
 	c.waiting = nil
 	if c.forwarding() {
-		c.relay.Finished(r.own(c.result))
+		c.relay.Finished(r.relayed(c))
 	}
 	r.update(now, c, out)
 }
@@ -100,6 +100,16 @@ func (r *Calls) cancel(now time.Time, c *call, why string, out *protocol.Out) {
 // own returns a result of this node.
 func (r *Calls) own(result protocol.Result) protocol.NodeResult {
 	return protocol.NodeResult{Node: r.self, Incarnation: r.members.Self().Incarnation, Result: result}
+}
+
+// relayed returns the result of a call for the parent. It has the name of this node if the call can reach nodes that the caller
+// does not know.
+func (r *Calls) relayed(c *call) protocol.NodeResult {
+	result := r.own(c.result)
+	if c.Round > echo.OneHop && c.Select.IDs == nil {
+		result.Name = r.members.Self().Name
+	}
+	return result
 }
 
 // Overloaded returns the result of a call that exceeds a limit of this node.

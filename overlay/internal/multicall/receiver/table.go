@@ -127,7 +127,7 @@ func (r *Calls) admit(now time.Time, on protocol.LinkID, from protocol.PeerInfo,
 	c := r.newCall()
 	c.direct, c.sent, c.caller, c.arrivedAt = direct, direct, caller, now
 	c.Call = links.Call{Call: m, Began: began, Deadline: now.Add(min(m.Remaining-age, protocol.MaxBudget))}
-	if slices.Contains(m.Excluded, r.self) {
+	if slices.Contains(m.Excluded, r.self) || r.members.Succeeds(m.Excluded) { // the caller reports "executed: no" for this name
 		c.state = skipped
 	}
 	c.stopAt, c.forgetAt = c.Deadline, c.Deadline.Add(Keep)

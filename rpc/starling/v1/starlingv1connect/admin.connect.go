@@ -8,12 +8,14 @@
 package starlingv1connect
 
 import (
-	connect "connectrpc.com/connect"
 	context "context"
 	errors "errors"
-	v1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	http "net/http"
 	strings "strings"
+
+	connect "connectrpc.com/connect"
+
+	v1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // This is a compile-time assertion to ensure that this generated file and the connect package are
@@ -40,6 +42,9 @@ const (
 	AdminServiceDrainProcedure = "/starling.v1.AdminService/Drain"
 	// AdminServiceLeaveProcedure is the fully-qualified name of the AdminService's Leave RPC.
 	AdminServiceLeaveProcedure = "/starling.v1.AdminService/Leave"
+	// AdminServiceForgetMemberProcedure is the fully-qualified name of the AdminService's ForgetMember
+	// RPC.
+	AdminServiceForgetMemberProcedure = "/starling.v1.AdminService/ForgetMember"
 	// AdminServiceSetLogLevelProcedure is the fully-qualified name of the AdminService's SetLogLevel
 	// RPC.
 	AdminServiceSetLogLevelProcedure = "/starling.v1.AdminService/SetLogLevel"
@@ -67,6 +72,10 @@ type AdminServiceClient interface {
 	Drain(context.Context, *v1.DrainRequest) (*v1.DrainResponse, error)
 	// Leave drains the node, announces to the other members that it leaves, and stops the sidecar.
 	Leave(context.Context, *v1.LeaveRequest) (*v1.LeaveResponse, error)
+	// ForgetMember removes a member that is down or has left from the member lists of all nodes. It no
+	// longer counts for the majority. If its process is still running, it becomes a member again when it
+	// connects.
+	ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error)
 	// SetLogLevel changes the log level until the sidecar restarts.
 	SetLogLevel(context.Context, *v1.SetLogLevelRequest) (*v1.SetLogLevelResponse, error)
 	// SetFault disturbs the connections to a peer for a limited time, for tests. It fails with the
@@ -110,6 +119,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceLeaveProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("Leave")),
+			connect.WithClientOptions(opts...),
+		),
+		forgetMember: connect.NewClient[v1.ForgetMemberRequest, v1.ForgetMemberResponse](
+			httpClient,
+			baseURL+AdminServiceForgetMemberProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ForgetMember")),
 			connect.WithClientOptions(opts...),
 		),
 		setLogLevel: connect.NewClient[v1.SetLogLevelRequest, v1.SetLogLevelResponse](
@@ -165,16 +180,17 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 
 // adminServiceClient implements AdminServiceClient.
 type adminServiceClient struct {
-	drain       *connect.Client[v1.DrainRequest, v1.DrainResponse]
-	leave       *connect.Client[v1.LeaveRequest, v1.LeaveResponse]
-	setLogLevel *connect.Client[v1.SetLogLevelRequest, v1.SetLogLevelResponse]
-	setFault    *connect.Client[v1.SetFaultRequest, v1.SetFaultResponse]
-	clearFaults *connect.Client[v1.ClearFaultsRequest, v1.ClearFaultsResponse]
-	listFaults  *connect.Client[v1.ListFaultsRequest, v1.ListFaultsResponse]
-	evidence    *connect.Client[v1.EvidenceRequest, v1.EvidenceResponse]
-	openPage    *connect.Client[v1.OpenPageRequest, v1.OpenPageResponse]
-	dump        *connect.Client[v1.DumpRequest, v1.DumpResponse]
-	debug       *connect.Client[v1.DebugRequest, v1.DebugResponse]
+	drain        *connect.Client[v1.DrainRequest, v1.DrainResponse]
+	leave        *connect.Client[v1.LeaveRequest, v1.LeaveResponse]
+	forgetMember *connect.Client[v1.ForgetMemberRequest, v1.ForgetMemberResponse]
+	setLogLevel  *connect.Client[v1.SetLogLevelRequest, v1.SetLogLevelResponse]
+	setFault     *connect.Client[v1.SetFaultRequest, v1.SetFaultResponse]
+	clearFaults  *connect.Client[v1.ClearFaultsRequest, v1.ClearFaultsResponse]
+	listFaults   *connect.Client[v1.ListFaultsRequest, v1.ListFaultsResponse]
+	evidence     *connect.Client[v1.EvidenceRequest, v1.EvidenceResponse]
+	openPage     *connect.Client[v1.OpenPageRequest, v1.OpenPageResponse]
+	dump         *connect.Client[v1.DumpRequest, v1.DumpResponse]
+	debug        *connect.Client[v1.DebugRequest, v1.DebugResponse]
 }
 
 // Drain calls starling.v1.AdminService.Drain.
@@ -189,6 +205,15 @@ func (c *adminServiceClient) Drain(ctx context.Context, req *v1.DrainRequest) (*
 // Leave calls starling.v1.AdminService.Leave.
 func (c *adminServiceClient) Leave(ctx context.Context, req *v1.LeaveRequest) (*v1.LeaveResponse, error) {
 	response, err := c.leave.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ForgetMember calls starling.v1.AdminService.ForgetMember.
+func (c *adminServiceClient) ForgetMember(ctx context.Context, req *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error) {
+	response, err := c.forgetMember.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -274,6 +299,10 @@ type AdminServiceHandler interface {
 	Drain(context.Context, *v1.DrainRequest) (*v1.DrainResponse, error)
 	// Leave drains the node, announces to the other members that it leaves, and stops the sidecar.
 	Leave(context.Context, *v1.LeaveRequest) (*v1.LeaveResponse, error)
+	// ForgetMember removes a member that is down or has left from the member lists of all nodes. It no
+	// longer counts for the majority. If its process is still running, it becomes a member again when it
+	// connects.
+	ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error)
 	// SetLogLevel changes the log level until the sidecar restarts.
 	SetLogLevel(context.Context, *v1.SetLogLevelRequest) (*v1.SetLogLevelResponse, error)
 	// SetFault disturbs the connections to a peer for a limited time, for tests. It fails with the
@@ -313,6 +342,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceLeaveProcedure,
 		svc.Leave,
 		connect.WithSchema(adminServiceMethods.ByName("Leave")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceForgetMemberHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceForgetMemberProcedure,
+		svc.ForgetMember,
+		connect.WithSchema(adminServiceMethods.ByName("ForgetMember")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceSetLogLevelHandler := connect.NewUnaryHandlerSimple(
@@ -369,6 +404,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceDrainHandler.ServeHTTP(w, r)
 		case AdminServiceLeaveProcedure:
 			adminServiceLeaveHandler.ServeHTTP(w, r)
+		case AdminServiceForgetMemberProcedure:
+			adminServiceForgetMemberHandler.ServeHTTP(w, r)
 		case AdminServiceSetLogLevelProcedure:
 			adminServiceSetLogLevelHandler.ServeHTTP(w, r)
 		case AdminServiceSetFaultProcedure:
@@ -400,6 +437,10 @@ func (UnimplementedAdminServiceHandler) Drain(context.Context, *v1.DrainRequest)
 
 func (UnimplementedAdminServiceHandler) Leave(context.Context, *v1.LeaveRequest) (*v1.LeaveResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.Leave is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.ForgetMember is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) SetLogLevel(context.Context, *v1.SetLogLevelRequest) (*v1.SetLogLevelResponse, error) {

@@ -1,0 +1,80 @@
+package discovery
+
+import "slices"
+
+// Withdrawn reports whether the sources show that there is no node at these addresses any more: no source lists one of them, and either
+// one has listed it before, or a source that lists all nodes has all live members. A node that is reported as terminating counts as not
+// listed.
+//
+// This is no proof that the node has stopped. A source with health checks also withdraws the other side of a partition.
+func (m *Manager) Withdrawn(addrs []string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.registry.withdrawn(addrs)
+}
+
+func (r *registry) withdrawn(addrs []string) bool {
+	before := false
+	for _, a := range addrs {
+		a, err := ParseAddr(a)
+		if err != nil {
+			return false
+		}
+		_, dropped := r.dropped[a]
+		before = before || dropped
+		for rec := range r.byAddr[a] {
+			for _, l := range rec.listings {
+				if r.sources[l.source].isCache {
+					continue
+				}
+				if l.has(a) && l.cand.Terminating != Yes {
+					return false
+				}
+				before = true
+			}
+		}
+	}
+	for i := 0; !before && len(addrs) > 0 && i < len(r.sources); i++ {
+		before = r.listsAllMembers(i)
+	}
+	return before
+}
+
+// has reports whether the source lists an address now.
+func (l *listing) has(addr string) bool {
+	return l != nil && l.withdrawn.IsZero() && slices.Contains(l.cand.Addrs, addr)
+}
+
+// listsAllMembers reports whether a source should list all nodes, works, and has the advertised addresses of all live members.
+func (r *registry) listsAllMembers(source int) bool {
+	listed := func(addrs []string) bool {
+		return slices.ContainsFunc(addrs, func(a string) bool {
+			for rec := range r.byAddr[a] {
+				if rec.by(source).has(a) {
+					return true
+				}
+			}
+			return false
+		})
+	}
+	if s := r.sources[source]; s.isCache || s.selfOptional || !s.failingSince.IsZero() || !listed(r.cfg.SelfAddrs) {
+		return false
+	}
+	for _, addrs := range r.members {
+		if !listed(addrs) {
+			return false
+		}
+	}
+	return true
+}
+
+// drop remembers an address whose last record no longer has it. At the limit, it forgets all others.
+func (r *registry) drop(addr string, rec *record) {
+	if r.sources[rec.listings[0].source].isCache { // the last source, so no other one has listed it
+		return
+	}
+	if len(r.dropped) >= r.cfg.CandidatesMax {
+		clear(r.dropped)
+	}
+	r.dropped[addr] = struct{}{}
+}

@@ -1,0 +1,51 @@
+package directory
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Forget replaces the records of members that are down or have left by tombstones, and publishes these. A member that is alive
+// after all returns with its next incarnation.
+func (d *Directory) Forget(now time.Time, ids []peer.ID, out *protocol.Out) {
+	if !d.enter(now, out) || d.leaving {
+		return
+	}
+	var forgotten []protocol.Record
+	for _, id := range ids {
+		if r, ok := d.records.Get(id); ok && !r.isLiving() {
+			d.purge(now, r)
+			t, _ := d.tombstones.Get(id)
+			forgotten = append(forgotten, protocol.Record{Tombstone: &t.Tombstone})
+		}
+	}
+	for _, chunk := range d.chunks(forgotten) {
+		out.Add(protocol.PublishRecords{Records: chunk})
+	}
+	d.Check()
+}
+
+// readmit notes that a member is alive although it was forgotten. Some nodes may still compute their majority without it.
+func (d *Directory) readmit(now time.Time, r *record) {
+	r.readmitted = now
+	d.changed(now, r)
+}
+
+// isMissing reports whether a member is down and may be running on the other side of a partition.
+func (d *Directory) isMissing(r *record) bool {
+	return r.status == protocol.StatusDown && !r.isDoubtful() && !d.isSuperseded(r)
+}
+
+// isMinority reports whether at least half of the members are missing. Their records must not expire then. Otherwise the
+// smaller side of a long partition would become a majority.
+func (d *Directory) isMinority() bool {
+	missing := 0
+	for _, r := range d.downs {
+		if d.isMissing(r) {
+			missing++
+		}
+	}
+	return missing >= d.living-d.newcomers.waiting.Len()
+}

@@ -1,0 +1,97 @@
+package directory
+
+import (
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+func TestOnlyMembersThatHaveEndedAreForgotten(t *testing.T) {
+	cl := newCluster(t, 1, 4, mesh(4), nil)
+	cl.settle(5 * time.Second)
+	first, alive, paused := cl.nodes[0], cl.nodes[1], cl.nodes[3]
+	cl.stop(paused)
+	cl.runUntil(20*time.Second, func() bool { return first.d.Member(paused.id).Status == protocol.StatusDown })
+	cl.step(first, func(out *protocol.Out) {
+		first.d.Forget(cl.now, []peer.ID{first.id, alive.id, paused.id, idOf(99)}, out)
+	})
+	cl.run(10 * time.Millisecond)
+	for _, n := range cl.nodes[:3] {
+		if n.d.Member(paused.id) != nil || n.d.Len() != 3 {
+			t.Fatalf("node %d has %d members, and knows the forgotten one as %+v", n.i, n.d.Len(), n.d.Member(paused.id))
+		}
+	}
+	cl.resume(paused)
+	cl.run(10 * time.Second)
+	for _, n := range cl.nodes {
+		if m := n.d.Member(paused.id); m == nil || m.Status != protocol.StatusAlive || m.Readmitted.IsZero() {
+			t.Errorf("after its return, node %d knows the member as %+v", n.i, m)
+		}
+	}
+}
+
+func TestRecordsDoNotExpireWithoutAMajority(t *testing.T) {
+	d := newDirectory(idOf(0), func(c *Config) { c.PurgeAfter, c.StoppedMax = time.Minute, time.Minute })
+	d.Delivered(noon, idOf(1), protocol.DirectoryBody{Records: []protocol.Record{{Entry: entryOf(1, "other", 1000), Down: 1000}}}, &protocol.Out{})
+	if wait(d, noon, 5*time.Minute); d.Member(idOf(1)) == nil {
+		t.Fatal("one of two nodes has forgotten the other one, so both sides of a partition have a majority")
+	}
+}
+
+func TestANewNodeLearnsWhenAMemberWentDown(t *testing.T) {
+	for sent, want := range map[time.Duration]time.Duration{
+		10 * time.Second: 10 * time.Second,
+		time.Hour:        time.Hour,
+		0:                protocol.RecentlyDown, // from an earlier version
+		-time.Hour:       protocol.RecentlyDown,
+		1<<63 - 1:        Default().TombstoneFor,
+	} {
+		d := newDirectory(idOf(0), nil)
+		rec := protocol.Record{Entry: entryOf(1, "old", 1000), Down: 1000, EndedFor: sent}
+		d.Delivered(noon, idOf(2), protocol.DirectoryBody{Records: []protocol.Record{rec}}, &protocol.Out{})
+		r, _ := d.records.Get(idOf(1))
+		if got, passed := noon.Sub(d.Member(idOf(1)).Since), r.exportAt(noon.Add(time.Second)).EndedFor; got != want || passed != want+time.Second {
+			t.Errorf("received %v: down for %v, and a second later it sends %v; want %v", sent, got, passed, want)
+		}
+	}
+}
+
+func TestANewProcessKnowsItsPredecessors(t *testing.T) {
+	cl := newCluster(t, 1, 3, mesh(3), nil)
+	cl.settle(5 * time.Second)
+	cl.kill(cl.nodes[2])
+	n := cl.start(idOf(100), "n2")
+	if n.d.Succeeds(nil) || !n.d.Succeeds([]peer.ID{idOf(1)}) {
+		t.Error("before it has joined, every process can be its predecessor")
+	}
+	cl.edges = append(cl.edges, [2]int{0, 3})
+	cl.run(time.Second)
+	if !n.d.Succeeds([]peer.ID{idOf(1), idOf(2)}) || n.d.Succeeds([]peer.ID{idOf(1), n.id}) {
+		t.Error("after it has joined, only the process with its name is its predecessor")
+	}
+}
+
+func TestANewNodeEndsOnlyForAnOlderProcessWithItsName(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		uptime       time.Duration
+		joined, ends bool
+	}{
+		{"self", time.Hour, false, true},
+		{"self", time.Second, false, false},
+		{"self", 0, false, false},
+		{"other", time.Hour, false, false},
+		{"self", time.Hour, true, false}, // it has replaced that process
+	} {
+		d := newDirectory(idOf(0), nil)
+		if !c.joined {
+			d = New(d.cfg, *d.Self(), d.rng, noon)
+		}
+		d.Met(noon.Add(time.Second), protocol.PeerInfo{ID: idOf(1), Name: c.name}, c.uptime, &protocol.Out{})
+		if d.stopped != c.ends {
+			t.Errorf("%+v: ended: %t", c, d.stopped)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package multicall
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Nodes of all versions obey the selector, so it protects against a successor of any version.
+func TestACallSelectsOnlyItsTargetsIfOneMayHaveASuccessor(t *testing.T) {
+	older := []protocol.Tag{{Key: protocol.TagProgram, Value: "older"}}
+	for _, c := range []struct {
+		what    string
+		members int
+		change  func(*protocol.Member)
+		want    int
+	}{
+		{"alive", 4, func(*protocol.Member) {}, 0},
+		{"down", 4, func(m *protocol.Member) { m.Status = protocol.StatusDown }, 3},
+		{"suspect", 4, func(m *protocol.Member) { m.Status = protocol.StatusSuspect }, 3},
+		{"draining", 4, func(m *protocol.Member) { m.Entry.Draining = true }, 3},
+		{"down in a large cluster", 200, func(m *protocol.Member) { m.Status = protocol.StatusDown }, 0},
+		{"the same with another version", 200, func(m *protocol.Member) { m.Status, m.Entry.Tags = protocol.StatusDown, older }, 199},
+	} {
+		s := newSingle(t, c.members)
+		s.linked(1)
+		s.roster.Members[3].Since = s.now
+		c.change(s.roster.Members[3])
+		callAll(s)
+		if got := len(outputs[protocol.Call](s)[0].Select.IDs); got != c.want {
+			t.Errorf("%s: the call selects %d IDs, want %d", c.what, got, c.want)
+		}
+	}
+}
+
+func TestTheSuccessorOfAnExcludedNodeOnlyForwards(t *testing.T) {
+	s := newSingle(t, 3)
+	s.linked(1, 2)
+	s.predecessor = nodeID(7)
+	s.from(1, s.call(1, 1, func(m *protocol.Call) { m.Excluded = []peer.ID{nodeID(7)} }))
+	s.want("CallAccepted>1 Call>2")
+}
+
+func TestANameIsNotReportedAsNotExecutedWhileAnotherProcessRunsTheCall(t *testing.T) {
+	s := newSingle(t, 4)
+	s.roster.Members[2].Entry.Name = "n1"
+	for _, i := range []int{1, 3} {
+		s.roster.Members[i].Status, s.roster.Members[i].Since = protocol.StatusDown, s.now
+	}
+	s.ask(protocol.StartCall{Direct: true})
+	var got []protocol.Executed
+	for _, v := range outputs[protocol.CallVerdict](s) {
+		got = append(got, v.Executed)
+	}
+	if want := []protocol.Executed{protocol.ExecutedMaybe, protocol.ExecutedNo}; !slices.Equal(got, want) {
+		t.Errorf("the nodes that are down have executed: %v, want %v", got, want)
+	}
+}
+
+func TestTheResultOfANodeThatTheCallerDoesNotKnowHasItsName(t *testing.T) {
+	receiver := newSingle(t, 2)
+	receiver.linked(1)
+	m := receiver.call(1, 1)
+	receiver.from(1, m)
+	receiver.result(m.ID, protocol.Result{Outcome: protocol.Replied, Executed: protocol.ExecutedYes})
+	sent := outputs[protocol.Echo](receiver)[0].Results[0]
+	sent.Node = nodeID(9)
+
+	s := newSingle(t, 3)
+	s.linked(1)
+	s.from(1, protocol.Echo{ID: callAll(s), Round: 1, Results: []protocol.NodeResult{sent}})
+	if v := outputs[protocol.CallVerdict](s); len(v) != 1 || !v[0].Extra || v[0].Name != "n0" {
+		t.Errorf("got %+v, want an extra result of n0", v)
+	}
+}

@@ -1,0 +1,157 @@
+package rpc
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// ForgetMember removes members that are down or have left from all member lists. It returns when the local list has changed.
+func (s *Service) ForgetMember(ctx context.Context, r *starlingv1.ForgetMemberRequest) (*starlingv1.ForgetMemberResponse, error) {
+	if n := len(r.GetNodes()); n == 0 || n > protocol.MaxSelectIDs {
+		return nil, api.Errorf(api.BadRequest, "nodes has %d entries; it needs 1 to %d names or IDs", n, protocol.MaxSelectIDs)
+	}
+	l, selected := s.members(), map[string]bool{}
+	for _, node := range r.GetNodes() {
+		i, err := selectMember(l, node)
+		if err != nil {
+			return nil, err
+		}
+		if m := l.Roster.Members[i]; !hasEnded(m) {
+			return nil, api.Errorf(api.BadRequest, "%.80q is %v; only a member that is down or has left can be forgotten, so stop it first", node, m.Status)
+		}
+		selected[node] = true
+	}
+	if !r.GetForce() && !s.Status().GetMajority() {
+		return nil, api.Errorf(api.BadRequest, "this node has no majority, so the members may be running on the other side of a partition; "+
+			"if you are sure that they have stopped, use force")
+	}
+	var ids []peer.ID
+	response := &starlingv1.ForgetMemberResponse{}
+	for _, i := range l.byName {
+		if m := l.Roster.Members[i]; hasEnded(m) && (selected[m.Entry.Name] || selected[m.Entry.ID.String()]) {
+			ids, response.Members = append(ids, m.Entry.ID), append(response.Members, l.Members[i])
+		}
+	}
+	return response, s.forget(ctx, ids)
+}
+
+func hasEnded(m *protocol.Member) bool {
+	return m.Status == protocol.StatusDown || m.Status == protocol.StatusLeft
+}
+
+// forget forgets members, and waits until each one is out of the member list or has returned.
+func (s *Service) forget(ctx context.Context, ids []peer.ID) error {
+	const poll, patience = 5 * time.Millisecond, 3 * time.Second
+	s.mesh.Submit(protocol.Forget{IDs: ids})
+	for expired := time.After(patience); len(ids) > 0; {
+		if m := s.mesh.Roster().Get(ids[0]); m == nil || !hasEnded(m) {
+			ids = ids[1:]
+			continue
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-expired: // a node that leaves publishes nothing
+			return api.ErrShuttingDown()
+		case <-time.After(poll):
+		}
+	}
+	return nil
+}
+
+// Discovery is what a node needs to forget members by itself.
+type Discovery interface {
+	// Withdrawn reports whether the sources show that there is no node at these addresses any more. It must not block.
+	Withdrawn(addrs []string) bool
+	// Refresh queries the sources soon. It must not block.
+	Refresh()
+}
+
+const (
+	// forgetEvery is the time between two checks for a member to forget. It is also the delay between two nodes: the one with the
+	// lowest ID acts first, so that usually only one of them pings the cluster.
+	forgetEvery = 500 * time.Millisecond
+	// forgetRetry is the time after a ping without a majority until the next one.
+	forgetRetry = 5 * time.Second
+)
+
+// ForgetWithdrawn forgets members that are down and that discovery has withdrawn, until ctx ends.
+//
+// Discovery alone proves nothing: in a partition, each side may list only itself. Nor does the member list, in which the other side
+// goes down one member after another. So more than half of the members must reply to a new ping, which only one side can achieve. One
+// member is forgotten at a time, because then a majority of the old list and one of the new list overlap (Ongaro, Consensus: Bridging
+// Theory and Practice, section 4.1). spec/Majority.tla has a model.
+func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Logger) {
+	ticks := time.NewTicker(forgetEvery)
+	defer ticks.Stop()
+	var roster *protocol.Roster
+	var c census
+	var missing []*protocol.Member
+	var next peer.ID
+	var due time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks.C:
+		}
+		if newest, before := s.mesh.Roster(), c; newest != roster {
+			roster = newest
+			c, missing = takeCensus(roster)
+			if c.isAtRisk() && (c.Down > before.Down || c.Alive > before.Alive) {
+				d.Refresh()
+			}
+		}
+		m := firstWithdrawn(missing, c.isAtRisk(), d)
+		switch {
+		case m == nil:
+			next = peer.ID{}
+			continue
+		case m.Entry.ID != next:
+			next, due = m.Entry.ID, time.Now().Add(time.Duration(rankOfSelf(roster))*forgetEvery)
+		}
+		if time.Now().Before(due) || !s.Status().GetMajority() {
+			continue
+		}
+		if s.majorityReplies(ctx, c) && s.forget(ctx, []peer.ID{next}) == nil {
+			log.Info("member forgotten: it is down, and discovery no longer lists it", "peer", m.Entry.Name, "id", next.Short())
+		}
+		due = time.Now().Add(forgetRetry)
+	}
+}
+
+// isAtRisk reports whether members are missing, and one more failure would end the majority.
+func (c census) isAtRisk() bool { return c.Down > 0 && !c.isMajorityOf(c.Alive+c.Suspect-1, 0) }
+
+// firstWithdrawn returns the next member to forget, or nil. A member stays for as long as calls report it, unless the majority is at risk.
+func firstWithdrawn(missing []*protocol.Member, atRisk bool, d Discovery) *protocol.Member {
+	for _, m := range missing {
+		if (atRisk || !m.IsTarget(time.Now())) && d.Withdrawn(m.Entry.Addrs) {
+			return m
+		}
+	}
+	return nil
+}
+
+// rankOfSelf returns the number of living members with a lower ID than the local node.
+func rankOfSelf(roster *protocol.Roster) (rank int) {
+	for _, m := range roster.Members {
+		if isAlive(m) && m.Entry.ID.Less(roster.Self) {
+			rank++
+		}
+	}
+	return rank
+}
+
+// majorityReplies pings all members, and reports whether more than half of those in the census reply.
+func (s *Service) majorityReplies(ctx context.Context, c census) bool {
+	r, err := s.Multicall(ctx, &starlingv1.MulticallRequest{Method: PingMethod, Timeout: "2s"})
+	replied := min(int(r.GetSummary().GetReplied()), c.Alive+c.Suspect)
+	return err == nil && c.isMajorityOf(replied, int(s.Status().GetSnapshot().GetExpected()))
+}

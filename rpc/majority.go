@@ -1,0 +1,75 @@
+package rpc
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// census is the number of members by status. A node that was restarted counts once.
+type census struct {
+	Alive, Suspect, Down, Left int
+	// Unsettled is the number of living members that were forgotten and have returned, if a member that is down may not know that.
+	Unsettled int
+}
+
+// ReconnectFor is the time within which a node that has lost all its links usually has a new one.
+const ReconnectFor = 2 * time.Second
+
+// settleFor is the time after the return of a forgotten member at which all members that are not down know about it.
+const settleFor = time.Minute
+
+// IsMajority reports whether the local node reaches more than half of the members, or of the expected number if that is higher. Members
+// that left did so in an orderly way, so they do not count. alone is when the last link of the node ended, or zero. Without links it reaches
+// no other member, but it can need more than a minute to declare them down.
+func (c census) IsMajority(expected int, alone time.Time) bool {
+	if !alone.IsZero() && time.Since(alone) >= ReconnectFor {
+		return c.isMajorityOf(1, expected)
+	}
+	return c.isMajorityOf(c.Alive+c.Suspect, expected)
+}
+
+// isMajorityOf reports whether a number of the living members is a majority. It must also be one without the unsettled members,
+// because the other side of a partition may count without them.
+func (c census) isMajorityOf(reached, expected int) bool {
+	all := c.Alive + c.Suspect + c.Down
+	return 2*reached > max(all, expected) && 2*(reached-c.Unsettled) > all-c.Unsettled
+}
+
+// takeCensus counts the members of a roster. It ignores a process that has ended if a newer process has its name, or if an alive member
+// has one of its addresses: it cannot return, so it must not count against the majority. The same holds for one that never responded.
+// missing has the members that Down counts, in the order of their IDs.
+func takeCensus(roster *protocol.Roster) (c census, missing []*protocol.Member) {
+	used := map[string]bool{} // addresses of alive members
+	for _, m := range roster.Members {
+		switch {
+		case !isAlive(m):
+			continue
+		case m.Status == protocol.StatusAlive:
+			c.Alive++
+		default:
+			c.Suspect++
+		}
+		for _, a := range m.Entry.Addrs {
+			used[a] = true
+		}
+	}
+	for _, m := range roster.Members {
+		switch {
+		case isAlive(m) || m.Superseded || m.Doubtful || slices.ContainsFunc(m.Entry.Addrs, func(a string) bool { return used[a] }):
+		case m.Status == protocol.StatusDown:
+			c.Down++
+			missing = append(missing, m)
+		default:
+			c.Left++
+		}
+	}
+	for _, m := range roster.Members {
+		unaware := func(down *protocol.Member) bool { return down.Since.Sub(m.Readmitted) < settleFor }
+		if isAlive(m) && !m.Readmitted.IsZero() && slices.ContainsFunc(missing, unaware) {
+			c.Unsettled++
+		}
+	}
+	return c, missing
+}
