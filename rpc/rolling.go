@@ -77,7 +77,7 @@ func rollingTargets(l *memberList, sel *protocol.Selector) []peer.ID {
 	for _, i := range l.byName {
 		m := l.Roster.Members[i]
 		listed := m.Status == protocol.StatusAlive || m.Status == protocol.StatusSuspect ||
-			m.Status == protocol.StatusDown && !m.Superseded && time.Since(m.Since) < recentlyDown
+			m.Status == protocol.StatusDown && !m.Superseded && time.Since(m.Since) < protocol.RecentlyDown
 		if l.matches(sel, m) && (sel.IDs != nil || listed && !m.Doubtful) {
 			ids = append(ids, m.Entry.ID)
 		}
@@ -154,7 +154,7 @@ func (s *Service) batchDone(c *call) {
 		s.stopRolling(c, "the caller canceled it")
 		return
 	case len(r.failed) >= r.failuresMax:
-		why := "it failed on " + cmp.Or(s.targetName(c, r.failed[0]), r.failed[0].String())
+		why := "it failed on " + s.targetName(c, &protocol.CallVerdict{Node: r.failed[0]})
 		if len(r.failed) > 1 {
 			why += fmt.Sprintf(" and %d more", len(r.failed)-1)
 		}
