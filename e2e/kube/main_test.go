@@ -17,8 +17,8 @@ import (
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 )
 
-// control is the control plane for all tests. Each test has its own namespace. The tests do not run in parallel, because some of
-// them stop a server.
+// control is the control plane for all tests. Each test has its own namespace. Tests that wait run in parallel, after the others.
+// A test that stops a server must not.
 var control *plane.Plane
 
 // TestMain runs the tests in a network namespace that has only a loopback interface. Therefore, connections to the addresses of

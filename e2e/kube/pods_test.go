@@ -281,6 +281,7 @@ func (l *lookout) keys() map[string]string {
 // The selector of the Service has a typing error, which is later corrected. Until then, the Service has no endpoints for longer
 // than the grace period.
 func TestAServiceEmptiedByMistakeLosesNobodyWhoLives(t *testing.T) {
+	t.Parallel()
 	w, l := plain(t)
 	pods := newPods(9)
 	w.start(pods...)

@@ -46,6 +46,7 @@ func (w *world) newsArrive(l *lookout) {
 }
 
 func TestWithoutARoleTheLogPrintsTheOneThatIsMissing(t *testing.T) {
+	t.Parallel()
 	for _, resource := range []string{kubernetes.EndpointSlices, kubernetes.Pods} {
 		t.Run(resource, func(t *testing.T) {
 			w := newWorld(t)
@@ -85,6 +86,7 @@ func roleIn(t *testing.T, log string) *rbacv1.Role {
 }
 
 func TestAForbiddenWatchLosesNobody(t *testing.T) {
+	t.Parallel()
 	w, l, line := begin(t, (*world).asAccount)
 	w.must("take the Role away", w.api.RbacV1().RoleBindings(w.ns).Delete(t.Context(), "watch-peers", metav1.DeleteOptions{}))
 	w.must("and the other half", w.api.RbacV1().Roles(w.ns).Delete(t.Context(), "watch-peers", metav1.DeleteOptions{}))
@@ -123,6 +125,7 @@ func TestAWatchOfAForgottenPastLosesNobody(t *testing.T) {
 }
 
 func TestAnExpiredTokenLosesNobodyAndANewOneIsTakenUp(t *testing.T) {
+	t.Parallel()
 	const life = 5 * time.Second
 	var file, token string
 	w, l, line := begin(t, func(w *world) api.AuthInfo {
@@ -182,6 +185,7 @@ func TestEtcdKilledAndBackLosesNobody(t *testing.T) {
 }
 
 func TestAStalledWatchIsNoticedAndReplaced(t *testing.T) {
+	t.Parallel()
 	w, l, line := begin(t, (*world).asAccount)
 	release := line.stall()
 	defer release() // runs only after the checks
