@@ -44,19 +44,23 @@ type App struct {
 	waiting   []*task // requests that it has not received, oldest first
 	taskBytes int
 
+	topics subscriptions
+
 	events         []*starlingv1.Event
 	eventBytes     int
 	window         int                 // number of bytes of events that it receives before it confirms them with Credit
 	unacknowledged int                 // bytes of events that it has received and not confirmed
 	missed         map[string]uint32   // dropped messages that were not reported in a gap yet, by topic
-	fresh          map[string]bool     // topics without an event since the application subscribed
+	overflows      []overflow          // the keys of missed, the oldest first
+	taken          uint64              // number of events that have left the queue
+	covered        streams             // the end of the queue has a gap for each topic of these streams
 	confirms       map[uint32]*confirm // events that the sender wants to be confirmed
 }
 
 // registration is what an application serves, and what the node publishes for it. Its lists are sorted.
 type registration struct {
-	methods, topics, groups []string
-	tags                    map[string]string
+	methods, groups []string
+	tags            map[string]string
 }
 
 // Attach adds an application. The first frame that Take returns is the Welcome. uid is the user of the application's process.
@@ -122,7 +126,7 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 		return a.gone
 	}
 	old := a.registered
-	a.serve(registration{unique(r.GetMethods()), unique(r.GetTopics()), unique(r.GetGroups()), r.GetTags()})
+	a.serve(registration{unique(r.GetMethods()), unique(r.GetGroups()), r.GetTags()})
 	all, others := s.names(nil), s.names(&a.uid)
 	for i, most := range [...]int{protocol.MaxHandlers, protocol.MaxGroups, protocol.MaxTags} {
 		if all[i]-others[i] > (most-others[i])*7/8 { // the rest is for other users
@@ -131,6 +135,7 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 				all[0], all[1], all[2], protocol.MaxHandlers, protocol.MaxGroups, protocol.MaxTags)
 		}
 	}
+	a.setTopics(r.GetTopics())
 	s.announce()
 	s.takeOver(a, a.credit)
 	return nil
@@ -140,14 +145,6 @@ func unique(names []string) []string { return slices.Compact(slices.Sorted(slice
 
 func (a *App) serve(r registration) {
 	updateIndex(a.svc.methods, a, a.registered.methods, r.methods)
-	updateIndex(a.svc.topics, a, a.registered.topics, r.topics)
-	fresh := map[string]bool{}
-	for _, t := range r.topics {
-		if a.fresh[t] || !slices.Contains(a.registered.topics, t) {
-			fresh[t] = true
-		}
-	}
-	a.fresh = fresh
 	a.registered = r
 }
 
@@ -259,8 +256,9 @@ func (s *Service) detach(a *App, why *api.Error) {
 	a.end()
 	s.apps = slices.DeleteFunc(s.apps, func(b *App) bool { return b == a })
 	s.appsOf.Give(a.uid)
-	old := a.registered
+	old, topics := a.registered, a.topics.len()
 	a.serve(registration{})
+	a.setTopics(nil)
 	for _, cancel := range a.calls {
 		cancel()
 	}
@@ -269,9 +267,9 @@ func (s *Service) detach(a *App, why *api.Error) {
 	s.returnTasks(a)
 	a.memory.Give(a.eventBytes + a.handed)
 	s.eventBytes -= a.eventBytes
-	a.events, a.eventBytes, a.handed, a.missed = nil, 0, 0, nil
+	a.events, a.eventBytes, a.handed, a.missed, a.overflows = nil, 0, 0, nil, nil
 	a.inbox.clear(a.memory)
-	if len(old.methods)+len(old.topics)+len(old.groups)+len(old.tags) > 0 && !s.closed {
+	if len(old.methods)+topics+len(old.groups)+len(old.tags) > 0 && !s.closed {
 		s.announce()
 	}
 	a.inbox.wake()
@@ -331,7 +329,7 @@ func (s *Service) applications() []*starlingv1.Application {
 	list := make([]*starlingv1.Application, len(s.apps))
 	for i, a := range s.apps {
 		list[i] = &starlingv1.Application{
-			Name: a.name, Uid: a.uid, Methods: a.registered.methods, Topics: a.registered.topics, Groups: a.registered.groups,
+			Name: a.name, Uid: a.uid, Methods: a.registered.methods, Topics: a.topics.list(namesMax), Groups: a.registered.groups,
 			Open: uint32(a.open), Queued: uint32(len(a.waiting)), QueuedBytes: uint32(a.queuedBytes()),
 		}
 	}

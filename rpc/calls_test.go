@@ -66,7 +66,7 @@ func TestAbcastUsesTheModeForItsConfirmation(t *testing.T) {
 		{&starlingv1.AbcastRequest{Topic: "t", Confirm: "node"}, protocol.ModeDeliver, "maybe"},
 		{&starlingv1.AbcastRequest{Topic: "t", Confirm: "handler"}, protocol.ModeDeliverHandler, "yes"},
 	} {
-		call := s.start(a, abcast(1, c.request))
+		call := s.startAbcast(a, c.request)
 		if call.Request.Mode != c.mode {
 			t.Errorf("%v: mode %v, want %v", c.request, call.Request.Mode, c.mode)
 		}
@@ -87,7 +87,7 @@ func TestAbcastUsesTheModeForItsConfirmation(t *testing.T) {
 		s.Handle(protocol.Published{Ref: p.Ref})
 		s.done(a)
 	}
-	if c := s.start(a, abcast(9, &starlingv1.AbcastRequest{Topic: "t", Targets: &starlingv1.Selector{Zone: "z"}})); c.Request.Mode != protocol.ModeDeliver || c.Select.Zone != "z" {
+	if c := s.startAbcast(a, &starlingv1.AbcastRequest{Topic: "t", Targets: &starlingv1.Selector{Zone: "z"}}); c.Request.Mode != protocol.ModeDeliver || c.Select.Zone != "z" {
 		t.Errorf("an abcast to a zone without confirmation is %+v", c)
 	}
 	if end := s.done(a).GetAbcast(); end.GetSummary() != nil || end.GetSnapshot().GetSize() != 3 {

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"maps"
+	"strconv"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -152,6 +153,15 @@ func (s *Service) newOrder(kind string, r interface {
 const (
 	// applicationsKey has the value of Selector.applications.
 	applicationsKey = api.BuiltInPrefix + "applications"
+	// othersKey is set in a broadcast that is not for the node of its sender.
+	othersKey = api.BuiltInPrefix + "others"
+	// placeKey has the number of an abcast, in its header and in its call.
+	placeKey = api.BuiltInPrefix + "place"
+	// sizeKey has the size of the payload of an abcast, in its header.
+	sizeKey = api.BuiltInPrefix + "size"
+	// castKey has the number of a cast, and afterKey that of the cast that it must not overtake.
+	castKey  = api.BuiltInPrefix + "cast"
+	afterKey = api.BuiltInPrefix + "after"
 )
 
 // set adds a field that travels in the metadata.
@@ -167,6 +177,16 @@ func attribute(r *protocol.Request, key string) string {
 		}
 	}
 	return ""
+}
+
+// numberAttribute returns a number that the caller's sidecar has set, or 0.
+func numberAttribute(r *protocol.Request, key string) uint64 {
+	if text := attribute(r, key); text != "" {
+		if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+			return n
+		}
+	}
+	return 0
 }
 
 // metadata returns the metadata for the application.

@@ -185,6 +185,7 @@ func (s *Service) batchDone(c *call) {
 // cancel cancels an open call. It ends later, because callers iterate over the calls of an application.
 func (s *Service) cancel(c *call) {
 	r := c.rolling
+	c.canceled = true
 	if r == nil || r.batch != nil {
 		s.mesh.Submit(protocol.CancelCall{Ref: c.ref})
 	} else if !r.canceled {

@@ -62,6 +62,8 @@ type Service struct {
 	expiry     *time.Timer
 	expires    time.Time // when expiry fires; zero if it is not set
 
+	ordering
+
 	counts       map[Counter]uint64
 	overdue      Overdue
 	callTimes    histogram.Table
@@ -88,7 +90,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		calls: map[uint64]*call{}, casts: quota.NewPace(cfg.CastsPerSecond, castBytesPerSecond),
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax), watchesOf: quota.New(watchersMax),
 		methods: map[string][]*App{}, topics: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
-		counts: map[Counter]uint64{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{},
+		counts: map[Counter]uint64{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{}, ordering: newOrdering(),
 	}
 	s.Entries = buckets.New(mesh, buckets.Config{
 		Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: func() bool { return s.Status().GetMajority() },
@@ -124,6 +126,7 @@ func (s *Service) Handle(out protocol.Output) {
 		s.gap(out)
 	case protocol.MembersChanged:
 		s.membersChanged(out)
+		s.sendersChanged(out.Changes)
 	case protocol.NeighborUp:
 		s.neighborUp(out)
 	case protocol.NeighborDown:
@@ -206,8 +209,8 @@ func (s *Service) announce() {
 	maps.DeleteFunc(s.missed, func(method string, _ uint32) bool { return len(s.methods[method]) == 0 })
 	groups, tags := s.profile(nil)
 	up := protocol.UpdateSelf{Zone: s.cfg.Zone, Tags: tags, Draining: s.draining, Handlers: sortedKeys(s.methods), Groups: groups}
-	for t := range s.topics {
-		up.Streams |= 1 << protocol.TopicStream(t)
+	for _, a := range s.apps {
+		up.Streams |= uint16(a.topics.streams())
 	}
 	for m := range s.methods {
 		up.Streams |= 1 << protocol.TopicStream(methodTopic(m))

@@ -28,6 +28,7 @@ func (a *App) Retire() {
 		return
 	}
 	a.serve(registration{})
+	a.setTopics(nil)
 	a.svc.announce()
 	for _, t := range slices.Clone(a.waiting) {
 		a.svc.endTask(t)

@@ -105,6 +105,10 @@ type Gossip struct {
 	ID    MsgID
 	Round uint16 // hops so far
 	Body  Body
+	// Age is a lower bound for the time since the message was published. Only messages of applications have it.
+	Age time.Duration
+	// Stamp is the sender's monotonic clock when it sent the message. It is zero if a node on the way did not add its time to Age.
+	Stamp time.Duration
 }
 
 // Range has the sequence numbers From to To of one origin, both included. In IHave the

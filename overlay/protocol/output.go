@@ -171,7 +171,8 @@ type Deliver struct {
 	Local bool // this node published it
 }
 
-// Gap reports that the next Count messages of an origin are lost.
+// Gap reports that the next Count messages of an origin are lost. If Count is 0, messages that concern the applications of this node
+// may be lost, and their number is unknown.
 type Gap struct {
 	Origin peer.ID
 	Stream uint8

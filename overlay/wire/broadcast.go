@@ -28,6 +28,8 @@ func (c *codec) gossip(m *protocol.Gossip) {
 	} else {
 		m.Body = c.readBody()
 	}
+	c.duration(7, &m.Age)
+	c.duration(8, &m.Stamp)
 }
 
 func (c *codec) writeBody(body protocol.Body) {

@@ -227,5 +227,8 @@ func goldens() []struct {
 	ended.EndedFor, named.Name = time.Hour, "web-2"
 	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{ended}}))
 	add("answer", Append(nil, protocol.Answer{ID: callID, Node: named.Node, Result: &named}))
+	add("gossip", Append(nil, protocol.Gossip{
+		ID: protocol.MsgID{Origin: id(0xa1), Stream: 3, Seq: 9}, Round: 1, Body: protocol.CastBody{Method: "news"}, Age: time.Second, Stamp: time.Minute,
+	}))
 	return all
 }

@@ -63,6 +63,7 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, now time.Time) *Core {
 	c := &Core{cfg: cfg, self: self.ID, links: map[protocol.LinkID]*link{}, pool: pool{cfg: cfg}}
 	c.dir = directory.New(cfg.Directory, self, rng, now)
 	c.views = hyparview.New(cfg.Views, c.dir.Self().Info(), now, rng)
+	cfg.Broadcast.Started = now
 	c.tree = plumtree.New(self.ID, cfg.Broadcast)
 	c.calls = multicall.New(cfg.Calls, self.ID, c.dir, rng, now)
 	cfg.State.Sign = cfg.Directory.Sign

@@ -40,6 +40,9 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 	case protocol.Dispatch:
 		c.running++
 	case protocol.PublishRecords:
+		if c.dir.Self().Left {
+			c.tree.Leave(now, &c.inner)
+		}
 		if _, refused := c.tree.Publish(now, protocol.DirStream, protocol.DirectoryBody(o), &c.inner); refused != "" {
 			c.outer = append(c.outer, protocol.Ignored{Why: "own_records_not_broadcast"}) // other nodes request them
 		}
@@ -64,6 +67,7 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 	case protocol.LinkTiming:
 		c.calls.Timing(now, o.Link, o.RTT, o.Offset)
 		c.tree.Timing(o.Link, o.RTT)
+		c.tree.Offset(now, o.Link, o.RTT, o.Offset)
 		c.roundTrips.Observe(o.RTT)
 		return false
 	case protocol.NeighborUp:
@@ -82,7 +86,7 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 func (c *Core) neighborUp(now time.Time, o protocol.NeighborUp) {
 	out := &c.inner
 	c.tree.NeighborUp(now, o.Link, o.Peer.ID, out)
-	if c.wasCutOff(now, o.Peer.ID) {
+	if c.wasApart(now, o.Peer.ID) {
 		c.tree.Returned(now, o.Link, out)
 	}
 	c.dir.NeighborUp(now, o.Link, o.Peer, out)
@@ -96,12 +100,12 @@ func (c *Core) neighborUp(now time.Time, o protocol.NeighborUp) {
 	}
 }
 
-// wasCutOff reports whether a node is down according to the member list, or was until a moment ago. It can return to the member list before
-// it is a neighbor.
-func (c *Core) wasCutOff(now time.Time, id peer.ID) bool {
+// wasApart reports whether a node is unknown or down according to the member list, or was until a moment ago. It can be in the member list
+// before it is a neighbor.
+func (c *Core) wasApart(now time.Time, id peer.ID) bool {
 	const moment = 10 * time.Second
-	m := c.dir.Roster().Get(id)
-	return m != nil && (m.Status == protocol.StatusDown || m.Entry.Incarnation > m.Entry.Started && now.Sub(m.Since) < moment)
+	m := c.dir.Member(id)
+	return m == nil || m.Status == protocol.StatusDown || now.Sub(m.Since) < moment
 }
 
 func (c *Core) neighborDown(now time.Time, link protocol.LinkID, id peer.ID, why protocol.DownWhy) {
@@ -130,6 +134,10 @@ func (c *Core) deliver(now time.Time, o protocol.DeliverBody) {
 		c.heal.Beacon(now, o.ID.Origin)
 		c.dir.SetComponent(c.heal.Component())
 	case protocol.CastBody:
+		if o.ID.Stream == protocol.DirStream {
+			c.tree.Farewell(now, o.ID.Origin, b, &c.inner)
+			return
+		}
 		c.outer = append(c.outer, protocol.Deliver{ID: o.ID, Body: b, Hops: o.Hops, Local: o.Local}) // at once, so that it stays in order with gaps
 	default:
 		panic("core: unknown kind of broadcast")
@@ -157,6 +165,9 @@ func (c *Core) membersChanged(now time.Time, o protocol.MembersChanged) {
 	for _, ch := range o.Changes {
 		if ch.Kind == protocol.ChangeDown || ch.Kind == protocol.ChangeLeft {
 			c.views.Forget(now, ch.Member.Entry.ID, max(ch.Member.Down, ch.Member.Entry.Incarnation), &c.inner)
+		}
+		if ch.Kind == protocol.ChangeLeft {
+			c.tree.Left(now, ch.Member.Entry.ID, &c.inner)
 		}
 		c.calls.MemberChanged(now, ch, &c.inner)
 	}

@@ -28,7 +28,7 @@ const bulkFrom = 32 << 10
 func classOf(msg protocol.Message, size int) (class, protocol.CallID) {
 	switch m := msg.(type) {
 	case protocol.Gossip:
-		if _, topic := m.Body.(protocol.CastBody); topic {
+		if _, topic := m.Body.(protocol.CastBody); topic && m.ID.Stream != protocol.DirStream {
 			return bulk, protocol.CallID{}
 		}
 	case protocol.CallBody:

@@ -12,8 +12,10 @@ type cached struct {
 	id     protocol.MsgID
 	body   protocol.Body
 	msg    protocol.Message // the Gossip for peers; nil until one needs it
+	msgAt  time.Time        // when msg was created
 	size   int              // in bytes
 	at     time.Time
+	age    age                // at the time at
 	hops   uint16             // to this node; 0: published here
 	best   uint16             // hops of the shortest known path
 	parent protocol.LinkID    // the link of the first copy; 0: published here
@@ -36,11 +38,13 @@ func (e *cached) setAt(link protocol.LinkID) {
 }
 
 // push sends the broadcast over a link.
-func (e *cached) push(n *neighbor, out *protocol.Out) {
+func (t *Tree) push(now time.Time, e *cached, n *neighbor, out *protocol.Out) {
 	mustHold(!e.isAt(n.link), "P9: a broadcast is sent once over each link")
 	e.setAt(n.link)
-	if e.msg == nil {
-		e.msg = protocol.Gossip{ID: e.id, Round: nextRound(e.hops), Body: e.body}
+	if e.msg == nil || !e.msgAt.Equal(now) {
+		m := protocol.Gossip{ID: e.id, Round: nextRound(e.hops), Body: e.body}
+		t.stamp(now, e, &m)
+		e.msg, e.msgAt = m, now
 	}
 	out.Add(protocol.Send{Link: n.link, Msg: e.msg})
 }

@@ -132,8 +132,11 @@ func (c *cluster) perform(i int, n *node, o protocol.Output) {
 		c.deliver(i, n, o)
 	case protocol.Gap:
 		k := key{origin: o.Origin, stream: o.Stream}
-		if o.Count == 0 || o.Stream == protocol.DirStream {
+		if o.Count == 0 && n.next[k] > 0 || o.Stream == protocol.DirStream { // only the beginning of a sequence can be unknown
 			c.t.Fatalf("node %d reported a gap of %d in stream %d", i, o.Count, o.Stream)
+		}
+		if o.Count == 0 {
+			return
 		}
 		n.next[k] = max(1, n.next[k]) + o.Count
 		n.gaps[k] += o.Count

@@ -9,6 +9,9 @@ import (
 
 // Config has the parameters of a Tree. Start with Default.
 type Config struct {
+	// Started is the time at which the monotonic clock of this node was 0. If it is zero, broadcasts are sent without their age.
+	Started time.Time
+
 	// AnnounceEvery is the time for which announcements for a lazy link are collected. It must be
 	// shorter than GraftAfter.
 	AnnounceEvery time.Duration

@@ -24,6 +24,9 @@
 //     detect a missing last broadcast. A node that was cut off receives the last numbers of all
 //     origins from its first peer. The streams of the directory and of the replicated state do
 //     not need that, because nodes compare their data.
+//   - No broadcast is skipped silently, unless it is known to be older than the first link of this node. A broadcast carries
+//     its age, so that a restarted node does not deliver it again; see age.go.
+//   - A node that leaves broadcasts its final numbers. If they do not arrive, the others report a gap; see farewell.go.
 //   - The rate of grafted broadcasts is limited in bytes and not in number, because after a
 //     partition many small broadcasts are missing.
 //   - 60 s after the last broadcast of an origin, only its highest sequence number is kept. It is

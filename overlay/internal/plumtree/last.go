@@ -43,7 +43,7 @@ func (t *Tree) repeatLast(now time.Time, out *protocol.Out) {
 // lastMax is the maximum number of sequences of which a returned peer receives the last number. Each needs about 30 bytes.
 const lastMax = 8192
 
-// Returned is called after NeighborUp if the peer was cut off. It sends the last sequence number of every known origin, so that the peer
+// Returned is called after NeighborUp if the peer is new or was cut off. It sends the last sequence number of every known origin, so that the peer
 // reports what it missed, also if the origin sends nothing more. From the number of repeats, the peer knows the minimum age of the last
 // broadcast. The origin itself will still repeat a recent one.
 func (t *Tree) Returned(now time.Time, link protocol.LinkID, out *protocol.Out) {
@@ -137,7 +137,7 @@ func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.O
 			t.marks.set(k, mark{seq: id.Seq}, t.cfg.MarksMax)
 		}
 	}
-	w, isNew := t.openWindow(now, k, id.Seq)
+	w, isNew := t.openWindow(now, k, id.Seq, out)
 	switch {
 	case w == nil:
 		return WhyWindowsFull
@@ -167,9 +167,6 @@ func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.O
 
 // isOlderThanNode reports whether the last broadcast of an origin was sent before the first link of this node came up.
 func (t *Tree) isOlderThanNode(now time.Time, m protocol.Last) bool {
-	if t.isNew(now) {
-		return true
-	}
 	i := min(int(m.Repeat), len(t.cfg.LastAfter)) - 1
 	return i >= 0 && now.Sub(t.firstUp) < t.cfg.LastAfter[i]
 }

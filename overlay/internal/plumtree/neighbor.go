@@ -29,6 +29,8 @@ type neighbor struct {
 
 	rtts []time.Duration // the last round trips, at most rttsMax
 	rtt  time.Duration   // their median
+
+	clock peerClock
 }
 
 // rttsMax is the number of round trips whose median determines T1.
@@ -154,7 +156,7 @@ func (t *Tree) forward(now time.Time, e *cached, out *protocol.Out) {
 			}
 			n.announce = append(n.announce, e)
 		default:
-			e.push(n, out)
+			t.push(now, e, n, out)
 		}
 	}
 	for _, n := range t.neighbors {

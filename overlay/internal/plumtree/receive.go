@@ -33,11 +33,12 @@ func (t *Tree) gossip(now time.Time, link protocol.LinkID, n *neighbor, m protoc
 	if size > t.cfg.BodyMax+overhead {
 		return WhyTooBig
 	}
-	w, isNew := t.openWindow(now, keyOf(id.Origin, id.Stream, id.Seq), id.Seq)
+	w, isNew := t.openWindow(now, keyOf(id.Origin, id.Stream, id.Seq), id.Seq, out)
 	if w == nil {
 		return WhyWindowsFull
 	}
-	w.hear(id.Seq)
+	age := t.ageOf(now, n, &m)
+	w.hear(id.Seq, isCompared(id.Stream) || age.exact && !t.isBeforeFirstLink(now, age))
 	switch {
 	case w.has(id.Seq):
 		return WhyOld
@@ -46,7 +47,7 @@ func (t *Tree) gossip(now time.Time, link protocol.LinkID, n *neighbor, m protoc
 	}
 	w.heardAt = now
 	e := newCached(now, id, m.Body, size, m.Round)
-	e.parent = link
+	e.parent, e.age = link, age
 	e.setAt(link)
 	t.cache.add(e, &t.cfg)
 	t.arrived(now, w, e)
@@ -154,7 +155,7 @@ func (t *Tree) iHave(now time.Time, n *neighbor, m protocol.IHave, out *protocol
 			continue
 		}
 		t.compare(now, n, protocol.MsgID{Origin: r.Origin, Stream: m.Stream, Seq: r.To}, false, out)
-		if why := t.announced(now, n, keyOf(r.Origin, m.Stream, r.From), r, &left); why != "" {
+		if why := t.announced(now, n, keyOf(r.Origin, m.Stream, r.From), r, &left, out); why != "" {
 			return why
 		}
 	}
@@ -163,18 +164,19 @@ func (t *Tree) iHave(now time.Time, n *neighbor, m protocol.IHave, out *protocol
 
 // announced adds the missing broadcasts of an announced range. left is the number of broadcasts that this message may still
 // announce.
-func (t *Tree) announced(now time.Time, n *neighbor, k key, r protocol.Range, left *int) (why string) {
+func (t *Tree) announced(now time.Time, n *neighbor, k key, r protocol.Range, left *int, out *protocol.Out) (why string) {
 	if t.windows[k] == nil {
 		old, known := t.marks.seqs[k]
 		switch {
 		case known && r.To <= old.seq:
 			return ""
-		case !known && r.Round == protocol.RoundHistory && t.isNew(now): // older than this node
+		case !known && r.Round == protocol.RoundHistory && t.isNew(now): // probably older than this node
 			t.marks.set(k, mark{seq: r.To}, t.cfg.MarksMax)
+			k.reportUnknown(out)
 			return ""
 		}
 	}
-	w, isNew := t.openWindow(now, k, r.From)
+	w, isNew := t.openWindow(now, k, r.From, out)
 	if w == nil {
 		return WhyWindowsFull
 	}
@@ -259,7 +261,7 @@ func (t *Tree) sendRequested(now time.Time, n *neighbor, out *protocol.Out) {
 		case e == nil:
 			t.misses.add(n.link, n.requested[0].id)
 		case !e.isAt(n.link):
-			e.push(n, out)
+			t.push(now, e, n, out)
 			n.sent.take(e.size)
 			left -= float64(e.size)
 		}

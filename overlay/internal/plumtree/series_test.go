@@ -122,8 +122,9 @@ func TestAForgedAnnouncementHidesNoFirstBroadcast(t *testing.T) {
 				o.wait(age)
 				o.recv(2, forged)
 				o.wait(later)
-				delivered := false
-				for _, out := range o.recv(1, gossip("x", 1, 1)) {
+				delivered, first := false, gossip("x", 1, 1)
+				first.Stamp = 1
+				for _, out := range o.recv(1, first) {
 					_, is := out.(protocol.DeliverBody)
 					delivered = delivered || is
 				}

@@ -39,6 +39,8 @@ type Tree struct {
 	firstUp   time.Time    // when the first link came up
 	streams   [protocol.Streams]stream
 	cache     cache
+	leavers   []leaver // the oldest first
+	left      bool     // this node has sent its farewell
 
 	windows      map[key]*window
 	queue        deadline.Queue[*window] // all windows
@@ -100,6 +102,7 @@ func (t *Tree) Publish(now time.Time, streamNo uint8, body protocol.Body, out *p
 	s.sentAt, s.repeats = now, 0
 	id = protocol.MsgID{Origin: t.self, Stream: streamNo, Seq: s.seq}
 	e := newCached(now, id, body, size, 0)
+	e.age.exact = true
 	t.cache.add(e, &t.cfg)
 	t.noteSender(now, id)
 	t.forward(now, e, out)
@@ -179,6 +182,7 @@ func (t *Tree) Wake(now time.Time, out *protocol.Out) {
 		t.wakeWindow(now, timer.Owner, out)
 	}
 	t.repeatLast(now, out)
+	t.expireLeavers(now, out)
 	t.cache.expire(now.Add(-t.cfg.CacheFor))
 	t.sendRequests(out)
 }
@@ -193,6 +197,9 @@ func (t *Tree) Deadline() time.Time {
 		if t.streams[i].seq > 0 {
 			next = deadline.Earliest(next, t.lastDue(uint8(i)))
 		}
+	}
+	if len(t.leavers) > 0 {
+		next = deadline.Earliest(next, t.leavers[0].until)
 	}
 	if len(t.cache.queue) > 0 {
 		next = deadline.Earliest(next, t.cache.queue[0].at.Add(t.cfg.CacheFor))

@@ -22,6 +22,13 @@ func keyOf(origin peer.ID, stream uint8, seq uint64) key {
 	return key{origin, stream, protocol.SeriesOf(seq)}
 }
 
+// reportUnknown reports that broadcasts are skipped although they may be younger than a subscription on this node.
+func (k key) reportUnknown(out *protocol.Out) {
+	if !isCompared(k.stream) {
+		out.Add(protocol.Gap{Origin: k.origin, Stream: k.stream})
+	}
+}
+
 func (k key) compare(o key) int {
 	return cmp.Or(cmp.Compare(k.stream, o.stream), k.origin.Compare(o.origin), cmp.Compare(k.series, o.series))
 }
@@ -34,6 +41,7 @@ type window struct {
 	heard   bool      // a broadcast has arrived; otherwise other nodes have only announced some
 	done    uint64    // all numbers up to this one were delivered, reported as missing, or are older than this node
 	heardAt time.Time // when the last broadcast arrived
+	begun   bool      // a broadcast was delivered
 
 	waiting      []waiting // received broadcasts above done, ascending
 	waitingBytes int
@@ -62,6 +70,7 @@ type waiting struct {
 	body  protocol.Body
 	size  int
 	hops  uint16
+	early bool      // it was published before the first link of this node
 	since time.Time // never earlier than that of a lower number
 }
 
@@ -96,7 +105,7 @@ func (w *window) isIdle() bool {
 
 // openWindow returns the window of a sequence, and creates it if necessary. seq is a number of the sequence that this
 // node knows now. It returns nil if there are too many windows.
-func (t *Tree) openWindow(now time.Time, k key, seq uint64) (w *window, isNew bool) {
+func (t *Tree) openWindow(now time.Time, k key, seq uint64, out *protocol.Out) (w *window, isNew bool) {
 	if w := t.windows[k]; w != nil {
 		if !w.startUnknown.IsZero() {
 			w.first = min(w.first, seq)
@@ -116,9 +125,11 @@ func (t *Tree) openWindow(now time.Time, k key, seq uint64) (w *window, isNew bo
 	switch {
 	case known:
 		w.done, w.heard = old.seq, old.heard
+	case protocol.CountOf(seq) == 1:
 	case t.isNew(now):
 		w.done = seq - 1
-	case protocol.CountOf(seq) > 1:
+		k.reportUnknown(out)
+	default:
 		w.startUnknown, w.first = now, seq
 	}
 	t.windows[k] = w
@@ -127,9 +138,12 @@ func (t *Tree) openWindow(now time.Time, k key, seq uint64) (w *window, isNew bo
 }
 
 // hear is called with the first broadcast of a sequence. If a higher number was announced before, the broadcast seems to be older than this node. But a
-// hostile node can have invented the announcement, so the sequence begins with the broadcast.
-func (w *window) hear(seq uint64) {
+// hostile node can have invented the announcement, so the sequence begins with the broadcast if that is known to be recent.
+func (w *window) hear(seq uint64, recent bool) {
 	if !w.heard && seq <= w.done {
+		if !recent {
+			return
+		}
 		w.done, w.lastSeq, w.lastRepeat, w.giveUpAt = seq-1, 0, 0, time.Time{}
 	}
 	w.heard = true
@@ -161,7 +175,7 @@ func (t *Tree) waitsUntil(w *window, since time.Time) time.Time {
 
 // receive adds a new broadcast to its window, and delivers all broadcasts that do not wait for a missing one.
 func (t *Tree) receive(now time.Time, w *window, e *cached, out *protocol.Out) {
-	a := waiting{seq: e.id.Seq, body: e.body, size: e.size, hops: e.hops, since: now}
+	a := waiting{seq: e.id.Seq, body: e.body, size: e.size, hops: e.hops, since: now, early: t.isBeforeFirstLink(now, e.age)}
 	if len(w.waiting) == 0 && a.seq == w.done+1 && w.startUnknown.IsZero() { // the usual case
 		w.done = a.seq
 		w.deliver(a, out)
@@ -211,22 +225,30 @@ func (t *Tree) deliverNext(w *window, out *protocol.Out) {
 }
 
 func (w *window) deliver(a waiting, out *protocol.Out) {
+	if a.early && !w.begun && !isCompared(w.stream) { // the previous process of this node may have delivered it
+		w.reportUnknown(out)
+		return
+	}
+	w.begun = true
 	out.Add(protocol.DeliverBody{ID: protocol.MsgID{Origin: w.origin, Stream: w.stream, Seq: a.seq}, Body: a.body, Hops: a.hops})
 }
 
 // skipMissing gives up the missing broadcasts before the first one that waits.
 func (t *Tree) skipMissing(w *window, out *protocol.Out) {
 	mustHold(len(w.waiting) > 0, "a broadcast waits for the missing ones")
-	t.startAtFirst(w)
+	t.startAtFirst(w, out)
 	if len(w.waiting) > 0 {
 		t.giveUp(w, w.waiting[0].seq-1, out)
 	}
 	t.deliverNext(w, out)
 }
 
-// startAtFirst assumes that broadcasts below the lowest known number are older than this node.
-func (t *Tree) startAtFirst(w *window) {
+// startAtFirst skips the broadcasts below the lowest known number. They may be older than this node.
+func (t *Tree) startAtFirst(w *window, out *protocol.Out) {
 	if !w.startUnknown.IsZero() {
+		if w.first > w.done+1 {
+			w.reportUnknown(out)
+		}
 		t.startAt(w, w.first)
 		t.removeMissingUpTo(w, w.done)
 	}
@@ -263,7 +285,7 @@ func (t *Tree) giveUp(w *window, seq uint64, out *protocol.Out) {
 func (t *Tree) wakeWindow(now time.Time, w *window, out *protocol.Out) {
 	t.requestDue(now, w)
 	if !w.startUnknown.IsZero() && !now.Before(t.waitsUntil(w, w.startUnknown)) {
-		t.startAtFirst(w)
+		t.startAtFirst(w, out)
 		t.deliverNext(w, out)
 	}
 	for w.startUnknown.IsZero() && len(w.waiting) > 0 && !now.Before(t.waitsUntil(w, w.waiting[0].since)) {
@@ -274,7 +296,7 @@ func (t *Tree) wakeWindow(now time.Time, w *window, out *protocol.Out) {
 		if len(w.waiting) > 0 { // these have their own deadlines
 			w.giveUpAt = now.Add(t.cfg.GiveUpAfter)
 		} else {
-			t.startAtFirst(w)
+			t.startAtFirst(w, out)
 			t.giveUp(w, w.lastSeq, out)
 		}
 	}

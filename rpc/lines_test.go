@@ -1,0 +1,206 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// startAbcast starts an abcast, accepts its header, and returns its call.
+func (s *testService) startAbcast(a *App, r *starlingv1.AbcastRequest) protocol.StartCall {
+	s.t.Helper()
+	if err := a.start(abcast(1, r)); err != nil {
+		s.t.Fatal(err)
+	}
+	s.Handle(protocol.Published{Ref: s.inputs[len(s.inputs)-1].(protocol.Publish).Ref})
+	return s.started()
+}
+
+// broadcast passes a broadcast of node "b" to the service.
+func (s *testService) broadcast(body protocol.CastBody) {
+	s.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(2)}, Body: body})
+}
+
+func (s *testService) plain(topic, text string) {
+	s.broadcast(protocol.CastBody{Method: topic, Payload: []byte(text)})
+}
+
+func (s *testService) header(ref uint64, sel protocol.Selector) {
+	s.broadcast(headerOf(&call{ref: ref, order: &order{call: protocol.StartCall{Select: sel, Request: protocol.Request{Mode: protocol.ModeDeliver, Method: "t"}}}}))
+}
+
+// numbered passes a request of node "b" to the service. Its payload is its number.
+func (s *testService) numbered(mode protocol.Mode, method, key string, ref uint64, more ...protocol.Tag) protocol.CallID {
+	id, number := protocol.CallID{Caller: nodeID(2), Seq: ref}, strconv.FormatUint(ref, 10)
+	s.Handle(protocol.Dispatch{ID: id, From: protocol.PeerInfo{ID: nodeID(2), Name: "b"}, Budget: time.Minute, Request: protocol.Request{
+		Mode: mode, Method: method, Payload: []byte(number), Meta: append(more, protocol.Tag{Key: key, Value: number}),
+	}})
+	return id
+}
+
+func (s *testService) body(ref uint64) protocol.CallID {
+	return s.numbered(protocol.ModeDeliver, "t", placeKey, ref)
+}
+
+// wantTexts checks the payloads and gaps that an application receives now.
+func (s *testService) wantTexts(a *App, want ...string) {
+	s.t.Helper()
+	var got []string
+	for _, f := range s.take(a) {
+		if e := f.GetEvent(); e.GetGap() > 0 {
+			got = append(got, fmt.Sprint("gap ", e.GetGap()))
+		} else {
+			got = append(got, string(e.GetPayload().GetData())+string(f.GetRequest().GetPayload().GetData()))
+		}
+	}
+	if !slices.Equal(got, want) {
+		s.t.Errorf("the application received %q, want %q", got, want)
+	}
+}
+
+// elapse lets virtual time pass.
+func elapse(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+func TestABodyIsDeliveredInThePlaceOfItsHeader(t *testing.T) { // T1
+	for name, run := range map[string]func(s *testService, a *App){
+		"the body is first": func(s *testService, a *App) {
+			s.body(2)
+			s.plain("t", "1")
+			s.wantTexts(a, "1")
+			s.header(2, protocol.Selector{})
+			s.wantTexts(a, "2")
+		},
+		"the header is first": func(s *testService, a *App) {
+			s.header(1, protocol.Selector{})
+			s.header(2, protocol.Selector{})
+			s.plain("t", "3")
+			s.plain("other", "x")
+			s.body(2)
+			s.wantTexts(a, "x")
+			s.body(1)
+			s.wantTexts(a, "1", "2", "3")
+		},
+		"this node is not selected": func(s *testService, a *App) {
+			s.header(1, protocol.Selector{Zone: "other"})
+			s.plain("t", "2")
+			s.wantTexts(a, "2")
+		},
+		"the call ends without a body": func(s *testService, a *App) {
+			s.header(1, protocol.Selector{})
+			s.header(2, protocol.Selector{})
+			s.plain("t", "3")
+			s.broadcast(protocol.CastBody{Method: endTopics[protocol.TopicStream("t")], Payload: []byte{2, 1}})
+			late := s.body(1)
+			elapse(headerWait)
+			s.wantResult(late, protocol.TimedOut, protocol.ExecutedNo)
+			s.wantTexts(a, "gap 2", "3")
+		},
+		"the sender is silent": func(s *testService, a *App) {
+			s.header(1, protocol.Selector{})
+			s.plain("t", "2")
+			elapse(bodyWait - 1)
+			s.wantTexts(a)
+			elapse(1)
+			s.wantTexts(a, "gap 1", "2")
+		},
+		"a call is canceled while its body waits": func(s *testService, a *App) {
+			s.header(1, protocol.Selector{})
+			s.header(2, protocol.Selector{})
+			id := s.body(2)
+			s.Handle(protocol.CancelDispatch{ID: id, Why: protocol.DeadlinePassed})
+			s.wantResult(id, protocol.TimedOut, protocol.ExecutedNo)
+			s.body(1)
+			s.wantTexts(a, "1", "gap 1")
+		},
+		"a gap of the overlay stays behind earlier messages": func(s *testService, a *App) {
+			s.header(1, protocol.Selector{})
+			s.plain("t", "2")
+			s.Handle(protocol.Gap{Origin: nodeID(2), Stream: protocol.TopicStream("t"), Count: 7})
+			s.wantTexts(a, "gap 1", "2", "gap 7")
+		},
+		"too many messages wait": func(s *testService, a *App) {
+			s.header(1, protocol.Selector{})
+			for range s.cfg.EventBytes / placeSize {
+				s.plain("t", "")
+			}
+			if frames := s.take(a); len(frames) == 0 || frames[0].GetEvent().GetGap() != 1 {
+				s.t.Errorf("got %d frames, want a gap and the messages", len(frames))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newTestService(t, func(c *Config) { c.EventBytes, c.Memory = 4096, memory.New(1<<20) })
+				a := s.subscriber("app", "t", "other")
+				run(s, a)
+				a.Detach(api.ErrShuttingDown())
+				if n := len(s.lines) + len(s.places) + len(s.bodies) + s.lineBytes; n != 0 || s.cfg.Memory.Used() != 0 {
+					t.Errorf("%d bytes remain, and %+v", s.cfg.Memory.Used(), s.ordering)
+				}
+			})
+		})
+	}
+}
+
+func TestACastWaitsForThePreviousOneUntilItsDeadline(t *testing.T) { // M10
+	s := newTestService(t)
+	a := s.app("app", "m")
+	cast := func(number, after uint64) protocol.CallID {
+		return s.numbered(protocol.ModeCast, "m", castKey, number, protocol.Tag{Key: afterKey, Value: strconv.FormatUint(after, 10)})
+	}
+	cast(5, 3)
+	cast(3, 1)
+	s.wantTexts(a)
+	cast(1, 0)
+	s.wantTexts(a, "1", "3", "5")
+	waiting := cast(8, 7)
+	cast(9, 8)
+	s.Handle(protocol.CancelDispatch{ID: waiting, Why: protocol.DeadlinePassed})
+	s.wantResult(cast(7, 5), protocol.Rejected, protocol.ExecutedNo)
+	s.wantTexts(a, "8", "9")
+}
+
+func TestABusyTopicDoesNotDelayTheGapOfAnother(t *testing.T) {
+	s := newTestService(t, func(c *Config) { c.EventBytes = 1024 })
+	a := s.subscriber("app", "busy", "rare")
+	for range 1024 / frameSize {
+		s.plain("busy", "")
+	}
+	s.plain("rare", "")
+	for range 100 { // the queue is never empty
+		if frames, _ := a.Take(nil, 1); frames[0].GetEvent().GetTopic() == "rare" {
+			return
+		}
+		s.plain("busy", "")
+	}
+	t.Error("no gap arrived")
+}
+
+func TestAMemberThatIsDownHasAGapAndAnotherOneWhenItIsForgotten(t *testing.T) { // T2
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t)
+		a := s.subscriber("app", "t")
+		down := newTestMember(3, "c", func(m *protocol.Member) { m.Status = protocol.StatusDown })
+		s.roster.Members[2] = down
+		s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeDown, Member: down}}})
+		s.wantTexts(a, "gap 1")
+		elapse(time.Minute)
+		s.wantTexts(a)
+		s.rosterMu.Lock()
+		s.roster = &protocol.Roster{Self: nodeID(1), Members: s.roster.Members[:2]}
+		s.rosterMu.Unlock()
+		elapse(downEvery)
+		s.wantTexts(a, "gap 1")
+	})
+}
