@@ -44,6 +44,13 @@ Behind   == <<<<0, 1>>, <<1, 2>>, <<2, 3>>, <<3, 1>>>>
 Square   == <<<<0, 1>>, <<1, 2>>, <<2, 3>>, <<3, 0>>, <<1, 3>>, <<0, 2>>>>
 Nothing  == <<>>
 
+\* The excluded nodes that run a new process, which the caller does not know. A configuration can replace this definition.
+\* The verdict of such a node is about its name, and the call excludes only the ID of the predecessor.
+Restarted == {}
+\* directory/name.go Succeeds
+Skips(x) == x \in Excluded /\ Fault # "excluded-runs" /\ (x \in Restarted => Fault # "successor-runs")
+AllExcluded == Excluded
+
 EndOf(l, x) == IF Ends[l][1] = x THEN 1 ELSE 2
 PeerOn(l, x) == Ends[l][3 - EndOf(l, x)]
 LinksOf(x) == {l \in Links : Ends[l][1] = x \/ Ends[l][2] = x}
@@ -202,7 +209,7 @@ Finish(s, x, r) ==
 \* receiver/run.go decide. how is the choice of the node: "run" or "refuse".
 Decide(s, x, how) ==
     IF s.node[x].exec # "none" THEN s
-    ELSE IF x \in Excluded /\ Fault # "excluded-runs" THEN [s EXCEPT !.node[x].exec = "relay"]
+    ELSE IF Skips(x) THEN [s EXCEPT !.node[x].exec = "relay"]
     ELSE IF how = "refuse" THEN
         LET u == Finish(s, x, "no")
         IN IF Fault = "refusal-forgotten" THEN [u EXCEPT !.node[x].exec = "none", !.node[x].relay = NoRelay] ELSE u

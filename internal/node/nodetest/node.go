@@ -20,6 +20,7 @@ import (
 	"github.com/starlingmesh/starling/internal/node"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/strategies/file"
 	"github.com/starlingmesh/starling/strategies/static"
 )
 
@@ -150,16 +151,19 @@ func (n *Node) TryStart() error {
 	return nil
 }
 
-// knowStatic makes the kind static known, unless the program has set the kinds. Other kinds would use the real network.
-var knowStatic = sync.OnceFunc(func() {
+// knowKinds makes the kinds static and file known, unless the program has set the kinds. Other kinds would use the real network.
+var knowKinds = sync.OnceFunc(func() {
 	if len(config.Kinds) == 0 {
-		config.Kinds = []discovery.Kind{{Name: "static", Main: "contacts", Defaults: func() discovery.Options { return new(static.Default()) }}}
+		config.Kinds = []discovery.Kind{
+			{Name: "static", Main: "contacts", Defaults: func() discovery.Options { return new(static.Default()) }},
+			{Name: "file", Main: "path", Defaults: func() discovery.Options { return new(file.Default()) }},
+		}
 	}
 })
 
 // loadConfig reads a configuration, and removes the real sockets from it.
 func loadConfig(file string) (config.Config, error) {
-	knowStatic()
+	knowKinds()
 	return config.LoadOver(config.Default(), file, func(c *config.Config) { c.API.Socket, c.Admin.Socket, c.HTTP.Listen = "", "", "" })
 }
 

@@ -46,6 +46,7 @@ func (d *Directory) applyTombstone(now time.Time, t protocol.Tombstone, from pee
 		if t.Incarnation < d.self.entry.Incarnation {
 			return false
 		}
+		out.Add(protocol.PublishRecords{Records: []protocol.Record{{Tombstone: &t}}}) // all nodes must know that it is readmitted
 		return d.returnAfter(now, t.Incarnation, t.Proof, out)
 	}
 	d.putTombstone(now, t)
