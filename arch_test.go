@@ -63,7 +63,8 @@ var reserved = []struct {
 	users   []string
 }{
 	{"strategies/static", []string{".", "strategies", "rpc/client/clienttest", "internal/node/nodetest"}}, // it needs no library
-	{"strategies/...", []string{"cmd/starling", "strategies/..."}},                                        // they link Kubernetes and Serf
+	{"strategies/file", []string{"strategies", "internal/node/nodetest"}},
+	{"strategies/...", []string{"cmd/starling", "strategies/..."}}, // they link Kubernetes and Serf
 	{"overlay/overlaytest", nil},
 }
 

@@ -33,6 +33,12 @@ var calls = []mutation{
 		property("overlay/internal/multicall", "TestEveryVerdictIsAllowed"), "M3:",
 	},
 	{
+		"M3", "the successor of an excluded node runs the call", "overlay/internal/multicall/receiver/table.go",
+		` || r.members.Succeeds(m.Excluded)`,
+		``,
+		test("overlay/internal/multicall", "TestTheSuccessorOfAnExcludedNodeOnlyForwards"), "",
+	},
+	{
 		"M4", "the window forgets to mark what it has seen", "overlay/internal/multicall/receiver/table.go",
 		"caller.Add(m.ID.Seq)\n",
 		"",

@@ -93,6 +93,30 @@ var directory = []mutation{
 		swarm(1), "",
 	},
 	{
+		"D13", "the smaller side of a partition lets the other one expire", "overlay/internal/directory/tombstone.go",
+		`minority := d.isMinority()`,
+		`minority := false`,
+		test("overlay/internal/directory", "TestRecordsDoNotExpireWithoutAMajority"), "",
+	},
+	{
+		"D13", "a member is forgotten without replies of a majority", "rpc/forget.go",
+		`s.majorityReplies(ctx, c) &&`,
+		`(s.majorityReplies(ctx, c) || true) &&`,
+		test("rpc", "TestAMemberIsForgottenOnlyIfAMajorityReplies"), "",
+	},
+	{
+		"D13", "forgotten members count as soon as they return", "rpc/majority.go",
+		"c.Unsettled++\n",
+		"",
+		test("cmd/starling/scenarios", "TestForgottenMembersThatReturnFormNoSecondMajority"), "",
+	},
+	{
+		"D3", "a new node does not yield to an older one that is alone", "overlay/internal/directory/name.go",
+		`uptime > d.clock(now)+olderBy`,
+		`uptime < 0`,
+		test("overlay/internal/directory", "TestANewNodeEndsOnlyForAnOlderProcessWithItsName"), "",
+	},
+	{
 		"M11", "the next incarnation is up before the previous one is down", "overlay/internal/directory/roster.go",
 		`sameIncarnation := up != nil && (r == d.self || up.Incarnation == r.entry.Incarnation)`,
 		`sameIncarnation := up != nil`,

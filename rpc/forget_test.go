@@ -1,0 +1,55 @@
+package rpc
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// listsNothing is a discovery that has withdrawn all nodes.
+type listsNothing struct{}
+
+func (listsNothing) Withdrawn([]string) bool { return true }
+func (listsNothing) Refresh()                {}
+
+// At the beginning of a partition, the member list of the smaller side still shows a majority.
+func TestAMemberIsForgottenOnlyIfAMajorityReplies(t *testing.T) {
+	for second, want := range map[protocol.Verdict]bool{protocol.Replied: true, protocol.Unreachable: false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newTestService(t)
+			s.setMembers(newTestMember(1, "a"), newTestMember(2, "b"), newTestMember(3, "c", down))
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go s.ForgetWithdrawn(ctx, listsNothing{}, slog.New(slog.DiscardHandler))
+			time.Sleep(forgetEvery)
+			synctest.Wait()
+			ping := s.started()
+			s.addVerdict(ping.Ref, 1, protocol.Replied, protocol.ExecutedYes, "")
+			s.addVerdict(ping.Ref, 2, second, protocol.ExecutedMaybe, "")
+			s.addVerdict(ping.Ref, 3, protocol.Down, protocol.ExecutedNo, "")
+			s.Handle(protocol.CallDone{Ref: ping.Ref})
+			synctest.Wait()
+			if _, forgot := s.inputs[len(s.inputs)-1].(protocol.Forget); forgot != want {
+				t.Errorf("the second node has the verdict %v; forgotten: %t", second, forgot)
+			}
+		})
+	}
+}
+
+func TestResultsOfUnknownNodesHaveAName(t *testing.T) {
+	for sent, want := range map[string]string{"new": "new", "": nodeID(9).String()} {
+		s := newTestService(t)
+		a := s.app("app")
+		call := s.start(a, multicall(1, &starlingv1.MulticallRequest{Method: "m"}))
+		s.Handle(protocol.CallVerdict{Ref: call.Ref, Node: nodeID(9), Verdict: protocol.Replied, Executed: protocol.ExecutedYes, Extra: true, Name: sent})
+		s.Handle(protocol.CallDone{Ref: call.Ref})
+		if got := s.done(a).GetMulticall().GetExtra()[0].GetName(); got != want {
+			t.Errorf("the name is %q, want %q", got, want)
+		}
+	}
+}
