@@ -95,7 +95,7 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 	for _, l := range []struct {
 		field string
 		names []string
-	}{{"methods", r.GetMethods()}, {"topics", r.GetTopics()}, {"groups", r.GetGroups()}} {
+	}{{"methods", r.GetMethods()}, {"groups", r.GetGroups()}} {
 		if len(l.names) > namesMax {
 			return api.Errorf(api.TooManyHandlers, "%d %s are registered; the maximum is %d", len(l.names), l.field, namesMax)
 		}
@@ -114,6 +114,11 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 			}
 		}
 	}
+	for _, topic := range r.GetTopics() {
+		if err := a.checkTopic(topic); err != nil && !r.GetKeepTopics() {
+			return err
+		}
+	}
 	if err := api.CheckPairs("tags", r.GetTags(), protocol.MaxTags); err != nil {
 		return err
 	}
@@ -125,6 +130,9 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 	if a.gone != nil {
 		return a.gone
 	}
+	if err := a.checkRoom(len(r.GetTopics()), r.GetTopics()...); err != nil && !r.GetKeepTopics() {
+		return err
+	}
 	old := a.registered
 	a.serve(registration{unique(r.GetMethods()), unique(r.GetGroups()), r.GetTags()})
 	all, others := s.names(nil), s.names(&a.uid)
@@ -135,7 +143,9 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 				all[0], all[1], all[2], protocol.MaxHandlers, protocol.MaxGroups, protocol.MaxTags)
 		}
 	}
-	a.setTopics(r.GetTopics())
+	if !r.GetKeepTopics() {
+		a.setTopics(r.GetTopics())
+	}
 	s.announce()
 	s.takeOver(a, a.credit)
 	return nil
@@ -330,7 +340,8 @@ func (s *Service) applications() []*starlingv1.Application {
 	for i, a := range s.apps {
 		list[i] = &starlingv1.Application{
 			Name: a.name, Uid: a.uid, Methods: a.registered.methods, Topics: a.topics.list(namesMax), Groups: a.registered.groups,
-			Open: uint32(a.open), Queued: uint32(len(a.waiting)), QueuedBytes: uint32(a.queuedBytes()),
+			TopicCount: uint32(a.topics.len()),
+			Open:       uint32(a.open), Queued: uint32(len(a.waiting)), QueuedBytes: uint32(a.queuedBytes()),
 		}
 	}
 	return list

@@ -108,7 +108,7 @@ const (
 
 	requestsDefault = 64     // requests that an application handles at the same time, unless it sets another number
 	framesMax       = 1024   // frames in one message of a session
-	namesMax        = 1024   // methods, topics or groups of one application
+	namesMax        = 1024   // methods or groups of one application, and topics in one Subscribe
 	tasksMax        = 32_768 // requests that one application handles or has in its queue
 	watchersMax     = 1024
 )

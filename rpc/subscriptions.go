@@ -3,8 +3,17 @@ package rpc
 import (
 	"slices"
 
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
+
+// topicsMax is the maximum number of topics of one application.
+const topicsMax = 250_000
+
+// topicCost returns the memory for a subscription, in bytes.
+func topicCost(topic string) int { return 144 + len(topic) }
 
 // streams is a set of broadcast streams. Bit i stands for stream i.
 type streams uint32
@@ -59,6 +68,7 @@ func (a *App) subscribe(topic string) {
 		a.topics[stream] = map[string]bool{}
 	}
 	a.topics[stream][topic], a.covered = true, 0
+	a.memory.Add(topicCost(topic))
 	updateIndex(a.svc.topics, a, nil, []string{topic})
 }
 
@@ -70,7 +80,11 @@ func (a *App) unsubscribe(topic string) {
 	if delete(a.topics[stream], topic); len(a.topics[stream]) == 0 {
 		a.topics[stream] = nil
 	}
+	a.memory.Give(topicCost(topic))
 	updateIndex(a.svc.topics, a, []string{topic}, nil)
+	if len(a.svc.topics) == 0 {
+		a.svc.topics = map[string][]*App{} // a map does not shrink
+	}
 }
 
 // setTopics replaces all subscriptions.
@@ -87,4 +101,81 @@ func (a *App) setTopics(names []string) {
 			}
 		}
 	}
+}
+
+// checkTopic returns an error if the application may not subscribe to a topic.
+func (a *App) checkTopic(topic string) *api.Error {
+	if wrong := api.CheckName(topic); wrong != "" {
+		return api.Errorf(api.BadRequest, "topics: %.40q %s", topic, wrong)
+	}
+	if denied := a.svc.cfg.Permit.Serve(a.uid, topic); denied != nil {
+		return api.Errorf(api.NotAllowed, "%v", denied)
+	}
+	return nil
+}
+
+// checkRoom returns an error if the application cannot have so many topics, or the memory for the new ones among names. Subscriptions
+// leave half of the memory for calls.
+func (a *App) checkRoom(total int, names ...string) *api.Error {
+	if total > topicsMax {
+		return api.Errorf(api.TooManyHandlers, "the application would have %d topics; the maximum is %d", total, topicsMax)
+	}
+	cost := 0
+	for _, topic := range names {
+		if !a.topics.has(topic) {
+			cost += topicCost(topic)
+		}
+	}
+	if cost > 0 && !a.memory.Begin(cost) {
+		return api.Errorf(api.Overloaded, "no memory for more topics: %v", a.memory)
+	}
+	a.memory.Give(cost)
+	return nil
+}
+
+// changeTopics handles the frame Subscribe.
+func (a *App) changeTopics(f *starlingv1.Subscribe) {
+	s, r := a.svc, &starlingv1.Registered{Id: f.GetId()}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch n := max(len(f.GetAdd()), len(f.GetRemove())); {
+	case a.gone != nil:
+		return
+	case n > namesMax:
+		s.count("refused", string(api.BadRequest))
+		r.Failure = api.Errorf(api.BadRequest, "Subscribe has %d topics; the maximum for one frame is %d", n, namesMax).Failure()
+	default:
+		before := a.topics.streams()
+		for _, topic := range f.GetRemove() {
+			a.unsubscribe(topic)
+		}
+		for _, topic := range f.GetAdd() {
+			if err := a.addTopic(topic, f.GetResume()); err != nil {
+				s.count("refused", string(err.Reason))
+				r.Refused = append(r.Refused, &starlingv1.RefusedTopic{Topic: topic, Failure: err.Failure()})
+			}
+		}
+		if a.topics.streams() != before {
+			s.announce()
+		}
+	}
+	if f.GetId() != 0 {
+		a.put(item{frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: r}}, size: 4*frameSize + codec.Size(r)})
+	}
+}
+
+func (a *App) addTopic(topic string, resume bool) *api.Error {
+	if !a.topics.has(topic) {
+		if err := a.checkTopic(topic); err != nil {
+			return err
+		}
+		if err := a.checkRoom(a.topics.len()+1, topic); err != nil {
+			return err
+		}
+		a.subscribe(topic)
+	}
+	if resume {
+		a.addEvent(&starlingv1.Event{Topic: topic, Gap: 1, Reason: "the connection to the sidecar was lost; messages may have been missed"})
+	}
+	return nil
 }

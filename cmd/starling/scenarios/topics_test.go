@@ -3,6 +3,7 @@ package scenarios
 import (
 	"context"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -40,17 +41,19 @@ func (r *reader) take() []string {
 	return got
 }
 
+func (r *reader) addAll(events iter.Seq2[client.Event, error]) {
+	for e, err := range events {
+		if e.Gap > 0 {
+			r.add(gapMark)
+		} else if err == nil {
+			r.add(e.Payload.String())
+		}
+	}
+}
+
 func readTopic(c *nodetest.Cluster, n *nodetest.Node, topic string) *reader {
 	r := &reader{}
-	c.Go(func() {
-		for e, err := range n.Client().Subscribe(c.Context(), topic) {
-			if e.Gap > 0 {
-				r.add(gapMark)
-			} else if err == nil {
-				r.add(e.Payload.String())
-			}
-		}
-	})
+	c.Go(func() { r.addAll(n.Client().Subscribe(c.Context(), topic)) })
 	c.Sleep(time.Millisecond)
 	return r
 }
@@ -242,5 +245,35 @@ func TestCastsOfAnySizeKeepTheirOrder(t *testing.T) {
 		}
 		c.Sleep(time.Second)
 		wantEvents(t, "the handler", r, want...)
+	})
+}
+
+func TestManySubscriptionsSurviveARestartOfTheSidecar(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.Start(t, nodetest.Options{Nodes: 1})
+		app, last := c.Node(1).App(), &reader{}
+		if _, err := app.Listen(c.Context(), "/wrong"); err == nil {
+			t.Error("an invalid topic was accepted")
+		}
+		for i := range 1500 {
+			if _, err := app.Listen(c.Context(), fmt.Sprint("room.", i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		events, err := app.Listen(c.Context(), "prices")
+		if err != nil {
+			t.Fatal(err)
+		}
+		publishText(t, c.Node(1), "before the loop")
+		c.Go(func() { last.addAll(events) })
+		c.Sleep(time.Second)
+		c.Node(1).Restart()
+		c.Sleep(5 * time.Second)
+		publishText(t, c.Node(1), "after")
+		c.Sleep(time.Second)
+		wantEvents(t, "the subscriber", last, "before the loop", gapMark, "after")
+		if v, err := app.Call(t.Context(), "node-1", nodetest.EchoMethod, client.Text("hi")); err != nil || v.Payload.String() != "hi" {
+			t.Errorf("the application does not serve: %+v, %v", v, err)
+		}
 	})
 }

@@ -889,7 +889,7 @@ type Application struct {
 	Uid uint32 `protobuf:"varint,2,opt,name=uid,proto3" json:"uid,omitempty"`
 	// The methods that it serves.
 	Methods []string `protobuf:"bytes,3,rep,name=methods,proto3" json:"methods,omitempty"`
-	// The topics that it subscribes to.
+	// The topics that it subscribes to. If there are more than 1,024, only so many are listed.
 	Topics []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
 	// The groups that it joined.
 	Groups []string `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
@@ -898,7 +898,9 @@ type Application struct {
 	// The number of requests that wait for the application.
 	Queued uint32 `protobuf:"varint,7,opt,name=queued,proto3" json:"queued,omitempty"`
 	// The number of bytes that wait for the application.
-	QueuedBytes   uint32 `protobuf:"varint,8,opt,name=queued_bytes,json=queuedBytes,proto3" json:"queued_bytes,omitempty"`
+	QueuedBytes uint32 `protobuf:"varint,8,opt,name=queued_bytes,json=queuedBytes,proto3" json:"queued_bytes,omitempty"`
+	// The number of topics that it subscribes to.
+	TopicCount    uint32 `protobuf:"varint,9,opt,name=topic_count,json=topicCount,proto3" json:"topic_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -989,6 +991,13 @@ func (x *Application) GetQueuedBytes() uint32 {
 	return 0
 }
 
+func (x *Application) GetTopicCount() uint32 {
+	if x != nil {
+		return x.TopicCount
+	}
+	return 0
+}
+
 var File_starling_v1_membership_proto protoreflect.FileDescriptor
 
 const file_starling_v1_membership_proto_rawDesc = "" +
@@ -1057,7 +1066,7 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x02ok\x18\x01 \x01(\bR\x02ok\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x10\n" +
 	"\x03saw\x18\x03 \x01(\tR\x03saw\x12\x10\n" +
-	"\x03fix\x18\x04 \x01(\tR\x03fix\"\xcc\x01\n" +
+	"\x03fix\x18\x04 \x01(\tR\x03fix\"\xed\x01\n" +
 	"\vApplication\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\rR\x03uid\x12\x18\n" +
@@ -1066,7 +1075,9 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x06groups\x18\x05 \x03(\tR\x06groups\x12\x12\n" +
 	"\x04open\x18\x06 \x01(\rR\x04open\x12\x16\n" +
 	"\x06queued\x18\a \x01(\rR\x06queued\x12!\n" +
-	"\fqueued_bytes\x18\b \x01(\rR\vqueuedBytes2\xa0\x03\n" +
+	"\fqueued_bytes\x18\b \x01(\rR\vqueuedBytes\x12\x1f\n" +
+	"\vtopic_count\x18\t \x01(\rR\n" +
+	"topicCount2\xa0\x03\n" +
 	"\x11MembershipService\x12P\n" +
 	"\vListMembers\x12\x1f.starling.v1.ListMembersRequest\x1a .starling.v1.ListMembersResponse\x12U\n" +
 	"\fWatchMembers\x12 .starling.v1.WatchMembersRequest\x1a!.starling.v1.WatchMembersResponse0\x01\x12G\n" +

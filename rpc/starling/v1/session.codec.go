@@ -90,6 +90,8 @@ func (m *ClientFrame) Encode(e *codec.Encoder) {
 		e.Message(5, v.Reply)
 	case *ClientFrame_Credit:
 		e.Message(6, v.Credit)
+	case *ClientFrame_Subscribe:
+		e.Message(7, v.Subscribe)
 	}
 }
 
@@ -169,6 +171,18 @@ func (m *ClientFrame) Decode(d *codec.Decoder) {
 				m.Frame = v
 			}
 			d.Message(v.Credit)
+		case 7<<3 | 2:
+			v, ok := m.Frame.(*ClientFrame_Subscribe)
+			if !ok {
+				both := &struct {
+					v ClientFrame_Subscribe
+					m Subscribe
+				}{}
+				v = &both.v
+				v.Subscribe = &both.m
+				m.Frame = v
+			}
+			d.Message(v.Subscribe)
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -379,6 +393,9 @@ func (m *Register) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.KeepTopics {
+		e.Bool(6)
+	}
 	e.Map(5, m.Tags)
 	for _, v := range slices.Backward(m.Groups) {
 		e.Text(4, v)
@@ -408,6 +425,8 @@ func (m *Register) Decode(d *codec.Decoder) {
 			m.Groups = append(m.Groups, d.Text())
 		case 5<<3 | 2:
 			d.Map(&m.Tags)
+		case 6<<3 | 0:
+			m.KeepTopics = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -796,6 +815,44 @@ func (m *Credit) Decode(d *codec.Decoder) {
 }
 
 // Encode implements codec.Message.
+func (m *Subscribe) Encode(e *codec.Encoder) {
+	if m == nil {
+		return
+	}
+	e.Unknown(m.unknownFields)
+	if m.Resume {
+		e.Bool(4)
+	}
+	for _, v := range slices.Backward(m.Remove) {
+		e.Text(3, v)
+	}
+	for _, v := range slices.Backward(m.Add) {
+		e.Text(2, v)
+	}
+	if m.Id != 0 {
+		e.Number(1, uint64(m.Id))
+	}
+}
+
+// Decode implements codec.Message.
+func (m *Subscribe) Decode(d *codec.Decoder) {
+	for d.Next() {
+		switch d.Tag {
+		case 1<<3 | 0:
+			m.Id = uint32(d.Number())
+		case 2<<3 | 2:
+			m.Add = append(m.Add, d.Text())
+		case 3<<3 | 2:
+			m.Remove = append(m.Remove, d.Text())
+		case 4<<3 | 0:
+			m.Resume = d.Bool()
+		default:
+			m.unknownFields = d.Unknown(m.unknownFields)
+		}
+	}
+}
+
+// Encode implements codec.Message.
 func (m *Welcome) Encode(e *codec.Encoder) {
 	if m == nil {
 		return
@@ -849,6 +906,9 @@ func (m *Registered) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	for _, v := range slices.Backward(m.Refused) {
+		e.Message(3, v)
+	}
 	if m.Failure != nil {
 		e.Message(2, m.Failure)
 	}
@@ -868,6 +928,16 @@ func (m *Registered) Decode(d *codec.Decoder) {
 				m.Failure = &Failure{}
 			}
 			d.Message(m.Failure)
+		case 3<<3 | 2:
+			list := make([]RefusedTopic, d.Count()) // one allocation is cheaper than many
+			m.Refused = slices.Grow(m.Refused, len(list))
+			for i := range list {
+				if i > 0 {
+					d.Next()
+				}
+				d.Message(&list[i])
+				m.Refused = append(m.Refused, &list[i])
+			}
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2146,6 +2216,37 @@ func (m *Failure) Decode(d *codec.Decoder) {
 			m.Reason = d.Text()
 		case 3<<3 | 2:
 			m.Message = d.Text()
+		default:
+			m.unknownFields = d.Unknown(m.unknownFields)
+		}
+	}
+}
+
+// Encode implements codec.Message.
+func (m *RefusedTopic) Encode(e *codec.Encoder) {
+	if m == nil {
+		return
+	}
+	e.Unknown(m.unknownFields)
+	if m.Failure != nil {
+		e.Message(2, m.Failure)
+	}
+	if m.Topic != "" {
+		e.Text(1, m.Topic)
+	}
+}
+
+// Decode implements codec.Message.
+func (m *RefusedTopic) Decode(d *codec.Decoder) {
+	for d.Next() {
+		switch d.Tag {
+		case 1<<3 | 2:
+			m.Topic = d.Text()
+		case 2<<3 | 2:
+			if m.Failure == nil {
+				m.Failure = &Failure{}
+			}
+			d.Message(m.Failure)
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

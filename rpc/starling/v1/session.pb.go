@@ -128,6 +128,7 @@ type ClientFrame struct {
 	//	*ClientFrame_Cancel
 	//	*ClientFrame_Reply
 	//	*ClientFrame_Credit
+	//	*ClientFrame_Subscribe
 	Frame         isClientFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -224,6 +225,15 @@ func (x *ClientFrame) GetCredit() *Credit {
 	return nil
 }
 
+func (x *ClientFrame) GetSubscribe() *Subscribe {
+	if x != nil {
+		if x, ok := x.Frame.(*ClientFrame_Subscribe); ok {
+			return x.Subscribe
+		}
+	}
+	return nil
+}
+
 type isClientFrame_Frame interface {
 	isClientFrame_Frame()
 }
@@ -258,6 +268,11 @@ type ClientFrame_Credit struct {
 	Credit *Credit `protobuf:"bytes,6,opt,name=credit,proto3,oneof"`
 }
 
+type ClientFrame_Subscribe struct {
+	// Adds and removes topics. It needs revision 4.
+	Subscribe *Subscribe `protobuf:"bytes,7,opt,name=subscribe,proto3,oneof"`
+}
+
 func (*ClientFrame_Hello) isClientFrame_Frame() {}
 
 func (*ClientFrame_Register) isClientFrame_Frame() {}
@@ -269,6 +284,8 @@ func (*ClientFrame_Cancel) isClientFrame_Frame() {}
 func (*ClientFrame_Reply) isClientFrame_Frame() {}
 
 func (*ClientFrame_Credit) isClientFrame_Frame() {}
+
+func (*ClientFrame_Subscribe) isClientFrame_Frame() {}
 
 // ServerFrame is one frame from the sidecar.
 type ServerFrame struct {
@@ -427,7 +444,7 @@ type ServerFrame_Welcome struct {
 }
 
 type ServerFrame_Registered struct {
-	// The response to Register.
+	// The response to Register or Subscribe.
 	Registered *Registered `protobuf:"bytes,2,opt,name=registered,proto3,oneof"`
 }
 
@@ -670,14 +687,16 @@ type Register struct {
 	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The methods that the application serves. At most 1,024 names. A name has 1 to 254 bytes.
 	Methods []string `protobuf:"bytes,2,rep,name=methods,proto3" json:"methods,omitempty"`
-	// The topics that the application subscribes to, with the same limits.
+	// The topics that the application subscribes to, at most 250,000.
 	Topics []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
-	// The groups that the application joins, with the same limits.
+	// The groups that the application joins, with the same limits as methods.
 	Groups []string `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Tags that the node publishes for the application, for example its HTTP address. Callers can
 	// select members by tag. A tag from the node's configuration has precedence, and then the tag of
 	// the application that connected first.
-	Tags          map[string]string `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Tags map[string]string `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Keep the topics of the session, and ignore the field topics. It needs revision 4.
+	KeepTopics    bool `protobuf:"varint,6,opt,name=keep_topics,json=keepTopics,proto3" json:"keep_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -747,21 +766,160 @@ func (x *Register) GetTags() map[string]string {
 	return nil
 }
 
+func (x *Register) GetKeepTopics() bool {
+	if x != nil {
+		return x.KeepTopics
+	}
+	return false
+}
+
+// Subscribe adds and removes topics of the session. Its cost does not depend on the number of other
+// topics. After the response, each message that is published arrives or is reported as a gap.
+type Subscribe struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A number that the application chooses. The sidecar repeats it in Registered. If it is 0, the
+	// sidecar sends no response.
+	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The topics to subscribe to, at most 1,024. A topic that is refused does not affect the others.
+	Add []string `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`
+	// The topics to unsubscribe from, at most 1,024. They are removed first.
+	Remove []string `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
+	// The application had these topics in an earlier session. The sidecar sends a gap for each one.
+	Resume        bool `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Subscribe) Reset() {
+	*x = Subscribe{}
+	mi := &file_starling_v1_session_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Subscribe) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Subscribe) ProtoMessage() {}
+
+func (x *Subscribe) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_session_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
+func (*Subscribe) Descriptor() ([]byte, []int) {
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Subscribe) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Subscribe) GetAdd() []string {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *Subscribe) GetRemove() []string {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *Subscribe) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
+}
+
+// RefusedTopic is a topic of Subscribe that was not added.
+type RefusedTopic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The cause.
+	Failure       *Failure `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusedTopic) Reset() {
+	*x = RefusedTopic{}
+	mi := &file_starling_v1_session_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusedTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusedTopic) ProtoMessage() {}
+
+func (x *RefusedTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_session_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusedTopic.ProtoReflect.Descriptor instead.
+func (*RefusedTopic) Descriptor() ([]byte, []int) {
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RefusedTopic) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RefusedTopic) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 // Registered reports whether a registration is active on this node. Other nodes usually know about
 // it within a second.
 type Registered struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID from Register.
+	// The ID from Register or Subscribe.
 	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Set if the registration was rejected. The previous registration stays active.
-	Failure       *Failure `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure *Failure `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The topics of Subscribe that were refused.
+	Refused       []*RefusedTopic `protobuf:"bytes,3,rep,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_starling_v1_session_proto_msgTypes[7]
+	mi := &file_starling_v1_session_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +931,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[7]
+	mi := &file_starling_v1_session_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +944,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{7}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Registered) GetId() uint32 {
@@ -799,6 +957,13 @@ func (x *Registered) GetId() uint32 {
 func (x *Registered) GetFailure() *Failure {
 	if x != nil {
 		return x.Failure
+	}
+	return nil
+}
+
+func (x *Registered) GetRefused() []*RefusedTopic {
+	if x != nil {
+		return x.Refused
 	}
 	return nil
 }
@@ -835,7 +1000,7 @@ type StartCall struct {
 
 func (x *StartCall) Reset() {
 	*x = StartCall{}
-	mi := &file_starling_v1_session_proto_msgTypes[8]
+	mi := &file_starling_v1_session_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +1012,7 @@ func (x *StartCall) String() string {
 func (*StartCall) ProtoMessage() {}
 
 func (x *StartCall) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[8]
+	mi := &file_starling_v1_session_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +1025,7 @@ func (x *StartCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartCall.ProtoReflect.Descriptor instead.
 func (*StartCall) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{8}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StartCall) GetId() uint32 {
@@ -1185,7 +1350,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_starling_v1_session_proto_msgTypes[9]
+	mi := &file_starling_v1_session_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1362,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[9]
+	mi := &file_starling_v1_session_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1375,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{9}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Cancel) GetId() uint32 {
@@ -1240,7 +1405,7 @@ type CallVerdict struct {
 
 func (x *CallVerdict) Reset() {
 	*x = CallVerdict{}
-	mi := &file_starling_v1_session_proto_msgTypes[10]
+	mi := &file_starling_v1_session_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1417,7 @@ func (x *CallVerdict) String() string {
 func (*CallVerdict) ProtoMessage() {}
 
 func (x *CallVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[10]
+	mi := &file_starling_v1_session_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1430,7 @@ func (x *CallVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallVerdict.ProtoReflect.Descriptor instead.
 func (*CallVerdict) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{10}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CallVerdict) GetId() uint32 {
@@ -1295,7 +1460,7 @@ type MembersUpdate struct {
 
 func (x *MembersUpdate) Reset() {
 	*x = MembersUpdate{}
-	mi := &file_starling_v1_session_proto_msgTypes[11]
+	mi := &file_starling_v1_session_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1472,7 @@ func (x *MembersUpdate) String() string {
 func (*MembersUpdate) ProtoMessage() {}
 
 func (x *MembersUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[11]
+	mi := &file_starling_v1_session_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1485,7 @@ func (x *MembersUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersUpdate.ProtoReflect.Descriptor instead.
 func (*MembersUpdate) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{11}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MembersUpdate) GetId() uint32 {
@@ -1353,7 +1518,7 @@ type CallUpdate struct {
 
 func (x *CallUpdate) Reset() {
 	*x = CallUpdate{}
-	mi := &file_starling_v1_session_proto_msgTypes[12]
+	mi := &file_starling_v1_session_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1530,7 @@ func (x *CallUpdate) String() string {
 func (*CallUpdate) ProtoMessage() {}
 
 func (x *CallUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[12]
+	mi := &file_starling_v1_session_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1543,7 @@ func (x *CallUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallUpdate.ProtoReflect.Descriptor instead.
 func (*CallUpdate) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{12}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CallUpdate) GetId() uint32 {
@@ -1462,7 +1627,7 @@ type CallDone struct {
 
 func (x *CallDone) Reset() {
 	*x = CallDone{}
-	mi := &file_starling_v1_session_proto_msgTypes[13]
+	mi := &file_starling_v1_session_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1639,7 @@ func (x *CallDone) String() string {
 func (*CallDone) ProtoMessage() {}
 
 func (x *CallDone) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[13]
+	mi := &file_starling_v1_session_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1652,7 @@ func (x *CallDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallDone.ProtoReflect.Descriptor instead.
 func (*CallDone) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{13}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CallDone) GetId() uint32 {
@@ -1779,7 +1944,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_starling_v1_session_proto_msgTypes[14]
+	mi := &file_starling_v1_session_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1791,7 +1956,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[14]
+	mi := &file_starling_v1_session_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1804,7 +1969,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Failure) GetCode() int32 {
@@ -1840,7 +2005,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_starling_v1_session_proto_msgTypes[15]
+	mi := &file_starling_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +2017,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[15]
+	mi := &file_starling_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +2030,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Credit) GetEventBytes() uint32 {
@@ -1886,7 +2051,7 @@ type Goodbye struct {
 
 func (x *Goodbye) Reset() {
 	*x = Goodbye{}
-	mi := &file_starling_v1_session_proto_msgTypes[16]
+	mi := &file_starling_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2063,7 @@ func (x *Goodbye) String() string {
 func (*Goodbye) ProtoMessage() {}
 
 func (x *Goodbye) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[16]
+	mi := &file_starling_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2076,7 @@ func (x *Goodbye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Goodbye.ProtoReflect.Descriptor instead.
 func (*Goodbye) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Goodbye) GetFailure() *Failure {
@@ -1929,14 +2094,15 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\x0eSessionRequest\x120\n" +
 	"\x06frames\x18\x01 \x03(\v2\x18.starling.v1.ClientFrameR\x06frames\"C\n" +
 	"\x0fSessionResponse\x120\n" +
-	"\x06frames\x18\x01 \x03(\v2\x18.starling.v1.ServerFrameR\x06frames\"\xb1\x02\n" +
+	"\x06frames\x18\x01 \x03(\v2\x18.starling.v1.ServerFrameR\x06frames\"\xe9\x02\n" +
 	"\vClientFrame\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.starling.v1.HelloH\x00R\x05hello\x123\n" +
 	"\bregister\x18\x02 \x01(\v2\x15.starling.v1.RegisterH\x00R\bregister\x12.\n" +
 	"\x05start\x18\x03 \x01(\v2\x16.starling.v1.StartCallH\x00R\x05start\x12-\n" +
 	"\x06cancel\x18\x04 \x01(\v2\x13.starling.v1.CancelH\x00R\x06cancel\x12*\n" +
 	"\x05reply\x18\x05 \x01(\v2\x12.starling.v1.ReplyH\x00R\x05reply\x12-\n" +
-	"\x06credit\x18\x06 \x01(\v2\x13.starling.v1.CreditH\x00R\x06creditB\a\n" +
+	"\x06credit\x18\x06 \x01(\v2\x13.starling.v1.CreditH\x00R\x06credit\x126\n" +
+	"\tsubscribe\x18\a \x01(\v2\x16.starling.v1.SubscribeH\x00R\tsubscribeB\a\n" +
 	"\x05frame\"\x90\x04\n" +
 	"\vServerFrame\x120\n" +
 	"\awelcome\x18\x01 \x01(\v2\x14.starling.v1.WelcomeH\x00R\awelcome\x129\n" +
@@ -1967,20 +2133,31 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\vmessage_max\x18\x04 \x01(\rR\n" +
 	"messageMax\x12\x1b\n" +
 	"\tcalls_max\x18\x05 \x01(\rR\bcallsMax\x12\x1a\n" +
-	"\brevision\x18\x06 \x01(\rR\brevision\"\xd2\x01\n" +
+	"\brevision\x18\x06 \x01(\rR\brevision\"\xf3\x01\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\amethods\x18\x02 \x03(\tR\amethods\x12\x16\n" +
 	"\x06topics\x18\x03 \x03(\tR\x06topics\x12\x16\n" +
 	"\x06groups\x18\x04 \x03(\tR\x06groups\x123\n" +
-	"\x04tags\x18\x05 \x03(\v2\x1f.starling.v1.Register.TagsEntryR\x04tags\x1a7\n" +
+	"\x04tags\x18\x05 \x03(\v2\x1f.starling.v1.Register.TagsEntryR\x04tags\x12\x1f\n" +
+	"\vkeep_topics\x18\x06 \x01(\bR\n" +
+	"keepTopics\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"L\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
+	"\tSubscribe\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12\x10\n" +
+	"\x03add\x18\x02 \x03(\tR\x03add\x12\x16\n" +
+	"\x06remove\x18\x03 \x03(\tR\x06remove\x12\x16\n" +
+	"\x06resume\x18\x04 \x01(\bR\x06resume\"T\n" +
+	"\fRefusedTopic\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12.\n" +
+	"\afailure\x18\x02 \x01(\v2\x14.starling.v1.FailureR\afailure\"\x81\x01\n" +
 	"\n" +
 	"Registered\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12.\n" +
-	"\afailure\x18\x02 \x01(\v2\x14.starling.v1.FailureR\afailure\"\xa5\t\n" +
+	"\afailure\x18\x02 \x01(\v2\x14.starling.v1.FailureR\afailure\x123\n" +
+	"\arefused\x18\x03 \x03(\v2\x19.starling.v1.RefusedTopicR\arefused\"\xa5\t\n" +
 	"\tStartCall\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12=\n" +
 	"\tmulticall\x18\x02 \x01(\v2\x1d.starling.v1.MulticallRequestH\x00R\tmulticall\x12J\n" +
@@ -2069,7 +2246,7 @@ func file_starling_v1_session_proto_rawDescGZIP() []byte {
 	return file_starling_v1_session_proto_rawDescData
 }
 
-var file_starling_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_starling_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_starling_v1_session_proto_goTypes = []any{
 	(*SessionRequest)(nil),        // 0: starling.v1.SessionRequest
 	(*SessionResponse)(nil),       // 1: starling.v1.SessionResponse
@@ -2078,122 +2255,127 @@ var file_starling_v1_session_proto_goTypes = []any{
 	(*Hello)(nil),                 // 4: starling.v1.Hello
 	(*Welcome)(nil),               // 5: starling.v1.Welcome
 	(*Register)(nil),              // 6: starling.v1.Register
-	(*Registered)(nil),            // 7: starling.v1.Registered
-	(*StartCall)(nil),             // 8: starling.v1.StartCall
-	(*Cancel)(nil),                // 9: starling.v1.Cancel
-	(*CallVerdict)(nil),           // 10: starling.v1.CallVerdict
-	(*MembersUpdate)(nil),         // 11: starling.v1.MembersUpdate
-	(*CallUpdate)(nil),            // 12: starling.v1.CallUpdate
-	(*CallDone)(nil),              // 13: starling.v1.CallDone
-	(*Failure)(nil),               // 14: starling.v1.Failure
-	(*Credit)(nil),                // 15: starling.v1.Credit
-	(*Goodbye)(nil),               // 16: starling.v1.Goodbye
-	nil,                           // 17: starling.v1.Register.TagsEntry
-	(*Reply)(nil),                 // 18: starling.v1.Reply
-	(*Request)(nil),               // 19: starling.v1.Request
-	(*Event)(nil),                 // 20: starling.v1.Event
-	(*MulticallRequest)(nil),      // 21: starling.v1.MulticallRequest
-	(*CallRequest)(nil),           // 22: starling.v1.CallRequest
-	(*CastRequest)(nil),           // 23: starling.v1.CastRequest
-	(*AbcastRequest)(nil),         // 24: starling.v1.AbcastRequest
-	(*ListMembersRequest)(nil),    // 25: starling.v1.ListMembersRequest
-	(*WatchMembersRequest)(nil),   // 26: starling.v1.WatchMembersRequest
-	(*GetOwnerRequest)(nil),       // 27: starling.v1.GetOwnerRequest
-	(*AwaitPeersRequest)(nil),     // 28: starling.v1.AwaitPeersRequest
-	(*GetStatusRequest)(nil),      // 29: starling.v1.GetStatusRequest
-	(*ListEntriesRequest)(nil),    // 30: starling.v1.ListEntriesRequest
-	(*WatchEntriesRequest)(nil),   // 31: starling.v1.WatchEntriesRequest
-	(*HoldEntryRequest)(nil),      // 32: starling.v1.HoldEntryRequest
-	(*DeleteEntryRequest)(nil),    // 33: starling.v1.DeleteEntryRequest
-	(*LeadRequest)(nil),           // 34: starling.v1.LeadRequest
-	(*PutEntryRequest)(nil),       // 35: starling.v1.PutEntryRequest
-	(*AddToEntryRequest)(nil),     // 36: starling.v1.AddToEntryRequest
-	(*ListConflictsRequest)(nil),  // 37: starling.v1.ListConflictsRequest
-	(*NodeVerdict)(nil),           // 38: starling.v1.NodeVerdict
-	(*WatchMembersResponse)(nil),  // 39: starling.v1.WatchMembersResponse
-	(*WatchEntriesResponse)(nil),  // 40: starling.v1.WatchEntriesResponse
-	(*LeadResponse)(nil),          // 41: starling.v1.LeadResponse
-	(*MulticallResponse)(nil),     // 42: starling.v1.MulticallResponse
-	(*MulticallEnd)(nil),          // 43: starling.v1.MulticallEnd
-	(*CallResponse)(nil),          // 44: starling.v1.CallResponse
-	(*CastResponse)(nil),          // 45: starling.v1.CastResponse
-	(*AbcastResponse)(nil),        // 46: starling.v1.AbcastResponse
-	(*ListMembersResponse)(nil),   // 47: starling.v1.ListMembersResponse
-	(*GetOwnerResponse)(nil),      // 48: starling.v1.GetOwnerResponse
-	(*AwaitPeersResponse)(nil),    // 49: starling.v1.AwaitPeersResponse
-	(*GetStatusResponse)(nil),     // 50: starling.v1.GetStatusResponse
-	(*ListEntriesResponse)(nil),   // 51: starling.v1.ListEntriesResponse
-	(*HoldEntryResponse)(nil),     // 52: starling.v1.HoldEntryResponse
-	(*DeleteEntryResponse)(nil),   // 53: starling.v1.DeleteEntryResponse
-	(*PutEntryResponse)(nil),      // 54: starling.v1.PutEntryResponse
-	(*AddToEntryResponse)(nil),    // 55: starling.v1.AddToEntryResponse
-	(*ListConflictsResponse)(nil), // 56: starling.v1.ListConflictsResponse
+	(*Subscribe)(nil),             // 7: starling.v1.Subscribe
+	(*RefusedTopic)(nil),          // 8: starling.v1.RefusedTopic
+	(*Registered)(nil),            // 9: starling.v1.Registered
+	(*StartCall)(nil),             // 10: starling.v1.StartCall
+	(*Cancel)(nil),                // 11: starling.v1.Cancel
+	(*CallVerdict)(nil),           // 12: starling.v1.CallVerdict
+	(*MembersUpdate)(nil),         // 13: starling.v1.MembersUpdate
+	(*CallUpdate)(nil),            // 14: starling.v1.CallUpdate
+	(*CallDone)(nil),              // 15: starling.v1.CallDone
+	(*Failure)(nil),               // 16: starling.v1.Failure
+	(*Credit)(nil),                // 17: starling.v1.Credit
+	(*Goodbye)(nil),               // 18: starling.v1.Goodbye
+	nil,                           // 19: starling.v1.Register.TagsEntry
+	(*Reply)(nil),                 // 20: starling.v1.Reply
+	(*Request)(nil),               // 21: starling.v1.Request
+	(*Event)(nil),                 // 22: starling.v1.Event
+	(*MulticallRequest)(nil),      // 23: starling.v1.MulticallRequest
+	(*CallRequest)(nil),           // 24: starling.v1.CallRequest
+	(*CastRequest)(nil),           // 25: starling.v1.CastRequest
+	(*AbcastRequest)(nil),         // 26: starling.v1.AbcastRequest
+	(*ListMembersRequest)(nil),    // 27: starling.v1.ListMembersRequest
+	(*WatchMembersRequest)(nil),   // 28: starling.v1.WatchMembersRequest
+	(*GetOwnerRequest)(nil),       // 29: starling.v1.GetOwnerRequest
+	(*AwaitPeersRequest)(nil),     // 30: starling.v1.AwaitPeersRequest
+	(*GetStatusRequest)(nil),      // 31: starling.v1.GetStatusRequest
+	(*ListEntriesRequest)(nil),    // 32: starling.v1.ListEntriesRequest
+	(*WatchEntriesRequest)(nil),   // 33: starling.v1.WatchEntriesRequest
+	(*HoldEntryRequest)(nil),      // 34: starling.v1.HoldEntryRequest
+	(*DeleteEntryRequest)(nil),    // 35: starling.v1.DeleteEntryRequest
+	(*LeadRequest)(nil),           // 36: starling.v1.LeadRequest
+	(*PutEntryRequest)(nil),       // 37: starling.v1.PutEntryRequest
+	(*AddToEntryRequest)(nil),     // 38: starling.v1.AddToEntryRequest
+	(*ListConflictsRequest)(nil),  // 39: starling.v1.ListConflictsRequest
+	(*NodeVerdict)(nil),           // 40: starling.v1.NodeVerdict
+	(*WatchMembersResponse)(nil),  // 41: starling.v1.WatchMembersResponse
+	(*WatchEntriesResponse)(nil),  // 42: starling.v1.WatchEntriesResponse
+	(*LeadResponse)(nil),          // 43: starling.v1.LeadResponse
+	(*MulticallResponse)(nil),     // 44: starling.v1.MulticallResponse
+	(*MulticallEnd)(nil),          // 45: starling.v1.MulticallEnd
+	(*CallResponse)(nil),          // 46: starling.v1.CallResponse
+	(*CastResponse)(nil),          // 47: starling.v1.CastResponse
+	(*AbcastResponse)(nil),        // 48: starling.v1.AbcastResponse
+	(*ListMembersResponse)(nil),   // 49: starling.v1.ListMembersResponse
+	(*GetOwnerResponse)(nil),      // 50: starling.v1.GetOwnerResponse
+	(*AwaitPeersResponse)(nil),    // 51: starling.v1.AwaitPeersResponse
+	(*GetStatusResponse)(nil),     // 52: starling.v1.GetStatusResponse
+	(*ListEntriesResponse)(nil),   // 53: starling.v1.ListEntriesResponse
+	(*HoldEntryResponse)(nil),     // 54: starling.v1.HoldEntryResponse
+	(*DeleteEntryResponse)(nil),   // 55: starling.v1.DeleteEntryResponse
+	(*PutEntryResponse)(nil),      // 56: starling.v1.PutEntryResponse
+	(*AddToEntryResponse)(nil),    // 57: starling.v1.AddToEntryResponse
+	(*ListConflictsResponse)(nil), // 58: starling.v1.ListConflictsResponse
 }
 var file_starling_v1_session_proto_depIdxs = []int32{
 	2,  // 0: starling.v1.SessionRequest.frames:type_name -> starling.v1.ClientFrame
 	3,  // 1: starling.v1.SessionResponse.frames:type_name -> starling.v1.ServerFrame
 	4,  // 2: starling.v1.ClientFrame.hello:type_name -> starling.v1.Hello
 	6,  // 3: starling.v1.ClientFrame.register:type_name -> starling.v1.Register
-	8,  // 4: starling.v1.ClientFrame.start:type_name -> starling.v1.StartCall
-	9,  // 5: starling.v1.ClientFrame.cancel:type_name -> starling.v1.Cancel
-	18, // 6: starling.v1.ClientFrame.reply:type_name -> starling.v1.Reply
-	15, // 7: starling.v1.ClientFrame.credit:type_name -> starling.v1.Credit
-	5,  // 8: starling.v1.ServerFrame.welcome:type_name -> starling.v1.Welcome
-	7,  // 9: starling.v1.ServerFrame.registered:type_name -> starling.v1.Registered
-	10, // 10: starling.v1.ServerFrame.verdict:type_name -> starling.v1.CallVerdict
-	13, // 11: starling.v1.ServerFrame.done:type_name -> starling.v1.CallDone
-	19, // 12: starling.v1.ServerFrame.request:type_name -> starling.v1.Request
-	9,  // 13: starling.v1.ServerFrame.cancel:type_name -> starling.v1.Cancel
-	20, // 14: starling.v1.ServerFrame.event:type_name -> starling.v1.Event
-	11, // 15: starling.v1.ServerFrame.members:type_name -> starling.v1.MembersUpdate
-	16, // 16: starling.v1.ServerFrame.goodbye:type_name -> starling.v1.Goodbye
-	12, // 17: starling.v1.ServerFrame.update:type_name -> starling.v1.CallUpdate
-	17, // 18: starling.v1.Register.tags:type_name -> starling.v1.Register.TagsEntry
-	14, // 19: starling.v1.Registered.failure:type_name -> starling.v1.Failure
-	21, // 20: starling.v1.StartCall.multicall:type_name -> starling.v1.MulticallRequest
-	21, // 21: starling.v1.StartCall.multicall_stream:type_name -> starling.v1.MulticallRequest
-	22, // 22: starling.v1.StartCall.call:type_name -> starling.v1.CallRequest
-	23, // 23: starling.v1.StartCall.cast:type_name -> starling.v1.CastRequest
-	24, // 24: starling.v1.StartCall.abcast:type_name -> starling.v1.AbcastRequest
-	25, // 25: starling.v1.StartCall.list_members:type_name -> starling.v1.ListMembersRequest
-	26, // 26: starling.v1.StartCall.watch_members:type_name -> starling.v1.WatchMembersRequest
-	27, // 27: starling.v1.StartCall.get_owner:type_name -> starling.v1.GetOwnerRequest
-	28, // 28: starling.v1.StartCall.await_peers:type_name -> starling.v1.AwaitPeersRequest
-	29, // 29: starling.v1.StartCall.get_status:type_name -> starling.v1.GetStatusRequest
-	30, // 30: starling.v1.StartCall.list_entries:type_name -> starling.v1.ListEntriesRequest
-	31, // 31: starling.v1.StartCall.watch_entries:type_name -> starling.v1.WatchEntriesRequest
-	32, // 32: starling.v1.StartCall.hold_entry:type_name -> starling.v1.HoldEntryRequest
-	33, // 33: starling.v1.StartCall.delete_entry:type_name -> starling.v1.DeleteEntryRequest
-	34, // 34: starling.v1.StartCall.lead:type_name -> starling.v1.LeadRequest
-	35, // 35: starling.v1.StartCall.put_entry:type_name -> starling.v1.PutEntryRequest
-	36, // 36: starling.v1.StartCall.add_to_entry:type_name -> starling.v1.AddToEntryRequest
-	37, // 37: starling.v1.StartCall.list_conflicts:type_name -> starling.v1.ListConflictsRequest
-	38, // 38: starling.v1.CallVerdict.verdict:type_name -> starling.v1.NodeVerdict
-	39, // 39: starling.v1.MembersUpdate.update:type_name -> starling.v1.WatchMembersResponse
-	40, // 40: starling.v1.CallUpdate.entries:type_name -> starling.v1.WatchEntriesResponse
-	41, // 41: starling.v1.CallUpdate.lead:type_name -> starling.v1.LeadResponse
-	42, // 42: starling.v1.CallDone.multicall:type_name -> starling.v1.MulticallResponse
-	43, // 43: starling.v1.CallDone.multicall_stream:type_name -> starling.v1.MulticallEnd
-	44, // 44: starling.v1.CallDone.call:type_name -> starling.v1.CallResponse
-	45, // 45: starling.v1.CallDone.cast:type_name -> starling.v1.CastResponse
-	46, // 46: starling.v1.CallDone.abcast:type_name -> starling.v1.AbcastResponse
-	47, // 47: starling.v1.CallDone.list_members:type_name -> starling.v1.ListMembersResponse
-	48, // 48: starling.v1.CallDone.get_owner:type_name -> starling.v1.GetOwnerResponse
-	49, // 49: starling.v1.CallDone.await_peers:type_name -> starling.v1.AwaitPeersResponse
-	50, // 50: starling.v1.CallDone.get_status:type_name -> starling.v1.GetStatusResponse
-	51, // 51: starling.v1.CallDone.list_entries:type_name -> starling.v1.ListEntriesResponse
-	52, // 52: starling.v1.CallDone.hold_entry:type_name -> starling.v1.HoldEntryResponse
-	53, // 53: starling.v1.CallDone.delete_entry:type_name -> starling.v1.DeleteEntryResponse
-	14, // 54: starling.v1.CallDone.failure:type_name -> starling.v1.Failure
-	54, // 55: starling.v1.CallDone.put_entry:type_name -> starling.v1.PutEntryResponse
-	55, // 56: starling.v1.CallDone.add_to_entry:type_name -> starling.v1.AddToEntryResponse
-	56, // 57: starling.v1.CallDone.list_conflicts:type_name -> starling.v1.ListConflictsResponse
-	14, // 58: starling.v1.Goodbye.failure:type_name -> starling.v1.Failure
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	10, // 4: starling.v1.ClientFrame.start:type_name -> starling.v1.StartCall
+	11, // 5: starling.v1.ClientFrame.cancel:type_name -> starling.v1.Cancel
+	20, // 6: starling.v1.ClientFrame.reply:type_name -> starling.v1.Reply
+	17, // 7: starling.v1.ClientFrame.credit:type_name -> starling.v1.Credit
+	7,  // 8: starling.v1.ClientFrame.subscribe:type_name -> starling.v1.Subscribe
+	5,  // 9: starling.v1.ServerFrame.welcome:type_name -> starling.v1.Welcome
+	9,  // 10: starling.v1.ServerFrame.registered:type_name -> starling.v1.Registered
+	12, // 11: starling.v1.ServerFrame.verdict:type_name -> starling.v1.CallVerdict
+	15, // 12: starling.v1.ServerFrame.done:type_name -> starling.v1.CallDone
+	21, // 13: starling.v1.ServerFrame.request:type_name -> starling.v1.Request
+	11, // 14: starling.v1.ServerFrame.cancel:type_name -> starling.v1.Cancel
+	22, // 15: starling.v1.ServerFrame.event:type_name -> starling.v1.Event
+	13, // 16: starling.v1.ServerFrame.members:type_name -> starling.v1.MembersUpdate
+	18, // 17: starling.v1.ServerFrame.goodbye:type_name -> starling.v1.Goodbye
+	14, // 18: starling.v1.ServerFrame.update:type_name -> starling.v1.CallUpdate
+	19, // 19: starling.v1.Register.tags:type_name -> starling.v1.Register.TagsEntry
+	16, // 20: starling.v1.RefusedTopic.failure:type_name -> starling.v1.Failure
+	16, // 21: starling.v1.Registered.failure:type_name -> starling.v1.Failure
+	8,  // 22: starling.v1.Registered.refused:type_name -> starling.v1.RefusedTopic
+	23, // 23: starling.v1.StartCall.multicall:type_name -> starling.v1.MulticallRequest
+	23, // 24: starling.v1.StartCall.multicall_stream:type_name -> starling.v1.MulticallRequest
+	24, // 25: starling.v1.StartCall.call:type_name -> starling.v1.CallRequest
+	25, // 26: starling.v1.StartCall.cast:type_name -> starling.v1.CastRequest
+	26, // 27: starling.v1.StartCall.abcast:type_name -> starling.v1.AbcastRequest
+	27, // 28: starling.v1.StartCall.list_members:type_name -> starling.v1.ListMembersRequest
+	28, // 29: starling.v1.StartCall.watch_members:type_name -> starling.v1.WatchMembersRequest
+	29, // 30: starling.v1.StartCall.get_owner:type_name -> starling.v1.GetOwnerRequest
+	30, // 31: starling.v1.StartCall.await_peers:type_name -> starling.v1.AwaitPeersRequest
+	31, // 32: starling.v1.StartCall.get_status:type_name -> starling.v1.GetStatusRequest
+	32, // 33: starling.v1.StartCall.list_entries:type_name -> starling.v1.ListEntriesRequest
+	33, // 34: starling.v1.StartCall.watch_entries:type_name -> starling.v1.WatchEntriesRequest
+	34, // 35: starling.v1.StartCall.hold_entry:type_name -> starling.v1.HoldEntryRequest
+	35, // 36: starling.v1.StartCall.delete_entry:type_name -> starling.v1.DeleteEntryRequest
+	36, // 37: starling.v1.StartCall.lead:type_name -> starling.v1.LeadRequest
+	37, // 38: starling.v1.StartCall.put_entry:type_name -> starling.v1.PutEntryRequest
+	38, // 39: starling.v1.StartCall.add_to_entry:type_name -> starling.v1.AddToEntryRequest
+	39, // 40: starling.v1.StartCall.list_conflicts:type_name -> starling.v1.ListConflictsRequest
+	40, // 41: starling.v1.CallVerdict.verdict:type_name -> starling.v1.NodeVerdict
+	41, // 42: starling.v1.MembersUpdate.update:type_name -> starling.v1.WatchMembersResponse
+	42, // 43: starling.v1.CallUpdate.entries:type_name -> starling.v1.WatchEntriesResponse
+	43, // 44: starling.v1.CallUpdate.lead:type_name -> starling.v1.LeadResponse
+	44, // 45: starling.v1.CallDone.multicall:type_name -> starling.v1.MulticallResponse
+	45, // 46: starling.v1.CallDone.multicall_stream:type_name -> starling.v1.MulticallEnd
+	46, // 47: starling.v1.CallDone.call:type_name -> starling.v1.CallResponse
+	47, // 48: starling.v1.CallDone.cast:type_name -> starling.v1.CastResponse
+	48, // 49: starling.v1.CallDone.abcast:type_name -> starling.v1.AbcastResponse
+	49, // 50: starling.v1.CallDone.list_members:type_name -> starling.v1.ListMembersResponse
+	50, // 51: starling.v1.CallDone.get_owner:type_name -> starling.v1.GetOwnerResponse
+	51, // 52: starling.v1.CallDone.await_peers:type_name -> starling.v1.AwaitPeersResponse
+	52, // 53: starling.v1.CallDone.get_status:type_name -> starling.v1.GetStatusResponse
+	53, // 54: starling.v1.CallDone.list_entries:type_name -> starling.v1.ListEntriesResponse
+	54, // 55: starling.v1.CallDone.hold_entry:type_name -> starling.v1.HoldEntryResponse
+	55, // 56: starling.v1.CallDone.delete_entry:type_name -> starling.v1.DeleteEntryResponse
+	16, // 57: starling.v1.CallDone.failure:type_name -> starling.v1.Failure
+	56, // 58: starling.v1.CallDone.put_entry:type_name -> starling.v1.PutEntryResponse
+	57, // 59: starling.v1.CallDone.add_to_entry:type_name -> starling.v1.AddToEntryResponse
+	58, // 60: starling.v1.CallDone.list_conflicts:type_name -> starling.v1.ListConflictsResponse
+	16, // 61: starling.v1.Goodbye.failure:type_name -> starling.v1.Failure
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_session_proto_init() }
@@ -2212,6 +2394,7 @@ func file_starling_v1_session_proto_init() {
 		(*ClientFrame_Cancel)(nil),
 		(*ClientFrame_Reply)(nil),
 		(*ClientFrame_Credit)(nil),
+		(*ClientFrame_Subscribe)(nil),
 	}
 	file_starling_v1_session_proto_msgTypes[3].OneofWrappers = []any{
 		(*ServerFrame_Welcome)(nil),
@@ -2225,7 +2408,7 @@ func file_starling_v1_session_proto_init() {
 		(*ServerFrame_Goodbye)(nil),
 		(*ServerFrame_Update)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[8].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[10].OneofWrappers = []any{
 		(*StartCall_Multicall)(nil),
 		(*StartCall_MulticallStream)(nil),
 		(*StartCall_Call)(nil),
@@ -2245,11 +2428,11 @@ func file_starling_v1_session_proto_init() {
 		(*StartCall_AddToEntry)(nil),
 		(*StartCall_ListConflicts)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[12].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[14].OneofWrappers = []any{
 		(*CallUpdate_Entries)(nil),
 		(*CallUpdate_Lead)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[13].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[15].OneofWrappers = []any{
 		(*CallDone_Multicall)(nil),
 		(*CallDone_MulticallStream)(nil),
 		(*CallDone_Call)(nil),
@@ -2273,7 +2456,7 @@ func file_starling_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_session_proto_rawDesc), len(file_starling_v1_session_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -8,14 +8,12 @@
 package starlingv1connect
 
 import (
+	connect "connectrpc.com/connect"
 	context "context"
 	errors "errors"
+	v1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	http "net/http"
 	strings "strings"
-
-	connect "connectrpc.com/connect"
-
-	v1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // This is a compile-time assertion to ensure that this generated file and the connect package are
