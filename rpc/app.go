@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -105,6 +106,9 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 			}
 			if l.field == "methods" && api.BuiltIn(n) {
 				return api.Errorf(api.BadRequest, "methods: %q is reserved; names that begin with %q are built-in methods", n, api.BuiltInPrefix)
+			}
+			if l.field == "groups" && !a.own && strings.HasPrefix(n, api.ForwardGroup) {
+				return api.Errorf(api.BadRequest, "groups: names that begin with %q are reserved", api.ForwardGroup)
 			}
 			if l.field == "groups" || a.own {
 				continue

@@ -8,19 +8,23 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// AttachOwn adds an application that is a part of the sidecar and serves one method. The configuration names the method, so the rules
-// for users who serve do not apply.
-func (s *Service) AttachOwn(hello *starlingv1.Hello, uid uint32, method string) (*App, *api.Error) {
+// AttachOwn adds an application that is a part of the sidecar. The configuration names its methods, so the rules for users who serve do
+// not apply.
+func (s *Service) AttachOwn(hello *starlingv1.Hello, uid uint32) (*App, *api.Error) {
 	a, err := s.Attach(hello, uid)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		a.own = true
 	}
-	a.own = true
-	if err := a.Register(&starlingv1.Register{Methods: []string{method}}); err != nil {
-		a.Detach(err)
-		return nil, err
+	return a, err
+}
+
+// GroupsOf returns the groups of the members that are targets of a call to all nodes that serve the method.
+func (s *Service) GroupsOf(method string) (groups []string) {
+	l := s.members()
+	for _, id := range rollingTargets(l, &protocol.Selector{Handler: method}) {
+		groups = append(groups, l.Roster.Get(id).Entry.Groups...)
 	}
-	return a, nil
+	return unique(groups)
 }
 
 // Fail ends a request that the application has received, with a result that a Reply cannot express. The caller of the method relies on
@@ -41,6 +45,6 @@ func (a *App) Fail(id uint32, r protocol.Result) {
 	if !t.oneWay {
 		s.endRequest(t, r)
 	} else if r.Executed == protocol.ExecutedNo {
-		s.count("dropped", "cast_"+r.Outcome.String())
+		s.count("dropped", "cast_no_handler")
 	}
 }

@@ -14,6 +14,9 @@ import (
 // BuiltInPrefix begins the names of the methods that the sidecar itself serves, and of the metadata that belongs to it.
 const BuiltInPrefix = "starling."
 
+// ForwardGroup begins the names of the groups with which a node publishes its routes. Applications cannot join them.
+const ForwardGroup = BuiltInPrefix + "forward:"
+
 // BuiltIn reports whether a name belongs to the sidecar.
 func BuiltIn(name string) bool { return strings.HasPrefix(name, BuiltInPrefix) }
 

@@ -72,6 +72,14 @@ type Config struct {
 	Bootstrap Bootstrap `yaml:"bootstrap"`
 	// Unix socket that applications on this machine use to call other nodes. It serves gRPC, and HTTP with JSON.
 	API API `yaml:"api"`
+	// Routes that serve a method by sending an HTTP request to the application on this machine, so that it needs no client
+	// library. At most 32 routes. Changes need no restart.
+	Forward []Route `yaml:"forward" eg:"[{method: cache.clear, url: \"http://127.0.0.1:8080/cache/clear\"}]"`
+	// File with a list of further routes, which replace those of forward with the same method. It can be empty or missing.
+	// Defaults to the environment variable STARLING_FORWARD_FILE.
+	ForwardFile string `yaml:"forward_file" eg:"/etc/starling/forward.yaml"`
+	// HTTP port on which programs without a sidecar can call all nodes. Off unless listen is set.
+	Gateway Gateway `yaml:"gateway"`
 	// Unix socket for operators, used by commands such as `starling drain` and `starling fault`. It is separate from the
 	// socket for applications, so that an application cannot stop its node by mistake.
 	Admin Admin `yaml:"admin"`

@@ -53,6 +53,7 @@ func LoadOver(defaults Config, file string, override func(*Config)) (Config, err
 	}
 	c, problems := parse(defaults, file, text)
 	override(&c)
+	problems = append(problems, c.readForwardFile()...)
 	c.Files = append(files, c.Files...)
 	if invalid, ok := errors.AsType[Problems](c.Validate(file)); ok {
 		for _, p := range invalid {

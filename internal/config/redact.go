@@ -30,6 +30,12 @@ func writeRedacted(b *strings.Builder, section reflect.Value, indent string) {
 				writeRedacted(b, value.Index(i), indent+"    ")
 				writeRedacted(b, value.Index(i).FieldByName("Options").Elem().Elem(), indent+"    ")
 			}
+		case f.Type == reflect.TypeFor[[]Route]() && value.Len() > 0:
+			fmt.Fprintf(b, "%s%s:\n", indent, name)
+			for i := range value.Len() {
+				fmt.Fprintf(b, "%s  -\n", indent)
+				writeRedacted(b, value.Index(i), indent+"    ")
+			}
 		default:
 			shown := value.Interface() // a Secret hides itself
 			if f.Tag.Get("secret") != "" {
@@ -61,6 +67,8 @@ func hide(value any) any {
 			hidden[name] = redacted
 		}
 		return hidden
+	case map[string]Secret:
+		return v
 	default:
 		panic(fmt.Sprintf("the tag secret does not support the type %T", value))
 	}

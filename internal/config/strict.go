@@ -189,7 +189,7 @@ func (s *strict) fill(n *node, t reflect.Type, key string) bool {
 		return ok
 	}
 	text, err := s.readFile(path)
-	if key == "security.accept_key" && errors.Is(err, fs.ErrNotExist) {
+	if (key == "security.accept_key" || key == "gateway.accept_token") && errors.Is(err, fs.ErrNotExist) {
 		err = nil // the file exists only while the key changes
 	}
 	if err != nil {

@@ -47,6 +47,8 @@ func (c *Config) Validate(file string) error {
 	}
 	c.Security.validate(&v, c.Listen)
 	c.Discovery.validate(&v)
+	v.routes("forward", c.Forward)
+	c.Gateway.validate(&v)
 	v.notGreater("api.message_max", c.API.MessageMax, "api.queue_bytes", c.API.QueueBytes)
 	v.notGreater("api.message_max", c.API.MessageMax, "api.reply_bytes", c.API.ReplyBytes)
 	if len(v.problems) > 0 {
@@ -80,6 +82,7 @@ func (c *Config) MissingFiles(file string) Problems {
 	v := validation{file: file}
 	for key, path := range map[string]string{
 		"security.certificate_file": c.Security.CertificateFile, "security.key_file": c.Security.KeyFile, "security.authority_file": c.Security.AuthorityFile,
+		"gateway.certificate_file": c.Gateway.CertificateFile, "gateway.key_file": c.Gateway.KeyFile,
 	} {
 		if path == "" {
 			continue

@@ -175,11 +175,15 @@ func (h *Host) freePortLocked() netip.AddrPort {
 	}
 }
 
-// Dial connects to ip:port, which takes one round trip. An address that never had a host does not reply.
+// Dial connects to ip:port, which takes one round trip. An address that never had a host does not reply. A loopback
+// address stands for the address of the host.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return nil, opError("dial", nil, err)
+	}
+	if to.Addr().IsLoopback() {
+		to = netip.AddrPortFrom(h.addr, to.Port())
 	}
 	for try := 0; try <= synRetries && err == nil; try++ {
 		var c *Conn

@@ -46,7 +46,7 @@ type Options struct {
 	Version string
 	// Memory is the budget for applications and other nodes. nil means no limit.
 	Memory *memory.Budget
-	// Network connects the node with other nodes. The zero value uses TCP.
+	// Network connects the node with other nodes, and is used for routes and the gateway. The zero value uses TCP.
 	Network overlay.Network
 }
 
@@ -68,6 +68,7 @@ type Node struct {
 	apps      *local.Server
 	operators *local.Server
 	probes    *probes
+	plain     plainHTTP
 	doctor    *health.Doctor
 	page      *page.Page
 
@@ -125,7 +126,7 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 	if n.finder, err = discovery.New(sources, discoveryConfig(cfg.Discovery, n.mesh), log); err != nil {
 		return err
 	}
-	calls := rpcConfig(cfg, n.version, o.Memory, countExpected(sources, n.finder), n.doctor.AddTo)
+	calls := rpcConfig(cfg, n.version, o.Memory, countExpected(sources, n.finder), n.addChecks)
 	n.page = page.New(pageNode{n}, log)
 	if n.tracer, err = tracing.New(ctx, tracingConfig(cfg, n.version, n.mesh), log); err != nil {
 		return err
@@ -137,6 +138,9 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	n.doctor.Mesh, n.doctor.Finder, n.doctor.Calls, n.doctor.Saver = n.mesh, n.finder, n.calls, n.saver
+	if err := n.wireHTTP(ctx, o); err != nil {
+		return err
+	}
 	if err := n.listen(ctx); err != nil {
 		return err
 	}
@@ -173,6 +177,9 @@ func (n *Node) Close() {
 	}
 	if n.probes != nil && n.probes.listener != nil {
 		_ = n.probes.listener.Close() // it has accepted nothing
+	}
+	if n.plain.listener != nil {
+		_ = n.plain.listener.Close() // it has accepted nothing
 	}
 	if n.mesh != nil {
 		_ = n.mesh.Close() // the caller has a more important error

@@ -22,6 +22,7 @@ func (n *Node) Reload() {
 func (n *Node) followConfig(ctx context.Context) error {
 	tick := time.NewTicker(filesEvery)
 	defer tick.Stop()
+	defer n.plain.forwarder.Wait() // here, because no reload may add a route meanwhile
 	for files := n.cfg.Files; ; {
 		select {
 		case <-n.reloads:
@@ -56,6 +57,7 @@ func (n *Node) reload() config.Files {
 	}
 	cfg.LogWarnings(n.log.Logger)
 	n.mesh.Deny(cfg.Security.Deny)
+	n.configureHTTP(cfg)
 	if changed := config.NeedRestart(n.cfg, cfg); len(changed) > 0 {
 		n.log.Warn("configuration reloaded, but some changes need a restart", "keys", changed)
 		return cfg.Files

@@ -17,6 +17,7 @@ func (n *Node) Run(ctx context.Context) error {
 	caught := panics.Handler(n.abort)
 	work, stop := context.WithCancel(panics.WithHandler(n.aborted, caught)) // the parts must run until the node has left
 	defer stop()
+	n.configureHTTP(n.cfg)
 	parts, work := errgroup.WithContext(work)
 	for _, run := range []func(context.Context) error{
 		n.finder.Run,
@@ -29,6 +30,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.apps.Run,
 		n.operators.Run,
 		n.probes.run,
+		n.serveGateway,
 		n.doctor.Run,
 		n.doctor.ServeStats,
 		n.page.Run,

@@ -25,7 +25,7 @@ func Multicall() *cobra.Command {
 			"With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each\n" +
 			"batch. After a failure, the remaining nodes get the verdict not_attempted.\n\n" +
 			"The exit code is 0 if every node replied, 3 if some did, and 4 if none did." + PayloadHelp,
-		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --expect 5   # fail if fewer than 5 nodes reply\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m\n  starling multicall config.reload --batch 25% --pause 10s",
+		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --expect 5   # fail if fewer than 5 nodes reply\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m\n  starling multicall config.reload --batch 25% --pause 10s\n  starling multicall varnish --verb PURGE --path /products/7   # a route of forward in the configuration",
 		Args:    cobra.RangeArgs(1, 2),
 
 		ValidArgsFunction: completeArgs(methodNames),
@@ -34,6 +34,7 @@ func Multicall() *cobra.Command {
 	connect, payload := socketFlag(c), PayloadFlag(c)
 	timeoutFlag(c, &r.Timeout)
 	metadataFlag(c, &r.Metadata)
+	httpFlags(c, &r.Metadata)
 	selectorFlags(c, r.Targets)
 	c.Flags().Uint32Var(&r.MinReplies, "min-replies", 0, "return after this `number` of replies (0 waits for all)")
 	c.Flags().StringVar(&r.Targets.Applications, "applications", "one", "which applications of a node get the call, if several serve the method: one or all")
@@ -115,6 +116,7 @@ func Call() *cobra.Command {
 	connect, target := socketFlag(c), targetFlags(c)
 	timeoutFlag(c, &r.Timeout)
 	metadataFlag(c, &r.Metadata)
+	httpFlags(c, &r.Metadata)
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		t, err := target(args)
@@ -186,6 +188,7 @@ func Cast() *cobra.Command {
 	r := &starlingv1.CastRequest{}
 	connect, target := socketFlag(c), targetFlags(c)
 	metadataFlag(c, &r.Metadata)
+	httpFlags(c, &r.Metadata)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		t, err := target(args)
 		if err != nil {
@@ -223,6 +226,7 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 	connect, payload := socketFlag(c), PayloadFlag(c)
 	timeoutFlag(c, &r.Timeout)
 	metadataFlag(c, &r.Metadata)
+	httpFlags(c, &r.Metadata)
 	selectorFlags(c, r.Targets)
 	c.Flags().StringVar(&r.Topic, "topic", "", "send to the subscribers of this `topic`; replaces METHOD")
 	c.Flags().StringVar(&r.Confirm, "confirm", "none", "what to wait for on each node: none, node or handler")

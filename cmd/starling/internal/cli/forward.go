@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"maps"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/forward"
+)
+
+// httpFlags adds the flags that describe the request to a forwarded method. They are added to the metadata before the command runs.
+func httpFlags(c *cobra.Command, metadata *map[string]string) {
+	f := c.Flags()
+	verb := f.String("verb", "", "for a forwarded method: the HTTP `verb` (default: the first one of the route)")
+	path := f.String("path", "", "for a forwarded method: the `path` and query that are appended to the URL of the route")
+	headers := f.StringArray("header", nil, "for a forwarded method: a `header` from pass_headers of the route, as \"Name: value\"; repeatable")
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if err := forward.CheckPath(*path); err != nil {
+			return term.Usagef("invalid value %q for --path: %v", *path, err)
+		}
+		all := map[string]string{forward.VerbKey: strings.ToUpper(*verb), forward.PathKey: *path}
+		for _, header := range *headers {
+			name, value, ok := strings.Cut(header, ":")
+			if !ok || name == "" {
+				return term.Usagef("invalid value for --header: write \"Name: value\"")
+			}
+			all[forward.HeaderKey+strings.ToLower(name)] = strings.TrimSpace(value)
+		}
+		maps.DeleteFunc(all, func(_, value string) bool { return value == "" })
+		maps.Copy(all, *metadata)
+		*metadata = all
+		return nil
+	}
+}

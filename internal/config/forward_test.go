@@ -1,0 +1,74 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// loadWith loads a valid configuration with further keys, and a file of routes.
+func loadWith(t *testing.T, keys, routes string) (Config, error) {
+	t.Helper()
+	dir := t.TempDir()
+	t.Setenv(envForwardFile, filepath.Join(dir, "routes"))
+	for name, text := range map[string]string{"config": "cluster: a\nlisten: 127.0.0.1:0\nsecurity: {insecure: true}\n" + keys, "routes": routes} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return Load(filepath.Join(dir, "config"))
+}
+
+func TestMistakesInRoutesAndGatewayAreErrors(t *testing.T) {
+	for route, want := range map[string]string{
+		`{url: "http://localhost/"}`:                        "[0].method",
+		`{method: starling.ping, url: "http://localhost/"}`: "[0].method",
+		`{method: m}`:                                                                  "[0].url",
+		`{method: m, url: "https://localhost/"}`:                                       "https",
+		`{method: m, url: "http://10.0.0.1/"}`:                                         "the host must be",
+		`{method: m, url: "http://localhost.example/"}`:                                "the host must be",
+		`{method: m, url: "http://localhost:0/"}`:                                      "port",
+		`{method: m, url: "http://u:hush@localhost/"}`:                                 "password",
+		`{method: m, url: "http://localhost/?k=hush", subpaths: true}`:                 "query",
+		`{method: m, url: "http://localhost/", verbs: [CONNECT]}`:                      "[0].verbs",
+		`{method: m, url: "http://localhost/", headers: {A: "hush\nB: c"}}`:            "line break",
+		`{method: m, url: "http://localhost/", pass_headers: [upgrade]}`:               "itself",
+		`{method: m, url: "http://localhost/", subpath: true}`:                         `did you mean "subpaths"`,
+		`{method: m, url: "http://localhost/"}, {method: m, url: "http://localhost/"}`: "already",
+	} {
+		for _, texts := range [][2]string{{"forward: [" + route + "]", ""}, {"", "[" + route + "]"}} {
+			if _, err := loadWith(t, texts[0], texts[1]); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
+				t.Errorf("%q: %v, want %q", texts, err, want)
+			}
+		}
+	}
+	for keys, want := range map[string]string{
+		`{listen: ":1"}`: "gateway.token", `{listen: ":1", token: hush}`: "at least 16", `{listen: ":1", token: 0123456789abcdef, key_file: a}`: "together",
+	} {
+		if _, err := loadWith(t, "gateway: "+keys, ""); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%s: %v, want %q", keys, err, want)
+		}
+	}
+}
+
+func TestRoutesOfTheFileReplaceOthersAndSecretsAreHidden(t *testing.T) {
+	c, err := loadWith(t, `
+gateway: {listen: ":1", token: hush-0123456789abcdef, accept_token: "file:/missing"}
+forward: [{method: a, url: "http://localhost/?key=hush"}, {method: b, url: "http://localhost/old"}]`,
+		`[{method: b, url: "http://localhost/new", headers: {X-Key: hush}}]`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r := c.Routes(); len(r) != 2 || r[1].URL != "http://localhost/new" || r[1].Headers["X-Key"] != "hush" {
+		t.Errorf("routes: %+v", r)
+	}
+	if text := c.Redacted(); strings.Contains(text, "hush") || !strings.Contains(text, "X-Key") {
+		t.Error(text)
+	}
+	before := c
+	before.Forward, before.Gateway.Token = nil, "another"
+	if keys := NeedRestart(before, c); len(keys) > 0 {
+		t.Errorf("%v need a restart", keys)
+	}
+}

@@ -1,0 +1,107 @@
+package forward
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+// idleFor is how long a connection is kept for the next request. It is less than servers wait, because a request on a connection that the
+// server closes at that moment has the result "maybe".
+const idleFor = time.Second
+
+// A Dialer connects to an address on this machine. The network is tcp or unix.
+type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
+
+// conn is an HTTP/1.1 connection. The client of net/http is not used, because it repeats requests when a reused connection breaks.
+type conn struct {
+	net.Conn
+	to      *endpoint
+	limited io.LimitedReader // of the connection
+	in      *bufio.Reader    // of limited
+	expiry  *time.Timer      // closes it while it is idle
+}
+
+// pool keeps the idle connections of a route. They are at most as many as the route has requests at the same time.
+type pool struct {
+	dial Dialer
+
+	mu   sync.Mutex // guards idle
+	idle []*conn    // the newest last
+}
+
+// get returns an idle connection that the server has not closed, or a new one.
+func (p *pool) get(ctx context.Context, e *endpoint) (*conn, error) {
+	for c := p.pop(); c != nil; c = p.pop() {
+		if c.to == e && isQuiet(c.Conn) {
+			return c, nil
+		}
+		_ = c.Close() // it has no request
+	}
+	raw, err := e.connect(ctx, p.dial)
+	if err != nil {
+		return nil, err
+	}
+	c := &conn{Conn: raw, to: e, limited: io.LimitedReader{R: raw}}
+	c.in = bufio.NewReader(&c.limited)
+	return c, nil
+}
+
+// connect opens a connection. It returns the error of the first address.
+func (e *endpoint) connect(ctx context.Context, dial Dialer) (_ net.Conn, first error) {
+	for _, address := range e.addresses {
+		c, err := dial(ctx, e.network, address)
+		if err == nil {
+			return c, nil
+		}
+		if op, ok := errors.AsType[*net.OpError](err); ok {
+			err = op.Err // the caller names the address
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return nil, first
+}
+
+func (p *pool) pop() *conn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.idle) == 0 {
+		return nil
+	}
+	c := p.idle[len(p.idle)-1]
+	p.idle = slices.Delete(p.idle, len(p.idle)-1, len(p.idle))
+	return c
+}
+
+// put keeps a connection whose response was read completely.
+func (p *pool) put(c *conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle = append(p.idle, c)
+	if c.expiry != nil {
+		c.expiry.Reset(idleFor)
+		return
+	}
+	c.expiry = time.AfterFunc(idleFor, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if i := slices.Index(p.idle, c); i >= 0 {
+			p.idle = slices.Delete(p.idle, i, i+1)
+			_ = c.Close() // it has no request
+		}
+	})
+}
+
+func (p *pool) close() {
+	for c := p.pop(); c != nil; c = p.pop() {
+		c.expiry.Stop()
+		_ = c.Close() // it has no request
+	}
+}

@@ -1,0 +1,210 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/panics"
+	"github.com/starlingmesh/starling/rpc"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+const (
+	// requestsMax is the number of requests that one route has open. Further ones wait in its queue (api.queue_bytes).
+	requestsMax = 64
+	// probeTimeout limits the time in which the application must accept the connection of a check.
+	probeTimeout = 500 * time.Millisecond
+)
+
+// A Forwarder serves the routes of a node. Its methods are safe for concurrent use. Without routes, it has no goroutine.
+type Forwarder struct {
+	calls   *rpc.Service
+	uid     uint32
+	dial    Dialer
+	running sync.WaitGroup
+
+	mu      sync.Mutex         // guards servers
+	servers map[string]*server // by method
+}
+
+// New returns a Forwarder without routes. uid is the user of the sidecar. If dial is nil, it uses the sockets of the operating system.
+func New(calls *rpc.Service, uid uint32, dial Dialer) *Forwarder {
+	if dial == nil {
+		dial = (&net.Dialer{KeepAlive: -1}).DialContext
+	}
+	return &Forwarder{calls: calls, uid: uid, dial: dial, servers: map[string]*server{}}
+}
+
+// Set replaces the routes, which must have passed Check. Requests that were sent already run to their end.
+func (f *Forwarder) Set(routes []Route) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for method, s := range f.servers {
+		if !slices.ContainsFunc(routes, func(r Route) bool { return r.Method == method }) {
+			s.app.Retire()
+			close(s.removed)
+			delete(f.servers, method)
+		}
+	}
+	var errs []error
+	for _, r := range routes {
+		if err := f.setLocked(r); err != nil {
+			errs = append(errs, fmt.Errorf("forward %s: %w", r.Method, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (f *Forwarder) setLocked(r Route) error {
+	e, err := newEndpoint(r)
+	if err != nil {
+		return err
+	}
+	s := f.servers[r.Method]
+	if s == nil {
+		app, refused := f.calls.AttachOwn(&starlingv1.Hello{Application: "forward:" + r.Method, Requests: requestsMax}, f.uid)
+		if refused != nil {
+			return refused
+		}
+		limits := f.calls.Limits()
+		s = &server{
+			app: app, pool: pool{dial: f.dial}, memory: limits.Memory.User(f.uid), bodyMax: limits.MessageMax, panics: limits.Panics,
+			removed: make(chan struct{}), cancels: map[uint32]context.CancelFunc{},
+		}
+		f.servers[r.Method] = s
+		s.panics.Go(&f.running, s.run)
+	}
+	s.endpoint.Store(e)
+	if refused := s.app.Register(&starlingv1.Register{Methods: []string{r.Method}, Groups: []string{r.group()}}); refused != nil {
+		return refused
+	}
+	return nil
+}
+
+// Wait returns when all goroutines have ended, which they do after the rpc.Service was closed. Do not call Set meanwhile.
+func (f *Forwarder) Wait() { f.running.Wait() }
+
+// Findings connects to each address of the routes, and reports whether that works. It sends no request.
+func (f *Forwarder) Findings() []*starlingv1.Finding {
+	byAddress := map[string][]*endpoint{}
+	f.mu.Lock()
+	for _, method := range slices.Sorted(maps.Keys(f.servers)) {
+		e := f.servers[method].endpoint.Load()
+		byAddress[e.addresses[0]] = append(byAddress[e.addresses[0]], e)
+	}
+	f.mu.Unlock()
+	var findings []*starlingv1.Finding
+	var probes sync.WaitGroup
+	for _, address := range slices.Sorted(maps.Keys(byAddress)) {
+		var methods []string
+		for _, e := range byAddress[address] {
+			methods = append(methods, e.Method)
+		}
+		found := &starlingv1.Finding{Ok: true, What: "the application accepts connections for " + strings.Join(methods, ", "), Saw: address}
+		findings = append(findings, found)
+		probes.Go(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+			defer cancel()
+			c, err := byAddress[address][0].connect(ctx, f.dial)
+			if err != nil {
+				found.Ok, found.Saw = false, fmt.Sprintf("%s: %v", address, err)
+				found.Fix = "start the application and let it listen on this address, or correct the route in `forward`"
+				return
+			}
+			_ = c.Close() // nothing was written
+		})
+	}
+	probes.Wait()
+	return findings
+}
+
+// server serves one route. Each has its own queue, so that an endpoint that hangs does not delay the others.
+type server struct {
+	app      *rpc.App
+	endpoint atomic.Pointer[endpoint]
+	pool     pool
+	memory   *memory.Budget
+	bodyMax  int
+	panics   panics.Handler
+	removed  chan struct{} // closed when the configuration no longer has the route
+
+	mu      sync.Mutex                    // guards cancels
+	cancels map[uint32]context.CancelFunc // of the open requests
+}
+
+// run starts the requests until the route is removed or the sidecar stops.
+func (s *server) run() {
+	ctx, stop := context.WithCancel(context.Background())
+	var requests sync.WaitGroup
+	defer s.pool.close()
+	defer requests.Wait()
+	defer stop()
+	var frames []*starlingv1.ServerFrame
+	for removed := s.removed; ; {
+		select {
+		case <-s.app.Ready():
+		case <-removed:
+			removed = nil
+			s.panics.Go(&requests, func() { s.detachWhenIdle(ctx) })
+		}
+		var gone *api.Error
+		if frames, gone = s.app.Take(frames[:0], requestsMax); gone != nil {
+			return
+		}
+		for _, f := range frames {
+			if r := f.GetRequest(); r != nil {
+				s.start(ctx, &requests, r)
+			} else if f.GetCancel() != nil {
+				s.cancel(f.GetCancel().GetId())
+			}
+		}
+		clear(frames)
+	}
+}
+
+func (s *server) start(ctx context.Context, requests *sync.WaitGroup, r *starlingv1.Request) {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(r.GetRemainingSeconds()*float64(time.Second)))
+	s.mu.Lock()
+	s.cancels[r.GetId()] = cancel
+	s.mu.Unlock()
+	size := len(r.GetPayload().GetData())
+	s.memory.Add(size) // the next Take releases it
+	s.panics.Go(requests, func() {
+		defer s.memory.Give(size)
+		defer s.cancel(r.GetId())
+		s.exchange(ctx, r)
+	})
+}
+
+func (s *server) cancel(id uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if cancel := s.cancels[id]; cancel != nil {
+		cancel()
+		delete(s.cancels, id)
+	}
+}
+
+// detachWhenIdle ends a removed route when it has no open request.
+func (s *server) detachWhenIdle(ctx context.Context) {
+	tick := time.NewTicker(idleFor / 10)
+	defer tick.Stop()
+	for !s.app.BusyUntil().IsZero() {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+	s.app.Detach(api.ErrShuttingDown())
+}

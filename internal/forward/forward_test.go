@@ -1,0 +1,173 @@
+package forward_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/forward"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/node"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// These tests use real sockets, because only they are reused. cmd/starling/scenarios has the tests with several nodes.
+
+// start runs a node with one route.
+func start(t *testing.T, route config.Route) (call func(metadata ...string) client.NodeVerdict) {
+	t.Helper()
+	cfg := config.Default()
+	cfg.Cluster, cfg.Name, cfg.Listen, cfg.Security.Insecure, cfg.API.Socket = "test", "a", "127.0.0.1:0", true, ""
+	route.Method, cfg.API.MessageMax = "m", 8<<10
+	cfg.Forward = []config.Route{route}
+	n, err := node.New(t.Context(), node.Options{Config: cfg, Log: node.NewLogger(io.Discard, cfg.Log), Memory: memory.New(32 << 20)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var running sync.WaitGroup
+	running.Go(func() { _ = n.Run(context.Background()) })
+	c, err := n.Client(t.Context(), client.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close(); n.Kill(); running.Wait() })
+	return func(metadata ...string) client.NodeVerdict {
+		t.Helper()
+		options := []client.CallOption{client.Timeout(60e9)}
+		for i := 0; i < len(metadata); i += 2 {
+			options = append(options, client.Metadata(metadata[i], metadata[i+1]))
+		}
+		v, err := c.Call(t.Context(), "a", "m", client.Payload{}, options...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return *v
+	}
+}
+
+// script serves the raw response that the path names. An empty one, or one that ends with "<close>", closes the connection.
+type script struct {
+	net.Listener
+	connections, requests atomic.Int32
+	closed                chan struct{}
+}
+
+func serve(t *testing.T, network, address string, responses map[string]string) *script {
+	t.Helper()
+	l, err := new(net.ListenConfig).Listen(t.Context(), network, address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	s := &script{Listener: l, closed: make(chan struct{}, 100)}
+	go func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			s.connections.Add(1)
+			go s.serve(c, responses)
+		}
+	}()
+	return s
+}
+
+func (s *script) serve(c net.Conn, responses map[string]string) {
+	defer func() { _ = c.Close(); s.closed <- struct{}{} }()
+	for in := bufio.NewReader(c); ; {
+		r, err := http.ReadRequest(in)
+		if err != nil {
+			return
+		}
+		s.requests.Add(1)
+		text, last := strings.CutSuffix(responses[r.URL.Path], "<close>")
+		if _, err := io.WriteString(c, text); err != nil || last || text == "" {
+			return
+		}
+	}
+}
+
+const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+
+func TestEachResponseHasATrueResultAndNoRequestIsRepeated(t *testing.T) {
+	large := "\r\nContent-Length: 9000\r\n\r\n" + strings.Repeat("x", 9000)
+	cases := map[string][2]string{
+		"/ok":        {ok, "replied yes ok"},
+		"/empty":     {"HTTP/1.1 204 No Content\r\n\r\n", "replied yes "},
+		"/chunked":   {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", "replied yes ok"},
+		"/old":       {"HTTP/1.0 200 OK\r\n\r\nok<close>", "replied yes ok"},
+		"/hints":     {"HTTP/1.1 103 Early Hints\r\n\r\n" + ok, "replied yes ok"},
+		"/two":       {ok + "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n", "replied yes ok"},
+		"/error":     {"HTTP/1.1 500 No\r\nContent-Length: 4\r\n\r\nbad\xff", "app_error yes http_500: bad?"},
+		"/redirect":  {"HTTP/1.1 307 No\r\nLocation: /ok\r\nContent-Length: 0\r\n\r\n", "app_error yes http_307"},
+		"/large":     {"HTTP/1.1 200 OK" + large, "result_lost yes"},
+		"/endless":   {"HTTP/1.0 200 OK\r\n\r\n" + strings.Repeat("x", 9000), "result_lost yes"},
+		"/largefail": {"HTTP/1.1 503 No" + large, "app_error yes http_503"},
+		"/headers":   {"HTTP/1.1 200 OK\r\n" + strings.Repeat("A: b\r\n", 20_000), "handler_gone maybe"},
+		"/closed":    {"", "handler_gone maybe"},
+		"/cut":       {"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok<close>", "handler_gone maybe"},
+		"/other":     {"SSH-2.0-\xff\r\n", "handler_gone maybe"},
+	}
+	responses := map[string]string{}
+	for path, c := range cases {
+		responses[path] = c[0]
+	}
+	s := serve(t, "tcp", "127.0.0.1:0", responses)
+	call := start(t, config.Route{URL: "http://" + s.Addr().String(), Verbs: []string{"GET"}, Subpaths: true}) // net/http would repeat a GET
+	for path, c := range cases {
+		if v := call(forward.PathKey, "/ok"); !v.OK() { // leaves a connection to reuse
+			t.Fatalf("before %s: %+v", path, v)
+		}
+		before := s.requests.Load()
+		v := call(forward.PathKey, path)
+		got := fmt.Sprint(v.Verdict, " ", v.Executed, " ", v.Payload.String())
+		if v.Err != nil {
+			got += v.Err.Error()
+		}
+		if n := s.requests.Load() - before; !strings.HasPrefix(got, c[1]) || n != 1 {
+			t.Errorf("%s: %d requests and %q (%s), want one and %q", path, n, got, v.Reason, c[1])
+		}
+	}
+	if s.connections.Load() == s.requests.Load() {
+		t.Error("no connection was reused")
+	}
+}
+
+func TestAConnectionThatTheApplicationHasClosedIsNotUsed(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "s")
+	s := serve(t, "unix", socket, map[string]string{"/": ok + "<close>"})
+	call := start(t, config.Route{URL: "http://app/", Socket: socket})
+	for range 3 {
+		if v := call(); !v.OK() {
+			t.Fatalf("%+v", v)
+		}
+		<-s.closed
+	}
+	_ = s.Close()
+	if v := call(); v.Verdict != client.NoHandler || v.Executed != client.No || !strings.Contains(v.Reason, socket) {
+		t.Fatalf("after the end of the application: %+v", v)
+	}
+}
+
+func TestAPathCannotLeaveTheRoute(t *testing.T) {
+	for _, path := range []string{
+		"/..", "/a/../../b", "/.", "/%2e%2E/b", "/.%2e", "/%252e%252e/b", "/%25%32%65%25%32%65", "/..;/b", "/..%3b", "/..%20", "/..%00", "/%c0%ae%c0%ae",
+		"/a%2fb", "/a%252Fb", "/a%5cb", `/a\b`, "//host/a", "@host", ".host", "x", "http://host/", "/a b", "/a\r\nX: y", "/a%0d%0aX:y", "?a\nb", "/a#b",
+		"/%252525252e%252525252e",
+	} {
+		if forward.CheckPath(path) == nil {
+			t.Errorf("%q is accepted", path)
+		}
+	}
+	for _, path := range []string{"", "/", "/a/b/", "/a..b/.c", "/100%25.txt", "/a%20b", "/%C3%BC", "?next=../x%2f%0a", "/a?b=//c", "/a;b=c", "/.*"} {
+		if err := forward.CheckPath(path); err != nil {
+			t.Errorf("%q: %v", path, err)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/forward"
+	"github.com/starlingmesh/starling/internal/gateway"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// plainHTTP has the parts for programs without a client library: the routes to the local application, and the gateway.
+type plainHTTP struct {
+	forwarder   *forward.Forwarder
+	gateway     *gateway.Gateway // nil without gateway.listen
+	listener    net.Listener
+	certificate *gateway.Certificate // nil without TLS
+}
+
+// wireHTTP creates the forwarder, and opens the port of the gateway.
+func (n *Node) wireHTTP(ctx context.Context, o Options) (err error) {
+	uid, g := uint32(os.Getuid()), n.cfg.Gateway
+	var dial forward.Dialer
+	if o.Network.Dial != nil {
+		dial = func(ctx context.Context, _, address string) (net.Conn, error) { return o.Network.Dial(ctx, address) }
+	}
+	n.plain.forwarder = forward.New(n.calls, uid, dial)
+	if g.Listen == "" {
+		return nil
+	}
+	if g.CertificateFile != "" {
+		if n.plain.certificate, err = gateway.LoadCertificate(g.CertificateFile, g.KeyFile, n.log.Logger); err != nil {
+			return err
+		}
+	}
+	if o.Network.Listen != nil {
+		n.plain.listener, err = o.Network.Listen(ctx, g.Listen)
+	} else {
+		n.plain.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", g.Listen)
+	}
+	if err != nil {
+		return fmt.Errorf("gateway.listen: %w", err)
+	}
+	n.plain.gateway = gateway.New(n.calls, uid, gatewaySettings(g), n.log.Logger)
+	return nil
+}
+
+func gatewaySettings(g config.Gateway) gateway.Settings {
+	return gateway.Settings{Tokens: []string{g.Token.Reveal(), g.AcceptToken.Reveal()}, Methods: g.Methods}
+}
+
+// configureHTTP applies the routes, tokens and methods. If the configuration no longer has a gateway, no token is valid.
+func (n *Node) configureHTTP(cfg config.Config) {
+	if err := n.plain.forwarder.Set(cfg.Routes()); err != nil {
+		n.log.Error("some routes are not served", "err", err)
+	}
+	if cfg.Gateway.Listen == "" {
+		cfg.Gateway = config.Gateway{}
+	}
+	if n.plain.gateway != nil {
+		n.plain.gateway.Set(gatewaySettings(cfg.Gateway))
+	}
+}
+
+func (n *Node) serveGateway(ctx context.Context) error {
+	if n.plain.gateway == nil {
+		return nil
+	}
+	n.log.Info("serving the gateway", "addr", n.plain.listener.Addr().String(), "tls", n.plain.certificate != nil)
+	return n.plain.gateway.Serve(ctx, n.plain.listener, n.plain.certificate)
+}
+
+// addChecks adds the results of the node's own checks to its status.
+func (n *Node) addChecks(s *starlingv1.GetStatusResponse) {
+	n.doctor.AddTo(s)
+	s.Findings = append(s.Findings, n.plain.forwarder.Findings()...)
+}
