@@ -12,6 +12,7 @@ CONSTANTS
     Writes,     \* how many writes there are
     Last,       \* the highest time
     Policy,     \* "lww" or "siblings"
+    Crowded,    \* TRUE: the list of writers can be full at any time
     Fault       \* "none", or the fault that is planted
 
 VARIABLES
@@ -31,15 +32,19 @@ Max(S) == CHOOSE x \in S : \A y \in S : y <= x
 \* The value with the higher time is newer, whatever the clocks of the writers show.
 Newer(v, w) == v.stamp > w.stamp \/ (v.stamp = w.stamp /\ v.by > w.by)
 
+\* The element of rep that stands for the writers which did not fit.
+Floor == 0
+Writers == Nodes \cup {Floor}
+
 Nothing == [stamp |-> 0, at |-> 0]
-Empty == [vals |-> {}, rep |-> [w \in Nodes |-> Nothing]]
+Empty == [vals |-> {}, rep |-> [w \in Writers |-> Nothing]]
 Highest(c, w) == Max({0} \cup {v.stamp : v \in {x \in c.vals : x.by = w}})
-Newest(c) == Max({0} \cup {Highest(c, w) : w \in Nodes} \cup {c.rep[w].stamp : w \in Nodes} \cup {c.rep[w].at : w \in Nodes})
+Newest(c) == Max({0} \cup {Highest(c, w) : w \in Nodes} \cup {c.rep[w].stamp : w \in Writers} \cup {c.rep[w].at : w \in Writers})
 
-\* entry.go isReplaced, of a value that is not in the copy
-Replaced(c, v) == v.stamp <= c.rep[v.by].stamp
+\* entry.go isReplaced and isBelowFloor, of a value that is not in the copy
+Replaced(c, v) == v.stamp <= Max({c.rep[v.by].stamp, c.rep[Floor].stamp})
 
-Larger(r, s) == [w \in Nodes |-> [stamp |-> Max({r[w].stamp, s[w].stamp}), at |-> Max({r[w].at, s[w].at})]]
+Larger(r, s) == [w \in Writers |-> [stamp |-> Max({r[w].stamp, s[w].stamp}), at |-> Max({r[w].at, s[w].at})]]
 
 \* entry.go join
 Join(a, b) ==
@@ -54,18 +59,18 @@ Keep(vals, t) ==
         /\ \A w \in won : v = w \/ Newer(v, w) \/ Fault = "keep-older"}
 Tidy(c, t) ==
     [vals |-> Keep(c.vals, t),
-     rep |-> [w \in Nodes |-> IF (IF Fault = "forget-by-write" THEN c.rep[w].stamp ELSE c.rep[w].at) <= t THEN Nothing ELSE c.rep[w]]]
+     rep |-> [w \in Writers |-> IF (IF Fault = "forget-by-write" THEN c.rep[w].stamp ELSE c.rep[w].at) <= t THEN Nothing ELSE c.rep[w]]]
 
 ----------------------------------------------------------------------------
 \* store.go Write: an application that has read a copy writes on node n.
 Write(n, kind, read, s) ==
     LET c == copy[n]
-        seen == [w \in Nodes |->
+        seen == [w \in Writers |->
             IF Highest(read.copy, w) = 0 THEN IF Fault = "forget-replaced" THEN Nothing ELSE read.copy.rep[w]
             ELSE [stamp |-> Max({Highest(read.copy, w), read.copy.rep[w].stamp}), at |-> s]]
         rep == Larger(c.rep, seen)
         new == IF kind = "remove" THEN {} ELSE {[by |-> n, stamp |-> s, del |-> kind = "delete"]}
-        after == [vals |-> {v \in c.vals : v.stamp > rep[v.by].stamp} \cup new, rep |-> rep]
+        after == [vals |-> {v \in c.vals : v.stamp > Max({rep[v.by].stamp, seen[Floor].stamp})} \cup new, rep |-> rep]
         known == heard[n] \cup read.heard \cup {Len(log) + 1}
     IN /\ Len(log) < Writes
        /\ s > old
@@ -101,6 +106,14 @@ Forget(n) ==
     /\ copy' = [copy EXCEPT ![n] = Tidy(copy[n], old)]
     /\ UNCHANGED <<log, heard, sent, old>>
 
+\* entry.go shorten: a writer does not fit into the list any more.
+Shorten(n, w) ==
+    LET rep == copy[n].rep
+        raised == [stamp |-> Max({rep[Floor].stamp, rep[w].stamp}), at |-> Max({rep[Floor].at, rep[w].at})]
+    IN /\ Crowded /\ rep[w] # Nothing
+       /\ copy' = [copy EXCEPT ![n].rep[w] = Nothing, ![n].rep[Floor] = IF Fault = "no-floor" THEN @ ELSE raised]
+       /\ UNCHANGED <<log, heard, sent, old>>
+
 Init ==
     /\ log = <<>> /\ sent = {} /\ old = 0
     /\ copy = [n \in Nodes |-> Empty]
@@ -113,6 +126,7 @@ Next ==
     \/ \E n \in Nodes : \E m \in sent \cup {At(o) : o \in Nodes} : Merge(n, m)
     \/ \E t \in 1..Last : Age(t)
     \/ \E n \in Nodes : Forget(n)
+    \/ \E n, w \in Nodes : Shorten(n, w)
 
 Spec == Init /\ [][Next]_vars
 
@@ -128,6 +142,9 @@ Result(vals) == {v \in vals : ~v.del /\ \A w \in vals : v = w \/ Newer(v, w)}
 R6_CopiesFollowTheHistory ==
     \A n \in Nodes :
         IF Policy = "lww" THEN Result(copy[n].vals) = Result(Left(heard[n])) ELSE copy[n].vals = Left(heard[n])
+
+\* With a full list, a copy can lack a value that is as old as the floor. It still has none that was replaced.
+R7_NothingReturns == \A n \in Nodes : copy[n].vals \subseteq Left(heard[n])
 
 \* With lww, a value that has lost can be missing in one of the copies for some hours, because clocks differ.
 R6_SameHistorySameCopy == Policy = "siblings" => \A n, m \in Nodes : heard[n] = heard[m] => Tidy(copy[n], old) = Tidy(copy[m], old)

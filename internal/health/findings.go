@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // The names of the checks.
@@ -77,7 +79,8 @@ type Facts struct {
 	PartitionEnded                   time.Time
 	Saved                            Saved
 	Groups                           []Group
-	StateFull                        bool // entries of other nodes were ignored in the last minute, because there are too many
+	Deleted                          []protocol.SharedDeleted // the buckets with deleted or expired keys
+	StateFull                        bool                     // entries of other nodes were ignored in the last minute, because there are too many
 
 	// These numbers are of the last minute.
 	Delays    uint64 // how often the event loop was delayed for a long time
@@ -132,7 +135,7 @@ func Check(f Facts) (Status, []Finding) {
 			findings[i].Fix = ""
 		}
 	}
-	return status, slices.Concat(findings, f.partition(), f.conflicts(), f.Saved.read(), []Finding{f.versions()}, f.strangers()) // their notes have a Fix
+	return status, slices.Concat(findings, f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), []Finding{f.versions()}, f.strangers()) // their notes have a Fix
 }
 
 // violationFor is the time for which a violation is a problem. It is longer than the delay of the alert, which is ten minutes.

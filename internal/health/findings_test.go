@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 func TestFindings(t *testing.T) {
@@ -53,6 +55,9 @@ func TestFindings(t *testing.T) {
 		{"some late replies of many", func(f *Facts) { f.Overdue, f.Served = 10, 1000 }, ""},
 		{"a slow application", func(f *Facts) { f.Overdue, f.Served, f.LastOverdue = 12, 100, "m of the application a" }, "12 requests had no reply before their deadline in the last minute, the last one for m"},
 		{"a silent node in a state group", func(f *Facts) { f.Groups = []Group{{Name: "shop", Nodes: 2, Silent: []string{"web-2"}}} }, "30s or more: web-2"},
+		{"too many deleted keys", func(f *Facts) {
+			f.Deleted = []protocol.SharedDeleted{{Bucket: "rate", Keys: 9, Bytes: 4000, Full: true}}
+		}, "new keys are refused in rate"},
 		{"too many entries", func(f *Facts) { f.StateFull = true }, "entries of other nodes are missing"},
 		{"a rejected node is only noted", func(f *Facts) {
 			f.Strangers = []Stranger{{Host: "10.0.0.9", Means: "x", Fix: "y", Count: 1, Last: now}}

@@ -1,6 +1,10 @@
 package health
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
 
 // delaysMax is the number of long delays in a minute at which the check fails. A few are normal, for example while a machine starts
 // many processes.
@@ -63,6 +67,33 @@ func (f Facts) state() []Finding {
 		Saw: "entries of other nodes are missing on this node, because their limit is reached",
 		Fix: "delete entries, or raise the memory limit of this sidecar; `starling_state_bytes` has their size",
 	}}
+}
+
+// deleted returns a finding if the node remembers deleted or expired keys. It fails if they block a bucket.
+func (f Facts) deleted() []Finding {
+	var all, largest protocol.SharedDeleted
+	var full []string
+	for _, d := range f.Deleted {
+		all.Keys, all.Bytes = all.Keys+d.Keys, all.Bytes+d.Bytes
+		if d.Bytes > largest.Bytes {
+			largest = d
+		}
+		if d.Full {
+			full = append(full, d.Bucket)
+		}
+	}
+	if all.Keys == 0 {
+		return nil
+	}
+	c := Finding{
+		Name: CheckState, OK: len(full) == 0, What: "deleted and expired keys leave room for new ones",
+		Saw: fmt.Sprintf("keys: %d, with %d KiB, most of it in the bucket %s", all.Keys, (all.Bytes+1023)/1024, largest.Bucket),
+	}
+	if !c.OK {
+		c.Saw += "; new keys are refused in " + list(full)
+		c.Fix = "nodes remember such keys for three days: reuse keys, use the policy owned for short-lived keys, or raise the memory limit of the sidecars"
+	}
+	return []Finding{c}
 }
 
 // Group is a state group of the node.

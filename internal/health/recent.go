@@ -63,6 +63,7 @@ func (d *Doctor) addRecent(f *Facts) {
 	}
 	partition, conflicts := d.Calls.Entries.BothSides()
 	f.PartitionEnded, f.Conflicts = partition.Until, conflicts
+	f.Deleted = d.Calls.Entries.Deleted()
 	f.Saved = Saved(d.Saver.Status())
 	now := counts{at: f.Now, delays: mesh.Lag.Delays, throttled: throttled(os.DirFS("/")), overdue: overdue.Count}
 	for _, c := range d.Calls.Counters() {

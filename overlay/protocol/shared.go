@@ -10,8 +10,9 @@ import (
 // Limits of a shared entry.
 const (
 	MaxSharedVersions = 16      // values that no write has replaced; older ones are dropped
-	MaxSharedReplaced = 256     // writers whose values were replaced; those that were replaced first are forgotten
+	MaxSharedReplaced = 256     // writers whose values were replaced; those that were replaced first become one element
 	MaxSharedCounts   = 1 << 15 // processes that have counted
+	MaxLanes          = 256     // in an update
 )
 
 // SharedEntry is an entry of the replicated state that belongs to no node and outlives its writers. It has either values or counts.
@@ -46,7 +47,15 @@ type SharedReplaced struct {
 	At     uint64 // when the last one was replaced; 0 in WriteShared.Seen: not yet
 }
 
-// SharedCount is what one process has counted. The zero writer has the counts of earlier processes.
+// Lane is the right to continue the counts of a writer. One process has it at a time.
+type Lane struct {
+	Writer     peer.ID
+	Generation uint16  // how many processes have counted in it before
+	Moves      uint64  // how often it was passed on
+	To         peer.ID // the process that gets it
+}
+
+// SharedCount is what the processes of one lane have counted. The zero writer has the counts of earlier lanes.
 type SharedCount struct {
 	Writer           peer.ID
 	Started, Changed uint64 // when it counted first, and last
@@ -144,7 +153,17 @@ type WriteShared struct {
 
 // SharedChanged has the present contents of shared entries that have changed. An entry without values and counts was deleted. The entries
 // never change.
-type SharedChanged struct{ Entries []*SharedEntry }
+type SharedChanged struct {
+	Entries []*SharedEntry
+	Deleted []SharedDeleted // the buckets for which this has changed
+}
+
+// SharedDeleted describes the deleted and expired keys of a bucket that a node still remembers.
+type SharedDeleted struct {
+	Bucket      string
+	Keys, Bytes int
+	Full        bool // the bucket accepts no new keys because of them
+}
 
 // CopyShared asks for all shared entries. The core replies with SharedCopied.
 type CopyShared struct{}

@@ -67,6 +67,8 @@ type StateUpdate struct {
 	Shared      []SharedEntry // shared entries that the origin has written
 	Entries     Hash          // StateHead.Entries of Version
 	Proof       Proof         // of the StateHead; empty if the update has only shared entries
+	Lanes       []Lane        // that the origin passes on
+	WantsLane   string        // the origin asks for a spare lane, to add to this key
 }
 
 // IsOwned reports whether the update has changes that only the origin can make. It must sign them.
@@ -83,7 +85,7 @@ func (u *StateUpdate) Size() (bytes int) {
 	for i := range u.Shared {
 		bytes += u.Shared[i].Size()
 	}
-	return bytes
+	return bytes + 48*len(u.Lanes) + len(u.WantsLane)
 }
 
 // Hash returns a hash of the changes of owned entries.

@@ -270,6 +270,7 @@ func shapes() rapid.MakeConfig {
 	lists(reflect.TypeFor[[]protocol.SharedVersion](), listOf(rapid.MakeCustom[protocol.SharedVersion](config), 4))
 	lists(reflect.TypeFor[[]protocol.SharedReplaced](), listOf(rapid.MakeCustom[protocol.SharedReplaced](config), 4))
 	lists(reflect.TypeFor[[]protocol.SharedCount](), listOf(rapid.MakeCustom[protocol.SharedCount](config), 4))
+	lists(reflect.TypeFor[[]protocol.Lane](), listOf(rapid.MakeCustom[protocol.Lane](config), 4))
 	lists(reflect.TypeFor[[]protocol.SharedEntry](), listOf(rapid.MakeCustom[protocol.SharedEntry](config), 4))
 	lists(reflect.TypeFor[protocol.Body](), rapid.OneOf(
 		rapid.Map(rapid.MakeCustom[protocol.StateUpdate](config), func(b protocol.StateUpdate) protocol.Body { return b }),

@@ -230,5 +230,8 @@ func goldens() []struct {
 	add("gossip", Append(nil, protocol.Gossip{
 		ID: protocol.MsgID{Origin: id(0xa1), Stream: 3, Seq: 9}, Round: 1, Body: protocol.CastBody{Method: "news"}, Age: time.Second, Stamp: time.Minute,
 	}))
+	add("gossip", Append(nil, protocol.Gossip{ID: protocol.MsgID{Origin: id(0xa1), Stream: protocol.StateStream, Seq: 11}, Round: 1, Body: protocol.StateUpdate{
+		Lanes: []protocol.Lane{{Writer: id(0xa1), Generation: 2, Moves: 3, To: id(0xb2)}}, WantsLane: "visits/all",
+	}}))
 	return all
 }

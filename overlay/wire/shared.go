@@ -56,6 +56,18 @@ func (c *codec) sharedCounts(field uint8, p *[]protocol.SharedCount) {
 	}
 }
 
+func (c *codec) lanes(field uint8, p *[]protocol.Lane) {
+	for i := range list(c, field, p, protocol.MaxLanes) {
+		l := &(*p)[i]
+		s := c.begin(field, 0)
+		c.mustID(1, &l.Writer)
+		number(c, 2, &l.Generation)
+		number(c, 3, &l.Moves)
+		c.mustID(4, &l.To)
+		c.end(s)
+	}
+}
+
 // hashes encodes or decodes the hash of each bucket, or an empty list.
 func (c *codec) hashes(field uint8, p *[]uint64) {
 	if c.writing {

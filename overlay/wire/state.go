@@ -18,6 +18,8 @@ func (c *codec) stateUpdate(field uint8, u *protocol.StateUpdate) {
 	c.sharedEntries(6, &u.Shared)
 	c.sum(7, &u.Entries)
 	c.proof(8, &u.Proof)
+	c.lanes(9, &u.Lanes)
+	c.text(10, &u.WantsLane, protocol.MaxName)
 	c.end(s)
 }
 

@@ -2,8 +2,11 @@ package buckets
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // Bucket describes the entries of a bucket.
@@ -37,5 +40,25 @@ func (s *Store) Buckets() []Bucket {
 		}
 	}
 	slices.SortFunc(all, func(a, b Bucket) int { return cmp.Compare(a.Name, b.Name) })
+	return all
+}
+
+// ApplyDeleted notes the memory of deleted and expired keys.
+func (s *Store) ApplyDeleted(changed []protocol.SharedDeleted) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, d := range changed {
+		if s.remembered[d.Bucket] = d; d.Keys == 0 {
+			delete(s.remembered, d.Bucket)
+		}
+	}
+}
+
+// Deleted returns the buckets with deleted or expired keys that this node still remembers, sorted by name.
+func (s *Service) Deleted() []protocol.SharedDeleted {
+	s.store.mu.RLock()
+	all := slices.Collect(maps.Values(s.store.remembered))
+	s.store.mu.RUnlock()
+	slices.SortFunc(all, func(a, b protocol.SharedDeleted) int { return cmp.Compare(a.Bucket, b.Bucket) })
 	return all
 }

@@ -8,6 +8,8 @@
 // connection of the application breaks, the transport closes its Holder, and all nodes lose its entries. A node that crashes needs
 // neither: all nodes hide its entries when the directory declares it down.
 //
+// If several applications hold a key, the entry has the latest of their values. When one of them ends, it gets the latest value of the others.
+//
 // Entries with another policy than owned belong to no node and no application. They exist until an application deletes them, or until
 // the time that it has set.
 //

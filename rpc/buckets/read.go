@@ -93,6 +93,11 @@ func (s *Service) ListBuckets(ctx context.Context, _ *starlingv1.ListBucketsRequ
 			out.Buckets = append(out.Buckets, &starlingv1.Bucket{Name: b.Name, Policy: string(b.Policy), Entries: uint32(b.Entries), Bytes: uint64(b.Bytes)})
 		}
 	}
+	for _, d := range s.Deleted() {
+		if s.cfg.Permit.Read(api.UserOf(ctx), d.Bucket) == nil {
+			out.Deleted = append(out.Deleted, &starlingv1.DeletedKeys{Bucket: d.Bucket, Keys: uint32(d.Keys), Bytes: uint64(d.Bytes), Full: d.Full})
+		}
+	}
 	return out, nil
 }
 

@@ -23,8 +23,7 @@ const (
 	saveEvery = 10 * time.Second
 	// renewEvery is the time after which a file is written again although the entries are the same, because its age decides whether it is read.
 	renewEvery = time.Hour
-	// futureMax is how far in the future a file can be. If the clock of this machine is behind, nodes ignore newer entries, and the next file
-	// would lack them.
+	// futureMax is how far in the future a file can be. The age of such a file is not known.
 	futureMax = time.Hour
 )
 

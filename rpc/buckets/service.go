@@ -87,6 +87,7 @@ func (s *Service) Handle(out protocol.Output) {
 		close(s.synced) // it is reported once
 	case protocol.SharedChanged:
 		s.store.ApplyShared(out.Entries)
+		s.store.ApplyDeleted(out.Deleted)
 	case protocol.MembersChanged:
 		s.store.MembersChanged(time.Now(), out.Changes, s.mesh.Roster())
 	default:

@@ -76,14 +76,15 @@ func (it *Item) size() int {
 
 // Store has all entries that this node shows. It is safe for concurrent use.
 type Store struct {
-	mu       sync.RWMutex // guards the rest
-	items    map[string]*item
-	log      []change      // ascending; a key is current only in its last change
-	revision uint64        // begins with 1, because 0 selects everything
-	deleted  int           // number of items without entries
-	forgot   uint64        // deletions up to this revision are not remembered
-	changed  chan struct{} // closed at the next change
-	policies map[policyCount]int
+	mu         sync.RWMutex // guards the rest
+	items      map[string]*item
+	log        []change      // ascending; a key is current only in its last change
+	revision   uint64        // begins with 1, because 0 selects everything
+	deleted    int           // number of items without entries
+	forgot     uint64        // deletions up to this revision are not remembered
+	changed    chan struct{} // closed at the next change
+	policies   map[policyCount]int
+	remembered map[string]protocol.SharedDeleted // by bucket
 
 	conflicts map[string]struct{} // the keys of all items that are conflicts
 	partition Partition           // the last one
@@ -132,7 +133,7 @@ type change struct {
 func NewStore() *Store {
 	return &Store{
 		items: map[string]*item{}, revision: 1, changed: make(chan struct{}), policies: map[policyCount]int{},
-		conflicts: map[string]struct{}{}, down: map[peer.ID]absence{},
+		remembered: map[string]protocol.SharedDeleted{}, conflicts: map[string]struct{}{}, down: map[peer.ID]absence{},
 	}
 }
 

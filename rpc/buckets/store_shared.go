@@ -88,6 +88,9 @@ func milliseconds(stamp uint64) int64 { return int64(stamp >> 16) }
 
 // ApplyShared applies changes of shared entries.
 func (s *Store) ApplyShared(entries []*protocol.SharedEntry) {
+	if len(entries) == 0 {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range entries {

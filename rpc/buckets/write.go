@@ -18,10 +18,10 @@ const (
 
 // write is a change that the overlay has not confirmed yet.
 type write struct {
-	key   string
-	isNew bool      // this node had no such entry before
-	at    time.Time // when it can end for its application, because of the limits per second
-	done  func(*api.Error)
+	key          string
+	held, before *holding  // the holder's new value of an owned entry, and its earlier one; each can be nil
+	at           time.Time // when it can end for its application, because of the limits per second
+	done         func(*api.Error)
 }
 
 // Holder keeps the entries of one session or open request of an application until it is closed.
@@ -53,18 +53,18 @@ func (h *Holder) Put(bucket, key string, value *starlingv1.Payload, done func(*a
 	return h.svc.submit(in, h, time.Time{}, done)
 }
 
-// Delete deletes an entry of the holder, or one that belongs to no node. If another holder has written the entry since, it stays. done is
+// Delete deletes an entry of the holder, or one that belongs to no node. If another holder has the entry too, it stays. done is
 // the same as for Put.
 func (h *Holder) Delete(bucket, key string, done func(*api.Error)) *api.Error {
 	return h.svc.delete(h, bucket, key, done)
 }
 
-// Close deletes the entries of the holder. It cannot write any more.
+// Close deletes the entries that only this holder has. It cannot write any more.
 func (h *Holder) Close() {
 	h.svc.mu.Lock()
 	defer h.svc.mu.Unlock()
 	h.closed = true
-	h.svc.erase(h.svc.held.end(h.id))
+	h.svc.rewrite(h.svc.held.end(h.id))
 }
 
 // checkPut returns the input that writes an entry.
@@ -115,7 +115,7 @@ func (s *Service) delete(h *Holder, bucket, key string, done func(*api.Error)) *
 	}
 	policy := s.store.PolicyOf(bucket, key, "")
 	s.mu.Lock()
-	if held := s.held.entries[full]; held != nil && (h.id == 0 || held.holder == h.id) {
+	if s.held.has(h.id, full) {
 		policy = Owned // even if another node has written a shared entry with this key
 	}
 	s.mu.Unlock()
@@ -144,20 +144,27 @@ func (s *Service) submit(in protocol.WriteState, h *Holder, until time.Time, don
 		go done(nil) // there is nothing to delete
 		return nil
 	}
-	err := s.held.allows(h.uid, in.Key, size)
+	err := s.held.allows(h.uid, h.id, in.Key, size)
 	if err != nil {
 		return err
 	}
-	in.Ref, err = s.accept(h.uid, len(in.Key)+len(in.Value), write{key: in.Key, isNew: !in.Delete && s.held.entries[in.Key] == nil, done: done})
+	w := write{key: in.Key, done: done}
+	if !in.Delete {
+		w.held, w.before = &holding{uid: h.uid, holder: h.id, until: until, value: in.Value}, s.held.of[h.id][in.Key]
+	}
+	ref, err := s.accept(h.uid, len(in.Key)+len(in.Value), w)
 	if err != nil {
 		return err
 	}
 	if in.Delete {
-		s.held.release(in.Key)
+		s.held.delete(h.id, in.Key)
 	} else {
-		s.held.hold(in.Key, holding{uid: h.uid, holder: h.id, bytes: size, write: in.Ref}, until)
+		w.held.write = ref
+		s.held.hold(in.Key, w.held)
 		s.setExpiry()
 	}
+	in = s.held.current(in.Key)
+	in.Ref = ref
 	s.mesh.Submit(in)
 	return nil
 }
@@ -181,8 +188,10 @@ func (s *Service) written(out protocol.StateWritten) {
 	s.mu.Lock()
 	w := s.writes[out.Ref]
 	delete(s.writes, out.Ref)
-	if w != nil && w.isNew && out.Err != "" {
-		s.held.refused(w.key, out.Ref)
+	if w != nil && w.held != nil && out.Err != "" {
+		s.held.refused(w.key, w.held, w.before)
+		s.rewrite([]string{w.key})
+		s.setExpiry()
 	}
 	s.mu.Unlock()
 	if w == nil { // the application does not wait for it
@@ -202,10 +211,10 @@ func (s *Service) written(out protocol.StateWritten) {
 	w.done(err)
 }
 
-// erase deletes entries of this node. The caller holds s.mu.
-func (s *Service) erase(keys []string) {
+// rewrite gives entries of this node the value of their latest holder, and deletes those without one. The caller holds s.mu.
+func (s *Service) rewrite(keys []string) {
 	for _, key := range keys {
-		s.mesh.Submit(protocol.WriteState{Key: key, Delete: true})
+		s.mesh.Submit(s.held.current(key))
 	}
 }
 
@@ -224,7 +233,7 @@ func (s *Service) setExpiry() {
 func (s *Service) expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.erase(s.held.expired(time.Now()))
+	s.rewrite(s.held.expired(time.Now()))
 	s.setExpiry()
 }
 

@@ -61,6 +61,7 @@ func (c *Core) progressLeave(now time.Time) {
 		c.leave.stage = leaveFinishing
 		c.progressLeave(now)
 	case c.leave.stage == leaveFinishing && (due || c.calls.Stats().Caller.Open == 0):
+		c.state.ReleaseLanes(now, &c.inner)
 		c.dir.Leave(now, &c.inner)
 		c.dir.HandOver(&c.inner)
 		c.leave = leaving{stage: leavePublished, at: now.Add(leaveWait), last: now.Add(handOverMax)}

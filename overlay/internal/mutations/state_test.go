@@ -3,6 +3,7 @@ package mutations
 var (
 	history     = property("overlay/internal/state/shared", "TestCopiesAreWhatTheHistorySays")
 	sharedEntry = "overlay/internal/state/shared/entry.go"
+	sharedLanes = "overlay/internal/state/shared/lanes.go"
 )
 
 var anyFaults = property("overlay/internal/state", "TestAllNodesShowTheSameAfterAnyFaults")
@@ -81,13 +82,13 @@ var state = []mutation{
 		test("overlay/internal/state/shared", "TestACombinedCountIsNotCountedTwice"), "R8: ",
 	},
 	{
-		"R8", "a process continues a count that others have combined", "overlay/internal/state/shared/counter.go",
-		"c.Writer == n.Writer && c.Changed >= since", "c.Writer == n.Writer",
+		"R8", "a process continues a count that others have combined", sharedLanes,
+		"c.Writer != own.Writer || s.isIdle(c)", "c.Writer != own.Writer",
 		test("overlay/internal/state/shared", "TestAnAdditionAfterABreakIsNotCountedTwice"), "R8: ",
 	},
 	{
 		"R9", "entries of other nodes have no limit", "overlay/internal/state/shared/store.go",
-		"!s.fits(old, &e, s.cfg.MergedBytes())", "false",
+		"!s.fits(old, &e, s.mergeLimit(old, &e))", "false",
 		property("overlay/internal/state/shared", "TestHostileEntriesBreakNothing"), "R9: ",
 	},
 	{
@@ -96,9 +97,34 @@ var state = []mutation{
 		test("overlay/internal/state/shared", "TestAnExpiredValueStillWinsOverAnOlderOne"), "R10: ",
 	},
 	{
-		"R10", "an expired counter continues with the next addition", "overlay/internal/state/shared/store.go",
-		"e = endCounter(e, end, stamp)", "_ = end",
+		"R10", "an expired counter continues with the next addition", "overlay/internal/state/shared/counter.go",
+		"*e = endCounter(*e, end, stamp)", "_ = end",
 		history, "R8: ",
+	},
+	{
+		"R7", "a writer that does not fit into the list is forgotten", sharedEntry,
+		"case isBelowFloor(other.Replaced, v):", "case false:",
+		test("overlay/internal/state/shared", "TestADeletedValueDoesNotReturnAfterManyWriters"), "R7: ",
+	},
+	{
+		"R8", "a process continues a count with the seal of an earlier generation", sharedLanes,
+		"uint16(c.Changed) == sealedMark|own.Generation", "c.Changed&sealedMark != 0",
+		test("overlay/internal/state/shared", "TestOnlyASealedCountIsContinued"), "R8: ",
+	},
+	{
+		"R14", "a lane that arrives twice is spare twice", sharedLanes,
+		" || lane.Moves <= l.moves[lane.Writer]", "",
+		test("overlay/internal/state/shared", "TestACounterDoesNotGrowWhenProcessesAreReplaced"), "R14: ",
+	},
+	{
+		"R15", "deleted keys count as entries", "overlay/internal/state/shared/memory.go",
+		"return load{all: e.Size()}", "return load{e.Size(), e.Size()}",
+		test("overlay/internal/state/shared", "TestADeletionMakesRoom"), "R15: ",
+	},
+	{
+		"R16", "a node with a wrong clock combines counts", "overlay/internal/state/shared/clock.go",
+		"if !h.trusted {", "if false {",
+		test("overlay/internal/state/shared", "TestCopiesAreEqualAfterAWrongClockWasCorrected"), "R16: ",
 	},
 	{
 		"R1", "a signature for one group is valid in another one", "overlay/protocol/group.go",

@@ -21,7 +21,7 @@ func attacked(seed uint64) (*World, *Hostile) {
 	cfg.Core.Directory.BytesMax = 1 << 20
 	calls := &cfg.Core.Calls.Receiver
 	calls.OpenMax, calls.CallersMax, calls.OpenBytes, calls.GatheredBytes = 4, 8, 100<<10, 64<<10
-	cfg.Core.State.OwnerBytes, cfg.Core.State.TotalBytes, cfg.Core.State.Shared.Bytes = 70_000, 70_000, 40_000
+	cfg.Core.State.OwnerBytes, cfg.Core.State.TotalBytes, cfg.Core.State.Shared.Bytes = 70_000, 70_000, 22_000
 	w := New(cfg)
 	for range 3 {
 		w.Start()

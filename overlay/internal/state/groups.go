@@ -165,6 +165,9 @@ func (s *States) Receive(now time.Time, link protocol.LinkID, from peer.ID, m pr
 		out.Add(protocol.Ignored{Why: WhyOtherGroup, Peer: from})
 		return
 	}
+	if u, ok := m.(protocol.GroupUpdate); ok && u.Update.WantsLane != "" {
+		g.learn(now, s.members, &s.inner) // the origin is new, and must be in the ring to receive a lane
+	}
 	g.receive(now, link, from, m, &s.inner)
 	s.flush(now, g, out)
 }

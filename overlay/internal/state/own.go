@@ -84,6 +84,7 @@ func (s *State) schedule(now time.Time, size int, out *protocol.Out) {
 func (s *State) publish(now time.Time, out *protocol.Out) {
 	u := protocol.StateUpdate{Incarnation: s.incarnation, After: s.own.Version, Shared: s.takeShared()}
 	u.Version = u.After
+	s.takeLanes(&u)
 	for _, key := range slices.Sorted(maps.Keys(s.unsent)) {
 		e, exists := s.own.entries[key]
 		if !exists {

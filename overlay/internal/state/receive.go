@@ -25,6 +25,7 @@ const (
 func (s *State) Update(now time.Time, owner peer.ID, u protocol.StateUpdate, out *protocol.Out) {
 	s.mergeShared(now, owner, u.Shared, out)
 	s.report(out)
+	s.receiveLanes(now, owner, &u, out)
 	r, known := s.replicas.Get(owner)
 	if !known {
 		r = newReplica(owner)

@@ -12,13 +12,16 @@ import (
 
 // WriteShared writes an entry that belongs to no node. A refused write has no effect.
 func (s *State) WriteShared(now time.Time, w *protocol.WriteShared, out *protocol.Out) {
+	if s.awaitLane(now, w, out) {
+		return
+	}
 	refused := s.shared.Write(now, w)
+	s.report(out)
 	if refused == "" {
-		s.report(out)
 		s.unsentShared[w.Key] = struct{}{}
 		s.schedule(now, protocol.StateSize(w.Key, w.Value), out)
 	}
-	out.Add(protocol.StateWritten{Ref: w.Ref, Err: refused, Invalid: refused != "" && refused != shared.RefusedFull})
+	out.Add(protocol.StateWritten{Ref: w.Ref, Err: refused, Invalid: shared.IsInvalid(refused)})
 }
 
 // CopyShared adds all shared entries to a copy.

@@ -41,6 +41,7 @@ type State struct {
 
 	shared       *shared.Store
 	unsentShared map[string]struct{} // keys of shared entries that this node has written since the last update
+	lanes        laneMail
 
 	links    []link    // of the active view, in the order in which they came up
 	digestAt time.Time // when the next digests are due
@@ -91,6 +92,7 @@ func (s *State) Wake(now time.Time, out *protocol.Out) {
 	if deadline.Due(now, s.sendAt) {
 		s.publish(now, out)
 	}
+	s.askForLane(now, out)
 	if deadline.Due(now, s.pull.ends) {
 		s.endPull(now, out)
 	}
@@ -119,7 +121,7 @@ func (s *State) Wake(now time.Time, out *protocol.Out) {
 
 // Deadline returns the time at which Wake must be called, or zero.
 func (s *State) Deadline() time.Time {
-	at := deadline.Earliest(s.sendAt, s.pull.ends, s.pull.spreadAt, s.missingDue(), s.shared.Deadline())
+	at := deadline.Earliest(s.sendAt, s.pull.ends, s.pull.spreadAt, s.missingDue(), s.lanes.askAt, s.shared.Deadline())
 	if s.isUsed() {
 		at = deadline.Earliest(at, s.digestAt)
 	}
@@ -140,8 +142,8 @@ func (s *State) report(out *protocol.Out) {
 		out.Add(protocol.StateChanged{Changes: s.changes})
 		s.changes = nil
 	}
-	if changes := s.shared.Changes(); len(changes) > 0 {
-		out.Add(protocol.SharedChanged{Entries: changes})
+	if changes, deleted := s.shared.Changes(), s.shared.Deleted(); len(changes)+len(deleted) > 0 {
+		out.Add(protocol.SharedChanged{Entries: changes, Deleted: deleted})
 	}
 }
 

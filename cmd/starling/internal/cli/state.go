@@ -54,15 +54,33 @@ func stateList() *cobra.Command {
 	}, func(w io.Writer, m proto.Message) {
 		switch m := m.(type) {
 		case *starlingv1.ListBucketsResponse:
-			t := term.NewTable("bucket", "policy", "entries", "bytes")
-			for _, b := range m.GetBuckets() {
-				t.Row(b.GetName(), b.GetPolicy(), b.GetEntries(), b.GetBytes())
-			}
-			t.Write(w)
+			printBuckets(w, m)
 		case *starlingv1.ListEntriesResponse:
 			printEntries(w, m)
 		}
 	})
+}
+
+// printBuckets prints a table of the buckets, and one of their deleted keys if there are any.
+func printBuckets(w io.Writer, r *starlingv1.ListBucketsResponse) {
+	t := term.NewTable("bucket", "policy", "entries", "bytes")
+	for _, b := range r.GetBuckets() {
+		t.Row(b.GetName(), b.GetPolicy(), b.GetEntries(), b.GetBytes())
+	}
+	t.Write(w)
+	if len(r.GetDeleted()) == 0 {
+		return
+	}
+	fmt.Fprint(w, "\nNodes remember deleted and expired keys for three days:\n")
+	t = term.NewTable("bucket", "keys", "bytes", "new keys")
+	for _, d := range r.GetDeleted() {
+		room := "accepted"
+		if d.GetFull() {
+			room = "refused"
+		}
+		t.Row(d.GetBucket(), d.GetKeys(), d.GetBytes(), room)
+	}
+	t.Write(w)
 }
 
 // printEntries prints a table. It has a column with times only if an entry expires.

@@ -10,7 +10,7 @@ type Config struct {
 	// RememberFor is the time for which deletions are remembered. Nodes that are partitioned or suspended for longer can bring
 	// deleted entries back. If it is too long, deleted entries fill the memory.
 	RememberFor time.Duration
-	// Bytes limits the entries that this node writes. Deletions, and entries of other nodes, can need a quarter more.
+	// Bytes limits the entries that exist when this node writes. Deleted and expired keys can need as much again, see memory.go.
 	Bytes int
 }
 
@@ -28,8 +28,14 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// MergedBytes returns the limit for deletions, and for the entries of other nodes.
-func (c *Config) MergedBytes() int { return c.Bytes * 5 / 4 }
+// writtenBytes returns the limit for the writes of this node, including deleted and expired keys.
+func (c *Config) writtenBytes() int { return c.Bytes * 2 }
+
+// MergedBytes returns the limit for the entries of other nodes, which write at the same time.
+func (c *Config) MergedBytes() int { return c.Bytes * 9 / 4 }
+
+// deletionBytes returns the limit for deletions, because a small entry grows when it is deleted.
+func (c *Config) deletionBytes() int { return c.Bytes * 5 / 2 }
 
 // skew is the maximum difference between the clocks of two nodes.
 func (c *Config) skew() time.Duration { return c.RememberFor / 24 }

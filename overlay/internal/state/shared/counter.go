@@ -7,7 +7,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// joinCounts returns the last state of each count in two copies. Only its writer changes a count. Each node of a large cluster can count, so this
+// joinCounts returns the last state of each count in two copies. Only the holder of its lane changes a count. Each node of a large cluster can count, so this
 // must be fast for long lists.
 func joinCounts(a, b []count) []count {
 	if len(b) == 0 {
@@ -64,19 +64,27 @@ func tidyCounts(all []count, cleared, idle uint64) []count {
 	return slices.Concat([]count{sum}, rest) // the zero ID is the lowest
 }
 
-// add returns the counts after an addition, which has the form of a new count. It reports false if the sum is out of range. A count that has not
-// changed since a time stays as it is, because other copies may combine it soon.
-func add(all []count, n count, since uint64) ([]count, bool) {
-	i := slices.IndexFunc(all, func(c count) bool { return c.Writer == n.Writer && c.Changed >= since })
-	if i < 0 {
-		return joinCounts(all, []count{n}), true
+// add carries out an addition, and returns the start of the count that has it. It returns 0 if the sum would be out of range.
+func (s *Store) add(e *entry, w *protocol.WriteShared, stamp uint64) (started uint64) {
+	s.chooseLane(e.Key)
+	if end := e.CounterEnds(); isOver(end, s.now) { // another counter begins
+		stamp = max(stamp, end+1) // a count that begins at the end would belong to the old counter
+		*e = endCounter(*e, end, stamp)
 	}
-	c := all[i]
-	sum := c.Sum + n.Sum
-	if (sum > c.Sum) != (n.Sum > 0) && n.Sum != 0 {
-		return nil, false
+	stamp = unmarked(stamp)
+	c := s.newCount(stamp)
+	if i := slices.IndexFunc(e.Counts, func(c count) bool { return s.canContinue(e.Key, &c) }); i >= 0 {
+		c = e.Counts[i]
+		c.Changed = stamp
 	}
-	all = slices.Clone(all)
-	all[i].Sum, all[i].Changed, all[i].Expires = sum, n.Changed, max(c.Expires, n.Expires)
-	return all, true
+	sum := c.Sum + w.Add
+	if (sum > c.Sum) != (w.Add > 0) && w.Add != 0 {
+		return 0
+	}
+	c.Sum, c.Expires = sum, max(c.Expires, s.endOf(c.Changed, w.Keep))
+	e.Counts = joinCounts(e.Counts, []count{c})
+	if total, exact := protocol.SumOf(e.Counts); !exact && (total > 0) == (w.Add > 0) { // an addition toward the range is allowed
+		return 0
+	}
+	return c.Started
 }

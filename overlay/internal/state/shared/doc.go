@@ -29,14 +29,30 @@
 // and messages can get lost, arrive twice and in any order. These are version vectors as in Riak,
 // with time stamps in place of counters, because the stamps also show when a part can be forgotten.
 //
+// The list has room for 256 writers. The earliest of further ones become one element, the floor: every value up to its stamp counts as known.
+// So nothing returns. The price is that a value which a copy has not received while 255 other processes wrote the key counts as replaced.
+//
 // In lww, a deletion is a version too, because it must win over older writes that its writer has not
 // seen. In siblings, such writes stay.
 //
 // # Counters
 //
-// An entry has a sum for each process, which only this process changes, so nothing is lost or
-// counted twice. A deletion removes all sums that began before it. This includes what other nodes
+// An entry has a count for each lane, which only the process that holds the lane changes, so nothing is lost or
+// counted twice. A deletion removes all counts that began before it. This includes what other nodes
 // add until they receive the deletion.
+//
+// # Lanes
+//
+// A lane has the ID of the process that used it first. A process that leaves seals its counts, and gives the lane to a node that stays. A new
+// process asks for a spare lane before its first addition. So a counter has as many counts as processes have counted at the same time,
+// however often they are replaced (R14). Two rules keep this safe without consensus, and spec/Lanes.tla checks them:
+//
+//   - Only its holder passes a lane on, and only once. A lane can get lost, but never has two holders.
+//   - A process continues the count of a predecessor only if the count has the seal of its own generation. Then it has the last state.
+//     Otherwise it begins another count.
+//
+// A seal is a stamp, so nodes that know no lanes merge such counts correctly. The lane of a process that crashes is lost, because other nodes
+// cannot tell a crash from a partition. Its counts are combined after four days, see Forgetting.
 //
 // # Expiry
 //
@@ -56,8 +72,16 @@
 // some copies have already combined it. Memory therefore depends on the writes of the last days, and
 // not on the number of processes that have ever existed.
 //
-// This needs clocks that differ by less than 3 hours. Nodes ignore entries with stamps that are further in
-// the future, which a metric counts.
+// Until then, deleted and expired keys have an allowance of their own. So a deletion always makes room for a new entry, and
+// a bucket accepts no new keys when its deleted keys need more memory than is left for the other buckets.
+//
+// # Wrong clocks
+//
+// Stamps from the future are accepted, so copies stay equal, and a later write wins because it has a higher stamp. Such a key is only
+// remembered for longer. A clock that is ahead by more than 3 hours must not destroy anything on other nodes:
+//
+//   - A node combines counts only if another process has agreed with its clock since the clock last jumped, or after RememberFor.
+//   - Nodes ignore that a value has expired too early on another node. That node forgets it too when its clock is set back, and pulls the value.
 //
 // # Alternatives
 //

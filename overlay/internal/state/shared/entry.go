@@ -21,18 +21,38 @@ type (
 // join returns everything that two copies of an entry know.
 func join(a, b *entry) entry {
 	e := entry{Key: a.Key, Cleared: max(a.Cleared, b.Cleared), ClearedAt: max(a.ClearedAt, b.ClearedAt), Counts: joinCounts(a.Counts, b.Counts), Replaced: joinReplaced(a.Replaced, b.Replaced)}
-	for i := range a.Versions {
-		if v := &a.Versions[i]; has(b, v) || !isReplaced(b.Replaced, v) {
+	var unnamed []version // a node that knows no floor drops them only if their writers are named
+	take := func(v *version, other *entry) {
+		switch {
+		case isReplaced(other.Replaced, v):
+		case isBelowFloor(other.Replaced, v):
+			unnamed = append(unnamed, *v)
+		default:
 			e.Versions = append(e.Versions, *v)
+		}
+	}
+	for i := range a.Versions {
+		if v := &a.Versions[i]; has(b, v) {
+			e.Versions = append(e.Versions, *v)
+		} else {
+			take(v, b)
 		}
 	}
 	for i := range b.Versions {
-		if v := &b.Versions[i]; !has(a, v) && !isReplaced(a.Replaced, v) {
-			e.Versions = append(e.Versions, *v)
+		if v := &b.Versions[i]; !has(a, v) {
+			take(v, a)
 		}
 	}
 	slices.SortFunc(e.Versions, newestFirst)
+	noteReplaced(&e, unnamed)
 	return e
+}
+
+// noteReplaced records that values which are no longer in an entry must not return.
+func noteReplaced(e *entry, values []version) {
+	for i := range values {
+		e.Replaced = joinReplaced(e.Replaced, []replaced{{Writer: values[i].Writer, Stamp: values[i].Stamp, At: newest(e)}})
+	}
 }
 
 func newestFirst(a, b version) int {
@@ -48,6 +68,31 @@ func has(e *entry, v *version) bool {
 func isReplaced(all []replaced, v *version) bool {
 	i, found := slices.BinarySearchFunc(all, v.Writer, func(r replaced, id peer.ID) int { return r.Writer.Compare(id) })
 	return found && v.Stamp <= all[i].Stamp
+}
+
+// floor is the writer in Replaced that stands for all writers that did not fit into the list. It is the lowest valid ID.
+var floor = peer.ID{peer.IDLen - 1: 1}
+
+// isBelowFloor reports whether a value that is not in a copy is as old as one whose writer did not fit into the list there.
+func isBelowFloor(all []replaced, v *version) bool {
+	return len(all) > 0 && all[0].Writer == floor && v.Stamp <= all[0].Stamp
+}
+
+// shorten moves the writers whose values were replaced first into the floor. Nodes that know no floor keep the same list: it has the latest
+// times, and of equal ones the lowest IDs.
+func shorten(all []replaced) []replaced {
+	if len(all) <= protocol.MaxSharedReplaced {
+		return all
+	}
+	rest := replaced{Writer: floor}
+	if all[0].Writer == floor {
+		rest, all = all[0], all[1:]
+	}
+	byTime := slices.SortedFunc(slices.Values(all), func(a, b replaced) int { return cmp.Or(cmp.Compare(b.At, a.At), a.Writer.Compare(b.Writer)) })
+	for _, r := range byTime[protocol.MaxSharedReplaced-1:] {
+		rest.Stamp, rest.At = max(rest.Stamp, r.Stamp), max(rest.At, r.At)
+	}
+	return joinReplaced(byTime[:protocol.MaxSharedReplaced-1], []replaced{rest})
 }
 
 func joinReplaced(a, b []replaced) []replaced {
@@ -68,8 +113,9 @@ func joinReplaced(a, b []replaced) []replaced {
 }
 
 // tidy returns an entry without the parts that no copy needs any more. All copies have received every change before old. What it
-// removes depends only on the entry and old, so that copies stay equal.
-func tidy(e entry, old, idle uint64) entry {
+// removes depends only on the entry and the horizon, so that copies stay equal.
+func tidy(e entry, h horizon) entry {
+	old := h.old
 	// Values that have lost are kept for a while, so that their writers see them. An old deletion goes with them.
 	if i := slices.IndexFunc(e.Versions, func(v version) bool { return v.LastWins && v.Stamp < old }); i >= 0 {
 		if v := &e.Versions[i]; !v.Deleted || v.Expires >= old {
@@ -78,20 +124,14 @@ func tidy(e entry, old, idle uint64) entry {
 		e.Versions = e.Versions[:i:i]
 	}
 	if n := protocol.MaxSharedVersions; len(e.Versions) > n {
+		noteReplaced(&e, e.Versions[n:])
 		e.Versions = e.Versions[:n:n]
 	}
-	e.Replaced = without(e.Replaced, func(r replaced) bool { return r.At < old })
-	if len(e.Replaced) > protocol.MaxSharedReplaced {
-		byTime := slices.SortedFunc(slices.Values(e.Replaced), func(a, b replaced) int { return cmp.Or(cmp.Compare(b.At, a.At), a.Writer.Compare(b.Writer)) })
-		first := byTime[protocol.MaxSharedReplaced]
-		e.Replaced = without(e.Replaced, func(r replaced) bool {
-			return r.At < first.At || r.At == first.At && r.Writer.Compare(first.Writer) >= 0
-		})
-	}
+	e.Replaced = shorten(without(e.Replaced, func(r replaced) bool { return r.At < old }))
 	if end := e.CounterEnds(); end > 0 && end < old {
-		e = endCounter(e, end, end+old-idle) // remembered a little longer, because the clocks of other nodes can be behind
+		e = endCounter(e, end, end+old-h.idle) // remembered a little longer, because the clocks of other nodes can be behind
 	}
-	e.Counts = tidyCounts(e.Counts, e.Cleared, idle)
+	e.Counts = tidyCounts(e.Counts, e.Cleared, h.combineBefore())
 	if max(e.Cleared, e.ClearedAt) < old {
 		e.Cleared, e.ClearedAt = 0, 0
 	}
@@ -99,7 +139,8 @@ func tidy(e entry, old, idle uint64) entry {
 }
 
 // isOld reports whether tidy removes a part because of its age. It is fast, because it runs for all entries at once.
-func isOld(e *entry, old, idle uint64) bool {
+func isOld(e *entry, h horizon) bool {
+	old, idle := h.old, h.combineBefore()
 	for i := range e.Versions {
 		if v := &e.Versions[i]; v.LastWins && v.Stamp < old && (v.Deleted && v.Expires < old || i < len(e.Versions)-1) {
 			return true

@@ -44,6 +44,11 @@ func expire(e entry, now uint64) entry {
 // the other to the next counter.
 func endCounter(e entry, end, at uint64) entry {
 	e.Cleared, e.ClearedAt = max(e.Cleared, end), max(e.ClearedAt, at)
+	if slices.ContainsFunc(e.Counts, func(c count) bool { return c.Expires > 0 && c.Changed > end }) { // its stamps are from the future
+		for i := range e.Counts {
+			e.Cleared = max(e.Cleared, e.Counts[i].Started)
+		}
+	}
 	e.Counts = without(e.Counts, func(c count) bool { return c.Started <= e.Cleared })
 	return e
 }

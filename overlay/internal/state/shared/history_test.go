@@ -114,8 +114,38 @@ func (c *cluster) write(n, read *node, w protocol.WriteShared) {
 	c.writes = append(c.writes, record)
 	n.hear(w.Key, record.replaces) // the application has brought the knowledge along
 	n.hear(w.Key, set{id: true})
-	if e, ok := n.Update(w.Key); ok {
-		heard, sum := maps.Clone(n.heard[w.Key]), int64(0)
+	c.send(n, w.Key)
+	c.check(n)
+}
+
+// replace ends the oldest node and starts another one. If the old one leaves, its lanes go through heir to the new one. Its seals arrive at any
+// time, or never.
+func (c *cluster) replace(heir *node, leaves bool) {
+	old := c.nodes[0]
+	c.nodes = c.nodes[1:]
+	n := c.start()
+	if !leaves {
+		return
+	}
+	lanes, keys := old.ReleaseLanes(c.clock(old), heir.self)
+	for _, key := range keys {
+		c.send(old, key)
+		if c.rng.IntN(2) == 0 {
+			c.deliver(n, c.sent[len(c.sent)-1])
+		}
+	}
+	for _, lane := range lanes {
+		heir.AcceptLane(lane)
+	}
+	if lane, ok := heir.GrantLane(n.self, counter); ok {
+		n.AcceptLane(lane)
+	}
+}
+
+// send sends the update of a key.
+func (c *cluster) send(n *node, key string) {
+	if e, ok := n.Update(key); ok {
+		heard, sum := maps.Clone(n.heard[key]), int64(0)
 		for _, count := range e.Counts {
 			sum += count.Sum
 		}
@@ -123,7 +153,6 @@ func (c *cluster) write(n, read *node, w protocol.WriteShared) {
 		maps.DeleteFunc(heard, func(i int, _ bool) bool { return c.writes[i].Op == protocol.SharedAdd && sum&c.writes[i].Add == 0 })
 		c.sent = append(c.sent, message{e, heard})
 	}
-	c.check(n)
 }
 
 // deliver makes a node receive a message, which stays for other nodes, or a repetition.
@@ -263,14 +292,20 @@ func (c *cluster) check(n *node) {
 		c.t.Fatalf("%s: node %s shows %q, but the writes that it has heard of have left %q", promise, n.self.Short(), got, all)
 	}
 	c.checkCounter(n)
-	bytes, entries := 0, 0
+	bytes, live, entries := 0, 0, 0
 	for b := range n.buckets {
 		for _, e := range n.buckets[b].entries {
 			bytes, entries = bytes+e.Size(), entries+1
+			if hasValue(e) || len(n.shown(e).Counts) > 0 {
+				live += e.Size()
+			}
 		}
 	}
-	if bytes != n.bytes || entries != n.len || bytes > c.cfg.Bytes*5/4 {
-		c.t.Fatalf("R9: node %s has %d entries with %d bytes, and counts %d with %d", n.self.Short(), entries, bytes, n.len, n.bytes)
+	if bytes != n.Bytes() || entries != n.len || bytes > c.cfg.deletionBytes() {
+		c.t.Fatalf("R9: node %s has %d entries with %d bytes, and counts %d with %d", n.self.Short(), entries, bytes, n.len, n.Bytes())
+	}
+	if live != n.memory.live {
+		c.t.Fatalf("R9: node %s shows entries with %d bytes, and counts %d", n.self.Short(), live, n.memory.live)
 	}
 }
 

@@ -46,8 +46,7 @@ func TestCopiesAreWhatTheHistorySays(t *testing.T) {
 			case what < 9:
 				c.wait(time.Duration(rapid.Float64Range(0, 0.9).Draw(t, "wait") * float64(c.cfg.RememberFor)))
 			default:
-				c.nodes = c.nodes[1:]
-				c.start()
+				c.replace(o, rapid.Bool().Draw(t, "leaves"))
 			}
 		}
 		c.checkEqual()
@@ -62,7 +61,7 @@ func checkLaws(t *rapid.T, c *cluster, key string, pick func(string) *node) {
 		return
 	}
 	same := func(law string, p, q entry) {
-		if p, q = tidy(p, x.old, x.idle), tidy(q, x.old, x.idle); hashOf(&p) != hashOf(&q) {
+		if p, q = tidy(p, x.horizon), tidy(q, x.horizon); hashOf(&p) != hashOf(&q) {
 			t.Fatalf("R6: join is not %s:\n%+v\n%+v", law, p, q)
 		}
 	}

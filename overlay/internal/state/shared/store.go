@@ -19,19 +19,19 @@ type Store struct {
 
 	buckets [protocol.Buckets]bucket // by the hash of the key; nodes compare them
 	digest  uint64                   // of all buckets
-	bytes   int
 	len     int
-	added   map[uint32]int // bytes that the writes of each user of this machine have added
-	changes []*entry       // that applications have not seen yet
+	changes []*entry // that applications have not seen yet
 
-	sharing []*Store // see ShareLimit
+	memory memory
+	lanes  lanes
 
 	expiry deadline.Queue[string]             // of keys
 	timers map[string]*deadline.Timer[string] // in expiry, by key
 
-	now  uint64 // the present time as a stamp
-	old  uint64 // every change before it has reached all copies
-	idle uint64 // counts that have not changed since are combined
+	now         uint64 // the present time as a stamp
+	horizon     horizon
+	steadySince uint64 // the clock has not jumped since
+	confirmed   bool   // another process has agreed with the clock since then
 }
 
 type bucket struct {
@@ -44,47 +44,10 @@ func New(cfg Config, self peer.ID) *Store {
 	if err := cfg.Validate(); err != nil {
 		panic(err.Error())
 	}
-	return &Store{cfg: cfg, self: self, timers: map[string]*deadline.Timer[string]{}, added: map[uint32]int{}}
-}
-
-// ShareLimit makes the entries of two Stores count in the limits of both.
-func (s *Store) ShareLimit(other *Store) {
-	s.sharing, other.sharing = append(s.sharing, other), append(other.sharing, s)
-}
-
-// used returns the bytes that count in the limit.
-func (s *Store) used() int {
-	bytes := s.bytes
-	for _, other := range s.sharing {
-		bytes += other.bytes
-	}
-	return bytes
-}
-
-// stampOf returns a time as a hybrid logical clock.
-func stampOf(t time.Time) uint64 { return uint64(max(0, t.UnixMilli())) << 16 }
-
-// Wake ends what has expired, and forgets what is old enough. The other methods call it.
-func (s *Store) Wake(now time.Time) {
-	s.now = stampOf(now)
-	s.wakeExpired(now)
-	at := now.Add(-s.cfg.RememberFor - s.cfg.skew() - s.cfg.forgetEvery()).Truncate(s.cfg.forgetEvery())
-	if s.old == stampOf(at) {
-		return
-	}
-	s.old, s.idle = stampOf(at), stampOf(at.Add(-s.cfg.idleAfter()))
-	var old []string
-	for b := range s.buckets {
-		for key, e := range s.buckets[b].entries { // any order: sorted below
-			if isOld(e, s.old, s.idle) {
-				old = append(old, key)
-			}
-		}
-	}
-	slices.Sort(old)
-	for _, key := range old {
-		e := s.get(key)
-		s.set(e, *e)
+	return &Store{
+		cfg: cfg, self: self, timers: map[string]*deadline.Timer[string]{},
+		memory: memory{added: map[uint32]load{}, deleted: map[string]protocol.SharedDeleted{}, unreported: map[string]struct{}{}},
+		lanes:  lanes{own: protocol.Lane{Writer: self}, counting: map[string]uint64{}, moves: map[peer.ID]uint64{}},
 	}
 }
 
@@ -95,16 +58,17 @@ func bucketOf(key string) uint8 { return uint8(rendezvous.Rank(key) >> 56) }
 
 // set replaces an entry. It reports whether anything has changed.
 func (s *Store) set(old *entry, e entry) bool {
-	e = tidy(expire(e, s.now), s.old, s.idle)
+	e = tidy(expire(e, s.now), s.horizon)
 	b := &s.buckets[bucketOf(e.Key)]
 	var before, after uint64
 	if old != nil {
 		before = hashOf(old)
-		s.bytes -= old.Size()
-		s.len--
+		s.account(old, -1)
 	} else {
 		old = &entry{}
 	}
+	s.schedule(&e)
+	s.noteCounts(&e)
 	if isEmpty(&e) {
 		delete(b.entries, e.Key)
 	} else {
@@ -113,12 +77,10 @@ func (s *Store) set(old *entry, e entry) bool {
 		}
 		b.entries[e.Key] = &e
 		after = hashOf(&e)
-		s.bytes += e.Size()
-		s.len++
+		s.account(&e, 1)
 	}
 	b.hash += after - before
 	s.digest += after - before
-	s.schedule(&e)
 	if !showsSame(old, &e) {
 		s.changes = append(s.changes, s.shown(&e))
 	}
@@ -129,7 +91,7 @@ func (s *Store) set(old *entry, e entry) bool {
 func (s *Store) Len() int { return s.len }
 
 // Bytes returns the memory of all entries.
-func (s *Store) Bytes() int { return s.bytes }
+func (s *Store) Bytes() int { return s.memory.all }
 
 // Digest returns a hash of all entries. It is 0 if there are none.
 func (s *Store) Digest() uint64 { return s.digest }
@@ -158,8 +120,14 @@ const (
 	RefusedSiblings = "the key already has 16 values that were written at the same time; read them, and write one value with the context of this response"
 	RefusedSum      = "the counter would be out of range"
 	RefusedCounts   = "too many processes have added to this counter within the last days; use several keys"
-	RefusedFull     = "the shared entries have reached the limit of this node, or those of one user; delete some of them, and note that a deleted entry needs some memory for 3 days"
+	RefusedFull     = "the settings and counters have reached the limit of this node, or the share of one user; delete some of them, or raise the memory limit of the sidecars"
+	RefusedDeleted  = "deleted and expired keys, which nodes remember for 3 days, leave no room for this write; reuse keys, use the policy owned for short-lived keys, or raise the memory limit of the sidecars; starling state list shows their memory"
 )
+
+// IsInvalid reports whether a write was refused because it is wrong, and not for lack of memory.
+func IsInvalid(refused string) bool {
+	return refused != "" && refused != RefusedFull && refused != RefusedDeleted
+}
 
 // Write writes an entry. It returns the reason if it refuses to, and then the write has no effect.
 func (s *Store) Write(now time.Time, w *protocol.WriteShared) (refused string) {
@@ -169,8 +137,6 @@ func (s *Store) Write(now time.Time, w *protocol.WriteShared) (refused string) {
 		return RefusedKey
 	case len(w.Value) > protocol.MaxStateValue:
 		return RefusedValue
-	case newest(&entry{Replaced: w.Seen}) > stampOf(now.Add(s.cfg.skew())):
-		return RefusedSeen
 	}
 	old := s.get(w.Key)
 	e := entry{Key: w.Key}
@@ -178,20 +144,15 @@ func (s *Store) Write(now time.Time, w *protocol.WriteShared) (refused string) {
 		e = *old
 	}
 	stamp := max(s.now, newest(&e)+1)
-	if w.Op == protocol.SharedAdd {
-		if end := e.CounterEnds(); isOver(end, s.now) { // another counter begins
-			stamp = max(stamp, end+1) // a count that begins at the end would belong to the old counter
-			e = endCounter(e, end, stamp)
-		}
-		since := s.now - min(s.now, uint64(s.cfg.idleAfter().Milliseconds())<<16)
-		var ok bool
-		if e.Counts, ok = add(e.Counts, count{Writer: s.self, Started: stamp, Changed: stamp, Sum: w.Add, Expires: stampAfter(stamp, w.Keep)}, since); !ok {
+	var started uint64
+	switch {
+	case newest(&entry{Replaced: w.Seen}) > stampAfter(stamp, s.cfg.skew()):
+		return RefusedSeen
+	case w.Op == protocol.SharedAdd:
+		if started = s.add(&e, w, stamp); started == 0 {
 			return RefusedSum
 		}
-		if sum, exact := protocol.SumOf(e.Counts); !exact && (sum > 0) == (w.Add > 0) { // an addition toward the range is allowed
-			return RefusedSum
-		}
-	} else {
+	default:
 		s.replace(&e, w, stamp)
 	}
 	switch {
@@ -199,14 +160,16 @@ func (s *Store) Write(now time.Time, w *protocol.WriteShared) (refused string) {
 		return RefusedSiblings
 	case len(e.Counts) > protocol.MaxSharedCounts:
 		return RefusedCounts
-	case !s.fits(old, &e, s.limit(w.Op)), !s.leavesRoom(old, &e, w):
-		return RefusedFull
 	}
-	before := s.bytes
+	if refused := s.admit(old, &e, w); refused != "" {
+		return refused
+	}
+	if started > 0 {
+		s.lanes.counting[w.Key] = started
+	}
+	before := s.memory.load
 	s.set(old, e)
-	if s.added[w.User] += s.bytes - before; s.added[w.User] <= 0 {
-		delete(s.added, w.User)
-	}
+	s.memory.charge(w.User, s.memory.minus(before))
 	return ""
 }
 
@@ -226,72 +189,31 @@ func (s *Store) replace(e *entry, w *protocol.WriteShared, stamp uint64) {
 	}
 	seen = joinReplaced(nil, seen)
 	e.Replaced = joinReplaced(e.Replaced, seen)
-	e.Versions = without(e.Versions, func(v version) bool { return isReplaced(seen, &v) })
+	e.Versions = without(e.Versions, func(v version) bool { return isReplaced(seen, &v) || isBelowFloor(seen, &v) })
 	if w.Op == protocol.SharedRemove {
 		e.Cleared = stamp
 		return
 	}
-	v := version{Writer: s.self, Stamp: stamp, Value: w.Value, LastWins: w.Op != protocol.SharedMerge, Deleted: w.Op == protocol.SharedDelete, Expires: stampAfter(stamp, w.Keep)}
+	v := version{Writer: s.self, Stamp: stamp, Value: w.Value, LastWins: w.Op != protocol.SharedMerge, Deleted: w.Op == protocol.SharedDelete, Expires: s.endOf(stamp, w.Keep)}
 	e.Versions = slices.Concat([]version{v}, e.Versions)
 }
 
-// limit returns the limit for a write. A deletion needs memory too, and must be possible when the memory is full.
-func (s *Store) limit(op protocol.SharedOp) int {
-	if op == protocol.SharedDelete || op == protocol.SharedRemove {
-		return s.cfg.MergedBytes()
-	}
-	return s.cfg.Bytes
-}
-
-func (s *Store) fits(old, e *entry, limit int) bool {
-	grows := growth(old, e)
-	return grows <= 0 || s.used()+grows <= limit
-}
-
-// growth returns how many bytes more an entry needs than the old one, which can be nil.
-func growth(old, e *entry) int {
-	if old == nil {
-		return e.Size()
-	}
-	return e.Size() - old.Size()
-}
-
-// leavesRoom reports whether the user of a write then has at most seven eighths of what the others have left. Otherwise one user could keep
-// all others from writing. Small entries need a little more memory when they are deleted, which is possible nevertheless.
-func (s *Store) leavesRoom(old, e *entry, w *protocol.WriteShared) bool {
-	limit := s.cfg.Bytes
-	if old != nil && s.limit(w.Op) > limit {
-		limit += limit / 8
-	}
-	grows, own := growth(old, e), min(s.added[w.User], s.bytes)
-	for _, other := range s.sharing {
-		own += min(other.added[w.User], other.bytes)
-	}
-	return grows <= 0 || own+grows <= (limit-(s.used()-own))*7/8
-}
-
-// Update returns what other nodes need to know about a write of this node. From the counts, it has only the one that this node has changed
-// last. A new node that has not pulled yet would combine an older one, and lose the counts of other processes that belong to the same sum.
+// Update returns what other nodes need to know about a write of this node. From the counts, it has only the recent ones in the lane of this
+// node. A new node that has not pulled yet would combine an older one, and lose the counts of other processes that belong to the same sum.
 func (s *Store) Update(key string) (e protocol.SharedEntry, ok bool) {
 	old := s.get(key)
 	if old == nil {
 		return e, false
 	}
 	e = *old
-	last := uint64(0)
-	for _, c := range e.Counts {
-		if c.Writer == s.self {
-			last = max(last, c.Changed)
-		}
-	}
-	e.Counts = without(e.Counts, func(c count) bool { return c.Writer != s.self || c.Changed != last })
+	e.Counts = without(e.Counts, func(c count) bool { return c.Writer != s.lanes.own.Writer || s.isIdle(&c) })
 	return e, true
 }
 
 // Reasons for which Merge ignores an entry. They are labels of a metric.
 const (
 	WhyMalformed = "shared_malformed" // a list is not in order, or a list, key or value is too large
-	WhyClock     = "shared_clock"     // the clock of this node, or of a writer, is wrong by hours
+	WhyClock     = "shared_clock"     // a time is more than 100 years in the future
 	WhyFull      = "shared_full"      // Bytes is reached
 )
 
@@ -301,17 +223,19 @@ func (s *Store) Merge(now time.Time, in *protocol.SharedEntry) (changed bool, wh
 	if !isValid(in) {
 		return false, WhyMalformed
 	}
-	if newest(in) > stampOf(now.Add(s.cfg.skew())) {
+	if newest(in) > stampAfter(s.now, futureMax) {
 		return false, WhyClock
 	}
-	old, e := s.get(in.Key), *in
+	s.confirmClock(in)
+	s.noteSeals(in)
+	old, e := s.get(in.Key), withoutEarlyExpiry(*in, stampAfter(s.now, s.cfg.skew()))
 	if old != nil {
-		e = join(old, in)
+		e = join(old, &e)
 	}
 	if len(e.Counts) > protocol.MaxSharedCounts {
 		return false, WhyMalformed // memory would not help
 	}
-	if !s.fits(old, &e, s.cfg.MergedBytes()) {
+	if !s.fits(old, &e, s.mergeLimit(old, &e)) {
 		return false, WhyFull
 	}
 	return s.set(old, e), ""

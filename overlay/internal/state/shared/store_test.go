@@ -218,7 +218,7 @@ func TestAUserLeavesRoomForOthers(t *testing.T) {
 					s.Write(now, &protocol.WriteShared{Op: op, Key: fmt.Sprint(i), User: 1})
 				}
 			}
-			if s.Write(now, &protocol.WriteShared{Key: "more", User: 1}) != RefusedFull {
+			if s.Write(now, &protocol.WriteShared{Key: "more", User: 1}) == "" {
 				t.Error("the first user can still write")
 			}
 			for user := range uint32(2) {
@@ -233,12 +233,12 @@ func TestAUserLeavesRoomForOthers(t *testing.T) {
 // Any member can send anything. It must not break the limits or the accounts of another one.
 func TestHostileEntriesBreakNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := newCluster(t, 1, 1, Config{RememberFor: time.Hour, Bytes: 50_000})
+		c := newCluster(t, 1, 1, Config{RememberFor: time.Hour, Bytes: 20_000})
 		n := c.nodes[0]
 		stamp := rapid.Map(rapid.Uint64Range(0, 3), func(i uint64) uint64 { return i * (stampOf(c.now) / 3) })
 		id := rapid.Map(rapid.Byte(), func(b byte) peer.ID { return peer.ID{b} })
 		for range rapid.IntRange(1, 20).Draw(t, "messages") {
-			e := entry{Key: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "key"), Cleared: stamp.Draw(t, "cleared") * rapid.SampledFrom([]uint64{0, 1, 2}).Draw(t, "future")}
+			e := entry{Key: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "key"), Cleared: stamp.Draw(t, "cleared") * rapid.SampledFrom([]uint64{0, 1, 2, 8}).Draw(t, "future")}
 			for range rapid.IntRange(0, 3).Draw(t, "versions") {
 				size := rapid.SampledFrom([]int{1, 20_000, protocol.MaxStateValue + 1}).Draw(t, "size")
 				e.Versions = append(e.Versions, version{Writer: id.Draw(t, "writer"), Stamp: stamp.Draw(t, "stamp"), Value: strings.Repeat("x", size)})
@@ -260,13 +260,13 @@ func TestHostileEntriesBreakNothing(t *testing.T) {
 			for b := range n.buckets {
 				for _, e := range n.buckets[b].entries {
 					size += e.Size()
-					if len(e.Versions) > protocol.MaxSharedVersions || len(e.Replaced) > protocol.MaxSharedReplaced || newest(e) > stampOf(c.now.Add(time.Hour)) {
+					if len(e.Versions) > protocol.MaxSharedVersions || len(e.Replaced) > protocol.MaxSharedReplaced || newest(e) > stampOf(c.now.Add(futureMax)) {
 						t.Fatalf("R9: an entry has %d values and %d writers", len(e.Versions), len(e.Replaced))
 					}
 				}
 			}
-			if size != n.bytes || size > c.cfg.Bytes*5/4 {
-				t.Fatalf("R9: the node counts %d bytes and has %d", n.bytes, size)
+			if size != n.Bytes() || size > c.cfg.deletionBytes() {
+				t.Fatalf("R9: the node counts %d bytes and has %d", n.Bytes(), size)
 			}
 		}
 	})
