@@ -151,7 +151,8 @@ conformance: ## run the same scenarios with each client library and with plain H
 python: ## lint and test the Python package in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed
 	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy
-	cd clients/python && .venv/bin/python -m pytest -q $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
+	go build -buildvcs=false -o bin/starling ./cmd/starling
+	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
 # The libraries and tools are installed once for each Python and pyproject.toml. The environment of a clone adds only the package.
 PYTHON_TOOLS := $(CACHE)/python-$(firstword $(shell (python3 -VV; cat clients/python/pyproject.toml) 2>/dev/null | cksum))

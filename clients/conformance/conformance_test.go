@@ -31,6 +31,9 @@ func TestConformance(t *testing.T) {
 			run(t, folder, "./build") // one after the other, because drivers can share an environment
 			t.Parallel()
 			cluster := &cluster{program: program}
+			if own, err := exec.LookPath(filepath.Join(folder, "cluster")); err == nil {
+				cluster.program = own
+			}
 			t.Cleanup(cluster.stop)
 			for _, s := range scenarios {
 				t.Run(s.title, func(t *testing.T) {

@@ -1,30 +1,19 @@
-"""aio.App with a cluster in memory. What it shares with App is tested there."""
+"""aio.App with two sidecars. What it shares with App is tested there."""
 
 import asyncio
-from collections.abc import Coroutine, Iterator
 from typing import Any
 
 import pytest
+from conftest import Run
+from support import PATIENCE
 
 from starlingmesh import Error, Request
 from starlingmesh.aio import App
-from starlingmesh.testing import Mesh
-
-PATIENCE = 60
+from starlingmesh.testing import Sidecars
 
 
-@pytest.fixture
-def mesh() -> Iterator[Mesh]:
-    with Mesh(nodes=2) as cluster:
-        yield cluster
-
-
-def run(test: Coroutine[Any, Any, None]) -> None:
-    asyncio.run(asyncio.wait_for(test, PATIENCE))
-
-
-def test_coroutines_and_functions_can_be_handlers(mesh: Mesh) -> None:
-    app = App(socket=mesh.sockets["node-1"])
+def test_coroutines_and_functions_can_be_handlers(run: Run, cluster: Sidecars) -> None:
+    app = App(socket=cluster.sockets["node-1"])
 
     @app.handle("coroutine")
     async def coroutine(request: Request) -> str:
@@ -42,10 +31,10 @@ def test_coroutines_and_functions_can_be_handlers(mesh: Mesh) -> None:
         run(test())
 
 
-def test_a_handler_is_canceled_when_the_caller_gives_up(mesh: Mesh) -> None:
+def test_a_handler_is_canceled_when_the_caller_gives_up(run: Run, cluster: Sidecars) -> None:
     async def test() -> None:
         started, canceled = asyncio.Event(), asyncio.Event()
-        server, caller = App(socket=mesh.sockets["node-2"]), App(socket=mesh.sockets["node-1"])
+        server, caller = App(socket=cluster.sockets["node-2"]), App(socket=cluster.sockets["node-1"])
 
         @server.handle("slow")
         async def slow(request: Request) -> None:
@@ -73,9 +62,9 @@ def test_a_handler_is_canceled_when_the_caller_gives_up(mesh: Mesh) -> None:
     run(test())
 
 
-def test_open_calls_and_watches_end_with_the_app(mesh: Mesh) -> None:
+def test_open_calls_and_watches_end_with_the_app(run: Run, cluster: Sidecars) -> None:
     async def test() -> None:
-        app = App(socket=mesh.sockets["node-1"])
+        app = App(socket=cluster.sockets["node-1"])
         started, changes = asyncio.Event(), []
 
         @app.handle("slow")
@@ -100,9 +89,9 @@ def test_open_calls_and_watches_end_with_the_app(mesh: Mesh) -> None:
     run(test())
 
 
-def test_messages_are_processed_in_order_and_gaps_after_a_reconnection(mesh: Mesh) -> None:
+def test_messages_are_processed_in_order_and_gaps_after_a_reconnection(run: Run, cluster: Sidecars) -> None:
     async def test() -> None:
-        app, received, gap = App(socket=mesh.sockets["node-1"]), [], asyncio.Event()
+        app, received, gap = App(socket=cluster.sockets["node-1"]), [], asyncio.Event()
 
         @app.subscribe("t", on_gap=gap.set)
         async def slow_at_first(event: Any) -> None:
@@ -116,15 +105,17 @@ def test_messages_are_processed_in_order_and_gaps_after_a_reconnection(mesh: Mes
                 await asyncio.sleep(0.01)
             assert received == list(range(10))
             assert not gap.is_set()
-            await asyncio.to_thread(mesh.kill, "node-1")
-            await asyncio.to_thread(mesh.start, "node-1")
+            await asyncio.to_thread(cluster.kill, "node-1")
+            await asyncio.to_thread(cluster.start, "node-1")
             await gap.wait()
 
     run(test())
 
 
-def test_a_reply_that_json_cannot_encode_is_logged(mesh: Mesh, caplog: pytest.LogCaptureFixture) -> None:
-    app = App(socket=mesh.sockets["node-1"])
+def test_a_reply_that_json_cannot_encode_is_logged(
+    run: Run, cluster: Sidecars, caplog: pytest.LogCaptureFixture
+) -> None:
+    app = App(socket=cluster.sockets["node-1"])
 
     @app.handle("names")
     async def names(request: Request) -> set[str]:
@@ -140,12 +131,6 @@ def test_a_reply_that_json_cannot_encode_is_logged(mesh: Mesh, caplog: pytest.Lo
     assert "the function for names failed" in caplog.text
 
 
-def test_a_call_does_not_wait_for_an_app_that_does_not_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    app = App()
-    monkeypatch.setattr(app._ready, "wait", lambda: pytest.fail("it waits"))
-
-    async def test() -> None:
-        with pytest.raises(Error, match="NOT_RUNNING"):
-            await app.members()
-
-    run(test())
+def test_a_call_does_not_wait_for_an_app_that_does_not_run(run: Run) -> None:
+    with pytest.raises(Error, match="NOT_RUNNING"):
+        run(App().call("m", node="node-1", timeout=float("inf")))

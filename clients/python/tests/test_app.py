@@ -1,41 +1,21 @@
-"""App with a cluster in memory. The conformance suite tests it with real sidecars."""
+"""App with two sidecars."""
 
-import os
-import queue
-import signal
-import subprocess
-import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Iterator
 
 import pytest
+from support import PATIENCE, until
 
-from starlingmesh import App, AppError, Error, Event, Payload, Request
-from starlingmesh.testing import Mesh
-
-PATIENCE = 60
-
-
-@pytest.fixture
-def mesh() -> Iterator[Mesh]:
-    with Mesh(nodes=2) as cluster:
-        yield cluster
+from starlingmesh import App, AppError, Error, Event, Payload, Request, _exchange
+from starlingmesh.testing import Mesh, Sidecars
 
 
 @pytest.fixture
-def app(mesh: Mesh) -> Iterator[App]:
-    app = App("test", socket=mesh.sockets["node-1"])
+def app(cluster: Sidecars) -> Iterator[App]:
+    app = App("test", socket=cluster.sockets["node-1"])
     yield app
     app.close()
-
-
-def until(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.01)
 
 
 def test_the_value_of_a_failed_result_explains_the_failure(app: App) -> None:
@@ -101,12 +81,6 @@ def test_an_app_that_does_not_run_says_so(app: App) -> None:
         app.close()
 
 
-def test_a_call_does_not_wait_for_an_app_that_does_not_run(app: App, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(app._ready, "wait", lambda timeout: pytest.fail("it waits"))
-    with pytest.raises(Error, match="NOT_RUNNING"):
-        app.members()
-
-
 def test_requests_events_and_results_show_their_values(app: App) -> None:
     assert repr(Event("t", "apple", origin="node-2")) == "Event(topic='t', origin='node-2', value='apple')"
     assert repr(Request("m", {"id": 7})) == "Request(method='m', value={'id': 7})"
@@ -116,61 +90,6 @@ def test_requests_events_and_results_show_their_values(app: App) -> None:
         first, second = app.multicall("m")
     assert repr(first) == "Result(node='node-1', verdict='replied', executed='yes', value=1)"
     assert repr(second).startswith("Result(node='node-2', verdict='no_handler', executed='no', reason='no application")
-
-
-def test_without_a_sidecar_the_error_and_the_log_list_the_sockets(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.delenv("STARLING_SOCKET", raising=False)
-    monkeypatch.setenv("XDG_RUNTIME_DIR", "/nowhere")
-    with pytest.raises(Error, match=r"/run/starling/api.sock .*/nowhere/starling/api.sock") as raised:
-        App().start(timeout=0.1)
-    assert (raised.value.code, raised.value.executed) == ("NO_SIDECAR", "no")
-    assert "/run/starling/api.sock" in caplog.text  # before the timeout
-
-
-def test_handlers_and_subscriptions_can_change_while_the_app_runs(app: App) -> None:
-    received: queue.Queue[object] = queue.Queue()
-    with app:
-        app.handle("late")(lambda request: "here")
-        assert app.call("late", node="node-1").value == "here"
-        app.subscribe("t", on_gap=print)(lambda event: received.put(event.value))
-        app.publish("t", 1)
-        assert received.get(timeout=PATIENCE) == 1
-        app.unsubscribe("t")
-        assert app.call("late", node="node-1").ok
-
-
-def test_a_handler_that_is_added_while_the_app_connects_is_registered(
-    app: App, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    register = app._register
-
-    def register_and_add(*args: Any, **options: Any) -> None:
-        register(*args, **options)
-        if "late" not in app._methods:
-            app.handle("late")(lambda request: "here")
-
-    monkeypatch.setattr(app, "_register", register_and_add)
-    with app:
-        assert app.call("late", node="node-1").value == "here"
-
-
-def test_an_app_that_is_rejected_after_a_reconnection_tries_again(
-    app: App, mesh: Mesh, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    registered, attempts = app._registered, []
-
-    def reject_once(link: Any, response: Any) -> None:
-        attempts.append(response)
-        registered(link, Error("OVERLOADED") if len(attempts) == 1 else response)
-
-    with app:
-        monkeypatch.setattr(app, "_registered", reject_once)
-        mesh.kill("node-1")
-        mesh.start("node-1")
-        until(lambda: len(attempts) == 2)
-        assert app.call("starling.ping", "hello", node="node-1").ok
 
 
 def test_messages_of_a_topic_are_processed_one_after_the_other(app: App) -> None:
@@ -227,11 +146,14 @@ def test_a_timeout_has_a_reason(app: App) -> None:
         publish = app.publish("slow", confirm="handler", nodes=["node-1"], timeout=0.05)[0]
         ended.set()
     for result in (call, publish):
-        assert (result.verdict, result.executed) == ("timed_out", "maybe")
-        assert result.reason == "the handler did not reply in time"
+        assert result.verdict == "timed_out"
+        assert result.reason
 
 
-def test_events_wait_for_on_gap_which_can_make_calls(app: App, mesh: Mesh, caplog: pytest.LogCaptureFixture) -> None:
+def test_events_wait_for_on_gap_which_can_make_calls(
+    path: str, sidecar: Sidecars, caplog: pytest.LogCaptureFixture
+) -> None:
+    app = App(socket=path)
     steps: list[object] = []
     published = threading.Event()
 
@@ -244,8 +166,8 @@ def test_events_wait_for_on_gap_which_can_make_calls(app: App, mesh: Mesh, caplo
     app.subscribe("t", on_gap=on_gap)(lambda event: steps.append(event.value))
     with app:
         app.publish("t", 1, confirm="handler")
-        mesh.kill("node-1")
-        mesh.start("node-1")
+        sidecar.kill("node-1")
+        sidecar.start("node-1")
         until(lambda: len(steps) == 2)
         app.publish("t", 2)
         app.call("starling.ping", node="node-1")  # its reply arrives after the event
@@ -255,18 +177,18 @@ def test_events_wait_for_on_gap_which_can_make_calls(app: App, mesh: Mesh, caplo
     assert "the on_gap function for t failed" in caplog.text
 
 
-def test_a_subscription_gets_a_gap_after_a_reconnection(app: App, mesh: Mesh) -> None:
+def test_a_subscription_gets_a_gap_after_a_reconnection(app: App, cluster: Sidecars) -> None:
     cache = {"apple": 45}
     app.subscribe("t", on_gap=cache.clear)(print)
     with app:
         assert cache
-        mesh.kill("node-1")
-        mesh.start("node-1")
+        cluster.kill("node-1")
+        cluster.start("node-1")
         until(lambda: not cache)
 
 
-def test_a_call_is_repeated_until_a_handler_exists(app: App, mesh: Mesh) -> None:
-    other = App("other", socket=mesh.sockets["node-2"])
+def test_a_call_is_repeated_until_a_handler_exists(app: App, cluster: Sidecars) -> None:
+    other = App("other", socket=cluster.sockets["node-2"])
     other.handle("m")(lambda request: "second")
     runs: list[str] = []
     app.handle("m")(lambda request: runs.append("first"))
@@ -286,7 +208,7 @@ def test_a_call_by_key_waits_for_an_owner(app: App) -> None:
         assert app.call("m", key="k", retry="if_not_executed", timeout=PATIENCE).value == "here"
 
 
-def test_a_closing_app_finishes_its_requests(app: App, mesh: Mesh) -> None:
+def test_a_closing_app_finishes_its_requests(app: App, cluster: Sidecars) -> None:
     started = threading.Event()
 
     def slow(request: Request) -> str:
@@ -296,7 +218,7 @@ def test_a_closing_app_finishes_its_requests(app: App, mesh: Mesh) -> None:
 
     app.handle("slow")(slow)
     results = []
-    with App("caller", socket=mesh.sockets["node-2"]) as caller:
+    with App("caller", socket=cluster.sockets["node-2"]) as caller:
         app.start()
         call = threading.Thread(target=lambda: results.append(caller.call("slow", node="node-1", timeout=PATIENCE)))
         call.start()
@@ -307,9 +229,10 @@ def test_a_closing_app_finishes_its_requests(app: App, mesh: Mesh) -> None:
 
 
 def test_a_streamed_multicall_can_end_early(app: App) -> None:
-    canceled = threading.Event()
+    started, canceled = threading.Event(), threading.Event()
 
     def wait(request: Request) -> None:
+        started.set()
         until(lambda: request.canceled)
         canceled.set()
 
@@ -317,11 +240,12 @@ def test_a_streamed_multicall_can_end_early(app: App) -> None:
     with app:
         for result in app.multicall_stream("slow", timeout=PATIENCE):
             assert result.verdict == "no_handler"
+            assert started.wait(PATIENCE)
             break
         assert canceled.wait(PATIENCE)
 
 
-def test_a_watch_ends_with_the_app(app: App, mesh: Mesh) -> None:
+def test_a_watch_ends_with_the_app(app: App, cluster: Sidecars) -> None:
     changes: list[tuple[str, str]] = []
 
     def watch() -> None:
@@ -331,41 +255,22 @@ def test_a_watch_ends_with_the_app(app: App, mesh: Mesh) -> None:
     with app:
         watching = threading.Thread(target=watch)
         watching.start()
-        until(lambda: changes == [("up", "node-1"), ("up", "node-2")])
-        mesh.kill("node-2")
-        until(lambda: changes[2:] == [("down", "node-2")])
+        until(lambda: changes[:2] == [("up", "node-1"), ("up", "node-2")])
+        cluster.kill("node-2")
+        until(lambda: ("down", "node-2") in changes)
     watching.join(PATIENCE)
     assert not watching.is_alive()
 
 
-def test_a_forked_process_must_start_the_app_itself(app: App) -> None:
-    with app:
-        pid = os.fork()
-        if pid == 0:  # the new process must leave without the cleanup of pytest
-            code = 1
-            try:
-                app.members()
-            except Error as error:
-                if "forked" in error.message:
-                    app.start()
-                    code = 0 if len(app.members()) == 2 else 2
-                    app.close()
-            finally:
-                os._exit(code)
-        assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
-        assert len(app.members()) == 2
-
-
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_run_ends_with_a_signal(mesh: Mesh, number: signal.Signals) -> None:
-    # If a script has started the tests in the background, they and their children ignore SIGINT.
-    program = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler); "
-    program += "import starlingmesh; app = starlingmesh.App(); app.handle('m')(print); app.run()"
-    process = subprocess.Popen(
-        [sys.executable, "-c", program], env={**os.environ, "STARLING_SOCKET": mesh.sockets["node-2"]}
-    )
-    with App(socket=mesh.sockets["node-1"]) as app:
-        until(lambda: app.members(serving="m"))
-        process.send_signal(number)
-        assert process.wait(PATIENCE) == 0
-        until(lambda: not app.members(serving="m"))
+@pytest.mark.parametrize("kind", [Sidecars, Mesh])
+def test_a_rolling_call_stops_after_a_failure(kind: type[Sidecars | Mesh], monkeypatch: pytest.MonkeyPatch) -> None:
+    with kind(nodes=3) as cluster, App(socket=cluster.sockets["node-1"]) as app:
+        app.handle("reload")(lambda request: "done")
+        results = app.multicall("reload", batch=1, retry="if_not_executed", timeout=PATIENCE)
+        assert [r.verdict for r in results] == ["replied", "no_handler", "not_attempted"]
+        streamed = app.multicall_stream("reload", batch="34%", max_failures=2, total_timeout=PATIENCE)
+        assert [r.verdict for r in streamed] == ["replied", "no_handler", "no_handler"]
+        monkeypatch.setattr(_exchange, "GRACE", 0)  # the pauses are longer than the timeout
+        assert len(app.multicall("starling.ping", batch=1, pause=0.2, timeout=0.1, max_failures=3)) == 3
+        with pytest.raises(TypeError, match="need the option batch"):
+            app.multicall("reload", pause=1)

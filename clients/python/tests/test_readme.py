@@ -1,17 +1,21 @@
 """The examples of README.md have correct types and do what the page claims."""
 
-import os
+import http.client
+import json
 import re
 import runpy
+import shutil
+import socket
 import subprocess
 import sys
-import time
+import sysconfig
 from pathlib import Path
 
 import pytest
+from support import PATIENCE, Program, Programs, until
 
 from starlingmesh import App
-from starlingmesh.testing import Mesh
+from starlingmesh.testing import Sidecars
 
 README = (Path(__file__).parent.parent / "README.md").read_text()
 FILES = dict(re.findall(r"```python (\S+)\n(.*?)```", README, re.DOTALL))
@@ -26,59 +30,169 @@ def create_report() -> None: ...
 """
 
 
-@pytest.fixture
-def folder(tmp_path: Path) -> Path:
+DJANGO = """
+from asgiref.sync import async_to_sync
+from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+from django.http import HttpResponse
+from django.urls import path
+from service import count_workers
+from starlingmesh import Error, aio
+
+forgotten = aio.App()
+
+async def ask():
+    async with aio.App() as mesh:
+        return (await mesh.status()).alive
+
+def view(request):
+    async_to_sync(forgotten.start)()
+    try:
+        async_to_sync(forgotten.status)()
+    except Error as error:
+        return HttpResponse(f"{count_workers()} {async_to_sync(ask)()} {error}")
+
+settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
+urlpatterns = [path("", view)]
+application = get_wsgi_application()
+"""
+
+
+@pytest.fixture(autouse=True)
+def examples(directory: Path) -> None:
     for name, text in FILES.items():
-        (tmp_path / name).write_text(text)
-    (tmp_path / "snippets.py").write_text(PRELUDE + "\n".join(SNIPPETS))
-    return tmp_path
+        (directory / name).write_text(text)
 
 
-def test_the_types_are_correct(folder: Path) -> None:
-    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", str(folder), *map(str, folder.glob("*.py"))]
+def get(server: Program, directory: Path, page: str = "/") -> str:
+    connection = http.client.HTTPConnection("localhost")
+    with socket.socket(socket.AF_UNIX) as connection.sock:
+        connection.sock.settimeout(PATIENCE)
+        connection.sock.connect(str(directory / "http"))
+        connection.request("GET", page)
+        response = connection.getresponse()
+        assert response.status == 200, server.output
+        return response.read().decode()
+
+
+def await_workers(server: Program, app: App, method: str, count: int) -> None:
+    def serving() -> bool:
+        assert server.process.poll() is None, server.output
+        return len(app.multicall(method, applications="all").values) == count
+
+    with app:
+        until(serving)
+
+
+def stop(server: Program) -> None:
+    server.process.terminate()
+    assert server.wait() in (0, -15), server.output  # uvicorn repeats the signal after its shutdown
+    assert "Traceback" not in server.output
+
+
+def test_the_types_are_correct(directory: Path) -> None:
+    (directory / "snippets.py").write_text(PRELUDE + "\n".join(SNIPPETS))
+    options = ["--strict", "--ignore-missing-imports"]
+    command = [sys.executable, "-m", "mypy", *options, *map(str, directory.glob("*.py"))]
     checked = subprocess.run(command, capture_output=True, text=True)
     assert checked.returncode == 0, checked.stdout
 
 
-def test_the_report_prints_what_the_page_shows(folder: Path) -> None:
+def test_the_report_prints_what_the_page_shows(directory: Path) -> None:
     (wanted,) = re.findall(r"```output report.py\n(.*?)```", README, re.DOTALL)
-    with Mesh(nodes=3) as cluster, App(socket=cluster.sockets["node-3"]) as app:
-        environments = [{**os.environ, "STARLING_SOCKET": path} for path in cluster.sockets.values()]
-        shops = [subprocess.Popen([sys.executable, folder / "shop.py"], env=environments[i]) for i in range(2)]
-        while len(app.members(serving="shop.price")) < 2:
-            assert all(shop.poll() is None for shop in shops)
-        report = subprocess.run(
-            [sys.executable, folder / "report.py"], env=environments[0], capture_output=True, text=True
-        )
-        for shop in shops:
-            shop.terminate()
-            assert shop.wait() == 0
-    assert report.stdout == wanted, report.stderr
+    with Sidecars(nodes=3) as cluster, App(socket=cluster.sockets["node-3"]) as app:
+        shops = [Program(directory, cluster.sockets[node], "shop.py") for node in ("node-1", "node-2")]
+        try:
+            until(lambda: len(app.members(serving="shop.price")) == 2)
+            report = Program(directory, cluster.sockets["node-1"], "report.py")
+            assert (report.wait(), report.output) == (0, wanted)
+            for shop in shops:
+                shop.process.terminate()
+                assert shop.wait() == 0
+        finally:
+            for shop in shops:
+                shop.kill()
 
 
-def test_the_web_service_counts_the_requests_of_all_instances(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    from fastapi.testclient import TestClient
+@pytest.mark.parametrize(
+    "command",
+    [
+        "uvicorn --uds http --loop asyncio",
+        "uvicorn --uds http --loop uvloop",
+        "gunicorn -b unix:http -k uvicorn_worker.UvicornWorker",
+        "gunicorn -b unix:http -k uvicorn_worker.UvicornWorker --preload",
+    ],
+)
+def test_the_example_for_asyncio_in_its_servers(programs: Programs, command: str) -> None:
+    server = programs.python("-m", *command.split(), "web:app")
+    server.expect("Uvicorn running" if command.startswith("uvicorn") else "startup complete")
+    for total in (1, 2):
+        assert json.loads(get(server, programs.directory, "/served")) == {"total": total, "missing": 0}
+    stop(server)
 
-    monkeypatch.syspath_prepend(folder)
-    with Mesh(nodes=1) as cluster:
-        monkeypatch.setenv("STARLING_SOCKET", cluster.sockets["node-1"])
-        import web  # type: ignore[import-not-found]
 
-        with TestClient(web.app) as client:
-            assert client.get("/served").json() == {"total": 1, "missing": 0}
-            assert client.get("/served").json() == {"total": 2, "missing": 0}
+@pytest.mark.parametrize("preload", [[], ["--preload"]], ids=["", "preload"])
+@pytest.mark.parametrize("worker", ["sync", "gthread", "gevent"])
+def test_the_service_in_gunicorn(programs: Programs, app: App, worker: str, preload: list[str]) -> None:
+    options = ["-c", "hooks.py", "-b", "unix:http", "-w", "2", "-k", worker, *preload]
+    server = programs.python("-m", "gunicorn", *options, "service:application")
+    await_workers(server, app, "service.pid", 2)
+    assert get(server, programs.directory) == "2 workers"
+    stop(server)
 
 
-def test_the_example_for_topics_loads_its_state_from_the_others(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    example = runpy.run_path(str(folder / "blocked.py"))
+@pytest.mark.parametrize("more", [[], ["--lazy-apps"]], ids=["", "lazy"])
+def test_the_service_in_uwsgi(programs: Programs, app: App, more: list[str]) -> None:
+    options = "--master --enable-threads --module start_uwsgi:application --http-socket ./http -p 2 --die-on-term"
+    server = programs.code("import pyuwsgi; pyuwsgi.run()", *options.split(), "--pythonpath", ".", *more)
+    await_workers(server, app, "service.pid", 2)
+    assert get(server, programs.directory) == "2 workers"
+    stop(server)
 
-    def wait_for(*users: str) -> None:
-        end = time.monotonic() + 60
-        while example["blocked"] != set(users):
-            assert time.monotonic() < end, example["blocked"]
-            time.sleep(0.01)
 
-    with Mesh(nodes=2) as cluster, App(socket=cluster.sockets["node-2"]) as other:
+def test_the_service_in_celery(programs: Programs) -> None:
+    server = programs.code("""
+        from tasks import celery, count, signals
+        celery.conf.update(broker_url="memory://", worker_redirect_stdouts=False, worker_proc_alive_timeout=60)
+        signals.worker_ready.connect(lambda **_: count.delay() and None, weak=False)
+        signals.task_success.connect(lambda result, **_: print("result:", result), weak=False)
+        celery.worker_main(["worker", "--pool=prefork", "--concurrency=1", "--hostname=test"])
+    """)
+    assert server.expect("result:") == "result: 1"
+    stop(server)
+
+
+def test_the_service_with_multiprocessing(programs: Programs) -> None:
+    (programs.directory / "pool.py").write_text("""if True:
+        import multiprocessing, service
+
+        def start():
+            service.mesh.start()
+
+        if __name__ == "__main__":
+            for method in multiprocessing.get_all_start_methods():
+                with service.mesh, multiprocessing.get_context(method).Pool(1, initializer=start) as pool:
+                    assert pool.apply(service.count_workers) >= 2
+                    assert service.count_workers() >= 2
+    """)
+    program = programs.python("pool.py")
+    assert program.wait() == 0, program.output
+
+
+def test_django_with_async_to_sync(programs: Programs, app: App) -> None:
+    (programs.directory / "site_.py").write_text(DJANGO)
+    server = programs.python("-m", "gunicorn", "-c", "hooks.py", "-b", "unix:http", "site_:application")
+    await_workers(server, app, "service.pid", 1)
+    for _ in range(2):
+        assert re.match("1 1 the event loop .* has ended", get(server, programs.directory))
+    stop(server)
+
+
+def test_the_example_for_topics_loads_its_state_from_the_others(
+    directory: Path, cluster: Sidecars, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    example = runpy.run_path(str(directory / "blocked.py"))
+    with App(socket=cluster.sockets["node-2"]) as other:
         known = ["ann"]
         other.handle("blocked.list")(lambda request: known)
         monkeypatch.setenv("STARLING_SOCKET", cluster.sockets["node-1"])
@@ -88,12 +202,20 @@ def test_the_example_for_topics_loads_its_state_from_the_others(folder: Path, mo
             cluster.kill("node-1")
             known.append("bob")
             cluster.start("node-1")
-            wait_for("ann", "bob")
-            other.publish("blocked.add", "eve")
-            wait_for("ann", "bob", "eve")
+            until(lambda: example["blocked"] == {"ann", "bob"})
+            until(lambda: any(result.ok for result in other.publish("blocked.add", "eve", confirm="handler")))
+            assert example["blocked"] == {"ann", "bob", "eve"}
         finally:
             example["app"].close()
 
 
-def test_the_test_of_the_page_passes(folder: Path) -> None:
-    assert subprocess.run([sys.executable, "-m", "pytest", "-q", folder / "test_shop.py"]).returncode == 0
+def test_the_test_of_the_page_passes(directory: Path) -> None:
+    runpy.run_path(str(directory / "test_shop.py"))["test_total"]()
+
+
+def test_sidecars_finds_the_binary_of_the_environment(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (directory / "starling").symlink_to(shutil.which("starling") or "")
+    monkeypatch.setenv("PATH", "")
+    monkeypatch.setattr(sysconfig, "get_path", lambda *_: str(directory))
+    with Sidecars(nodes=1) as cluster:
+        assert list(cluster.sockets) == ["node-1"]

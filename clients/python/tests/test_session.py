@@ -1,14 +1,15 @@
 """The protocol, byte by byte."""
 
 import pickle
+import time
 from typing import Any
 
 import pytest
 
 from starlingmesh import AppError, Error, Event, Payload, Request
-from starlingmesh._calls import Ask
+from starlingmesh._calls import Ask, multicall_stream
 from starlingmesh._schema import SessionRequest, SessionResponse, message
-from starlingmesh._session import UPGRADE, Canceled, Session
+from starlingmesh._session import UPGRADE, Call, Canceled, Session, read_event
 
 UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"
 PING = Ask("call", message("CallRequest")(node="node-1", method="starling.ping"), 5)
@@ -19,22 +20,35 @@ def frames(*sent: dict[str, Any]) -> bytes:
     return len(data).to_bytes(4, "big") + bytes(data)
 
 
-def decode(data: bytes) -> list[Any]:
-    """Return the frames of one message that the session sends."""
-    assert int.from_bytes(data[:4], "big") == len(data) - 4
-    return list(SessionRequest.FromString(data[4:]).frames)
+def written(session: Session) -> list[Any]:
+    """Empty the outbox, and return its frames."""
+    found = []
+    while session.outbox:
+        frame = session.outbox.popleft()
+        frame.sent.append(len(frame.data))
+        data = frame.data.removeprefix(UPGRADE)
+        assert int.from_bytes(data[:4], "big") == len(data) - 4
+        found += SessionRequest.FromString(data[4:]).frames
+    return found
+
+
+def start(session: Session, responses: list[Any], ask: Ask = PING) -> Call:
+    call = Call(ask, time.monotonic() + ask.timeout, responses.append)
+    session.start(call)
+    return call
 
 
 def connected() -> Session:
     session = Session()
-    list(session.receive(UPGRADED + frames({"welcome": {"name": "node-1", "message_max": 100}})))
+    list(session.receive(UPGRADED + frames({"welcome": {"name": "node-1", "message_max": 100, "calls_max": 2}})))
     return session
 
 
 def test_the_first_bytes_request_the_upgrade_and_open_the_session() -> None:
-    data = Session().open("shop", 8)
-    assert data.startswith(UPGRADE)
-    hello = decode(data.removeprefix(UPGRADE))[0].hello
+    session = Session()
+    session.open("shop", 8)
+    assert session.outbox[0].data.startswith(UPGRADE)
+    hello = written(session)[0].hello
     assert (hello.application, hello.requests) == ("shop", 8)
 
 
@@ -46,8 +60,7 @@ def test_messages_can_arrive_in_any_pieces() -> None:
         session = Session()
         items = [item for i in range(0, len(data), size) for item in session.receive(data[i : i + size])]
         assert session.node.name == "node-1"
-        assert isinstance(items[1], Event)
-        assert items[1].payload.data == b"x" * 300
+        assert read_event(items[1]).payload.data == b"x" * 300
 
 
 def test_a_server_that_rejects_the_upgrade_is_an_error() -> None:
@@ -64,43 +77,55 @@ def test_unknown_frames_of_a_newer_sidecar_are_ignored() -> None:
 def test_a_call_gets_its_responses_and_nothing_after_the_last() -> None:
     session = connected()
     responses: list[Any] = []
-    call, data = session.start(PING, 0.25, responses.append)
-    assert decode(data)[0].start.call.timeout == "250ms"
-    done = frames({"done": {"id": call, "call": {"verdict": {"name": "node-1"}}}})
+    call = start(session, responses)
+    assert 0 < int(written(session)[0].start.call.timeout.removesuffix("ms")) <= 5000
+    done = frames({"done": {"id": call.id, "call": {"verdict": {"name": "node-1"}}}})
     list(session.receive(done + done))
     assert [r.call.verdict.name for r in responses] == ["node-1"]
-    assert session.cancel(call) == b""
+    session.cancel(call)
+    assert not written(session)
 
 
-def test_a_canceled_call_gets_no_response() -> None:
+def test_calls_beyond_the_limit_wait_until_the_sidecar_has_ended_others() -> None:
     session = connected()
     responses: list[Any] = []
-    call, _ = session.start(PING, 5, responses.append)
-    assert decode(session.cancel(call))[0].cancel.id == call
-    list(session.receive(frames({"done": {"id": call}})))
+    first, _, third, fourth, _ = (start(session, responses) for _ in range(5))
+    assert len(written(session)) == 2
+    session.cancel(first)
+    session.cancel(third)
+    assert [frame.cancel.id for frame in written(session)] == [first.id]
+    list(session.receive(frames({"done": {"id": first.id}})))
+    assert [frame.start.id for frame in written(session)] == [fourth.id]
     assert not responses
 
 
-def test_all_open_calls_end_with_the_connection() -> None:
-    session, lost = connected(), Error("CONNECTION_LOST", executed="maybe")
+def test_only_calls_that_were_written_may_have_run_when_the_connection_ends() -> None:
+    session = connected()
     responses: list[Any] = []
-    session.start(PING, 5, responses.append)
-    session.end(lost)
-    session.start(PING, 5, responses.append)
-    assert responses == [lost, lost]
+    start(session, responses)
+    written(session)
+    start(session, responses)
+    start(session, responses)
+    session.end(Error("NO_SIDECAR"))
+    assert [(e.code, e.executed) for e in responses] == [("CONNECTION_LOST", "maybe"), *[("NO_SIDECAR", "no")] * 2]
+
+
+def test_a_field_that_an_old_sidecar_would_ignore_is_not_sent() -> None:
+    with pytest.raises(Error, match="SIDECAR_TOO_OLD"):
+        start(connected(), [], multicall_stream("m", batch=2))
 
 
 def test_ids_of_open_calls_are_not_used_again() -> None:
     session = connected()
-    first, _ = session.start(PING, 5, print)
+    first = start(session, [])
     session._last_id = 0xFFFFFFFF
-    assert session.start(PING, 5, print)[0] == first + 1
+    assert start(session, []).id == first.id + 1
 
 
 def test_a_request_that_would_end_the_session_is_not_sent() -> None:
     large = Ask("call", message("CallRequest")(payload={"data": bytes(2 << 20)}), 5)
     with pytest.raises(Error, match="PAYLOAD_TOO_LARGE"):
-        connected().start(large, 5, print)
+        start(connected(), [], large)
 
 
 @pytest.mark.parametrize(
@@ -108,12 +133,14 @@ def test_a_request_that_would_end_the_session_is_not_sent() -> None:
     [
         (AppError("not_found", "no item"), "not_found"),
         (ValueError("a bug"), "error"),
-        (object(), "error"),  # JSON cannot encode it
+        (Payload("not bytes"), "error"),  # type: ignore[arg-type]
         ("x" * 101, "reply_too_large"),
     ],
 )
 def test_a_failed_handler_returns_an_error(outcome: object, code: str) -> None:
-    assert decode(connected().reply(Request("m", id=3), outcome))[0].reply.error.code == code
+    session = connected()
+    session.reply(Request("m", id=3), outcome)
+    assert written(session)[0].reply.error.code == code
 
 
 def test_a_handler_that_gave_up_replies_without_an_outcome() -> None:
@@ -124,7 +151,8 @@ def test_a_handler_that_gave_up_replies_without_an_outcome() -> None:
     (canceled,) = session.receive(frames({"cancel": {"id": 3}}))
     assert canceled == Canceled(request)
     assert request.canceled
-    assert decode(session.reply(request, None))[0].reply.WhichOneof("outcome") is None
+    session.reply(request, None)
+    assert written(session)[0].reply.WhichOneof("outcome") is None
 
 
 def test_a_request_is_canceled_at_the_deadline_of_the_caller() -> None:
@@ -133,10 +161,12 @@ def test_a_request_is_canceled_at_the_deadline_of_the_caller() -> None:
 
 def test_processed_events_are_confirmed() -> None:
     session = connected()
-    assert session.processed(Event("t")) == b""
-    reply, credit = decode(session.processed(Event("t", b"12345", id=7)))
+    session.processed(Event("t"))
+    session.processed(Event("t", b"12345", id=7))
+    reply, credit = written(session)
     assert (reply.reply.id, reply.reply.WhichOneof("outcome"), credit.credit.event_bytes) == (7, "payload", 5)
-    assert decode(session.processed(Event("t", id=7), ValueError()))[0].reply.error.code == "error"
+    session.processed(Event("t", id=7), ValueError())
+    assert written(session)[0].reply.error.code == "error"
 
 
 def test_a_goodbye_is_an_error() -> None:

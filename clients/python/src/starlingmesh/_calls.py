@@ -4,9 +4,10 @@ Each function returns a plan: a generator that yields what to do next, and retur
 send, and receives the response, or a number of seconds to wait. Threads and asyncio carry out the same plans.
 """
 
+import math
 import random
 import time
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
@@ -14,6 +15,15 @@ from ._schema import message
 from ._types import AppError, Error, Member, MemberChange, Payload, Result, Results, Snapshot, Status
 
 T = TypeVar("T")
+
+CALL_MAX = 600
+"""The longest timeout of a call that the sidecar accepts, in seconds."""
+
+FOREVER = 24 * 3600
+"""From this many seconds, a timeout means the longest one that the sidecar accepts."""
+
+AWAIT_MAX = 3600
+"""The longest time for which the sidecar waits for members, in seconds."""
 
 Retry = Literal["if_not_executed"]
 
@@ -24,6 +34,7 @@ class Ask(NamedTuple):
     kind: str  # the field of StartCall
     message: Any
     timeout: float  # seconds
+    total: float = 0  # of a rolling call, whose timeout applies to each batch
 
 
 Plan = Generator[Ask | float, Any, T]
@@ -44,16 +55,20 @@ class Targets(TypedDict, total=False):
 class StreamOptions(Targets, total=False):
     """Options of multicall_stream()."""
 
-    timeout: float  # seconds; the default is 5 and the maximum is 600
+    timeout: float  # seconds; the default is 5 and the maximum is 600, which math.inf selects
     min_replies: int  # end the call after this many replies; the other nodes get the verdict "abandoned"
     metadata: Mapping[str, str]  # for the handlers
     applications: Literal["one", "all"]  # "all" calls every process of a node that serves the method, not only one
+    batch: int | str  # call this many nodes at a time, or a share such as "25%"; the timeout applies to each batch
+    pause: float  # seconds between two batches
+    max_failures: int  # no further batch begins after this many results without a reply; the default is 1
+    total_timeout: float  # seconds for all batches; by default there is no limit
 
 
 class MulticallOptions(StreamOptions, total=False):
     """Options of multicall()."""
 
-    retry: Retry  # until the timeout, call nodes again whose handler did not run
+    retry: Retry  # until the timeout, call nodes again whose handler did not run; not with batch
 
 
 class AbcastOptions(Targets, total=False):
@@ -76,13 +91,13 @@ class CastOptions(TypedDict, total=False):
 class CallOptions(CastOptions, total=False):
     """Options of call()."""
 
-    timeout: float  # seconds; the default is 5 and the maximum is 600
+    timeout: float  # seconds; the default is 5 and the maximum is 600, which math.inf selects
     retry: Retry  # until the timeout, call again if the handler did not run
 
 
 def duration(seconds: float) -> str:
     """Return a duration as text, at least one millisecond."""
-    return f"{max(1, round(seconds * 1000))}ms"
+    return f"{round(min(max(seconds, 0.001), 9e9) * 1000)}ms"  # the sidecar cannot parse more than 292 years
 
 
 def delays(first: float = 0.02, most: float = 1) -> Iterator[float]:
@@ -134,9 +149,9 @@ def multicall(
     deadline, pauses = time.monotonic() + timeout, delays()
     ask = multicall_stream(method, value, timeout, min_replies, **options)
     request = ask.message
-    done = yield Ask("multicall", request, timeout)
+    done = yield ask._replace(kind="multicall")
     results = _results(done.multicall)
-    while retry:
+    while retry and not ask.total:  # a retry would call the nodes that the stop of a rolling call has protected
         executed = {r.node_id for r in results if r.executed != "no"}  # on the node, or in one of its applications
         missing = {r.node_id for r in results} - executed
         replied = sum(r.ok for r in results)
@@ -163,13 +178,24 @@ def multicall_stream(
     timeout: float = 5,
     min_replies: int = 0,
     metadata: Mapping[str, str] | None = None,
+    batch: int | str | None = None,
+    pause: float = 0,
+    max_failures: int = 0,
+    total_timeout: float = math.inf,
     **targets: Any,
 ) -> Ask:
     """Return the Ask itself, because its responses are not awaited together."""
     request = _request("MulticallRequest", method, value, metadata)
     request.targets.CopyFrom(_selector(**targets))
     request.min_replies = min_replies
-    return Ask("multicall_stream", request, timeout)
+    if batch is None:
+        if pause or max_failures or total_timeout != math.inf:
+            raise TypeError("pause, max_failures and total_timeout need the option batch")
+        return Ask("multicall_stream", request, timeout)
+    rolling = request.rolling
+    rolling.batch, rolling.pause, rolling.max_failures = str(batch), duration(pause) if pause else "", max_failures
+    rolling.total_timeout = duration(total_timeout) if total_timeout < FOREVER else ""
+    return Ask("multicall_stream", request, timeout, max(total_timeout, 0.001))
 
 
 def cast(method: str, value: object = None, metadata: Mapping[str, str] | None = None, **target: str) -> Plan[None]:
@@ -218,8 +244,12 @@ def wait_for_peers(count: int = 0, timeout: float = 30, stable_for: float = 0, *
     request = message("AwaitPeersRequest")(
         count=count, select=_selector(**targets), stable_for=duration(stable_for) if stable_for else ""
     )
-    done = yield Ask("await_peers", request, timeout)
-    return bool(done.await_peers.satisfied)
+    deadline = time.monotonic() + timeout
+    while True:
+        left = deadline - time.monotonic()
+        done = yield Ask("await_peers", request, min(left, AWAIT_MAX))
+        if done.await_peers.satisfied or left <= AWAIT_MAX:
+            return bool(done.await_peers.satisfied)
 
 
 def status() -> Plan[Status]:
@@ -240,24 +270,7 @@ def status() -> Plan[Status]:
     )
 
 
-WATCH = Ask("watch_members", message("WatchMembersRequest")(), 1e9)
-
-UPDATES_MAX = 1024
-"""How many updates of the members wait for the application."""
-
-
-def limited(ask: Ask, waiting: Callable[[], int], put: Callable[[Any], None]) -> Callable[[Any], None]:
-    """Return the function that queues the responses to a call. If the application does not read the updates of the
-    members, the watch begins again with all members, as after a reconnection.
-    """
-
-    def put_update(update: Any) -> None:
-        if waiting() < UPDATES_MAX:
-            put(update)
-        elif waiting() == UPDATES_MAX:
-            put(Error("CONNECTION_LOST", f"the application did not read {UPDATES_MAX} updates in time"))
-
-    return put_update if ask is WATCH else put
+WATCH = Ask("watch_members", message("WatchMembersRequest")(), math.inf)
 
 
 class Roster:
@@ -288,12 +301,6 @@ class Roster:
 
 def payload(p: Any) -> Payload:
     return Payload(p.data, p.content_type)
-
-
-def app_error(message: Any, error: AppError) -> None:
-    """Write an error of a handler into its message."""
-    message.code, message.message = error.code, error.message
-    message.details.data, message.details.content_type = error.payload.data, error.payload.content_type
 
 
 def read_result(v: Any) -> Result:

@@ -4,11 +4,12 @@ A connection begins as HTTP/1.1 and is upgraded. After that, both sides send pro
 before it.
 """
 
-import threading
+import time
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from ._calls import Ask, app_error, duration, payload
+from ._calls import CALL_MAX, FOREVER, Ask, duration, payload
 from ._schema import SessionRequest, SessionResponse
 from ._types import AppError, Error, Event, Node, Payload, Request
 
@@ -35,11 +36,46 @@ STATE = {
 }
 """The calls that a sidecar knows since revision 3 of the API."""
 
+WRITES = {"put_entry", "add_to_entry", "hold_entry", "delete_entry"}
+"""The calls that change an entry."""
+
+MESSAGES = {"cast", "abcast", *WRITES}
+"""The calls that a program makes in a loop. They wait for their turn for as long as the sidecar makes progress."""
+
 OVERHEAD = 1 << 20
 """How many bytes a message can have in addition to the largest payload."""
 
+WINDOW = 1 << 20
+"""How many bytes of casts and abcasts without confirmation can be open. With more, the sidecar refuses some."""
+
+EVENT_BYTES = 8 << 20
+"""How many payload bytes of unprocessed events the sidecar sends. Further events wait in the sidecar."""
+
 Callback = Callable[[Any], None]
 """It receives each message of the sidecar about a call. An Error is the last one."""
+
+
+class Frame:
+    """Bytes to send, and how many of them each write has sent."""
+
+    __slots__ = ("data", "sent")
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+        self.sent: list[int] = []
+
+
+_NO_FRAME = Frame(b"")
+
+
+class Call:
+    """A call, or a registration if ask is None. The callback is removed when the call has ended or was canceled."""
+
+    __slots__ = ("ask", "callback", "deadline", "frame", "id", "one_way", "sent_at")
+
+    def __init__(self, ask: Ask | None, deadline: float, callback: Callback | None = None) -> None:
+        self.ask, self.deadline, self.callback = ask, deadline, callback
+        self.frame, self.id, self.one_way, self.sent_at = _NO_FRAME, 0, False, 0.0
 
 
 class Canceled(NamedTuple):
@@ -51,85 +87,107 @@ class Canceled(NamedTuple):
 class Session:
     """One connection to the sidecar.
 
-    The owner passes all received bytes to receive(), and writes the bytes that the other methods return. All
-    methods except receive() can be called by several threads.
+    The owner passes all received bytes to receive(), and writes the frames of `outbox` in order. It holds a lock for
+    all methods. Calls beyond the limit of the sidecar wait here until earlier ones have ended.
     """
 
     def __init__(self) -> None:
         self.node = Node("", "", "", 0)
+        self.outbox: deque[Frame] = deque()
+        self.writing = False  # the owner is writing the first frame of the outbox
+        self.ended = False
         self._received = bytearray()
         self._upgraded = False
-        self._lock = threading.Lock()  # guards the rest
-        self._calls: dict[int, Callback] = {}
+        self._calls: dict[int, Call] = {}  # until the sidecar has ended them, also after a cancellation
+        self._calls_max = 512
+        self._one_way: dict[int, int] = {}  # the sizes of the open calls without confirmation
+        self._one_way_bytes = 0  # their sum
+        self._waiting: tuple[OrderedDict[int, Call], ...] = (OrderedDict(), OrderedDict())  # by one_way
+        self._progress = 0.0  # when a waiting call was last sent
         self._requests: dict[int, Request] = {}
         self._last_id = 0
-        self._ended: Error | None = None
 
-    def open(self, application: str, handlers: int) -> bytes:
-        """Return the first bytes of the connection."""
+    def open(self, application: str, handlers: int) -> None:
         request = SessionRequest()
         hello = request.frames.add().hello
-        hello.application, hello.requests = application, handlers
-        return UPGRADE + _encode(request)
+        hello.application, hello.requests, hello.event_bytes = _text(application), handlers, EVENT_BYTES
+        self.outbox.append(Frame(UPGRADE + _encode(request).data))
 
     def register(
-        self, methods: list[str], topics: list[str], groups: list[str], tags: Mapping[str, str], callback: Callback
-    ) -> bytes:
+        self, call: Call, methods: list[str], topics: list[str], groups: list[str], tags: Mapping[str, str]
+    ) -> None:
         """Replace everything that the application serves. The callback receives one message."""
         if tags:
             self._need(1, "the tags of applications")
         request = SessionRequest()
         register = request.frames.add().register
-        register.methods.extend(methods)
-        register.topics.extend(topics)
-        register.groups.extend(groups)
+        for field, names in ((register.methods, methods), (register.topics, topics), (register.groups, groups)):
+            field.extend(
+                name[:256] for name in names
+            )  # the sidecar refuses a long name, but a huge one ends the session
         register.tags.update(tags)
-        register.id = self._add(callback)
-        return _encode(request)
+        register.id = call.id = self._new_id()
+        call.frame = _encode(request)
+        self._send(call)
 
-    def start(self, ask: Ask, timeout: float, callback: Callback) -> tuple[int, bytes]:
-        """Start a call. The result also has its ID for cancel()."""
-        if getattr(ask.message, "targets", None) and ask.message.targets.applications == "all":
-            self._need(1, "applications='all'")
+    def start(self, call: Call) -> None:
+        ask = call.ask
+        assert ask
         if ask.kind in STATE:
             self._need(3, "entries and roles")
-        request = SessionRequest()
-        start = request.frames.add().start
-        getattr(start, ask.kind).CopyFrom(ask.message)
-        if ask.kind in LIMITED:
-            getattr(start, ask.kind).timeout = duration(timeout)
-        start.id = self._add(callback)
-        data = _encode(request)
-        if len(data) > self.node.message_max + OVERHEAD:  # the sidecar would end the session
-            self.cancel(start.id)
-            raise Error("PAYLOAD_TOO_LARGE", self._too_large("request", data))
-        return start.id, data
+        elif getattr(ask.message, "targets", None) and ask.message.targets.applications == "all":
+            self._need(1, "applications='all'")
+        if ask.total:
+            self._need(4, "the option batch")
+        call.id = self._new_id()
+        call.one_way = ask.kind == "cast" or (ask.kind == "abcast" and ask.message.confirm == "none")
+        call.frame = _encode_start(call, ask)
+        if len(call.frame.data) > self.node.message_max + OVERHEAD:  # the sidecar would end the session
+            raise Error("PAYLOAD_TOO_LARGE", self._too_large("request", call.frame.data))
+        if self._waiting[call.one_way] or not self._has_room(call):
+            self._waiting[call.one_way][call.id] = call
+        else:
+            self._send(call)
 
-    def cancel(self, call: int) -> bytes:
-        """Cancel a call. Its callback is not called any more. Return no bytes if the call has already ended."""
-        if self._calls.pop(call, None) is None:
-            return b""
-        request = SessionRequest()
-        cancel = request.frames.add().cancel
-        cancel.id, cancel.reason = call, "the caller canceled the call"
-        return _encode(request)
+    def deadline(self, call: Call) -> float:
+        """Return when the caller gives up."""
+        ask = call.ask
+        assert ask
+        if call.id not in self._waiting[call.one_way]:
+            return call.sent_at + ask.total if ask.total else call.deadline
+        return max(call.deadline, self._progress + ask.timeout) if ask.kind in MESSAGES else call.deadline
 
-    def reply(self, request: Request, outcome: object) -> bytes:
-        """Send what a handler returned or raised. Each request needs exactly one reply, also after it was
-        canceled.
-        """
+    def cancel(self, call: Call) -> None:
+        """Cancel a call. Its callback is not called any more."""
+        if call.callback and not self.withdraw(call):
+            request = SessionRequest()
+            cancel = request.frames.add().cancel
+            cancel.id, cancel.reason = call.id, "the caller canceled the call"
+            self.outbox.append(_encode(request))
+        call.callback = None
+
+    def withdraw(self, call: Call) -> bool:
+        """Forget a call if none of its bytes were written, and return whether it was so."""
+        if call.frame.sent or (self.writing and self.outbox and self.outbox[0] is call.frame):
+            return False
+        if not self._waiting[call.one_way].pop(call.id, None):
+            if call.frame in self.outbox:
+                self.outbox.remove(call.frame)
+            self._forget(call.id)
+        return True
+
+    def reply(self, request: Request, outcome: object) -> None:
+        """Send what a handler returned or raised. Each request needs a reply, also after it was canceled."""
         self._requests.pop(request.id, None)
         message = SessionRequest()
         reply = message.frames.add().reply
         reply.id = request.id
         if outcome is not None or not request.canceled:
             self._fill(reply, outcome)
-        return _encode(message)
+        self._put(message)
 
-    def processed(self, event: Event, outcome: object = None) -> bytes:
-        """Confirm that a subscription has processed an event, so that the sidecar can send more. Return no bytes
-        if it does not wait.
-        """
+    def processed(self, event: Event, outcome: object = None) -> None:
+        """Confirm that a subscription has processed an event, so that the sidecar can send more."""
         message = SessionRequest()
         if event.id:
             reply = message.frames.add().reply
@@ -137,12 +195,14 @@ class Session:
             self._fill(reply, outcome if isinstance(outcome, BaseException) else None)
         if event.payload.data:
             message.frames.add().credit.event_bytes = len(event.payload.data)
-        return _encode(message) if message.frames else b""
+        if message.frames:
+            self._put(message)
 
-    def receive(self, data: bytes) -> Iterator[Node | Request | Canceled | Event]:
-        """Process received bytes and call the callbacks of calls. Yield all that the application must react to.
+    def receive(self, data: bytes) -> Iterator[Any]:
+        """Process received bytes and call the callbacks of calls. Yield all that the application must react to: first
+        a Node, and then each Request, Canceled, and message of the type Event.
 
-        Node is the first item. An Error is raised if the sidecar rejects or ends the session.
+        An Error is raised if the sidecar rejects or ends the session.
         """
         self._received += data
         if not self._upgraded and not self._read_upgrade():
@@ -155,18 +215,54 @@ class Session:
             del self._received[:end]
             for frame in message.frames:
                 kind = frame.WhichOneof("frame")
-                if kind and (item := self._frame(kind, getattr(frame, kind))):
+                if kind and (item := self._frame(kind, getattr(frame, kind))) is not None:
                     yield item
 
-    def end(self, error: Error) -> None:
-        """End all open calls with the error, because the connection is lost."""
-        with self._lock:
-            self._ended = error
-            calls, self._calls = self._calls, {}
-        for request in list(self._requests.values()):
+    def end(self, why: Error) -> None:
+        """End all calls, because the connection is lost."""
+        self.ended = True
+        calls = [*self._calls.values(), *self._waiting[0].values(), *self._waiting[1].values()]
+        self._calls, self._waiting, self.outbox = {}, (OrderedDict(), OrderedDict()), deque()
+        for request in self._requests.values():
             request.gave_up = True
-        for callback in calls.values():
-            callback(error)
+        cause = f"the connection to the sidecar was lost during the call: {why.message}"
+        lost, not_sent = Error("CONNECTION_LOST", cause, "maybe"), Error("NO_SIDECAR", cause)
+        for call in calls:
+            _finish(call, lost if call.frame.sent else not_sent)
+
+    def _put(self, message: Any) -> None:
+        if not self.ended:
+            self.outbox.append(_encode(message))
+
+    def _has_room(self, call: Call) -> bool:
+        if call.one_way and self._one_way:  # they leave half of the limit to calls with results
+            size = self._one_way_bytes + len(call.frame.data)
+            if size > WINDOW or 2 * len(self._one_way) >= self._calls_max:
+                return False
+        return len(self._calls) < self._calls_max
+
+    def _send(self, call: Call) -> None:
+        self._calls[call.id], call.sent_at = call, time.monotonic()
+        if call.one_way:
+            self._one_way[call.id] = size = len(call.frame.data)
+            self._one_way_bytes += size
+        self.outbox.append(call.frame)
+
+    def _forget(self, number: int) -> Call | None:
+        """Remove an open call, and send the waiting ones that have room now."""
+        size = self._one_way.pop(number, 0)
+        self._one_way_bytes = self._one_way_bytes - size if self._one_way else 0  # an interrupt can skip a subtraction
+        ended = self._calls.pop(number, None)
+        for waiting in self._waiting:
+            while waiting and self._has_room(next(iter(waiting.values()))):
+                call = waiting.popitem(last=False)[1]
+                assert call.ask
+                self._progress = time.monotonic()
+                if call.ask.kind in MESSAGES:
+                    call.deadline = self._progress + call.ask.timeout
+                call.frame = _encode_start(call, call.ask)  # with the time that is left
+                self._send(call)
+        return ended
 
     def _need(self, revision: int, what: str) -> None:
         """Raise an error if the sidecar does not know a feature. It would ignore the field."""
@@ -176,19 +272,12 @@ class Session:
                 f"the sidecar does not support {what}; it has version {self.node.version or 'unknown'}: update it",
             )
 
-    def _add(self, callback: Callback) -> int:
-        """Return an ID that no open call uses. After the end of the session the callback gets the error
-        immediately.
-        """
-        with self._lock:
-            self._last_id = self._last_id % 0xFFFFFFFF + 1
-            while self._last_id in self._calls:
-                self._last_id = self._last_id % 0xFFFFFFFF + 1
-            if self._ended is None:
-                self._calls[self._last_id] = callback
-                return self._last_id
-        callback(self._ended)
-        return self._last_id
+    def _new_id(self) -> int:
+        """Return an ID that no open call uses."""
+        while True:
+            self._last_id = number = self._last_id % 0xFFFFFFFF + 1
+            if number not in self._calls:
+                return number
 
     def _read_upgrade(self) -> bool:
         head, end, rest = self._received.partition(b"\r\n\r\n")
@@ -204,14 +293,14 @@ class Session:
         self._received, self._upgraded = rest, True
         return True
 
-    def _frame(self, kind: str, frame: Any) -> Node | Request | Canceled | Event | None:
+    def _frame(self, kind: str, frame: Any) -> Any:
         """Process one frame. Unknown kinds are ignored, because a newer sidecar may send them."""
         if kind in ("done", "registered"):
-            if callback := self._calls.pop(frame.id, None):
-                callback(_error(frame.failure) if frame.HasField("failure") else frame)
+            if call := self._forget(frame.id):
+                _finish(call, _error(frame.failure) if frame.HasField("failure") else frame)
         elif kind in ("verdict", "members", "update"):
-            if callback := self._calls.get(frame.id):
-                callback(frame)
+            if (call := self._calls.get(frame.id)) and call.callback:
+                call.callback(frame)
         elif kind == "request":
             return self._request(frame)
         elif kind == "cancel":
@@ -219,17 +308,10 @@ class Session:
                 request.gave_up = True
                 return Canceled(request)
         elif kind == "event":
-            return Event(
-                frame.topic,
-                payload(frame.payload),
-                origin=frame.origin,
-                origin_id=frame.origin_id,
-                metadata=dict(frame.metadata),
-                gap=frame.gap,
-                id=frame.id,
-            )
+            return frame
         elif kind == "welcome":
             self.node = Node(frame.name, frame.node_id, frame.version, frame.message_max, frame.revision)
+            self._calls_max = frame.calls_max or self._calls_max
             return self.node
         elif kind == "goodbye":
             raise _error(frame.failure)
@@ -251,26 +333,60 @@ class Session:
         return request
 
     def _fill(self, reply: Any, outcome: object) -> None:
-        """Set the outcome of a reply: a payload or an error."""
+        """Set the outcome of a reply: a payload or an error. It never fails, because each request needs a reply."""
+        if isinstance(outcome, BaseException) and not isinstance(outcome, AppError):
+            outcome = AppError("error", f"{type(outcome).__name__}: {_text(outcome)}")
+        sent = outcome.payload if isinstance(outcome, AppError) else Payload.of(outcome)
         try:
-            if isinstance(outcome, BaseException):
-                raise outcome
-            sent = Payload.of(outcome)
             if len(sent.data) > self.node.message_max:
-                raise AppError("reply_too_large", self._too_large("reply", sent.data))
-            reply.payload.data, reply.payload.content_type = sent.data, sent.content_type
-        except AppError as error:
-            app_error(reply.error, error)
-        except BaseException as error:  # a bug in the handler, or a value that JSON cannot encode
-            app_error(reply.error, AppError("error", f"{type(error).__name__}: {error}"))
+                return self._fill(reply, AppError("reply_too_large", self._too_large("reply", sent.data)))
+            content = reply.payload
+            if isinstance(outcome, AppError):
+                reply.error.code, reply.error.message = _text(outcome.code), _text(outcome.message)
+                content = reply.error.details
+            content.data, content.content_type = sent.data, sent.content_type
+        except (TypeError, ValueError) as error:  # a Payload with fields of other types
+            self._fill(reply, error)
 
     def _too_large(self, what: str, data: bytes) -> str:
         return f"the {what} has {len(data)} bytes; a payload can have {self.node.message_max} (api.message_max)"
 
 
-def _encode(message: Any) -> bytes:
+def read_event(e: Any) -> Event:
+    metadata = dict(e.metadata)
+    return Event(
+        e.topic, payload(e.payload), origin=e.origin, origin_id=e.origin_id, metadata=metadata, gap=e.gap, id=e.id
+    )
+
+
+def _finish(call: Call, response: Any) -> None:
+    callback, call.callback = call.callback, None
+    if callback:
+        callback(response)
+
+
+def _encode_start(call: Call, ask: Ask) -> Frame:
+    request = SessionRequest()
+    start = request.frames.add().start
+    start.id, message = call.id, getattr(start, ask.kind)
+    message.CopyFrom(ask.message)
+    if ask.kind in LIMITED:
+        left = ask.timeout if ask.total else call.deadline - time.monotonic()
+        message.timeout = duration(CALL_MAX if left > FOREVER - CALL_MAX else left)
+    return _encode(request)
+
+
+def _encode(message: Any) -> Frame:
     data: bytes = message.SerializeToString()
-    return len(data).to_bytes(4, "big") + data
+    return Frame(len(data).to_bytes(4, "big") + data)
+
+
+def _text(value: object) -> str:
+    """Return text that can be sent: valid UTF-8 of a limited length."""
+    try:
+        return str(value)[:65536].encode(errors="backslashreplace").decode()
+    except Exception:  # __str__ of the application has failed
+        return type(value).__name__
 
 
 def _error(failure: Any) -> Error:

@@ -1,39 +1,35 @@
 """Buckets and roles for asyncio. The functions are the same as for threads, and are awaited."""
 
 import asyncio
+import math
 import sys
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
-from . import _state
-from ._base import NO_RESPONSE
+from . import _following, _state
+from ._base import Base
+from ._calls import Plan
+from ._engine_aio import LoopEngine, carry_out, iterate
+from ._exchange import perform
 from ._types import Entry, Error
+from ._wait import T
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-    from .aio import App
 
-
-class Mirror(_state.Mirror):
-    __doc__ = _state.Mirror.__doc__
-    _begun: asyncio.Event
+class Mirror(_following.Mirror):
+    __doc__ = _following.Mirror.__doc__
 
     async def changes(self) -> AsyncIterator[str]:
         """Yield each key of the bucket, and then each key whose entries have changed, until the app is closed.
 
         A slow loop can miss intermediate values, but never the last one.
         """
-        changed = asyncio.Event()
-        watch = _state.Watch(self, changed)
-        try:
-            while not self._error:
-                await changed.wait()
-                for key in watch.take():
-                    yield key
-        finally:
-            self._watches.remove(watch)
+        async with aclosing(iterate(self._changes())) as keys:
+            async for key in keys:
+                yield key
 
 
 class Bucket:
@@ -43,7 +39,7 @@ class Bucket:
     add() belong to no node. A bucket has only one of these kinds.
     """
 
-    def __init__(self, app: "App", name: str) -> None:
+    def __init__(self, app: Base, name: str) -> None:
         self._app = app
         self.name = name
 
@@ -64,73 +60,72 @@ class Bucket:
 
         With keep, the entry expires on all nodes after this many seconds.
         """
-        await self._app._carry_out(_state.put(self.name, key, value, policy, replaces, keep))
+        await self._carry_out(_state.put(self.name, key, value, policy, replaces, keep))
 
     async def hold(self, key: str, value: object = None) -> None:
         """Write an entry of this node that ends with this app. Other nodes usually see it within milliseconds.
 
         It exists until delete() or close(), or until the process or its node dies. If the sidecar restarts, the app
-        writes it again. If several processes on a node hold the same key, the last value counts, and it disappears
-        with the process that wrote it.
+        writes it again. If several processes on a node hold the same key, the last value counts, and the key stays
+        until all of them have ended.
         """
-        await self._app._carry_out(_state.hold(self._app, self.name, key, value))
+        await self._carry_out(_state.hold(self._app._engine, self.name, key, value))
 
     async def add(self, key: str, number: int = 1, *, keep: float = 0) -> int:
         """Add a number to a counter, and return the sum that this node knows. Additions of several nodes all count.
 
         The counter expires this many seconds after the last addition with keep.
         """
-        return await self._app._carry_out(_state.add(self.name, key, number, keep))
+        return await self._carry_out(_state.add(self.name, key, number, keep))
 
     async def delete(self, key: str) -> None:
         """Delete an entry that this app holds, or one that belongs to no node. An entry of another process stays."""
-        await self._app._carry_out(_state.delete(self._app, self.name, key))
+        await self._carry_out(_state.delete(self._app._engine, self.name, key))
 
     async def entries(self, prefix: str = "") -> list[Entry]:
         """Return the entries of all nodes whose keys begin with a text, sorted by key. To read often, use mirror()."""
-        return await self._app._carry_out(_state.entries(self.name, prefix))
+        return await self._carry_out(_state.entries(self.name, prefix))
 
     async def mirror(self, timeout: float = 5) -> Mirror:
         """Return a copy of the bucket in this process, as soon as it is complete. The app keeps it current."""
-        await self._app._wait_for_link(timeout)
-        mirror = Mirror(self._app, self.name)
-        mirror._begin()
-        with suppress(asyncio.TimeoutError):
-            await asyncio.wait_for(mirror._begun.wait(), timeout)
-        if not mirror._begun.is_set():
-            mirror.close()
-            raise Error(*NO_RESPONSE.args)
-        if mirror._error:
-            raise Error(*mirror._error.args)
+        mirror = Mirror(self._app._engine, self.name)
+        await carry_out(mirror._begin(timeout))
         return mirror
 
+    async def _carry_out(self, plan: Plan[T]) -> T:
+        return await carry_out(perform(self._app._engine, plan))
 
-class Role(_state.Role):
+
+class Role(_following.Role):
     """A role that one application in the cluster has at a time. `async with` waits for it, and gives it back at the
     end.
 
     If the application loses the role, the block is canceled, and the program continues after it.
     """
 
-    lost: asyncio.Event
-    _app: "App"
-    _begun: asyncio.Event
+    _lost: asyncio.Event
+    _engine: LoopEngine
     _task: "asyncio.Task[Any] | None" = None  # runs the block
     _canceled = False
 
+    def __init__(self, app: Base, name: str, majority: bool) -> None:
+        super().__init__(app._engine, name, majority, asyncio.Event())
+        self._app = app
+
+    @property
+    def lost(self) -> asyncio.Event:
+        """Set when this application has lost the role. A forked process does not have the role of its parent."""
+        self._engine.check()
+        return self._lost
+
     async def __aenter__(self) -> "Self":
-        await self._app._wait_for_link(None)
-        self._begin()
-        try:
-            await self._begun.wait()
-            if self._error:
-                raise Error(*self._error.args)
-        except BaseException:
-            self.close()
-            raise
-        self._task = asyncio.current_task()
-        if self.lost.is_set():
-            self._cancel()
+        self._reset(self._app._engine)
+        if self._engine.running and self._engine.loop is not asyncio.get_running_loop():
+            raise Error("WRONG_LOOP", "a role can be used only in the event loop in which the app was started")
+        await carry_out(self._begin(math.inf))
+        self._task, self._canceled = asyncio.current_task(), False
+        if self._lost.is_set():
+            self._lose()
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> bool:
@@ -143,10 +138,13 @@ class Role(_state.Role):
             others = task.uncancel()
         return kind is asyncio.CancelledError and not others
 
-    def _interrupted(self) -> None:
-        super()._interrupted()
-        if self.lost.is_set():
-            self._cancel()
+    def _lose(self) -> None:
+        def lose() -> None:
+            self._lost.set()
+            self._engine.loop.call_soon(self._cancel)  # a task that cancels itself could leave the block before that
+
+        if not self._engine.soon(lose):
+            self._lost.set()
 
     def _cancel(self) -> None:
         if self._task and not self._canceled:

@@ -1,36 +1,31 @@
 """Buckets and roles for programs with threads."""
 
+import math
 import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from . import _state
-from ._base import NO_RESPONSE
-from ._types import Entry, Error
+from . import _following, _state
+from ._base import Base
+from ._calls import Plan
+from ._engine_threads import carry_out, iterate
+from ._exchange import perform
+from ._types import Entry
+from ._wait import T
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-    from ._threads import App
 
-
-class Mirror(_state.Mirror):
-    __doc__ = _state.Mirror.__doc__
-    _begun: threading.Event
+class Mirror(_following.Mirror):
+    __doc__ = _following.Mirror.__doc__
 
     def changes(self) -> Iterator[str]:
         """Yield each key of the bucket, and then each key whose entries have changed, until the app is closed.
 
         A slow loop can miss intermediate values, but never the last one.
         """
-        changed = threading.Event()
-        watch = _state.Watch(self, changed)
-        try:
-            while not self._error:
-                changed.wait()
-                yield from watch.take()
-        finally:
-            self._watches.remove(watch)
+        yield from iterate(self._changes())
 
 
 class Bucket:
@@ -40,7 +35,7 @@ class Bucket:
     add() belong to no node. A bucket has only one of these kinds.
     """
 
-    def __init__(self, app: "App", name: str) -> None:
+    def __init__(self, app: Base, name: str) -> None:
         self._app = app
         self.name = name
 
@@ -61,62 +56,60 @@ class Bucket:
 
         With keep, the entry expires on all nodes after this many seconds.
         """
-        self._app._carry_out(_state.put(self.name, key, value, policy, replaces, keep))
+        self._carry_out(_state.put(self.name, key, value, policy, replaces, keep))
 
     def hold(self, key: str, value: object = None) -> None:
         """Write an entry of this node that ends with this app. Other nodes usually see it within milliseconds.
 
         It exists until delete() or close(), or until the process or its node dies. If the sidecar restarts, the app
-        writes it again. If several processes on a node hold the same key, the last value counts, and it disappears
-        with the process that wrote it.
+        writes it again. If several processes on a node hold the same key, the last value counts, and the key stays
+        until all of them have ended.
         """
-        self._app._carry_out(_state.hold(self._app, self.name, key, value))
+        self._carry_out(_state.hold(self._app._engine, self.name, key, value))
 
     def add(self, key: str, number: int = 1, *, keep: float = 0) -> int:
         """Add a number to a counter, and return the sum that this node knows. Additions of several nodes all count.
 
         The counter expires this many seconds after the last addition with keep.
         """
-        return self._app._carry_out(_state.add(self.name, key, number, keep))
+        return self._carry_out(_state.add(self.name, key, number, keep))
 
     def delete(self, key: str) -> None:
         """Delete an entry that this app holds, or one that belongs to no node. An entry of another process stays."""
-        self._app._carry_out(_state.delete(self._app, self.name, key))
+        self._carry_out(_state.delete(self._app._engine, self.name, key))
 
     def entries(self, prefix: str = "") -> list[Entry]:
         """Return the entries of all nodes whose keys begin with a text, sorted by key. To read often, use mirror()."""
-        return self._app._carry_out(_state.entries(self.name, prefix))
+        return self._carry_out(_state.entries(self.name, prefix))
 
     def mirror(self, timeout: float = 5) -> Mirror:
         """Return a copy of the bucket in this process, as soon as it is complete. The app keeps it current."""
-        self._app._wait_for_link(timeout)
-        mirror = Mirror(self._app, self.name)
-        mirror._begin()
-        if not mirror._begun.wait(timeout):
-            mirror.close()
-            raise Error(*NO_RESPONSE.args)
-        if mirror._error:
-            raise Error(*mirror._error.args)
+        mirror = Mirror(self._app._engine, self.name)
+        carry_out(mirror._begin(timeout))
         return mirror
 
+    def _carry_out(self, plan: Plan[T]) -> T:
+        return carry_out(perform(self._app._engine, plan))
 
-class Role(_state.Role):
+
+class Role(_following.Role):
     """A role that one application in the cluster has at a time. `with` waits for it, and gives it back at the end."""
 
-    lost: threading.Event
-    _app: "App"
-    _begun: threading.Event
+    _lost: threading.Event
+
+    def __init__(self, app: Base, name: str, majority: bool) -> None:
+        super().__init__(app._engine, name, majority, threading.Event())
+        self._app = app
+
+    @property
+    def lost(self) -> threading.Event:
+        """Set when this application has lost the role. A forked process does not have the role of its parent."""
+        self._engine.check()
+        return self._lost
 
     def __enter__(self) -> "Self":
-        self._app._wait_for_link(None)
-        self._begin()
-        try:
-            self._begun.wait()
-            if self._error:
-                raise Error(*self._error.args)
-        except BaseException:
-            self.close()
-            raise
+        self._reset(self._app._engine)
+        carry_out(self._begin(math.inf))
         return self
 
     def __exit__(self, *_: object) -> None:

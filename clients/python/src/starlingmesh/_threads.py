@@ -1,40 +1,27 @@
 """App for programs with threads."""
 
 import signal
-import socket
 import threading
 import time
-from collections.abc import Callable, Generator, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor, wait
-from contextlib import closing, suppress
-from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING, TypeVar
 
-from . import _calls, _state
-from ._base import GRACE, NO_RESPONSE, Base, Link, encoded, log_failure
-from ._calls import Ask, Plan, Roster, delays, limited
-from ._session import Session
-from ._socket import connect
+from . import _calls, _exchange, _state
+from ._base import Base
+from ._calls import Plan
+from ._engine_threads import ThreadEngine, carry_out, iterate
+from ._registry import Item, Registry
 from ._state_threads import Bucket, Role
-from ._types import Conflict, Error, Event, Member, MemberChange, Request, Result, Results, Status
+from ._types import Conflict, Member, MemberChange, Result, Results, Status
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
 
 T = TypeVar("T")
 
-
-class _Connection:
-    """A connection that several threads write to."""
-
-    def __init__(self, socket: socket.socket) -> None:
-        self.session = Session()
-        self._socket = socket
-        self._writing = threading.Lock()
-
-    def write(self, data: bytes) -> None:
-        with self._writing, suppress(OSError):
-            self._socket.sendall(data)
+REGISTER_TIMEOUT = 5
+"""How many seconds handle() and subscribe() wait for a sidecar that hangs."""
 
 
 class App(Base):
@@ -44,43 +31,26 @@ class App(Base):
     asyncio, use aio.App.
     """
 
-    _ready: threading.Event
+    _engine: ThreadEngine
 
     def start(self, timeout: float = 30) -> None:
         """Wait for the sidecar, and register the handlers and subscriptions. The app then reconnects until
         close().
         """
-        if self._running:
-            raise RuntimeError("the app is already running")
-        self._reset(Error("NO_RESPONSE", "the sidecar does not respond"))
-        self._running = True
-        self._pool = ThreadPoolExecutor(self._handlers, "starlingmesh-handler")
-        self._workers: dict[str, ThreadPoolExecutor] = {}  # one thread for each topic
-        self._busy: set[Future[None]] = set()  # running handlers
-        self._stopping = threading.Event()
-        self._reader = threading.Thread(target=self._run, name="starlingmesh", daemon=True)
-        self._reader.start()
-        try:
-            self._wait_for_link(timeout)
-        except BaseException:
-            self.close(0)
-            raise
+        carry_out(self._start(timeout))
 
     def close(self, timeout: float = 5) -> None:
         """Accept no more requests, wait up to `timeout` seconds for running handlers, and disconnect."""
-        if not self._running:
-            return
-        if link := self._link:
-            self._drain(link, time.monotonic() + timeout)
-        self._running = False
-        self._stopping.set()
-        if self._socket:
-            with suppress(OSError):  # it is already disconnected
-                self._socket.shutdown(socket.SHUT_RDWR)
-        self._reader.join()
-        self._stopped()
-        for pool in (self._pool, *self._workers.values()):
-            pool.shutdown(wait=False, cancel_futures=True)
+        engine = self._engine
+        carry_out(engine.close(timeout))
+        engine.join()
+
+    def registered(self, *names: str, timeout: float = 5) -> None:
+        """Wait until the handlers and subscriptions with these names are in effect, or all of them.
+
+        If the sidecar has refused one, this raises its Error. The app does not keep a refused one.
+        """
+        carry_out(self._registered(names, timeout))
 
     def __enter__(self) -> "Self":
         self.start()
@@ -93,9 +63,12 @@ class App(Base):
         """Start, serve until the process receives SIGTERM or SIGINT (Ctrl-C), and close. Call it in the main
         thread.
         """
-        signal.signal(signal.SIGTERM, signal.default_int_handler)
-        with suppress(KeyboardInterrupt), self:
-            threading.Event().wait()
+        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        try:
+            with suppress(KeyboardInterrupt), self:
+                threading.Event().wait()
+        finally:
+            signal.signal(signal.SIGTERM, before or signal.SIG_DFL)
 
     def call(self, method: str, value: object = None, **options: "Unpack[_calls.CallOptions]") -> Result:
         """Call a method on one node: node="node-2", or the owner of a key: key="user:42"."""
@@ -111,11 +84,7 @@ class App(Base):
         """Like multicall(), but yield each result as soon as it is known. If the loop ends early, the rest is
         canceled.
         """
-        with closing(self._responses(_calls.multicall_stream(method, value, **options))) as responses:
-            for response in responses:
-                if not hasattr(response, "verdict"):
-                    return
-                yield _calls.read_result(response.verdict)
+        yield from iterate(_exchange.results(self._engine, _calls.multicall_stream(method, value, **options)))
 
     def cast(self, method: str, value: object = None, **options: "Unpack[_calls.CastOptions]") -> None:
         """Send a message to a method on one node, and do not wait for the node. The message can be lost."""
@@ -137,16 +106,7 @@ class App(Base):
 
     def watch(self) -> Iterator[MemberChange]:
         """Yield the change "up" for each member, and then every change, until the app is closed."""
-        self._wait_for_link(None)
-        roster = Roster()
-        while self._running:
-            try:
-                with closing(self._responses(_calls.WATCH)) as responses:
-                    for response in responses:
-                        yield from roster.update(response.update)
-            except Error as error:
-                if self._running and error.code != "CONNECTION_LOST":
-                    raise
+        yield from iterate(_exchange.member_changes(self._engine))
 
     def owner(self, key: str, *, group: str = "", method: str = "") -> Member:
         """Return the member that owns a key, among those in the group and those that serve the method, if these
@@ -198,114 +158,17 @@ class App(Base):
         return self._carry_out(_calls.status())
 
     def _carry_out(self, plan: Plan[T]) -> T:
-        try:
-            step = next(plan)
-            while True:
-                if isinstance(step, Ask):
-                    try:
-                        response = self._send(step)
-                    except Error as error:
-                        step = plan.throw(error)
-                    else:
-                        step = plan.send(response)
-                else:
-                    time.sleep(step)
-                    step = next(plan)
-        except StopIteration as end:
-            result: T = end.value
-            return result
+        return carry_out(_exchange.perform(self._engine, plan))
 
-    def _send(self, ask: Ask) -> Any:
-        """Make a call and return its response."""
-        with closing(self._responses(ask)) as responses:
-            return next(responses)
+    def _new_engine(self, registry: Registry) -> ThreadEngine:
+        return ThreadEngine(registry)
 
-    def _responses(self, ask: Ask) -> Generator[Any, None, None]:
-        """Start a call and yield its responses. If the iterator is closed early, the call is canceled."""
-        deadline = time.monotonic() + ask.timeout
-        link = self._link or self._wait_for_link(ask.timeout)
-        responses: SimpleQueue[Any] = SimpleQueue()
-        call, data = link.session.start(ask, deadline - time.monotonic(), limited(ask, responses.qsize, responses.put))
-        try:
-            link.write(data)
-            while True:
-                try:
-                    response = responses.get(timeout=max(deadline - time.monotonic(), 0) + GRACE)
-                except Empty:
-                    response = NO_RESPONSE
-                if isinstance(response, Error):
-                    raise Error(*response.args)
-                yield response
-        finally:
-            if data := link.session.cancel(call):
-                link.write(data)
-
-    def _new_event(self) -> threading.Event:
-        return threading.Event()
-
-    def _call_later(self, seconds: float, function: Callable[[], None]) -> threading.Timer:
-        timer = threading.Timer(seconds, function)
-        timer.daemon = True
-        timer.start()
-        return timer
-
-    def _wait_for_link(self, timeout: float | None) -> Link:
-        if self._running:
-            self._ready.wait(timeout)
-        if link := self._link:
-            return link
-        raise Error(*self._why.args)
-
-    def _run(self) -> None:
-        """Connect and receive until the app is closed."""
-        pauses = delays()
-        while self._running:
-            connection = None
-            try:
-                self._socket = connect(self._path)
-                self._socket.setblocking(True)
-                connection = _Connection(self._socket)
-                connection.write(connection.session.open(self._name, self._handlers))
-                while data := self._socket.recv(1 << 16):
-                    self._receive(connection, data)
-                raise Error("NO_SIDECAR", "the sidecar closed the connection")
-            except Exception as error:
-                if self._link:
-                    pauses = delays()
-                self._disconnected(connection, error)
-            if self._socket:
-                self._socket.close()
-            self._stopping.wait(next(pauses))
-
-    def _serve(self, link: Link, request: Request) -> None:
-        future = self._pool.submit(self._work, link, request, link.session.reply)
-        self._busy.add(future)
-        future.add_done_callback(self._busy.discard)
-
-    def _deliver(self, link: Link, event: Event) -> None:
-        if event.topic not in self._workers:
-            self._workers[event.topic] = ThreadPoolExecutor(1, "starlingmesh-topic")
-        self._workers[event.topic].submit(self._work, link, event, link.session.processed)
-
-    def _cancel(self, request: Request) -> None:
-        """A thread cannot be canceled. The handler can check request.canceled."""
-
-    def _work(self, link: Link, item: Any, respond: Callable[[Any, object], bytes]) -> None:
-        """Call the application's function for a request or an event, and respond to the sidecar."""
-        try:
-            outcome = encoded(item, self._function(item)())
-        except BaseException as error:  # also SystemExit
-            log_failure(item, error)
-            outcome = error
-        if data := respond(item, outcome):
-            link.write(data)
-
-    def _drain(self, link: Link, deadline: float) -> None:
-        self._remove_handlers(link, deadline)
-        wait(list(self._busy), max(deadline - time.monotonic(), 0))
-        self._remove_handlers(link, deadline)  # the sidecar responds after it has read the replies
-
-    def _remove_handlers(self, link: Link, deadline: float) -> None:
-        removed = threading.Event()
-        self._register(link, lambda _: removed.set(), draining=True)
-        removed.wait(deadline - time.monotonic())
+    def _add(self, item: Item) -> None:
+        """Wait for the sidecar if it is connected. A subscription that takes effect later begins with a gap."""
+        engine = self._engine
+        engine.add(item)
+        carry_out(engine.until(lambda: engine.is_decided(item) or not engine.link, time.monotonic() + REGISTER_TIMEOUT))
+        with engine.lock:
+            if not engine.is_decided(item):
+                item.missed = engine.running
+        self._report(item)

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Literal, NamedTuple, overload
 
+from . import _json
+
 Executed = Literal["yes", "no", "maybe"]
 
 
@@ -63,15 +65,17 @@ class Payload:
             return Payload(value.encode(), "text/plain; charset=utf-8")
         if isinstance(value, (bytes, bytearray, memoryview)):
             return Payload(bytes(value), "application/octet-stream")
-        encoded = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-        return Payload(encoded.encode(), "application/json")
+        return Payload(_json.encode(value), "application/json")
 
     @cached_property
     def value(self) -> Any:
-        """A str for text, the decoded value for JSON, None if there is no data, and otherwise bytes."""
+        """A str for text, the decoded value for JSON, None if there is no data, and otherwise bytes.
+
+        Text that is not UTF-8, and invalid JSON, raise a ValueError. `data` has their bytes.
+        """
         kind = self.content_type.partition(";")[0].strip().lower()
         if kind.startswith("text/"):
-            return self.data.decode(errors="replace")
+            return self.data.decode()
         if kind == "application/json" or kind.endswith("+json"):
             return json.loads(self.data)
         return self.data if self.data or kind else None
@@ -82,7 +86,7 @@ def _describe(item: object, payload: Payload | None = None, **fields: object) ->
     if payload:
         try:
             fields["value"] = payload.value
-        except ValueError:  # the data is not JSON
+        except ValueError:  # the data is not text or JSON
             fields["value"] = payload.data
     shown = (f"{name}={value!r}" for name, value in fields.items() if name == "value" or value not in ("", None))
     return f"{type(item).__name__}({', '.join(shown)})"

@@ -1,21 +1,18 @@
 """App for asyncio. It has the same methods as starlingmesh.App, and they are awaited."""
 
 import asyncio
-import inspect
 import signal
-import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable
 from contextlib import aclosing, suppress
-from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-from . import _calls, _state
-from ._base import GRACE, NO_RESPONSE, Base, Link, encoded, log_failure
-from ._calls import Ask, Plan, Roster, delays, limited
-from ._session import Session
-from ._socket import connect
+from . import _calls, _exchange, _state
+from ._base import Base
+from ._calls import Plan
+from ._engine_aio import LoopEngine, carry_out, iterate
+from ._registry import Registry
 from ._state_aio import Bucket, Role
-from ._types import Conflict, Error, Event, Member, MemberChange, Request, Result, Results, Status
+from ._types import Conflict, Error, Member, MemberChange, Result, Results, Status
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -23,76 +20,35 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class _Connection(asyncio.Protocol):
-    def __init__(self, receive: Callable[[Link, bytes], None]) -> None:
-        self.session = Session()
-        self.ended: asyncio.Future[Exception] = asyncio.get_running_loop().create_future()
-        self._receive = receive
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
-        self._transport = transport
-
-    def write(self, data: bytes) -> None:
-        if not self._transport.is_closing():
-            self._transport.write(data)
-
-    def close(self) -> None:
-        self._transport.close()
-
-    def data_received(self, data: bytes) -> None:
-        try:
-            self._receive(self, data)
-        except Exception as error:
-            self._end(error)
-
-    def connection_lost(self, error: Exception | None) -> None:
-        self._end(error or Error("NO_SIDECAR", "the sidecar closed the connection"))
-
-    def _end(self, error: Exception) -> None:
-        if not self.ended.done():
-            self.ended.set_result(error)
-
-
 class App(Base):
     """An application that calls methods on other nodes and serves methods.
 
     Handlers and subscriptions are coroutines or plain functions. A plain function must not block. The handler of a
-    request is canceled when the caller gives up.
+    request is canceled when the caller gives up. They run in the event loop that started the app. The app closes when
+    this loop ends.
     """
 
-    _ready: asyncio.Event
+    _engine: LoopEngine
 
     async def start(self, timeout: float = 30) -> None:
         """Wait for the sidecar, and register the handlers and subscriptions. The app then reconnects until
         close().
         """
-        if self._running:
-            raise RuntimeError("the app is already running")
-        self._reset(Error("NO_RESPONSE", "the sidecar does not respond"))
-        self._running = True
-        self._busy: dict[Request, asyncio.Task[None]] = {}  # running handlers
-        self._delivering: set[asyncio.Task[None]] = set()
-        self._order: dict[str, asyncio.Lock] = {}  # by topic; held while a function of the subscription runs
-        self._receiver = asyncio.create_task(self._run())
-        try:
-            await self._wait_for_link(timeout)
-        except BaseException:
-            await self.close(0)
-            raise
+        await carry_out(self._start(timeout))
 
     async def close(self, timeout: float = 5) -> None:
         """Accept no more requests, wait up to `timeout` seconds for running handlers, and disconnect."""
-        if not self._running:
-            return
-        if link := self._link:
-            await self._drain(link, time.monotonic() + timeout)
-        self._running = False
-        self._receiver.cancel()
-        await asyncio.wait([self._receiver, *self._busy.values()])
-        self._stopped()
-        for task in self._delivering:
-            task.cancel()
+        engine = self._engine
+        with suppress(Error):  # the loop of the app is not running, so its handlers cannot finish
+            await carry_out(engine.close(timeout))
+        await engine.join()
+
+    async def registered(self, *names: str, timeout: float = 5) -> None:
+        """Wait until the handlers and subscriptions with these names are in effect, or all of them.
+
+        If the sidecar has refused one, this raises its Error. The app does not keep a refused one.
+        """
+        await carry_out(self._registered(names, timeout))
 
     async def __aenter__(self) -> "Self":
         await self.start()
@@ -103,11 +59,26 @@ class App(Base):
 
     async def run(self) -> None:
         """Start, serve until the process receives SIGTERM or SIGINT (Ctrl-C), and close: asyncio.run(app.run())."""
-        stopped = asyncio.Event()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, stopped.set)
-        async with self:
-            await stopped.wait()
+
+        async def serve() -> None:
+            async with self:
+                await asyncio.Event().wait()
+
+        loop, serving = asyncio.get_running_loop(), asyncio.create_task(serve())
+        numbers = (signal.SIGTERM, signal.SIGINT)
+        try:
+            for number in numbers:
+                loop.add_signal_handler(number, serving.cancel)
+            await asyncio.wait([serving])
+        finally:
+            try:
+                if serving.cancel():  # run() itself was canceled
+                    await asyncio.wait([serving])
+            finally:
+                for number in numbers:
+                    loop.remove_signal_handler(number)
+        if not serving.cancelled():
+            serving.result()
 
     async def call(self, method: str, value: object = None, **options: "Unpack[_calls.CallOptions]") -> Result:
         """Call a method on one node: node="node-2", or the owner of a key: key="user:42"."""
@@ -125,11 +96,10 @@ class App(Base):
         """Like multicall(), but yield each result as soon as it is known. If the loop ends early, the rest is
         canceled.
         """
-        async with aclosing(self._responses(_calls.multicall_stream(method, value, **options))) as responses:
-            async for response in responses:
-                if not hasattr(response, "verdict"):
-                    return
-                yield _calls.read_result(response.verdict)
+        steps = _exchange.results(self._engine, _calls.multicall_stream(method, value, **options))
+        async with aclosing(iterate(steps)) as results:
+            async for result in results:
+                yield result
 
     async def cast(self, method: str, value: object = None, **options: "Unpack[_calls.CastOptions]") -> None:
         """Send a message to a method on one node, and do not wait for the node. The message can be lost."""
@@ -151,17 +121,9 @@ class App(Base):
 
     async def watch(self) -> AsyncIterator[MemberChange]:
         """Yield the change "up" for each member, and then every change, until the app is closed."""
-        await self._wait_for_link(None)
-        roster = Roster()
-        while self._running:
-            try:
-                async with aclosing(self._responses(_calls.WATCH)) as responses:
-                    async for response in responses:
-                        for change in roster.update(response.update):
-                            yield change
-            except Error as error:
-                if self._running and error.code != "CONNECTION_LOST":
-                    raise
+        async with aclosing(iterate(_exchange.member_changes(self._engine))) as changes:
+            async for change in changes:
+                yield change
 
     async def owner(self, key: str, *, group: str = "", method: str = "") -> Member:
         """Return the member that owns a key, among those in the group and those that serve the method, if these
@@ -213,127 +175,8 @@ class App(Base):
         """Return the status of the local node."""
         return await self._carry_out(_calls.status())
 
-    async def _carry_out(self, plan: Plan[T]) -> T:
-        try:
-            step = next(plan)
-            while True:
-                if isinstance(step, Ask):
-                    try:
-                        response = await self._send(step)
-                    except Error as error:
-                        step = plan.throw(error)
-                    else:
-                        step = plan.send(response)
-                else:
-                    await asyncio.sleep(step)
-                    step = next(plan)
-        except StopIteration as end:
-            result: T = end.value
-            return result
+    def _carry_out(self, plan: Plan[T]) -> Awaitable[T]:
+        return carry_out(_exchange.perform(self._engine, plan))
 
-    async def _send(self, ask: Ask) -> Any:
-        """Make a call and return its response."""
-        async with aclosing(self._responses(ask)) as responses:
-            return await anext(responses)
-
-    async def _responses(self, ask: Ask) -> AsyncGenerator[Any, None]:
-        """Start a call and yield its responses. If the iterator is closed early, the call is canceled."""
-        deadline = time.monotonic() + ask.timeout
-        link = self._link or await self._wait_for_link(ask.timeout)
-        responses: asyncio.Queue[Any] = asyncio.Queue()
-        left = deadline - time.monotonic()
-        call, data = link.session.start(ask, left, limited(ask, responses.qsize, responses.put_nowait))
-        timer = asyncio.get_running_loop().call_later(left + GRACE, responses.put_nowait, NO_RESPONSE)
-        try:
-            link.write(data)
-            while True:
-                response = await responses.get()
-                if isinstance(response, Error):
-                    raise Error(*response.args)
-                yield response
-        finally:
-            timer.cancel()
-            if data := link.session.cancel(call):
-                link.write(data)
-
-    def _new_event(self) -> asyncio.Event:
-        return asyncio.Event()
-
-    def _call_later(self, seconds: float, function: Callable[[], None]) -> asyncio.TimerHandle:
-        return asyncio.get_running_loop().call_later(seconds, function)
-
-    async def _wait_for_link(self, timeout: float | None) -> Link:
-        if self._running:
-            with suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(self._ready.wait(), timeout)
-        if link := self._link:
-            return link
-        raise Error(*self._why.args)
-
-    async def _run(self) -> None:
-        """Connect and receive until the app is closed."""
-        pauses = delays()
-        while self._running:
-            connection = None
-            try:
-                self._socket = connect(self._path)
-                create = asyncio.get_running_loop().create_unix_connection
-                _, connection = await create(partial(_Connection, self._receive), sock=self._socket)
-                connection.write(connection.session.open(self._name, self._handlers))
-                raise await connection.ended
-            except (Exception, asyncio.CancelledError) as error:
-                if self._link:
-                    pauses = delays()
-                self._disconnected(connection, error)
-                for task in self._busy.values():
-                    task.cancel()
-            finally:
-                if connection:
-                    connection.close()
-            if self._running:
-                await asyncio.sleep(next(pauses))
-
-    async def _drain(self, link: Link, deadline: float) -> None:
-        await self._remove_handlers(link, deadline)
-        if self._busy:
-            await asyncio.wait(self._busy.values(), timeout=max(deadline - time.monotonic(), 0))
-        await self._remove_handlers(link, deadline)  # the sidecar responds after it has read the replies
-
-    async def _remove_handlers(self, link: Link, deadline: float) -> None:
-        removed = asyncio.Event()
-        self._register(link, lambda _: removed.set(), draining=True)
-        with suppress(asyncio.TimeoutError):
-            await asyncio.wait_for(removed.wait(), deadline - time.monotonic())
-
-    def _serve(self, link: Link, request: Request) -> None:
-        task = asyncio.create_task(self._work(link, request, link.session.reply))
-        self._busy[request] = task
-        task.add_done_callback(lambda _: self._busy.pop(request))
-
-    def _deliver(self, link: Link, event: Event) -> None:
-        task = asyncio.create_task(self._deliver_in_order(link, event))
-        self._delivering.add(task)
-        task.add_done_callback(self._delivering.discard)
-
-    async def _deliver_in_order(self, link: Link, event: Event) -> None:
-        async with self._order.setdefault(event.topic, asyncio.Lock()):
-            await self._work(link, event, link.session.processed)
-
-    def _cancel(self, request: Request) -> None:
-        if task := self._busy.get(request):
-            task.cancel()
-
-    async def _work(self, link: Link, item: Any, respond: Callable[[Any, object], bytes]) -> None:
-        """Call the application's function for a request or an event, and respond to the sidecar."""
-        try:
-            outcome = self._function(item)()
-            if inspect.isawaitable(outcome):
-                outcome = await outcome
-            outcome = encoded(item, outcome)
-        except asyncio.CancelledError as error:
-            outcome = None if getattr(item, "gave_up", True) else error
-        except BaseException as error:
-            log_failure(item, error)
-            outcome = error
-        if data := respond(item, outcome):
-            link.write(data)
+    def _new_engine(self, registry: Registry) -> LoopEngine:
+        return LoopEngine(registry)

@@ -4,9 +4,10 @@ import asyncio
 import os
 import tempfile
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any
 
+from ._connection import Connection
 from ._node import Node
 
 if TYPE_CHECKING:
@@ -17,11 +18,16 @@ class Mesh:
     """A cluster in memory, for fast tests.
 
     Apps connect to its sockets as they connect to a sidecar. It differs from a real cluster in this: a node that
-    is cut off or killed is "down" immediately, keys have other owners, and there are no limits.
+    is cut off or killed is "down" immediately, keys have other owners, and rates and memory have no limits.
     """
 
-    def __init__(self, nodes: int = 3) -> None:
-        self._nodes = {name: Node(name, self._reachable) for name in (f"node-{i + 1}" for i in range(nodes))}
+    def __init__(self, nodes: int = 3, *, state_groups: Sequence[str] | None = None) -> None:
+        """state_groups are as for Sidecars. Without them, all nodes have all buckets."""
+        self._nodes: dict[str, Node] = {}
+        parsed = [text.partition("=") for text in state_groups or ()]
+        for i in map(str, range(1, nodes + 1)):
+            groups = {name for name, _, members in parsed if not members or i in members.split(",")}
+            self._nodes[f"node-{i}"] = Node(f"node-{i}", self._reachable, None if state_groups is None else groups)
         self._cut: set[frozenset[str]] = set()
         self._loop = asyncio.new_event_loop()
         self._directory = tempfile.TemporaryDirectory(prefix="starlingmesh-")
@@ -57,7 +63,7 @@ class Mesh:
 
     def start(self, node: str) -> None:
         """Start a node."""
-        self._run(self._nodes[node].start(self.sockets[node]))
+        self._run(self._nodes[node].start(self.sockets[node], Connection))
         self._change(lambda: None)
 
     def _run(self, job: Coroutine[Any, Any, None]) -> None:

@@ -2,34 +2,29 @@
 
 import math
 import time
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .._schema import message
 from .._types import Error
+from ._limits import seconds
+from ._node import Application
 from ._shared import Write, newest_first
 
-if TYPE_CHECKING:
-    from ._node import Node
 
-
-class StateCalls:
+class StateCalls(Application):
     """A part of Connection."""
 
-    _node: "Node"
-    roles: dict[str, float]
-    send: Callable[..., None]
-
     async def _do_hold_entry(self, r: Any, _: int) -> dict[str, Any]:
-        self._node.policy(r.bucket, "owned")
-        self._node.entries[r.bucket, r.key] = self, r.value
-        self._node.serving_changed()
+        self.node.policy(r.bucket, "owned")
+        self.node.entries.pop((r.bucket, r.key, self), None)
+        self.node.entries[r.bucket, r.key, self] = r.value
+        self.node.serving_changed()
         return {}
 
     async def _do_put_entry(self, r: Any, _: int) -> dict[str, Any]:
-        policy, replaces = self._node.policy(r.bucket, r.policy), self._present(r)
+        policy, replaces = self.node.policy(r.bucket, r.policy), self._present(r)
         if policy == "siblings":
-            shown = self._node.bucket(r.bucket).get(r.key)
+            shown = self.node.bucket(r.bucket).get(r.key)
             if not r.context and shown and r.value not in [e.value for e in shown.entries]:
                 raise Error("BAD_REQUEST", f"the key {r.key} has a value; write the new one with its context")
             replaces = [w for w in replaces if str(w.number) in r.context.split(",")]
@@ -37,7 +32,7 @@ class StateCalls:
         return {}
 
     async def _do_add_to_entry(self, r: Any, _: int) -> dict[str, Any]:
-        self._node.policy(r.bucket, "counter")
+        self.node.policy(r.bucket, "counter")
         present, expires = self._present(r), math.inf
         expired = bool(present) and present[0].expires <= time.monotonic()
         if r.keep:
@@ -50,18 +45,17 @@ class StateCalls:
     async def _do_delete_entry(self, r: Any, _: int) -> dict[str, Any]:
         if present := self._present(r):
             self._write(r, present[0].policy, None, present)
-        elif self._node.entries.get((r.bucket, r.key), (None,))[0] is self:
-            del self._node.entries[r.bucket, r.key]
-            self._node.serving_changed()
+        elif self.node.entries.pop((r.bucket, r.key, self), None) is not None:
+            self.node.serving_changed()
         return {}
 
     async def _do_list_entries(self, r: Any, _: int) -> dict[str, Any]:
-        found = self._node.bucket(r.bucket).items()
+        found = self.node.bucket(r.bucket).items()
         return {"entries": [entry for key, shown in found if key.startswith(r.prefix) for entry in shown.entries]}
 
     async def _do_list_conflicts(self, r: Any, _: int) -> dict[str, Any]:
         conflicts = []
-        for bucket, key in sorted(self._node.writes):
+        for bucket, key in sorted(self.node.writes):
             present = self._present(message("DeleteEntryRequest")(bucket=bucket, key=key))
             if r.bucket in ("", bucket) and len(present) > 1 and present[0].policy != "counter":
                 values = [{"node": w.node, "node_id": w.node_id, "value": w.value} for w in present]
@@ -74,7 +68,7 @@ class StateCalls:
         known: dict[str, Any] = {}
         reset = True
         while True:
-            found = self._node.bucket(r.bucket)
+            found = self.node.bucket(r.bucket)
             changes = [
                 found.get(key, message("KeyChange")(key=key))
                 for key in sorted({*known, *found})
@@ -83,32 +77,27 @@ class StateCalls:
             if reset or changes:
                 self.send(update={"id": number, "entries": {"reset": reset, "changes": changes}})
             known, reset = found, False
-            await self._node.wait_for_change()
+            await self.node.wait_for_change()
 
     async def _do_lead(self, r: Any, number: int) -> dict[str, Any]:
         self.roles[r.name] = time.monotonic()
-        self._node.serving_changed()
+        self.node.serving_changed()
         before = None
         try:
             while True:
-                leading = self._node.leader(r.name) is self and (not r.majority or self._node.has_majority())
+                leading = self.node.leader(r.name) is self and (not r.majority or self.node.has_majority())
                 if leading != before:
                     self.send(update={"id": number, "lead": {"leading": leading}})
                 before = leading
-                await self._node.wait_for_change()
+                await self.node.wait_for_change()
         finally:
             del self.roles[r.name]
-            self._node.serving_changed()
+            self.node.serving_changed()
 
     def _present(self, r: Any) -> list[Write]:
         """Return the writes of the key in a request that were not replaced, the newest first."""
-        return newest_first(self._node.writes.get((r.bucket, r.key), ()))
+        return newest_first(self.node.writes.get((r.bucket, r.key), ()))
 
     def _write(self, r: Any, policy: str, value: Any, replaces: list[Write], expires: float = math.inf) -> None:
-        write = Write(policy, self._node.name, self._node.id, value, frozenset(replaces), expires)
-        self._node.write(r.bucket, r.key, write)
-
-
-def seconds(text: str) -> float:
-    """Return the duration that the packages have written, in milliseconds."""
-    return float(text.removesuffix("ms")) / 1000
+        write = Write(policy, self.node.name, self.node.id, value, frozenset(replaces), expires)
+        self.node.write(r.bucket, r.key, write)

@@ -1,0 +1,375 @@
+"""One run of an app, from start() to close(): the connection, the reconnections, and what the sidecar sends."""
+
+import logging
+import os
+import threading
+import time
+import weakref
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, Protocol
+
+from ._calls import Ask, delays
+from ._connection import Connection
+from ._registry import Item, Registration, Registry
+from ._session import Call, Canceled
+from ._socket import connect
+from ._topics import Topics
+from ._types import AppError, Error, Event, Node, Payload, Request
+from ._wait import Bell, Wait, Waiting
+
+log = logging.getLogger("starlingmesh")
+
+NOT_RUNNING = Error("NOT_RUNNING", "the app is not running; use `with app:` or app.start()")
+FORKED = Error(
+    "NOT_RUNNING", "this process was forked from one with a running app; call app.start() in the new process"
+)
+NOT_SUBSCRIBED = AppError("no_handler", "the application has ended its subscription")
+
+READS_MAX = 256
+"""How often catch_up() reads. It returns even if the sidecar sends without a pause."""
+
+
+class Follower(Protocol):
+    """A call that stays open. The engine starts it again after each reconnection."""
+
+    def _resume(self, link: Connection) -> None: ...
+    def _end(self, why: Error) -> None: ...
+    def _forked(self) -> None: ...
+    def _is_behind(self, bucket: str, sequence: int) -> bool: ...
+
+
+class Engine(ABC):
+    """Subclasses watch the socket and run the functions of the application, with threads or with an event loop."""
+
+    def __init__(self, registry: Registry) -> None:
+        self.registry = registry
+        self.pid = os.getpid()
+        # It guards the rest, the sessions and the registry. It is never held while waiting for the sidecar or the
+        # application. It is reentrant, because a signal handler or a finalizer can use the app.
+        self.lock = threading.RLock()
+        self.running = False
+        self.node = Node("", "", "", 0)
+        self.why = NOT_RUNNING  # why there is no link
+        self.opened: Connection | None = None  # set while the application is connected
+        self.link: Connection | None = None  # set while the sidecar also has all that it serves and holds
+        self.registration: Registration | None = None
+        self.held: dict[tuple[str, str], Any] = {}  # the requests for the entries of this app, by bucket and key
+        self.following: dict[Follower, None] = {}
+        self.busy: dict[Request, Any] = {}  # the thread or task of each handler
+        self._topics = Topics()
+        self._bells: dict[Bell, None] = {}  # of those that wait in until()
+        self._pauses = delays()
+        self._restoring = self._closing = False
+
+    def start(self, timeout: float) -> Waiting[None]:
+        try:
+            self.running, self.why = True, Error("NO_RESPONSE", "the sidecar does not respond")
+            _engines.add(self)
+            for item in self.registry.items():
+                item.missed = False
+            self._launch()
+            yield from self.wait_for_link(time.monotonic() + timeout)
+        except BaseException:
+            self.stop(NOT_RUNNING)
+            raise
+
+    def close(self, timeout: float) -> Waiting[None]:
+        self.check()
+        deadline, caller = time.monotonic() + timeout, self._worker()
+        try:
+            self._closing = True
+            yield from self._remove_handlers(deadline)
+            yield from self.until(lambda: all(worker == caller for worker in list(self.busy.values())), deadline)
+            yield from self._remove_handlers(deadline)  # the sidecar responds after it has read the replies
+        finally:
+            self.stop(NOT_RUNNING)
+
+    def stop(self, why: Error) -> None:
+        """Disconnect, and end everything that waits."""
+        with self.lock:
+            if not self.running:
+                return
+            self.running = False
+            self._disconnect(why)
+            self._topics = Topics()
+            for follower in list(self.following):
+                follower._end(why)
+            self._halt()
+
+    def check(self) -> None:
+        """Notice a fork. A hook is not enough, because uWSGI runs none. The parent process keeps the connection."""
+        if self.pid != os.getpid():
+            self.pid, self.lock = os.getpid(), threading.RLock()
+            if self.running:
+                self.running, self.why, self.node = False, FORKED, Node("", "", "", 0)
+                self._abandon()
+            self.opened = self.link = self.registration = None
+            for follower in list(self.following):
+                follower._forked()
+
+    def until(self, condition: Callable[[], object], deadline: float) -> Waiting[bool]:
+        """Wait for a condition, and return whether it is true. It is checked after each changed()."""
+        if self.running and not condition():
+            bell = self.bell()
+            try:
+                self._bells[bell] = None
+                while self.running and not condition() and (left := deadline - time.monotonic()) > 0:
+                    yield Wait(bell, left)
+                    self.check()
+            finally:
+                self._bells.pop(bell, None)
+        return bool(condition())
+
+    def changed(self) -> None:
+        for bell in list(self._bells):
+            bell.ring()
+
+    def wait_for_link(self, deadline: float) -> Waiting[None]:
+        self.check()
+        if not (yield from self.until(lambda: self.link, deadline)):
+            raise Error(*self.why.args)
+
+    def flush(self, link: Connection) -> None:
+        """Send the frames of a session now, or when the socket accepts them. The caller holds the lock."""
+        if link.flush():
+            self._flush_later(link)
+
+    def add(self, item: Item) -> None:
+        """Begin to serve a method or a topic."""
+        self.check()
+        with self.lock:
+            item.missed = self.running and not self.link
+            self.registry.add(item)
+            self._register()
+
+    def unsubscribe(self, topic: str) -> None:
+        self.check()
+        with self.lock:
+            self.registry.refused.pop(topic, None)
+            if self.registry.topics.pop(topic, None):
+                self._topics.discard(topic, NOT_SUBSCRIBED)
+                self._register()
+
+    def is_decided(self, item: Item) -> bool:
+        """Return whether an item is in effect or was refused."""
+        registration = self.registration
+        return bool(item.refusal or (registration and (item in registration.active or registration.settled)))
+
+    def catch_up(self) -> None:
+        """Process what the sidecar has sent while this process was busy."""
+        for _ in range(READS_MAX):
+            if not self.opened or not self._read(self.opened):
+                return
+
+    def _register(self) -> None:
+        if self.registration and (link := self.opened):
+            self.registration.update()
+            self.flush(link)
+
+    def _remove_handlers(self, deadline: float) -> Waiting[None]:
+        with self.lock:
+            if not (registration := self.registration):
+                return
+            registration.draining = True
+            self._register()
+        yield from self.until(lambda: registration.settled or registration is not self.registration, deadline)
+
+    def _connect(self) -> None:
+        with self.lock:
+            if not self.running:
+                return
+            try:
+                self.opened = link = Connection(connect(self.registry.path))
+                link.session.open(self.registry.name, self.registry.handlers)
+                self._watch(link)
+                self.flush(link)
+            except Exception as error:
+                self._broken(error)
+
+    def _read(self, link: Connection) -> bool:
+        """Process received bytes, and return whether there were any."""
+        try:
+            data = link.read()
+            with self.lock:
+                if link is not self.opened:
+                    return False
+                for item in link.session.receive(data):
+                    if isinstance(item, Request):
+                        self._serve(link, item)
+                    elif isinstance(item, Canceled):
+                        self._cancel(item.request)
+                    elif isinstance(item, Node):
+                        self._welcomed(link)
+                    elif self._topics.put(link, item):
+                        self._consume(item.topic)
+                if link.session.outbox:
+                    self.flush(link)
+            return bool(data)
+        except Exception as error:
+            with self.lock:
+                if link is self.opened:
+                    self._broken(error)
+            return False
+
+    def _welcomed(self, link: Connection) -> None:
+        first, self._restoring = not self.node.name, False
+        self.registration = Registration(self.registry, link.session, first, partial(self._registered, link))
+        self.registration.draining = self._closing
+        self.registration.update()
+
+    def _registered(self, link: Connection, items: list[Item]) -> None:
+        for item in items:
+            if item.missed and item.topic and self._topics.put_gap(link, item.topic):
+                self._consume(item.topic)
+            item.missed = False
+        if self.registration and not self._restoring and (self.registration.settled or self.registration.strict):
+            if self.node.name:
+                log.warning("connected to the sidecar again")
+            self.node, self.registration.strict, self._restoring = link.session.node, False, True
+            self._hold_again(link, iter(list(self.held)))
+        self.changed()
+
+    def _hold_again(self, link: Connection, keys: Iterator[tuple[str, str]], response: Any = None) -> None:
+        """Write the next entry again. Each waits for the one before it, because the sidecar limits the write rate."""
+        if link.session.ended:
+            return
+        if isinstance(response, Error):
+            log.error("the sidecar refused an entry after a reconnection: %s", response)
+        for key in keys:
+            if request := self.held.get(key):
+                return link.session.start(Call(Ask("hold_entry", request, 0), 0, partial(self._hold_again, link, keys)))
+        self.link, self._pauses = link, delays()
+        for follower in list(self.following):
+            follower._resume(link)
+        self.changed()
+
+    def _broken(self, error: Exception) -> None:
+        """The connection is lost, or could not be opened."""
+        if not isinstance(error, Error):
+            log.error("internal error; please report it", exc_info=error)
+            error = Error("INTERNAL", f"internal error of starlingmesh, see its log: {type(error).__name__}: {error}")
+        if not self.node.name and error.code not in ("NO_SIDECAR", "SHUTTING_DOWN"):
+            return self.stop(error)  # start() raises it
+        if self.link or self.why.code != error.code:
+            log.warning("no connection to the sidecar, trying again: %s", error)
+        self._disconnect(error)
+        self.call_later(next(self._pauses), self._connect)
+
+    def _disconnect(self, why: Error) -> None:
+        link, self.why = self.opened, why
+        self.opened = self.link = self.registration = None
+        if link:
+            link.shut_down()
+            link.session.end(why)
+            self._release(link)
+            for item in self.registry.topics.values():
+                item.missed = bool(self.node.name)
+        for request in list(self.busy):
+            self._cancel(request)
+        self.changed()
+
+    def _take(self, topic: str) -> tuple[Connection, Event] | None:
+        with self.lock:
+            return self._topics.take(topic) if self.running else None
+
+    def _invoke(self, item: Request | Event) -> Any:
+        """Call the function of the application for a request or an event."""
+        if isinstance(item, Request):
+            if (served := self.registry.methods.get(item.method)) and served.function:
+                return served.function(item)
+            raise AppError("no_handler", f"the application does not serve {item.method}")
+        if (served := self.registry.topics.get(item.topic)) and served.function and served.on_gap:
+            return served.on_gap() if item.gap else served.function(item)
+        raise AppError(*NOT_SUBSCRIBED.args)
+
+    def _respond(self, link: Connection, item: Request | Event, outcome: object) -> None:
+        """Send what the function of the application has returned or raised."""
+        if isinstance(item, Request) and outcome is not None and not isinstance(outcome, BaseException):
+            try:
+                outcome = Payload.of(outcome)
+            except Exception as error:
+                outcome = failure(item, error)
+        self.check()  # the function may have forked
+        with self.lock:
+            if isinstance(item, Request):
+                link.session.reply(item, outcome)
+                self.busy.pop(item, None)
+            else:
+                link.session.processed(item, outcome)
+            if link is self.opened:
+                self.flush(link)
+            if self._closing:
+                self.changed()
+
+    @abstractmethod
+    def bell(self) -> Bell:
+        """Return a bell for the calling thread or task."""
+
+    @abstractmethod
+    def call_later(self, seconds: float, function: Callable[[], None]) -> None:
+        """Call a function in the thread that reads the socket. Only this thread can ask for it."""
+
+    @abstractmethod
+    def _launch(self) -> None:
+        """Arrange the first call of _connect()."""
+
+    @abstractmethod
+    def _halt(self) -> None:
+        """Stop the threads or tasks."""
+
+    @abstractmethod
+    def _abandon(self) -> None:
+        """Close the files that a forked process has inherited."""
+
+    @abstractmethod
+    def _watch(self, link: Connection) -> None:
+        """Call _read() whenever bytes arrive."""
+
+    @abstractmethod
+    def _flush_later(self, link: Connection) -> None:
+        """Flush the connection when the socket accepts more bytes."""
+
+    @abstractmethod
+    def _release(self, link: Connection) -> None:
+        """Stop watching the connection, and close it."""
+
+    @abstractmethod
+    def _worker(self) -> object:
+        """Return the calling thread or task, as it appears in `busy`."""
+
+    @abstractmethod
+    def _serve(self, link: Connection, request: Request) -> None:
+        """Run the handler of a request, and respond."""
+
+    @abstractmethod
+    def _cancel(self, request: Request) -> None:
+        """Cancel the handler of a request."""
+
+    @abstractmethod
+    def _consume(self, topic: str) -> None:
+        """Process the events of a topic in order, until _take() returns None."""
+
+
+def failure(item: Request | Event, error: BaseException) -> BaseException:
+    """Log an exception of the application, unless it is meant for the caller, and return it."""
+    if not isinstance(error, AppError):
+        name = item.method if isinstance(item, Request) else item.topic
+        function = "on_gap function" if isinstance(item, Event) and item.gap else "function"
+        log.error("the %s for %s failed", function, name, exc_info=error)
+    return error
+
+
+_engines: "weakref.WeakSet[Engine]" = weakref.WeakSet()
+
+
+def engines() -> list[Engine]:
+    """Return the engines that this process has started or inherited, after they have noticed a fork."""
+    found = list(_engines)
+    for engine in found:
+        engine.check()
+    return found
+
+
+os.register_at_fork(after_in_child=engines)

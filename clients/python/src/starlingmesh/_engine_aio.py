@@ -1,0 +1,229 @@
+"""The engine for asyncio. It uses only what every event loop has: readers, writers, timers and tasks."""
+
+import asyncio
+import inspect
+import threading
+from collections.abc import AsyncGenerator, Callable, Coroutine
+from contextlib import closing, suppress
+from functools import partial
+from typing import Any
+
+from ._connection import Connection
+from ._engine import Engine, failure
+from ._registry import Registry
+from ._types import Error, Event, Request
+from ._wait import WAIT_MAX, Stream, T, Wait, Waiting
+
+LOOP_ENDED = Error(
+    "NOT_RUNNING",
+    "the event loop in which the app was started has ended; with async_to_sync or several asyncio.run(), "
+    "use starlingmesh.App, or start the app in each loop",
+)
+LOOP_STOPPED = Error(
+    "WRONG_LOOP", "the app was started in another event loop, which is not running; use the app in that loop"
+)
+
+CLEANUP = 0.5
+"""How many seconds close() waits for the `finally` blocks of canceled handlers."""
+
+EVENTS_AT_ONCE = 64
+"""After how many events a subscription lets other tasks run."""
+
+
+async def carry_out(steps: Waiting[T]) -> T:
+    try:
+        while True:
+            bell, seconds = next(steps)
+            await bell.wait(seconds)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    finally:
+        steps.close()
+
+
+async def iterate(steps: Stream[T]) -> AsyncGenerator[T, None]:
+    with closing(steps):
+        for step in steps:
+            if isinstance(step, Wait):
+                await step.bell.wait(step.seconds)
+            else:
+                yield step
+
+
+class _Bell:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop, self._thread = loop, threading.get_ident()
+        self._rung = False
+        self._future: asyncio.Future[None] | None = None
+
+    def ring(self) -> None:
+        if threading.get_ident() != self._thread:
+            with suppress(RuntimeError):  # the loop of the waiter is closed
+                self._loop.call_soon_threadsafe(self._wake)
+        elif not self._loop.is_closed():
+            self._wake()
+
+    async def wait(self, seconds: float) -> None:
+        if not self._rung:
+            self._future = self._loop.create_future()
+            timer = self._loop.call_later(min(seconds, WAIT_MAX), self._wake)
+            try:
+                await self._future
+            finally:
+                timer.cancel()
+        self._rung = False
+
+    def _wake(self) -> None:
+        self._rung = True
+        if self._future and not self._future.done():
+            self._future.set_result(None)
+
+
+class LoopEngine(Engine):
+    """The loop that started the app reads the socket and runs the handlers. Other loops can make calls meanwhile."""
+
+    loop: asyncio.AbstractEventLoop
+
+    def __init__(self, registry: Registry) -> None:
+        super().__init__(registry)
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._writing: Connection | None = None  # has a writer in the loop, or will have one
+
+    def check(self) -> None:
+        super().check()
+        if self.running and self.loop.is_closed():
+            self.stop(LOOP_ENDED)
+
+    def bell(self) -> _Bell:
+        loop = asyncio.get_running_loop()
+        if self.running and loop is not self.loop and not self.loop.is_running():
+            raise Error(*LOOP_STOPPED.args)
+        return _Bell(loop)
+
+    def call_later(self, seconds: float, function: Callable[[], None]) -> None:
+        self.loop.call_later(seconds, function)
+
+    def start(self, timeout: float) -> Waiting[None]:
+        self.loop = asyncio.get_running_loop()
+        return super().start(timeout)
+
+    async def join(self) -> None:
+        """Wait a moment for the canceled tasks of a stopped engine."""
+        tasks = self._tasks - {asyncio.current_task()}
+        if tasks and self._in_loop():
+            await asyncio.wait(tasks, timeout=CLEANUP)
+
+    def _in_loop(self) -> bool:
+        return asyncio._get_running_loop() is self.loop
+
+    def soon(self, function: Callable[[], object]) -> bool:
+        """Call a function in the loop of the app. Return False if the loop is closed."""
+        if self._in_loop():
+            function()
+            return True
+        try:
+            self.loop.call_soon_threadsafe(function)
+        except RuntimeError:
+            return False
+        return True
+
+    def _spawn(self, job: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]":
+        task = self.loop.create_task(job)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def _launch(self) -> None:
+        # asyncio.run() cancels all tasks before it closes the loop. This one notices it.
+        self._spawn(asyncio.Event().wait()).add_done_callback(self._loop_ended)
+        self._connect()
+
+    def _loop_ended(self, _: object) -> None:
+        self.check()
+        self.stop(LOOP_ENDED)
+
+    def _halt(self) -> None:
+        for task in self._tasks - {self._worker()}:
+            self.soon(task.cancel)
+
+    def _abandon(self) -> None:
+        self._tasks = set()
+        if self.opened:  # the loop stays as it is, because the parent process shares its selector
+            self.opened.close()
+
+    def _watch(self, link: Connection) -> None:
+        self.loop.add_reader(link.fd, self._readable, link)
+
+    def _readable(self, link: Connection) -> None:
+        if link is self.opened:
+            self._read(link)
+
+    def _flush_later(self, link: Connection) -> None:
+        def watch() -> None:
+            if link is self.opened:
+                self.loop.add_writer(link.fd, self._writable, link)
+
+        if self._writing is not link:
+            self._writing = link
+            self.soon(watch)
+
+    def _writable(self, link: Connection) -> None:
+        with self.lock:
+            if link is self.opened and not link.flush():
+                self._writing = None
+                self.loop.remove_writer(link.fd)
+
+    def _release(self, link: Connection) -> None:
+        def release() -> None:
+            self.loop.remove_reader(link.fd)
+            self.loop.remove_writer(link.fd)
+            link.close()
+
+        if not self.soon(release):
+            link.close()
+
+    def _worker(self) -> "asyncio.Task[Any] | None":
+        return asyncio.current_task() if asyncio._get_running_loop() else None
+
+    def _serve(self, link: Connection, request: Request) -> None:
+        self.busy[request] = None
+        task = self._spawn(self._work(link, request))
+        if request in self.busy:  # an eager task may have finished
+            self.busy[request] = task
+            task.add_done_callback(partial(self._served, link, request))
+
+    def _served(self, link: Connection, request: Request, _: object) -> None:
+        if request in self.busy:  # the task was canceled before its first step
+            self._respond(link, request, None if request.gave_up else asyncio.CancelledError())
+
+    def _cancel(self, request: Request) -> None:
+        if (task := self.busy.get(request)) and task is not self._worker():
+            self.soon(task.cancel)
+
+    def _consume(self, topic: str) -> None:
+        def ended(task: "asyncio.Task[None]") -> None:
+            if self.running and (task.cancelled() or task.exception()):  # the later events still need a consumer
+                self._consume(topic)
+
+        self._spawn(self._work_on(topic)).add_done_callback(ended)
+
+    async def _work_on(self, topic: str) -> None:
+        count = 0
+        while taken := self._take(topic):
+            await self._work(*taken)
+            count += 1
+            if count % EVENTS_AT_ONCE == 0:
+                await asyncio.sleep(0)
+
+    async def _work(self, link: Connection, item: Request | Event) -> None:
+        try:
+            outcome = self._invoke(item)
+            if inspect.isawaitable(outcome):
+                outcome = await outcome
+        except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit) as error:
+            self._respond(link, item, None if getattr(item, "gave_up", False) else error)
+            raise
+        except BaseException as error:
+            outcome = failure(item, error)
+        self._respond(link, item, outcome)

@@ -1,0 +1,264 @@
+"""The engine for programs with threads.
+
+gevent replaces parts of `threading` and `select`, possibly after this module was imported. Their names are therefore
+looked up at each use.
+"""
+
+import atexit
+import heapq
+import inspect
+import itertools
+import logging
+import os
+import select
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from functools import partial
+
+from ._connection import Connection
+from ._engine import Engine, engines, failure
+from ._registry import Registry
+from ._types import Event, Request
+from ._wait import WAIT_MAX, Stream, T, Wait, Waiting
+
+log = logging.getLogger("starlingmesh")
+
+IDLE = 5
+"""After how many seconds without work a thread of a pool exits."""
+
+TOPICS_MAX = 1024
+"""How many subscriptions run at the same time. An application cannot have more."""
+
+EXIT_TIMEOUT = 5
+"""How many seconds a process that exits without close() waits for running handlers."""
+
+
+def carry_out(steps: Waiting[T]) -> T:
+    try:
+        while True:
+            bell, seconds = next(steps)
+            bell.wait(seconds)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    finally:
+        steps.close()
+
+
+def iterate(steps: Stream[T]) -> Iterator[T]:
+    with closing(steps):
+        for step in steps:
+            if isinstance(step, Wait):
+                step.bell.wait(step.seconds)
+            else:
+                yield step
+
+
+class _Bell:
+    """A plain lock, because an interrupt can leave a threading.Event locked."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def ring(self) -> None:
+        try:  # noqa: SIM105 (suppress is slower, and each call rings)
+            self._lock.release()
+        except RuntimeError:  # it was already rung
+            pass
+
+    def wait(self, seconds: float) -> bool:
+        return self._lock.acquire(True, min(seconds, WAIT_MAX))
+
+
+def _stay_behind(pid: int) -> None:
+    """Block forever in a forked process. With gevent, it inherits the threads of its parent, and their work."""
+    while pid != os.getpid():
+        _Bell().wait(WAIT_MAX)
+
+
+class _Pool:
+    """Daemon threads. A ThreadPoolExecutor refuses work after the main thread has ended, and delays the exit."""
+
+    def __init__(self, name: str, limit: int) -> None:
+        self._name, self._limit = name, limit
+        self._lock = threading.Lock()  # guards the rest
+        self._jobs: deque[Callable[[], None]] = deque()
+        self._idle: dict[_Bell, None] = {}
+        self._threads = 0
+        self._closed = False
+
+    def submit(self, job: Callable[[], None]) -> None:
+        with self._lock:
+            self._jobs.append(job)
+            if self._idle:
+                return self._idle.popitem()[0].ring()
+            if self._threads >= self._limit:
+                return
+            self._threads += 1
+        try:
+            threading.Thread(target=self._work, name=self._name, daemon=True).start()
+        except RuntimeError as error:
+            log.error("cannot start a thread; the work waits for another one: %s", error)
+            with self._lock:
+                self._threads -= 1
+
+    def close(self) -> None:
+        with self._lock:
+            self._closed = True
+            self._jobs.clear()
+            for bell in self._idle:
+                bell.ring()
+
+    def _work(self) -> None:
+        bell, woken, pid = _Bell(), True, os.getpid()
+        while True:
+            _stay_behind(pid)
+            with self._lock:
+                self._idle.pop(bell, None)
+                job = self._jobs.popleft() if self._jobs else None
+                if not job:
+                    if self._closed or (not woken and self._threads > 1):
+                        self._threads -= 1
+                        return
+                    self._idle[bell] = None
+            if job:
+                job()
+            woken = bool(job) or bell.wait(IDLE)
+
+
+class ThreadEngine(Engine):
+    """One thread reads the socket. Other threads write to it, and leave to this one what the socket does not accept."""
+
+    def __init__(self, registry: Registry) -> None:
+        super().__init__(registry)
+        self._handlers = _Pool("starlingmesh-handler", registry.handlers or 64)
+        self._consumers = _Pool("starlingmesh-topic", TOPICS_MAX)
+        self._timers: list[tuple[float, int, Callable[[], None]]] = []
+        self._numbers = itertools.count()
+        self._pipe: tuple[int, ...] = ()  # wakes the reader
+        self._watched: Connection | None = None
+        self._reader: threading.Thread | None = None
+
+    def bell(self) -> _Bell:
+        return _Bell()
+
+    def call_later(self, seconds: float, function: Callable[[], None]) -> None:
+        heapq.heappush(self._timers, (time.monotonic() + seconds, next(self._numbers), function))
+
+    def join(self) -> None:
+        """Wait until a stopped engine has closed its files. The limit is for a signal handler that holds the lock."""
+        if self._reader and self._pipe and not self.running:
+            self._reader.join(0.5)
+
+    def _launch(self) -> None:
+        self._pipe = os.pipe()
+        os.set_blocking(self._pipe[1], False)
+        self.call_later(0, self._connect)
+        reader = threading.Thread(target=self._run, name="starlingmesh", daemon=True)
+        reader.start()
+        self._reader = reader
+
+    def _run(self) -> None:
+        pid = self.pid
+        while self.running:
+            try:
+                self._step()
+            except Exception as error:
+                with self.lock:
+                    if self.running:
+                        self._broken(error)
+        _stay_behind(pid)
+        with self.lock:
+            self._abandon()
+
+    def _step(self) -> None:
+        while self._timers and self._timers[0][0] <= time.monotonic():
+            heapq.heappop(self._timers)[2]()
+        link, poll = self.opened, select.poll()
+        if self._watched and self._watched is not link:
+            self._watched.close()
+            self._watched = None
+        poll.register(self._pipe[0], select.POLLIN)
+        if link:
+            poll.register(link.fd, select.POLLIN | (select.POLLOUT if link.session.outbox else 0))
+        milliseconds = max(self._timers[0][0] - time.monotonic(), 0) * 1000 if self._timers else None
+        for fd, events in poll.poll(milliseconds):
+            if not self.running:
+                return
+            if not link or fd != link.fd:
+                os.read(fd, 4096)
+                continue
+            if events & select.POLLOUT:
+                with self.lock:
+                    link.flush()
+            if events & ~select.POLLOUT:
+                self._read(link)
+
+    def _wake(self) -> None:
+        if self._pipe:
+            with suppress(BlockingIOError):  # the reader has enough reasons to wake
+                os.write(self._pipe[1], b"\0")
+
+    def _halt(self) -> None:
+        self._wake()
+        self._handlers.close()
+        self._consumers.close()
+
+    def _abandon(self) -> None:
+        pipe, self._pipe = self._pipe, ()
+        for fd in pipe:
+            os.close(fd)
+        if self._watched:
+            self._watched.close()
+
+    def _watch(self, link: Connection) -> None:
+        if self._watched:
+            self._watched.close()
+        self._watched = link
+
+    def _flush_later(self, link: Connection) -> None:
+        self._wake()
+
+    def _release(self, link: Connection) -> None:
+        """The reader closes the connection, because it may be waiting for the socket."""
+
+    def _worker(self) -> object:
+        return threading.get_ident()
+
+    def _serve(self, link: Connection, request: Request) -> None:
+        self.busy[request] = None
+        self._handlers.submit(partial(self._work, link, request))
+
+    def _cancel(self, request: Request) -> None:
+        """A thread cannot be canceled. The handler can check request.canceled."""
+
+    def _consume(self, topic: str) -> None:
+        def consume() -> None:
+            while taken := self._take(topic):
+                self._work(*taken)
+
+        self._consumers.submit(consume)
+
+    def _work(self, link: Connection, item: Request | Event) -> None:
+        if isinstance(item, Request):
+            self.busy[item] = threading.get_ident()
+        try:
+            outcome = self._invoke(item)
+            if inspect.iscoroutine(outcome):
+                outcome.close()
+                raise TypeError("starlingmesh.App cannot run a coroutine; use starlingmesh.aio.App")
+        except BaseException as error:  # also SystemExit
+            outcome = failure(item, error)
+        self._respond(link, item, outcome)
+
+
+@atexit.register
+def _finish_handlers() -> None:
+    deadline = time.monotonic() + EXIT_TIMEOUT
+    for engine in engines():
+        if isinstance(engine, ThreadEngine) and engine.running and engine.busy:
+            carry_out(engine.close(deadline - time.monotonic()))

@@ -1,0 +1,310 @@
+"""The calls that stay open: copies of buckets, and roles. App and aio.App have this part in common."""
+
+import asyncio
+import math
+import os
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
+from typing import Any
+
+from ._calls import Ask
+from ._connection import Connection
+from ._engine import FORKED, NOT_RUNNING, Engine
+from ._exchange import NO_RESPONSE
+from ._schema import message
+from ._session import Call
+from ._state import read_entry
+from ._types import Entry, Error
+from ._wait import Bell, Stream, Wait, Waiting
+
+CLOSED = Error("NOT_RUNNING", "the copy or the role was closed")
+
+UNREAD_MAX = 10_000
+"""If more keys wait for a loop over changes, it skips those that were created and deleted in the meantime."""
+
+
+class Following(ABC):
+    """A call that stays open. The engine starts it again after each reconnection."""
+
+    def __init__(self, engine: Engine, kind: str, request: Any) -> None:
+        self._engine = engine
+        self._ask = Ask(kind, request, 0)
+        self._started: tuple[Connection, Call] | None = None
+        self._begun = False  # there is a first result
+        self._error: Error | None = None  # why the call has ended
+
+    def close(self) -> None:
+        """End the call."""
+        self._engine.check()
+        with self._engine.lock:
+            self._end(CLOSED)
+
+    def _begin(self, timeout: float) -> Waiting[None]:
+        """Start the call, and wait for the first result."""
+        engine, deadline = self._engine, time.monotonic() + timeout
+        try:
+            yield from engine.wait_for_link(deadline)
+            with engine.lock:
+                engine.following[self] = None
+                if link := engine.link:
+                    self._resume(link)
+                    engine.flush(link)
+            yield from engine.until(lambda: self._begun or self._error, deadline)
+            if not self._begun:
+                raise Error(*(self._error or (NO_RESPONSE if engine.running else engine.why)).args)
+        except BaseException:
+            self.close()
+            raise
+
+    def _resume(self, link: Connection) -> None:
+        self._started = link, Call(self._ask, 0, self._received)
+        try:
+            link.session.start(self._started[1])
+        except Error as error:  # the sidecar is too old
+            self._end(error)
+
+    def _received(self, response: Any) -> None:
+        if not isinstance(response, Error):
+            self._update(response)
+        elif self._started and self._started[0].session.ended:
+            self._interrupted()
+        else:
+            self._end(response)
+
+    def _end(self, why: Error) -> None:
+        self._error = self._error or why
+        self._engine.following.pop(self, None)
+        if self._started and self._started[0] is self._engine.opened:
+            link, call = self._started
+            link.session.cancel(call)
+            self._engine.flush(link)
+        if why is not CLOSED:
+            self._interrupted()
+        self._engine.changed()
+
+    def _is_behind(self, bucket: str, sequence: int) -> bool:
+        """Return whether this is a copy of the bucket that does not have a write yet."""
+        return False
+
+    @abstractmethod
+    def _update(self, response: Any) -> None: ...
+
+    @abstractmethod
+    def _interrupted(self) -> None:
+        """There will be no updates until the app has connected again."""
+
+    @abstractmethod
+    def _forked(self) -> None:
+        """This process has inherited the call."""
+
+
+class _Table:
+    """Entries by key. They change in place, so that a change costs the same at any size. Loops get a snapshot."""
+
+    def __init__(self) -> None:
+        self.now: dict[str, list[Entry]] = {}
+        self._snapshot: dict[str, list[Entry]] | None = None
+
+    def set(self, key: str, entries: Any) -> None:
+        if entries:
+            self.now[key] = [read_entry(e) for e in entries]
+        elif not self.now.pop(key, None):
+            return
+        self._snapshot = None
+
+    def snapshot(self) -> dict[str, list[Entry]]:
+        if self._snapshot is None:
+            self._snapshot = self.now.copy()
+        return self._snapshot
+
+
+class Mirror(Following, Mapping[str, list[Entry]]):
+    """A copy of a bucket in this process, as a mapping from each key to the entries of all nodes.
+
+    Reading it needs no request. While there is no connection to the sidecar, it keeps the last entries. close() ends
+    the updates. If they end for another reason, or the process is forked, reading raises an Error. A forked process
+    can read again after app.start().
+    """
+
+    def __init__(self, engine: Engine, bucket: str) -> None:
+        super().__init__(engine, "watch_entries", message("WatchEntriesRequest")(bucket=bucket))
+        self._entries, self._lost = _Table(), _Table()
+        self._pid = os.getpid()  # of the process in which the entries were current
+        self._sequence = 0  # of the last write that the entries include
+        self._missing: set[str] = set()  # keys that a complete list, which arrives in parts, does not have yet
+        self._loops: dict[Bell, dict[str, bool]] = {}  # the changed keys of each loop, and whether they are new
+
+    @property
+    def lost(self) -> Mapping[str, list[Entry]]:
+        """With the policy lww, the values that have lost against one that was written at the same time, by key.
+
+        Those of this node have the node_id of app.node. One with the value None can be a deletion. The next write of
+        the key removes them.
+        """
+        return self._snapshot(self._lost)
+
+    def __getitem__(self, key: str) -> list[Entry]:
+        self._check()
+        return self._entries.now[key]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._snapshot(self._entries))
+
+    def __len__(self) -> int:
+        self._check()
+        return len(self._entries.now)
+
+    def keys(self) -> KeysView[str]:
+        return self._snapshot(self._entries).keys()
+
+    def values(self) -> ValuesView[list[Entry]]:
+        return self._snapshot(self._entries).values()
+
+    def items(self) -> ItemsView[str, list[Entry]]:
+        return self._snapshot(self._entries).items()
+
+    def value(self, key: str, default: Any = None) -> Any:
+        """Return the value of a setting or a counter. If the key has several entries, it is that of the first one."""
+        entries = self.get(key)
+        return entries[0].value if entries else default
+
+    def __hash__(self) -> int:
+        return id(self)
+
+    def __eq__(self, other: object) -> bool:
+        return self is other
+
+    def __repr__(self) -> str:
+        return repr(self._entries.now.copy())
+
+    def close(self) -> None:
+        """End the updates, and all loops over changes()."""
+        super().close()
+        self._interrupted()
+
+    def _check(self) -> None:
+        self._engine.check()
+        if self._error and self._error is not CLOSED and self._error is not NOT_RUNNING:
+            raise Error(*self._error.args)
+        if self._pid != self._engine.pid:
+            raise Error(
+                "NOT_RUNNING",
+                "this copy is outdated, because it was inherited from the parent process; "
+                + ("call mirror() again" if self._error else "call app.start() in the new process"),
+            )
+
+    def _snapshot(self, table: _Table) -> dict[str, list[Entry]]:
+        self._check()
+        with self._engine.lock:
+            return table.snapshot()
+
+    def _changes(self) -> Stream[str]:
+        """Yield each key, and then the changed ones. A key that changes often waits once, so there is no queue."""
+        self._check()
+        bell = self._engine.bell()
+        try:
+            with self._engine.lock:
+                changed = self._loops[bell] = dict.fromkeys(self._entries.now, False)
+            while not self._error:
+                with self._engine.lock:
+                    keys = sorted(changed)
+                    changed.update(dict.fromkeys(keys, False))
+                for key in keys:
+                    del changed[key]  # before the application reads the entries
+                    yield key
+                self._check()
+                if not changed and not self._error:
+                    yield Wait(bell, math.inf)
+            self._check()
+        finally:
+            self._loops.pop(bell, None)
+
+    def _update(self, response: Any) -> None:
+        update = response.entries
+        if update.reset:
+            self._missing = {*self._entries.now, *self._lost.now}
+        for change in update.changes:
+            self._missing.discard(change.key)
+            self._set(change.key, change.entries, change.lost)
+        if not update.more:
+            while self._missing:
+                self._set(self._missing.pop(), (), ())
+            self._begun, self._pid, self._sequence = True, self._engine.pid, update.sequence
+            self._engine.changed()
+        self._interrupted()
+
+    def _is_behind(self, bucket: str, sequence: int) -> bool:
+        return bucket == self._ask.message.bucket and self._sequence < sequence
+
+    def _resume(self, link: Connection) -> None:
+        self._sequence = 0  # each run of the sidecar counts from the beginning
+        super()._resume(link)
+
+    def _set(self, key: str, entries: Any, lost: Any) -> None:
+        new = key not in self._entries.now and key not in self._lost.now
+        self._lost.set(key, lost)
+        self._entries.set(key, entries)
+        for changed in list(self._loops.values()):
+            if changed.setdefault(key, new) and not entries and not lost and len(changed) > UNREAD_MAX:
+                del changed[key]
+
+    def _interrupted(self) -> None:
+        for bell in list(self._loops):
+            bell.ring()
+
+    def _forked(self) -> None:
+        self._begun = False
+
+
+class Role(Following):
+    """A role that one application in the cluster has at a time."""
+
+    def __init__(self, engine: Engine, name: str, majority: bool, lost: threading.Event | asyncio.Event) -> None:
+        super().__init__(engine, "lead", message("LeadRequest")(name=name, majority=majority))
+        self._lost = lost
+        self._valid_until = math.inf  # without another response by then, the sidecar hangs
+
+    def _reset(self, engine: Engine) -> None:
+        """Prepare to apply for the role, also after an earlier block."""
+        engine.check()
+        self._engine, self._started, self._begun, self._error, self._valid_until = engine, None, False, None, math.inf
+        self._lost.clear()
+
+    def _update(self, response: Any) -> None:
+        if not response.lead.leading:
+            return self._interrupted()
+        now, valid = time.monotonic(), response.lead.valid_seconds or math.inf
+        if now > self._valid_until:  # the response has waited for this process, so the next one must follow soon
+            valid /= 2
+        self._valid_until = now + valid
+        if valid < math.inf:
+            self._engine.call_later(valid, self._expire)
+        if not self._begun:
+            self._begun = True
+            self._engine.changed()
+
+    def _expire(self) -> None:
+        now = time.monotonic()
+        if self._error or now < self._valid_until - 0.01:  # the timers of an event loop can be a little early
+            return
+        before = self._valid_until
+        self._engine.catch_up()
+        with self._engine.lock:
+            if self._valid_until == before:
+                self._interrupted()
+
+    def _interrupted(self) -> None:
+        if self._begun and self._error is not CLOSED:
+            self._end(CLOSED)
+            self._lose()
+
+    def _lose(self) -> None:
+        self._lost.set()
+
+    def _forked(self) -> None:
+        self._error = FORKED
+        self._engine.following.pop(self, None)
+        type(self._lost).__init__(self._lost)  # type: ignore[arg-type]  # its lock and waiters belong to the parent
+        self._lost.set()

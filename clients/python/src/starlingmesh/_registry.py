@@ -1,0 +1,152 @@
+"""What an application serves, and how the sidecar learns it."""
+
+import logging
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from ._session import Call, Session
+from ._types import Error
+
+log = logging.getLogger("starlingmesh")
+
+REFUSALS_MAX = 1024
+"""How many refusals are kept until the application asks for them. The log has all of them."""
+
+
+@dataclass(eq=False)
+class Item:
+    """What the sidecar can accept or refuse: a handler with its group, a subscription, a group, or the tags."""
+
+    method: str = ""
+    topic: str | None = None
+    group: str = ""
+    tags: Mapping[str, str] = field(default_factory=dict)
+    function: Callable[[Any], Any] | None = None
+    on_gap: Callable[[], Any] | None = None
+    accepted: bool = False  # by any sidecar so far
+    missed: bool = False  # the subscription gets a gap when it takes effect
+    refusal: Error | None = None
+
+    @property
+    def name(self) -> str:
+        return self.method or self.topic or self.group
+
+
+class Registry:
+    """The settings, handlers and subscriptions of an app. It outlives connections and forks."""
+
+    def __init__(self, name: str, path: str, handlers: int, groups: Iterable[str], tags: Mapping[str, str]) -> None:
+        self.name, self.path, self.handlers = name, path, handlers
+        self.methods: dict[str, Item] = {}
+        self.topics: dict[str, Item] = {}
+        self.refused: dict[str, Item] = {}  # by name, the oldest first
+        self._fixed = [Item(group=group) for group in groups] + ([Item(tags=dict(tags))] if tags else [])
+
+    def items(self) -> list[Item]:
+        return [*self._fixed, *self.methods.values(), *self.topics.values()]
+
+    def add(self, item: Item) -> None:
+        for name in (item.name, item.group):
+            str.encode(name)  # a name that is not valid text fails here, and not in each later registration
+        if item.topic is None:
+            if self.methods.setdefault(item.method, item) is not item:
+                raise ValueError(f"the method {item.method} already has a handler")
+        elif self.topics.setdefault(item.topic, item) is not item:
+            raise ValueError(f"the topic {item.topic} already has a subscription")
+        self.refused.pop(item.name, None)
+
+    def refuse(self, item: Item, error: Error) -> None:
+        """Forget a new item. One that a sidecar has accepted before is offered again after the next reconnection."""
+        log.error("the sidecar refused to register %.100r: %s", item.name or item.tags, error)
+        item.refusal = error
+        if item.accepted:
+            return
+        if item.topic is None:
+            del self.methods[item.method]
+        else:
+            del self.topics[item.topic]
+        self.refused[item.name] = item
+        if len(self.refused) > REFUSALS_MAX:
+            del self.refused[next(iter(self.refused))]
+
+
+class Registration:
+    """Keeps the registration of one session equal to a Registry.
+
+    The sidecar accepts or refuses a registration as a whole. After a refusal, the new items are offered in smaller and
+    smaller batches, until the refused one is found.
+    """
+
+    def __init__(
+        self, registry: Registry, session: Session, strict: bool, answered: Callable[[list[Item]], None]
+    ) -> None:
+        """With strict, a refusal raises its error. answered gets the new active items after each response."""
+        self.active: set[Item] = set()
+        self.strict = strict
+        self.draining = False  # only the subscriptions stay
+        self._registry, self._session, self._answered = registry, session, answered
+        self._batch = 0  # during a search, how many new items are offered at once
+        self._last: Call | None = None  # has no response yet
+        for item in registry.items():
+            item.refusal = None
+
+    @property
+    def settled(self) -> bool:
+        """Whether the sidecar has accepted or refused all items."""
+        return self._last is None
+
+    def update(self) -> None:
+        """Send the registration, so that it precedes later calls. A search sends it with its next step."""
+        if not self._batch or self.settled:
+            self._send(self._wanted())
+
+    def _wanted(self) -> list[Item]:
+        items = self._registry.topics.values() if self.draining else self._registry.items()
+        return [item for item in items if not item.refusal]
+
+    def _send(self, items: list[Item]) -> None:
+        if self._last:
+            self._session.withdraw(self._last)
+        self._last = call = Call(None, 0)
+        call.callback = partial(self._received, call, items)
+        self._session.register(
+            call,
+            [item.method for item in items if item.function and item.topic is None],
+            [item.topic for item in items if item.topic is not None],
+            sorted({item.group for item in items if item.group}),
+            {key: value for item in items if item.tags for key, value in item.tags.items()},
+        )
+
+    def _received(self, call: Call, sent: list[Item], response: Any) -> None:
+        if self._session.ended:
+            return
+        new = [item for item in sent if item not in self.active]
+        refused = isinstance(response, Error)
+        if refused and self.strict:
+            raise response
+        if refused and not new:
+            log.error("the sidecar refused the registration: %s", response)
+        if not refused or not new:
+            self.active = set(sent)
+            for item in new:
+                item.accepted = True
+        if call is self._last:
+            self._last = None
+            if not refused:
+                self._batch *= 2
+            elif len(new) == 1 and new[0] in self._wanted():
+                self._registry.refuse(new[0], response)
+            else:
+                self._batch = max(1, len(new) // 2)
+            self._continue()
+        self._answered([] if refused else new)
+
+    def _continue(self) -> None:
+        wanted = self._wanted()
+        kept = [item for item in wanted if item in self.active]
+        if len(kept) == len(wanted) == len(self.active):
+            self._batch = 0
+        else:
+            self._send(kept + [item for item in wanted if item not in self.active][: self._batch or None])

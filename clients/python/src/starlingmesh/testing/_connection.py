@@ -1,0 +1,175 @@
+"""The session of one app with a node of a Mesh."""
+
+import asyncio
+from collections import deque
+from typing import Any
+
+from .._schema import SessionRequest, SessionResponse
+from .._types import Error
+from . import _limits
+from ._calls import Calls
+from ._node import Node, Outcome
+from ._state import StateCalls
+
+
+class Connection(Calls, StateCalls, asyncio.Protocol):
+    def __init__(self, node: Node) -> None:
+        super().__init__(node)
+        self._received = bytearray()
+        self._upgraded = False
+        self._last_id = 0
+        self._calls: dict[int, asyncio.Task[dict[str, Any]]] = {}
+        self._replies: dict[int, asyncio.Future[Any]] = {}  # that this app owes, or will owe
+        self._requests: deque[dict[str, Any]] = deque()  # that wait for a free handler
+        self._running: set[int] = set()
+        self._handlers = 64
+        self._events: deque[tuple[dict[str, Any], int]] = deque()  # that wait for credit, with their payload sizes
+        self._queued = self._unconfirmed = 0  # bytes of events
+        self._missed: set[str] = set()
+
+    def connection_made(self, transport: Any) -> None:
+        self._transport = transport
+        self.node.apps.append(self)
+
+    def connection_lost(self, _: Exception | None) -> None:
+        if self in self.node.apps:
+            self.node.apps.remove(self)
+        self.node.entries = {key: value for key, value in self.node.entries.items() if key[2] is not self}
+        for reply in self._replies.values():
+            if not reply.done():
+                reply.set_result(None)
+        for call in self._calls.values():
+            call.cancel()
+        self.node.serving_changed()
+
+    def close(self) -> None:
+        self._transport.abort()
+
+    def send(self, **frame: Any) -> None:
+        if not self._transport.is_closing():
+            data = SessionResponse(frames=[frame]).SerializeToString()
+            self._transport.write(len(data).to_bytes(4, "big") + data)
+
+    def data_received(self, data: bytes) -> None:
+        self._received += data
+        if not self._upgraded:
+            _, end_of_head, rest = self._received.partition(b"\r\n\r\n")
+            if not end_of_head:
+                return
+            self._received, self._upgraded = rest, True
+            self._transport.write(b"HTTP/1.1 101 Switching Protocols\r\n\r\n")
+        while len(self._received) >= (end := 4 + int.from_bytes(self._received[:4], "big")):
+            frames = SessionRequest.FromString(bytes(self._received[4:end])).frames
+            del self._received[:end]
+            for frame in frames:
+                kind = frame.WhichOneof("frame")
+                getattr(self, f"_on_{kind}")(getattr(frame, kind))
+
+    async def deliver(self, caller: Node, r: Any, timeout: float | None) -> Outcome:
+        self._last_id = number = self._last_id + 1
+        content = {"payload": r.payload, "metadata": dict(r.metadata)}
+        if topic := getattr(r, "topic", ""):
+            event = {"topic": topic, "origin": caller.name, "origin_id": caller.id, **content}
+            if not self._queue_event({"id": 0 if timeout is None else number, **event}, len(r.payload.data)):
+                return "overloaded", "no", {"reason": f"the queue of the application {self.name} is full"}
+        else:
+            request = {"id": number, "method": r.method, "caller": caller.name, "caller_id": caller.id, **content}
+            self._requests.append({"one_way": timeout is None, "remaining_seconds": timeout or 5, **request})
+            self._send_waiting()
+        if timeout is None:
+            return "delivered", "maybe", {}
+        self._replies[number] = future = asyncio.get_running_loop().create_future()
+        try:
+            await asyncio.wait([future], timeout=timeout)
+        finally:
+            del self._replies[number]
+            if waiting := next((w for w in self._requests if w["id"] == number), None):
+                self._requests.remove(waiting)
+            elif not future.done():
+                self.send(cancel={"id": number, "reason": "the caller gave up"})
+        if future.done() and future.result() is None:
+            return "handler_gone" if self.node.running else "lost", "maybe", {"reason": "the application has ended"}
+        if not future.done() or not (outcome := future.result().WhichOneof("outcome")):
+            return "timed_out", "no" if waiting else "maybe", {"reason": "the handler did not reply in time"}
+        return "replied" if outcome == "payload" else "app_error", "yes", {outcome: getattr(future.result(), outcome)}
+
+    def _queue_event(self, event: dict[str, Any], size: int) -> bool:
+        if event["topic"] in self._missed or self._queued + size > _limits.EVENT_BYTES:
+            self._missed.add(event["topic"])
+            return False
+        self._events.append((event, size))
+        self._queued += size + _limits.EVENT_OVERHEAD
+        self._send_waiting()
+        return True
+
+    def _send_waiting(self) -> None:
+        while self._requests and len(self._running) < self._handlers:
+            self._running.add(self._requests[0]["id"])
+            self.send(request=self._requests.popleft())
+        while self._events and self._unconfirmed + self._events[0][1] <= _limits.EVENT_BYTES:
+            event, size = self._events.popleft()
+            self._queued -= size + _limits.EVENT_OVERHEAD
+            self._unconfirmed += size
+            self.send(event=event)
+        while self._missed and not self._events:
+            self.send(event={"topic": self._missed.pop(), "gap": 1, "reason": "the queue was full"})
+
+    def _on_hello(self, hello: Any) -> None:
+        self.name, self._handlers = hello.application, hello.requests or self._handlers
+        limits = {"message_max": _limits.MESSAGE_MAX, "calls_max": _limits.CALLS_MAX}
+        self.send(
+            welcome={"name": self.node.name, "node_id": self.node.id, "version": "memory", "revision": 4, **limits}
+        )
+
+    def _on_register(self, r: Any) -> None:
+        try:
+            _limits.check_registration(r)
+        except Error as error:
+            return self.send(registered={"id": r.id, **_failure(error)})
+        self.methods, self.topics, self.groups, self.tags = (
+            list(r.methods),
+            list(r.topics),
+            list(r.groups),
+            dict(r.tags),
+        )
+        self.send(registered={"id": r.id})
+        self.node.serving_changed()
+
+    def _on_start(self, start: Any) -> None:
+        def ended(task: "asyncio.Task[dict[str, Any]]") -> None:
+            del self._calls[start.id]
+            self.send(done={"id": start.id, **({} if task.cancelled() else task.result())})
+
+        self._calls[start.id] = asyncio.create_task(self._call(start))
+        self._calls[start.id].add_done_callback(ended)
+
+    def _on_cancel(self, cancel: Any) -> None:
+        if call := self._calls.get(cancel.id):
+            call.cancel()
+
+    def _on_reply(self, reply: Any) -> None:
+        if (future := self._replies.get(reply.id)) and not future.done():
+            future.set_result(reply)
+        self._running.discard(reply.id)
+        self._send_waiting()
+
+    def _on_credit(self, credit: Any) -> None:
+        self._unconfirmed -= credit.event_bytes
+        self._send_waiting()
+
+    async def _call(self, start: Any) -> dict[str, Any]:
+        """Carry out a call of the app. The watches that it wakes send their updates before its response."""
+        kind = start.WhichOneof("what")
+        request = getattr(start, kind)
+        try:
+            if not hasattr(self, f"_do_{kind}"):
+                raise Error("UNSUPPORTED", f"a cluster in memory does not support {kind}; use Sidecars")
+            _limits.check_call(kind, request)
+            self.node.check_group(getattr(request, "bucket", ""))
+            return {kind: await getattr(self, f"_do_{kind}")(request, start.id)}
+        except Error as error:
+            return _failure(error)
+
+
+def _failure(error: Error) -> dict[str, Any]:
+    return {"failure": {"reason": error.code, "message": error.message}}

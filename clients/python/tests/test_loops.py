@@ -1,0 +1,146 @@
+"""Event loops: cancellations, other loops, and the end of a loop."""
+
+import asyncio
+import time
+from contextlib import suppress
+
+import pytest
+from conftest import Run
+from support import PATIENCE, ignore, until
+
+from starlingmesh import App, Error, Event, Request, aio
+
+
+def test_a_request_that_is_canceled_before_its_task_begins_costs_no_slot(run: Run, app: App, path: str) -> None:
+    async def test() -> None:
+        server = aio.App(socket=path, handlers=1)
+        server.handle("m")(lambda request: "here")
+        async with server:
+            for _ in range(3):  # each call blocks the loop, which then reads the request and the cancellation together
+                assert app.call("m", node="node-1", timeout=0.1).verdict == "timed_out"
+                app.status()
+                await server.status()
+            assert (await server.call("m", node="node-1", timeout=PATIENCE)).value == "here"
+
+    with app:
+        run(test())
+
+
+def test_a_cancellation_at_each_step_of_start_and_close_is_raised(run: Run, path: str) -> None:
+    async def life(app: aio.App) -> None:
+        async with app, app.lead("role"):
+            await app.bucket("b").mirror()
+
+    async def test() -> None:
+        app = aio.App(socket=path)
+        app.handle("m")(ignore)
+        for steps in range(1000):
+            task = asyncio.create_task(life(app))
+            for _ in range(steps):  # each step ends when the app has waited once more
+                waiting = task._fut_waiter  # type: ignore[attr-defined]
+                await (asyncio.wait([waiting]) if waiting else asyncio.sleep(0))
+            if not task.cancel():
+                return task.result()
+            await asyncio.wait([task])
+            assert task.cancelled()
+            with pytest.raises(Error, match="NOT_RUNNING"):
+                await app.status()
+        pytest.fail("the task never finished")
+
+    run(test())
+
+
+def test_a_subscription_continues_after_its_function_was_canceled(run: Run, path: str) -> None:
+    async def test() -> None:
+        app = aio.App(socket=path)
+
+        @app.subscribe("t", on_gap=ignore)
+        async def function(event: Event) -> None:
+            if event.value:
+                raise asyncio.CancelledError
+
+        async with app:
+            sent = [app.publish("t", cancel, confirm="handler", timeout=PATIENCE) for cancel in (True, False)]
+            assert [results[0].verdict for results in await asyncio.gather(*sent)] == ["app_error", "delivered"]
+
+    run(test())
+
+
+def test_close_does_not_wait_for_a_handler_that_ignores_its_cancellation(run: Run, path: str) -> None:
+    async def test() -> None:
+        app, started, closed = aio.App(socket=path), asyncio.Event(), asyncio.Event()
+
+        @app.handle("stubborn")
+        async def stubborn(request: Request) -> None:
+            started.set()
+            while not closed.is_set():
+                with suppress(asyncio.CancelledError):
+                    await closed.wait()
+
+        await app.start()
+        await app.cast("stubborn", node="node-1")
+        await started.wait()
+        await app.close(0)
+        closed.set()
+
+    run(test())
+
+
+def test_another_loop_can_make_calls_and_close_the_app(run: Run, path: str) -> None:
+    app, large = aio.App(socket=path), bytes(2 << 20)
+    app.handle("echo")(lambda request: request.value)
+
+    async def elsewhere() -> None:
+        assert (await app.call("echo", large, node="node-1", timeout=PATIENCE)).value == large
+        await app.bucket("b").put("k", 1)
+        assert await anext((await app.bucket("b").mirror()).changes()) == "k"
+        with pytest.raises(Error, match="WRONG_LOOP"):
+            async with app.lead("role"):
+                pass
+        await app.close()
+
+    async def test() -> None:
+        await app.start()
+        await asyncio.to_thread(run, elsewhere())
+        with pytest.raises(Error, match="NOT_RUNNING"):
+            await app.status()
+
+    run(test())
+
+
+def test_an_app_ends_with_its_loop(run: Run, app: App, path: str) -> None:
+    forgotten = aio.App(socket=path)
+
+    async def begin() -> object:
+        await forgotten.start()
+        await forgotten.bucket("online").hold("ada")
+        return await forgotten.bucket("online").mirror()
+
+    mirror = run(begin())
+    with pytest.raises(Error, match=r"event loop .* has ended"):
+        run(forgotten.status())
+    with pytest.raises(Error, match=r"event loop .* has ended"):
+        mirror.value("ada")
+    with app:
+        until(lambda: not app.bucket("online").entries())
+
+
+def test_a_call_fails_at_once_if_the_loop_of_the_app_is_not_running(path: str) -> None:
+    app, loop = aio.App(socket=path), asyncio.new_event_loop()
+    loop.run_until_complete(app.start())
+    with pytest.raises(Error, match="WRONG_LOOP"):
+        asyncio.run(app.status())
+    assert loop.run_until_complete(app.status()).alive == 1
+    loop.run_until_complete(app.close())
+    loop.close()
+
+
+def test_a_leader_whose_loop_was_blocked_keeps_its_role(run: Run, path: str) -> None:
+    async def test() -> None:
+        async with aio.App(socket=path) as app, app.lead("role") as role:
+            time.sleep(3.2)  # longer than a response is valid
+            await app.status()
+            await app.status()
+        assert not role.lost.is_set()
+
+    run(test())

@@ -1,0 +1,164 @@
+"""Forks, signals, and the end of a process."""
+
+import signal
+import time
+
+import pytest
+from support import PATIENCE, Programs, until
+
+from starlingmesh import App
+from starlingmesh.testing import Sidecars
+
+FORKS = {
+    "os": "fork = os.fork",
+    "no hooks": "import ctypes; fork = ctypes.PyDLL(None).fork",
+    "gevent": "from gevent import monkey; monkey.patch_all(); fork = os.fork",
+}
+
+
+@pytest.mark.parametrize("fork", FORKS.values(), ids=FORKS)
+def test_after_a_fork_apps_mirrors_and_roles_work_or_raise(programs: Programs, fork: str) -> None:
+    program = programs.code(f"""
+        {fork}
+        def refused(function):
+            try:
+                function()
+            except starlingmesh.Error as error:
+                return "app.start()" in error.message
+
+        app = starlingmesh.App()
+        app.start()
+        app.bucket("flags").put("mode", "old")
+        flags = app.bucket("flags").mirror()
+        with app.lead("role") as role:
+            time.sleep(0.1)  # a fork without hooks is safe only while no other thread wants to run
+            if not (child := fork()):
+                assert refused(lambda: flags.value("mode")) and refused(lambda: list(flags)) and refused(app.members)
+                assert role.lost.is_set()
+                role.close()
+                app.close()
+                with starlingmesh.App() as other:
+                    other.bucket("flags").put("mode", "new")
+                app.start()
+                print("the child reads", flags.value("mode"))
+                os._exit(0)
+            os.waitpid(child, 0)
+            assert len(app.members()) == 1 and not role.lost.is_set()
+    """)
+    assert program.wait() == 0, program.output
+    assert program.output == "the child reads new\n"
+
+
+def test_a_process_serves_after_its_main_thread_has_ended(programs: Programs, app: App) -> None:
+    program = programs.code("""
+        def work():
+            threading.main_thread().join()
+            print("alone")
+            input()
+
+        app = starlingmesh.App()
+        app.handle("m")(lambda request: "here")
+        app.subscribe("t", on_gap=print)(print)
+        app.start()
+        threading.Thread(target=work).start()
+    """)
+    program.expect("alone")
+    with app:
+        assert app.call("m", node="node-1", timeout=PATIENCE).value == "here"
+        assert app.publish("t", confirm="handler", timeout=PATIENCE)[0].ok
+    program.proceed()
+    assert program.wait() == 0
+
+
+@pytest.mark.parametrize("end", ["app.close(0.1)", "starlingmesh._engine_threads.EXIT_TIMEOUT = 0.1"])
+def test_a_process_exits_although_its_handlers_hang(programs: Programs, end: str) -> None:
+    program = programs.code(f"""
+        running = threading.Barrier(3)
+        def hang(_):
+            running.wait()
+            threading.Event().wait()
+
+        app = starlingmesh.App()
+        app.handle("m")(hang)
+        app.subscribe("t", on_gap=print)(hang)
+        app.start()
+        app.cast("m", node="node-1")
+        app.publish("t")
+        running.wait()
+        {end}
+    """)
+    assert (program.wait(), program.output) == (0, "")
+
+
+def test_a_process_that_exits_without_close_finishes_its_requests(programs: Programs, app: App) -> None:
+    program = programs.code("""
+        started = threading.Event()
+        def slow(_):
+            started.set()
+            threading.main_thread().join()
+            time.sleep(0.1)
+            return "done"
+
+        app = starlingmesh.App()
+        app.handle("slow")(slow)
+        app.start()
+        print("ready")
+        started.wait()
+    """)
+    program.expect("ready")
+    with app:
+        assert app.call("slow", node="node-1", timeout=PATIENCE).value == "done"
+
+
+def test_an_exception_in_main_ends_a_program_with_asyncio(programs: Programs) -> None:
+    program = programs.code("""
+        async def main():
+            await starlingmesh.aio.App().start()
+            raise RuntimeError("no database")
+        asyncio.run(main())
+    """)
+    assert program.wait() == 1
+    assert program.output.endswith("RuntimeError: no database\n")
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("main", ["starlingmesh.App", "starlingmesh.aio.App"])
+def test_run_ends_with_a_signal(programs: Programs, app: App, main: str, number: signal.Signals) -> None:
+    code = f"""
+        app = {main}(socket=sys.argv[1])
+        app.handle("m")(print)
+        if serving := app.run():
+            asyncio.run(serving)
+    """
+    serving, waiting = programs.code(code, programs.path), programs.code(code, "missing")
+    waiting.expect("no connection to the sidecar")
+    with app:
+        until(lambda: app.members(serving="m"))
+        for program in (serving, waiting):
+            program.process.send_signal(number)
+            assert program.wait() == 0, program.output
+        until(lambda: not app.members(serving="m"))
+
+
+def test_a_leader_that_was_stopped_keeps_its_role_until_its_sidecar_hangs(
+    programs: Programs, sidecar: Sidecars
+) -> None:
+    program = programs.code("""
+        app = starlingmesh.App()
+        app.start()
+        with app.lead("role") as role:
+            print("leading")
+            input()
+            app.status()
+            print("lost:", role.lost.is_set())
+            print("lost:", role.lost.wait())
+    """)
+    program.expect("leading")
+    program.process.send_signal(signal.SIGSTOP)
+    time.sleep(3.2)  # longer than a response is valid
+    program.process.send_signal(signal.SIGCONT)
+    program.proceed()
+    assert program.expect("lost") == "lost: False"
+    sidecar.pause("node-1")
+    assert program.expect("lost") == "lost: True"
+    sidecar.resume("node-1")
