@@ -34,7 +34,6 @@ func Multicall() *cobra.Command {
 	connect, payload := socketFlag(c), PayloadFlag(c)
 	timeoutFlag(c, &r.Timeout)
 	metadataFlag(c, &r.Metadata)
-	httpFlags(c, &r.Metadata)
 	selectorFlags(c, r.Targets)
 	c.Flags().Uint32Var(&r.MinReplies, "min-replies", 0, "return after this `number` of replies (0 waits for all)")
 	c.Flags().StringVar(&r.Targets.Applications, "applications", "one", "which applications of a node get the call, if several serve the method: one or all")
@@ -67,6 +66,7 @@ func Multicall() *cobra.Command {
 		}
 		return printResponse(c.OutOrStdout(), *output, response, *expect)
 	}
+	httpFlags(c, &r.Metadata)
 	return c
 }
 
@@ -116,7 +116,6 @@ func Call() *cobra.Command {
 	connect, target := socketFlag(c), targetFlags(c)
 	timeoutFlag(c, &r.Timeout)
 	metadataFlag(c, &r.Metadata)
-	httpFlags(c, &r.Metadata)
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		t, err := target(args)
@@ -137,6 +136,7 @@ func Call() *cobra.Command {
 		}
 		return printReply(c.OutOrStdout(), *output, response)
 	}
+	httpFlags(c, &r.Metadata)
 	return c
 }
 
@@ -188,7 +188,6 @@ func Cast() *cobra.Command {
 	r := &starlingv1.CastRequest{}
 	connect, target := socketFlag(c), targetFlags(c)
 	metadataFlag(c, &r.Metadata)
-	httpFlags(c, &r.Metadata)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		t, err := target(args)
 		if err != nil {
@@ -205,6 +204,7 @@ func Cast() *cobra.Command {
 		_, err = sidecar.Cast(c.Context(), r)
 		return err
 	}
+	httpFlags(c, &r.Metadata)
 	return c
 }
 
@@ -226,7 +226,6 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 	connect, payload := socketFlag(c), PayloadFlag(c)
 	timeoutFlag(c, &r.Timeout)
 	metadataFlag(c, &r.Metadata)
-	httpFlags(c, &r.Metadata)
 	selectorFlags(c, r.Targets)
 	c.Flags().StringVar(&r.Topic, "topic", "", "send to the subscribers of this `topic`; replaces METHOD")
 	c.Flags().StringVar(&r.Confirm, "confirm", "none", "what to wait for on each node: none, node or handler")
@@ -261,5 +260,6 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 		term.Fprintf(c.OutOrStdout(), "the local sidecar accepted the message for %d members; delivery is not confirmed\n", response.GetSnapshot().GetSize())
 		return nil
 	}
+	httpFlags(c, &r.Metadata)
 	return c
 }

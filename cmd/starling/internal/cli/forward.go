@@ -10,13 +10,15 @@ import (
 	"github.com/starlingmesh/starling/internal/forward"
 )
 
-// httpFlags adds the flags that describe the request to a forwarded method. They are added to the metadata before the command runs.
+// httpFlags adds the flags that describe the request to a forwarded method. They are added to the metadata when the command runs. Call it
+// after RunE was set.
 func httpFlags(c *cobra.Command, metadata *map[string]string) {
 	f := c.Flags()
 	verb := f.String("verb", "", "for a forwarded method: the HTTP `verb` (default: the first one of the route)")
 	path := f.String("path", "", "for a forwarded method: the `path` and query that are appended to the URL of the route")
 	headers := f.StringArray("header", nil, "for a forwarded method: a `header` from pass_headers of the route, as \"Name: value\"; repeatable")
-	c.PreRunE = func(*cobra.Command, []string) error {
+	run := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
 		if err := forward.CheckPath(*path); err != nil {
 			return term.Usagef("invalid value %q for --path: %v", *path, err)
 		}
@@ -31,6 +33,6 @@ func httpFlags(c *cobra.Command, metadata *map[string]string) {
 		maps.DeleteFunc(all, func(_, value string) bool { return value == "" })
 		maps.Copy(all, *metadata)
 		*metadata = all
-		return nil
+		return run(c, args)
 	}
 }
