@@ -108,6 +108,7 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 				d.Refresh()
 			}
 		}
+		s.unlisted.Store(countUnlisted(roster, d))
 		m := firstWithdrawn(missing, c.isAtRisk(), d)
 		switch {
 		case m == nil:
@@ -139,6 +140,16 @@ func firstWithdrawn(missing []*protocol.Member, atRisk bool, d Discovery) *proto
 	return nil
 }
 
+// countUnlisted returns the number of other living members that discovery has withdrawn.
+func countUnlisted(roster *protocol.Roster, d Discovery) (n int64) {
+	for _, m := range roster.Members {
+		if isAlive(m) && m.Entry.ID != roster.Self && d.Withdrawn(m.Entry.Addrs) {
+			n++
+		}
+	}
+	return n
+}
+
 // rankOfSelf returns the number of living members with a lower ID than the local node.
 func rankOfSelf(roster *protocol.Roster) (rank int) {
 	for _, m := range roster.Members {
@@ -153,5 +164,5 @@ func rankOfSelf(roster *protocol.Roster) (rank int) {
 func (s *Service) majorityReplies(ctx context.Context, c census) bool {
 	r, err := s.Multicall(ctx, &starlingv1.MulticallRequest{Method: PingMethod, Timeout: "2s"})
 	replied := min(int(r.GetSummary().GetReplied()), c.Alive+c.Suspect)
-	return err == nil && c.isMajorityOf(replied, int(s.Status().GetSnapshot().GetExpected()))
+	return err == nil && c.isMajorityOf(replied, s.voters(s.Status().GetSnapshot()))
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // census is the number of members by status. A node that was restarted counts once.
@@ -35,6 +36,15 @@ func (c census) IsMajority(expected int, alone time.Time) bool {
 func (c census) isMajorityOf(reached, expected int) bool {
 	all := c.Alive + c.Suspect + c.Down
 	return 2*reached > max(all, expected) && 2*(reached-c.Unsettled) > all-c.Unsettled
+}
+
+// voters returns the number of nodes that discovery lists, plus the living members that it has withdrawn. It is 0 if no source lists all nodes.
+// Withdrawn members do not stand in for listed ones, which may be their replacements on the other side of a partition.
+func (s *Service) voters(snap *starlingv1.Snapshot) int {
+	if snap.GetExpected() == 0 {
+		return 0
+	}
+	return int(snap.GetExpected()) + int(s.unlisted.Load())
 }
 
 // takeCensus counts the members of a roster. It ignores a process that has ended if a newer process has its name, or if an alive member

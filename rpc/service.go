@@ -36,6 +36,8 @@ type Service struct {
 	links   atomic.Pointer[linkSet]
 	lists   memberCache
 	waiting sync.WaitGroup // calls of AwaitPeers in sessions
+	// unlisted is the number of other living members that discovery has withdrawn. ForgetWithdrawn updates it.
+	unlisted atomic.Int64
 	// Entries is the replicated state. It has its own lock.
 	Entries *buckets.Service
 

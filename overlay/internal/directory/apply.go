@@ -82,11 +82,7 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 	}
 	switch {
 	case !known:
-		if returns {
-			r.readmitted = now
-		}
-		d.records.Put(id, r)
-		d.addClaim(now, r.entry.Name, claim{r.entry.Started, id})
+		d.add(now, r)
 	case r.entry != before:
 		if accused && r.entry.Incarnation == before.Incarnation {
 			r.countReply(now)
@@ -101,6 +97,15 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 	}
 	d.vouch(now, r, out)
 	return true, nil
+}
+
+// add adds the record of a member that is new, or has returned after a tombstone.
+func (d *Directory) add(now time.Time, r *record) {
+	if d.tombstones.Has(r.id()) {
+		r.readmitted = now
+	}
+	d.records.Put(r.id(), r)
+	d.addClaim(now, r.entry.Name, claim{r.entry.Started, r.id()})
 }
 
 // backdate is called when a record was added. If the member has ended, it stores how long ago, so that a new node does not call
