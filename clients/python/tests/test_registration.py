@@ -3,13 +3,21 @@
 import asyncio
 import queue
 import threading
+from functools import partial
 
 import pytest
 from conftest import Run
 from support import PATIENCE, ignore, until
 
-from starlingmesh import App, Error, _threads, aio
+from starlingmesh import App, Error, Node, _session, _threads, aio
 from starlingmesh.testing import Sidecars
+
+
+@pytest.fixture(autouse=True, params=["revision 3", "newest"])
+def revision(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also use the frames for older sidecars, which accept or refuse all topics together."""
+    if request.param != "newest":
+        monkeypatch.setattr(_session, "Node", lambda *fields: Node(*fields)._replace(revision=3))
 
 
 def test_a_message_after_subscribe_arrives(cluster: Sidecars) -> None:
@@ -105,3 +113,23 @@ def test_unsubscribe_discards_the_waiting_events(app: App) -> None:
         app.publish("t", "new")
         release.set()
         assert received.get(timeout=PATIENCE) == "new"
+
+
+def test_each_of_many_topics_gets_one_gap_after_a_restart(app: App, sidecar: Sidecars) -> None:
+    gaps: list[int] = []
+    for i in range(1500):
+        app.subscribe(f"t{i}", on_gap=partial(gaps.append, i))(ignore)
+    with app:
+        sidecar.kill("node-1")
+        sidecar.start("node-1")
+        until(lambda: len(gaps) >= 1500)
+        assert app.publish("t1499", confirm="handler", timeout=PATIENCE)[0].ok
+    assert sorted(gaps) == list(range(1500))
+
+
+def test_a_refused_name_fails_the_start(app: App) -> None:
+    app.subscribe("/games", on_gap=ignore)(ignore)
+    with pytest.raises(Error, match="/games"):
+        app.start()
+    app.unsubscribe("/games")
+    app.start()

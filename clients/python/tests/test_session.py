@@ -8,8 +8,9 @@ import pytest
 
 from starlingmesh import AppError, Error, Event, Payload, Request
 from starlingmesh._calls import Ask, multicall_stream
+from starlingmesh._frames import Call
 from starlingmesh._schema import SessionRequest, SessionResponse, message
-from starlingmesh._session import UPGRADE, Call, Canceled, Session, read_event
+from starlingmesh._session import UPGRADE, Canceled, Session, read_event
 
 UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"
 PING = Ask("call", message("CallRequest")(node="node-1", method="starling.ping"), 5)

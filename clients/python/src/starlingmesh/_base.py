@@ -104,11 +104,8 @@ class Base(ABC):
         engine, registry, deadline = self._engine, self._engine.registry, time.monotonic() + timeout
         engine.check()
         with engine.lock:
-            items = [
-                item for item in (*registry.refused.values(), *registry.items()) if not names or item.name in names
-            ]
-        if unknown := set(names) - {item.name for item in items}:
-            raise ValueError(f"there is no handler and no subscription for {unknown.pop()}")
+            items = [item for name in names for item in registry.find(name)]
+            items = items or [*registry.refused.values(), *registry.items()]
         yield from engine.wait_for_link(deadline)
         if not (yield from engine.until(lambda: all(map(engine.is_decided, items)), deadline)):
             raise Error(*(NO_RESPONSE if engine.link else engine.why).args)

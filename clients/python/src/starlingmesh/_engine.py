@@ -12,8 +12,9 @@ from typing import Any, Protocol
 
 from ._calls import Ask, delays
 from ._connection import Connection
+from ._frames import Call
 from ._registry import Item, Registration, Registry
-from ._session import Call, Canceled
+from ._session import Canceled
 from ._socket import connect
 from ._topics import Topics
 from ._types import AppError, Error, Event, Node, Payload, Request
@@ -58,6 +59,7 @@ class Engine(ABC):
         self.held: dict[tuple[str, str], Any] = {}  # the requests for the entries of this app, by bucket and key
         self.following: dict[Follower, None] = {}
         self.busy: dict[Request, Any] = {}  # the thread or task of each handler
+        self.news = False  # call changed() once, after the received frames
         self._topics = Topics()
         self._bells: dict[Bell, None] = {}  # of those that wait in until()
         self._pauses = delays()
@@ -140,22 +142,22 @@ class Engine(ABC):
         """Begin to serve a method or a topic."""
         self.check()
         with self.lock:
-            item.missed = self.running and not self.link
+            item.missed = self.running and not self.registration
             self.registry.add(item)
-            self._register()
+            self._register(item)
 
     def unsubscribe(self, topic: str) -> None:
         self.check()
         with self.lock:
             self.registry.refused.pop(topic, None)
-            if self.registry.topics.pop(topic, None):
+            if item := self.registry.topics.pop(topic, None):
                 self._topics.discard(topic, NOT_SUBSCRIBED)
-                self._register()
+                self._register(item)
 
     def is_decided(self, item: Item) -> bool:
         """Return whether an item is in effect or was refused."""
         registration = self.registration
-        return bool(item.refusal or (registration and (item in registration.active or registration.settled)))
+        return bool(item.refusal or (registration and (registration.has(item) or registration.settled)))
 
     def catch_up(self) -> None:
         """Process what the sidecar has sent while this process was busy."""
@@ -163,9 +165,9 @@ class Engine(ABC):
             if not self.opened or not self._read(self.opened):
                 return
 
-    def _register(self) -> None:
+    def _register(self, item: Item | None = None) -> None:
         if self.registration and (link := self.opened):
-            self.registration.update()
+            self.registration.update(item)
             self.flush(link)
 
     def _remove_handlers(self, deadline: float) -> Waiting[None]:
@@ -206,6 +208,9 @@ class Engine(ABC):
                         self._consume(item.topic)
                 if link.session.outbox:
                     self.flush(link)
+                if self.news:
+                    self.news = False
+                    self.changed()
             return bool(data)
         except Exception as error:
             with self.lock:
@@ -217,19 +222,19 @@ class Engine(ABC):
         first, self._restoring = not self.node.name, False
         self.registration = Registration(self.registry, link.session, first, partial(self._registered, link))
         self.registration.draining = self._closing
-        self.registration.update()
+        self.registration.begin()
 
     def _registered(self, link: Connection, items: list[Item]) -> None:
         for item in items:
             if item.missed and item.topic and self._topics.put_gap(link, item.topic):
                 self._consume(item.topic)
             item.missed = False
-        if self.registration and not self._restoring and (self.registration.settled or self.registration.strict):
+        if self.registration and not self._restoring and self.registration.settled:
             if self.node.name:
                 log.warning("connected to the sidecar again")
             self.node, self.registration.strict, self._restoring = link.session.node, False, True
             self._hold_again(link, iter(list(self.held)))
-        self.changed()
+        self.news = True
 
     def _hold_again(self, link: Connection, keys: Iterator[tuple[str, str]], response: Any = None) -> None:
         """Write the next entry again. Each waits for the one before it, because the sidecar limits the write rate."""

@@ -30,7 +30,7 @@ IDLE = 5
 """After how many seconds without work a thread of a pool exits."""
 
 TOPICS_MAX = 1024
-"""How many subscriptions run at the same time. An application cannot have more."""
+"""How many subscriptions run at the same time. Further ones wait for a thread."""
 
 EXIT_TIMEOUT = 5
 """How many seconds a process that exits without close() waits for running handlers."""

@@ -9,7 +9,8 @@ from . import _calls
 from ._calls import Ask, Plan, Roster, delays
 from ._connection import Connection
 from ._engine import NOT_RUNNING, Engine
-from ._session import WRITES, Call
+from ._frames import Call
+from ._session import WRITES
 from ._types import Error, MemberChange, Result
 from ._wait import Stream, T, Wait, Waiting
 

@@ -13,8 +13,8 @@ from ._calls import Ask
 from ._connection import Connection
 from ._engine import FORKED, NOT_RUNNING, Engine
 from ._exchange import NO_RESPONSE
+from ._frames import Call
 from ._schema import message
-from ._session import Call
 from ._state import read_entry
 from ._types import Entry, Error
 from ._wait import Bell, Stream, Wait, Waiting
@@ -232,7 +232,7 @@ class Mirror(Following, Mapping[str, list[Entry]]):
             while self._missing:
                 self._set(self._missing.pop(), (), ())
             self._begun, self._pid, self._sequence = True, self._engine.pid, update.sequence
-            self._engine.changed()
+            self._engine.news = True
         self._interrupted()
 
     def _is_behind(self, bucket: str, sequence: int) -> bool:

@@ -6,13 +6,17 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from ._session import Call, Session
+from ._frames import Call
+from ._session import NAME_MAX, Session
 from ._types import Error
 
 log = logging.getLogger("starlingmesh")
 
 REFUSALS_MAX = 1024
 """How many refusals are kept until the application asks for them. The log has all of them."""
+
+TOPICS_AT_ONCE = 1024
+"""How many topics the sidecar accepts in one frame."""
 
 
 @dataclass(eq=False)
@@ -44,8 +48,14 @@ class Registry:
         self.refused: dict[str, Item] = {}  # by name, the oldest first
         self._fixed = [Item(group=group) for group in groups] + ([Item(tags=dict(tags))] if tags else [])
 
-    def items(self) -> list[Item]:
-        return [*self._fixed, *self.methods.values(), *self.topics.values()]
+    def items(self, topics: bool = True) -> list[Item]:
+        return [*self._fixed, *self.methods.values(), *(self.topics.values() if topics else ())]
+
+    def find(self, name: str) -> list[Item]:
+        """Return the handler and the subscription with a name, also if they were refused."""
+        if found := [known[name] for known in (self.methods, self.topics, self.refused) if name in known]:
+            return found
+        raise ValueError(f"there is no handler and no subscription for {name}")
 
     def add(self, item: Item) -> None:
         for name in (item.name, item.group):
@@ -76,14 +86,18 @@ class Registration:
     """Keeps the registration of one session equal to a Registry.
 
     The sidecar accepts or refuses a registration as a whole. After a refusal, the new items are offered in smaller and
-    smaller batches, until the refused one is found.
+    smaller batches, until the refused one is found. Since revision 4 of the API,
+    topics are added and refused one by one.
     """
 
     def __init__(
         self, registry: Registry, session: Session, strict: bool, answered: Callable[[list[Item]], None]
     ) -> None:
         """With strict, a refusal raises its error. answered gets the new active items after each response."""
-        self.active: set[Item] = set()
+        self._active: set[Item] = set()  # in the last registration that was accepted
+        self._by_topic = session.node.revision >= 4
+        self._subscribed: set[Item] = set()  # if _by_topic
+        self._subscribing: set[Call] = set()  # have no response yet
         self.strict = strict
         self.draining = False  # only the subscriptions stay
         self._registry, self._session, self._answered = registry, session, answered
@@ -95,16 +109,63 @@ class Registration:
     @property
     def settled(self) -> bool:
         """Whether the sidecar has accepted or refused all items."""
-        return self._last is None
+        return not self._last and not self._subscribing
 
-    def update(self) -> None:
-        """Send the registration, so that it precedes later calls. A search sends it with its next step."""
-        if not self._batch or self.settled:
-            self._send(self._wanted())
+    def has(self, item: Item) -> bool:
+        return item in self._active or item in self._subscribed
+
+    def begin(self) -> None:
+        """Send everything."""
+        for resume in (True, False) if self._by_topic else ():
+            items = [item for item in self._registry.topics.values() if item.missed == resume]
+            for i in range(0, len(items), TOPICS_AT_ONCE):
+                self._subscribe(items[i : i + TOPICS_AT_ONCE], resume)
+        for item in self._registry.topics.values() if self._by_topic else ():
+            item.missed = False  # the sidecar sends the gap
+        self.update()
+
+    def update(self, item: Item | None = None) -> None:
+        """Send a change, so that it precedes later calls. A search sends it with its next step."""
+        if not item or item.topic is None or not self._by_topic:
+            if not self._batch or not self._last:
+                self._send(self._wanted())
+        elif self._registry.topics.get(item.topic) is item:
+            self._subscribe([item], False)
+        else:
+            self._subscribed.discard(item)
+            self._session.unsubscribe(item.topic)
+
+    def _subscribe(self, items: list[Item], resume: bool) -> None:
+        call = Call(None, 0)
+        call.callback = partial(self._subscribe_received, call, items)
+        self._session.subscribe(call, [item.name for item in items], resume)
+        self._subscribing.add(call)
+
+    def _subscribe_received(self, call: Call, sent: list[Item], response: Any) -> None:
+        if self._session.ended:
+            return
+        self._subscribing.discard(call)
+        if isinstance(response, Error):
+            refused = {item.name[:NAME_MAX]: response for item in sent}
+        else:
+            refused = {r.topic: Error(r.failure.reason, r.failure.message) for r in response.refused}
+        accepted = []
+        for item in sent:
+            if self._registry.topics.get(item.name) is not item:  # it was removed in the meantime
+                continue
+            if not (error := refused.get(item.name[:NAME_MAX])):
+                item.accepted = True
+                accepted.append(item)
+            elif self.strict:
+                raise error
+            else:
+                self._registry.refuse(item, error)
+        self._subscribed.update(accepted)
+        self._answered(accepted)
 
     def _wanted(self) -> list[Item]:
-        items = self._registry.topics.values() if self.draining else self._registry.items()
-        return [item for item in items if not item.refusal]
+        items = self._registry.items(topics=not self._by_topic)
+        return [item for item in items if not item.refusal and (item.topic is not None or not self.draining)]
 
     def _send(self, items: list[Item]) -> None:
         if self._last:
@@ -114,7 +175,7 @@ class Registration:
         self._session.register(
             call,
             [item.method for item in items if item.function and item.topic is None],
-            [item.topic for item in items if item.topic is not None],
+            None if self._by_topic else [item.topic for item in items if item.topic is not None],
             sorted({item.group for item in items if item.group}),
             {key: value for item in items if item.tags for key, value in item.tags.items()},
         )
@@ -122,14 +183,14 @@ class Registration:
     def _received(self, call: Call, sent: list[Item], response: Any) -> None:
         if self._session.ended:
             return
-        new = [item for item in sent if item not in self.active]
+        new = [item for item in sent if item not in self._active]
         refused = isinstance(response, Error)
         if refused and self.strict:
             raise response
         if refused and not new:
             log.error("the sidecar refused the registration: %s", response)
         if not refused or not new:
-            self.active = set(sent)
+            self._active = set(sent)
             for item in new:
                 item.accepted = True
         if call is self._last:
@@ -145,8 +206,8 @@ class Registration:
 
     def _continue(self) -> None:
         wanted = self._wanted()
-        kept = [item for item in wanted if item in self.active]
-        if len(kept) == len(wanted) == len(self.active):
+        kept = [item for item in wanted if item in self._active]
+        if len(kept) == len(wanted) == len(self._active):
             self._batch = 0
         else:
-            self._send(kept + [item for item in wanted if item not in self.active][: self._batch or None])
+            self._send(kept + [item for item in wanted if item not in self._active][: self._batch or None])

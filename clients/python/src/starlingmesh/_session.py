@@ -6,10 +6,11 @@ before it.
 
 import time
 from collections import OrderedDict, deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from ._calls import CALL_MAX, FOREVER, Ask, duration, payload
+from ._calls import payload
+from ._frames import Call, Frame, encode, encode_start, finish
 from ._schema import SessionRequest, SessionResponse
 from ._types import AppError, Error, Event, Node, Payload, Request
 
@@ -20,9 +21,6 @@ Connection: Upgrade\r
 Upgrade: starling-session\r
 \r
 """
-
-LIMITED = {"call", "multicall", "multicall_stream", "abcast", "await_peers"}
-"""The calls whose message has the field "timeout"."""
 
 STATE = {
     "hold_entry",
@@ -45,37 +43,14 @@ MESSAGES = {"cast", "abcast", *WRITES}
 OVERHEAD = 1 << 20
 """How many bytes a message can have in addition to the largest payload."""
 
+NAME_MAX = 256
+"""A longer name is cut. The sidecar still refuses it, but a huge one would end the session."""
+
 WINDOW = 1 << 20
 """How many bytes of casts and abcasts without confirmation can be open. With more, the sidecar refuses some."""
 
 EVENT_BYTES = 8 << 20
 """How many payload bytes of unprocessed events the sidecar sends. Further events wait in the sidecar."""
-
-Callback = Callable[[Any], None]
-"""It receives each message of the sidecar about a call. An Error is the last one."""
-
-
-class Frame:
-    """Bytes to send, and how many of them each write has sent."""
-
-    __slots__ = ("data", "sent")
-
-    def __init__(self, data: bytes) -> None:
-        self.data = data
-        self.sent: list[int] = []
-
-
-_NO_FRAME = Frame(b"")
-
-
-class Call:
-    """A call, or a registration if ask is None. The callback is removed when the call has ended or was canceled."""
-
-    __slots__ = ("ask", "callback", "deadline", "frame", "id", "one_way", "sent_at")
-
-    def __init__(self, ask: Ask | None, deadline: float, callback: Callback | None = None) -> None:
-        self.ask, self.deadline, self.callback = ask, deadline, callback
-        self.frame, self.id, self.one_way, self.sent_at = _NO_FRAME, 0, False, 0.0
 
 
 class Canceled(NamedTuple):
@@ -111,24 +86,33 @@ class Session:
         request = SessionRequest()
         hello = request.frames.add().hello
         hello.application, hello.requests, hello.event_bytes = _text(application), handlers, EVENT_BYTES
-        self.outbox.append(Frame(UPGRADE + _encode(request).data))
+        self.outbox.append(Frame(UPGRADE + encode(request).data))
 
     def register(
-        self, call: Call, methods: list[str], topics: list[str], groups: list[str], tags: Mapping[str, str]
+        self, call: Call, methods: list[str], topics: list[str] | None, groups: list[str], tags: Mapping[str, str]
     ) -> None:
-        """Replace everything that the application serves. The callback receives one message."""
+        """Replace what the application serves. Topics stay if they are None. The callback gets one message."""
         if tags:
             self._need(1, "the tags of applications")
         request = SessionRequest()
         register = request.frames.add().register
-        for field, names in ((register.methods, methods), (register.topics, topics), (register.groups, groups)):
-            field.extend(
-                name[:256] for name in names
-            )  # the sidecar refuses a long name, but a huge one ends the session
+        for field, names in ((register.methods, methods), (register.topics, topics or ()), (register.groups, groups)):
+            field.extend(name[:NAME_MAX] for name in names)
+        register.keep_topics = topics is None
         register.tags.update(tags)
         register.id = call.id = self._new_id()
-        call.frame = _encode(request)
+        call.frame = encode(request)
         self._send(call)
+
+    def subscribe(self, call: Call, topics: list[str], resume: bool) -> None:
+        """Add topics. With resume, each begins with a gap. The callback gets one message."""
+        call.id = self._new_id()
+        names = [topic[:NAME_MAX] for topic in topics]
+        call.frame = encode(SessionRequest(frames=[{"subscribe": {"id": call.id, "add": names, "resume": resume}}]))
+        self._send(call)
+
+    def unsubscribe(self, topic: str) -> None:
+        self._put(SessionRequest(frames=[{"subscribe": {"remove": [topic[:NAME_MAX]]}}]))
 
     def start(self, call: Call) -> None:
         ask = call.ask
@@ -141,7 +125,7 @@ class Session:
             self._need(4, "the option batch")
         call.id = self._new_id()
         call.one_way = ask.kind == "cast" or (ask.kind == "abcast" and ask.message.confirm == "none")
-        call.frame = _encode_start(call, ask)
+        call.frame = encode_start(call, ask)
         if len(call.frame.data) > self.node.message_max + OVERHEAD:  # the sidecar would end the session
             raise Error("PAYLOAD_TOO_LARGE", self._too_large("request", call.frame.data))
         if self._waiting[call.one_way] or not self._has_room(call):
@@ -163,7 +147,7 @@ class Session:
             request = SessionRequest()
             cancel = request.frames.add().cancel
             cancel.id, cancel.reason = call.id, "the caller canceled the call"
-            self.outbox.append(_encode(request))
+            self.outbox.append(encode(request))
         call.callback = None
 
     def withdraw(self, call: Call) -> bool:
@@ -228,11 +212,11 @@ class Session:
         cause = f"the connection to the sidecar was lost during the call: {why.message}"
         lost, not_sent = Error("CONNECTION_LOST", cause, "maybe"), Error("NO_SIDECAR", cause)
         for call in calls:
-            _finish(call, lost if call.frame.sent else not_sent)
+            finish(call, lost if call.frame.sent else not_sent)
 
     def _put(self, message: Any) -> None:
         if not self.ended:
-            self.outbox.append(_encode(message))
+            self.outbox.append(encode(message))
 
     def _has_room(self, call: Call) -> bool:
         if call.one_way and self._one_way:  # they leave half of the limit to calls with results
@@ -260,7 +244,7 @@ class Session:
                 self._progress = time.monotonic()
                 if call.ask.kind in MESSAGES:
                     call.deadline = self._progress + call.ask.timeout
-                call.frame = _encode_start(call, call.ask)  # with the time that is left
+                call.frame = encode_start(call, call.ask)  # with the time that is left
                 self._send(call)
         return ended
 
@@ -297,7 +281,7 @@ class Session:
         """Process one frame. Unknown kinds are ignored, because a newer sidecar may send them."""
         if kind in ("done", "registered"):
             if call := self._forget(frame.id):
-                _finish(call, _error(frame.failure) if frame.HasField("failure") else frame)
+                finish(call, _error(frame.failure) if frame.HasField("failure") else frame)
         elif kind in ("verdict", "members", "update"):
             if (call := self._calls.get(frame.id)) and call.callback:
                 call.callback(frame)
@@ -357,28 +341,6 @@ def read_event(e: Any) -> Event:
     return Event(
         e.topic, payload(e.payload), origin=e.origin, origin_id=e.origin_id, metadata=metadata, gap=e.gap, id=e.id
     )
-
-
-def _finish(call: Call, response: Any) -> None:
-    callback, call.callback = call.callback, None
-    if callback:
-        callback(response)
-
-
-def _encode_start(call: Call, ask: Ask) -> Frame:
-    request = SessionRequest()
-    start = request.frames.add().start
-    start.id, message = call.id, getattr(start, ask.kind)
-    message.CopyFrom(ask.message)
-    if ask.kind in LIMITED:
-        left = ask.timeout if ask.total else call.deadline - time.monotonic()
-        message.timeout = duration(CALL_MAX if left > FOREVER - CALL_MAX else left)
-    return _encode(request)
-
-
-def _encode(message: Any) -> Frame:
-    data: bytes = message.SerializeToString()
-    return Frame(len(data).to_bytes(4, "big") + data)
 
 
 def _text(value: object) -> str:

@@ -126,14 +126,27 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
             _limits.check_registration(r)
         except Error as error:
             return self.send(registered={"id": r.id, **_failure(error)})
-        self.methods, self.topics, self.groups, self.tags = (
-            list(r.methods),
-            list(r.topics),
-            list(r.groups),
-            dict(r.tags),
-        )
+        self.methods, self.groups, self.tags = list(r.methods), list(r.groups), dict(r.tags)
+        if not r.keep_topics:
+            self.topics = set(r.topics)
         self.send(registered={"id": r.id})
         self.node.serving_changed()
+
+    def _on_subscribe(self, r: Any) -> None:
+        self.topics.difference_update(r.remove)
+        refused = []
+        for topic in r.add:
+            try:
+                _limits.check_name("topics", topic)
+            except Error as error:
+                refused.append({"topic": topic, **_failure(error)})
+                continue
+            self.topics.add(topic)
+            if r.resume:
+                self._missed.add(topic)
+        if r.id:
+            self.send(registered={"id": r.id, "refused": refused})
+        self._send_waiting()
 
     def _on_start(self, start: Any) -> None:
         def ended(task: "asyncio.Task[dict[str, Any]]") -> None:

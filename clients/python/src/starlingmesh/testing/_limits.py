@@ -22,12 +22,12 @@ def seconds(text: str) -> float:
 
 
 def check_registration(r: Any) -> None:
-    for field in ("methods", "topics", "groups"):
+    for field in ("methods", "groups"):
         names = getattr(r, field)
         if len(names) > NAMES_MAX:
             raise Error("TOO_MANY_HANDLERS", f"{len(names)} {field} are registered; the maximum is {NAMES_MAX}")
         for name in names:
-            _check_name(field, name)
+            check_name(field, name)
     for name in r.methods:
         if name.startswith("starling."):
             raise Error("BAD_REQUEST", f"methods: {name!r} is reserved for built-in methods")
@@ -36,7 +36,7 @@ def check_registration(r: Any) -> None:
 def check_call(kind: str, r: Any) -> None:
     if hasattr(r, "payload"):
         topic = getattr(r, "topic", "")
-        _check_name("topic" if topic else "method", topic or r.method)
+        check_name("topic" if topic else "method", topic or r.method)
         if (size := len(r.payload.data)) > MESSAGE_MAX:
             raise Error("PAYLOAD_TOO_LARGE", f"the payload has {size} bytes; the maximum is {MESSAGE_MAX}")
         if len(r.metadata) > METADATA_MAX:
@@ -48,7 +48,7 @@ def check_call(kind: str, r: Any) -> None:
         raise Error("BAD_REQUEST", f"the value has {size} bytes; the maximum is {VALUE_MAX}")
 
 
-def _check_name(field: str, name: str) -> None:
+def check_name(field: str, name: str) -> None:
     if not 0 < len(name.encode()) <= 254 or name[0] == "/" or any(unicodedata.category(c) == "Cc" for c in name):
         raise Error(
             "BAD_REQUEST",

@@ -24,7 +24,7 @@ class Application(ABC):
         self.node = node
         self.name = ""
         self.methods: list[str] = []
-        self.topics: list[str] = []
+        self.topics: set[str] = set()
         self.groups: list[str] = []
         self.tags: dict[str, str] = {}
         self.roles: dict[str, float] = {}  # when the app has applied for them

@@ -1,0 +1,59 @@
+"""What a session sends: frames, and the calls that they begin."""
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+from ._calls import CALL_MAX, FOREVER, Ask, duration
+from ._schema import SessionRequest
+
+LIMITED = {"call", "multicall", "multicall_stream", "abcast", "await_peers"}
+"""The calls whose message has the field "timeout"."""
+
+Callback = Callable[[Any], None]
+"""It receives each message of the sidecar about a call. An Error is the last one."""
+
+
+class Frame:
+    """Bytes to send, and how many of them each write has sent."""
+
+    __slots__ = ("data", "sent")
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+        self.sent: list[int] = []
+
+
+_NO_FRAME = Frame(b"")
+
+
+class Call:
+    """A call, or a registration if ask is None. The callback is removed when the call has ended or was canceled."""
+
+    __slots__ = ("ask", "callback", "deadline", "frame", "id", "one_way", "sent_at")
+
+    def __init__(self, ask: Ask | None, deadline: float, callback: Callback | None = None) -> None:
+        self.ask, self.deadline, self.callback = ask, deadline, callback
+        self.frame, self.id, self.one_way, self.sent_at = _NO_FRAME, 0, False, 0.0
+
+
+def finish(call: Call, response: Any) -> None:
+    callback, call.callback = call.callback, None
+    if callback:
+        callback(response)
+
+
+def encode_start(call: Call, ask: Ask) -> Frame:
+    request = SessionRequest()
+    start = request.frames.add().start
+    start.id, message = call.id, getattr(start, ask.kind)
+    message.CopyFrom(ask.message)
+    if ask.kind in LIMITED:
+        left = ask.timeout if ask.total else call.deadline - time.monotonic()
+        message.timeout = duration(CALL_MAX if left > FOREVER - CALL_MAX else left)
+    return encode(request)
+
+
+def encode(message: Any) -> Frame:
+    data: bytes = message.SerializeToString()
+    return Frame(len(data).to_bytes(4, "big") + data)
