@@ -4,11 +4,12 @@
 enabled: true
 
 # Name of the Starling cluster. Sidecars connect only to sidecars with the same cluster name. Defaults to NAMESPACE/RELEASE.
+# @schema {"type": ["string", "integer"]}
 cluster: ""
 
 # Further namespaces whose pods can join the cluster. The chart creates its resources in each of them. They must exist. To install a
 # release in each namespace instead, use discovery.namespaces.
-# @schema {"items": {"type": "string"}}
+# @schema {"items": {"type": ["string", "integer"]}}
 namespaces: []
 
 # Values that Helm shares between a chart and its dependencies.
@@ -24,15 +25,18 @@ global:
 commonLabels: {}
 
 # Replaces "starling" in the names of all resources.
+# @schema {"type": ["string", "integer"]}
 nameOverride: ""
 
 # Replaces the whole name of all resources. Names are cut after 54 characters.
+# @schema {"type": ["string", "integer"]}
 fullnameOverride: ""
 
 image:
   # Image of the sidecar. No image is published yet: build it with `make image`.
   repository: ghcr.io/starlingmesh/starling
-  # Tag of the image. Defaults to the appVersion of the chart.
+  # Tag of the image. Defaults to the appVersion of the chart. In a file, quote a tag such as 1.10 or 2.0.
+  # @schema {"type": ["string", "integer"]}
   tag: ""
   # Digest of the image, such as sha256:... If set, the tag is ignored.
   digest: ""
@@ -65,12 +69,13 @@ discovery:
   resource: endpointslices
   # Namespaces that have their own release of this chart with the same release name, cluster and key. The pods of all these releases
   # form one cluster. ["*"] stands for all namespaces, requires strategy kubernetes, and creates a ClusterRole.
-  # @schema {"items": {"type": "string"}}
+  # @schema {"items": {"type": ["string", "integer"]}}
   namespaces: []
 
 security:
   # Name of a Secret with the pre-shared key. Create it with: kubectl create secret generic NAME --from-literal=key="$(starling
   # keygen)". If empty, the chart creates a Secret with a new key and keeps it when you upgrade or uninstall the release.
+  # @schema {"type": ["string", "integer"]}
   existingSecret: ""
   # Name of the entry in the Secret that contains the key.
   keyEntry: key
@@ -88,6 +93,7 @@ security:
   certificates:
     # Name of a Secret with tls.crt, tls.key and ca.crt, to use certificates instead of a pre-shared key. The sidecars reload the
     # certificate when it changes.
+    # @schema {"type": ["string", "integer"]}
     existingSecret: ""
     # Volume with tls.crt, tls.key and ca.crt, to use instead of a Secret. For example, the CSI driver of cert-manager can provide a
     # certificate for each pod.
@@ -103,6 +109,7 @@ security:
       issuer:
         # Name of the issuer. Required if certManager is enabled. Use an issuer that signs no other certificates: everyone who has a
         # certificate of this issuer can join the cluster.
+        # @schema {"type": ["string", "integer"]}
         name: ""
         # Kind of the issuer: Issuer or ClusterIssuer.
         kind: Issuer
@@ -141,7 +148,8 @@ sidecar:
     runAsNonRoot: true
     capabilities: {drop: [ALL]}
     seccompProfile: {type: RuntimeDefault}
-  # Additional environment variables of the sidecar, for example those that config refers to as ${NAME}.
+  # Additional environment variables of the sidecar, for example those that config refers to as ${NAME}. They replace
+  # GOMEMLIMIT, STARLING_NAME, STARLING_ZONE and STARLING_LOG_LEVEL.
   # @schema {"items": {"type": "object"}}
   env: []
   # Additional volumes of the pods.

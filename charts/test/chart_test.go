@@ -178,6 +178,11 @@ func TestTheAgentReadsItsConfiguration(t *testing.T) {
 // readConfig returns the configuration in the ConfigMap as the agent reads it.
 func readConfig(t *testing.T, list []runtime.Object) config.Config {
 	t.Helper()
+	return readConfigIn(t, list, namespace)
+}
+
+func readConfigIn(t *testing.T, list []runtime.Object, namespace string) config.Config {
+	t.Helper()
 	dir := t.TempDir()
 	for _, name := range []string{"key", "accept_key"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(aKey+"\n"), 0o600); err != nil {
@@ -188,7 +193,7 @@ func readConfig(t *testing.T, list []runtime.Object) config.Config {
 		m, ok := o.(*corev1.ConfigMap)
 		return ok && m.Data["config.yaml"] == "" // the dashboard for Grafana
 	})
-	text := strings.ReplaceAll(one[*corev1.ConfigMap](t, list).Data["config.yaml"], "file:/etc/starling/", "file:"+dir+"/")
+	text := strings.ReplaceAll(oneIn[*corev1.ConfigMap](t, list, namespace).Data["config.yaml"], "file:/etc/starling/", "file:"+dir+"/")
 	c, err := config.Parse("config.yaml", []byte(text))
 	if err == nil {
 		err = c.Validate("config.yaml")

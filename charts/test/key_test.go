@@ -114,7 +114,7 @@ func (s shy) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableResourc
 // TestWhoMayNotSeeNamespacesCanInstall checks that an installation needs only permissions in its own namespace.
 func TestWhoMayNotSeeNamespacesCanInstall(t *testing.T) {
 	files, err := newWorld(t, "{}").renderWith(shy{newWorld(t, "{}")})
-	if err != nil || !strings.Contains(files["starling/templates/secret.yaml"], `key: "starling1-`) {
+	if err != nil || !strings.Contains(files["starling/templates/secret.yaml"], `"key": "starling1-`) {
 		t.Errorf("%v\n%s", err, files["starling/templates/secret.yaml"])
 	}
 }

@@ -38,6 +38,8 @@ const (
 // A world is the input for rendering a chart: the chart, the values, the Kubernetes version and, unless objects is nil, the
 // objects in the cluster.
 type world struct {
+	release, namespace string
+
 	chart   *chart.Chart
 	values  map[string]any
 	kube    string
@@ -52,7 +54,7 @@ func newWorld(t *testing.T, values string) world {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := world{chart: c, kube: kube, objects: []runtime.Object{
+	w := world{release: release, namespace: namespace, chart: c, kube: kube, objects: []runtime.Object{
 		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "default"}},
 	}}
 	if err := yaml.Unmarshal([]byte(values), &w.values); err != nil {
@@ -108,7 +110,7 @@ func (w world) renderWith(cluster engine.ClientProvider) (map[string]string, err
 	if strings.Compare(w.kube, "v1.36") > 0 {
 		caps.APIVersions = append(slices.Clone(caps.APIVersions), "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy")
 	}
-	options := chartutil.ReleaseOptions{Name: release, Namespace: namespace, Revision: 1, IsInstall: !w.upgrade, IsUpgrade: w.upgrade}
+	options := chartutil.ReleaseOptions{Name: w.release, Namespace: w.namespace, Revision: 1, IsInstall: !w.upgrade, IsUpgrade: w.upgrade}
 	top, err := chartutil.ToRenderValues(&c, w.values, options, &caps)
 	if err != nil {
 		return nil, err
@@ -207,6 +209,12 @@ func all[T any](list []runtime.Object) []T {
 
 // one returns the only object of its type in the namespace of the release.
 func one[T any](t *testing.T, list []runtime.Object) T {
+	t.Helper()
+	return oneIn[T](t, list, namespace)
+}
+
+// oneIn returns the only object of its type in a namespace.
+func oneIn[T any](t *testing.T, list []runtime.Object, namespace string) T {
 	t.Helper()
 	of := all[T](slices.DeleteFunc(slices.Clone(list), func(o runtime.Object) bool {
 		m, ok := o.(metav1.Object)

@@ -87,7 +87,9 @@ func (v *Value) typed(n *yaml.Node, marked bool) error {
 	if !known || (t == "array" && !marked) {
 		return fmt.Errorf("%s: the type %s of the default does not determine the type of the value", v.Path, n.Tag)
 	}
-	v.Schema["type"] = t
+	if v.Schema["type"] == nil {
+		v.Schema["type"] = t
+	}
 	return nil
 }
 

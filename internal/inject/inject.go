@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	yaml "gopkg.in/yaml.v3"
@@ -20,6 +22,11 @@ import (
 var defaultPod string
 
 const nameToken = "__NAME__"
+
+var (
+	releaseName = regexp.MustCompile(`^[a-z0-9][-a-z0-9.]*$`)
+	kubeVersion = regexp.MustCompile(`^v?1\.(\d+)([.+-].*)?$`)
+)
 
 // Pod contains what a pod needs to have a sidecar. It has the structure of the chart's template starling.pod.
 type Pod struct {
@@ -41,6 +48,9 @@ type Pod struct {
 
 // ForRelease returns the Pod of a release with the chart's default values.
 func ForRelease(release string) (Pod, error) {
+	if !releaseName.MatchString(release) {
+		return Pod{}, fmt.Errorf("%q is not the name of a Helm release, which consists of lowercase letters, digits, hyphens and dots", release)
+	}
 	return Parse([]byte(strings.ReplaceAll(defaultPod, nameToken, fullname(release))))
 }
 
@@ -49,7 +59,7 @@ func fullname(release string) string {
 	if !strings.Contains(release, "starling") {
 		release += "-starling"
 	}
-	return strings.TrimSuffix(release[:min(54, len(release))], "-")
+	return strings.TrimRight(strings.ReplaceAll(release[:min(54, len(release))], ".", "-"), "-")
 }
 
 // Parse reads a Pod, as the ConfigMap of a release contains it under pod.yaml.
@@ -78,6 +88,22 @@ func (p *Pod) SetImage(image, pullPolicy string) {
 			}
 		}
 	}
+}
+
+// SetKubeVersion leaves out what a version of Kubernetes, such as 1.29, rejects.
+func (p *Pod) SetKubeVersion(version string) error {
+	m := kubeVersion.FindStringSubmatch(version)
+	if m == nil {
+		return fmt.Errorf("%q is not a version of Kubernetes, such as 1.29", version)
+	}
+	minor, _ := strconv.Atoi(m[1]) // too many digits give the largest int
+	if minor < 29 && len(p.Spec.InitContainers.Content) > 0 {
+		return errors.New("native sidecars require Kubernetes 1.29; install the Helm chart with sidecar.native=false, and use --pod")
+	}
+	if minor < 30 { // the sleep action
+		p.Application.Lifecycle = yaml.Node{}
+	}
+	return nil
 }
 
 // Needs returns the name of the ConfigMap that the pods need, which the Helm release creates.

@@ -97,7 +97,7 @@ func TestOnlyTheSidecarIsAdded(t *testing.T) {
 		if again, _ := injected(t, after); again != after {
 			t.Fatalf("seed %d: a second time changes the result\n%s\n=== again\n%s", seed, after, again)
 		}
-		if count := strings.Count(after, "/startupz"); count != len(changes) {
+		if count := strings.Count(after, "/livez"); count != len(changes) {
 			t.Fatalf("seed %d: %d sidecars for %d pods\n%s", seed, count, len(changes), after)
 		}
 	}
@@ -118,5 +118,37 @@ func TestTheWorkIsProportionalToTheLength(t *testing.T) {
 	}
 	if small, large := allocated(1), allocated(10); large > 20*small {
 		t.Errorf("3,500 lines took %d bytes, 35,000 took %d", small, large)
+	}
+}
+
+func TestThePodFitsTheVersionOfKubernetes(t *testing.T) {
+	for version, want := range map[string]string{
+		"1.30": "sleep", "v1.36.7-eks-1": "sleep", "1.29": "no sleep", "v1.29.0": "no sleep", "1.28": "sidecar.native=false", "29": "not a version",
+	} {
+		p, err := ForRelease("starling")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := p.SetKubeVersion(version); err != nil {
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %s", version, err, want)
+			}
+			continue
+		}
+		var out strings.Builder
+		if _, err := p.Inject(strings.NewReader("kind: Pod\nspec: {containers: [{name: a}]}\n"), &out, nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := map[bool]string{true: "sleep", false: "no sleep"}[strings.Contains(out.String(), "sleep")]; got != want {
+			t.Errorf("%s: %s, want %s", version, got, want)
+		}
+	}
+}
+
+func TestTheNameOfAReleaseCannotChangeThePod(t *testing.T) {
+	for _, name := range []string{"", "Cart", `a"}`, "a\nb: c"} {
+		if _, err := ForRelease(name); err == nil || !strings.Contains(err.Error(), "not the name of a Helm release") {
+			t.Errorf("%q: %v", name, err)
+		}
 	}
 }

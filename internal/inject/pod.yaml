@@ -1,7 +1,7 @@
 # Code generated from charts/starling by charts/test; DO NOT EDIT.
 metadata:
   labels:
-    starlingmesh.github.io/cluster: __NAME__
+    starlingmesh.github.io/cluster: "__NAME__"
 spec:
   initContainers:
     - name: starling
@@ -23,12 +23,14 @@ spec:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
       startupProbe:
-        httpGet: {path: /startupz, port: 7828}
+        exec:
+          command: [/starling, status, --socket, /run/starling/api.sock]
         periodSeconds: 1
         timeoutSeconds: 5
         failureThreshold: 60
       livenessProbe:
         httpGet: {path: /livez, port: 7828}
+        initialDelaySeconds: 300
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 3
@@ -71,12 +73,12 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: __NAME__, items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "__NAME__", items: [{key: config.yaml, path: config.yaml}]}
           - secret:
-              name: __NAME__-key
+              name: "__NAME__-key"
               items: [{key: "key", path: key}]
           - secret:
-              name: __NAME__-key
+              name: "__NAME__-key"
               items: [{key: "accept_key", path: accept_key}]
               optional: true
     - name: starling-token

@@ -100,7 +100,7 @@ func Default() Config {
 func (c Config) Validate() error {
 	var v discovery.Validation
 	c.validateSelection(&v)
-	checkNames(&v, "services", c.Services, validation.IsDNS1035Label)
+	checkNames(&v, "services", c.Services, validation.IsDNS1123Label)
 	if !slices.Equal(c.Namespaces, []string{allNamespaces}) {
 		checkNames(&v, "namespaces", c.Namespaces, validation.IsDNS1123Label)
 	}

@@ -1,15 +1,15 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
-    matchLabels: {app: {{ .Release.Name }}}
+    matchLabels: {app: {{ .Release.Name | quote }}}
   template:
     metadata:
       labels:
-        app: {{ .Release.Name }}
+        app: {{ .Release.Name | quote }}
         {{- include "starling.podLabels" .Subcharts.starling | nindent 8 }}
       annotations:
         {{- include "starling.podAnnotations" .Subcharts.starling | nindent 8 }}
@@ -18,7 +18,7 @@ spec:
         {{- include "starling.sidecar" .Subcharts.starling | nindent 8 }}
       containers:
         - name: cart
-          image: {{ .Values.image }}
+          image: {{ .Values.image | quote }}
           {{- include "starling.app" .Subcharts.starling | nindent 10 }}
       volumes:
         {{- include "starling.volumes" .Subcharts.starling | nindent 8 }}

@@ -10,3 +10,5 @@ security:
           csi.cert-manager.io/issuer-name: cart
           csi.cert-manager.io/dns-names: ${POD_NAME}
           csi.cert-manager.io/key-usages: server auth,client auth
+          # A group of the sidecar. Without it, only root can read the files.
+          csi.cert-manager.io/fs-group: "65532"

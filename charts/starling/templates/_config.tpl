@@ -5,7 +5,7 @@ starling.config is the configuration of the sidecar: the keys that the chart set
 {{- $given := deepCopy .Values.config -}}
 {{- $sources := concat (include "starling.source" . | fromYamlArray) (dig "discovery" "sources" list $given) -}}
 {{- $ours := dict
-      "cluster" (default (printf "%s/%s" .Release.Namespace .Release.Name) .Values.cluster)
+      "cluster" (include "starling.cluster" .)
       "name" "${STARLING_NAME:-}"
       "zone" "${STARLING_ZONE:-}"
       "listen" (printf ":%d" (int .Values.ports.starling))
@@ -40,7 +40,7 @@ starling.source is a list with the source for .Values.discovery.strategy, or an 
 */}}
 {{- define "starling.source" -}}
 {{- $d := .Values.discovery -}}
-{{- $service := include "starling.fullname" . -}}
+{{- $service := include "starling.serviceName" . -}}
 {{- if and (has "*" $d.namespaces) (has $d.strategy (list "dns" "gossip")) -}}
 {{- fail (printf "discovery.namespaces: [\"*\"] requires discovery.strategy: kubernetes; list the namespaces for %s" $d.strategy) -}}
 {{- end -}}
@@ -51,7 +51,7 @@ starling.source is a list with the source for .Values.discovery.strategy, or an 
   {{- if eq $d.resource "endpointslices" }}
   services: [{{ $service | quote }}]
   {{- else }}
-  label_selector: {{ include "starling.podLabels" . | replace ": " "=" | quote }}
+  label_selector: {{ include "starling.podLabels" . | replace ": " "=" | replace "\"" "" | quote }}
   {{- end }}
   {{- if include "starling.several" . }}
   namespaces: {{ include "starling.watched" . }}

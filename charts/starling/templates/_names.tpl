@@ -1,30 +1,76 @@
 {{/*
+starling.text is a value as a string. Helm passes a name that consists of digits as a number. Other templates must quote the result.
+*/}}
+{{- define "starling.text" -}}
+{{- if kindIs "float64" . }}{{ int64 . }}{{ else if not (kindIs "invalid" .) }}{{ . }}{{ end -}}
+{{- end -}}
+
+{{/*
+starling.texts is a list of values as a JSON list of distinct strings.
+*/}}
+{{- define "starling.texts" -}}
+{{- $texts := list -}}
+{{- range . }}{{ $texts = append $texts (include "starling.text" .) }}{{ end -}}
+{{- uniq $texts | toJson -}}
+{{- end -}}
+
+{{/*
 starling.fullname is the name of the resources of a release. It is cut to 54 characters, because Kubernetes allows 63 and the longest
-suffix has 8.
+suffix has 8. Dots become hyphens, because Helm allows them in the name of a release, and Kubernetes does not in that of a Service.
 */}}
 {{- define "starling.fullname" -}}
-{{- $name := default .Chart.Name .Values.nameOverride -}}
-{{- if .Values.fullnameOverride -}}
-{{- .Values.fullnameOverride | trunc 54 | trimSuffix "-" -}}
-{{- else if contains $name .Release.Name -}}
-{{- .Release.Name | trunc 54 | trimSuffix "-" -}}
-{{- else -}}
-{{- printf "%s-%s" .Release.Name $name | trunc 54 | trimSuffix "-" -}}
+{{- $name := include "starling.text" .Values.nameOverride | default .Chart.Name -}}
+{{- $name = ternary .Release.Name (printf "%s-%s" .Release.Name $name) (contains $name .Release.Name) -}}
+{{- include "starling.text" .Values.fullnameOverride | default $name | replace "." "-" | trunc 54 | trimAll "-" -}}
 {{- end -}}
+
+{{/*
+starling.serviceName is the name of the Service. Before Kubernetes 1.36, it must begin with a letter. A Service that got a prefix for this
+reason keeps it, because running sidecars use its name.
+*/}}
+{{- define "starling.serviceName" -}}
+{{- $name := include "starling.fullname" . -}}
+{{- $prefixed := printf "starling-%s" $name -}}
+{{- if and (regexMatch "^[0-9]" $name) (or (semverCompare "<1.36.0-0" .Capabilities.KubeVersion.Version) (lookup "v1" "Service" .Release.Namespace $prefixed)) -}}
+{{- $prefixed -}}
+{{- else -}}
+{{- $name -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+starling.cluster is the name of the Starling cluster.
+*/}}
+{{- define "starling.cluster" -}}
+{{- include "starling.text" .Values.cluster | default (printf "%s/%s" .Release.Namespace .Release.Name) -}}
+{{- end -}}
+
+{{/*
+starling.merged takes a list of maps with labels or annotations, and returns one. For a key that is in several, the last one counts.
+*/}}
+{{- define "starling.merged" -}}
+{{- $all := dict -}}
+{{- range . }}{{ range $key, $value := . }}{{ $_ := set $all $key $value }}{{ end }}{{ end -}}
+{{- toYaml $all -}}
 {{- end -}}
 
 {{/*
 starling.labels are the labels of all resources.
 */}}
 {{- define "starling.labels" -}}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimSuffix "-" }}
-app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride | trunc 63 | trimSuffix "-" }}
-app.kubernetes.io/instance: {{ .Release.Name }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-{{- with .Values.commonLabels }}
-{{ toYaml . }}
-{{- end }}
+{{- include "starling.merged" (list (dict
+      "helm.sh/chart" (printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimAll "-._")
+      "app.kubernetes.io/name" (include "starling.text" .Values.nameOverride | default .Chart.Name | trunc 63 | trimAll "-._")
+      "app.kubernetes.io/instance" .Release.Name
+      "app.kubernetes.io/version" .Chart.AppVersion
+      "app.kubernetes.io/managed-by" .Release.Service) .Values.commonLabels) -}}
+{{- end -}}
+
+{{/*
+starling.labelsWith takes a list of the context and maps. It returns starling.labels with the labels in the maps.
+*/}}
+{{- define "starling.labelsWith" -}}
+{{- include "starling.merged" (prepend (rest .) (include "starling.labels" (first .) | fromYaml)) -}}
 {{- end -}}
 
 {{/*
@@ -32,7 +78,7 @@ starling.namespaces is a JSON list of the namespaces in which the chart creates 
 .Values.namespaces.
 */}}
 {{- define "starling.namespaces" -}}
-{{- prepend .Values.namespaces .Release.Namespace | uniq | toJson -}}
+{{- include "starling.texts" (prepend .Values.namespaces .Release.Namespace) -}}
 {{- end -}}
 
 {{/*
@@ -42,7 +88,7 @@ starling.watched is a JSON list of the namespaces whose pods can belong to the c
 {{- if has "*" .Values.discovery.namespaces -}}
 ["*"]
 {{- else -}}
-{{- concat (include "starling.namespaces" . | fromJsonArray) .Values.discovery.namespaces | uniq | toJson -}}
+{{- include "starling.texts" (concat (include "starling.namespaces" . | fromJsonArray) .Values.discovery.namespaces) -}}
 {{- end -}}
 {{- end -}}
 
@@ -64,7 +110,7 @@ starling.clusterName is the name of a resource that belongs to no namespace. A n
 starling.podLabels are the labels that every pod with a sidecar needs. The Service selects pods by them.
 */}}
 {{- define "starling.podLabels" -}}
-starlingmesh.github.io/cluster: {{ include "starling.fullname" . }}
+starlingmesh.github.io/cluster: {{ include "starling.fullname" . | quote }}
 {{- end -}}
 
 {{/*
@@ -81,7 +127,7 @@ starlingmesh.github.io/config: {{ toYaml $config | sha256sum | trunc 16 | quote 
 starling.keySecret is the name of the Secret with the pre-shared key.
 */}}
 {{- define "starling.keySecret" -}}
-{{- default (printf "%s-key" (include "starling.fullname" .)) .Values.security.existingSecret -}}
+{{- include "starling.text" .Values.security.existingSecret | default (printf "%s-key" (include "starling.fullname" .)) -}}
 {{- end -}}
 
 {{/*
@@ -90,7 +136,7 @@ starling.certificateSecret is the name of the Secret with tls.crt, tls.key and c
 {{- define "starling.certificateSecret" -}}
 {{- $c := .Values.security.certificates -}}
 {{- if $c.existingSecret -}}
-{{- $c.existingSecret -}}
+{{- include "starling.text" $c.existingSecret -}}
 {{- else if $c.certManager.enabled -}}
 {{- printf "%s-tls" (include "starling.fullname" .) -}}
 {{- end -}}

@@ -41,35 +41,47 @@ contains a dot or a colon.
 {{- if .digest -}}
 {{- printf "%s@%s" $repository .digest -}}
 {{- else -}}
-{{- printf "%s:%s" $repository (default $.Chart.AppVersion .tag) -}}
+{{- printf "%s:%s" $repository (include "starling.text" .tag | default $.Chart.AppVersion) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
 
 {{- define "starling.agent" -}}
 {{- $s := .Values.sidecar -}}
+{{- $given := dict -}}
+{{- range $s.env }}{{ $_ := set $given (toString .name) true }}{{ end -}}
 - name: starling
   image: {{ include "starling.image" . | quote }}
   imagePullPolicy: {{ .Values.image.pullPolicy }}
   args: [agent, --wait-for-name, 1m]
   env:
+    {{- if not $given.GOMEMLIMIT }}
     - name: GOMEMLIMIT
       valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
-    {{- if include "starling.several" . }}
+    {{- end }}
+    {{- $several := include "starling.several" . }}
+    {{- if $several }}
     - name: STARLING_POD
       valueFrom: {fieldRef: {fieldPath: metadata.name}}
     - name: STARLING_NAMESPACE
       valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-    - name: STARLING_NAME
-      value: $(STARLING_POD).$(STARLING_NAMESPACE)
-    {{- else }}
-    - name: STARLING_NAME
-      valueFrom: {fieldRef: {fieldPath: metadata.name}}
     {{- end }}
+    {{- if not $given.STARLING_NAME }}
+    - name: STARLING_NAME
+      {{- if $several }}
+      value: $(STARLING_POD).$(STARLING_NAMESPACE)
+      {{- else }}
+      valueFrom: {fieldRef: {fieldPath: metadata.name}}
+      {{- end }}
+    {{- end }}
+    {{- if not $given.STARLING_LOG_LEVEL }}
     - name: STARLING_LOG_LEVEL
       valueFrom: {fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/log-level']"}}
+    {{- end }}
+    {{- if not $given.STARLING_ZONE }}
     - name: STARLING_ZONE
       valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+    {{- end }}
     - name: STARLING_ADMIN_SOCKET
       value: /run/starling-admin/admin.sock
     {{- with $s.env }}
@@ -82,13 +94,19 @@ contains a dot or a colon.
     - {name: starling-gossip, containerPort: {{ int .Values.ports.gossip }}, protocol: TCP}
     - {name: starling-gosudp, containerPort: {{ int .Values.ports.gossip }}, protocol: UDP}
     {{- end }}
+  {{- /*
+  Istio sends HTTP probes through its proxy, which can be an ordinary container that starts after all init containers. So the startup
+  probe is a command, and the liveness probe waits until the other init containers have probably finished.
+  */}}
   startupProbe:
-    httpGet: {path: /startupz, port: {{ int .Values.ports.http }}}
+    exec:
+      command: [/starling, status, --socket, /run/starling/api.sock]
     periodSeconds: 1
     timeoutSeconds: 5
     failureThreshold: 60
   livenessProbe:
     httpGet: {path: /livez, port: {{ int .Values.ports.http }}}
+    initialDelaySeconds: 300
     periodSeconds: 10
     timeoutSeconds: 5
     failureThreshold: 3
@@ -140,14 +158,14 @@ node that has pods with local storage.
 - name: starling-config
   projected:
     sources:
-      - configMap: {name: {{ include "starling.fullname" . }}, items: [{key: config.yaml, path: config.yaml}]}
+      - configMap: {name: {{ include "starling.fullname" . | quote }}, items: [{key: config.yaml, path: config.yaml}]}
       {{- if not (include "starling.certificates" .) }}
       - secret:
-          name: {{ include "starling.keySecret" . }}
+          name: {{ include "starling.keySecret" . | quote }}
           items: [{key: {{ .Values.security.keyEntry | quote }}, path: key}]
       {{- if .Values.security.acceptKeyEntry }}
       - secret:
-          name: {{ include "starling.keySecret" . }}
+          name: {{ include "starling.keySecret" . | quote }}
           items: [{key: {{ .Values.security.acceptKeyEntry | quote }}, path: accept_key}]
           optional: true
       {{- end }}
@@ -157,7 +175,7 @@ node that has pods with local storage.
   {{- if .Values.security.certificates.volume }}
   {{- toYaml .Values.security.certificates.volume | nindent 2 }}
   {{- else }}
-  secret: {secretName: {{ include "starling.certificateSecret" . }}}
+  secret: {secretName: {{ include "starling.certificateSecret" . | quote }}}
   {{- end }}
 {{- end }}
 {{- if include "starling.token" . }}

@@ -2,15 +2,19 @@
 {{- if not (.Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy") }}
 {{- fail (printf "\n\n%sautoInject.enabled requires Kubernetes 1.36 or newer (admissionregistration.k8s.io/v1 MutatingAdmissionPolicy). On older versions, use `starling inject`, or the templates of this chart. With `helm template` and tools that use it, add --api-versions admissionregistration.k8s.io/v1/MutatingAdmissionPolicy" (include "starling.scope" .)) }}
 {{- end }}
+{{- if not .Values.sidecar.native }}
+{{- fail (printf "%[1]sautoInject.enabled requires %[1]ssidecar.native=true" (include "starling.scope" .)) }}
+{{- end }}
 {{- $pod := include "starling.pod" . | fromYaml }}
 {{- $sidecar := first $pod.spec.initContainers }}
 {{- $_ := set $sidecar "resources" (merge (default dict $sidecar.resources) (dict "limits" dict "requests" dict)) }}
+{{- $_ := set $sidecar "securityContext" (default dict $sidecar.securityContext) }}
 {{- $at := "/spec/initContainers/0" }}
 # The API server adds the sidecar to new pods that have the label of this cluster. The policy adds the same as `starling inject`.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
-  name: {{ include "starling.clusterName" . }}
+  name: {{ include "starling.clusterName" . | quote }}
   labels:
     {{- include "starling.labels" . | nindent 4 }}
 spec:
@@ -88,11 +92,11 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding
 metadata:
-  name: {{ include "starling.clusterName" . }}
+  name: {{ include "starling.clusterName" . | quote }}
   labels:
     {{- include "starling.labels" . | nindent 4 }}
 spec:
-  policyName: {{ include "starling.clusterName" . }}
+  policyName: {{ include "starling.clusterName" . | quote }}
   matchResources:
     namespaceSelector:
       matchExpressions:
@@ -101,7 +105,7 @@ spec:
 
 {{- /*
 starling.cel is a value as an expression of CEL, the language of admission policies. There, the values of a map must have the same type,
-so each one is converted to the type dyn.
+so each one is converted to the type dyn. In a pod, only a quantity can be a fraction, and it can also be a string.
 */}}
 {{- define "starling.cel" -}}
 {{- if kindIs "map" . -}}
@@ -109,7 +113,7 @@ so each one is converted to the type dyn.
 {{- else if kindIs "slice" . -}}
 [ {{- range $i, $item := . }}{{ if $i }}, {{ end }}{{ include "starling.cel" $item }}{{ end -}} ]
 {{- else if kindIs "float64" . -}}
-{{ int64 . }}
+{{ if eq . (floor .) }}{{ int64 . }}{{ else }}{{ toJson . | quote }}{{ end }}
 {{- else -}}
 {{ toJson . }}
 {{- end -}}

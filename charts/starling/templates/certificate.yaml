@@ -6,20 +6,20 @@
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: {{ include "starling.fullname" $ }}
-  namespace: {{ . }}
+  name: {{ include "starling.fullname" $ | quote }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "starling.labels" $ | nindent 4 }}
 spec:
-  secretName: {{ include "starling.certificateSecret" $ }}
-  dnsNames: [{{ printf "%s.%s.svc" (include "starling.fullname" $) . }}]
+  secretName: {{ include "starling.certificateSecret" $ | quote }}
+  dnsNames: [{{ printf "%s.%s.svc" (include "starling.serviceName" $) . | quote }}]
   usages: [server auth, client auth]
   privateKey: {algorithm: Ed25519, rotationPolicy: Always}
-  duration: {{ $c.certManager.duration }}
-  renewBefore: {{ $c.certManager.renewBefore }}
+  duration: {{ $c.certManager.duration | quote }}
+  renewBefore: {{ $c.certManager.renewBefore | quote }}
   issuerRef:
-    name: {{ required "security.certificates.certManager.issuer.name is required" $c.certManager.issuer.name }}
-    kind: {{ $c.certManager.issuer.kind }}
-    group: {{ $c.certManager.issuer.group }}
+    name: {{ required "security.certificates.certManager.issuer.name is required" (include "starling.text" $c.certManager.issuer.name) | quote }}
+    kind: {{ $c.certManager.issuer.kind | quote }}
+    group: {{ $c.certManager.issuer.group | quote }}
 {{- end }}
 {{- end }}

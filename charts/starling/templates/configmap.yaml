@@ -3,8 +3,8 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "starling.fullname" $ }}
-  namespace: {{ . }}
+  name: {{ include "starling.fullname" $ | quote }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "starling.labels" $ | nindent 4 }}
 data:

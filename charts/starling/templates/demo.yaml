@@ -1,37 +1,31 @@
 {{- if .Values.demo.enabled }}
 {{- $expect := dig "bootstrap" "expect" 1 .Values.config | int }}
-{{- if gt $expect (int .Values.demo.replicas) }}
+{{- if and .Values.demo.replicas (gt $expect (int .Values.demo.replicas)) }}
 {{- fail (printf "config.bootstrap.expect (%d) is greater than demo.replicas (%d); no pod would become ready" $expect (int .Values.demo.replicas)) }}
 {{- end }}
+{{- if and (include "starling.appLifecycle" .) (gt (int .Values.sidecar.settleSeconds) (int .Values.demo.terminationGracePeriodSeconds)) }}
+{{- fail "sidecar.settleSeconds is greater than demo.terminationGracePeriodSeconds; Kubernetes rejects such a pod" }}
+{{- end }}
+{{- $selector := dict "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/component" "demo" }}
 # Demo application with a sidecar. It serves the methods demo.echo and demo.sleep.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ include "starling.fullname" . }}-demo
-  namespace: {{ .Release.Namespace }}
+  name: {{ printf "%s-demo" (include "starling.fullname" .) | quote }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "starling.labels" . | nindent 4 }}
-    app.kubernetes.io/component: demo
+    {{- include "starling.labelsWith" (list . $selector) | nindent 4 }}
 spec:
   replicas: {{ int .Values.demo.replicas }}
   selector:
     matchLabels:
-      app.kubernetes.io/instance: {{ .Release.Name }}
-      app.kubernetes.io/component: demo
+      {{- toYaml $selector | nindent 6 }}
   template:
     metadata:
       labels:
-        {{- include "starling.labels" . | nindent 8 }}
-        app.kubernetes.io/component: demo
-        {{- include "starling.podLabels" . | nindent 8 }}
-        {{- with .Values.demo.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "starling.labelsWith" (list . .Values.demo.podLabels $selector (include "starling.podLabels" . | fromYaml)) | nindent 8 }}
       annotations:
-        {{- include "starling.podAnnotations" . | nindent 8 }}
-        {{- with .Values.demo.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "starling.merged" (list (include "starling.podAnnotations" . | fromYaml) .Values.demo.podAnnotations) | nindent 8 }}
     spec:
       {{- include "starling.demoPod" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ int .Values.demo.terminationGracePeriodSeconds }}
@@ -60,7 +54,7 @@ serviceAccountName: {{ include "starling.serviceAccountName" . | quote }}
 {{- with concat .Values.global.imagePullSecrets .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
-  - {{ if kindIs "string" . }}name: {{ . }}{{ else }}{{ toJson . }}{{ end }}
+  - {{ if kindIs "string" . }}name: {{ . | quote }}{{ else }}{{ toJson . }}{{ end }}
   {{- end }}
 {{- end }}
 {{- with .Values.demo.podSecurityContext }}

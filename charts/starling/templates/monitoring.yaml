@@ -2,13 +2,10 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ include "starling.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "starling.fullname" . | quote }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "starling.labels" . | nindent 4 }}
-    {{- with .Values.prometheusRule.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "starling.labelsWith" (list . .Values.prometheusRule.labels) | nindent 4 }}
 spec:
   {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
 ---
@@ -17,13 +14,10 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "starling.fullname" . }}-dashboard
-  namespace: {{ .Release.Namespace }}
+  name: {{ printf "%s-dashboard" (include "starling.fullname" .) | quote }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "starling.labels" . | nindent 4 }}
-    {{- with .Values.grafanaDashboard.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "starling.labelsWith" (list . .Values.grafanaDashboard.labels) | nindent 4 }}
 data:
   starling.json: |
     {{- .Files.Get "files/dashboard.json" | nindent 4 }}

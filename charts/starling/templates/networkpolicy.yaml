@@ -5,8 +5,8 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ include "starling.fullname" $ }}
-  namespace: {{ . }}
+  name: {{ include "starling.fullname" $ | quote }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "starling.labels" $ | nindent 4 }}
 spec:
@@ -32,6 +32,11 @@ spec:
         - {port: {{ int $.Values.ports.gossip }}, protocol: TCP}
         - {port: {{ int $.Values.ports.gossip }}, protocol: UDP}
         {{- end }}
+        - {port: 15008, protocol: TCP} # In Istio's ambient mode, the connections arrive through a tunnel on this port.
+    # In Istio's ambient mode, the probes of the kubelet come from these addresses.
+    - from:
+        - ipBlock: {cidr: 169.254.7.127/32}
+        - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
     - ports:
         - {port: {{ int $.Values.ports.http }}, protocol: TCP}
       {{- with $.Values.networkPolicy.metricsFrom }}

@@ -2,13 +2,10 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ include "starling.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "starling.fullname" . | quote }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "starling.labels" . | nindent 4 }}
-    {{- with .Values.podMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "starling.labelsWith" (list . .Values.podMonitor.labels) | nindent 4 }}
 spec:
   selector:
     matchLabels:
@@ -18,5 +15,5 @@ spec:
   podMetricsEndpoints:
     - port: starling-http
       path: /metrics
-      interval: {{ .Values.podMonitor.interval }}
+      interval: {{ .Values.podMonitor.interval | quote }}
 {{- end }}

@@ -8,14 +8,14 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "starling.keySecret" $ }}
-  namespace: {{ . }}
+  name: {{ include "starling.keySecret" $ | quote }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "starling.labels" $ | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
 stringData:
-  {{ $.Values.security.keyEntry }}: {{ $key | quote }}
+  {{ quote $.Values.security.keyEntry }}: {{ $key | quote }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,12 +1,12 @@
 {{- range include "starling.namespaces" . | fromJsonArray }}
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "starling.fullname" $ }}
-  namespace: {{ . }}
+  name: {{ include "starling.serviceName" $ | quote }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "starling.labels" $ | nindent 4 }}
   {{- with $.Values.service.annotations }}
@@ -19,8 +19,8 @@ spec:
   selector:
     {{- include "starling.podLabels" $ | nindent 4 }}
   ports:
-    - {name: starling, port: {{ int $.Values.ports.starling }}, targetPort: {{ int $.Values.ports.starling }}, protocol: TCP}
+    - {name: starling, port: {{ int $.Values.ports.starling }}, targetPort: {{ int $.Values.ports.starling }}, protocol: TCP, appProtocol: tcp}
     {{- if eq $.Values.discovery.strategy "gossip" }}
-    - {name: starling-gossip, port: {{ int $.Values.ports.gossip }}, targetPort: {{ int $.Values.ports.gossip }}, protocol: TCP}
+    - {name: starling-gossip, port: {{ int $.Values.ports.gossip }}, targetPort: {{ int $.Values.ports.gossip }}, protocol: TCP, appProtocol: tcp}
     {{- end }}
 {{- end }}

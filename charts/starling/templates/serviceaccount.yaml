@@ -3,7 +3,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "starling.serviceAccountName" . | quote }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "starling.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}

@@ -3,13 +3,13 @@
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
-  name: shop.cart-starling
+  name: "shop.cart-starling"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 spec:
   failurePolicy: Fail
@@ -17,7 +17,7 @@ spec:
   matchConstraints:
     objectSelector:
       matchLabels:
-        starlingmesh.github.io/cluster: cart-starling
+        starlingmesh.github.io/cluster: "cart-starling"
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
@@ -43,14 +43,14 @@ spec:
               "image": dyn("mirror.example.com/starlingmesh/starling:dev"),
               "imagePullPolicy": dyn("IfNotPresent"),
               "lifecycle": dyn({"preStop": dyn({"exec": dyn({"command": dyn(["/starling", "drain"])})})}),
-              "livenessProbe": dyn({"failureThreshold": dyn(3), "httpGet": dyn({"path": dyn("/livez"), "port": dyn(7828)}), "periodSeconds": dyn(10), "timeoutSeconds": dyn(5)}),
+              "livenessProbe": dyn({"failureThreshold": dyn(3), "httpGet": dyn({"path": dyn("/livez"), "port": dyn(7828)}), "initialDelaySeconds": dyn(300), "periodSeconds": dyn(10), "timeoutSeconds": dyn(5)}),
               "name": dyn("starling"),
               "ports": dyn([{"containerPort": dyn(7827), "name": dyn("starling"), "protocol": dyn("TCP")}, {"containerPort": dyn(7828), "name": dyn("starling-http"), "protocol": dyn("TCP")}]),
               "readinessProbe": dyn({"httpGet": dyn({"path": dyn("/readyz"), "port": dyn(7828)}), "periodSeconds": dyn(2), "timeoutSeconds": dyn(5)}),
               "resources": dyn({"limits": dyn({"ephemeral-storage": dyn("1Gi"), "memory": dyn("128Mi")}), "requests": dyn({"cpu": dyn("30m"), "ephemeral-storage": dyn("50Mi"), "memory": dyn("64Mi")})}),
               "restartPolicy": dyn("Always"),
               "securityContext": dyn({"allowPrivilegeEscalation": dyn(false), "capabilities": dyn({"drop": dyn(["ALL"])}), "readOnlyRootFilesystem": dyn(true), "runAsNonRoot": dyn(true), "seccompProfile": dyn({"type": dyn("RuntimeDefault")})}),
-              "startupProbe": dyn({"failureThreshold": dyn(60), "httpGet": dyn({"path": dyn("/startupz"), "port": dyn(7828)}), "periodSeconds": dyn(1), "timeoutSeconds": dyn(5)}),
+              "startupProbe": dyn({"exec": dyn({"command": dyn(["/starling", "status", "--socket", "/run/starling/api.sock"])}), "failureThreshold": dyn(60), "periodSeconds": dyn(1), "timeoutSeconds": dyn(5)}),
               "volumeMounts": dyn([{"mountPath": dyn("/run/starling"), "name": dyn("starling-socket")}, {"mountPath": dyn("/run/starling-admin"), "name": dyn("starling-admin")}, {"mountPath": dyn("/etc/starling"), "name": dyn("starling-config"), "readOnly": dyn(true)}, {"mountPath": dyn("/var/run/secrets/kubernetes.io/serviceaccount"), "name": dyn("starling-token"), "readOnly": dyn(true)}])
             }},
             JSONPatch{op: "add", path: "/spec/volumes/-", value: {"emptyDir": dyn({"medium": dyn("Memory"), "sizeLimit": dyn("1Mi")}), "name": dyn("starling-socket")}},
@@ -94,16 +94,16 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding
 metadata:
-  name: shop.cart-starling
+  name: "shop.cart-starling"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 spec:
-  policyName: shop.cart-starling
+  policyName: "shop.cart-starling"
   matchResources:
     namespaceSelector:
       matchExpressions:
@@ -113,14 +113,14 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 data:
   config.yaml: |
@@ -152,7 +152,7 @@ data:
     # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
     metadata:
       labels:
-        starlingmesh.github.io/cluster: cart-starling
+        starlingmesh.github.io/cluster: "cart-starling"
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
     spec:
@@ -180,12 +180,14 @@ data:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -228,12 +230,12 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
         - name: starling-token
@@ -255,14 +257,14 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 data:
   config.yaml: |
@@ -294,7 +296,7 @@ data:
     # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
     metadata:
       labels:
-        starlingmesh.github.io/cluster: cart-starling
+        starlingmesh.github.io/cluster: "cart-starling"
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
     spec:
@@ -322,12 +324,14 @@ data:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -370,12 +374,12 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
         - name: starling-token
@@ -398,14 +402,14 @@ data:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -415,19 +419,19 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: cart-starling
+  name: "cart-starling"
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:shop"}
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:checkout"}
@@ -435,14 +439,14 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -452,19 +456,19 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: cart-starling
+  name: "cart-starling"
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:shop"}
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:checkout"}
@@ -475,80 +479,80 @@ subjects:
 apiVersion: v1
 kind: Secret
 metadata:
-  name: cart-starling-key
-  namespace: checkout
+  name: "cart-starling-key"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
 stringData:
-  key: "starling1-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaagm2d2"
+  "key": "starling1-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaagm2d2"
 # starling/templates/service.yaml
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    starlingmesh.github.io/cluster: cart-starling
+    starlingmesh.github.io/cluster: "cart-starling"
   ports:
-    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP}
+    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP, appProtocol: tcp}
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     team: platform
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    starlingmesh.github.io/cluster: cart-starling
+    starlingmesh.github.io/cluster: "cart-starling"
   ports:
-    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP}
+    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP, appProtocol: tcp}
 # starling/templates/tests/test.yaml
 # Pod for `helm test`. It joins the cluster and runs `starling check`, which also calls all members. `helm test --logs` prints its output.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: cart-starling-test
-  namespace: shop
+  name: "cart-starling-test"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
-    team: platform
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     starlingmesh.github.io/cluster: cart-starling
+    team: platform
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -556,7 +560,7 @@ spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   imagePullSecrets:
-    - name: mirror
+    - name: "mirror"
   initContainers:
     - name: starling
       image: "mirror.example.com/starlingmesh/starling:dev"
@@ -581,12 +585,14 @@ spec:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
       startupProbe:
-        httpGet: {path: /startupz, port: 7828}
+        exec:
+          command: [/starling, status, --socket, /run/starling/api.sock]
         periodSeconds: 1
         timeoutSeconds: 5
         failureThreshold: 60
       livenessProbe:
         httpGet: {path: /livez, port: 7828}
+        initialDelaySeconds: 300
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 3
@@ -660,12 +666,12 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
           - secret:
-              name: cart-starling-key
+              name: "cart-starling-key"
               items: [{key: "key", path: key}]
           - secret:
-              name: cart-starling-key
+              name: "cart-starling-key"
               items: [{key: "accept_key", path: accept_key}]
               optional: true
     - name: starling-token
@@ -679,7 +685,7 @@ spec:
 # 
 # Add the sidecar to your own pods: put this label into their templates:
 # 
-#   starlingmesh.github.io/cluster: cart-starling
+#   starlingmesh.github.io/cluster: "cart-starling"
 # 
 # The API server needs a few seconds to apply a new policy. Restart pods that were created before, because they have no sidecar.
 # 

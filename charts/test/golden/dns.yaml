@@ -3,14 +3,14 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 data:
   config.yaml: |
     admin:
@@ -36,7 +36,7 @@ data:
     # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
     metadata:
       labels:
-        starlingmesh.github.io/cluster: cart-starling
+        starlingmesh.github.io/cluster: "cart-starling"
       annotations:
         starlingmesh.github.io/config: "5f6c1f3e042abb93"
     spec:
@@ -60,12 +60,14 @@ data:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -107,12 +109,12 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
     application:
@@ -129,33 +131,33 @@ data:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: cart-starling-demo
-  namespace: shop
+  name: "cart-starling-demo"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: demo
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   replicas: 5
   selector:
     matchLabels:
-      app.kubernetes.io/instance: cart
       app.kubernetes.io/component: demo
+      app.kubernetes.io/instance: cart
   template:
     metadata:
       labels:
-        helm.sh/chart: starling-0.1.0
-        app.kubernetes.io/name: starling
-        app.kubernetes.io/instance: cart
-        app.kubernetes.io/version: "dev"
-        app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: demo
+        app.kubernetes.io/instance: cart
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: starling
+        app.kubernetes.io/version: dev
+        helm.sh/chart: starling-0.1.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
-        starlingmesh.github.io/config: "5f6c1f3e042abb93"
+        starlingmesh.github.io/config: 5f6c1f3e042abb93
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -179,12 +181,14 @@ spec:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -256,50 +260,50 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
 # starling/templates/service.yaml
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    starlingmesh.github.io/cluster: cart-starling
+    starlingmesh.github.io/cluster: "cart-starling"
   ports:
-    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP}
+    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP, appProtocol: tcp}
 # starling/templates/tests/test.yaml
 # Pod for `helm test`. It joins the cluster and runs `starling check`, which also calls all members. `helm test --logs` prints its output.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: cart-starling-test
-  namespace: shop
+  name: "cart-starling-test"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
@@ -327,12 +331,14 @@ spec:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
       startupProbe:
-        httpGet: {path: /startupz, port: 7828}
+        exec:
+          command: [/starling, status, --socket, /run/starling/api.sock]
         periodSeconds: 1
         timeoutSeconds: 5
         failureThreshold: 60
       livenessProbe:
         httpGet: {path: /livez, port: 7828}
+        initialDelaySeconds: 300
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 3
@@ -404,12 +410,12 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
           - secret:
-              name: cart-starling-key
+              name: "cart-starling-key"
               items: [{key: "key", path: key}]
           - secret:
-              name: cart-starling-key
+              name: "cart-starling-key"
               items: [{key: "accept_key", path: accept_key}]
               optional: true
 # NOTES

@@ -3,14 +3,14 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 data:
   config.yaml: |
     admin:
@@ -42,7 +42,7 @@ data:
     # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
     metadata:
       labels:
-        starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
+        starlingmesh.github.io/cluster: "a-name-that-is-much-longer-than-kubernetes-would-ever"
       annotations:
         starlingmesh.github.io/config: "d4cf57d7aa2d9306"
     spec:
@@ -68,12 +68,14 @@ data:
             - {name: starling, containerPort: 17827, protocol: TCP}
             - {name: starling-http, containerPort: 17828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 17828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 17828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -114,12 +116,12 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: a-name-that-is-much-longer-than-kubernetes-would-ever, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: given
+                  name: "given"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: given
+                  name: "given"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
         - name: starling-token
@@ -141,35 +143,35 @@ data:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever-demo
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever-demo"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: demo
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   replicas: 3
   selector:
     matchLabels:
-      app.kubernetes.io/instance: cart
       app.kubernetes.io/component: demo
+      app.kubernetes.io/instance: cart
   template:
     metadata:
       labels:
-        helm.sh/chart: starling-0.1.0
-        app.kubernetes.io/name: starling
-        app.kubernetes.io/instance: cart
-        app.kubernetes.io/version: "dev"
-        app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: demo
+        app.kubernetes.io/instance: cart
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: starling
+        app.kubernetes.io/version: dev
+        helm.sh/chart: starling-0.1.0
         starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
         team: cart
       annotations:
-        starlingmesh.github.io/config: "d4cf57d7aa2d9306"
         a: b
+        starlingmesh.github.io/config: d4cf57d7aa2d9306
     spec:
       automountServiceAccountToken: false
       imagePullSecrets:
@@ -218,12 +220,14 @@ spec:
             - {name: starling, containerPort: 17827, protocol: TCP}
             - {name: starling-http, containerPort: 17828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 17828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 17828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -291,12 +295,12 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: a-name-that-is-much-longer-than-kubernetes-would-ever, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: given
+                  name: "given"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: given
+                  name: "given"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
         - name: starling-token
@@ -311,14 +315,14 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     prometheus: main
 spec:
   # Alert rules for Prometheus. To use them without the chart, add this file to rule_files.
@@ -462,15 +466,15 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever-dashboard
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever-dashboard"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
     grafana_dashboard: "1"
+    helm.sh/chart: starling-0.1.0
 data:
   starling.json: |
     {
@@ -903,64 +907,69 @@ data:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   podSelector:
     matchLabels:
-      starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
+      starlingmesh.github.io/cluster: "a-name-that-is-much-longer-than-kubernetes-would-ever"
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
+              starlingmesh.github.io/cluster: "a-name-that-is-much-longer-than-kubernetes-would-ever"
       ports:
         - {port: 17827, protocol: TCP}
+        - {port: 15008, protocol: TCP} # In Istio's ambient mode, the connections arrive through a tunnel on this port.
+    # In Istio's ambient mode, the probes of the kubelet come from these addresses.
+    - from:
+        - ipBlock: {cidr: 169.254.7.127/32}
+        - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
     - ports:
         - {port: 17828, protocol: TCP}
 # starling/templates/podmonitor.yaml
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     prometheus: main
 spec:
   selector:
     matchLabels:
-      starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
+      starlingmesh.github.io/cluster: "a-name-that-is-much-longer-than-kubernetes-would-ever"
   namespaceSelector:
     matchNames: ["shop"]
   podMetricsEndpoints:
     - port: starling-http
       path: /metrics
-      interval: 15s
+      interval: "15s"
 # starling/templates/rbac.yaml
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -969,58 +978,58 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:shop"}
 # starling/templates/service.yaml
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
   annotations:
     a: b
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
+    starlingmesh.github.io/cluster: "a-name-that-is-much-longer-than-kubernetes-would-ever"
   ports:
-    - {name: starling, port: 17827, targetPort: 17827, protocol: TCP}
+    - {name: starling, port: 17827, targetPort: 17827, protocol: TCP, appProtocol: tcp}
 # starling/templates/tests/test.yaml
 # Pod for `helm test`. It joins the cluster and runs `starling check`, which also calls all members. `helm test --logs` prints its output.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: a-name-that-is-much-longer-than-kubernetes-would-ever-test
-  namespace: shop
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever-test"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
   annotations:
     helm.sh/hook: test
@@ -1073,12 +1082,14 @@ spec:
         - {name: starling, containerPort: 17827, protocol: TCP}
         - {name: starling-http, containerPort: 17828, protocol: TCP}
       startupProbe:
-        httpGet: {path: /startupz, port: 17828}
+        exec:
+          command: [/starling, status, --socket, /run/starling/api.sock]
         periodSeconds: 1
         timeoutSeconds: 5
         failureThreshold: 60
       livenessProbe:
         httpGet: {path: /livez, port: 17828}
+        initialDelaySeconds: 300
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 3
@@ -1150,12 +1161,12 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: a-name-that-is-much-longer-than-kubernetes-would-ever, items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever", items: [{key: config.yaml, path: config.yaml}]}
           - secret:
-              name: given
+              name: "given"
               items: [{key: "key", path: key}]
           - secret:
-              name: given
+              name: "given"
               items: [{key: "accept_key", path: accept_key}]
               optional: true
     - name: starling-token

@@ -3,14 +3,14 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 data:
   config.yaml: |
     admin:
@@ -41,7 +41,7 @@ data:
     # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
     metadata:
       labels:
-        starlingmesh.github.io/cluster: cart-starling
+        starlingmesh.github.io/cluster: "cart-starling"
       annotations:
         starlingmesh.github.io/config: "c72925b47a3d07cb"
     spec:
@@ -69,12 +69,14 @@ data:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -117,12 +119,12 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
         - name: starling-token
@@ -144,14 +146,14 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 data:
   config.yaml: |
     admin:
@@ -182,7 +184,7 @@ data:
     # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
     metadata:
       labels:
-        starlingmesh.github.io/cluster: cart-starling
+        starlingmesh.github.io/cluster: "cart-starling"
       annotations:
         starlingmesh.github.io/config: "c72925b47a3d07cb"
     spec:
@@ -210,12 +212,14 @@ data:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -258,12 +262,12 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
         - name: starling-token
@@ -286,33 +290,33 @@ data:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: cart-starling-demo
-  namespace: shop
+  name: "cart-starling-demo"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: demo
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   replicas: 5
   selector:
     matchLabels:
-      app.kubernetes.io/instance: cart
       app.kubernetes.io/component: demo
+      app.kubernetes.io/instance: cart
   template:
     metadata:
       labels:
-        helm.sh/chart: starling-0.1.0
-        app.kubernetes.io/name: starling
-        app.kubernetes.io/instance: cart
-        app.kubernetes.io/version: "dev"
-        app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: demo
+        app.kubernetes.io/instance: cart
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: starling
+        app.kubernetes.io/version: dev
+        helm.sh/chart: starling-0.1.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
-        starlingmesh.github.io/config: "c72925b47a3d07cb"
+        starlingmesh.github.io/config: c72925b47a3d07cb
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -340,12 +344,14 @@ spec:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -418,12 +424,12 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
         - name: starling-token
@@ -438,29 +444,34 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   podSelector:
     matchLabels:
-      starlingmesh.github.io/cluster: cart-starling
+      starlingmesh.github.io/cluster: "cart-starling"
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              starlingmesh.github.io/cluster: cart-starling
+              starlingmesh.github.io/cluster: "cart-starling"
           namespaceSelector:
             matchExpressions:
               - {key: kubernetes.io/metadata.name, operator: In, values: ["shop","checkout"]}
       ports:
         - {port: 7827, protocol: TCP}
+        - {port: 15008, protocol: TCP} # In Istio's ambient mode, the connections arrive through a tunnel on this port.
+    # In Istio's ambient mode, the probes of the kubelet come from these addresses.
+    - from:
+        - ipBlock: {cidr: 169.254.7.127/32}
+        - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
     - ports:
         - {port: 7828, protocol: TCP}
 ---
@@ -468,66 +479,71 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   podSelector:
     matchLabels:
-      starlingmesh.github.io/cluster: cart-starling
+      starlingmesh.github.io/cluster: "cart-starling"
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              starlingmesh.github.io/cluster: cart-starling
+              starlingmesh.github.io/cluster: "cart-starling"
           namespaceSelector:
             matchExpressions:
               - {key: kubernetes.io/metadata.name, operator: In, values: ["shop","checkout"]}
       ports:
         - {port: 7827, protocol: TCP}
+        - {port: 15008, protocol: TCP} # In Istio's ambient mode, the connections arrive through a tunnel on this port.
+    # In Istio's ambient mode, the probes of the kubelet come from these addresses.
+    - from:
+        - ipBlock: {cidr: 169.254.7.127/32}
+        - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
     - ports:
         - {port: 7828, protocol: TCP}
 # starling/templates/podmonitor.yaml
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   selector:
     matchLabels:
-      starlingmesh.github.io/cluster: cart-starling
+      starlingmesh.github.io/cluster: "cart-starling"
   namespaceSelector:
     matchNames: ["shop","checkout"]
   podMetricsEndpoints:
     - port: starling-http
       path: /metrics
-      interval: 30s
+      interval: "30s"
 # starling/templates/rbac.yaml
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -536,18 +552,18 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: cart-starling
+  name: "cart-starling"
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:shop"}
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:checkout"}
@@ -555,14 +571,14 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -571,18 +587,18 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: cart-starling
+  name: "cart-starling"
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:shop"}
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:checkout"}
@@ -593,75 +609,75 @@ subjects:
 apiVersion: v1
 kind: Secret
 metadata:
-  name: cart-starling-key
-  namespace: checkout
+  name: "cart-starling-key"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
 stringData:
-  key: "starling1-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaagm2d2"
+  "key": "starling1-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaagm2d2"
 # starling/templates/service.yaml
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    starlingmesh.github.io/cluster: cart-starling
+    starlingmesh.github.io/cluster: "cart-starling"
   ports:
-    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP}
+    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP, appProtocol: tcp}
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: cart-starling
-  namespace: checkout
+  name: "cart-starling"
+  namespace: "checkout"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    starlingmesh.github.io/cluster: cart-starling
+    starlingmesh.github.io/cluster: "cart-starling"
   ports:
-    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP}
+    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP, appProtocol: tcp}
 # starling/templates/tests/test.yaml
 # Pod for `helm test`. It joins the cluster and runs `starling check`, which also calls all members. `helm test --logs` prints its output.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: cart-starling-test
-  namespace: shop
+  name: "cart-starling-test"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
@@ -693,12 +709,14 @@ spec:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
       startupProbe:
-        httpGet: {path: /startupz, port: 7828}
+        exec:
+          command: [/starling, status, --socket, /run/starling/api.sock]
         periodSeconds: 1
         timeoutSeconds: 5
         failureThreshold: 60
       livenessProbe:
         httpGet: {path: /livez, port: 7828}
+        initialDelaySeconds: 300
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 3
@@ -772,12 +790,12 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
           - secret:
-              name: cart-starling-key
+              name: "cart-starling-key"
               items: [{key: "key", path: key}]
           - secret:
-              name: cart-starling-key
+              name: "cart-starling-key"
               items: [{key: "accept_key", path: accept_key}]
               optional: true
     - name: starling-token

@@ -3,14 +3,14 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 data:
   config.yaml: |
     admin:
@@ -37,7 +37,7 @@ data:
     # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
     metadata:
       labels:
-        starlingmesh.github.io/cluster: cart-starling
+        starlingmesh.github.io/cluster: "cart-starling"
       annotations:
         starlingmesh.github.io/config: "daf427cab3dccb30"
     spec:
@@ -65,12 +65,14 @@ data:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -112,12 +114,12 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: given
+                  name: "given"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: given
+                  name: "given"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
     application:
@@ -134,33 +136,33 @@ data:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: cart-starling-demo
-  namespace: shop
+  name: "cart-starling-demo"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: demo
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   replicas: 5
   selector:
     matchLabels:
-      app.kubernetes.io/instance: cart
       app.kubernetes.io/component: demo
+      app.kubernetes.io/instance: cart
   template:
     metadata:
       labels:
-        helm.sh/chart: starling-0.1.0
-        app.kubernetes.io/name: starling
-        app.kubernetes.io/instance: cart
-        app.kubernetes.io/version: "dev"
-        app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: demo
+        app.kubernetes.io/instance: cart
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: starling
+        app.kubernetes.io/version: dev
+        helm.sh/chart: starling-0.1.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
-        starlingmesh.github.io/config: "daf427cab3dccb30"
+        starlingmesh.github.io/config: daf427cab3dccb30
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -188,12 +190,14 @@ spec:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -265,12 +269,12 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: given
+                  name: "given"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: given
+                  name: "given"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
 # starling/templates/networkpolicy.yaml
@@ -279,67 +283,72 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   podSelector:
     matchLabels:
-      starlingmesh.github.io/cluster: cart-starling
+      starlingmesh.github.io/cluster: "cart-starling"
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              starlingmesh.github.io/cluster: cart-starling
+              starlingmesh.github.io/cluster: "cart-starling"
           namespaceSelector:
             matchExpressions:
               - {key: kubernetes.io/metadata.name, operator: In, values: ["shop","checkout"]}
       ports:
         - {port: 7827, protocol: TCP}
+        - {port: 15008, protocol: TCP} # In Istio's ambient mode, the connections arrive through a tunnel on this port.
+    # In Istio's ambient mode, the probes of the kubelet come from these addresses.
+    - from:
+        - ipBlock: {cidr: 169.254.7.127/32}
+        - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
     - ports:
         - {port: 7828, protocol: TCP}
 # starling/templates/service.yaml
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    starlingmesh.github.io/cluster: cart-starling
+    starlingmesh.github.io/cluster: "cart-starling"
   ports:
-    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP}
+    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP, appProtocol: tcp}
 # starling/templates/tests/test.yaml
 # Pod for `helm test`. It joins the cluster and runs `starling check`, which also calls all members. `helm test --logs` prints its output.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: cart-starling-test
-  namespace: shop
+  name: "cart-starling-test"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
@@ -371,12 +380,14 @@ spec:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
       startupProbe:
-        httpGet: {path: /startupz, port: 7828}
+        exec:
+          command: [/starling, status, --socket, /run/starling/api.sock]
         periodSeconds: 1
         timeoutSeconds: 5
         failureThreshold: 60
       livenessProbe:
         httpGet: {path: /livez, port: 7828}
+        initialDelaySeconds: 300
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 3
@@ -448,12 +459,12 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
           - secret:
-              name: given
+              name: "given"
               items: [{key: "key", path: key}]
           - secret:
-              name: given
+              name: "given"
               items: [{key: "accept_key", path: accept_key}]
               optional: true
 # NOTES

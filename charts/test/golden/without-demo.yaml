@@ -3,14 +3,14 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 data:
   config.yaml: |
     admin:
@@ -38,7 +38,7 @@ data:
     # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
     metadata:
       labels:
-        starlingmesh.github.io/cluster: cart-starling
+        starlingmesh.github.io/cluster: "cart-starling"
       annotations:
         starlingmesh.github.io/config: "40e7ef6299965193"
     spec:
@@ -62,12 +62,14 @@ data:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
           startupProbe:
-            httpGet: {path: /startupz, port: 7828}
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
@@ -110,12 +112,12 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "key", path: key}]
               - secret:
-                  name: cart-starling-key
+                  name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
         - name: starling-token
@@ -138,14 +140,14 @@ data:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -154,18 +156,18 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: cart-starling
+  name: "cart-starling"
 subjects:
   - kind: ServiceAccount
     name: cart
@@ -173,39 +175,39 @@ subjects:
 # starling/templates/service.yaml
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
-# after it has found others.
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: cart-starling
-  namespace: shop
+  name: "cart-starling"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
     app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    starlingmesh.github.io/cluster: cart-starling
+    starlingmesh.github.io/cluster: "cart-starling"
   ports:
-    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP}
+    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP, appProtocol: tcp}
 # starling/templates/tests/test.yaml
 # Pod for `helm test`. It joins the cluster and runs `starling check`, which also calls all members. `helm test --logs` prints its output.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: cart-starling-test
-  namespace: shop
+  name: "cart-starling-test"
+  namespace: "shop"
   labels:
-    helm.sh/chart: starling-0.1.0
-    app.kubernetes.io/name: starling
-    app.kubernetes.io/instance: cart
-    app.kubernetes.io/version: "dev"
-    app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
@@ -233,12 +235,14 @@ spec:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
       startupProbe:
-        httpGet: {path: /startupz, port: 7828}
+        exec:
+          command: [/starling, status, --socket, /run/starling/api.sock]
         periodSeconds: 1
         timeoutSeconds: 5
         failureThreshold: 60
       livenessProbe:
         httpGet: {path: /livez, port: 7828}
+        initialDelaySeconds: 300
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 3
@@ -312,12 +316,12 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: cart-starling, items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
           - secret:
-              name: cart-starling-key
+              name: "cart-starling-key"
               items: [{key: "key", path: key}]
           - secret:
-              name: cart-starling-key
+              name: "cart-starling-key"
               items: [{key: "accept_key", path: accept_key}]
               optional: true
     - name: starling-token

@@ -3,12 +3,10 @@
 apiVersion: v1
 kind: Pod
 metadata:
-  name: {{ include "starling.fullname" . }}-test
-  namespace: {{ .Release.Namespace }}
+  name: {{ printf "%s-test" (include "starling.fullname" .) | quote }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "starling.labels" . | nindent 4 }}
-    app.kubernetes.io/component: test
-    {{- include "starling.podLabels" . | nindent 4 }}
+    {{- include "starling.labelsWith" (list . (dict "app.kubernetes.io/component" "test") (include "starling.podLabels" . | fromYaml)) | nindent 4 }}
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation

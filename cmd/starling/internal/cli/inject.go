@@ -38,6 +38,7 @@ of your release with --pod:
 	pod := c.Flags().String("pod", "", "`file` with the value of pod.yaml from the release's ConfigMap; replaces --release")
 	image := c.Flags().String("image", "", "`image` of the sidecar (default: the image in the chart)")
 	pull := c.Flags().String("pull-policy", "", "pull `policy` of the sidecar's image: Always, IfNotPresent or Never (default: the policy in the chart)")
+	kube := c.Flags().String("kube-version", "1.30", "oldest `version` of Kubernetes that must accept the manifests")
 	only := c.Flags().StringSlice("container", nil, "`names` of the containers that use the sidecar and get its socket (default: all)")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *pod != "" && c.Flags().Changed("release") {
@@ -48,6 +49,9 @@ of your release with --pod:
 			return err
 		}
 		p.SetImage(*image, *pull)
+		if err := p.SetKubeVersion(*kube); err != nil {
+			return term.Usagef("--kube-version: %v", err)
+		}
 		in := c.InOrStdin()
 		if *file != "-" {
 			f, err := os.Open(*file)
