@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -32,7 +33,7 @@ import (
 
 const (
 	connectTimeout = 10 * time.Second
-	requestTimeout = 30 * time.Second // for all requests except watches
+	requestTimeout = 30 * time.Second // for the header of a watch, and for all of another request
 )
 
 // resources contains the API group of each resource that can be watched.
@@ -95,18 +96,42 @@ func connect(c *Config) (*api, error) {
 	}
 	t := utilnet.SetTransportDefaults(&http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: connectTimeout, TLSClientConfig: tlsConfig,
-		MaxIdleConnsPerHost: 2, DialContext: a.conns.DialContext,
+		ResponseHeaderTimeout: requestTimeout, MaxIdleConnsPerHost: 2, DialContext: a.conns.DialContext,
 	})
 	if config.Proxy != nil {
 		t.Proxy = config.Proxy
 	}
-	wrapped, err := rest.HTTPWrappersForConfig(config, t)
+	wrapped, err := rest.HTTPWrappersForConfig(config, reportingTransport{t})
 	if err != nil {
 		return nil, discovery.Classed(discovery.Misconfigured, "read the credentials for the API server: %w", err)
 	}
 	a.http = &http.Client{Transport: wrapped}
 	return a, nil
 }
+
+type unreachableKey struct{}
+
+// untilUnreachable returns a context that is canceled, with the error as its cause, when one of its requests gets no response. Without it,
+// Watch of client-go retries ten times after a timeout or a closed connection, and then returns an empty watch and no error.
+func untilUnreachable(ctx context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	return context.WithValue(ctx, unreachableKey{}, cancel), func() { cancel(nil) }
+}
+
+// reportingTransport cancels the contexts of untilUnreachable.
+type reportingTransport struct{ next http.RoundTripper }
+
+// RoundTrip implements [http.RoundTripper].
+func (t reportingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := t.next.RoundTrip(r)
+	if cancel, ok := r.Context().Value(unreachableKey{}).(context.CancelCauseFunc); ok && err != nil {
+		cancel(fmt.Errorf("no response from the API server at %s: %w", r.URL.Host, err))
+	}
+	return response, err //nolint:wrapcheck // the HTTP client checks the error
+}
+
+// WrappedRoundTripper lets client-go close idle connections.
+func (t reportingTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
 // close closes all connections.
 func (a *api) close() {

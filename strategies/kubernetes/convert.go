@@ -79,6 +79,10 @@ func (c *converter) slicePods(s *discoveryv1.EndpointSlice) []pod {
 	pods := make([]pod, 0, len(s.Endpoints))
 	for i := range s.Endpoints {
 		e := &s.Endpoints[i]
+		if s.AddressType == discoveryv1.AddressTypeFQDN && len(e.Addresses) > 0 {
+			pods = append(pods, pod{discovery.Candidate{Key: e.Addresses[0]}, "the endpoint is a DNS name; use a source of kind dns for it"})
+			continue
+		}
 		// ready can be true for a terminating pod (publishNotReadyAddresses); serving is not. The defaults are those of the API.
 		ready := ptr.Deref(e.Conditions.Ready, true)
 		d := details{

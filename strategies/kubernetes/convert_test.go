@@ -50,6 +50,8 @@ func TestConversion(t *testing.T) {
 	}
 	phase := func(p *corev1.Pod, phase corev1.PodPhase) *corev1.Pod { p.Status.Phase = phase; return p }
 	four := sliceOf("a", "10.5.0.1")
+	fqdn := bare(sliceOf("a", "10.5.0.1"))
+	fqdn.AddressType, fqdn.Endpoints[0].Addresses = discoveryv1.AddressTypeFQDN, []string{"db.example"}
 	six := twin(sliceOf("b", "fd00::1"), four)
 	for _, tt := range []struct {
 		name string
@@ -70,6 +72,7 @@ func TestConversion(t *testing.T) {
 		{"a port by number", func(c *Config) { c.Port = "7000" }, []runtime.Object{four}, "10.5.0.1:7000"},
 		{"DNS name of the pod", func(c *Config) { c.Address = hostname }, []runtime.Object{four}, "cart-0.cart.shop.svc.cluster.local:7827"},
 		{"DNS name of the address", func(c *Config) { c.Address = podDNS }, []runtime.Object{six, four}, "10-5-0-1.shop.pod.cluster.local:7827+fd00--1.shop.pod.cluster.local:7827"},
+		{"DNS names", nil, []runtime.Object{fqdn}, "(db.example: the endpoint is a DNS name; use a source of kind dns for it)"},
 		{"pods that have ended", nil, []runtime.Object{phase(podAt("a", "10.5.0.1"), corev1.PodFailed), phase(podAt("b", "10.5.0.2"), corev1.PodSucceeded)}, ""},
 		{"a pod without an address", nil, []runtime.Object{podAt("a")}, ""},
 		{"a pod of both families", nil, []runtime.Object{podAt("a", "fd00::1", "10.5.0.1")}, "10.5.0.1:7827+[fd00::1]:7827"},

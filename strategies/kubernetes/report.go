@@ -130,7 +130,7 @@ func (r *reporter) reportAll() (again bool) {
 	for _, u := range r.latest {
 		o.Skipped = append(o.Skipped, u.Skipped...)
 		for i := range u.Candidates {
-			c := &u.Candidates[i]
+			c := new(corrected(u.Candidates[i]))
 			if why := r.exclude(c, own); why != "" {
 				if len(o.Skipped) < skippedMax {
 					o.Skipped = append(o.Skipped, skipped(c, why))
@@ -159,7 +159,7 @@ func (r *reporter) reportChanges() {
 	own := r.ownRevision()
 	for _, u := range r.latest {
 		for i := range u.Candidates {
-			c := &u.Candidates[i]
+			c := new(corrected(u.Candidates[i]))
 			old, known := r.known[c.Key]
 			if known && old.Equal(*c) {
 				continue
@@ -178,6 +178,15 @@ func (r *reporter) reportChanges() {
 	default:
 		r.sink.Observe(discovery.Partial{Candidates: changed})
 	}
+}
+
+// corrected returns a pod that is ready only if it is serving. For a Service with publishNotReadyAddresses, the condition ready is always
+// true. This is done here and not in the converter, because the pods can come from the watcher of an older sidecar.
+func corrected(c discovery.Candidate) discovery.Candidate {
+	if c.Serving == discovery.No || c.Terminating == discovery.Yes {
+		c.Ready = discovery.No
+	}
+	return c
 }
 
 // exclude returns the reason why the configuration excludes a pod, or an empty string. own is the revision of this pod.

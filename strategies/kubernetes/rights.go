@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -105,7 +106,7 @@ func Role(resource string, namespaces []string, account string) string {
 	for i, ns := range namespaces {
 		in := ""
 		if kind == "Role" {
-			in = ", namespace: " + ns
+			in = ", namespace: " + yamlName(ns)
 		}
 		if i > 0 {
 			b.WriteString("---\n")
@@ -124,7 +125,7 @@ metadata: {name: starling-discovery%[2]s}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: %[1]s, name: starling-discovery}
 subjects:
   - {kind: ServiceAccount, name: %[6]s, namespace: %[7]s}
-`, kind, in, resources[resource].Group, resource, strings.Join(verbs, ", "), accountName, accountNamespace)
+`, kind, in, resources[resource].Group, resource, strings.Join(verbs, ", "), yamlName(accountName), yamlName(accountNamespace))
 	}
 	return b.String()
 }
@@ -136,3 +137,9 @@ func apiNamespace(ns string) string {
 	}
 	return ns
 }
+
+// notText matches the names of Kubernetes that YAML can take for a number, a date, a boolean or null.
+var notText = regexp.MustCompile(`^([0-9].*|y|yes|n|no|on|off|true|false|null)$`)
+
+// yamlName quotes a name if necessary.
+func yamlName(name string) string { return notText.ReplaceAllString(name, `"$1"`) }

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,9 @@ const (
 	collectForEach = 20 * time.Microsecond
 	watchTimeout   = 5 * time.Minute // the API server ends a watch after one to two times this time, and another one begins
 	skippedMax     = 64
+	// A watch that ends within shortWatch and without an event has not worked. shortWatchesMax of them in a row are a failure.
+	shortWatch      = time.Second
+	shortWatchesMax = 2
 )
 
 // watcher watches the objects of one namespace. It does not use the Reflector of client-go, which retries some errors without
@@ -41,6 +45,7 @@ type watcher struct {
 	version string           // resource version up to which objects is complete; empty: all objects must be read again
 	objects map[string][]pod // by a name that identifies the object
 	pods    int              // number of pods in the last update
+	short   int              // number of watches in a row that have not worked; see shortWatch
 }
 
 // run reports all pods after each change, and each failure, until ctx ends.
@@ -71,21 +76,33 @@ func (w *watcher) run(ctx context.Context, report func(delegate.Update)) {
 
 // watch opens a watch and reports changes until the watch ends.
 func (w *watcher) watch(ctx context.Context, report func(delegate.Update)) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, 2*(watchTimeout+requestTimeout), discovery.Classed(discovery.Timeout, "the API server did not end the watch in time"))
+	defer cancel()
+	ctx, stop := untilUnreachable(ctx)
+	defer stop()
 	stream, err := w.open(ctx)
 	if err != nil {
-		return err
+		return cmp.Or(context.Cause(ctx), err)
 	}
 	defer closeStream(stream)
-	report(w.update(nil)) // also if nothing has changed: it ends a previous failure
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
 	var collect <-chan time.Time
+	if w.short < shortWatchesMax {
+		report(w.update(nil)) // also if nothing has changed: it ends a previous failure
+	} else {
+		collect = time.After(shortWatch)
+	}
+	opened, version := time.Now(), w.version
 	for {
 		select {
 		case <-collect:
-			collect = nil
+			collect, w.short = nil, 0
 			report(w.update(nil))
 		case event, ok := <-stream.ResultChan():
 			if !ok {
-				return nil
+				return cmp.Or(context.Cause(ctx), w.ended(w.version != version || time.Since(opened) >= shortWatch))
 			}
 			m, err := w.apply(event, w.objects)
 			if err != nil {
@@ -97,6 +114,17 @@ func (w *watcher) watch(ctx context.Context, report func(delegate.Update)) error
 			}
 		}
 	}
+}
+
+// ended returns an error if the watches end at once, for example behind a proxy that does not pass streams on.
+func (w *watcher) ended(worked bool) error {
+	if w.short++; worked {
+		w.short = 0
+	}
+	if w.short < shortWatchesMax {
+		return nil
+	}
+	return discovery.Classed(discovery.Unavailable, "each watch ends at once; check the API server and the proxies in front of it")
 }
 
 func closeStream(stream watch.Interface) {
