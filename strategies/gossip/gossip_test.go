@@ -193,10 +193,12 @@ func TestKeysCanBeChanged(t *testing.T) {
 	if got := hub.s.keys.GetPrimaryKey(); got[0] != 2 || len(hub.s.keys.GetKeys()) != 2 {
 		t.Errorf("encrypting with key %d of %d", got[0], len(hub.s.keys.GetKeys()))
 	}
+	write(2, 1, 3, 4, 5)
+	hub.s.reloadKeys()
 	write(2)
 	hub.s.reloadKeys()
 	if got := hub.s.keys.GetKeys(); len(got) != 1 || got[0][0] != 2 {
-		t.Errorf("the old key was not removed: %d keys", len(got))
+		t.Errorf("the old keys were not all removed: %d keys", len(got))
 	}
 	w.key = 2
 	w.start(three[1], nil)

@@ -171,7 +171,7 @@ func (s *session) reloadKeys() {
 	if err == nil {
 		err = s.keys.UseKey(keys[0])
 	}
-	for _, old := range s.keys.GetKeys() {
+	for _, old := range slices.Clone(s.keys.GetKeys()) { // RemoveKey changes the slice that GetKeys returns
 		if err == nil && !slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, old) }) {
 			err = s.keys.RemoveKey(old)
 		}
