@@ -70,6 +70,9 @@ func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 	}
 	if err == nil { // otherwise the file is perhaps being written, and the previous content is used
 		d.resolver = r
+		if m, ok := d.client.(*miekg); ok {
+			m.transport, m.timeout = r.transport, r.timeout
+		}
 	}
 
 	names := d.cfg.Names

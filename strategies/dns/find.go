@@ -19,7 +19,7 @@ import (
 const (
 	// parallelMax limits how many names are resolved at the same time, and also how many SRV targets of each name.
 	parallelMax = 16
-	// attempts is how often each server is queried before a query fails.
+	// attempts is how often each server is queried before a query fails, unless resolv.conf sets it.
 	attempts = 2
 )
 
@@ -124,7 +124,7 @@ func (d *DNS) query(ctx context.Context, name string, k kind) (answer, error) {
 	var all answer
 	var failed error
 	pending := d.resolver.servers
-	for range attempts {
+	for range d.resolver.attempts {
 		var retry []string
 		failed = nil
 		for _, server := range pending {
@@ -225,9 +225,11 @@ func parallel(n int, f func(i int)) {
 func (d *DNS) wanted(ips []netip.Addr) []netip.Addr {
 	var v4, v6 []netip.Addr
 	for _, ip := range ips {
-		if ip.Is4() {
+		switch {
+		case slices.Contains(v4, ip), slices.Contains(v6, ip): // a server can repeat the address of a target for each of its ports
+		case ip.Is4():
 			v4 = append(v4, ip)
-		} else {
+		default:
 			v6 = append(v6, ip)
 		}
 	}

@@ -42,16 +42,18 @@ func read(reply *dns.Msg, name string, k kind) (answer, error) {
 			}
 		}
 	}
-	if a.empty() && reply.Rcode == dns.RcodeSuccess && !reply.Authoritative && !reply.RecursionAvailable && len(reply.Ns) > 0 {
-		// A referral: the server does not know the name and does not query other servers for it.
-		return answer{}, discovery.Classed(discovery.Unavailable, "the server returned a referral instead of an answer")
+	authority := func(t uint16) int {
+		return slices.IndexFunc(reply.Ns, func(rr dns.RR) bool { return rr.Header().Rrtype == t })
 	}
-	soa := slices.IndexFunc(reply.Ns, func(rr dns.RR) bool { return rr.Header().Rrtype == dns.TypeSOA })
+	soa := authority(dns.TypeSOA)
 	switch {
 	case !a.empty():
 	case reply.Rcode == dns.RcodeSuccess && owner != name && soa < 0:
 		// The server did not follow the alias, so the name can have records.
 		a.alias = owner
+	case reply.Rcode == dns.RcodeSuccess && soa < 0 && authority(dns.TypeNS) >= 0 && !reply.Authoritative:
+		// NS records without an SOA record are a referral (RFC 2308, 2.2): the server does not know the name.
+		return answer{}, discovery.Classed(discovery.Unavailable, "the server returned a referral instead of an answer")
 	default:
 		a.bare = reply.Rcode == dns.RcodeSuccess
 		ttl = minTTL{}

@@ -1,9 +1,12 @@
 package dns
 
 import (
+	"bytes"
 	"errors"
 	"os"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/miekg/dns"
 
@@ -15,6 +18,10 @@ type resolver struct {
 	servers []string // "ip:port"
 	search  []string
 	ndots   int
+
+	transport string
+	timeout   time.Duration
+	attempts  int // how often each server is queried before a query fails
 }
 
 // readResolv returns the configured resolver. Settings that are not configured come from resolv.conf.
@@ -23,14 +30,21 @@ func readResolv(cfg Config) (resolver, error) {
 	if cfg.Transport == tls {
 		port = "853"
 	}
-	r := resolver{search: cfg.Search, ndots: 1}
+	r := resolver{search: cfg.Search, ndots: 1, transport: cfg.Transport, timeout: cfg.Timeout, attempts: attempts}
 	servers := cfg.Nameservers
 	if cfg.ResolvConf != "" {
-		conf, err := dns.ClientConfigFromFile(cfg.ResolvConf)
+		var conf *dns.ClientConfig
+		text, err := os.ReadFile(cfg.ResolvConf)
+		if err == nil {
+			conf, err = dns.ClientConfigFromReader(bytes.NewReader(text))
+		}
 		if err != nil && (len(servers) == 0 || !errors.Is(err, os.ErrNotExist)) {
 			return r, discovery.Classed(discovery.Misconfigured, "read resolv_conf: %w", err)
 		}
 		if err == nil {
+			if len(servers) == 0 {
+				r.applyOptions(string(text))
+			}
 			servers, r.search, r.ndots = orElse(servers, conf.Servers), orElse(r.search, conf.Search), conf.Ndots
 		}
 	}
@@ -43,6 +57,30 @@ func readResolv(cfg Config) (resolver, error) {
 		return r, discovery.Classed(discovery.Misconfigured, "%s contains no name server", cfg.ResolvConf)
 	}
 	return r, nil
+}
+
+// applyOptions applies the options of resolv.conf(5) for its name servers, with their limits. A configured transport or timeout that is
+// not the default stays.
+func (r *resolver) applyOptions(text string) {
+	configured := r.timeout != Default().Timeout
+	for line := range strings.Lines(text) {
+		words := strings.Fields(line)
+		if len(words) == 0 || words[0] != "options" {
+			continue
+		}
+		for _, option := range words[1:] {
+			name, value, _ := strings.Cut(option, ":")
+			n, err := strconv.Atoi(value)
+			switch {
+			case name == "use-vc" && r.transport == udp:
+				r.transport = tcp
+			case name == "timeout" && err == nil && !configured:
+				r.timeout = time.Duration(min(max(n, 1), 30)) * time.Second
+			case name == "attempts" && err == nil:
+				r.attempts = min(max(n, 1), 5)
+			}
+		}
+	}
 }
 
 func orElse(a, b []string) []string {

@@ -25,6 +25,8 @@ type server struct {
 	noGlue  bool
 	oldUDP  bool // does not support EDNS
 	aliases bool // returns CNAME records without following them
+	udpMax  int  // number of records in a response over UDP, which is not marked as truncated; 0 means all
+	noSOA   bool // negative responses have no SOA record
 	asked   []string
 	rng     *rand.Rand
 }
@@ -136,6 +138,12 @@ func (s *server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 		m.Rcode = dns.RcodeFormatError
 	default:
 		s.fill(m, name, typ)
+	}
+	if transport == "udp" && s.udpMax > 0 {
+		m.Answer = m.Answer[:min(len(m.Answer), s.udpMax)]
+	}
+	if s.noSOA {
+		m.Ns = nil
 	}
 	m.Truncate(size)
 	_ = w.WriteMsg(m)
