@@ -31,7 +31,7 @@ type layer struct {
 
 // leaves import nothing of this module, so that every package may import them.
 var leaves = []string{
-	"internal/atomicfile", "internal/cgroup", "internal/closest", "internal/deadline", "internal/histogram", "internal/human", "internal/panics",
+	"internal/atomicfile", "internal/cgroup", "internal/closest", "internal/deadline", "internal/histogram", "internal/human", "internal/life", "internal/panics",
 	"internal/rendezvous", "internal/sock",
 }
 

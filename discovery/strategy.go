@@ -158,6 +158,9 @@ type Source struct {
 	// SelfOptional means that the source does not have to list this node, as with a list of seeds. Otherwise a warning is
 	// logged if this node is missing.
 	SelfOptional bool
+	// ListenFor is for a source that hears of other nodes instead of asking for a list. For this time after the start, an empty result
+	// does not mean that the node is alone.
+	ListenFor time.Duration
 
 	// Refresh requests a query soon. It must not block.
 	Refresh func()

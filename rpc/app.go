@@ -29,6 +29,8 @@ type App struct {
 	end     context.CancelFunc
 	updates chan *starlingv1.ServerFrame // of open calls; they wait until the application reads them
 
+	heldBack heldBack
+
 	// Service.mu guards the rest.
 	gone       *api.Error // why the application was detached; nil while it is connected
 	registered registration

@@ -7,6 +7,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/panics"
 
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -46,6 +47,8 @@ type Config struct {
 	// requests get the verdict `overloaded`, and replies get `result_lost`. nil means no limit.
 	Memory *memory.Budget
 
+	// Life is the life cycle of the node. nil means that it has joined.
+	Life *life.Cycle
 	// Permit decides which users and nodes may call and serve methods. nil allows everything.
 	Permit *permit.Policy
 	// Observer receives the steps of calls. It may be nil.

@@ -26,7 +26,7 @@ func (a *App) Receive(frames []*starlingv1.ClientFrame) *api.Error {
 func (a *App) receive(f *starlingv1.ClientFrame) *api.Error {
 	switch f := f.GetFrame().(type) {
 	case *starlingv1.ClientFrame_Start:
-		return a.start(f.Start)
+		return a.startOrHold(f.Start)
 	case *starlingv1.ClientFrame_Reply:
 		if _, err := a.Reply(f.Reply); err != nil {
 			return api.Errorf(api.BadFrame, "reply %d: %s", f.Reply.GetId(), err.Text)

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -15,7 +17,7 @@ func (s *Service) members() *memberList { return s.lists.List(s.mesh.Roster(), s
 
 // snapshot describes a member list.
 func (s *Service) snapshot(l *memberList) *starlingv1.Snapshot {
-	snap := &starlingv1.Snapshot{}
+	snap := &starlingv1.Snapshot{Incomplete: s.cfg.Life.State().MissingTargets()}
 	if s.cfg.Expected != nil {
 		if n, known := s.cfg.Expected(); known {
 			snap.Expected = uint32(n)
@@ -67,13 +69,16 @@ func (s *Service) ListMembers(_ context.Context, r *starlingv1.ListMembersReques
 }
 
 // GetOwner returns the member that owns a key. A call by key goes to the same member.
-func (s *Service) GetOwner(_ context.Context, r *starlingv1.GetOwnerRequest) (*starlingv1.GetOwnerResponse, error) {
-	l := s.members()
+func (s *Service) GetOwner(ctx context.Context, r *starlingv1.GetOwnerRequest) (*starlingv1.GetOwnerResponse, error) {
+	if err := s.awaitMembers(ctx, &starlingv1.StartCall{What: &starlingv1.StartCall_GetOwner{GetOwner: r}}); err != nil {
+		return nil, err
+	}
+	doubt, l := s.cfg.Life.State().Lacks(life.Members), s.members()
 	i, err := selectOwner(l, r.GetKey(), r.GetMethod())
 	if err != nil {
 		return nil, err
 	}
-	return &starlingv1.GetOwnerResponse{Member: l.Members[i]}, nil
+	return &starlingv1.GetOwnerResponse{Member: l.Members[i], Incomplete: doubt}, nil
 }
 
 // Status returns the status of the local node, without applications, counters and the results of checks.
@@ -84,6 +89,7 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 		Version: s.cfg.Version, UptimeSeconds: time.Since(s.started).Seconds(), Snapshot: s.snapshot(l), Links: uint32(len(*l.Linked)),
 		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left), ApiRevision: Revision,
 	}
+	st.Phase = string(s.cfg.Life.State().Phase())
 	if self := l.Get(l.Roster.Self); self >= 0 {
 		st.Self = l.Members[self]
 	}
@@ -184,6 +190,9 @@ func (s *Service) WatchMembers(ctx context.Context, send func(*starlingv1.WatchM
 		return refused
 	}
 	defer w.close()
+	if err := buckets.Await(ctx, s.cfg.Life, life.Members, 0); err != nil { // otherwise a restart would look like the end of all members
+		return err
+	}
 	for {
 		if err := w.wait(ctx); err != nil {
 			return err

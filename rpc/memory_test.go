@@ -80,7 +80,6 @@ func TestAListOfEntriesIsCountedUntilTheApplicationHasIt(t *testing.T) {
 				s := newLimitedService(t)
 				a := s.app("app")
 				s.take(a) // releases the memory of the Welcome
-				s.Handle(protocol.StateSynced{})
 				s.Handle(protocol.StateChanged{Changes: []protocol.StateChange{{Owner: nodeID(2), Key: "b/k", Value: strings.Repeat("x", size)}}})
 				list := &starlingv1.StartCall{Id: 1, What: &starlingv1.StartCall_ListEntries{ListEntries: &starlingv1.ListEntriesRequest{Bucket: "b"}}}
 				if err := a.start(list); err != nil {

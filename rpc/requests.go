@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -31,6 +32,7 @@ type order struct {
 	oneWay   bool // the caller does not wait for the targets
 	all      bool // of all applications on each target
 	snapshot *starlingv1.Snapshot
+	doubt    string   // why the target may not be the owner of the key
 	rolling  *rolling // nil unless the targets are called in batches
 }
 
@@ -245,6 +247,7 @@ func (s *Service) target(o *order, r interface {
 	list := s.members()
 	find := func() (int, *api.Error) { return selectMember(list, r.GetNode()) }
 	if r.GetKey() != nil {
+		o.doubt = s.cfg.Life.State().Lacks(life.Members)
 		find = func() (int, *api.Error) { return selectOwner(list, r.GetKey(), o.call.Request.Method) }
 	}
 	i, err := find()

@@ -95,7 +95,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		counts: map[Counter]uint64{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{}, ordering: newOrdering(),
 	}
 	s.Entries = buckets.New(mesh, buckets.Config{
-		Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: func() bool { return s.Status().GetMajority() },
+		Life: cfg.Life, Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: func() bool { return s.Status().GetMajority() },
 	})
 	s.links.Store(&linkSet{})
 	return s, nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -28,6 +29,7 @@ const (
 
 // A Doctor checks one node. Set the exported fields of a new Doctor before the first call.
 type Doctor struct {
+	Life   *life.Cycle
 	Mesh   *overlay.Overlay
 	Finder *discovery.Manager
 	Calls  *rpc.Service
@@ -131,10 +133,13 @@ func (d *Doctor) facts(now time.Time) Facts {
 	f := Facts{
 		State: State{
 			Up: seconds(s.GetUptimeSeconds()), Links: int(s.GetLinks()), Members: int(s.GetAlive() + s.GetSuspect()),
-			Draining: s.GetDraining(), WasReady: d.wasReady, Syncing: !d.Calls.Entries.Synced(), Expect: d.Expect, Unchanged: seconds(s.GetStableSeconds()), StableFor: d.StableFor,
+			Draining: s.GetDraining(), WasReady: d.wasReady, Expect: d.Expect, Unchanged: seconds(s.GetStableSeconds()), StableFor: d.StableFor,
 			Sources: sourcesOf(found), Contacts: contactsOf(found),
 		},
 		Now: now, Self: d.Mesh.Self().Name, Version: s.GetVersion(),
+	}
+	if cycle := d.Life.State(); !cycle.Has(life.Entries) {
+		f.Syncing, f.Idle = true, now.Sub(cycle.Progress)
 	}
 	d.addRecent(&f)
 	f.CacheFile, f.CacheError = found.Cache.Path, found.Cache.Degraded
@@ -210,13 +215,8 @@ func sourcesOf(found discovery.Snapshot) []Source {
 func contactsOf(found discovery.Snapshot) []Contact {
 	var list []Contact
 	for _, c := range found.Candidates {
-		if !c.Listed || c.Terminating == discovery.Yes {
+		if !c.Listed || !IsOtherNode(c) {
 			continue
-		}
-		switch c.Use {
-		case discovery.UseSelf, discovery.UseDuplicate, discovery.UseTerminating, discovery.UseLeft:
-			continue
-		case discovery.UseContact, discovery.UseLater, discovery.UseLedBack, discovery.UseCrowded:
 		}
 		contact := outcomeOf(c)
 		contact.Addr, contact.Ready = c.Addrs[0], c.Ready == discovery.Yes
@@ -226,6 +226,16 @@ func contactsOf(found discovery.Snapshot) []Contact {
 		list = append(list, contact)
 	}
 	return list
+}
+
+// IsOtherNode reports whether a candidate of discovery stands for another node that should run.
+func IsOtherNode(c discovery.Explained) bool {
+	switch c.Use {
+	case discovery.UseSelf, discovery.UseDuplicate, discovery.UseTerminating, discovery.UseLeft:
+		return false
+	default:
+		return c.Terminating != discovery.Yes
+	}
 }
 
 func outcomeOf(c discovery.Explained) Contact {

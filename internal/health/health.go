@@ -11,7 +11,7 @@
 //	knows fewer live members than bootstrap.expect                      no          no
 //	saw the number of members change during bootstrap.stable_for                    no
 //	has a connection, but more nodes reject it than there are members   no          no
-//	has a connection, but not the entries that its peer has             yes         after AloneAfter
+//	has a connection, but no complete entries (see package life)        yes         after AloneAfter without progress
 //	has a connection to another member                                  yes         yes
 //	is alone, and at an address from discovery …
 //	… a node replies that rejects this one, for example its key         no          no
@@ -33,10 +33,12 @@ package health
 import (
 	"fmt"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/life"
 )
 
 // AloneAfter is how long a node waits for other nodes, or for their entries, before it becomes ready without them.
-const AloneAfter = time.Minute
+const AloneAfter = life.AloneAfter
 
 // State is what a node knows about itself and its cluster.
 type State struct {
@@ -44,8 +46,9 @@ type State struct {
 	Links    int           // connections to other members
 	Members  int           // live members, this node included
 	Draining bool
-	WasReady bool // it has been ready before
-	Syncing  bool // it does not have the entries of the replicated state yet
+	WasReady bool          // it has been ready before
+	Syncing  bool          // it does not have the entries of the replicated state yet
+	Idle     time.Duration // while Syncing: since it has last received some, or since its start
 
 	Expect               int           // bootstrap.expect
 	Unchanged, StableFor time.Duration // since the last change of the members, and bootstrap.stable_for
@@ -118,7 +121,7 @@ func Evaluate(s State) Status {
 			s.Unchanged.Round(time.Millisecond), s.StableFor)
 	case !status.Joined && (wait || s.Up < AloneAfter):
 		status.Waiting = "not joined: " + status.Problems[0].Saw
-	case s.Links > 0 && s.Syncing && s.Up < AloneAfter:
+	case s.Links > 0 && s.Syncing && s.Idle < AloneAfter:
 		status.Waiting = "waiting for the entries of the other nodes"
 	}
 	status.Ready = status.Waiting == ""

@@ -58,9 +58,9 @@ func TestRulesForJoinedAndReady(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := c.state
 			s.Members, s.Expect = max(1, s.Members), max(1, s.Expect)
-			s.Up = AloneAfter - time.Second
+			s.Up, s.Idle = AloneAfter-time.Second, AloneAfter-time.Second
 			v := Evaluate(s)
-			s.Up = AloneAfter
+			s.Up, s.Idle = AloneAfter, AloneAfter
 			later := Evaluate(s)
 			if v.Joined != c.joined || v.Ready != c.ready || later.Ready != c.later || later.Joined != c.joined {
 				t.Errorf("joined %t, ready %t, later ready %t; want %t, %t, %t", v.Joined, v.Ready, later.Ready, c.joined, c.ready, c.later)

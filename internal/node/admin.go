@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/overlay"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -26,16 +27,19 @@ type admin struct{ *Node }
 
 // Drain makes the node reject new calls, or accept them again.
 func (a *admin) Drain(_ context.Context, r *starlingv1.DrainRequest) (*starlingv1.DrainResponse, error) {
+	if r.GetUndo() && a.life.State().Phase() == life.Leaving {
+		return nil, api.ErrShuttingDown()
+	}
 	return &starlingv1.DrainResponse{Open: uint32(a.calls.Drain(!r.GetUndo()))}, nil
 }
 
 // Leave makes the node leave the cluster, and ends the process.
-func (a *admin) Leave(ctx context.Context, r *starlingv1.LeaveRequest) (*starlingv1.LeaveResponse, error) {
+func (a *admin) Leave(_ context.Context, r *starlingv1.LeaveRequest) (*starlingv1.LeaveResponse, error) {
 	drain, refused := api.Duration("drain", r.GetDrain(), leaveDrain, leaveDrainMax)
 	if refused != nil {
 		return nil, refused
 	}
-	err := a.leave(ctx, drain)
+	err := a.leave(a.aborted, drain) //nolint:contextcheck // the node must finish even if the operator disconnects
 	a.leaveOnce.Do(func() { close(a.leaving) })
 	return &starlingv1.LeaveResponse{}, err
 }

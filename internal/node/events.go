@@ -26,6 +26,12 @@ func (n *Node) Handle(out protocol.Output) {
 		for _, c := range out.Changes {
 			n.memberChanged(c)
 		}
+	case protocol.Joining:
+		n.life.Received(out.Members, out.Full)
+	case protocol.StateSynced:
+		n.life.Synced(out.First)
+	case protocol.Gone:
+		n.logUnconfirmed(out.Unconfirmed)
 	case protocol.ContactsWanted:
 		n.finder.Isolated(true)
 	case protocol.NeighborUp:

@@ -13,10 +13,12 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/memnet"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/page"
@@ -58,7 +60,9 @@ type Node struct {
 	log     Logger
 	version string
 
-	keys      *keys.PreShared // nil if the cluster uses certificates
+	life      *life.Cycle
+	listenFor map[string]time.Duration // discovery.Source.ListenFor by name
+	keys      *keys.PreShared          // nil if the cluster uses certificates
 	mesh      *overlay.Overlay
 	saver     *buckets.Saver
 	relay     *relay
@@ -84,6 +88,7 @@ type Node struct {
 func New(ctx context.Context, o Options) (*Node, error) {
 	n := &Node{
 		cfg: o.Config, load: o.Load, log: o.Log, version: cmp.Or(o.Version, Version()),
+		life: life.New(), listenFor: map[string]time.Duration{},
 		reloads: make(chan struct{}, 1), leaving: make(chan struct{}),
 	}
 	n.aborted, n.abort = context.WithCancelCause(context.WithoutCancel(ctx))
@@ -107,7 +112,7 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	oc.Dialed, oc.Network = n.dialed, o.Network
+	oc.Dialed, oc.Network, oc.Core.AwaitSearch = n.dialed, o.Network, true
 	fitInto(o.Memory, &oc)
 	if n.mesh, err = overlay.New(oc, log); err != nil {
 		return err
@@ -123,6 +128,9 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
+	for _, s := range sources {
+		n.listenFor[s.Name] = s.ListenFor
+	}
 	if n.finder, err = discovery.New(sources, discoveryConfig(cfg.Discovery, n.mesh), log); err != nil {
 		return err
 	}
@@ -131,7 +139,7 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 	if n.tracer, err = tracing.New(ctx, tracingConfig(cfg, n.version, n.mesh), log); err != nil {
 		return err
 	}
-	calls.Panics = panics.Handler(n.abort)
+	calls.Panics, calls.Life, n.doctor.Life = panics.Handler(n.abort), n.life, n.life
 	calls.Permit = permit.New(cfg.API.Rules, permit.Log(log))
 	calls.Observer = rpc.AllObservers(n.tracer, rpc.LogObserver(log), &n.page.Calls) // the log needs the trace IDs
 	if n.calls, err = rpc.New(n.mesh, calls); err != nil {

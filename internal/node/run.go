@@ -26,6 +26,7 @@ func (n *Node) Run(ctx context.Context) error {
 			n.calls.ForgetWithdrawn(ctx, n.finder, n.log.Logger)
 			return nil
 		},
+		n.followJoin,
 		n.saver.Run,
 		n.apps.Run,
 		n.operators.Run,
@@ -97,18 +98,3 @@ var errKilled = errors.New("the node was killed")
 
 // Kill makes Run return as if the process had crashed: the node does not notify other members, and does not save its entries.
 func (n *Node) Kill() { n.abort(errKilled) }
-
-// notifyTimeout limits the time to notify the other members, after the last call has ended. They usually need less than a second.
-const notifyTimeout = 5 * time.Second
-
-// leave rejects new calls, waits at most drain for running calls, and notifies the other members.
-func (n *Node) leave(ctx context.Context, drain time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, drain+notifyTimeout)
-	defer cancel()
-	n.calls.Drain(true)
-	if err := n.mesh.Leave(ctx); err != nil {
-		n.log.Warn("left the cluster, but some members were not notified; they will report this node as down", "err", err)
-		return fmt.Errorf("leave the cluster: %w", err)
-	}
-	return nil
-}

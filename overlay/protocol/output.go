@@ -234,7 +234,7 @@ const DownFailed = "the connection was lost"
 type ContactsWanted struct{ Why string }
 
 // Gone is the response to Leave: the node has left the cluster.
-type Gone struct{}
+type Gone struct{ Unconfirmed Unconfirmed }
 
 // Fatal reports that this process must end. Why has the reason for people: a short one, a
 // colon and the details.

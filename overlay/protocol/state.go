@@ -132,7 +132,7 @@ type StateReplicas struct {
 	Shared   []SharedEntry
 	Next     string // the key after which the shared entries continue in the next response; empty: there are no more
 	Group    string // the state group; empty: the entries that all nodes have
-	Syncing  bool   // the sender is new in the group, and may lack entries itself
+	Syncing  bool   // the sender is new, and may lack entries itself
 }
 
 // StateReplica makes an older replica current.
@@ -169,8 +169,10 @@ type StateWritten struct {
 // StateChanged has changes of the entries that this node shows, in their order.
 type StateChanged struct{ Changes []StateChange }
 
-// StateSynced reports once that this node has the entries that its first peer had, and those of its state groups.
-type StateSynced struct{}
+// StateSynced reports once that the entries of this node are complete, including those of its state groups.
+type StateSynced struct {
+	First bool // for some of them, no other node had complete entries
+}
 
 // StateChange is one change of an entry.
 type StateChange struct {

@@ -14,8 +14,10 @@ import (
 // ListConflicts returns the keys with different values that were written at the same time.
 func (s *Service) ListConflicts(ctx context.Context, r *starlingv1.ListConflictsRequest) (*starlingv1.ListConflictsResponse, error) {
 	if r.GetBucket() == "" {
-		s.awaitSynced(ctx)
-	} else if err := s.beginRead(ctx, r.GetBucket()); err != nil {
+		if _, err := s.awaitEntries(ctx); err != nil {
+			return nil, err
+		}
+	} else if _, err := s.beginRead(ctx, r.GetBucket()); err != nil {
 		return nil, err
 	}
 	all, last := s.store.Conflicts()

@@ -45,8 +45,8 @@
 //
 // # Leaders
 //
-// A node that wants to lead writes an entry with a turn: one more than the highest turn that it sees for this name. The lowest turn
-// leads, and of two equal turns the lower node ID. So a newcomer never takes over from a leader that it knows. No clock is involved.
+// A node that wants to lead writes an entry with a turn: the time, or more than the highest turn that it sees for this name. The lowest
+// turn leads, and of two equal turns the lower node ID. So a newcomer never takes over from a leader that it knows, whatever its clock shows.
 // Each side of a partition has a leader, and after the partition only the one with the higher turn loses its role. For seconds after
 // a leader has stopped to respond, there can be two. So a leader is suitable for work that may run twice.
 //

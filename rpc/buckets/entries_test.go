@@ -35,7 +35,6 @@ func withConfig(t *testing.T, cfg Config, test func(t *testing.T, s *Service)) {
 		s := New(mesh, cfg)
 		ctx, cancel := context.WithCancel(t.Context())
 		go mesh.Run(ctx, s)
-		s.Handle(protocol.StateSynced{})
 		test(t, s)
 		s.Close()
 		cancel()
@@ -423,21 +422,4 @@ func TestAWatchGetsItsChangesWhenThereIsMemoryAgain(t *testing.T) {
 			t.Errorf("got the key %q", key)
 		}
 	})
-}
-
-func TestANewNodeAnswersWhenItHasTheEntriesOfTheOthers(t *testing.T) {
-	for name, after := range map[string]time.Duration{"with other nodes": 100 * time.Millisecond, "alone": time.Hour} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				s := New(overlaytest.NewMesh(overlaytest.Echo, "a"), Config{})
-				time.AfterFunc(after, func() { s.Handle(protocol.StateSynced{}) })
-				began := time.Now()
-				keysOf(t, s, "online")
-				keysOf(t, s, "online")
-				if took := time.Since(began); took != min(after, firstMoments) {
-					t.Errorf("it took %v", took)
-				}
-			})
-		})
-	}
 }

@@ -2,9 +2,13 @@ package buckets
 
 import (
 	"context"
+	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -15,14 +19,18 @@ const (
 	// roleValid is the time after which a leader has lost its role if there is no response. Then this process hangs. Other nodes declare it
 	// down after four seconds at the earliest: three pings without a response, and a failed probe.
 	roleValid = 3 * time.Second
+	// stopTime is how long a leaving node waits for a leader that does not report when it has stopped.
+	stopTime = time.Second
 )
 
-// applyFor reserves a role for one local application. It waits while another one has it.
-func (s *Service) applyFor(ctx context.Context, name string) (end func(), err error) {
-	for {
+// applyFor reserves a role for one local application. It waits while another one has it, and for ever on a node that leaves.
+func (s *Service) applyFor(ctx context.Context, r *starlingv1.LeadRequest) (end func(), err error) {
+	for name := r.GetName(); ; {
+		var free <-chan struct{}
 		s.mu.Lock()
-		other := s.roles[name]
-		if other == nil {
+		if other := s.roles[name]; other != nil {
+			free = other
+		} else if s.cfg.Life.State().Phase() != life.Leaving {
 			mine := make(chan struct{})
 			s.roles[name] = mine
 			s.mu.Unlock()
@@ -35,11 +43,31 @@ func (s *Service) applyFor(ctx context.Context, name string) (end func(), err er
 		}
 		s.mu.Unlock()
 		select {
-		case <-other:
+		case <-free:
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
+}
+
+// EndRoles waits until the local applications have given back their roles, or ctx ends. Call it after the node has begun to leave. It
+// returns the roles that have not ended.
+func (s *Service) EndRoles(ctx context.Context) (busy []string) {
+	s.mu.Lock()
+	roles := maps.Clone(s.roles)
+	s.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(roles)) {
+		select {
+		case <-roles[name]:
+		case <-ctx.Done():
+			s.mu.Lock()
+			if s.roles[name] != nil {
+				busy = append(busy, name)
+			}
+			s.mu.Unlock()
+		}
+	}
+	return busy
 }
 
 // Lead applies for a role until ctx ends, and reports each change of the leader. It repeats to the leader that it leads.
@@ -57,27 +85,48 @@ func (s *Service) Lead(ctx context.Context, r *starlingv1.LeadRequest, send func
 		return refused
 	}
 	defer end()
-	endRole, err := s.applyFor(ctx, r.GetName())
+	if err := s.candidate(ctx, r, key, send); err != nil {
+		return err
+	}
+	<-ctx.Done() // the node leaves; after an error, the application would apply again at once
+	return context.Cause(ctx)
+}
+
+// candidate keeps the entry of an application for a role. It returns nil if the node leaves.
+func (s *Service) candidate(ctx context.Context, r *starlingv1.LeadRequest, key string, send func(*starlingv1.LeadResponse) error) error {
+	switch err := s.cfg.Life.Await(ctx, life.Entries); { // to find the highest turn
+	case errors.Is(err, life.ErrLeaving):
+		return nil
+	case err != nil:
+		return err
+	}
+	endRole, err := s.applyFor(ctx, r)
 	if err != nil {
 		return err
 	}
 	defer endRole()
-	s.awaitSynced(ctx) // to find the highest turn
-	h := s.NewHolder(uid)
+	h := s.NewHolder(api.UserOf(ctx))
 	defer h.Close()
-	turn := protocol.WriteState{Key: key, Value: NextTurn(s.store.Get(LeaderBucket, r.GetName()).Entries)}
+	turn := protocol.WriteState{Key: key, Value: NextTurn(time.Now(), s.store.Get(LeaderBucket, r.GetName()).Entries)}
 	if err := wait(ctx, func(done func(*api.Error)) *api.Error { return s.submit(turn, h, time.Time{}, done) }); err != nil {
 		return err
 	}
 	return s.reportLeader(ctx, r, send)
 }
 
+// reportLeader returns nil when the node leaves, and the application does not lead.
 func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, send func(*starlingv1.LeadResponse) error) error {
 	look := time.NewTicker(repeatEvery)
 	defer look.Stop()
 	last, repeat := (*starlingv1.LeadResponse)(nil), false
 	for {
-		changed := s.store.Changed()
+		changed, cycle := s.store.Changed(), s.cfg.Life.State()
+		if cycle.Phase() == life.Leaving {
+			if last.GetLeading() {
+				return resign(ctx, r, send)
+			}
+			return nil
+		}
 		now := s.leader(r)
 		if last == nil || now.GetLeading() != last.GetLeading() || now.GetLeader() != last.GetLeader() || now.GetLeading() && repeat {
 			if err := send(now); err != nil {
@@ -88,12 +137,29 @@ func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, s
 		repeat = false
 		select {
 		case <-changed:
+		case <-cycle.Changed:
 		case <-look.C:
 			repeat = true
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// resign takes the role from an application, and waits until its work has stopped. Meanwhile the entry keeps other nodes from leading.
+func resign(ctx context.Context, r *starlingv1.LeadRequest, send func(*starlingv1.LeadResponse) error) error {
+	if err := send(&starlingv1.LeadResponse{Resign: true}); err != nil {
+		return err
+	}
+	var stopped <-chan time.Time
+	if !r.GetResigns() {
+		stopped = time.After(stopTime)
+	}
+	select {
+	case <-stopped:
+	case <-ctx.Done():
+	}
+	return nil
 }
 
 func (s *Service) leader(r *starlingv1.LeadRequest) *starlingv1.LeadResponse {

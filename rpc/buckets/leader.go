@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 )
 
 // LeaderBucket has the entries of the nodes that want to lead. The key is the name of the role, and the value is the turn.
@@ -19,12 +20,14 @@ func inTurn(entries []Entry) []Entry {
 
 // NextTurn returns the value for a new candidate, who leads after the present ones. They are in the order of their turns. If one of them
 // has the highest number, the new candidate has it too. Only a hostile member uses such a number, and it must not keep others from leading.
-func NextTurn(candidates []Entry) string {
+//
+// The turn is at least the time in milliseconds, so that the candidate also follows earlier ones that this node has not heard of.
+func NextTurn(now time.Time, candidates []Entry) string {
 	last := uint64(0)
 	if n := len(candidates); n > 0 {
 		last = min(turnOf(candidates[n-1]), math.MaxUint64-1)
 	}
-	return strconv.FormatUint(last+1, 10)
+	return strconv.FormatUint(max(last+1, uint64(max(0, now.UnixMilli()))), 10)
 }
 
 // turnOf returns the turn of a candidate, or 0 if it is invalid.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -62,16 +63,26 @@ func nameOf(roster *protocol.Roster, e Entry) string {
 	return ""
 }
 
-// beginRead checks whether an application may read a bucket, and waits until this node has the entries of the others.
-func (s *Service) beginRead(ctx context.Context, bucket string) *api.Error {
+// checkRead checks whether an application may read a bucket.
+func (s *Service) checkRead(ctx context.Context, bucket string) error {
 	if _, err := checkName(bucket, "any"); err != nil {
 		return err
 	}
 	if denied := s.cfg.Permit.Read(api.UserOf(ctx), bucket); denied != nil {
 		return api.Errorf(api.NotAllowed, "%v", denied)
 	}
-	s.awaitSynced(ctx)
-	return s.checkGroup(bucket)
+	if err := s.checkGroup(bucket); err != nil {
+		return err
+	}
+	return nil
+}
+
+// beginRead checks a read, and waits for the entries of the other nodes. It returns why they are incomplete, or an empty string.
+func (s *Service) beginRead(ctx context.Context, bucket string) (incomplete string, err error) {
+	if err := s.checkRead(ctx, bucket); err != nil {
+		return "", err
+	}
+	return s.awaitEntries(ctx)
 }
 
 // take counts the memory of a response with entries. Their values exist once more in the message, and once more in its encoding, where
@@ -86,8 +97,11 @@ func (s *Service) take(ctx context.Context, bytes int) (b *memory.Budget, taken 
 
 // ListBuckets returns the buckets that the user may read.
 func (s *Service) ListBuckets(ctx context.Context, _ *starlingv1.ListBucketsRequest) (*starlingv1.ListBucketsResponse, error) {
-	s.awaitSynced(ctx)
-	out := &starlingv1.ListBucketsResponse{}
+	incomplete, err := s.awaitEntries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &starlingv1.ListBucketsResponse{Incomplete: incomplete}
 	for _, b := range s.store.Buckets() {
 		if !api.BuiltIn(b.Name) && s.cfg.Permit.Read(api.UserOf(ctx), b.Name) == nil {
 			out.Buckets = append(out.Buckets, &starlingv1.Bucket{Name: b.Name, Policy: string(b.Policy), Entries: uint32(b.Entries), Bytes: uint64(b.Bytes)})
@@ -103,8 +117,9 @@ func (s *Service) ListBuckets(ctx context.Context, _ *starlingv1.ListBucketsRequ
 
 // ListEntries returns entries of a bucket.
 func (s *Service) ListEntries(ctx context.Context, r *starlingv1.ListEntriesRequest) (*starlingv1.ListEntriesResponse, error) {
-	if err := s.beginRead(ctx, r.GetBucket()); err != nil {
-		return nil, err
+	incomplete, failed := s.beginRead(ctx, r.GetBucket())
+	if failed != nil {
+		return nil, failed
 	}
 	var items []Item
 	if r.GetKey() != "" {
@@ -117,7 +132,7 @@ func (s *Service) ListEntries(ctx context.Context, r *starlingv1.ListEntriesRequ
 		return nil, err
 	}
 	memory.HandOver(ctx, b, taken)
-	out, roster := &starlingv1.ListEntriesResponse{Policy: string(s.store.Policy(r.GetBucket()))}, s.mesh.Roster()
+	out, roster := &starlingv1.ListEntriesResponse{Policy: string(s.store.Policy(r.GetBucket())), Incomplete: incomplete}, s.mesh.Roster()
 	for i := range items {
 		entries, lost := newEntries(roster, r.GetBucket(), &items[i])
 		out.Entries, out.Lost = append(out.Entries, entries...), append(out.Lost, lost...)
@@ -125,17 +140,38 @@ func (s *Service) ListEntries(ctx context.Context, r *starlingv1.ListEntriesRequ
 	return out, nil
 }
 
-// since returns changes after a revision. A revision begins with the process, because another one counts from the beginning.
-func (s *Service) since(bucket, prefix, revision string) Changes {
-	var p Position
-	if numbers, ok := strings.CutPrefix(revision, s.process); ok {
-		_, _ = fmt.Sscanf(numbers, "%d-%d", &p.Revision, &p.Since) // an invalid revision returns everything
-	}
-	return s.store.Since(bucket, prefix, p, responseBytes)
+// update is what a watch sends next.
+type update struct {
+	Changes
+	revision   string
+	incomplete string
+	due        bool             // it must be sent even without items
+	news       <-chan struct{}  // closed when the life cycle has changed
+	later      <-chan time.Time // has a value when a delayed reset is due
 }
 
-func (s *Service) revision(p Position) string {
-	return fmt.Sprintf("%s%d-%d", s.process, p.Revision, p.Since)
+// since returns changes after a revision. A revision begins with the process, because another one counts from the beginning.
+//
+// An application that follows a restart of the sidecar has entries that this node may lack. So there is no reset until the node knows better,
+// and the revisions until then have another beginning. resume is set if the application says that it has such entries.
+func (s *Service) since(bucket, prefix, revision string, resume bool) update {
+	cycle, process := s.cfg.Life.State(), s.process
+	u := update{incomplete: cycle.Lacks(life.Entries), news: cycle.Changed}
+	if early := time.Until(cycle.ResetAt); resume && early > 0 {
+		u.later = time.After(early)
+	}
+	keep := u.incomplete != "" || u.later != nil
+	if keep {
+		process = "k" + process
+	}
+	var p Position
+	if numbers, ok := strings.CutPrefix(revision, process); ok {
+		_, _ = fmt.Sscanf(numbers, "%d-%d", &p.Revision, &p.Since) // an invalid revision returns everything
+	}
+	u.Changes = s.store.Since(bucket, prefix, p, responseBytes)
+	u.revision = fmt.Sprintf("%s%d-%d", process, u.Next.Revision, u.Next.Since)
+	u.due, u.Reset = u.Reset || len(u.Items) > 0, u.Reset && !keep
+	return u
 }
 
 // sequence returns a revision of the store as the number that tells a client whether its mirror has a write. It begins with the start of
@@ -152,8 +188,8 @@ func (s *Service) sequenceOf(bucket, key string) uint64 {
 	return s.sequence(s.store.Revision(bucket, key))
 }
 
-func (s *Service) newChanges(bucket string, got *Changes) *starlingv1.WatchEntriesResponse {
-	out, roster := &starlingv1.WatchEntriesResponse{Revision: s.revision(got.Next), Reset_: got.Reset, More: got.More}, s.mesh.Roster()
+func (s *Service) newChanges(bucket string, got *update) *starlingv1.WatchEntriesResponse {
+	out, roster := &starlingv1.WatchEntriesResponse{Revision: got.revision, Reset_: got.Reset, More: got.More, Incomplete: got.incomplete}, s.mesh.Roster()
 	if !got.More {
 		out.Sequence = s.sequence(got.Next.Revision)
 	}
@@ -168,7 +204,7 @@ func (s *Service) newChanges(bucket string, got *Changes) *starlingv1.WatchEntri
 // WatchEntries sends the entries and then their changes, until ctx ends or send returns an error. If there is no memory for a change, it
 // sends the change later, because many applications would not notice that their copy is no longer updated.
 func (s *Service) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRequest, send func(*starlingv1.WatchEntriesResponse) error) error {
-	if err := s.beginRead(ctx, r.GetBucket()); err != nil {
+	if err := s.checkRead(ctx, r.GetBucket()); err != nil {
 		return err
 	}
 	ctx, end, err := s.begin(ctx)
@@ -176,10 +212,13 @@ func (s *Service) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRe
 		return err
 	}
 	defer end()
+	if err := Await(ctx, s.cfg.Life, life.Entries, 0); err != nil {
+		return err
+	}
 	for revision := ""; ; {
 		changed := s.store.Changed()
-		got := s.since(r.GetBucket(), r.GetPrefix(), revision)
-		if revision == "" || got.Reset || len(got.Items) > 0 {
+		got := s.since(r.GetBucket(), r.GetPrefix(), revision, r.GetResume())
+		if got.due {
 			b, taken, err := s.take(ctx, Size(got.Items))
 			if err != nil && revision == "" {
 				return err
@@ -198,12 +237,14 @@ func (s *Service) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRe
 				return sent
 			}
 		}
-		revision = s.revision(got.Next)
+		revision = got.revision
 		if got.More {
 			continue
 		}
 		select {
 		case <-changed:
+		case <-got.news:
+		case <-got.later:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -212,7 +253,7 @@ func (s *Service) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRe
 
 // AwaitEntries returns the changes after a revision, and waits for one if there is none.
 func (s *Service) AwaitEntries(ctx context.Context, r *starlingv1.AwaitEntriesRequest) (*starlingv1.WatchEntriesResponse, error) {
-	if err := s.beginRead(ctx, r.GetBucket()); err != nil {
+	if err := s.checkRead(ctx, r.GetBucket()); err != nil {
 		return nil, err
 	}
 	patience, err := api.Duration("wait", r.GetWait(), awaitDefault, awaitMax)
@@ -226,10 +267,14 @@ func (s *Service) AwaitEntries(ctx context.Context, r *starlingv1.AwaitEntriesRe
 	defer end()
 	over := time.NewTimer(patience)
 	defer over.Stop()
+	if err := Await(during, s.cfg.Life, life.Entries, patience); err != nil {
+		return nil, err
+	}
+	resume := r.GetRevision() != "" && !strings.HasPrefix(r.GetRevision(), s.process)
 	for waited := false; ; {
 		changed := s.store.Changed()
-		got := s.since(r.GetBucket(), r.GetPrefix(), r.GetRevision())
-		if waited || got.Reset || len(got.Items) > 0 {
+		got := s.since(r.GetBucket(), r.GetPrefix(), r.GetRevision(), resume)
+		if waited || got.due {
 			b, taken, err := s.take(ctx, Size(got.Items))
 			if err != nil {
 				return nil, err
@@ -239,6 +284,8 @@ func (s *Service) AwaitEntries(ctx context.Context, r *starlingv1.AwaitEntriesRe
 		}
 		select {
 		case <-changed:
+		case <-got.news:
+		case <-got.later:
 		case <-over.C:
 			waited = true
 		case <-during.Done():

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/internal/quota"
@@ -20,8 +21,6 @@ const (
 	BytesPerSecond  = 2 << 20
 	// requestsMax is the maximum number of requests of one user that stay open.
 	requestsMax = 1024
-	// firstMoments is how long a new sidecar waits for the entries of the other nodes before it answers questions about them.
-	firstMoments = 2 * time.Second
 )
 
 // Mesh is the part of the overlay that the package uses.
@@ -34,6 +33,8 @@ type Mesh interface {
 
 // Config has what the service needs from other parts of the sidecar.
 type Config struct {
+	// Life is the life cycle of the node. nil means that it has joined.
+	Life *life.Cycle
 	// Permit decides which users may read and write. nil allows everything.
 	Permit *permit.Policy
 	// Memory limits the responses with whole buckets. nil means no limit.
@@ -51,7 +52,6 @@ type Service struct {
 	process string // identifies this process in revisions
 	store   *Store // has its own lock
 	began   time.Time
-	synced  chan struct{} // closed when this node has the entries of the others
 
 	// mu guards the rest. The event loop of the overlay needs it, so nothing slow may run while it is held.
 	mu      sync.Mutex
@@ -72,52 +72,23 @@ func New(mesh Mesh, cfg Config) *Service {
 	return &Service{
 		cfg: cfg, mesh: mesh, process: fmt.Sprintf("%x-", time.Now().UnixNano()), store: NewStore(), writes: map[uint64]*write{},
 		pace: quota.NewPace(WritesPerSecond, BytesPerSecond), held: newHoldings(), open: map[*request]struct{}{}, openOf: quota.New(requestsMax),
-		roles: map[string]chan struct{}{}, began: time.Now(), synced: make(chan struct{}),
+		roles: map[string]chan struct{}{}, began: time.Now(),
 	}
 }
 
-// Handle processes an output of the overlay. The event loop calls it with each StateWritten, StateChanged, SharedChanged, StateSynced and MembersChanged, in order.
+// Handle processes an output of the overlay. The event loop calls it with each StateWritten, StateChanged, SharedChanged and MembersChanged, in order.
 func (s *Service) Handle(out protocol.Output) {
 	switch out := out.(type) {
 	case protocol.StateWritten:
 		s.written(out)
 	case protocol.StateChanged:
 		s.store.Apply(out.Changes)
-	case protocol.StateSynced:
-		close(s.synced) // it is reported once
 	case protocol.SharedChanged:
 		s.store.ApplyShared(out.Entries)
 		s.store.ApplyDeleted(out.Deleted)
 	case protocol.MembersChanged:
 		s.store.MembersChanged(time.Now(), out.Changes, s.mesh.Roster())
 	default:
-	}
-}
-
-// Synced reports whether this node has received the entries that its first peer had.
-func (s *Service) Synced() bool {
-	select {
-	case <-s.synced:
-		return true
-	default:
-		return false
-	}
-}
-
-// awaitSynced waits until this node has the entries of the others, or until firstMoments after its start, because it may be alone. Otherwise
-// applications that continue after a restart of the sidecar would see for a moment that all entries are gone, and take over a role that
-// another node has.
-func (s *Service) awaitSynced(ctx context.Context) {
-	left := time.Until(s.began.Add(firstMoments))
-	if left <= 0 || s.Synced() {
-		return
-	}
-	over := time.NewTimer(left)
-	defer over.Stop()
-	select {
-	case <-s.synced:
-	case <-over.C:
-	case <-ctx.Done():
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/rendezvous"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -67,6 +68,9 @@ func (s *Service) AddToEntry(ctx context.Context, r *starlingv1.AddToEntryReques
 	if err != nil {
 		return nil, err
 	}
+	if _, err := s.awaitEntries(ctx); err != nil {
+		return nil, err
+	}
 	if _, err := s.policy(r.GetBucket(), r.GetKey(), Counter); err != nil {
 		return nil, err
 	}
@@ -92,6 +96,10 @@ func (s *Service) writeShared(ctx context.Context, in protocol.WriteShared) erro
 func (s *Service) submitShared(in protocol.WriteShared, uid uint32, done func(*api.Error)) (err *api.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.cfg.Life.State().Phase() == life.Leaving { // the hand-over begins after EndRoles has had the lock
+		go done(api.ErrShuttingDown()) // as a returned error, it would end the session, whose handlers can still be running
+		return nil
+	}
 	in.User = uid
 	if in.Ref, err = s.accept(uid, len(in.Key)+len(in.Value), write{done: done}); err == nil {
 		s.mesh.Submit(in)

@@ -149,11 +149,11 @@ func TestTheLowestTurnLeads(t *testing.T) {
 		if len(candidates) > 0 {
 			leader = candidates[0].Owner
 		}
-		if len(inTurn([]Entry{{Owner: a, Value: NextTurn(candidates)}})) != 1 {
+		if len(inTurn([]Entry{{Owner: a, Value: NextTurn(time.Time{}, candidates)}})) != 1 {
 			t.Errorf("%s: the next candidate can never lead", test.what)
 		}
-		if leader != test.want || NextTurn(candidates) != test.next {
-			t.Errorf("%s: %v leads, and the next turn is %s", test.what, leader, NextTurn(candidates))
+		if leader != test.want || NextTurn(time.Time{}, candidates) != test.next {
+			t.Errorf("%s: %v leads, and the next turn is %s", test.what, leader, NextTurn(time.Time{}, candidates))
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -56,7 +57,7 @@ func (h *Holder) Put(bucket, key string, value *starlingv1.Payload, done func(*a
 // Delete deletes an entry of the holder, or one that belongs to no node. If another holder has the entry too, it stays. done is
 // the same as for Put.
 func (h *Holder) Delete(bucket, key string, done func(*api.Error)) *api.Error {
-	return h.svc.delete(h, bucket, key, done)
+	return h.svc.delete(context.Background(), h, bucket, key, done)
 }
 
 // Close deletes the entries that only this holder has. It cannot write any more.
@@ -108,25 +109,37 @@ func (s *Service) checkWrite(uid uint32, bucket, key string) (full string, err *
 }
 
 // delete deletes an entry of a holder, or any entry of the user if the holder has no ID.
-func (s *Service) delete(h *Holder, bucket, key string, done func(*api.Error)) *api.Error {
+func (s *Service) delete(ctx context.Context, h *Holder, bucket, key string, done func(*api.Error)) *api.Error {
 	full, err := s.checkWrite(h.uid, bucket, key)
 	if err != nil {
 		return err
 	}
-	policy := s.store.PolicyOf(bucket, key, "")
 	s.mu.Lock()
-	if s.held.has(h.id, full) {
-		policy = Owned // even if another node has written a shared entry with this key
-	}
+	isHeld := s.held.has(h.id, full) // even if another node has written a shared entry with this key
 	s.mu.Unlock()
-	switch policy {
-	case LWW:
-		return s.submitShared(protocol.WriteShared{Key: full, Op: protocol.SharedDelete}, h.uid, done)
-	case Siblings, Counter:
-		return s.submitShared(protocol.WriteShared{Key: full, Op: protocol.SharedRemove}, h.uid, done)
-	default:
-		return s.submit(protocol.WriteState{Key: full, Delete: true}, h, time.Time{}, done)
+	if !isHeld {
+		if !s.cfg.Life.State().Has(life.Entries) {
+			return s.deleteLater(ctx, h.uid, bucket, key, done)
+		}
+		if isShared, err := s.deleteShared(h.uid, bucket, key, done); isShared {
+			return err
+		}
 	}
+	return s.submit(protocol.WriteState{Key: full, Delete: true}, h, time.Time{}, done)
+}
+
+// deleteShared deletes an entry that belongs to no node, unless the bucket has no such entries.
+func (s *Service) deleteShared(uid uint32, bucket, key string, done func(*api.Error)) (isShared bool, err *api.Error) {
+	in := protocol.WriteShared{Key: FullKey(bucket, key)}
+	switch s.store.PolicyOf(bucket, key, "") {
+	case LWW:
+		in.Op = protocol.SharedDelete
+	case Siblings, Counter:
+		in.Op = protocol.SharedRemove
+	default:
+		return false, nil
+	}
+	return true, s.submitShared(in, uid, done)
 }
 
 // submit gives a write to the overlay. A written entry belongs to the holder, or ends at the given time if the holder has no ID.
@@ -261,6 +274,11 @@ func (s *Service) PutEntry(ctx context.Context, r *starlingv1.PutEntryRequest) (
 	if err != nil {
 		return nil, err
 	}
+	if Policy(r.GetPolicy()) != Owned {
+		if _, err := s.awaitEntries(ctx); err != nil {
+			return nil, err
+		}
+	}
 	policy, err := s.policy(r.GetBucket(), r.GetKey(), Policy(r.GetPolicy()))
 	if err != nil {
 		return nil, err
@@ -283,7 +301,7 @@ func (s *Service) PutEntry(ctx context.Context, r *starlingv1.PutEntryRequest) (
 // DeleteEntry deletes an entry of this node, or one that belongs to no node.
 func (s *Service) DeleteEntry(ctx context.Context, r *starlingv1.DeleteEntryRequest) (*starlingv1.DeleteEntryResponse, error) {
 	err := wait(ctx, func(done func(*api.Error)) *api.Error {
-		return s.delete(&Holder{uid: api.UserOf(ctx)}, r.GetBucket(), r.GetKey(), done)
+		return s.delete(ctx, &Holder{uid: api.UserOf(ctx)}, r.GetBucket(), r.GetKey(), done)
 	})
 	return &starlingv1.DeleteEntryResponse{Sequence: s.sequenceOf(r.GetBucket(), r.GetKey())}, err
 }

@@ -121,14 +121,15 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 // Prefix makes Entries return only the entries whose keys begin with a text.
 func Prefix(text string) CallOption { return func(o *callOptions) { o.prefix = valid(text) } }
 
-// Entries returns the entries of all nodes, sorted by key. To read often, use Mirror.
+// Entries returns the entries of all nodes, sorted by key. To read often, use Mirror. With ErrIncomplete, it returns those that the local
+// node has.
 func (b *Bucket) Entries(ctx context.Context, opts ...CallOption) ([]Entry, error) {
 	r := &starlingv1.ListEntriesRequest{Bucket: b.name, Prefix: collect(ctx, callTimeout, callTimeoutMax, opts).prefix}
 	done, err := b.client.callAgain(ctx, &starlingv1.StartCall{What: &starlingv1.StartCall_ListEntries{ListEntries: r}})
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", b.name, err)
 	}
-	return convertAll(done.GetListEntries().GetEntries(), entry), nil
+	return convertAll(done.GetListEntries().GetEntries(), entry), incomplete(done.GetListEntries().GetIncomplete())
 }
 
 // Conflicts returns the keys of a bucket, or of all buckets if the name is empty, with different values that were written at the same time.
@@ -218,6 +219,7 @@ func (b *Bucket) Mirror(ctx context.Context) (*Mirror, error) {
 		defer b.client.mirrors.Delete(m)
 		for first := true; ; pause(ctx, time.Second) {
 			err := b.client.follow(ctx, start, func(f *starlingv1.ServerFrame) bool {
+				start.GetWatchEntries().Resume = true // for the next connection
 				m.update(f.GetUpdate().GetEntries())
 				if first && !f.GetUpdate().GetEntries().GetMore() {
 					first = false

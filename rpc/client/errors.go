@@ -14,6 +14,18 @@ var ErrClosed = errors.New("the client is closed")
 // ErrConnectionLost is returned by calls that were open when the connection to the sidecar broke. The handlers may have run.
 var ErrConnectionLost = errors.New("the connection to the sidecar was lost during the call; handlers may have run")
 
+// ErrIncomplete is returned together with a result that may lack members or entries, because the local node has not reached the nodes
+// that discovery names. Methods that return Results report this in Snapshot.Incomplete instead.
+var ErrIncomplete = errors.New("the result is incomplete")
+
+// incomplete returns ErrIncomplete with the reason from a response, or nil if there is none.
+func incomplete(why string) error {
+	if why == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", ErrIncomplete, why)
+}
+
 // errNoResponse is returned if the sidecar does not end a call in time. Normally it returns a result before the deadline.
 var errNoResponse = fmt.Errorf("the sidecar did not respond; handlers may have run: %w", context.DeadlineExceeded)
 

@@ -19,29 +19,36 @@ var ErrRoleLost = errors.New("another application leads, or the sidecar does not
 // If the client loses the role, the context of work ends, and Lead waits for the role again after work has returned. Another application can
 // lead by then, so work must end soon.
 //
-// If the sidecar stops, the client has lost the role at once. If the sidecar hangs, it has lost the role after three seconds. Another node
-// takes over a second later at the earliest.
+// If ctx ends or the sidecar leaves the cluster, no other application leads until work has returned, or the sidecar's shutdown_timeout is over.
+// If the sidecar crashes, the client has lost the role at once. If it hangs, the client has lost the role after three seconds. Another
+// node takes over a second later at the earliest.
 //
 // Each side of a partition has a leader. With Majority, the leader on the smaller side stops when it notices the partition, which can take
 // some seconds. After the client has lost the role, another application
 // may lead before work has returned. So work must be able to run twice. If it must not, use a lock of etcd or a Lease of Kubernetes.
 func (c *Client) Lead(ctx context.Context, role string, work func(ctx context.Context) error, opts ...CallOption) error {
 	r := &collect(ctx, callTimeout, callTimeoutMax, opts).lead
-	r.Name = valid(role)
+	r.Name, r.Resigns = valid(role), true
 	start := &starlingv1.StartCall{What: &starlingv1.StartCall_Lead{Lead: r}}
 	for {
-		t := &term{work: work}
-		applying, giveBack := context.WithCancel(ctx)
+		t := &term{work: work, busy: make(chan struct{}, 1)}
+		applying, giveBack := context.WithCancel(context.WithoutCancel(ctx))
+		stop := context.AfterFunc(ctx, func() {
+			t.busy <- struct{}{}
+			giveBack()
+			<-t.busy
+		})
 		err := c.each(applying, 0, start, func(f *starlingv1.ServerFrame) bool {
-			if lead := f.GetUpdate().GetLead(); lead.GetLeading() {
+			if lead := f.GetUpdate().GetLead(); lead.GetLeading() && ctx.Err() == nil {
 				t.begin(ctx, giveBack)
 				t.extend(time.Duration(lead.GetValidSeconds() * float64(time.Second)))
 				return true
 			}
 			t.end()
-			return f.GetUpdate() != nil && !t.complete
+			return f.GetUpdate() != nil && !t.complete && !f.GetUpdate().GetLead().GetResign()
 		})
 		t.end()
+		stop()
 		giveBack()
 		switch {
 		case t.complete:
@@ -63,6 +70,7 @@ func Majority() CallOption { return func(o *callOptions) { o.lead.Majority = tru
 // term is the time from getting a role to losing it or giving it back.
 type term struct {
 	work func(ctx context.Context) error
+	busy chan struct{} // has a value while work runs; capacity 1
 
 	lose    func()        // cancels the work
 	running chan struct{} // closed when work has returned; nil if it does not run
@@ -83,8 +91,10 @@ func (t *term) begin(ctx context.Context, giveBack func()) {
 	t.lose = func() { cancel(cmp.Or(context.Cause(caller), ErrRoleLost)) }
 	running := make(chan struct{})
 	t.running = running
+	t.busy <- struct{}{}
 	go func() {
 		defer close(running)
+		defer func() { <-t.busy }()
 		defer giveBack()
 		t.err = t.work(ctx)
 		t.complete = ctx.Err() == nil

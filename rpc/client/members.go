@@ -134,7 +134,8 @@ func (c *Client) AwaitPeers(ctx context.Context, count int, opts ...CallOption) 
 }
 
 // Owner returns the member that owns the key. InGroup selects the owner among the members of a group, and Serving among those that
-// serve a method. Call with OwnerOf(key) selects the member that Owner returns with Serving(method).
+// serve a method. Call with OwnerOf(key) selects the member that Owner returns with Serving(method). With ErrIncomplete, it
+// returns the owner among the members that the local node knows.
 func (c *Client) Owner(ctx context.Context, key string, opts ...CallOption) (*Member, error) {
 	o := collect(ctx, callTimeout, callTimeoutMax, opts)
 	r := &starlingv1.GetOwnerRequest{Key: o.owner(key), Method: o.targets.GetHandler()}
@@ -143,7 +144,7 @@ func (c *Client) Owner(ctx context.Context, key string, opts ...CallOption) (*Me
 		return nil, fmt.Errorf("owner of %s: %w", key, err)
 	}
 	m := member(done.GetGetOwner().GetMember())
-	return &m, nil
+	return &m, incomplete(done.GetGetOwner().GetIncomplete())
 }
 
 // Status returns the status of the local node. The type is the message of the API.

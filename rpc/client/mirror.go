@@ -21,6 +21,7 @@ type Mirror struct {
 	lost    map[string][]Entry  // the same for values that have lost
 	missing map[string]struct{} // keys that a complete list, which arrives in parts, does not have yet
 	watches map[*mirrorWatch]struct{}
+	lacks   string // WatchEntriesResponse.Incomplete of the last update
 
 	sequence uint64        // of the last write of the node that the copy has
 	advanced chan struct{} // closed when sequence changes
@@ -30,6 +31,14 @@ type Mirror struct {
 type mirrorWatch struct {
 	changed map[string]struct{}
 	ready   chan struct{} // has a value when there may be changed keys; capacity 1
+}
+
+// Incomplete returns why entries can be missing or outdated: the local node has not received those of the other nodes. The copy then keeps
+// the keys that it had before. Usually the result is empty.
+func (m *Mirror) Incomplete() string {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.lacks
 }
 
 // Get returns the entries of all nodes with this key, sorted by node ID. The caller must not change the list.
@@ -112,6 +121,7 @@ func (w *mirrorWatch) add(key string) {
 func (m *Mirror) update(u *starlingv1.WatchEntriesResponse) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.lacks = u.GetIncomplete()
 	if u.GetReset_() {
 		m.missing = map[string]struct{}{}
 		for _, known := range []map[string][]Entry{m.entries, m.lost} {

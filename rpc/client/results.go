@@ -65,6 +65,7 @@ type NodeVerdict struct {
 	Extra    bool          // the node was not a target, because it joined during the call
 
 	Application string // the name of the application, after a call with AllApplications
+	Incomplete  string // after a call with OwnerOf: why another node may own the key; usually empty
 }
 
 // OK reports whether the call succeeded on the node: the handler replied, or the message was
@@ -95,6 +96,9 @@ type Snapshot struct {
 	Expected  int           // members that discovery expects; 0 if unknown
 	Coverage  float64       // share of the targets that acknowledged the request, 0 to 1
 
+	// Incomplete is the reason why members can be missing: the local node has not reached the nodes that discovery names. Usually it is empty.
+	Incomplete string
+
 	// Deprecated: Use Revision, which has the same value.
 	Version uint64
 }
@@ -113,6 +117,9 @@ type Results struct {
 	Snapshot Snapshot
 	Summary  Summary
 }
+
+// Complete reports whether the call succeeded on all targets, and the local node knew the members of its cluster.
+func (r *Results) Complete() bool { return r.Snapshot.Incomplete == "" && len(r.Failed()) == 0 }
 
 // Failed returns the results of the targets on which the call did not succeed.
 func (r *Results) Failed() []NodeVerdict {
@@ -140,7 +147,8 @@ func nodeVerdict(v *starlingv1.NodeVerdict) NodeVerdict {
 func snapshot(s *starlingv1.Snapshot) Snapshot {
 	return Snapshot{
 		Revision: s.GetRevision(), Size: int(s.GetSize()), Age: seconds(s.GetAgeSeconds()),
-		Discovery: s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(), Version: uint64(s.GetRevision()),
+		Incomplete: s.GetIncomplete(),
+		Discovery:  s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(), Version: uint64(s.GetRevision()),
 	}
 }
 

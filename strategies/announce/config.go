@@ -79,7 +79,7 @@ func (c Config) Source(self discovery.Sidecar) (discovery.Source, error) {
 		return discovery.Source{}, err
 	}
 	// SelfOptional: the source finds only the nodes of one network segment.
-	return discovery.Source{Strategy: a, SelfOptional: true, Refresh: a.Refresh, Describe: a.Describe, Counters: a.Counters}, nil
+	return discovery.Source{Strategy: a, SelfOptional: true, ListenFor: 2 * time.Second, Refresh: a.Refresh, Describe: a.Describe, Counters: a.Counters}, nil
 }
 
 // copies returns how many packets an announcement consists of: one for each IP version.

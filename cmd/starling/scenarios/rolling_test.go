@@ -133,6 +133,9 @@ func TestARollingCallReportsNodesThatChangeMeanwhile(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		var got []client.NodeVerdict
 		for v, err := range w.Node(1).Client().MulticallStream(t.Context(), nodetest.EchoMethod, client.Payload{}, client.Batch(1), client.Pause(20*time.Second)) {
+			if errors.Is(err, client.ErrIncomplete) && len(got) == 4 {
+				break
+			}
 			check(t, err)
 			if got = append(got, v); len(got) == 1 {
 				w.Node(2).Kill()

@@ -91,6 +91,7 @@ func Start(t *testing.T, o Options) *Cluster {
 	c := New(t, o)
 	c.StartAll()
 	c.Await("the cluster has formed", formTime, func() error { return c.Complete(o.Nodes) })
+	c.Await("all nodes have joined", formTime, c.allJoined)
 	if o.Nodes <= 5 { // in larger clusters, not all nodes are peers
 		c.Await("all nodes are peers", formTime, c.allLinked)
 	}

@@ -46,6 +46,18 @@ func (c *Cluster) Complete(members int, except ...*Node) error {
 	return nil
 }
 
+// allJoined returns an error unless each node has the members and the entries.
+func (c *Cluster) allJoined() error {
+	for _, n := range c.Nodes() {
+		if s, err := n.Client().Status(c.t.Context()); err != nil {
+			return err
+		} else if s.GetPhase() != "joined" {
+			return fmt.Errorf("%s is %s", n.Name, s.GetPhase())
+		}
+	}
+	return nil
+}
+
 // allLinked returns an error unless each node has a link with each member.
 func (c *Cluster) allLinked() error {
 	for _, n := range c.Nodes() {

@@ -29,8 +29,10 @@ type Config struct {
 	PoolQueue int
 	// DialTimeout is the time for opening a pooled link.
 	DialTimeout time.Duration
-	// Drain is the time for which a leaving node waits for its running calls.
+	// Drain is the time for which a leaving node waits for its running calls, and hands over its entries.
 	Drain time.Duration
+	// AwaitSearch is set if the caller sends Searched. Otherwise a new node takes its members for all nodes as soon as it has a peer.
+	AwaitSearch bool
 }
 
 // Default returns the configuration of a released node.

@@ -32,10 +32,12 @@ type Core struct {
 	held    []held                    // requests that wait for a decision about a name
 	running int                       // number of Dispatch outputs without a LocalResult
 	synced  int                       // number of parts of the state that have reported StateSynced
+	first   bool                      // StateSynced.First of any of them
 
 	roundTrips histogram.Histogram // of pings to peers
 
 	learnAt time.Time // when the views receive the new member list; zero: nothing changed
+	join    joining
 	leave   leaving
 	next    time.Time // the result of Deadline
 
@@ -89,6 +91,7 @@ func (c *Core) Step(now time.Time, inputs ...protocol.Input) []protocol.Output {
 	}
 	c.onlyCalls = onlyCalls
 	c.retryHeld(now)
+	c.progressJoin(now)
 	c.route(now)
 	c.wake(now)
 	c.check()
@@ -104,7 +107,7 @@ func (c *Core) deadline() time.Time {
 	if !c.onlyCalls || len(c.held) > 0 {
 		c.othersAt = c.othersDeadline()
 	}
-	return deadline.Earliest(c.othersAt, c.calls.Deadline(), c.pool.sweepAt, c.learnAt, c.leave.at)
+	return deadline.Earliest(c.othersAt, c.calls.Deadline(), c.pool.sweepAt, c.learnAt, c.join.at, c.leave.at)
 }
 
 func (c *Core) othersDeadline() time.Time {
@@ -132,6 +135,7 @@ func (c *Core) wake(now time.Time) {
 		}
 		c.route(now)
 		c.retryHeld(now)
+		c.progressJoin(now)
 		c.progressLeave(now)
 		c.route(now)
 	}

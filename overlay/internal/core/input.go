@@ -58,6 +58,8 @@ func (c *Core) input(now time.Time, in protocol.Input) {
 		c.views.SetSelf(c.dir.Self().Info())
 	case protocol.Forget:
 		c.dir.Forget(now, in.IDs, out)
+	case protocol.Searched:
+		c.searched(now, in)
 	case protocol.Leave:
 		c.startLeaving(now)
 	case protocol.Wake:
@@ -90,6 +92,7 @@ func (c *Core) linkUp(now time.Time, in protocol.LinkUp) {
 		c.dir.LinkUp(now, in, out)
 	case in.Kind == protocol.LinkProbe && l.owner == protocol.OwnerHeal:
 		c.heal.LinkUp(now, in, out)
+		c.probed(now, in.Peer)
 	case in.Kind == protocol.LinkProbe: // of another node
 	default:
 		panic("core: unexpected kind of link")
@@ -181,11 +184,9 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 		if l.owner != protocol.OwnerHeal {
 			c.dir.Receive(now, l.id, l.peer.ID, m, out)
 		}
-		if l.active {
-			c.state.Common.Confirmed(out)
-		}
 	case protocol.Ping, protocol.SyncHashes, protocol.SyncRecords:
 		c.dir.Receive(now, l.id, l.peer.ID, m, out)
+		c.noteRecords(l.id, m)
 	case protocol.Call, protocol.CallAccepted, protocol.CallDuplicate, protocol.Echo, protocol.OrphanResults, protocol.Cancel, protocol.Pull, protocol.CallBody,
 		protocol.Ask, protocol.Answer, protocol.StatusAsk, protocol.StatusAnswer, protocol.Help, protocol.Helpless:
 		if !acceptsCall(l, m) {

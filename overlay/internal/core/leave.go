@@ -12,6 +12,8 @@ type leaving struct {
 	stage leaveStage
 	at    time.Time // the end of the stage
 	last  time.Time // the end of the attempts to hand over the member list
+
+	unconfirmed protocol.Unconfirmed
 }
 
 type leaveStage uint8
@@ -19,7 +21,7 @@ type leaveStage uint8
 const (
 	leaveNot       leaveStage = iota
 	leaveDraining             // runs no new requests, and waits for the handlers of its applications, which can still call other nodes
-	leaveFinishing            // starts no new calls and broadcasts, and waits for the open calls of its applications
+	leaveFinishing            // starts no new calls and broadcasts, and waits for the open calls of its applications, and for the hand-over of the entries
 	leavePublished            // has published that it leaves
 	leaveClosing              // closes its links
 	leaveGone
@@ -36,6 +38,8 @@ func (c *Core) startLeaving(now time.Time) {
 		return
 	}
 	c.calls.Leave()
+	c.state.ReleaseLanes(now, &c.inner) // the last writes
+	c.state.StartHandOver(now, &c.inner)
 	c.leave = leaving{stage: leaveDraining, at: now.Add(c.cfg.Drain)}
 	c.progressLeave(now)
 }
@@ -60,11 +64,11 @@ func (c *Core) progressLeave(now time.Time) {
 	case c.leave.stage == leaveDraining && (due || c.running <= 0):
 		c.leave.stage = leaveFinishing
 		c.progressLeave(now)
-	case c.leave.stage == leaveFinishing && (due || c.calls.Stats().Caller.Open == 0):
-		c.state.ReleaseLanes(now, &c.inner)
+	case c.leave.stage == leaveFinishing && (due || c.calls.Stats().Caller.Open == 0 && !c.state.IsHandingOver()):
+		c.leave.unconfirmed = c.state.EndHandOver(now, &c.inner)
 		c.dir.Leave(now, &c.inner)
 		c.dir.HandOver(&c.inner)
-		c.leave = leaving{stage: leavePublished, at: now.Add(leaveWait), last: now.Add(handOverMax)}
+		c.leave.stage, c.leave.at, c.leave.last = leavePublished, now.Add(leaveWait), now.Add(handOverMax)
 	case c.leave.stage == leavePublished && due:
 		c.dir.HandOver(&c.inner) // again, because this node has received records of others that leave
 		if !c.dir.HandedOver() && now.Before(c.leave.last) {
@@ -72,9 +76,9 @@ func (c *Core) progressLeave(now time.Time) {
 			return
 		}
 		c.views.Leave(now, &c.inner)
-		c.leave = leaving{stage: leaveClosing, at: now.Add(leaveWait)}
+		c.leave.stage, c.leave.at = leaveClosing, now.Add(leaveWait)
 	case c.leave.stage == leaveClosing && due:
+		c.inner.Add(protocol.Gone{Unconfirmed: c.leave.unconfirmed})
 		c.leave = leaving{stage: leaveGone}
-		c.inner.Add(protocol.Gone{})
 	}
 }

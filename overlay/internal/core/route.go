@@ -55,7 +55,10 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 		return false
 	case protocol.StateSynced:
 		c.synced++
-		return c.synced == c.state.Len()
+		if c.first = c.first || o.First; c.synced == c.state.Len() {
+			c.outer = append(c.outer, protocol.StateSynced{First: c.first})
+		}
+		return false
 	case protocol.Gap:
 		if o.Stream == protocol.StateStream {
 			c.state.Common.Missing(now)
@@ -94,6 +97,7 @@ func (c *Core) neighborUp(now time.Time, o protocol.NeighborUp) {
 	if l := c.links[o.Link]; l != nil {
 		l.active = true
 		c.state.Common.NeighborUp(o.Link, out)
+		c.hurryJoin(now)
 		if l.addr != "" {
 			c.dir.Reached(o.Link, l.addr)
 		}

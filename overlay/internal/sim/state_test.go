@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -52,9 +53,10 @@ func TestBothSidesOfAPartitionHaveTheSameStateAfterIt(t *testing.T) {
 // TestAnUnusedStateSendsNothing compares the messages of a cluster.
 func TestAnUnusedStateSendsNothing(t *testing.T) {
 	w := startSettled(t, 1, 8)
+	atStart := maps.Clone(w.Report.Messages) // a new node asks its peers for their entries
 	w.Run(time.Minute)
 	for _, name := range []string{"state_digest", "state_pull", "state_replicas"} {
-		if n := w.Report.Messages[name]; n > 0 {
+		if n := w.Report.Messages[name] - atStart[name]; n > 0 {
 			t.Errorf("%d messages %s", n, name)
 		}
 	}

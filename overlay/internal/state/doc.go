@@ -18,6 +18,8 @@
 //   - R4: After a partition or lost messages, one exchange with an up-to-date neighbor is enough
 //     to be up to date. When nothing changes any more, all nodes show the same entries.
 //   - R5: Every table has a limit in bytes. A refused write has no effect on any node.
+//   - R12: A new node is synced only when a synced node has sent it all entries, or no such node exists. This holds for each group too.
+//   - R13: A leaving node waits until another member has all its shared entries, or reports which ones are not confirmed.
 //
 // There is no promise about two nodes that write the same key at the same time, because both
 // entries exist. A write can be lost if its node crashes before another node has received it,
@@ -111,7 +113,6 @@
 // # Promises for groups
 //
 //   - R11: A node outside of a group receives no message of this group, and shows none of its entries.
-//   - R12: A new node is synced only when it has the entries of its groups, if a living, synced node has them. It waits for at most a minute.
 //
 // A group is no protection against other members, because each one can name any group in its tags.
 //
@@ -128,9 +129,9 @@
 // An update can get lost, for example in a node that hangs. So a node exchanges digests with its neighbors, which are the nodes at
 // the distances 1, 2, 8, 64 … in both directions, and pulls what it lacks.
 //
-// # New nodes in a group
+// # New nodes
 //
-// A new node waits for the member list, and then pulls from its neighbors until one responds that is synced itself. Otherwise, two new nodes
-// could copy nothing from each other, and a rolling update would stop the last node that has the entries. If all nodes are new, the one that
-// started first is synced after any complete pull.
+// A new node pulls from its neighbors until one responds that is synced itself. Otherwise, two new nodes could copy nothing from each other,
+// and a rolling update would stop the last node that has the entries. If all neighbors are new, and no member has started earlier, the
+// node is the first one, and is synced. For the common part, discovery must also name no other node that may have entries.
 package state

@@ -16,7 +16,10 @@ type link struct {
 	heard   bool   // it has sent one
 	differs bool   // it was different from the own one
 	wanted  bool   // pull from the peer if the digests still differ
-	partial bool   // the peer was syncing itself when it sent a response
+
+	complete bool // the peer was not syncing when it sent its last response
+	partial  bool // it was syncing when it sent a response since the last complete pull
+	drained  bool // a pull from it was complete
 }
 
 // link returns the link with an ID, or nil.
@@ -74,7 +77,7 @@ func (s *State) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg pro
 	case protocol.StateDigest:
 		s.compare(now, id, m, out)
 	case protocol.StatePull:
-		s.respond(now, id, m, out)
+		s.respond(now, id, from, m, out)
 	case protocol.StateReplicas:
 		s.receive(now, id, from, m, out)
 	default:
@@ -119,14 +122,17 @@ func (s *State) compare(now time.Time, id protocol.LinkID, m protocol.StateDiges
 		return
 	}
 	differs := m.Digest != s.sum()
-	l.wanted = differs && (l.wanted || m.Changed || l.differs || !l.heard)
+	if !differs {
+		clear(s.unconfirmed)
+	}
+	l.wanted = (differs || s.needsCopy()) && (l.wanted || m.Changed || l.differs || !l.heard)
 	l.digest, l.heard, l.differs = m.Digest, true, differs
 	s.pullNext(now, out)
 }
 
 // pullNext starts the next pull if none runs.
 func (s *State) pullNext(now time.Time, out *protocol.Out) {
-	if s.pull.link != 0 || now.Before(s.pull.notBefore) {
+	if s.pull.link != 0 || now.Before(s.pull.notBefore) || s.isLeaving() {
 		return
 	}
 	for range s.links { // the peers take turns
@@ -134,7 +140,7 @@ func (s *State) pullNext(now time.Time, out *protocol.Out) {
 		l := &s.links[s.pull.last]
 		if wanted := l.wanted; wanted {
 			l.wanted = false
-			if l.heard && l.digest != s.sum() || s.IsSyncing() {
+			if l.heard && l.digest != s.sum() || s.needsCopy() {
 				s.beginTurn(now, out)
 				return
 			}
@@ -149,7 +155,7 @@ func (s *State) beginTurn(now time.Time, out *protocol.Out) {
 }
 
 func (s *State) startPull(now time.Time, id protocol.LinkID, out *protocol.Out) {
-	s.pull.link, s.pull.ends = id, now.Add(s.cfg.PullTimeout)
+	s.pull.link, s.pull.ends = id, now.Add(s.pullTimeout())
 	m := protocol.StatePull{Hashes: s.shared.Hashes(), After: s.pull.after, Group: s.cfg.Group}
 	for owner, r := range s.replicas.All() {
 		if r.Version > 0 && !r.damaged {
@@ -162,7 +168,6 @@ func (s *State) startPull(now time.Time, id protocol.LinkID, out *protocol.Out) 
 func (s *State) endPull(now time.Time, out *protocol.Out) {
 	s.pull.link, s.pull.ends, s.pull.after = 0, time.Time{}, ""
 	s.pullNext(now, out)
-	s.reportSynced(out)
 }
 
 // Missing must be called when a broadcast of another node is lost. The node then pulls.
@@ -173,7 +178,7 @@ func (s *State) Missing(now time.Time) {
 
 // missingDue returns when to pull for a missing update, or zero.
 func (s *State) missingDue() time.Time {
-	if !s.pull.missing || s.pull.link != 0 || len(s.links) == 0 {
+	if !s.pull.missing || s.pull.link != 0 || len(s.links) == 0 || s.isLeaving() {
 		return time.Time{}
 	}
 	return deadline.Later(s.pull.retryAt, s.pull.notBefore)
@@ -186,7 +191,7 @@ func (s *State) pullMissing(now time.Time, out *protocol.Out) {
 }
 
 // respond sends what a peer lacks, up to ChunkBytes and one replica.
-func (s *State) respond(now time.Time, id protocol.LinkID, m protocol.StatePull, out *protocol.Out) {
+func (s *State) respond(now time.Time, id protocol.LinkID, from peer.ID, m protocol.StatePull, out *protocol.Out) {
 	if !s.sendAt.IsZero() {
 		s.publish(now, out) // the own replica has a version again
 	}
@@ -216,6 +221,7 @@ func (s *State) respond(now time.Time, id protocol.LinkID, m protocol.StatePull,
 	} else if s.shared.Differs(m.Hashes) {
 		response.More = true
 	}
+	s.notePull(now, id, from, &m, &response)
 	out.Add(protocol.Send{Link: id, Msg: response})
 }
 
@@ -241,12 +247,10 @@ func (s *State) receive(now time.Time, id protocol.LinkID, from peer.ID, m proto
 	if changed && s.pull.spreadAt.IsZero() {
 		s.pull.spreadAt = now.Add(spreadAfter)
 	}
-	if l := s.link(id); l != nil && m.Syncing {
-		l.partial = true
-	}
+	s.noteResponse(now, id, m.Syncing, out)
 	switch {
 	case id != s.pull.link: // late
-	case !now.Before(s.pull.turnEnds):
+	case !now.Before(s.pull.turnEnds) && (m.More || m.Next != ""):
 		s.link(id).wanted = true // if the digests still differ, it continues after the others
 		s.endPull(now, out)
 	case m.Next != s.pull.after && m.Next != "":

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -10,13 +9,8 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-const (
-	// A new node repeats its pulls after syncFirst, and then less often. After syncFor it continues without the entries.
-	syncFirst = 50 * time.Millisecond
-	syncFor   = time.Minute
-	// silentAfter is the time after which a neighbor that does not respond is reported. A node that has failed is down much earlier.
-	silentAfter = 30 * time.Second
-)
+// silentAfter is the time after which a neighbor that does not respond is reported. A node that has failed is down much earlier.
+const silentAfter = 30 * time.Second
 
 // group is one state group of this node.
 type group struct {
@@ -25,8 +19,6 @@ type group struct {
 	self peer.ID
 
 	ring      ring
-	isAlone   bool // no other node is in the group, not even an unconfirmed one
-	isOldest  bool // no other node of the group has started earlier
 	neighbors []neighbor
 	lastLink  protocol.LinkID
 
@@ -59,17 +51,9 @@ func (g *group) find(id peer.ID) *neighbor {
 // learn computes the ring and the neighbors from the member list.
 func (g *group) learn(now time.Time, members GroupMembers, out *protocol.Out) {
 	var others []peer.ID
-	self, tag := members.Self(), protocol.StateGroupTag(g.name).Key
-	g.isAlone, g.isOldest = true, true
-	for _, m := range members.Roster().Members {
-		e := m.Entry
-		if _, in := e.Tag(tag); !in || e.ID == g.self || m.Status == protocol.StatusDown || m.Status == protocol.StatusLeft {
-			continue
-		}
-		g.isAlone = false
-		g.isOldest = g.isOldest && cmp.Or(cmp.Compare(self.Started, e.Started), self.ID.Compare(e.ID)) < 0
+	for _, m := range othersIn(members.Roster(), g.name) {
 		if m.TakesPart() {
-			others = append(others, e.ID)
+			others = append(others, m.Entry.ID)
 		}
 	}
 	g.ring = newRing(g.self, others)
@@ -92,20 +76,17 @@ func (g *group) learn(now time.Time, members GroupMembers, out *protocol.Out) {
 
 // sync pulls from the neighbors until this node has the entries of the group (R12).
 func (g *group) sync(now time.Time, members GroupMembers, out *protocol.Out) {
-	if g.syncBegan.IsZero() && members.Synced() {
-		g.syncBegan, g.syncAt = now, now
-	}
 	if !deadline.Due(now, g.syncAt) {
 		return
 	}
 	g.syncAt = time.Time{}
 	g.learn(now, members, out)
-	switch waited := now.Sub(g.syncBegan); {
+	switch {
 	case !g.IsSyncing():
-	case g.isAlone, g.isOldest && g.HasPulled(), waited >= syncFor:
-		g.Confirmed(out)
+	case g.HasCopied(), g.IsFirst(members):
+		g.Complete(out)
 	default:
-		g.syncAt = now.Add(syncFirst + waited/4)
+		g.syncAt = SyncAgain(now, g.syncBegan)
 		g.PullFromAll(now, out)
 	}
 }
@@ -135,6 +116,9 @@ func (g *group) receive(now time.Time, link protocol.LinkID, from peer.ID, msg p
 			g.SendDigest(n.link, out) // the first one may have arrived before this node was a neighbor there
 		}
 		g.Receive(now, n.link, from, m, out)
+		if g.HasCopied() && !g.syncAt.IsZero() {
+			g.syncAt = now
+		}
 	}
 }
 

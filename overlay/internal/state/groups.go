@@ -22,8 +22,6 @@ type GroupMembers interface {
 	Self() *protocol.Entry
 	// Roster returns all members.
 	Roster() *protocol.Roster
-	// Synced reports whether this node has received the list of a peer.
-	Synced() bool
 }
 
 // States has all parts of the replicated state of one node. It is not safe for concurrent use. Each part reports StateSynced once.
@@ -41,15 +39,26 @@ type States struct {
 func NewStates(cfg Config, members GroupMembers, now time.Time) *States {
 	self := members.Self()
 	s := &States{Common: New(cfg, self.ID, self.Incarnation, members, now), members: members}
+	s.Common.progress.syncing = true
 	for _, name := range protocol.StateGroups(self.Tags) {
 		cfg.Group = name
 		part := New(cfg, self.ID, self.Incarnation, members, now)
+		part.progress.syncing = true
 		for _, g := range s.groups {
 			part.ShareLimits(g.State)
 		}
 		s.groups = append(s.groups, &group{State: part, name: name, self: self.ID})
 	}
 	return s
+}
+
+// SyncGroups must be called when the member list is complete. Only then can a new node know which nodes are in its groups.
+func (s *States) SyncGroups(now time.Time) {
+	for _, g := range s.groups {
+		if g.syncBegan.IsZero() {
+			g.syncBegan, g.syncAt = now, now
+		}
+	}
 }
 
 // Len returns the number of parts.
@@ -198,12 +207,14 @@ func (s *States) Disconnected(now time.Time, id peer.ID, out *protocol.Out) {
 // Wake does everything that is due. It must also be called when the other state machines are woken, because it looks at the member list.
 func (s *States) Wake(now time.Time, out *protocol.Out) {
 	s.Common.Wake(now, out)
+	s.Common.askDue(now, s.members, out)
 	if now.Sub(s.learned) >= learnEvery {
 		s.learn(now, out)
 	}
 	for _, g := range s.groups {
 		g.Wake(now, &s.inner)
 		g.sync(now, s.members, &s.inner)
+		g.askDue(now, s.members, &s.inner)
 		s.flush(now, g, out)
 	}
 }

@@ -50,7 +50,7 @@ func TestAPeerCannotChangeWhatItForwards(t *testing.T) {
 	owner := New(Default(), idOf(3), 1, everyMemberIsAlive{}, now)
 	since := func(version uint64) protocol.StateReplica {
 		var out protocol.Out
-		owner.respond(now, 1, protocol.StatePull{Versions: []protocol.StateVersion{{Owner: idOf(3), Version: version}}}, &out)
+		owner.respond(now, 1, idOf(9), protocol.StatePull{Versions: []protocol.StateVersion{{Owner: idOf(3), Version: version}}}, &out)
 		return out.List[len(out.List)-1].(protocol.Send).Msg.(protocol.StateReplicas).Replicas[0]
 	}
 	put := func(key, value string) {
@@ -103,7 +103,7 @@ func TestEntriesThatTheirOwnerHasNotSignedAreNotForwarded(t *testing.T) {
 		s.Update(s.now, owner, protocol.StateUpdate{Incarnation: 1, Version: 2, Put: put, Entries: protocol.HashEntries(signed)}, &s.out)
 	}
 	s.out.List = nil
-	s.respond(s.now, 1, protocol.StatePull{}, &s.out)
+	s.respond(s.now, 1, idOf(9), protocol.StatePull{}, &s.out)
 	if got := s.out.List[0].(protocol.Send).Msg.(protocol.StateReplicas).Replicas; len(got) != 1 || got[0].Owner != idOf(3) {
 		t.Errorf("the node sends %v", got)
 	}

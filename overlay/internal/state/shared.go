@@ -19,6 +19,7 @@ func (s *State) WriteShared(now time.Time, w *protocol.WriteShared, out *protoco
 	s.report(out)
 	if refused == "" {
 		s.unsentShared[w.Key] = struct{}{}
+		s.noteWritten(w.Key)
 		s.schedule(now, protocol.StateSize(w.Key, w.Value), out)
 	}
 	out.Add(protocol.StateWritten{Ref: w.Ref, Err: refused, Invalid: shared.IsInvalid(refused)})
@@ -35,7 +36,7 @@ func (s *State) CopyShared(now time.Time, to *protocol.SharedCopied, out *protoc
 // MergeShared merges shared entries that were copied earlier.
 func (s *State) MergeShared(now time.Time, entries []protocol.SharedEntry, out *protocol.Out) {
 	changed, full := s.mergeShared(now, s.self, entries, out)
-	if full {
+	if full && !s.IsSyncing() { // a new node needs one response to find its cluster
 		s.pull.notBefore = now.Add(s.cfg.FullFor)
 	}
 	s.report(out)

@@ -47,14 +47,14 @@ type State struct {
 	digestAt time.Time // when the next digests are due
 	pull     pull
 
-	hasPulled bool // see HasPulled
-	confirmed bool // see Confirmed
-	synced    bool // StateSynced was reported
+	progress    progress
+	leave       handOver
+	unconfirmed map[string]struct{} // see noteWritten
 
 	changes []protocol.StateChange // to report at the end of this step
 }
 
-// New returns a State without entries. incarnation is that of this node. It panics if the configuration is invalid.
+// New returns a State without entries, which is not syncing. incarnation is that of this node. It panics if the configuration is invalid.
 func New(cfg Config, self peer.ID, incarnation uint64, members Members, now time.Time) *State {
 	if err := cfg.Validate(); err != nil {
 		panic(err.Error())
@@ -64,7 +64,7 @@ func New(cfg Config, self peer.ID, incarnation uint64, members Members, now time
 	}
 	s := &State{
 		cfg: cfg, self: self, members: members, incarnation: incarnation, own: newReplica(self), unsent: map[string]struct{}{},
-		shared: shared.New(cfg.Shared, self), unsentShared: map[string]struct{}{},
+		shared: shared.New(cfg.Shared, self), unsentShared: map[string]struct{}{}, unconfirmed: map[string]struct{}{},
 		digestAt: now.Add(cfg.DigestEvery),
 	}
 	s.own.visible, s.own.checked = true, true
@@ -80,6 +80,9 @@ func (s *State) ShareLimits(other *State) {
 
 // MemberChanged must be called when the status or the incarnation of another node has changed.
 func (s *State) MemberChanged(id peer.ID, out *protocol.Out) {
+	if s.IsSyncing() && !isLiving(s.members.Member(id)) {
+		s.memberEnded()
+	}
 	if r, ok := s.replicas.Get(id); ok && r != s.own {
 		s.show(r)
 		s.report(out)
@@ -94,6 +97,7 @@ func (s *State) Wake(now time.Time, out *protocol.Out) {
 	}
 	s.askForLane(now, out)
 	if deadline.Due(now, s.pull.ends) {
+		s.progress.slow++
 		s.endPull(now, out)
 	}
 	if deadline.Due(now, s.missingDue()) {
@@ -108,6 +112,7 @@ func (s *State) Wake(now time.Time, out *protocol.Out) {
 	if deadline.Due(now, s.digestAt) {
 		s.digestAt = now.Add(s.cfg.DigestEvery)
 		s.sweep()
+		s.reportSynced(out)
 		s.shared.Wake(now)
 		s.report(out)
 		s.sendDigests(false, out)
@@ -121,7 +126,7 @@ func (s *State) Wake(now time.Time, out *protocol.Out) {
 
 // Deadline returns the time at which Wake must be called, or zero.
 func (s *State) Deadline() time.Time {
-	at := deadline.Earliest(s.sendAt, s.pull.ends, s.pull.spreadAt, s.missingDue(), s.lanes.askAt, s.shared.Deadline())
+	at := deadline.Earliest(s.sendAt, s.pull.ends, s.pull.spreadAt, s.missingDue(), s.lanes.askAt, s.shared.Deadline(), s.leave.askAt)
 	if s.isUsed() {
 		at = deadline.Earliest(at, s.digestAt)
 	}

@@ -394,7 +394,7 @@ func TestTheLargestResponseFitsIntoAFrame(t *testing.T) {
 			r.Entries, r.Proof = protocol.HashEntries(r.since(0).Put), protocol.Proof(make([]byte, protocol.ProofLen))
 		}
 		out.List = nil
-		s.respond(now, 1, protocol.StatePull{}, &out)
+		s.respond(now, 1, idOf(9), protocol.StatePull{}, &out)
 		m := out.List[0].(protocol.Send).Msg.(protocol.StateReplicas)
 		if size := len(wire.Append(nil, m)); len(m.Replicas) != 2 || size > cfg.ChunkBytes+cfg.OwnerBytes {
 			t.Errorf("%d replicas in a frame of %d bytes", len(m.Replicas), size)

@@ -26,12 +26,12 @@ func TestANewNodeIsSyncingUntilItHasAllEntries(t *testing.T) {
 		for i := range entries {
 			old.WriteShared(now, &protocol.WriteShared{Key: fmt.Sprint("carts@shop/", i)}, &protocol.Out{})
 		}
-		old.Confirmed(out)
 		fits := rapid.Bool().Draw(t, "fits")
 		if !fits {
 			cfg.Shared.Bytes = 2000
 		}
 		fresh := New(cfg, peer.ID{2}, 1, noMembers{}, now)
+		fresh.progress.syncing = true
 		fresh.NeighborUp(1, out)
 		deliver := func(i int) {
 			send, _ := out.List[i].(protocol.Send)
@@ -43,7 +43,7 @@ func TestANewNodeIsSyncingUntilItHasAllEntries(t *testing.T) {
 				fresh.Receive(now, 1, old.self, m, out)
 			default:
 			}
-			if has := fresh.Stats().Entries; !fresh.IsSyncing() && has < entries {
+			if has := fresh.Stats().Entries; fresh.HasCopied() && has < entries {
 				t.Fatalf("R12: the node is synced with %d of %d entries", has, entries)
 			}
 		}
@@ -58,7 +58,7 @@ func TestANewNodeIsSyncingUntilItHasAllEntries(t *testing.T) {
 		for len(out.List) > 0 {
 			deliver(0)
 		}
-		if fits && fresh.IsSyncing() {
+		if fits && !fresh.HasCopied() {
 			t.Fatal("the copy does not end")
 		}
 	})

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -94,6 +95,9 @@ func explain(err error) error {
 	}
 	switch failed.Code() {
 	case connect.CodeUnavailable:
+		if errorCode(failed) == string(api.NotJoined) {
+			return err
+		}
 		return term.Exit{Code: term.NoAgent, Err: err}
 	case connect.CodeInvalidArgument:
 		return term.Exit{Code: term.Usage, Err: err}
@@ -191,10 +195,10 @@ func Ask[M proto.Message](c *cobra.Command, send func(ctx context.Context, sidec
 		case err != nil:
 			return err
 		case *output == "json":
-			return WriteJSON(c.OutOrStdout(), response, false)
+			return cmp.Or(WriteJSON(c.OutOrStdout(), response, false), incomplete(response))
 		}
 		show(c.OutOrStdout(), response)
-		return nil
+		return incomplete(response)
 	}
 	return c
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -78,7 +79,9 @@ func streamResults(c *cobra.Command, format string, sidecar API, r *starlingv1.M
 	}
 	defer func() { _ = stream.Close() }() // the response is complete, or an error is returned
 	var verdicts []*starlingv1.NodeVerdict
+	var list *starlingv1.Snapshot
 	for stream.Receive() {
+		list = stream.Msg().GetEnd().GetSnapshot()
 		v := stream.Msg().GetVerdict()
 		if v != nil && !v.GetExtra() {
 			verdicts = append(verdicts, &starlingv1.NodeVerdict{Verdict: v.GetVerdict()}) // enough for the exit code
@@ -96,7 +99,7 @@ func streamResults(c *cobra.Command, format string, sidecar API, r *starlingv1.M
 	if err := stream.Err(); err != nil {
 		return explain(err)
 	}
-	return exitCode(verdicts, expect)
+	return cmp.Or(exitCode(verdicts, expect), incomplete(list))
 }
 
 // Call is `starling call`.
@@ -255,10 +258,10 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 		case r.GetConfirm() != "none":
 			return printResponse(c.OutOrStdout(), *output, response, 0)
 		case *output == "json":
-			return WriteJSON(c.OutOrStdout(), response, false)
+			return cmp.Or(WriteJSON(c.OutOrStdout(), response, false), incomplete(response.GetSnapshot()))
 		}
 		term.Fprintf(c.OutOrStdout(), "the local sidecar accepted the message for %d members; delivery is not confirmed\n", response.GetSnapshot().GetSize())
-		return nil
+		return incomplete(response.GetSnapshot())
 	}
 	httpFlags(c, &r.Metadata)
 	return c

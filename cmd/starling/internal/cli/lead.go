@@ -45,8 +45,8 @@ COMMAND cannot read from a terminal. "starling state leaders" shows which node l
 	socket := SocketFlag(c)
 	c.Flags().BoolVar(&r.Majority, "majority", false, "do not lead on the smaller side of a partition")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		r.Name = args[0]
-		ctx, cancel := context.WithCancel(c.Context())
+		r.Name, r.Resigns = args[0], true
+		ctx, cancel := context.WithCancel(context.WithoutCancel(c.Context())) // the role must outlast the command
 		defer cancel()
 		leading, failed := make(chan time.Duration), make(chan error, 1)
 		report := func(valid time.Duration) {
@@ -57,12 +57,20 @@ COMMAND cannot read from a terminal. "starling state leaders" shows which node l
 		}
 		go func() {
 			defer close(leading)
+			giveBack := func() {}
 			failed <- Follow(ctx, *socket,
 				func(sidecar API) (*connect.ServerStreamForClient[starlingv1.LeadResponse], error) {
-					return sidecar.Lead(ctx, r)
+					giveBack()
+					var applying context.Context
+					applying, giveBack = context.WithCancel(ctx)
+					return sidecar.Lead(applying, r)
 				},
 				func(m *starlingv1.LeadResponse) (bool, error) {
 					report(time.Duration(m.GetValidSeconds() * float64(time.Second)))
+					if m.GetResign() {
+						report(0) // returns when the command has stopped
+						giveBack()
+					}
 					return true, nil
 				},
 				func() { report(0) })
@@ -71,7 +79,7 @@ COMMAND cannot read from a terminal. "starling state leaders" shows which node l
 		defer runtime.UnlockOSThread()
 		AdoptOrphans(ctx)
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGTSTP) // Ctrl-Z would suspend only this process, and nothing would stop the command
-		if ended, err := lead(leading, func() *exec.Cmd { return process(c, args[1:]) }); ended {
+		if ended, err := lead(c.Context(), leading, func() *exec.Cmd { return process(c, args[1:]) }); ended {
 			return err
 		}
 		return <-failed
@@ -89,9 +97,9 @@ func process(c *cobra.Command, args []string) *exec.Cmd {
 	return p
 }
 
-// lead starts and stops a command until it ends by itself, or until the channel is closed. The channel has the time for which this node
+// lead starts and stops a command until it ends by itself, ctx ends, or the channel is closed. The channel has the time for which this node
 // leads unless there is another value, or 0 if it does not lead.
-func lead(leading <-chan time.Duration, command func() *exec.Cmd) (ended bool, err error) {
+func lead(ctx context.Context, leading <-chan time.Duration, command func() *exec.Cmd) (ended bool, err error) {
 	var running *job // nil: none
 	var exited <-chan struct{}
 	var expired <-chan time.Time
@@ -119,6 +127,8 @@ func lead(leading <-chan time.Duration, command func() *exec.Cmd) (ended bool, e
 			}
 		case <-expired: // the sidecar hangs, and another node may lead soon
 			stop()
+		case <-ctx.Done():
+			return true, nil
 		case <-exited:
 			return true, ExitOf(running.err)
 		}

@@ -71,6 +71,9 @@ func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse) {
 	t.Write(w)
 	s := r.GetSnapshot()
 	term.Fprintf(w, "\n%s, unchanged for %s\n", human.Count(len(r.GetMembers()), "member", "members"), human.Duration(s.GetAgeSeconds()))
+	if why := s.GetIncomplete(); why != "" {
+		term.Fprintf(w, "the list is incomplete: %s\n", why)
+	}
 	if s.GetDiscovery() == "differs" {
 		term.Fprintf(w, "discovery lists %d nodes; run `starling check`\n", s.GetExpected())
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -26,7 +27,7 @@ type Response interface {
 
 // printResponse prints the results. The error has the exit code.
 func printResponse(w io.Writer, format string, r Response, expect int) error {
-	code := exitCode(r.GetVerdicts(), expect)
+	code := cmp.Or(exitCode(r.GetVerdicts(), expect), incomplete(r.GetSnapshot()))
 	if format != "json" {
 		PrintTable(w, r)
 	} else if err := WriteJSON(w, r, false); err != nil {
@@ -95,10 +96,18 @@ func exitCode(verdicts []*starlingv1.NodeVerdict, expect int) error {
 	}
 }
 
+// incomplete returns an error with the exit code Partial if a message is marked as incomplete.
+func incomplete(m proto.Message) error {
+	if r, ok := m.(interface{ GetIncomplete() string }); ok && r.GetIncomplete() != "" {
+		return term.Exit{Code: term.Partial, Err: fmt.Errorf("the result is incomplete: %s; run `starling check`", r.GetIncomplete())}
+	}
+	return nil
+}
+
 // printReply prints the reply of one node without changes, for use in pipes. On a terminal, it replaces control characters. If there is no reply, it prints the result as a table.
 func printReply(w io.Writer, format string, r *starlingv1.CallResponse) error {
 	v := r.GetVerdict()
-	code := exitCode([]*starlingv1.NodeVerdict{v}, 0)
+	code := cmp.Or(exitCode([]*starlingv1.NodeVerdict{v}, 0), incomplete(r))
 	switch {
 	case format == "json":
 		if err := WriteJSON(w, r, false); err != nil {

@@ -255,6 +255,9 @@ func stateDelete() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := incomplete(response); err != nil {
+				return err
+			}
 			for _, e := range response.GetEntries() {
 				keys = append(keys, e.GetKey())
 			}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -24,7 +25,7 @@ same on all nodes. "starling state list BUCKET KEY" and --output json show all v
 		}
 		r, err := sidecar.ListEntries(ctx, &starlingv1.ListEntriesRequest{Bucket: args[0], Key: args[1]})
 		if err == nil && len(r.GetEntries()) == 0 {
-			err = fmt.Errorf("bucket %q has no key %q", args[0], args[1])
+			err = cmp.Or(incomplete(r), fmt.Errorf("bucket %q has no key %q", args[0], args[1]))
 		}
 		return r, err
 	}, func(w io.Writer, r *starlingv1.ListEntriesResponse) {

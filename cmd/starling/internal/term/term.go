@@ -39,7 +39,7 @@ var Codes = []Code{
 	{OK, "success"},
 	{Error, "an error, described on standard error"},
 	{Usage, "the command line or the configuration is invalid"},
-	{Partial, "a call succeeded on some nodes and failed on others"},
+	{Partial, "a call succeeded on some nodes and failed on others, or a result is incomplete"},
 	{Failed, "a call failed on every node, or no node was selected"},
 	{NoAgent, "no sidecar accepts connections on the socket"},
 	{Findings, `"starling check" found a problem`},

@@ -1,0 +1,390 @@
+package scenarios
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// These tests check "Life cycle of a node" in docs/concepts.md.
+
+const (
+	joinTime = time.Second
+	stopTime = 2 * time.Second
+)
+
+var inGroup = nodetest.Options{Nodes: 3, Config: "state: {groups: [shop]}"}
+
+// bothKinds has a bucket that all nodes have, and one of a state group.
+var bothKinds = []string{"flags", "flags@shop"}
+
+func (w world) awaitPhase(n *nodetest.Node, limit time.Duration, want life.Phase) {
+	w.t.Helper()
+	w.Await(fmt.Sprintf("%s is %s", n.Name, want), limit, func() error {
+		s, err := n.Client().Status(w.t.Context())
+		if err == nil && s.GetPhase() != string(want) {
+			err = fmt.Errorf("it is %s", s.GetPhase())
+		}
+		return err
+	})
+}
+
+func (w world) put(n *nodetest.Node, key string) {
+	w.t.Helper()
+	for _, bucket := range bothKinds {
+		w.must(n, "state put "+bucket+" "+key+" on")
+	}
+}
+
+func wantCode(t *testing.T, what string, err error, code string) {
+	t.Helper()
+	if refused, ok := errors.AsType[*client.Error](err); !ok || refused.Code != code {
+		t.Errorf("%s: %v, want %s", what, err, code)
+	}
+}
+
+func TestANodeJoinsWithinASecondAndStopsWithinTwo(t *testing.T) {
+	inCluster(t, inGroup, func(t *testing.T, w world) {
+		n := w.Node(3)
+		for range 5 {
+			w.put(n, "a")
+			began := time.Now()
+			n.Stop()
+			if took := time.Since(began); took > stopTime {
+				t.Errorf("the stop took %v", took)
+			} else {
+				t.Logf("the stop took %v", took)
+			}
+			n.Start()
+			w.awaitPhase(n, joinTime, life.Joined)
+			w.awaitOutput(n, 0, "state get flags@shop a", 0, "on")
+			w.awaitComplete(restartCounts)
+		}
+		if log := n.Log(); strings.Contains(log, "not handed over") {
+			t.Errorf("the log reports a loss:\n%s", log)
+		}
+	})
+}
+
+func TestANodeThatIsAloneIsNotDelayed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, began := startAll(t, nodetest.Options{Nodes: 1}), time.Now()
+		w.must(w.Node(1), "state put flags a on")
+		w.must(w.Node(1), "multicall demo.echo")
+		if took := time.Since(began); took > 10*time.Millisecond {
+			t.Errorf("it took %v", took)
+		}
+	})
+}
+
+func TestTheFirstNodeWorksButItsCallsAreIncomplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := world{nodetest.New(t, nodetest.Options{Nodes: 2}), t}
+		n := w.Node(1)
+		w.Node(2).Start()
+		w.Node(2).Kill() // its machine refuses connections
+		n.Start()
+		w.awaitPhase(n, joinTime, life.Joined)
+		w.must(n, "state put flags a on")
+		w.must(n, "state get flags a")
+		for _, command := range []string{"multicall demo.echo", "multicall --stream demo.echo", "abcast demo.echo"} {
+			w.awaitOutput(n, 0, command, term.Partial, "incomplete", w.Node(2).Address())
+		}
+		if n.Multicall().Complete() {
+			t.Error("the results look complete")
+		}
+		w.Node(2).Start()
+		w.awaitOutput(n, 2*joinTime, "multicall demo.echo", 0, "2 of 2")
+	})
+}
+
+func TestRequestsToARestartedNodeWaitForTheOthers(t *testing.T) {
+	for name, request := range map[string]func(t *testing.T, w world, n *nodetest.Node, app *nodetest.App){
+		"multicall": func(t *testing.T, w world, _ *nodetest.Node, app *nodetest.App) {
+			r, err := app.Multicall(t.Context(), "starling.ping", client.Payload{})
+			check(t, err)
+			if w.Verdicts(r); r.Snapshot.Incomplete != "" {
+				t.Error(r.Snapshot.Incomplete)
+			}
+		},
+		"command": func(t *testing.T, w world, n *nodetest.Node, _ *nodetest.App) {
+			wantWords(t, "multicall", w.must(n, "multicall starling.ping"), "3 of 3")
+		},
+		"owner": func(t *testing.T, w world, _ *nodetest.Node, app *nodetest.App) {
+			for i := range 20 {
+				if m, err := app.Owner(t.Context(), fmt.Sprint(i)); err != nil || i == 0 && len(w.Node(3).Members()) < 3 {
+					t.Fatalf("the owner is %v before the members are known: %v", m, err)
+				}
+			}
+		},
+		"casts in order": func(t *testing.T, w world, _ *nodetest.Node, app *nodetest.App) {
+			var next atomic.Int64
+			w.Node(1).Connect(client.Options{Handlers: 1}).Serve("count", func(_ context.Context, r *client.Request) (client.Payload, error) {
+				if want := fmt.Sprint(next.Add(1) - 1); r.Payload.String() != want {
+					t.Errorf("got cast %s, want %s", r.Payload, want)
+				}
+				return client.Payload{}, nil
+			})
+			for i := range 50 {
+				check(t, app.Cast(t.Context(), "node-1", "count", client.Text(fmt.Sprint(i)), client.NoWait()))
+			}
+			if w.Sleep(3 * time.Second); next.Load() != 50 {
+				t.Errorf("%d of 50 casts have arrived", next.Load())
+			}
+		},
+		"read": func(_ *testing.T, w world, n *nodetest.Node, _ *nodetest.App) {
+			for _, bucket := range bothKinds {
+				w.must(n, "state get "+bucket+" a")
+			}
+		},
+		"delete": func(t *testing.T, w world, _ *nodetest.Node, app *nodetest.App) {
+			for _, bucket := range bothKinds {
+				check(t, app.Bucket(bucket).Delete(t.Context(), "a"))
+				w.awaitOutput(w.Node(1), spread, "state get "+bucket+" a", term.Error, "no key")
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, inGroup, func(t *testing.T, w world) {
+				w.put(w.Node(1), "a")
+				for _, n := range w.Except(w.Node(1)) { // the two new nodes meet each other first
+					n.Stop()
+					w.Delay(w.Node(1), n, 100*time.Millisecond)
+				}
+				w.Node(2).Start()
+				w.Node(3).Start()
+				request(t, w, w.Node(3), w.Node(3).Connect(client.Options{}))
+			})
+		})
+	}
+}
+
+func TestNewNodesThatCannotReachTheOldOneNeverLookComplete(t *testing.T) {
+	inCluster(t, inGroup, func(t *testing.T, w world) {
+		old, n := w.Node(1), w.Node(3)
+		w.put(old, "a")
+		w.put(old, "gone")
+		w.Sleep(spread)
+		m, err := n.Client().Bucket("flags").Mirror(t.Context())
+		check(t, err)
+		members := w.Watch(n)
+		w.Partition(old)
+		w.must(old, "state delete flags gone")
+		w.Node(2).Restart()
+		n.Restart()
+		app := n.Connect(client.Options{})
+
+		began := time.Now()
+		_, err = app.Multicall(t.Context(), nodetest.EchoMethod, client.Payload{}, client.Timeout(time.Second))
+		if wantCode(t, "multicall", err, "NOT_JOINED"); time.Since(began) > time.Second {
+			t.Errorf("the multicall took %v", time.Since(began))
+		}
+		wantCode(t, "put", app.Bucket("flags").Put(t.Context(), "b", client.Text("on")), "NOT_JOINED")
+		members.Want("down", old.Name, 0)
+
+		w.awaitPhase(n, life.SilentFor, life.Isolated)
+		for _, command := range []string{"multicall demo.echo", "call --key k demo.echo", "state get flags a", "state list flags", "state list"} {
+			w.awaitOutput(n, 2*time.Second, command, term.Partial, "incomplete", old.Address())
+		}
+		if _, err := app.Bucket("flags").Entries(t.Context()); !errors.Is(err, client.ErrIncomplete) {
+			t.Errorf("entries: %v", err)
+		}
+		wantCode(t, "delete", app.Bucket("flags").Delete(t.Context(), "a"), "NOT_JOINED")
+		w.put(n, "b")
+		if w.Sleep(spread); len(m.All()) != 3 || m.Incomplete() == "" {
+			t.Errorf("the mirror has %v, and lacks %q", m.All(), m.Incomplete())
+		}
+		if status, _ := n.Probe("/readyz"); status == 200 {
+			t.Error("R12: the node is ready without the entries")
+		}
+
+		w.Heal()
+		w.awaitPhase(n, 30*time.Second, life.Joined)
+		if w.Sleep(spread); len(m.All()) != 2 || m.Get("gone") != nil || m.Incomplete() != "" {
+			t.Errorf("after the partition, the mirror has %v, and lacks %q", m.All(), m.Incomplete())
+		}
+	})
+}
+
+func TestOnlyAMajorityBeginsWithoutASilentAddress(t *testing.T) {
+	for running, want := range map[int]life.Phase{1: life.Isolated, 2: life.Joined} {
+		synctest.Test(t, func(t *testing.T) {
+			w := world{nodetest.New(t, nodetest.Options{Nodes: 3}), t}
+			w.Partition(w.Nodes()[:running]...)
+			for _, n := range w.Nodes()[:running] {
+				n.Start()
+			}
+			w.Sleep(life.AloneAfter + 5*time.Second)
+			w.awaitPhase(w.Node(running), 0, want)
+		})
+	}
+}
+
+func TestAMirrorSurvivesTheRestartOfANodeWithoutDiscovery(t *testing.T) {
+	seed := func(n *nodetest.Node) string { return map[string]string{"node-1": "discovery: {sources: []}"}[n.Name] }
+	inCluster(t, nodetest.Options{Nodes: 2, ConfigOf: seed}, func(t *testing.T, w world) {
+		n := w.Node(1)
+		w.must(n, "state put flags a on")
+		m, err := n.Client().Bucket("flags").Mirror(t.Context())
+		check(t, err)
+		n.Restart()
+		for range 150 {
+			if w.Sleep(100 * time.Millisecond); m.Get("a") == nil {
+				t.Fatal("the mirror has lost the entry")
+			}
+		}
+	})
+}
+
+func TestASlowTransferIsWaitedFor(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 1}, func(t *testing.T, w world) {
+		const entries = 60
+		old := w.Node(1)
+		for i := range entries {
+			check(t, old.Client().Bucket("flags").Put(t.Context(), fmt.Sprint(i), client.Text(strings.Repeat("x", 60_000))))
+		}
+		w.must(old, "fault bandwidth * 48KiB --direction out --for 10m")
+		n, began := w.Add("new"), time.Now()
+		n.Start()
+		w.Await("it is ready", 5*time.Minute, func() error {
+			if status, body := n.Probe("/readyz"); status != 200 {
+				return errors.New(body)
+			}
+			return nil
+		})
+		if got, err := n.Client().Bucket("flags").Entries(t.Context()); err != nil || len(got) != entries || time.Since(began) < life.AloneAfter {
+			t.Errorf("R12: ready after %v with %d of %d entries: %v", time.Since(began), len(got), entries, err)
+		}
+	})
+}
+
+func TestALeavingNodeLosesNoAcknowledgedWrite(t *testing.T) {
+	inCluster(t, inGroup, func(t *testing.T, w world) {
+		var acknowledged atomic.Int64
+		for _, n := range w.Except(w.Node(1)) { // they leave together
+			w.Go(func() {
+				for ; ; <-time.After(3 * time.Millisecond) {
+					if _, err := n.Client().Bucket("visits@shop").Add(t.Context(), "all", 1); err != nil {
+						wantCode(t, "add", err, "SHUTTING_DOWN")
+						return
+					}
+					acknowledged.Add(1)
+				}
+			})
+		}
+		w.Sleep(100 * time.Millisecond)
+		w.Node(2).Terminate()
+		w.Node(3).Stop()
+		check(t, w.Node(2).Wait())
+		if got, want := strings.TrimSpace(w.must(w.Node(1), "state get visits@shop all")), fmt.Sprint(acknowledged.Load()); got != want {
+			t.Errorf("R13: the counter is %s, want %s", got, want)
+		}
+	})
+}
+
+func TestALeavingNodeHandsOverWhatOnlyItHas(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 1}, func(t *testing.T, w world) {
+		const entries = 40
+		old := w.Node(1)
+		for i := range entries {
+			check(t, old.Client().Bucket("flags").Put(t.Context(), fmt.Sprint(i), client.Text(strings.Repeat("x", 60_000))))
+		}
+		w.must(old, "fault bandwidth * 1024KiB --direction out")
+		n := w.Add("new")
+		n.Start()
+		w.awaitComplete(2 * time.Second)
+		old.Stop()
+		if got, err := n.Client().Bucket("flags").Entries(t.Context()); err != nil || len(got) != entries {
+			t.Errorf("R13: %d of %d entries were handed over: %v", len(got), entries, err)
+		}
+	})
+}
+
+func TestALeavingNodeLogsWhatItCouldNotHandOver(t *testing.T) {
+	inCluster(t, inGroup, func(t *testing.T, w world) {
+		n := w.Node(3)
+		w.Partition(n)
+		w.put(n, "lost")
+		n.Stop()
+		wantWords(t, "the log", n.Log(), "not handed over", "flags/lost flags@shop/lost")
+	})
+}
+
+// leaders runs one candidate on each node. Its work needs some time to stop.
+type leaders struct {
+	now, terms atomic.Int64
+	last       atomic.Pointer[nodetest.Node]
+}
+
+func (l *leaders) apply(ctx context.Context, w world, n *nodetest.Node, stopping time.Duration) {
+	w.Go(func() {
+		_ = n.Client().Lead(ctx, "job", func(ctx context.Context) error {
+			if l.terms.Add(1); l.now.Add(1) > 1 {
+				w.t.Errorf("%s leads together with %s", n.Name, l.last.Load().Name)
+			}
+			l.last.Store(n)
+			<-ctx.Done()
+			<-time.After(stopping)
+			l.now.Add(-1)
+			return nil
+		})
+	})
+	w.Sleep(spread)
+}
+
+func TestLeadersDoNotOverlapDuringAnOrderlyReplacement(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		var l leaders
+		first, end := context.WithCancel(t.Context())
+		l.apply(first, w, w.Node(1), 3*time.Second)
+		for _, n := range w.Except(w.Node(1)) {
+			l.apply(t.Context(), w, n, 3*time.Second)
+		}
+		end() // the application ends
+		w.Sleep(4 * time.Second)
+		for range 3 { // the sidecar ends
+			n := l.last.Load()
+			n.Stop()
+			n.Start()
+			w.Sleep(3 * time.Second)
+		}
+		if got := l.terms.Load(); got != 5 {
+			t.Errorf("%d terms, want 5", got)
+		}
+		w.Node(2).Client().Kill() // so that no work begins at the end of the test
+		w.Node(3).Client().Kill()
+	})
+}
+
+func TestANewcomerDoesNotDisplaceTheLeader(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		var l, apart leaders
+		first, end := context.WithCancel(t.Context())
+		l.apply(first, w, w.Node(1), 0)
+		l.apply(t.Context(), w, w.Node(2), 0)
+		end()
+		n := w.Node(3)
+		w.Partition(n)
+		n.Restart()
+		apart.apply(t.Context(), w, n, 0)
+		if w.Sleep(life.SilentFor - 2*spread); apart.terms.Load() > 0 {
+			t.Error("the newcomer leads while it looks for its cluster")
+		}
+		w.Sleep(5 * time.Second)
+		w.Heal()
+		w.awaitPhase(n, 30*time.Second, life.Joined)
+		if w.Sleep(10 * time.Second); l.terms.Load() != 2 || l.now.Load() != 1 || apart.now.Load() != 0 {
+			t.Errorf("%d terms; now %d old and %d new nodes lead", l.terms.Load(), l.now.Load(), apart.now.Load())
+		}
+	})
+}

@@ -1,0 +1,103 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/overlay"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// A new node looks at discovery after searchFirst, and then less often, up to searchSlowest.
+const (
+	searchFirst   = time.Millisecond
+	searchSlowest = time.Second
+)
+
+// followJoin passes the results of discovery to the life cycle and the overlay, until the node has joined and is not waiting for company.
+func (n *Node) followJoin(ctx context.Context) error {
+	began, logged := time.Now(), life.Starting
+	for {
+		up := time.Since(began)
+		found, open := n.search(up)
+		verdict := n.life.Searched(found)
+		s := n.life.State()
+		if phase := s.Phase(); phase != logged {
+			logged = phase
+			n.logPhase(s)
+		}
+		if !s.Has(life.Entries) {
+			n.mesh.Submit(protocol.Searched{Done: verdict.Done, Open: open})
+		} else if verdict.Absent == "" {
+			return nil
+		}
+		select {
+		case <-time.After(min(searchFirst+up/8, searchSlowest)):
+		case <-s.Changed:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (n *Node) logPhase(s *life.State) {
+	switch s.Phase() {
+	case life.Isolated:
+		n.log.Warn("not joined; results are marked as incomplete", "why", s.Lacks(life.Entries))
+	case life.Joined:
+		n.log.Info("members and entries are complete")
+	case life.Starting, life.Syncing, life.Leaving:
+	}
+}
+
+// search sorts what discovery has found. open has the contacts for which a connection would bring news.
+func (n *Node) search(up time.Duration) (s life.Search, open []protocol.Contact) {
+	found := n.finder.Snapshot()
+	members, living := map[string]bool{}, n.relay.Members()
+	for _, id := range living {
+		members[id] = true
+	}
+	s.Members = len(living)
+	for _, source := range found.Sources {
+		switch {
+		case source.State == discovery.StateStarting || s.Members <= 1 && up < n.listenFor[source.Source]:
+			s.Pending = append(s.Pending, source.Source)
+		case source.State == discovery.StateFailing && source.LastClass != discovery.NotFound:
+			s.Failing = append(s.Failing, source.Source)
+		}
+	}
+	for _, c := range found.Candidates {
+		if c.Alive || members[c.Node] || !health.IsOtherNode(c) {
+			continue
+		}
+		list := listFor(&s, c)
+		if !c.Tried || c.DialErr == nil {
+			open = append(open, protocol.Contact{Addrs: c.Addrs})
+		} else if !c.Listed {
+			continue // an address from the cache file
+		}
+		*list = append(*list, c.Addrs[0])
+	}
+	return s, open
+}
+
+// listFor returns the list to which the result of the last connection to a contact belongs.
+func listFor(s *life.Search, c discovery.Explained) *[]string {
+	failed, ok := errors.AsType[*overlay.DialError](c.DialErr)
+	switch {
+	case errors.Is(c.DialErr, discovery.ErrLedBack):
+		return &s.LedBack
+	case !ok:
+		return &s.Silent
+	case failed.NoNode():
+		return &s.Absent
+	case failed.Cause.Replied() && failed.Cause != overlay.CauseService, failed.Cause == overlay.CauseDenied:
+		return &s.Rejecting
+	default:
+		return &s.Silent
+	}
+}

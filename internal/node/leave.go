@@ -1,0 +1,43 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// notifyTimeout limits the time to notify the other members, after the last call has ended. They usually need less than a second.
+const notifyTimeout = 5 * time.Second
+
+// leave refuses writes and new calls, and waits at most drain until the local leaders have stopped. Then the overlay waits for running
+// calls, hands over the entries, and notifies the other members.
+func (n *Node) leave(ctx context.Context, drain time.Duration) error {
+	n.life.Leave()
+	n.calls.Drain(true)
+	roles, cancel := context.WithTimeout(ctx, drain)
+	defer cancel()
+	if busy := n.calls.Entries.EndRoles(roles); len(busy) > 0 {
+		n.log.Warn("an application has not stopped leading in time; another node takes over meanwhile; raise shutdown_timeout", "roles", busy)
+	}
+	ctx, cancel = context.WithTimeout(ctx, max(drain, n.cfg.ShutdownTimeout)+notifyTimeout)
+	defer cancel()
+	if err := n.mesh.Leave(ctx); err != nil {
+		n.log.Warn("left the cluster, but some members were not notified; they will report this node as down", "err", err)
+		return fmt.Errorf("leave the cluster: %w", err)
+	}
+	return nil
+}
+
+// logUnconfirmed logs the shared entries that this node could not hand over.
+func (n *Node) logUnconfirmed(u protocol.Unconfirmed) {
+	args := []any{"entries", u.Entries, "recent_writes", u.Written, "keys", u.Keys}
+	switch {
+	case u.Entries == 0:
+	case n.cfg.State.Folder == "":
+		n.log.Warn("entries were not handed over: no other node has confirmed them; set state.folder to keep them", args...)
+	default:
+		n.log.Warn("entries were not handed over: no other node has confirmed them; they return when this node starts with its state.folder", args...)
+	}
+}

@@ -1,0 +1,25 @@
+package protocol
+
+// Searched reports what discovery has found out, while a new node has not reported StateSynced. It replaces the previous one.
+type Searched struct {
+	// Done is set if no other node runs at the addresses of discovery, except members.
+	Done bool
+	// Open has contacts for which that is unknown. The core connects to them if it waits only for this.
+	Open []Contact
+}
+
+// Joining reports progress of a new node: a peer with complete entries has sent some of them, or the member list.
+type Joining struct {
+	Members bool // the member list is complete now
+	Full    bool // there is no memory for the entries
+}
+
+// Unconfirmed describes the shared entries that a leaving node could not hand over. It is zero if another node has them all.
+type Unconfirmed struct {
+	Entries int    // of the parts of the state that no other node has confirmed
+	Written int    // keys that this node has written since a peer last had equal entries; a lower bound
+	Keys    string // the first of them, separated by spaces
+}
+
+func (Searched) input() {}
+func (Joining) output() {}

@@ -1,0 +1,84 @@
+package buckets
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/life"
+)
+
+// What requests do while the node has not joined, see package life.
+
+// joinWait is how long a request without a deadline waits. It ends before the default timeout of the client libraries.
+const joinWait = 4500 * time.Millisecond
+
+var errWaited = errors.New("the node has not joined in time")
+
+// Await waits while requests with a need wait, for at most limit unless that is 0. It also ends shortly before the deadline of ctx, so
+// that the application learns that nothing was done.
+func Await(ctx context.Context, c *life.Cycle, need life.Need, limit time.Duration) error {
+	if !c.State().Waits(need) {
+		return nil
+	}
+	if end, ok := ctx.Deadline(); ok {
+		if left := max(time.Until(end)*9/10, time.Nanosecond); limit == 0 || left < limit {
+			limit = left
+		}
+	}
+	if limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, limit, errWaited)
+		defer cancel()
+	}
+	switch err := c.Await(ctx, need); {
+	case errors.Is(err, errWaited):
+		return notJoined(c.State().Lacks(need))
+	case errors.Is(err, life.ErrLeaving):
+		return api.ErrShuttingDown()
+	default:
+		return err
+	}
+}
+
+func notJoined(why string) *api.Error {
+	return api.Errorf(api.NotJoined, "not joined: %s; nothing was done, retry later or run `starling check`", why)
+}
+
+// awaitEntries makes a request that has no timeout field wait for the entries. It returns why they are incomplete, or an empty string.
+func (s *Service) awaitEntries(ctx context.Context) (incomplete string, err error) {
+	limit := joinWait
+	if _, ok := ctx.Deadline(); ok {
+		limit = 0
+	}
+	if err := Await(ctx, s.cfg.Life, life.Entries, limit); err != nil {
+		return "", err
+	}
+	return s.cfg.Life.State().Lacks(life.Entries), nil
+}
+
+// deleteLater deletes an entry that belongs to no node, on a node that has not joined. A key that the node does not have may exist on others.
+func (s *Service) deleteLater(ctx context.Context, uid uint32, bucket, key string, done func(*api.Error)) *api.Error {
+	ctx, end, refused := s.begin(api.WithUser(ctx, uid))
+	if refused != nil {
+		return refused
+	}
+	go func() {
+		defer end()
+		incomplete, err := s.awaitEntries(ctx)
+		if refused, ok := errors.AsType[*api.Error](err); ok {
+			done(refused)
+			return
+		}
+		if err != nil {
+			return // the application no longer waits
+		}
+		if incomplete != "" && len(s.store.Get(bucket, key).Entries) == 0 {
+			done(notJoined(incomplete))
+		} else if isShared, refused := s.deleteShared(uid, bucket, key, done); refused != nil || !isShared {
+			done(refused)
+		}
+	}()
+	return nil
+}

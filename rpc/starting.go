@@ -1,0 +1,184 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/rpc/buckets"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Calls wait while the node does not know the members, see package life.
+
+// needsMembers reports whether a request selects among the members, and returns its timeout field if it has one. Calls to the local node
+// do not wait, and neither do those for diagnosis.
+func (s *Service) needsMembers(f *starlingv1.StartCall) (timeout *string, needs bool) {
+	var method, node string
+	switch r := f.GetWhat().(type) {
+	case *starlingv1.StartCall_Multicall:
+		timeout, method = &r.Multicall.Timeout, r.Multicall.GetMethod()
+	case *starlingv1.StartCall_MulticallStream:
+		timeout, method = &r.MulticallStream.Timeout, r.MulticallStream.GetMethod()
+	case *starlingv1.StartCall_Abcast:
+		timeout = &r.Abcast.Timeout
+	case *starlingv1.StartCall_Call:
+		timeout, node = &r.Call.Timeout, r.Call.GetNode()
+	case *starlingv1.StartCall_Cast:
+		node = r.Cast.GetNode()
+	case *starlingv1.StartCall_GetOwner:
+	default:
+		return nil, false
+	}
+	roster := s.mesh.Roster()
+	isLocal := node != "" && (node == nodeName(roster, roster.Self) || node == roster.Self.String())
+	return timeout, !isLocal && (!api.BuiltIn(method) || method == PingMethod)
+}
+
+// patience is a request that waits for the members.
+type patience struct {
+	field *string       // its timeout; nil: it has none
+	all   time.Duration // the timeout
+	since time.Time
+	whole bool // the timeout applies to each batch of a rolling call, and is not shortened
+}
+
+// patienceOf returns nil if the request does not wait.
+func (s *Service) patienceOf(f *starlingv1.StartCall) *patience {
+	field, needs := s.needsMembers(f)
+	if !needs {
+		return nil
+	}
+	p := &patience{field: field, all: DefaultTimeout, since: time.Now()}
+	p.whole = f.GetMulticall().GetRolling() != nil || f.GetMulticallStream().GetRolling() != nil
+	if field != nil {
+		var invalid *api.Error
+		if p.all, invalid = api.Duration("timeout", *field, DefaultTimeout, MaxTimeout); invalid != nil {
+			return nil // the request is refused at once
+		}
+	}
+	return p
+}
+
+// await waits for the members, but leaves a part of the timeout for the call.
+func (p *patience) await(ctx context.Context, c *life.Cycle) error {
+	return buckets.Await(ctx, c, life.Members, max(p.all-2*margin(p.all), time.Nanosecond))
+}
+
+// deduct shortens the timeout of the request by the time that it has waited.
+func (p *patience) deduct() {
+	if p.field != nil && !p.whole {
+		*p.field = max(p.all-time.Since(p.since), time.Millisecond).String()
+	}
+}
+
+// awaitMembers makes a unary request wait.
+func (s *Service) awaitMembers(ctx context.Context, f *starlingv1.StartCall) error {
+	if !s.cfg.Life.State().Waits(life.Members) {
+		return nil
+	}
+	p := s.patienceOf(f)
+	if p == nil {
+		return nil
+	}
+	defer p.deduct()
+	return p.await(ctx, s.cfg.Life)
+}
+
+// heldBack has the requests of a session that wait for the members. They start in their order, because casts and messages keep it.
+type heldBack struct {
+	any atomic.Bool // requests is not empty
+
+	mu       sync.Mutex // guards requests; held while they start, and taken before Service.mu
+	requests []*heldRequest
+}
+
+type heldRequest struct {
+	*patience
+	frame *starlingv1.StartCall
+	bytes int // in the memory budget
+}
+
+// startOrHold starts a request of a session, or holds it back.
+func (a *App) startOrHold(f *starlingv1.StartCall) *api.Error {
+	s, h := a.svc, &a.heldBack
+	if !s.cfg.Life.State().Waits(life.Members) && !h.any.Load() {
+		return a.start(f)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !s.cfg.Life.State().Waits(life.Members) {
+		a.startHeld()
+		return a.start(f)
+	}
+	p := s.patienceOf(f)
+	if p == nil {
+		return a.start(f)
+	}
+	err := a.hold(&heldRequest{patience: p, frame: f, bytes: codec.Size(f)})
+	if err == nil || err.Reason == api.BadFrame || err.Reason == api.ShuttingDown {
+		return err
+	}
+	a.written(&starlingv1.CallDone{Id: f.GetId()}, err)
+	return nil
+}
+
+// hold adds a request to the waiting ones. It counts as an open call. The caller holds heldBack.mu.
+func (a *App) hold(r *heldRequest) *api.Error {
+	s, h := a.svc, &a.heldBack
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := a.admit(r.frame.GetId()); err != nil {
+		return err
+	}
+	if !a.memory.Begin(r.bytes) {
+		return api.Errorf(api.Overloaded, "no memory for a request of %s: %v", sizeText(r.bytes), a.memory)
+	}
+	ctx, cancel := context.WithCancel(a.ctx)
+	a.calls[r.frame.GetId()] = cancel
+	h.requests = append(h.requests, r)
+	h.any.Store(true)
+	s.cfg.Panics.Go(&s.waiting, func() {
+		defer cancel()
+		err := r.await(ctx, s.cfg.Life)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if err == nil {
+			a.startHeld()
+		} else if i := slices.Index(h.requests, r); i >= 0 {
+			h.requests = slices.Delete(h.requests, i, i+1)
+			refused := api.Errorf(api.CallRefused, "the call was canceled, and nothing was sent")
+			errors.As(err, &refused)
+			a.release(r)
+			a.written(&starlingv1.CallDone{Id: r.frame.GetId()}, refused)
+		}
+	})
+	return nil
+}
+
+// startHeld starts all waiting requests. The caller holds heldBack.mu.
+func (a *App) startHeld() {
+	h := &a.heldBack
+	for _, r := range h.requests {
+		a.release(r)
+		r.deduct()
+		if err := a.start(r.frame); err != nil {
+			a.Detach(err)
+		}
+	}
+	h.requests = nil
+	h.any.Store(false)
+}
+
+func (a *App) release(r *heldRequest) {
+	a.svc.mu.Lock()
+	defer a.svc.mu.Unlock()
+	delete(a.calls, r.frame.GetId())
+	a.memory.Give(r.bytes)
+}
