@@ -86,7 +86,7 @@ var explanations = []Explanation{
 	{NeedsStream, codeUnsupported, "Session streams in both directions, which HTTP/1.1 does not support.", "Use gRPC, or use Poll and Respond."},
 	{APIMethodUnknown, codeUnsupported, "The local API has no such service or method. The message lists those that exist.", "Check the path of the HTTP request. The method of an application goes into the field `method`."},
 	{FaultsOff, codePrecondition, "Fault injection is disabled on this node.", "Set faults.allowed: true in this node's configuration. Do not do this in production."},
-	{StateFull, codeExhausted, "The entry does not fit into the limits of the replicated state. No node has it. The message names the limit.", "Delete entries, or write smaller values."},
+	{StateFull, codeExhausted, "The entry does not fit into the limits of the replicated state. No node has it. The message names the limit.", "Delete entries, or raise the memory limit of the sidecars. If the message names deleted keys, reuse keys or use the policy owned."},
 	{NotInGroup, codePrecondition, "The name of the bucket ends with @ and a state group, and this node is not in this group.", "Use the bucket on a node of the group, or add the group to state.groups and restart this sidecar."},
 	{WritesTooFast, codeExhausted, "The applications on this node write entries faster than the sidecar accepts them. No node has this one.", "Wait for the response to a write before you send many more. Collect changes, and write less often."},
 	{NotJoined, codeUnavailable, "The node has not joined its cluster within the timeout of the request. Nothing was sent or written. The message has the cause.", "Retry. If the error persists, run `starling check`."},

@@ -41,7 +41,7 @@ var Checks = [][2]string{
 	{CheckCache, "the sidecar cannot write `discovery.cache_file`"},
 	{CheckApps, "applications of the node often reply too late"},
 	{CheckPartition, "several members went down within seconds"},
-	{CheckState, "the sidecar has no memory for all entries of the replicated state"},
+	{CheckState, "the sidecar has no memory for all entries of the replicated state, or deleted keys block a bucket"},
 	{CheckGroups, "nodes of a state group cannot exchange entries"},
 	{CheckConflicts, "keys of the replicated state were changed on both sides of a partition"},
 	{CheckSaved, "the sidecar cannot write to `state.folder`"},

@@ -113,7 +113,7 @@ func withoutEarlyExpiry(e entry, after uint64) entry {
 	return e
 }
 
-// endOf returns when a write expires. If a wrong clock has written the key before, its stamps no longer tell the time.
+// endOf returns when a write expires. If a wrong clock has written the key before, its stamps no longer show the time.
 func (s *Store) endOf(stamp uint64, keep time.Duration) uint64 {
 	if !s.isNear(stamp, s.now) {
 		stamp = s.now

@@ -52,7 +52,7 @@
 //     Otherwise it begins another count.
 //
 // A seal is a stamp, so nodes that know no lanes merge such counts correctly. The lane of a process that crashes is lost, because other nodes
-// cannot tell a crash from a partition. Its counts are combined after four days, see Forgetting.
+// cannot distinguish a crash from a partition. Its counts are combined after four days, see Forgetting.
 //
 // # Expiry
 //

@@ -9,7 +9,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// The lower 16 bits of a count's stamps tell how it came about. Nodes that know no lanes treat them as a part of the time.
+// The lower 16 bits of a count's stamps can have a mark. Nodes that know no lanes treat them as a part of the time.
 const (
 	startedMark   = 0x4000 // with a generation: its holder has begun the count; additions use lower numbers
 	sealedMark    = 0x8000 // with a generation: the count is final, and the holder of this generation can continue it
