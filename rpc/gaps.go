@@ -14,6 +14,7 @@ import (
 
 // gap reports lost messages of another node. Their topics are not known, so the subscribers of all topics in the stream get it.
 func (s *Service) gap(g protocol.Gap) {
+	s.releaseStranger(g.Origin)
 	s.flushLines(g.Origin, 1<<g.Stream)
 	if g.Count == 0 {
 		s.mayHaveMissed(1<<g.Stream, "another node has published messages that this node did not receive; some of them may belong to this topic")
@@ -76,6 +77,8 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 	for _, c := range changes {
 		switch e := c.Member.Entry; {
 		case e.ID == roster.Self:
+		case c.Kind == protocol.ChangeLeft:
+			s.flushLines(e.ID, allStreams)
 		case c.Kind == protocol.ChangeDown:
 			s.flushLines(e.ID, allStreams)
 			s.watchDown(e.ID)
@@ -86,6 +89,11 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 	}
 	if reason != "" {
 		s.mayHaveMissed(allStreams, reason)
+	}
+	for id := range s.strangers {
+		if roster.Get(id) != nil {
+			s.releaseStranger(id)
+		}
 	}
 }
 

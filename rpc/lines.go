@@ -14,9 +14,10 @@ type ordering struct {
 	lines     map[lineKey]*line
 	places    map[placeID]*place
 	bodies    map[protocol.CallID]*place
-	lineBytes int // of all lines; at most Config.EventBytes and one message
+	lineBytes int // of all lines and strangers; at most Config.EventBytes and one message
 
-	down map[peer.ID]bool // see watchDown
+	strangers map[peer.ID]*stranger
+	down      map[peer.ID]bool // see watchDown
 
 	lastCasts  map[peer.ID]uint64 // the number of the last cast to a node, while it is open
 	casters    map[peer.ID]*caster
@@ -27,7 +28,8 @@ type ordering struct {
 func newOrdering() ordering {
 	return ordering{
 		lines: map[lineKey]*line{}, places: map[placeID]*place{}, bodies: map[protocol.CallID]*place{},
-		down: map[peer.ID]bool{}, lastCasts: map[peer.ID]uint64{}, casters: map[peer.ID]*caster{}, earlyCasts: map[protocol.CallID]*earlyCast{},
+		strangers: map[peer.ID]*stranger{}, down: map[peer.ID]bool{},
+		lastCasts: map[peer.ID]uint64{}, casters: map[peer.ID]*caster{}, earlyCasts: map[protocol.CallID]*earlyCast{},
 	}
 }
 
@@ -108,13 +110,26 @@ func (s *Service) queueBehind(d *protocol.Deliver) bool {
 // enter adds a place to the end of a line. If there is no memory for it, the line stops waiting.
 func (s *Service) enter(l *line, p *place, size int) {
 	p.line, l.places = l, append(l.places, p)
-	if s.lineBytes >= s.cfg.EventBytes || !s.cfg.Memory.Take(size) {
+	if !s.takeRoom(size) {
 		s.flush(l)
 		return
 	}
 	p.held = size
-	s.lineBytes += size
 	s.advance(l)
+}
+
+// takeRoom counts the memory of a message that waits. It returns false if there is none.
+func (s *Service) takeRoom(size int) bool {
+	if s.lineBytes >= s.cfg.EventBytes || !s.cfg.Memory.Take(size) {
+		return false
+	}
+	s.lineBytes += size
+	return true
+}
+
+func (s *Service) giveRoom(size int) {
+	s.lineBytes -= size
+	s.cfg.Memory.Give(size)
 }
 
 // orderAbcast puts the body of an abcast into its place. It returns false for other requests, and for a body that is refused.
@@ -165,8 +180,7 @@ func (s *Service) advance(l *line) {
 			break
 		}
 		l.places[0], l.places = nil, l.places[1:]
-		s.lineBytes -= p.held
-		s.cfg.Memory.Give(p.held)
+		s.giveRoom(p.held)
 		if !s.release(p) {
 			lost++
 			continue
@@ -184,8 +198,9 @@ func (s *Service) advance(l *line) {
 
 // release removes a place from the tables, and reports whether its message can be delivered.
 func (s *Service) release(p *place) bool {
+	replaced := s.isReplaced(p.line.origin)
 	if p.broadcast != nil {
-		return true
+		return !replaced
 	}
 	delete(s.places, p.id)
 	if p.body == nil {
@@ -194,6 +209,9 @@ func (s *Service) release(p *place) bool {
 	delete(s.bodies, p.body.ID)
 	p.body.Budget = time.Until(p.deadline)
 	why := s.refusal(p.body)
+	if replaced {
+		why = "a newer process has replaced the sender"
+	}
 	if why != "" {
 		s.submitResult(p.body.ID, notExecuted(protocol.Rejected, why))
 	}

@@ -204,3 +204,17 @@ func TestAMemberThatIsDownHasAGapAndAnotherOneWhenItIsForgotten(t *testing.T) { 
 		s.wantTexts(a, "gap 1")
 	})
 }
+
+func TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) { // T1
+	s := newTestService(t)
+	a := s.subscriber("app", "t")
+	s.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(4)}, Body: protocol.CastBody{Method: "t", Payload: []byte("3")}})
+	s.plain("t", "1")
+	s.wantTexts(a, "1")
+	successor := newTestMember(4, "b", func(m *protocol.Member) { m.Entry.Started, m.Entry.Incarnation = 2, 2 })
+	s.roster.Members[1].Status, s.roster.Members[1].Since, s.roster.Members[1].Superseded = protocol.StatusLeft, time.Now().Add(time.Hour), true
+	s.roster.Members = append(s.roster.Members, successor)
+	s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeUp, Member: successor}}})
+	s.plain("t", "2")
+	s.wantTexts(a, "3", "gap 1")
+}

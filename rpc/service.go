@@ -123,7 +123,7 @@ func (s *Service) Handle(out protocol.Output) {
 	case protocol.CancelDispatch:
 		s.cancelDispatch(out)
 	case protocol.Deliver:
-		s.deliver(&out)
+		s.receive(&out)
 	case protocol.Gap:
 		s.gap(out)
 	case protocol.MembersChanged:

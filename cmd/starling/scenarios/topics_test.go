@@ -277,3 +277,25 @@ func TestManySubscriptionsSurviveARestartOfTheSidecar(t *testing.T) {
 		}
 	})
 }
+
+// The receiver fetches the messages of all processes at the same time.
+func TestMessagesKeepTheirOrderAcrossRestartsOfTheSender(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.Start(t, nodetest.Options{Nodes: 4, NoApps: true})
+		r := readTopic(c, c.Node(1), "prices")
+		c.Partition(c.Node(1))
+		c.Sleep(10 * time.Second)
+		for i := range 4 {
+			c.Node(3).Restart()
+			c.Sleep(3 * time.Second)
+			publishText(t, c.Node(3), strconv.Itoa(i))
+			c.Sleep(100 * time.Millisecond)
+		}
+		c.Heal()
+		c.Sleep(30 * time.Second)
+		got := slices.DeleteFunc(r.take(), func(e string) bool { return e == gapMark })
+		if !slices.IsSorted(got) || !slices.Contains(got, "3") {
+			t.Errorf("the subscriber received %q", got)
+		}
+	})
+}

@@ -4,8 +4,8 @@ package mutations
 var topics = []mutation{
 	{
 		"T1", "a broadcast overtakes a message whose body is missing", "rpc/topics.go",
-		"case !s.queueBehind(d):",
-		"default:",
+		"case s.queueBehind(d):",
+		"",
 		test("rpc", "TestABodyIsDeliveredInThePlaceOfItsHeader"), "",
 	},
 	{
@@ -13,6 +13,12 @@ var topics = []mutation{
 		"if a.early && !w.begun",
 		"if false && !w.begun",
 		test("cmd/starling/scenarios", "TestARestartedReceiverDeliversNoMessageAgain"), "",
+	},
+	{
+		"T1", "messages of a replaced process follow those of its successor", "rpc/origins.go",
+		"return m != nil && m.Superseded",
+		"return m == nil",
+		test("rpc", "TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor"), "",
 	},
 	{
 		"T2", "a member that is down causes no gap", "rpc/gaps.go",

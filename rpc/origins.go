@@ -1,0 +1,66 @@
+package rpc
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// The processes of one node have separate numbers, but their messages have one order. So a message waits until its origin is in the member
+// list, and a gap replaces it if the list has a newer process with the same name, whose messages may have been delivered.
+
+// strangerWait is the time for which messages wait for their origin to appear in the member list.
+const strangerWait = time.Second
+
+// stranger has the broadcasts of a node that is not in the member list yet.
+type stranger struct {
+	broadcasts []*protocol.Deliver
+	bytes      int
+	timer      *time.Timer
+}
+
+// receive handles a broadcast.
+func (s *Service) receive(d *protocol.Deliver) {
+	id := d.ID.Origin
+	if s.mesh.Roster().Get(id) == nil && s.holdForOrigin(*d) {
+		return
+	}
+	s.releaseStranger(id)
+	s.deliver(d)
+}
+
+// holdForOrigin lets a broadcast wait. It returns false if there is no memory for that.
+func (s *Service) holdForOrigin(d protocol.Deliver) bool {
+	id, size := d.ID.Origin, placeSize+len(d.Body.Payload)
+	if !s.takeRoom(size) {
+		return false
+	}
+	st := s.strangers[id]
+	if st == nil {
+		st = &stranger{timer: s.after(strangerWait, func() { s.releaseStranger(id) })}
+		s.strangers[id] = st
+	}
+	st.broadcasts, st.bytes = append(st.broadcasts, &d), st.bytes+size
+	return true
+}
+
+// releaseStranger delivers the broadcasts that wait for an origin.
+func (s *Service) releaseStranger(id peer.ID) {
+	st := s.strangers[id]
+	if st == nil {
+		return
+	}
+	delete(s.strangers, id)
+	st.timer.Stop()
+	s.giveRoom(st.bytes)
+	for _, d := range st.broadcasts {
+		s.deliver(d)
+	}
+}
+
+// isReplaced reports whether a process has ended, and a newer one has its name.
+func (s *Service) isReplaced(id peer.ID) bool {
+	m := s.mesh.Roster().Get(id)
+	return m != nil && m.Superseded
+}
