@@ -95,7 +95,7 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st.Majority = n.IsMajority(s.voters(st.GetSnapshot()), s.alone)
+	st.Majority = s.cfg.Life.State().Has(life.Members) && n.IsMajority(s.voters(st.GetSnapshot()), s.alone)
 	st.StableSeconds, st.Draining = time.Since(s.stable).Seconds(), s.draining
 	return st
 }

@@ -140,6 +140,9 @@ func (d *Doctor) facts(now time.Time) Facts {
 	}
 	if cycle := d.Life.State(); !cycle.Has(life.Entries) {
 		f.Syncing, f.Idle = true, now.Sub(cycle.Progress)
+		if cycle.Phase() == life.Isolated {
+			f.Isolated = cycle.Lacks(life.Entries)
+		}
 	}
 	d.addRecent(&f)
 	f.CacheFile, f.CacheError = found.Cache.Path, found.Cache.Degraded

@@ -49,6 +49,7 @@ type State struct {
 	WasReady bool          // it has been ready before
 	Syncing  bool          // it does not have the entries of the replicated state yet
 	Idle     time.Duration // while Syncing: since it has last received some, or since its start
+	Isolated string        // why it has stopped waiting for them; empty: it has not
 
 	Expect               int           // bootstrap.expect
 	Unchanged, StableFor time.Duration // since the last change of the members, and bootstrap.stable_for
@@ -101,6 +102,9 @@ type Status struct {
 // Evaluate applies the rules in the package documentation.
 func Evaluate(s State) Status {
 	problems, wait := s.missing()
+	if len(problems) == 0 && s.Isolated != "" {
+		problems = []Problem{{Saw: s.Isolated, Fix: "check the network and the memory limit, or remove nodes that do not exist from discovery"}}
+	}
 	status := Status{Joined: len(problems) == 0, Problems: problems}
 	few := s.Members < s.Expect
 	if few {

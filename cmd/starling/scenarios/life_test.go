@@ -196,6 +196,8 @@ func TestNewNodesThatCannotReachTheOldOneNeverLookComplete(t *testing.T) {
 		for _, command := range []string{"multicall demo.echo", "call --key k demo.echo", "state get flags a", "state list flags", "state list"} {
 			w.awaitOutput(n, 2*time.Second, command, term.Partial, "incomplete", old.Address())
 		}
+		w.awaitOutput(n, spread, "check", term.Findings, "has not reached", old.Address())
+		wantWords(t, "status", oneLine(w.must(n, "status")), "phase isolated", "majority no")
 		if _, err := app.Bucket("flags").Entries(t.Context()); !errors.Is(err, client.ErrIncomplete) {
 			t.Errorf("entries: %v", err)
 		}

@@ -44,6 +44,9 @@ func printStatus(w io.Writer, s *starlingv1.GetStatusResponse, socket string) {
 	line("members", "%d alive, %d suspect, %d down, %d left; unchanged for %s",
 		s.GetAlive(), s.GetSuspect(), s.GetDown(), s.GetLeft(), human.Duration(s.GetStableSeconds()))
 	line("links", "%d", s.GetLinks())
+	if phase := s.GetPhase(); phase != "" && phase != "joined" {
+		line("phase", "%s", phase)
+	}
 	if s.GetMajority() {
 		line("majority", "yes")
 	} else {
