@@ -32,8 +32,8 @@ function median(numbers: number[]): number {
 await using cluster = await Sidecars.start({ nodes: 1 });
 const socket = cluster.sockets['node-1'] as string;
 await using app = new App('bench', { socket });
-app.handle('bench.handler', request => request.value);
-app.subscribe('bench.topic', () => {}, { onGap: () => {} });
+await app.handle('bench.handler', request => request.value);
+await app.subscribe('bench.topic', () => {}, { onGap: () => {} });
 await app.start();
 
 const grpc = new Client(`unix://${socket}`, credentials.createInsecure());

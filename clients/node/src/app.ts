@@ -1,16 +1,18 @@
-import { once } from 'node:events';
 import { basename } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import {
   type AbcastOptions,
+  Attempts,
   type CallOptions,
   type Cancelable,
   type CastOptions,
   checked,
   content,
+  DEFAULT_TIMEOUT,
   duration,
   type MulticallOptions,
+  multicallRequest,
   type OwnerOptions,
+  type RegistrationOptions,
   Roster,
   type StreamOptions,
   selector,
@@ -21,13 +23,21 @@ import {
   toResults,
   type WaitOptions,
 } from './calls.js';
-import { backoff, Connection } from './connection.js';
-import type { MembersUpdate } from './gen/starling/v1/session_pb.js';
-import { type Handler, type Logger, Server, type Subscription } from './server.js';
+import { Connection } from './connection.js';
+import type { CallVerdict, MembersUpdate } from './gen/starling/v1/session_pb.js';
+import { type LeadOptions, lead } from './lead.js';
+import { AWAIT_MAX } from './outbox.js';
+import { exitIfStuck, onStop } from './process.js';
+import type { Part } from './registry.js';
+import { type Handler, Server, Subscription } from './server.js';
 import type { Call } from './session.js';
-import { Bucket, type Conflict, conflicts, type LeadOptions, lead } from './state.js';
+import { Bucket, type Conflict, conflicts } from './state.js';
 import {
+  type Event,
+  IncompleteError,
+  ifComplete,
   isError,
+  type Logger,
   type Member,
   type MemberChange,
   type Node,
@@ -36,6 +46,7 @@ import {
   StarlingError,
   type Status,
 } from './types.js';
+import { checkTimeout, nothing, onAbort, within } from './waiting.js';
 
 export interface AppOptions {
   /** The path of the sidecar's socket. The default is STARLING_SOCKET, and then the usual places. */
@@ -59,11 +70,16 @@ interface MembersOptions extends Targets, Cancelable {
 export class App {
   readonly #server: Server;
   readonly #connection: Connection;
+  readonly #topics = new Map<string, Part>();
+  #closing: Promise<void> | undefined;
 
   /** Creates an app. It connects to the sidecar when it starts. The name is for logs and the status of the sidecar. */
   constructor(name = basename(process.argv[1] ?? 'node'), options: AppOptions = {}) {
-    this.#server = new Server(new Set(options.groups), options.tags ?? {}, options.logger ?? console);
+    this.#server = new Server(options.logger ?? console);
     this.#connection = new Connection(options.socket ?? '', name, options.handlers ?? 64, this.#server);
+    const { changes } = this.#connection;
+    for (const group of options.groups ?? []) void changes.add({ name: `the group ${group}`, groups: [group] });
+    if (Object.keys(options.tags ?? {}).length) void changes.add({ name: 'the tags', tags: { ...options.tags } });
   }
 
   /** The local node. Its name is empty until the app has started. */
@@ -76,12 +92,22 @@ export class App {
    *
    * The function receives a Request. It returns a string, bytes, or a value that JSON can encode. To return an error, it
    * throws an AppError. If a group is given, the application joins it.
+   *
+   * If the app is running, the promise resolves when the local sidecar has registered the method, and is rejected if the
+   * sidecar refuses it. Before that, it resolves at once, and start() reports a refusal.
    */
-  handle<T = any>(method: string, handler: Handler<T>, options: { group?: string } = {}): void {
-    if (this.#server.methods.has(method)) throw new Error(`the method ${method} already has a handler`);
-    this.#server.methods.set(method, handler);
-    if (options.group) this.#server.groups.add(options.group);
-    void this.#connection.register();
+  handle<T = any>(
+    method: string,
+    handler: Handler<T>,
+    options: { group?: string } & RegistrationOptions = {},
+  ): Promise<void> {
+    const { methods } = this.#server;
+    checkTimeout(options.timeout);
+    if (methods.has(method)) throw new Error(`the method ${method} already has a handler`);
+    methods.set(method, handler);
+    const groups = options.group ? [options.group] : [];
+    const part = { name: `the method ${method}`, methods: [method], groups, dropped: () => methods.delete(method) };
+    return this.#inEffect(this.#connection.changes.add(part), options);
   }
 
   /**
@@ -90,68 +116,131 @@ export class App {
    * onGap is called when messages may have been missed, for example after a reconnection. An application that builds
    * state from the messages, such as a cache, must discard the state there. Later events wait until the promise that it
    * returns is settled.
+   *
+   * The promise is like that of handle(). A message that is published after it has resolved arrives, or causes a gap.
    */
-  subscribe<T = any>(topic: string, received: Subscription<T>['received'], options: Pick<Subscription, 'onGap'>): void {
+  subscribe<T = any>(
+    topic: string,
+    received: (event: Event<T>) => unknown,
+    options: { onGap: () => unknown } & RegistrationOptions,
+  ): Promise<void> {
     const onGap = options?.onGap; // JavaScript code may have omitted the options
     if (typeof onGap !== 'function') {
       throw new TypeError('subscribe needs onGap: a function that is called when messages may have been missed');
     }
-    if (this.#server.subscriptions.has(topic)) throw new Error(`the topic ${topic} already has a subscription`);
-    this.#server.subscriptions.set(topic, { received, onGap });
-    void this.#connection.register();
+    checkTimeout(options.timeout);
+    if (this.#topics.has(topic)) throw new Error(`the topic ${topic} already has a subscription`);
+    const subscription = new Subscription(topic, received, onGap);
+    const part: Part = {
+      name: `the topic ${topic}`,
+      topic,
+      accepted: () => this.#server.resume(subscription),
+      dropped: () => {
+        this.#topics.delete(topic);
+        this.#server.unsubscribe(subscription);
+      },
+    };
+    this.#topics.set(topic, part);
+    this.#server.subscriptions.set(topic, subscription);
+    return this.#inEffect(this.#connection.changes.add(part), options);
   }
 
-  /** Ends the subscription to a topic. */
-  unsubscribe(topic: string): void {
-    this.#server.subscriptions.delete(topic);
-    void this.#connection.register();
+  /**
+   * Ends the subscription to a topic, and discards the messages that wait for it. Its functions are not called again. The
+   * promise resolves when the sidecar has removed the subscription.
+   */
+  unsubscribe(topic: string, options: RegistrationOptions = {}): Promise<void> {
+    checkTimeout(options.timeout);
+    const part = this.#topics.get(topic);
+    part?.dropped?.();
+    return this.#inEffect(part ? this.#connection.changes.remove(part) : Promise.resolve(), options);
+  }
+
+  /** The application does not have to wait for the result. A refusal is also logged. */
+  #inEffect(change: Promise<void>, { timeout = DEFAULT_TIMEOUT, signal }: RegistrationOptions): Promise<void> {
+    const result = within(change, timeout, signal).then(inTime => {
+      if (inTime) return;
+      const { session, why } = this.#connection;
+      const { code, message } = session ? { code: 'NO_RESPONSE', message: 'the sidecar does not respond' } : why;
+      throw new StarlingError(code, `the change is not in effect yet, and will be tried again: ${message}`, 'maybe');
+    });
+    result.catch(nothing);
+    return result;
   }
 
   /** Waits for the sidecar, and registers the handlers and subscriptions. The app then reconnects until close(). */
-  start({ timeout = 30_000, signal }: { timeout?: number } & Cancelable = {}): Promise<void> {
-    return this.#connection.start(timeout, signal);
+  async start({ timeout = 30_000, signal }: { timeout?: number } & Cancelable = {}): Promise<void> {
+    checkTimeout(timeout);
+    if (this.#closing) await this.#closing;
+    await this.#connection.start(timeout, signal);
   }
 
-  /** Accepts no more requests, waits at most `timeout` milliseconds for running handlers, and disconnects. */
+  /**
+   * Accepts no more requests, waits at most `timeout` milliseconds for running handlers and for messages that have not been
+   * sent, and disconnects.
+   */
   async close({ timeout = 5000 } = {}): Promise<void> {
-    const done = new AbortController();
-    await Promise.race([this.#drain(), sleep(timeout, undefined, { signal: done.signal }).catch(() => {})]);
-    done.abort();
-    await this.#connection.close();
+    checkTimeout(timeout);
+    const connection = this.#connection;
+    const closed = connection.running && connection.closed.next;
+    if (closed) {
+      this.#closing ??= closed.then(() => {
+        this.#closing = undefined;
+      });
+      // If another call closes the app first, it may be running again when this one continues.
+      const closing = this.#closing;
+      await within(Promise.race([this.#drain(closing), closing]), timeout);
+      if (this.#closing !== closing) return;
+    }
+    await connection.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  /** Starts, serves until the process receives SIGTERM or SIGINT (Ctrl-C), and closes. */
-  async run(): Promise<void> {
+  /**
+   * Starts, serves until the process receives SIGTERM or SIGINT (Ctrl-C), and closes. It also ends when the signal aborts,
+   * when the app is closed, and when a worker of the module cluster is disconnected.
+   *
+   * If the process was told to stop, and a handler still runs one second after the app was closed, the process exits.
+   */
+  async run({ signal }: Cancelable = {}): Promise<void> {
+    if (signal?.aborted) return;
     const stop = new AbortController();
-    const abort = () => stop.abort();
-    process.once('SIGTERM', abort).once('SIGINT', abort);
+    let exiting = false;
+    const stopListening = onAbort(signal, () => stop.abort());
+    const stopWatching = onStop(() => {
+      exiting = true;
+      stop.abort();
+    });
     try {
       await this.start({ signal: stop.signal });
-      if (!stop.signal.aborted) await once(stop.signal, 'abort');
+      if (this.#connection.running) await within(this.#connection.closed.next, Infinity, stop.signal);
     } catch (error) {
       if (!stop.signal.aborted) throw error;
     } finally {
-      process.off('SIGTERM', abort).off('SIGINT', abort);
+      stopListening();
+      stopWatching();
       await this.close();
+      if (exiting) exitIfStuck(() => this.#server.busy && !this.#connection.running, this.#server.log);
     }
   }
 
   /** Calls a method on one node: { node: 'node-2' }, or the owner of a key: { key: 'user:42' }. */
   async call<T = any>(method: string, value: unknown, options: CallOptions): Promise<Result<T>> {
     options = checked('call', options);
-    const { timeout = 5000, retry, signal, metadata } = options;
+    const { timeout = DEFAULT_TIMEOUT, retry, signal, metadata } = options;
     const request = { method, target: target(options), ...content(value, metadata) };
     const attempts = new Attempts(timeout, signal);
     for (;;) {
       let outcome: Result | StarlingError;
       try {
-        outcome = toResult((await this.#connection.ask('call', request, attempts.left, signal)).verdict);
+        const { verdict, incomplete } = await this.#connection.ask('call', request, attempts.left, signal);
+        outcome = toResult(verdict, incomplete);
       } catch (error) {
-        if (!isError(error, 'NO_OWNER')) throw error; // the application that serves the method may be restarting
+        // The application that serves the method may be restarting, or the local node may be starting.
+        if (!isError(error, 'NO_OWNER') && !isError(error, 'NOT_JOINED')) throw error;
         outcome = error;
       }
       if (retry && outcome.executed === 'no' && (await attempts.next())) continue;
@@ -162,11 +251,12 @@ export class App {
 
   /** Calls a method on all nodes, or on selected ones, and returns one result for each. */
   async multicall<T = any>(method: string, value?: unknown, options: MulticallOptions = {}): Promise<Results<T>> {
-    const { timeout = 5000, retry, signal, minReplies = 0 } = checked('multicall', options);
+    const { timeout = DEFAULT_TIMEOUT, retry, signal, minReplies = 0 } = checked('multicall', options);
     const request = multicallRequest(method, value, options);
     const attempts = new Attempts(timeout, signal);
     let results = toResults(await this.#connection.ask('multicall', request, timeout, signal));
-    while (retry) {
+    // A retry of a rolling call would reach the nodes that its stop has protected.
+    while (retry && !request.rolling) {
       const executed = new Set(results.filter(r => r.executed !== 'no').map(r => r.nodeId)); // by any application
       const nodes = [...new Set(results.map(r => r.nodeId))].filter(id => !executed.has(id));
       const missing = Math.max(0, minReplies - results.replies.length);
@@ -194,9 +284,13 @@ export class App {
   ): AsyncGenerator<Result<T>, void, undefined> {
     const request = multicallRequest(method, value, checked('multicallStream', options));
     const call: Call = { case: 'multicallStream', value: request };
-    for await (const response of this.#connection.call(call, options.timeout ?? 5000, options.signal)) {
-      if (!('verdict' in response)) return;
-      yield toResult(response.verdict);
+    for await (const response of this.#connection.call(call, options.timeout, options.signal)) {
+      if ('result' in response) {
+        const incomplete = response.result.case === 'multicallStream' && response.result.value.snapshot?.incomplete;
+        if (incomplete) throw new IncompleteError(incomplete, undefined, 'maybe');
+        return;
+      }
+      yield toResult((response as CallVerdict).verdict);
     }
   }
 
@@ -204,7 +298,7 @@ export class App {
   async cast(method: string, value: unknown, options: CastOptions): Promise<void> {
     options = checked('cast', options);
     const request = { method, target: target(options), ...content(value, options.metadata) };
-    await this.#connection.ask('cast', request, 5000, options.signal);
+    await this.#connection.ask('cast', request, undefined, options.signal);
   }
 
   /** Sends a message to a method on all nodes, or on selected ones. There are results only with the option confirm. */
@@ -218,7 +312,7 @@ export class App {
   }
 
   async #abcast(to: { method: string } | { topic: string }, value: unknown, options: AbcastOptions): Promise<Results> {
-    const { confirm, timeout = 5000, signal, metadata } = checked('abcast', options);
+    const { confirm, timeout, signal, metadata } = checked('abcast', options);
     const request = { ...to, confirm, targets: selector(options), ...content(value, metadata) };
     return toResults(await this.#connection.ask('abcast', request, timeout, signal));
   }
@@ -226,7 +320,12 @@ export class App {
   /** Returns the alive and suspect members, sorted by name. includeGone adds those that are down or left. */
   async members(options: MembersOptions = {}): Promise<Member[]> {
     const { includeGone, signal, ...targets } = checked('members', options);
-    const done = await this.#connection.ask('listMembers', { select: selector(targets), includeGone }, 5000, signal);
+    const done = await this.#connection.ask(
+      'listMembers',
+      { select: selector(targets), includeGone },
+      undefined,
+      signal,
+    );
     return done.members.map(toMember);
   }
 
@@ -241,7 +340,8 @@ export class App {
   /** Returns the member that owns a key, among those in the group and those that serve the method, if these are given. */
   async owner(key: string, options: OwnerOptions = {}): Promise<Member> {
     const { group, method, signal } = checked('owner', options);
-    return toMember((await this.#connection.ask('getOwner', { key: { key, group }, method }, 5000, signal)).member);
+    const done = await this.#connection.ask('getOwner', { key: { key, group }, method }, undefined, signal);
+    return ifComplete(toMember(done.member), done.incomplete);
   }
 
   /** Returns whether the local node owns a key. In a partition, one node on each side owns it. */
@@ -262,7 +362,12 @@ export class App {
   async waitForPeers(count = 0, options: WaitOptions = {}): Promise<boolean> {
     const { timeout = 30_000, stableFor, signal, ...targets } = checked('waitForPeers', options);
     const request = { count, select: selector(targets), stableFor: stableFor ? duration(stableFor) : '' };
-    return (await this.#connection.ask('awaitPeers', request, timeout, signal)).satisfied;
+    const attempts = new Attempts(timeout);
+    for (;;) {
+      const { left } = attempts;
+      const { satisfied } = await this.#connection.ask('awaitPeers', request, Math.min(left, AWAIT_MAX), signal);
+      if (satisfied || left <= AWAIT_MAX) return satisfied;
+    }
   }
 
   /** Returns a set of entries that all nodes share, for example who is online. */
@@ -298,44 +403,31 @@ export class App {
 
   /** Returns the status of the local node. */
   async status({ signal }: Cancelable = {}): Promise<Status> {
-    const s = await this.#connection.ask('getStatus', {}, 5000, signal);
-    const { alive, suspect, down, left, majority, ready, draining, version } = s;
+    const s = await this.#connection.ask('getStatus', {}, undefined, signal);
+    const { alive, suspect, down, left, majority, ready, draining, version, phase } = s;
     const [uptime, stable] = [s.uptimeSeconds * 1000, s.stableSeconds * 1000];
-    return { node: toMember(s.self), alive, suspect, down, left, majority, ready, draining, version, uptime, stable };
+    return {
+      node: toMember(s.self),
+      alive,
+      suspect,
+      down,
+      left,
+      majority,
+      ready,
+      draining,
+      version,
+      phase,
+      uptime,
+      stable,
+    };
   }
 
-  async #drain(): Promise<void> {
-    await this.#connection.register(true);
+  async #drain(closing: Promise<void>): Promise<void> {
+    const connection = this.#connection;
+    await connection.changes.drain();
     await this.#server.idle();
-    await this.#connection.register(true); // the sidecar responds after it has read the replies
+    if (this.#closing !== closing) return;
+    await connection.flush();
+    await connection.changes.confirm(); // the sidecar responds after it has read the replies
   }
-}
-
-/** The time for a call that can be repeated until its timeout. */
-class Attempts {
-  readonly #deadline: number;
-  readonly #pause = backoff();
-
-  constructor(
-    timeout: number,
-    private readonly signal?: AbortSignal,
-  ) {
-    this.#deadline = performance.now() + timeout;
-  }
-
-  get left(): number {
-    return this.#deadline - performance.now();
-  }
-
-  /** Waits before the next attempt. Returns false if there is no time for it. */
-  async next(): Promise<boolean> {
-    const pause = this.#pause();
-    if (pause >= this.left) return false;
-    await sleep(pause, undefined, this.signal && { signal: this.signal }).catch(() => this.signal?.throwIfAborted());
-    return true;
-  }
-}
-
-function multicallRequest(method: string, value: unknown, options: StreamOptions) {
-  return { method, targets: selector(options), minReplies: options.minReplies, ...content(value, options.metadata) };
 }

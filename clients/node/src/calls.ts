@@ -14,6 +14,11 @@ import {
   Results,
   type Snapshot,
 } from './types.js';
+import { backoff, checkTimeout, FOREVER, sleep } from './waiting.js';
+
+export const DEFAULT_TIMEOUT = 5000;
+/** The longest timeout of a call that the sidecar accepts. */
+export const CALL_MAX = 600_000;
 
 /** Selects nodes. A node must match every option. Without options, all members are selected. */
 export interface Targets {
@@ -39,7 +44,7 @@ export interface Cancelable {
 interface Common extends Cancelable {
   /** Key-value pairs for the receivers. */
   metadata?: Record<string, string>;
-  /** Milliseconds. The default is 5,000 and the maximum is 600,000. */
+  /** Milliseconds. The default is 5,000. The sidecar allows 600,000, and Infinity selects that. */
   timeout?: number;
 }
 
@@ -54,7 +59,20 @@ export type Target = { node: string } | { key: string /** The owner must be in t
 export type CallOptions = Target & Common & Retry;
 export type CastOptions = Target & Omit<Common, 'timeout'>;
 
+export interface RollingOptions {
+  /** How many nodes are called at a time: a number, or a share of the targets such as '25%'. */
+  batch: number | string;
+  /** Milliseconds between two batches. */
+  pause?: number;
+  /** When this many nodes have failed, the remaining ones get the verdict "not_attempted". The default is 1. */
+  maxFailures?: number;
+  /** Milliseconds for all batches and pauses, at most 24 hours. By default there is no limit. */
+  totalTimeout?: number;
+}
+
 export interface StreamOptions extends Targets, Common {
+  /** Call the nodes in batches, in the order of their names. `timeout` applies to each batch, and `retry` has no effect. */
+  rolling?: RollingOptions;
   /** End the call after this many replies. The other nodes get the verdict "abandoned". */
   minReplies?: number;
   /** "all" calls every process of a node that serves the method, not only one. */
@@ -81,6 +99,11 @@ export interface WaitOptions extends Targets, Cancelable {
   stableFor?: number;
 }
 
+export interface RegistrationOptions extends Cancelable {
+  /** How many milliseconds the promise waits for the sidecar. The default is 5,000. The change takes effect also later. */
+  timeout?: number;
+}
+
 /** The names of the options of each method. The compiler reports a name that is missing. */
 type Names<T> = Record<keyof T, true>;
 const CANCELABLE: Names<Cancelable> = { signal: true };
@@ -94,7 +117,7 @@ const TARGETS: Names<Targets> = {
   sample: true,
   excludeSelf: true,
 };
-const STREAM: Names<StreamOptions> = { ...TARGETS, ...COMMON, minReplies: true, applications: true };
+const STREAM: Names<StreamOptions> = { ...TARGETS, ...COMMON, minReplies: true, applications: true, rolling: true };
 const OPTIONS = {
   call: { ...COMMON, node: true, key: true, group: true, retry: true },
   cast: { ...CANCELABLE, metadata: true, node: true, key: true, group: true },
@@ -103,6 +126,7 @@ const OPTIONS = {
   abcast: { ...TARGETS, ...COMMON, confirm: true } satisfies Names<AbcastOptions>,
   members: { ...TARGETS, ...CANCELABLE, includeGone: true },
   owner: { ...CANCELABLE, group: true, method: true } satisfies Names<OwnerOptions>,
+  rolling: { batch: true, pause: true, maxFailures: true, totalTimeout: true } satisfies Names<RollingOptions>,
   put: { policy: true, replaces: true, keep: true },
   add: { keep: true },
   entries: { prefix: true },
@@ -119,7 +143,8 @@ export function checked<T extends object>(method: keyof typeof OPTIONS, options:
       throw new TypeError(`unknown option ${name}; the options are ${Object.keys(names).join(', ')}`);
     }
   }
-  const { retry } = (options ?? {}) as { retry?: unknown };
+  const { retry, timeout } = (options ?? {}) as { retry?: unknown; timeout?: unknown };
+  checkTimeout(timeout);
   if (retry && retry !== 'if_not_executed') {
     throw new TypeError(`retry: '${retry}' is not supported; use retry: 'if_not_executed'`);
   }
@@ -131,9 +156,16 @@ export function duration(milliseconds: number): string {
   return `${Math.max(1, Math.round(milliseconds))}ms`;
 }
 
+/** Returns the message for a value. It has a copy of bytes, because the caller can change them before they are sent. */
+export function encoded(value: unknown) {
+  const payload = Payload.of(value);
+  const shared = payload === value || payload.contentType === 'application/octet-stream';
+  return fromPayload(shared ? new Payload(Buffer.from(payload.data), payload.contentType) : payload);
+}
+
 /** Returns the fields that all requests with data have. */
-export function content(value: unknown, metadata: Record<string, string> = {}) {
-  return { payload: fromPayload(Payload.of(value)), metadata };
+export function content(value: unknown, metadata?: Record<string, string>) {
+  return { payload: encoded(value), metadata: { ...metadata } };
 }
 
 export function target(options: Target) {
@@ -153,12 +185,12 @@ export function selector({
   applications,
 }: Targets & Pick<StreamOptions, 'applications'>) {
   if (!Array.isArray(nodes)) throw new TypeError(`nodes must be an array; use { nodes: ['${nodes}'] }`);
-  return { nodes, group, handler: serving, zone, tags, sample, excludeSelf, applications };
+  return { nodes: [...nodes], group, handler: serving, zone, tags: { ...tags }, sample, excludeSelf, applications };
 }
 
-export function toResult(v: NodeVerdict | undefined): Result {
+export function toResult(v: NodeVerdict | undefined, incomplete = ''): Result {
   if (!v) throw new Error('the sidecar returned no result');
-  const error = v.error && new AppError(v.error.code, v.error.message, toPayload(v.error.details).value);
+  const error = v.error && new AppError(v.error.code, v.error.message, details(toPayload(v.error.details)));
   const [executed, elapsed] = [v.executed as Executed, v.elapsedSeconds * 1000];
   const payload = toPayload(v.payload);
   return new Result(
@@ -173,15 +205,37 @@ export function toResult(v: NodeVerdict | undefined): Result {
     v.attempts,
     v.nodeId,
     v.application,
+    incomplete,
   );
 }
 
-export function toResults(r: { verdicts: NodeVerdict[]; extra?: NodeVerdict[]; snapshot?: SnapshotMessage }): Results {
-  return new Results(r.verdicts.map(toResult), r.extra?.map(toResult), r.snapshot && toSnapshot(r.snapshot));
+/** Invalid details of one node must not hide the results of the others. */
+function details(payload: Payload): unknown {
+  try {
+    return payload.value;
+  } catch {
+    return Buffer.from(payload.data);
+  }
 }
 
-function toSnapshot({ revision, size, ageSeconds, discovery, expected, coverage }: SnapshotMessage): Snapshot {
-  return { revision, size, age: ageSeconds * 1000, discovery, expected, coverage };
+export function toResults(r: { verdicts: NodeVerdict[]; extra?: NodeVerdict[]; snapshot?: SnapshotMessage }): Results {
+  return new Results(
+    r.verdicts.map(v => toResult(v)),
+    r.extra?.map(v => toResult(v)),
+    r.snapshot && toSnapshot(r.snapshot),
+  );
+}
+
+function toSnapshot({
+  revision,
+  size,
+  ageSeconds,
+  discovery,
+  expected,
+  coverage,
+  incomplete,
+}: SnapshotMessage): Snapshot {
+  return { revision, size, age: ageSeconds * 1000, discovery, expected, coverage, incomplete };
 }
 
 export function toMember(m: MemberMessage | undefined): Member {
@@ -215,4 +269,42 @@ export class Roster {
       yield { change, member };
     }
   }
+}
+
+/** The time for a call that can be repeated until its timeout. */
+export class Attempts {
+  readonly #deadline: number;
+  readonly #pause = backoff();
+
+  constructor(
+    timeout: number,
+    private readonly signal?: AbortSignal,
+  ) {
+    this.#deadline = timeout < FOREVER ? performance.now() + timeout : Infinity;
+  }
+
+  get left(): number {
+    return this.#deadline - performance.now();
+  }
+
+  /** Waits before the next attempt. Returns false if there is no time for it. */
+  async next(): Promise<boolean> {
+    const pause = this.#pause();
+    if (pause >= this.left) return false;
+    await sleep(pause, this.signal);
+    return true;
+  }
+}
+
+export function multicallRequest(method: string, value: unknown, options: StreamOptions) {
+  const { minReplies, metadata, timeout = DEFAULT_TIMEOUT } = options;
+  const request = { method, targets: selector(options), minReplies, ...content(value, metadata) };
+  if (!options.rolling) return { ...request, rolling: undefined };
+  const { batch = '', pause, maxFailures, totalTimeout = Infinity } = checked('rolling', options.rolling);
+  const times = {
+    pause: pause ? duration(pause) : '',
+    totalTimeout: totalTimeout >= FOREVER ? '' : duration(totalTimeout),
+  };
+  const rolling = { batch: String(batch), maxFailures, ...times };
+  return { ...request, rolling, timeout: duration(timeout < FOREVER ? timeout : CALL_MAX) };
 }

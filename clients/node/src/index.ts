@@ -11,15 +11,19 @@ export type {
   CastOptions,
   MulticallOptions,
   OwnerOptions,
+  RegistrationOptions,
+  RollingOptions,
   StreamOptions,
   Targets,
   WaitOptions,
 } from './calls.js';
-export { type Bucket, type Conflict, Entry, type LeadOptions, type Mirror, type PutOptions } from './state.js';
+export type { LeadOptions } from './lead.js';
+export { type Bucket, type Conflict, Entry, type Mirror, type PutOptions } from './state.js';
 export {
   AppError,
   Event,
   type Executed,
+  IncompleteError,
   type Member,
   type MemberChange,
   type Node,

@@ -1,37 +1,57 @@
-/** What an application serves: its handlers and subscriptions. */
+/** Runs the handlers and subscriptions of an application. */
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import type { Outcome, Receiver, Registration } from './session.js';
-import { AppError, type Event, Payload, type Request } from './types.js';
+import type { Message, Receiver } from './session.js';
+import { AppError, type Event, type Logger, Payload, type Request } from './types.js';
+import { Occasion, type Outcome, Queue } from './waiting.js';
 
 export type Handler<T = any> = (request: Request<T>) => unknown;
 
-export interface Subscription<T = any> {
-  received: (event: Event<T>) => unknown;
-  onGap: () => unknown;
-}
+/**
+ * The memory for messages that wait for subscriptions, in bytes. The sidecar limits only their payloads, which is no limit
+ * for tiny messages. If it is too small, a burst causes a gap.
+ */
+const WAITING_MAX = 32 << 20;
 
-/** Where the package writes what an operator should see. */
-export type Logger = Pick<Console, 'warn' | 'error'>;
+/** After this many milliseconds with messages, the process does its other work. */
+const TURN = 10;
+
+const GAP = 'gap';
+
+export class Subscription<T = any> {
+  readonly waiting = new Queue<Message | typeof GAP>();
+  size = 0; // of the waiting messages
+  /** Messages are dropped until the gap for them is reported. Otherwise each free place would cause another gap. */
+  overflowed = false;
+  /** The connection was lost. The gap is reported when the subscription is in effect again. */
+  interrupted = false;
+
+  constructor(
+    readonly topic: string,
+    readonly received: (event: Event<T>) => unknown,
+    readonly onGap: () => unknown,
+  ) {}
+}
 
 export class Server implements Receiver {
   readonly methods = new Map<string, Handler>();
   readonly subscriptions = new Map<string, Subscription>();
-  readonly #running = new Set<Promise<void>>(); // handlers
-  readonly #lastOf = new Map<string, Promise<void>>(); // by topic; the last function of the subscription
+  readonly #working = new Set<Subscription>();
+  readonly #returned = new Occasion();
+  #handlers = 0; // that are running
+  #size = 0; // of all waiting messages
 
-  constructor(
-    readonly groups: Set<string>,
-    readonly tags: Record<string, string>,
-    readonly log: Logger,
-  ) {}
+  constructor(readonly log: Logger) {}
 
-  /** Returns everything that the application serves. While draining, it keeps only its subscriptions. */
-  registration(draining = false): Registration {
-    const topics = [...this.subscriptions.keys()];
-    return draining
-      ? { methods: [], topics, groups: [], tags: {} }
-      : { methods: [...this.methods.keys()], topics, groups: [...this.groups], tags: this.tags };
+  /** Whether a function of the application is running. */
+  get busy(): boolean {
+    return this.#handlers > 0 || this.#working.size > 0;
+  }
+
+  /** Waits until all handlers have returned. */
+  async idle(): Promise<void> {
+    while (this.#handlers) await this.#returned.next;
   }
 
   request(request: Request, reply: (outcome: Outcome) => void): void {
@@ -43,45 +63,93 @@ export class Server implements Receiver {
       // A value that JSON cannot encode is an error of the handler, and is logged as one.
       return value === undefined ? undefined : Payload.of(value);
     };
-    const running = this.#run(`function for ${method}`, handle, reply, signal).then(
-      () => void this.#running.delete(running),
-    );
-    this.#running.add(running);
+    this.#handlers++;
+    void this.#run(`function for ${method}`, handle, signal).then(outcome => {
+      reply(outcome);
+      if (!--this.#handlers) this.#returned.happen();
+    });
   }
 
-  /** Calls the function of a subscription after those of earlier messages of the topic. */
-  event(topic: string, event?: Event, processed: (outcome: Outcome) => void = () => {}): void {
-    const process = () => {
-      const subscription = this.subscriptions.get(topic);
-      return event ? subscription?.received(event) : subscription?.onGap();
-    };
-    const earlier = this.#lastOf.get(topic) ?? Promise.resolve();
-    this.#lastOf.set(
-      topic,
-      earlier.then(() => this.#run(`${event ? '' : 'onGap '}function for ${topic}`, process, processed)),
-    );
+  event(topic: string, message: Message | undefined): void {
+    const subscription = this.subscriptions.get(topic);
+    if (!subscription) return message?.processed(notSubscribed);
+    this.resume(subscription);
+    if (!message) return this.#add(subscription, GAP);
+    const full = this.#size > WAITING_MAX && subscription.size > WAITING_MAX / this.#working.size;
+    // The sidecar limits the number of messages whose senders wait.
+    if (message.awaited || !(full || subscription.overflowed)) return this.#add(subscription, message);
+    subscription.overflowed = true;
+    message.processed(notSubscribed);
+    this.#add(subscription, GAP);
   }
 
-  /** Waits until all handlers have returned. */
-  async idle(): Promise<void> {
-    await Promise.all(this.#running);
+  /** Reports the gap of a subscription that was interrupted. */
+  resume(subscription: Subscription): void {
+    if (!subscription.interrupted) return;
+    subscription.interrupted = false;
+    this.#add(subscription, GAP);
   }
 
-  /** Calls a function of the application and passes on its outcome. */
-  async #run(name: string, call: () => unknown, done: (outcome: Outcome) => void, signal?: AbortSignal): Promise<void> {
-    let outcome: Outcome;
+  /** Removes a subscription and the messages that wait for it. */
+  unsubscribe(subscription: Subscription): void {
+    this.subscriptions.delete(subscription.topic);
+    for (let next = this.#take(subscription); next; next = this.#take(subscription)) {
+      if (next !== GAP) next.processed(notSubscribed);
+    }
+  }
+
+  #add(subscription: Subscription, item: Message | typeof GAP): void {
+    if (item === GAP && subscription.waiting.last?.item === GAP) return;
+    subscription.waiting.add(item);
+    this.#count(subscription, item, 1);
+    if (!this.#working.has(subscription)) void this.#work(subscription);
+  }
+
+  #take(subscription: Subscription): Message | typeof GAP | undefined {
+    const item = subscription.waiting.shift();
+    if (item) this.#count(subscription, item, -1);
+    if (!subscription.size) subscription.overflowed = false;
+    return item;
+  }
+
+  #count(subscription: Subscription, item: Message | typeof GAP, sign: number): void {
+    if (item === GAP) return;
+    subscription.size += sign * item.size;
+    this.#size += sign * item.size;
+  }
+
+  /** Calls the functions of a subscription, one after the other, until nothing waits. */
+  async #work(subscription: Subscription): Promise<void> {
+    const { topic, received, onGap } = subscription;
+    this.#working.add(subscription);
+    await undefined; // the session first processes the rest of its data
+    for (let began = performance.now(); ; ) {
+      const item = this.#take(subscription);
+      if (!item) break;
+      if (item === GAP) await this.#run(`onGap function for ${topic}`, onGap);
+      else item.processed(await this.#run(`function for ${topic}`, () => received(item.event())));
+      if (performance.now() - began < TURN) continue;
+      await nextTurn();
+      began = performance.now();
+    }
+    this.#working.delete(subscription);
+  }
+
+  /** Calls a function of the application. */
+  async #run(name: string, call: () => unknown, signal?: AbortSignal): Promise<Outcome> {
     try {
       const value = await call();
-      outcome = () => value;
+      return () => value;
     } catch (error) {
       const gaveUp = signal?.aborted && (error as Error)?.name === 'AbortError';
-      if (!gaveUp && !(error instanceof AppError)) {
-        this.log.error(`starling: the ${name} failed: ${inspect(error)}`);
-      }
-      outcome = () => {
+      if (!gaveUp && !(error instanceof AppError)) this.log.error(`starling: the ${name} failed: ${inspect(error)}`);
+      return () => {
         if (!gaveUp) throw error;
       };
     }
-    done(outcome);
   }
+}
+
+function notSubscribed(): never {
+  throw new AppError('no_handler', 'the application has unsubscribed');
 }

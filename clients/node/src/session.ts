@@ -5,6 +5,7 @@
  * before it.
  */
 
+import { inspect } from 'node:util';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import type { Event as EventFrame, ReplySchema, Request as RequestFrame } from './gen/starling/v1/calls_pb.js';
 import {
@@ -21,7 +22,8 @@ import {
   SessionResponseSchema,
   type StartCallSchema,
 } from './gen/starling/v1/session_pb.js';
-import { AppError, Event, type Node, Payload, Request, StarlingError } from './types.js';
+import { AppError, Event, type Executed, type Node, Payload, Request, StarlingError } from './types.js';
+import type { Outcome } from './waiting.js';
 
 export const UPGRADE = `GET /starling.v1.RpcService/Session HTTP/1.1\r
 Host: localhost\r
@@ -36,6 +38,15 @@ export const NO_NODE: Node = { name: '', id: '', version: '', messageMax: 0, rev
 /** How many bytes a message can have in addition to the largest payload. */
 const OVERHEAD = 1 << 20;
 
+/** How many bytes of payloads the sidecar may send before subscriptions have processed them. Its own limit can be lower. */
+const EVENT_BYTES = 16 << 20;
+
+/** The bytes of memory that a waiting message, and each pair of its metadata, needs in addition to its content. */
+const [MESSAGE_SIZE, PAIR_SIZE] = [512, 64];
+
+/** The code and the message of an error are cut to this length, because a much too large reply would end the session. */
+const ERROR_MAX = 64 << 10;
+
 /** The calls that a sidecar knows since revision 3 of the API. */
 const STATE = new Set<Call['case']>([
   'holdEntry',
@@ -48,9 +59,6 @@ const STATE = new Set<Call['case']>([
   'addToEntry',
 ]);
 
-/** Returns what an operation returned, or throws what it threw. */
-export type Outcome<T = unknown> = () => T;
-
 /** A message of the sidecar about a call or a registration. */
 export type Response = CallDone | CallUpdate | CallVerdict | MembersUpdate | Registered;
 
@@ -61,60 +69,113 @@ export type Registration = Required<
   Pick<MessageInitShape<typeof RegisterSchema>, 'methods' | 'topics' | 'groups' | 'tags'>
 >;
 
+/** Receives each response to a call. With the last one, end is the error code, or empty. */
+export type Callback = (response: Outcome<Response>, end?: string) => void;
+
+/** A message of a topic that waits for its subscription. */
+export interface Message {
+  /** The bytes of memory that it needs. */
+  readonly size: number;
+  /** The sender waits for the subscription. */
+  readonly awaited: boolean;
+  event(): Event;
+  /** It must be called exactly once. */
+  processed(outcome: Outcome): void;
+}
+
 /** Reacts to what the sidecar sends without being asked. */
 export interface Receiver {
   /** Serves a request. It must call reply exactly once, also after the caller gave up. */
   request(request: Request, reply: (outcome: Outcome) => void): void;
-  /** Processes a message, or a gap if there is no event. It must call processed after that. */
-  event(topic: string, event: Event | undefined, processed: (outcome: Outcome) => void): void;
+  /** Processes a message, or a gap if there is none. */
+  event(topic: string, message: Message | undefined): void;
+}
+
+export interface Transport {
+  /** Writes all bytes after the earlier ones, or ends the connection. It does not wait. */
+  write(data: Uint8Array): void;
+  /** Returns whether many bytes have not been written yet. */
+  congested(): boolean;
+  close(cause: unknown): void;
 }
 
 /** One connection to the sidecar. The owner passes all received bytes to receive(). */
 export class Session {
   node: Node = NO_NODE;
+  /** How many calls can be open. */
+  callsMax = Infinity;
   #chunks: Buffer[] = [];
   #size = 0; // of all chunks
   #needed = 0; // no message is complete before this size
   #upgraded = false;
-  #calls = new Map<number, (response: Outcome<Response>) => void>();
+  #calls = new Map<number, Callback>();
   #requests = new Map<number, AbortController>();
   #lastId = 0;
+  #credit = 0; // bytes of processed events that the sidecar does not know yet
   #ended: Outcome<never> | undefined;
+  #welcomed = (_: boolean) => {};
 
   constructor(
-    private readonly write: (data: Uint8Array) => void,
+    private readonly transport: Transport,
     private readonly receiver: Receiver,
   ) {}
 
-  open(application: string, handlers: number): void {
-    const hello = encode({ case: 'hello', value: { application, requests: handlers } });
-    this.write(Buffer.concat([Buffer.from(UPGRADE), hello]));
+  get ended(): boolean {
+    return this.#ended !== undefined;
   }
 
-  /** Replaces everything that the application serves. The callback receives one response. */
-  register(registration: Registration, callback: (response: Outcome<Response>) => void): void {
-    this.write(encode({ case: 'register', value: { ...registration, id: this.#add(callback) } }));
+  get congested(): boolean {
+    return this.transport.congested();
   }
 
-  /** Starts a call and returns its ID for cancel(). The callback receives each response. */
-  start(call: Call, callback: (response: Outcome<Response>) => void): number {
+  get knowsSubscribe(): boolean {
+    return this.node.revision >= 4;
+  }
+
+  /** Resolves to true when the sidecar has described itself, and to false if the session ends before that. */
+  open(application: string, handlers: number): Promise<boolean> {
+    const hello = encode({ case: 'hello', value: { application, requests: handlers, eventBytes: EVENT_BYTES } });
+    this.transport.write(Buffer.concat([Buffer.from(UPGRADE), hello]));
+    return new Promise(resolve => {
+      this.#welcomed = resolve;
+    });
+  }
+
+  close(cause: unknown): void {
+    this.transport.close(cause);
+  }
+
+  /** Replaces everything that the application serves. If the sidecar knows subscribe(), its topics stay. */
+  async register(registration: Registration): Promise<void> {
+    const response = await new Promise<Outcome>(resolve => {
+      this.#begin(
+        id => ({ case: 'register', value: { ...registration, id, keepTopics: this.knowsSubscribe } }),
+        resolve,
+      );
+    });
+    response();
+  }
+
+  /** Adds and removes topics. Returns the error for each topic that was refused. */
+  async subscribe(change: { add?: string[]; remove?: string[]; resume?: boolean }): Promise<Map<string, Error>> {
+    const response = await new Promise<Outcome<Response>>(resolve => {
+      this.#begin(id => ({ case: 'subscribe', value: { ...change, id } }), resolve);
+    });
+    return new Map((response() as Registered).refused.map(({ topic, failure }) => [topic, toError(failure)]));
+  }
+
+  /** Starts a call. It returns the ID for cancel(), and the number of bytes. */
+  start(call: Call, callback: Callback): { id: number; size: number } {
     const targets = call.value && 'targets' in call.value ? call.value.targets : undefined;
     if (targets?.applications === 'all') this.need(1, "{ applications: 'all' }");
+    if (call.value && 'rolling' in call.value && call.value.rolling) this.need(4, 'rolling calls');
     if (STATE.has(call.case)) this.need(3, 'entries and roles');
-    const id = this.#add(callback);
-    const data = encode({ case: 'start', value: { id, what: call } });
-    if (data.length > this.node.messageMax + OVERHEAD) {
-      this.#calls.delete(id); // the sidecar would end the session
-      throw new StarlingError('PAYLOAD_TOO_LARGE', this.#tooLarge('request', data));
-    }
-    this.write(data);
-    return id;
+    return this.#begin(id => ({ case: 'start', value: { id, what: call } }), callback);
   }
 
-  /** Cancels a call. Its callback is not called any more. A call that has already ended is ignored. */
+  /** Cancels a call. Its callback still receives the end. A call that has already ended is ignored. */
   cancel(id: number): void {
-    if (!this.#calls.delete(id)) return;
-    this.write(encode({ case: 'cancel', value: { id, reason: 'the caller canceled the call' } }));
+    if (this.#calls.has(id)) this.#send({ case: 'cancel', value: { id, reason: 'the caller canceled the call' } });
   }
 
   /** Throws an error if the sidecar does not know a feature. It would ignore the fields for it. */
@@ -131,7 +192,7 @@ export class Session {
     if (this.#size < this.#needed) return;
     let data = this.#chunks.length > 1 ? Buffer.concat(this.#chunks) : chunk;
     if (!this.#upgraded) data = this.#readUpgrade(data);
-    while (this.#upgraded && data.length >= 4 && data.length >= 4 + data.readUInt32BE()) {
+    while (this.#upgraded && !this.#ended && data.length >= 4 && data.length >= 4 + data.readUInt32BE()) {
       const end = 4 + data.readUInt32BE();
       const message = fromBinary(SessionResponseSchema, data.subarray(4, end));
       data = data.subarray(end);
@@ -145,18 +206,29 @@ export class Session {
   /** Ends all open calls with an error, because the connection is lost. */
   end(failure: Outcome<never>): void {
     this.#ended = failure;
-    for (const callback of this.#calls.values()) callback(failure);
+    this.#welcomed(false);
+    for (const callback of this.#calls.values()) callback(failure, 'CONNECTION_LOST');
     this.#calls.clear();
     for (const id of this.#requests.keys()) this.#abort(id);
   }
 
-  /** Returns an ID that no open call uses. After the end of the session, the callback receives the error at once. */
-  #add(callback: (response: Outcome<Response>) => void): number {
+  /** Sends a frame with an ID that no open call uses. If it throws an error, it has sent nothing. */
+  #begin(frame: (id: number) => Frame, callback: Callback): { id: number; size: number } {
+    this.#ended?.();
     do this.#lastId = (this.#lastId % 0xffffffff) + 1;
     while (this.#calls.has(this.#lastId));
-    if (this.#ended) callback(this.#ended);
-    else this.#calls.set(this.#lastId, callback);
-    return this.#lastId;
+    const id = this.#lastId;
+    const data = encode(frame(id));
+    if (data.length > this.node.messageMax + OVERHEAD) {
+      throw new StarlingError('PAYLOAD_TOO_LARGE', this.#tooLarge('request', data)); // the sidecar would end the session
+    }
+    this.#calls.set(id, callback);
+    this.transport.write(data);
+    return { id, size: data.length };
+  }
+
+  #send(frame: Frame): void {
+    if (!this.#ended) this.transport.write(encode(frame));
   }
 
   /** Reads the response to the request for the upgrade, and returns the data after it. */
@@ -179,6 +251,8 @@ export class Session {
       case 'welcome': {
         const { name, nodeId, version, messageMax, revision } = frame.value;
         this.node = { name, id: nodeId, version, messageMax, revision };
+        this.callsMax = frame.value.callsMax || Infinity;
+        this.#welcomed(true);
         return;
       }
       case 'done': {
@@ -206,10 +280,11 @@ export class Session {
   #last(response: CallDone | Registered, failure: Failure | undefined): void {
     const callback = this.#calls.get(response.id);
     this.#calls.delete(response.id);
-    callback?.(() => {
+    const outcome = () => {
       if (failure) throw toError(failure);
       return response;
-    });
+    };
+    callback?.(outcome, failure?.reason ?? '');
   }
 
   #request(r: RequestFrame): void {
@@ -218,7 +293,7 @@ export class Session {
     const request = new Request(r.method, toPayload(r.payload), { ...r, signal: canceled.signal });
     this.receiver.request(request, outcome => {
       this.#requests.delete(r.id);
-      this.write(encode({ case: 'reply', value: this.#reply(r.id, outcome) }));
+      this.#send({ case: 'reply', value: this.#reply(r.id, outcome) });
     });
   }
 
@@ -226,28 +301,51 @@ export class Session {
     this.#requests.get(id)?.abort(new DOMException('the caller gave up', 'AbortError'));
   }
 
-  #event(e: EventFrame): void {
-    const event = e.gap ? undefined : new Event(e.topic, toPayload(e.payload), e);
-    this.receiver.event(e.topic, event, outcome => {
-      if (e.id) this.write(encode({ case: 'reply', value: this.#reply(e.id, outcome) }));
-      const eventBytes = event?.payload.data.length;
-      if (eventBytes) this.write(encode({ case: 'credit', value: { eventBytes } }));
+  #event({ id, topic, gap, payload: received, origin, originId, metadata }: EventFrame): void {
+    if (gap) return this.receiver.event(topic, undefined);
+    const payload = toPayload(received, true);
+    let size = MESSAGE_SIZE + payload.data.length + topic.length + origin.length + payload.contentType.length;
+    for (const key in metadata) size += PAIR_SIZE + key.length + (metadata[key]?.length ?? 0);
+    this.receiver.event(topic, {
+      size,
+      awaited: id !== 0,
+      event: () => new Event(topic, payload, { origin, originId, metadata }),
+      processed: outcome => this.#processed(id, payload.data.length, outcome),
     });
+  }
+
+  #processed(id: number, bytes: number, outcome: Outcome): void {
+    // The sender does not get the value of a subscription, which can be anything.
+    if (id) this.#send({ case: 'reply', value: this.#reply(id, () => void outcome()) });
+    if (bytes && !this.#credit) {
+      setImmediate(() => {
+        this.#send({ case: 'credit', value: { eventBytes: this.#credit } });
+        this.#credit = 0;
+      });
+    }
+    this.#credit += bytes;
   }
 
   /** Returns the reply with what a handler returned or threw. */
   #reply(id: number, outcome: Outcome): MessageInitShape<typeof ReplySchema> {
+    const fitting = (value: unknown) => {
+      const payload = Payload.of(value);
+      if (payload.data.length <= this.node.messageMax) return fromPayload(payload);
+      throw new AppError('reply_too_large', this.#tooLarge('reply', payload.data));
+    };
     try {
       const value = outcome();
-      if (value === undefined) return { id };
-      const payload = Payload.of(value);
-      if (payload.data.length > this.node.messageMax) {
-        throw new AppError('reply_too_large', this.#tooLarge('reply', payload.data));
+      return value === undefined ? { id } : { id, outcome: { case: 'payload', value: fitting(value) } };
+    } catch (thrown) {
+      const error = thrown instanceof AppError ? thrown : new AppError('error', describe(thrown));
+      const [code, message] = [describe(error.code), describe(error.message)];
+      try {
+        return { id, outcome: { case: 'error', value: { code, message, details: fitting(error.details) } } };
+      } catch (unfit) {
+        return this.#reply(id, () => {
+          throw unfit; // it has no details
+        });
       }
-      return { id, outcome: { case: 'payload', value: fromPayload(payload) } };
-    } catch (error) {
-      const { code, message, details } = error instanceof AppError ? error : new AppError('error', String(error));
-      return { id, outcome: { case: 'error', value: { code, message, details: fromPayload(Payload.of(details)) } } };
     }
   }
 
@@ -257,15 +355,32 @@ export class Session {
   }
 }
 
-export function toPayload(p?: { body: { value?: unknown }; contentType: string }): Payload {
-  return new Payload(p?.body.value as Uint8Array | undefined, p?.contentType);
+/** Data that is kept needs a copy. Otherwise it keeps all bytes in memory that arrived together with it. */
+export function toPayload(p?: { body: { value?: unknown }; contentType: string }, copy = false): Payload {
+  const data = p?.body.value as Uint8Array | undefined;
+  return new Payload(copy && data ? Uint8Array.prototype.slice.call(data) : data, p?.contentType);
 }
 
 export function fromPayload({ data, contentType }: Payload) {
   return { body: { case: 'data', value: data }, contentType } as const;
 }
 
-function encode(frame: MessageInitShape<typeof ClientFrameSchema>['frame']): Buffer {
+/** Returns a function that throws an error. The error is created there, so that its stack shows the caller. */
+export function failure(code: string, message: string, executed?: Executed): Outcome<never> {
+  return () => {
+    throw new StarlingError(code, message, executed);
+  };
+}
+
+/** Returns a text for anything that a handler can throw. */
+function describe(thrown: unknown): string {
+  const plain = typeof thrown !== 'object' || thrown instanceof Error;
+  return (plain ? String(thrown) : inspect(thrown)).slice(0, ERROR_MAX);
+}
+
+type Frame = MessageInitShape<typeof ClientFrameSchema>['frame'];
+
+function encode(frame: Frame): Buffer {
   return withLength(toBinary(SessionRequestSchema, create(SessionRequestSchema, { frames: [{ frame }] })));
 }
 

@@ -14,7 +14,7 @@ import { StarlingError } from './types.js';
 export async function connect(path: string): Promise<Socket> {
   const tried: string[] = [];
   for (const [candidate, source] of candidates(path)) {
-    const socket = createConnection(candidate.replace(/^unix:\/\//, ''));
+    const socket = createConnection({ path: candidate.replace(/^unix:\/\//, '') });
     try {
       await once(socket, 'connect');
       return socket;

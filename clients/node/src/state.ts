@@ -1,11 +1,12 @@
-/** The state that all nodes share: entries, copies of buckets, and roles. */
+/** The state that all nodes share: entries and copies of buckets. */
 
-import { type Cancelable, checked, duration } from './calls.js';
-import { type Connection, Inbox } from './connection.js';
+import { type Cancelable, checked, DEFAULT_TIMEOUT, duration, encoded } from './calls.js';
+import type { Connection } from './connection.js';
 import type { CallUpdate } from './gen/starling/v1/session_pb.js';
-import type { Entry as EntryMessage, LeadResponse, WatchEntriesResponse } from './gen/starling/v1/state_pb.js';
-import { fromPayload, type Outcome, toPayload } from './session.js';
-import { isError, Payload, StarlingError } from './types.js';
+import type { Entry as EntryMessage, WatchEntriesResponse } from './gen/starling/v1/state_pb.js';
+import { toPayload } from './session.js';
+import { ifComplete, type Payload, StarlingError } from './types.js';
+import { nothing, Occasion, within } from './waiting.js';
 
 /** A small value that a node shares with all others. */
 export class Entry<T = any> {
@@ -20,14 +21,14 @@ export class Entry<T = any> {
     readonly context = '',
   ) {}
 
-  /** What was put: a string, a Buffer, or a JSON value. A counter is a number. */
+  /** What was put: a string, a Buffer, or a JSON value. A counter is a number, or a BigInt from 2^53. */
   get value(): T {
     return this.payload.value;
   }
 }
 
 function toEntry<T>({ key, node, value, nodeId, context }: EntryMessage): Entry<T> {
-  return new Entry(key, node, toPayload(value), nodeId, context);
+  return new Entry(key, node, toPayload(value, true), nodeId, context);
 }
 
 export interface EntriesOptions {
@@ -74,26 +75,25 @@ export class Bucket<T = any> {
    */
   async put(key: string, value?: T, options: PutOptions = {}): Promise<void> {
     const { policy = 'lww', replaces, keep } = checked('put', options);
-    const content = { value: fromPayload(Payload.of(value)), context: replaces?.context ?? '' };
+    const content = { value: encoded(value), context: replaces?.context ?? '' };
     const entry = { bucket: this.name, key, policy, keep: keep ? duration(keep) : '', ...content };
-    await this.connection.ask('putEntry', entry, 5000);
+    await this.#shown(await this.connection.ask('putEntry', entry));
   }
 
   /**
    * Writes an entry of this node that ends with this app. Other nodes usually see it within milliseconds.
    *
    * It exists until delete() or close(), or until the process or its node dies. If the sidecar restarts, the app writes it
-   * again. If several processes on a node hold the same key, the last value counts, and it disappears with the process that
-   * wrote it.
+   * again. If several processes on a node hold the same key, it has their latest value, and stays until all have ended.
    */
   async hold(key: string, value?: T): Promise<void> {
     const { held } = this.connection;
     const id = `${this.name}/${key}`;
     const before = held.get(id);
-    const request = { bucket: this.name, key, value: fromPayload(Payload.of(value)) };
+    const request = { bucket: this.name, key, value: encoded(value) };
     held.set(id, request);
     try {
-      await this.connection.askAgain('holdEntry', request);
+      await this.#shown(await this.connection.askAgain('holdEntry', request, () => held.get(id) === request));
     } catch (error) {
       if ((error as StarlingError).executed === 'no' && held.get(id) === request) {
         if (before) held.set(id, before);
@@ -103,40 +103,61 @@ export class Bucket<T = any> {
     }
   }
 
-  /** Adds a number to a counter, and returns the sum that this node knows. Additions of several nodes all count. */
-  async add(key: string, number = 1, options: AddOptions = {}): Promise<number> {
+  /**
+   * Adds an integer to a counter, and returns the sum that this node knows. Additions of several nodes all count.
+   *
+   * The sum has the type of the integer. Use a BigInt for a counter that can reach 2^53.
+   */
+  add(key: string, number: bigint, options?: AddOptions): Promise<bigint>;
+  add(key: string, number?: number, options?: AddOptions): Promise<number>;
+  async add(key: string, number: number | bigint = 1, options: AddOptions = {}): Promise<number | bigint> {
     const { keep } = checked('add', options);
-    const request = { bucket: this.name, key, add: BigInt(number), keep: keep ? duration(keep) : '' };
-    const { sum } = await this.connection.ask('addToEntry', request, 5000);
-    return Number(sum);
+    const add = BigInt(number);
+    if (typeof number === 'number' ? !Number.isSafeInteger(number) : BigInt.asIntN(64, add) !== add) {
+      throw new RangeError(`cannot add ${number}; a number must be below 2^53, and a BigInt below 2^63`);
+    }
+    const request = { bucket: this.name, key, add, keep: keep ? duration(keep) : '' };
+    const { sum } = await this.#shown(await this.connection.ask('addToEntry', request));
+    if (typeof number === 'bigint') return sum;
+    if (Number.isSafeInteger(Number(sum))) return Number(sum);
+    const message = `${number} was added, but a number cannot hold the sum ${sum}; pass a BigInt to add()`;
+    throw new StarlingError('SUM_TOO_LARGE', message, 'yes');
   }
 
   /** Deletes an entry that this app holds, or one that belongs to no node. An entry of another process stays. */
   async delete(key: string): Promise<void> {
-    this.connection.held.delete(`${this.name}/${key}`);
-    await this.connection.askAgain('deleteEntry', { bucket: this.name, key });
+    const { held } = this.connection;
+    const id = `${this.name}/${key}`;
+    held.delete(id);
+    await this.#shown(await this.connection.askAgain('deleteEntry', { bucket: this.name, key }, () => !held.has(id)));
   }
 
   /** Returns the entries of all nodes, sorted by key. To read often, use mirror(). */
   async entries(options: EntriesOptions = {}): Promise<Entry<T>[]> {
     const { prefix } = checked('entries', options);
-    const { entries } = await this.connection.askAgain('listEntries', { bucket: this.name, prefix });
-    return entries.map(e => toEntry<T>(e));
+    const { entries, incomplete } = await this.connection.askAgain('listEntries', { bucket: this.name, prefix });
+    return ifComplete(
+      entries.map(e => toEntry<T>(e)),
+      incomplete,
+    );
   }
 
   /**
    * Returns a copy of the bucket in this process, as soon as it is complete. The app keeps it current until the signal
-   * aborts.
+   * aborts. When a write of this app has returned, the copy shows that write or a later one.
    */
   async mirror(options: Cancelable = {}): Promise<Mirror<T>> {
     const { signal } = checked('mirror', options);
-    const copy = new Copy<T>();
-    await new Promise<void>((resolve, reject) => {
-      void copy
-        .follow(this.connection, this.name, resolve, signal)
-        .then(() => reject(new StarlingError('NOT_RUNNING', 'the app was closed')), reject);
-    });
+    const copy = new Copy<T>(this.name);
+    await new Promise<void>((resolve, reject) => copy.follow(this.connection, resolve, signal).catch(reject));
     return copy;
+  }
+
+  /** Waits until the app's copies of the bucket show a write. The write has succeeded also if that takes too long. */
+  async #shown<R extends { sequence: bigint }>(response: R): Promise<R> {
+    const copies = [...(following.get(this.connection) ?? [])].filter(copy => copy.bucket === this.name);
+    if (copies.length) await within(Promise.all(copies.map(copy => copy.reach(response.sequence))), DEFAULT_TIMEOUT);
+    return response;
   }
 }
 
@@ -174,6 +195,8 @@ export interface Mirror<T = any> extends ReadonlyMap<string, readonly Entry<T>[]
    * removes them.
    */
   readonly lost: ReadonlyMap<string, readonly Entry<T>[]>;
+  /** Why entries can be missing or outdated. It is empty if the local node has received those of the other nodes. */
+  readonly incomplete: string;
   /** Returns the value of a setting or a counter. If the key has several entries, it is that of the first one. */
   value(key: string): T | undefined;
   /**
@@ -184,24 +207,65 @@ export interface Mirror<T = any> extends ReadonlyMap<string, readonly Entry<T>[]
   changes(options?: Cancelable): AsyncGenerator<string, void, undefined>;
 }
 
+/** The copies that each app keeps current. */
+const following = new WeakMap<Connection, Set<Copy<any>>>();
+
 class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
   readonly lost = new Map<string, readonly Entry<T>[]>();
+  incomplete = '';
   #missing = new Set<string>(); // keys that a complete list, which arrives in parts, does not have yet
-  #watches = new Set<(key?: string) => void>();
+  #watches = new Set<Set<string>>(); // the changed keys of each loop
+  #changed = new Occasion();
+  #complete = false;
   #ended = false;
+  #sequence = 0n; // of the last write of the node that the copy has
 
-  /** Keeps the copy current until the app is closed. */
-  async follow(connection: Connection, bucket: string, complete: () => void, signal?: AbortSignal): Promise<void> {
+  constructor(readonly bucket: string) {
+    super();
+  }
+
+  async reach(sequence: bigint): Promise<void> {
+    while (this.#sequence < sequence && !this.#ended) await this.#changed.next;
+  }
+
+  /** Keeps the copy current whenever the app runs. It fails if the copy does not become complete. */
+  async follow(connection: Connection, complete: () => void, signal?: AbortSignal): Promise<void> {
+    const all = following.get(connection) ?? new Set();
+    following.set(connection, all.add(this));
     try {
-      for await (const response of connection.follow({ case: 'watchEntries', value: { bucket } }, signal)) {
-        const update = (response as CallUpdate).update.value as WatchEntriesResponse;
-        this.#update(update);
-        if (!update.more) complete();
-      }
+      await this.#follow(connection, complete, signal);
     } finally {
+      all.delete(this);
       this.#ended = true;
-      for (const wake of this.#watches) wake();
+      this.#changed.happen();
     }
+  }
+
+  async #follow(connection: Connection, complete: () => void, signal?: AbortSignal): Promise<void> {
+    const { bucket } = this;
+    const request = { bucket, resume: false };
+    while (!signal?.aborted) {
+      this.#ended = false;
+      try {
+        for await (const response of connection.follow({ case: 'watchEntries', value: request }, signal)) {
+          request.resume = true;
+          this.#update((response as CallUpdate).update.value as WatchEntriesResponse);
+          if (this.#complete) complete();
+        }
+      } catch (error) {
+        if (!this.#complete) throw error;
+        if (connection.running && !signal?.aborted) {
+          connection.log.error(`starling: the mirror of ${bucket} is not current, trying again: ${error}`);
+          await within(connection.closed.next, 1000, signal).catch(nothing);
+          if (!signal?.aborted) continue;
+        }
+      }
+      if (!this.#complete) throw new StarlingError('NOT_RUNNING', 'the app was closed');
+      this.#ended = true;
+      this.#changed.happen();
+      if (!connection.running) await within(connection.started.next, Infinity, signal).catch(nothing);
+    }
+    signal.throwIfAborted();
   }
 
   value(key: string): T | undefined {
@@ -210,31 +274,23 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
 
   async *changes({ signal }: Cancelable = {}): AsyncGenerator<string, void, undefined> {
     const changed = new Set(this.keys());
-    const inbox = new Inbox<void>(signal);
-    let waiting = false; // otherwise the inbox of a loop that is always busy would grow
-    const add = (key?: string) => {
-      if (key !== undefined) changed.add(key);
-      if (waiting) inbox.push(() => {});
-      waiting = false;
-    };
-    this.#watches.add(add);
+    this.#watches.add(changed);
     try {
       while (!this.#ended) {
         for (const key of [...changed].sort()) {
+          signal?.throwIfAborted();
           changed.delete(key); // before the application reads the entries
           yield key;
         }
-        if (changed.size || this.#ended) continue;
-        waiting = true;
-        await inbox.next();
+        if (!changed.size && !this.#ended) await within(this.#changed.next, Infinity, signal);
       }
     } finally {
-      this.#watches.delete(add);
-      inbox.close();
+      this.#watches.delete(changed);
     }
   }
 
-  #update({ reset, more, changes }: WatchEntriesResponse): void {
+  #update({ reset, more, changes, incomplete, sequence }: WatchEntriesResponse): void {
+    if (incomplete || !more) this.incomplete = incomplete;
     if (reset) this.#missing = new Set([...this.keys(), ...this.lost.keys()]);
     for (const { key, entries, lost } of changes) {
       this.#missing.delete(key);
@@ -243,12 +299,16 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
     if (more) return;
     for (const key of this.#missing) this.#set(key, [], []);
     this.#missing.clear();
+    this.#complete = true;
+    this.#sequence = sequence;
+    this.#changed.happen();
   }
 
   #set(key: string, entries: EntryMessage[], lost: EntryMessage[]): void {
     replace(this, key, entries);
     replace(this.lost, key, lost);
-    for (const add of this.#watches) add(key);
+    for (const changed of this.#watches) changed.add(key);
+    this.#changed.happen();
   }
 }
 
@@ -256,73 +316,4 @@ function replace<T>(all: Map<string, readonly Entry<T>[]>, key: string, entries:
   const found = entries.map(e => toEntry<T>(e));
   if (found.length) all.set(key, found);
   else all.delete(key);
-}
-
-export interface LeadOptions extends Cancelable {
-  /** Do not lead on the smaller side of a partition. */
-  majority?: boolean;
-}
-
-/** Calls work while this application has a role. App.lead() explains it. */
-export async function lead<T>(
-  connection: Connection,
-  name: string,
-  work: (signal: AbortSignal) => T | Promise<T>,
-  options: LeadOptions,
-): Promise<T> {
-  const { majority, signal } = checked('lead', options);
-  const signals = signal ? [signal] : [];
-  for (;;) {
-    const applying = new AbortController();
-    let lost: AbortController | undefined; // set while the application leads
-    let working: Promise<void> | undefined;
-    let outcome: Outcome<T> | undefined; // of work that has ended by itself
-    const begin = async (ended: AbortSignal) => {
-      let result: Outcome<T>;
-      try {
-        const value = await work(ended);
-        result = () => value;
-      } catch (error) {
-        result = () => {
-          throw error;
-        };
-      }
-      if (ended.aborted) return;
-      outcome = result;
-      applying.abort();
-    };
-    const lose = () => lost?.abort(new StarlingError('ROLE_LOST', `this application has lost the role ${name}`));
-    let expiry: NodeJS.Timeout | undefined;
-    /** Without another response in this time, the sidecar hangs. Responses that have arrived are read before the check. */
-    const extend = (seconds: number) => {
-      clearTimeout(expiry);
-      const timer = setTimeout(() => setImmediate(() => timer === expiry && lose()), seconds * 1000);
-      expiry = timer;
-    };
-    const end = async () => {
-      lose();
-      clearTimeout(expiry);
-      expiry = undefined;
-      await working;
-      lost = undefined;
-    };
-    try {
-      const until = AbortSignal.any([applying.signal, ...signals]);
-      for await (const response of connection.call({ case: 'lead', value: { name, majority } }, Infinity, until)) {
-        const { leading, validSeconds } = (response as CallUpdate).update.value as LeadResponse;
-        if (!leading || lost?.signal.aborted) await end();
-        if (!leading) continue;
-        if (!lost) {
-          lost = new AbortController();
-          working = begin(AbortSignal.any([lost.signal, ...signals]));
-        }
-        if (validSeconds) extend(validSeconds);
-      }
-    } catch (error) {
-      await end();
-      if (outcome) return outcome();
-      signal?.throwIfAborted();
-      if (!isError(error, 'CONNECTION_LOST') || !connection.running) throw error;
-    }
-  }
 }

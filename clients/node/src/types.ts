@@ -1,5 +1,11 @@
 /** The values that applications send and receive. Times are in milliseconds. */
 
+import { types } from 'node:util';
+import { parse, stringify } from './json.js';
+
+/** Where the client library writes what an operator should see. */
+export type Logger = Pick<Console, 'warn' | 'error'>;
+
 /** Whether a handler ran. "no" means that it did not and will not, so that the call can be repeated safely. */
 export type Executed = 'yes' | 'no' | 'maybe';
 
@@ -45,6 +51,28 @@ export class AppError extends StarlingError {
   }
 }
 
+/** The local node has not joined its cluster, so the value that it knows can be incomplete or outdated. */
+export class IncompleteError<T = any> extends StarlingError {
+  static {
+    IncompleteError.prototype.name = 'IncompleteError';
+  }
+
+  constructor(
+    reason: string,
+    /** What the method would have returned. */
+    readonly value: T,
+    executed: Executed = 'no',
+  ) {
+    super('INCOMPLETE', `the result is incomplete: ${reason}`, executed);
+  }
+}
+
+/** Returns a value, or throws it in an IncompleteError if there is a reason for that. */
+export function ifComplete<T>(value: T, incomplete: string): T {
+  if (incomplete) throw new IncompleteError(incomplete, value);
+  return value;
+}
+
 /** Data with its content type. Use it only if a string, bytes or a JSON value is not enough. */
 export class Payload {
   #value: unknown;
@@ -54,18 +82,22 @@ export class Payload {
     readonly contentType = '',
   ) {}
 
-  /** Returns the payload for a value. A string is sent as text, bytes are sent unchanged, and all else as JSON. */
+  /**
+   * Returns the payload for a value. A string is sent as text, bytes are sent unchanged, and all else as JSON. It throws a
+   * TypeError if JSON would change the value, for example a Set or NaN.
+   */
   static of(value: unknown): Payload {
     if (value instanceof Payload) return value;
     if (value === undefined) return new Payload();
-    if (typeof value === 'string') return new Payload(Buffer.from(value), 'text/plain; charset=utf-8');
-    if (value instanceof ArrayBuffer) value = Buffer.from(value);
+    // UTF-8 cannot represent half of a surrogate pair, but JSON can.
+    if (typeof value === 'string' && value.isWellFormed()) {
+      return new Payload(Buffer.from(value), 'text/plain; charset=utf-8');
+    }
+    if (types.isAnyArrayBuffer(value)) value = Buffer.from(value);
     if (ArrayBuffer.isView(value)) {
       return new Payload(Buffer.from(value.buffer, value.byteOffset, value.byteLength), 'application/octet-stream');
     }
-    const encoded = JSON.stringify(value);
-    if (encoded === undefined) throw new TypeError(`JSON cannot encode a ${typeof value}`);
-    return new Payload(Buffer.from(encoded), 'application/json');
+    return new Payload(Buffer.from(stringify(value)), 'application/json');
   }
 
   /** A string for text, the decoded value for JSON, undefined if there is no data, and otherwise a Buffer. */
@@ -78,7 +110,7 @@ export class Payload {
     const data = Buffer.from(this.data.buffer, this.data.byteOffset, this.data.byteLength);
     const kind = this.contentType.split(';', 1)[0]?.trim().toLowerCase() ?? '';
     if (kind.startsWith('text/')) return data.toString();
-    if (kind === 'application/json' || kind.endsWith('+json')) return JSON.parse(data.toString());
+    if (kind === 'application/json' || kind.endsWith('+json')) return parse(data.toString());
     return data.length || kind ? Buffer.from(data) : undefined; // a copy, because data is a part of something larger
   }
 }
@@ -108,6 +140,8 @@ export class Result<T = any> {
     readonly nodeId = '',
     /** The name of the application, after a call with { applications: 'all' }. */
     readonly application = '',
+    /** After a call by key: why another node may own the key. It is empty if the local node has joined its cluster. */
+    readonly incomplete = '',
   ) {}
 
   /** Whether the handler replied, or the message was delivered. */
@@ -136,6 +170,8 @@ export interface Snapshot {
   expected: number;
   /** The share of the targets that acknowledged the request, from 0 to 1. */
   coverage: number;
+  /** See Results.incomplete. */
+  incomplete?: string;
 }
 
 /**
@@ -157,6 +193,11 @@ export class Results<T = any> extends Array<Result<T>> {
   ) {
     super();
     for (const result of results) this.push(result);
+  }
+
+  /** Why nodes can be missing. It is empty if the local node has joined its cluster. */
+  get incomplete(): string {
+    return this.snapshot?.incomplete ?? '';
   }
 
   /** The replies, without the nodes that did not reply. */
@@ -286,6 +327,8 @@ export interface Status {
   /** More than half of the known members are alive. In a partition this is normally true only on the larger side. */
   majority: boolean;
   ready: boolean;
+  /** "starting", "syncing", "isolated", "joined" or "leaving". It is empty if the sidecar is too old. */
+  phase: string;
   /** The node accepts no new calls. */
   draining: boolean;
   version: string;

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,7 +14,8 @@ import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { App } from '../src/index.js';
-import { Mesh, Sidecars } from '../src/testing/index.js';
+import { Sidecars } from '../src/testing/index.js';
+import { Program, until } from './helpers.js';
 
 const run = promisify(execFile);
 const packageFolder = new URL('../..', import.meta.url).pathname;
@@ -63,7 +64,7 @@ test('the types are correct', async () => {
   const tsc = join(packageFolder, 'node_modules/.bin/tsc');
   const options =
     '--noEmit --allowJs --checkJs --strict --noImplicitAny false --module nodenext --target es2022 --types node';
-  const files = ['shop.mjs', 'report.mjs', 'blocked.mjs', 'web.mjs', 'shop.test.mjs', 'snippets.mjs'];
+  const files = ['shop.mjs', 'report.mjs', 'blocked.mjs', 'web.mjs', 'workers.mjs', 'shop.test.mjs', 'snippets.mjs'];
   const checked = await run(tsc, [...options.split(' '), ...files], { cwd: folder }).catch(error => error);
   assert.equal(checked.stdout, '');
 });
@@ -104,36 +105,65 @@ test('real sidecars can be cut off, killed and started again', async () => {
   await becomes(2);
 });
 
-test('the web service counts the requests of all instances', async () => {
-  await using cluster = await Mesh.start({ nodes: 1 });
-  const free = createServer().listen(0);
+test('the web service counts the requests of all workers of the module cluster', async () => {
+  await using cluster = await Sidecars.start({ nodes: 1 });
+  const free = createServer().listen(0, '127.0.0.1');
+  await once(free, 'listening');
   const { port } = free.address() as { port: number };
   free.close();
-  const web = start('web.mjs', cluster.sockets['node-1'], { PORT: String(port) });
-  await once(web.stdout as NodeJS.ReadableStream, 'data'); // it is ready
-  for (const total of [1, 2]) {
-    const response = await fetch(`http://localhost:${port}/served`);
+  using web = new Program(['workers.mjs'], { STARLING_SOCKET: cluster.sockets['node-1'], PORT: String(port) }, folder);
+  await web.says('ready', 2);
+  for (const total of [1, 2, 3, 4]) {
+    const response = await fetch(`http://127.0.0.1:${port}/served`, { headers: { connection: 'close' } });
     assert.deepEqual(await response.json(), { total, missing: 0 });
   }
-  await stop(web);
+  await web.stop();
+});
+
+test('the first example serves in a worker thread, and CommonJS can import the library', async () => {
+  await using cluster = await Sidecars.start({ nodes: 1 });
+  const text = `
+    const worker = new (require('node:worker_threads').Worker)('./shop.mjs');
+    import('@starlingmesh/client').then(async ({ App }) => {
+      const app = new App();
+      await app.start();
+      const options = { node: 'node-1', retry: 'if_not_executed', timeout: Infinity };
+      console.log((await app.call('shop.price', 'pear', options)).value);
+      await Promise.all([app.close(), worker.terminate()]);
+    });`;
+  using program = new Program(['-e', text], { STARLING_SOCKET: cluster.sockets['node-1'] }, folder);
+  assert.deepEqual([await program.ended, program.output], [[0, null], '60\n']);
+});
+
+test('Sidecars finds a binary in node_modules that is not in the PATH', async () => {
+  const bin = join(folder, 'project/node_modules/.bin');
+  await mkdir(bin, { recursive: true });
+  await run('sh', ['-c', 'ln -s "$(command -v starling)" .'], { cwd: bin });
+  const text = `
+    import { Sidecars } from '@starlingmesh/client/testing';
+    const cluster = await Sidecars.start({ nodes: 1 });
+    console.log(Object.keys(cluster.sockets).join());
+    await cluster.close();
+    await cluster.close();`;
+  using program = new Program(['--input-type=module', '-e', text], { PATH: '' }, join(folder, 'project'));
+  assert.deepEqual([await program.ended, program.output], [[0, null], 'node-1\n']);
 });
 
 test('the example for topics loads its state from the others', async () => {
-  await using cluster = await Mesh.start({ nodes: 2 });
+  await using cluster = await Sidecars.start({ nodes: 2 });
   await using other = new App('other', { socket: cluster.sockets['node-2'] as string });
   const known = ['ann'];
-  other.handle('blocked.list', () => known);
+  await other.handle('blocked.list', () => known);
   await other.start();
   const example = start('blocked.mjs', cluster.sockets['node-1']);
   const ended = once(example, 'exit');
   const knows = async (...users: string[]) => {
     const wanted = JSON.stringify([users]);
-    while (
-      JSON.stringify((await other.multicall('blocked.list', undefined, { excludeSelf: true })).replies) !== wanted
-    ) {
-      await sleep(20);
+    await until(async () => {
       assert.equal(example.exitCode, null);
-    }
+      const { replies } = await other.multicall('blocked.list', undefined, { excludeSelf: true });
+      return JSON.stringify(replies) === wanted;
+    });
   };
   await knows('ann');
   await cluster.kill('node-1');

@@ -12,8 +12,9 @@ import {
   SessionResponseSchema,
 } from '../src/gen/starling/v1/session_pb.js';
 import type { MemberSchema } from '../src/gen/starling/v1/types_pb.js';
-import { AppError, type Event, Payload, type Request } from '../src/index.js';
-import { type Call, type Outcome, type Response, Session, UPGRADE, withLength } from '../src/session.js';
+import { AppError, Payload, type Request } from '../src/index.js';
+import { type Call, type Message, type Response, Session, UPGRADE, withLength } from '../src/session.js';
+import type { Outcome } from '../src/waiting.js';
 
 const UPGRADED = Buffer.from('HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n');
 const PING: Call = { case: 'call', value: { method: 'starling.ping' } };
@@ -27,11 +28,14 @@ function message(...sent: MessageInitShape<typeof ServerFrameSchema>['frame'][])
 class Peer {
   sent: ClientFrame['frame'][] = [];
   requests: [Request, (outcome: Outcome) => void][] = [];
-  events: [string, Event | undefined, (outcome: Outcome) => void][] = [];
-  session = new Session(data => this.#decode(Buffer.from(data)), {
-    request: (...request) => this.requests.push(request),
-    event: (...event) => this.events.push(event),
-  });
+  events: [string, Message | undefined][] = [];
+  session = new Session(
+    { write: data => this.#decode(Buffer.from(data)), congested: () => false, close: () => {} },
+    {
+      request: (...request) => this.requests.push(request),
+      event: (...event) => this.events.push(event),
+    },
+  );
 
   constructor(connected = true) {
     const welcome = message({ case: 'welcome', value: { name: 'node-1', messageMax: 100 } });
@@ -59,7 +63,7 @@ test('messages can arrive in any pieces', () => {
     for (let i = 0; i < data.length; i += size) peer.session.receive(data.subarray(i, i + size));
     assert.equal(peer.session.node.name, 'node-1');
     assert.deepEqual(
-      peer.events.map(([, e]) => e?.value.toString()),
+      peer.events.map(([, e]) => e?.event().value.toString()),
       ['x'.repeat(300), 'x'.repeat(300)],
     );
   }
@@ -67,7 +71,7 @@ test('messages can arrive in any pieces', () => {
 
 test('the first bytes request the upgrade and open the session', () => {
   const peer = new Peer(false);
-  peer.session.open('shop', 8);
+  void peer.session.open('shop', 8);
   const [hello] = peer.sent;
   assert.ok(hello?.case === 'hello');
   assert.deepEqual([hello.value.application, hello.value.requests], ['shop', 8]);
@@ -88,22 +92,24 @@ test('unknown frames of a newer sidecar are ignored', () => {
 test('a call gets its responses and nothing after the last', () => {
   const peer = new Peer();
   const responses: Outcome<Response>[] = [];
-  const id = peer.session.start(PING, r => responses.push(r));
+  const { id } = peer.session.start(PING, r => responses.push(r));
   peer.receive({ case: 'done', value: { id } });
   peer.receive({ case: 'done', value: { id } });
   peer.session.cancel(id);
   assert.deepEqual([responses.length, peer.sent.map(f => f.case)], [1, ['start']]);
 });
 
-test('a canceled call gets no response', () => {
+test('a canceled call gets its end', () => {
   const peer = new Peer();
-  const id = peer.session.start(PING, () => assert.fail());
+  const ends: unknown[] = [];
+  const { id } = peer.session.start(PING, (_, end) => ends.push(end));
   peer.session.cancel(id);
   peer.receive({ case: 'done', value: { id } });
   assert.deepEqual(
     peer.sent.map(f => f.case),
     ['start', 'cancel'],
   );
+  assert.deepEqual(ends, ['']);
 });
 
 test('all open calls and requests end with the connection', () => {
@@ -113,8 +119,8 @@ test('all open calls and requests end with the connection', () => {
   peer.receive({ case: 'request', value: { id: 1 } });
   peer.session.start(PING, r => responses.push(r));
   peer.session.end(lost);
-  peer.session.start(PING, r => responses.push(r));
-  assert.deepEqual(responses, [lost, lost]);
+  assert.throws(() => peer.session.start(PING, r => responses.push(r)), /lost/);
+  assert.deepEqual(responses, [lost]);
   assert.ok(peer.requests[0]?.[0].signal.aborted);
 });
 
@@ -145,13 +151,14 @@ test('a failed handler returns an error', () => {
   }
 });
 
-test('processed events are confirmed', () => {
+test('processed events are confirmed', async () => {
   const peer = new Peer();
   const payload = { body: { case: 'data', value: Buffer.alloc(5) } } as const;
   peer.receive({ case: 'event', value: { topic: 't', id: 7, payload } });
   peer.receive({ case: 'event', value: { topic: 't', gap: 1 } });
   assert.deepEqual([peer.sent, peer.events[1]?.[1]], [[], undefined]);
-  for (const [, , processed] of peer.events) processed(() => undefined);
+  peer.events[0]?.[1]?.processed(() => undefined);
+  await new Promise(setImmediate);
   const [reply, credit, ...more] = peer.sent;
   assert.ok(reply?.case === 'reply' && credit?.case === 'credit');
   assert.deepEqual([reply.value.id, credit.value.eventBytes, more], [7, 5, []]);

@@ -1,24 +1,18 @@
-/** Entries and roles, with a cluster in memory. The conformance suite uses real sidecars. */
+/** Entries and roles. Partitions use a Mesh, in which they take no time. The conformance suite has them with real sidecars. */
 
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { Inbox } from '../src/connection.js';
 import { App, type Entry, type StarlingError } from '../src/index.js';
-import { Application } from '../src/testing/application.js';
-import { Mesh } from '../src/testing/index.js';
+import { Mesh, Sidecars } from '../src/testing/index.js';
+import { until } from './helpers.js';
 
 const logger = { warn: () => {}, error: () => {} };
 
-async function start(mesh: Mesh, node: string): Promise<App> {
+async function start(mesh: Mesh | Sidecars, node: string): Promise<App> {
   const app = new App('test', { socket: mesh.sockets[node] as string, logger });
   await app.start();
   return app;
-}
-
-async function until(condition: () => unknown): Promise<void> {
-  while (!condition()) await sleep(5);
 }
 
 const values = (entries: readonly Entry[] = []) => entries.map(e => [e.node, e.value]);
@@ -51,7 +45,7 @@ test('a mirror follows the entries of all nodes', async () => {
 });
 
 test('entries and mirrors survive a restart of the sidecar', async () => {
-  await using mesh = await Mesh.start({ nodes: 2 });
+  await using mesh = await Sidecars.start({ nodes: 2 });
   await using a = await start(mesh, 'node-1');
   await using b = await start(mesh, 'node-2');
   await a.bucket('online').hold('ada', 'web');
@@ -59,6 +53,7 @@ test('entries and mirrors survive a restart of the sidecar', async () => {
   await a.bucket('online').delete('bob');
   await b.bucket('online').hold('old');
   const [own, seen] = [await a.bucket('online').mirror(), await b.bucket('online').mirror()];
+  await until(() => [own, seen].every(copy => copy.size === 2 && copy.has('ada') && copy.has('old')));
   await mesh.kill('node-1');
   for await (const _ of seen.changes()) if (seen.size === 1) break;
   assert.deepEqual([...own.keys()].sort(), ['ada', 'old']);
@@ -163,29 +158,31 @@ test('entries with a time expire', async () => {
   assert.equal(await app.bucket('visits').add('today'), 1);
 });
 
-test('a role is lost when the sidecar hangs', async t => {
-  await using mesh = await Mesh.start({ nodes: 1 });
+test('a mirror that is not read in time stays current', async () => {
+  await using mesh = await Sidecars.start({ nodes: 1 });
   await using app = await start(mesh, 'node-1');
-  const send = Application.prototype.send;
-  t.mock.method(Application.prototype, 'send', function (this: Application, frame: Parameters<typeof send>[0]) {
-    if (frame?.case === 'update' && frame.value.update?.case === 'lead') frame.value.update.value.validSeconds = 0.01;
-    send.call(this, frame);
-  });
-  const stop = new AbortController();
-  const work = async (signal: AbortSignal) => {
-    await once(signal, 'abort');
-    stop.abort(signal.reason);
-  };
-  await assert.rejects(app.lead('billing', work, { signal: stop.signal }), { code: 'ROLE_LOST' });
+  const copy = await app.bucket('count').mirror();
+  const changes = copy.changes();
+  await Promise.all(Array.from({ length: 2000 }, () => app.bucket('count').add('n')));
+  await until(() => copy.value('n') === 2000);
+  assert.equal((await changes.next()).value, 'n');
 });
 
-test('a watch that is not read begins again', async () => {
-  const inbox = new Inbox<number>();
-  for (let i = 0; i < 5000; i++) inbox.pushUpdate(() => i);
-  let last = 0;
-  const read = async () => {
-    for (;;) last = await inbox.next();
-  };
-  await assert.rejects(read(), { code: 'CONNECTION_LOST' });
-  assert.equal(last, 1023);
+test('a watch that is not read begins again, and reports the difference', async () => {
+  await using mesh = await Mesh.start({ nodes: 1 }); // a sidecar combines changes that follow each other so quickly
+  await using app = await start(mesh, 'node-1');
+  const watch = app.watch();
+  await watch.next();
+  const CHANGES = 1200;
+  for (let i = 0; i < CHANGES / 2; i++) {
+    await using other = new App('other', { socket: mesh.sockets['node-1'] as string, groups: ['g'] });
+    await other.start();
+  }
+  await app.handle('last', () => {});
+  let changes = 0;
+  for await (const { member } of watch) {
+    if (member.methods.includes('last')) break;
+    changes++;
+  }
+  assert.equal(changes, 1024);
 });

@@ -1,6 +1,7 @@
 /** The session of one app with a node of a Mesh. */
 
 import type { Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import type { MulticallRequest, Reply } from '../gen/starling/v1/calls_pb.js';
@@ -12,25 +13,32 @@ import {
   SessionRequestSchema,
   SessionResponseSchema,
   type StartCall,
+  type Subscribe,
 } from '../gen/starling/v1/session_pb.js';
-import type { AddToEntryRequest, KeyChange, LeadRequest, PutEntryRequest } from '../gen/starling/v1/state_pb.js';
-import { type Member, MemberSchema, type Payload, PayloadSchema } from '../gen/starling/v1/types_pb.js';
+import type { KeyChange, LeadRequest } from '../gen/starling/v1/state_pb.js';
+import { type Member, MemberSchema } from '../gen/starling/v1/types_pb.js';
 import { withLength } from '../session.js';
-import { StarlingError } from '../types.js';
-import type { Message, Sidecar, Verdict } from './sidecar.js';
+import type { StarlingError } from '../types.js';
+import { onAbort, Queue } from '../waiting.js';
+import { addToEntry, conflicts, putEntry } from './entries.js';
+import { CALLS_MAX, checkCall, checkName, checkRegistration, MESSAGE_MAX } from './limits.js';
+import { roll } from './rolling.js';
+import type { Client, Message, Sidecar, Verdict } from './sidecar.js';
 
 type Frame = MessageInitShape<typeof ServerFrameSchema>['frame'];
 type Result = MessageInitShape<typeof CallDoneSchema>['result'];
 
-export class Application {
+export class Application implements Client {
   methods: string[] = [];
-  topics: string[] = [];
+  readonly topics = new Set<string>();
   groups: string[] = [];
   tags: Record<string, string> = {};
   roles = new Map<string, number>(); // when the app has applied for them
   name = '';
   #received = Buffer.alloc(0);
   #lastId = 0;
+  #slots = 0; // how many further requests the app handles at the same time
+  #waiting = new Queue<() => void>(); // requests that wait for a slot
   #requests = new Map<number, (reply: Reply | 'gone') => void>(); // that the app has not answered yet
   #calls = new Map<number, AbortController>(); // that the app has started
 
@@ -52,40 +60,66 @@ export class Application {
     if (!this.socket.destroyed) this.socket.write(withLength(toBinary(SessionResponseSchema, message)));
   }
 
-  /**
-   * Sends a request, or a message of a topic, to the app. With a signal, it waits for the handler until the signal
-   * aborts.
-   */
+  reportGaps(): void {
+    for (const topic of this.topics) this.send({ case: 'event', value: { topic, gap: 1 } });
+  }
+
   async deliver(caller: Sidecar, message: Message, signal?: AbortSignal): Promise<Verdict> {
     const id = ++this.#lastId;
     const { method, metadata, payload } = message;
     const content = { metadata, ...(payload && { payload }) };
-    if ('topic' in message && message.topic) {
-      const origin = { origin: caller.name, originId: caller.id };
-      this.send({ case: 'event', value: { id: signal ? id : 0, topic: message.topic, ...origin, ...content } });
-    } else {
-      const from = { caller: caller.name, callerId: caller.id };
-      this.send({ case: 'request', value: { id, method, oneWay: !signal, ...from, ...content } });
-    }
-    if (!signal) return { verdict: 'delivered', executed: 'maybe' };
-    const reply = await new Promise<Reply | 'gone' | 'aborted'>(resolve => {
-      this.#requests.set(id, resolve);
-      signal.addEventListener('abort', () => resolve('aborted'), { once: true });
+    let sent = false;
+    const replied = new Promise<Reply | 'gone' | 'aborted'>(resolve => {
+      const stopListening = onAbort(signal, () => resolve('aborted'));
+      const end = (reply: Reply | 'gone') => {
+        stopListening();
+        resolve(reply);
+      };
+      if ('topic' in message && message.topic) {
+        sent = true;
+        if (signal) this.#requests.set(id, end);
+        const origin = { origin: caller.name, originId: caller.id };
+        return this.send({
+          case: 'event',
+          value: { id: signal ? id : 0, topic: message.topic, ...origin, ...content },
+        });
+      }
+      this.#waiting.add(() => {
+        if (signal?.aborted || this.socket.destroyed) return end('gone');
+        sent = true;
+        this.#slots--;
+        this.#requests.set(id, reply => {
+          this.#slots++;
+          end(reply);
+        });
+        const from = { caller: caller.name, callerId: caller.id };
+        this.send({ case: 'request', value: { id, method, oneWay: !signal, ...from, ...content } });
+      });
+      this.#sendRequests();
     });
-    if (reply === 'gone') return { verdict: 'handler_gone', executed: 'maybe', reason: 'the application has ended' };
+    if (!signal) return { verdict: 'delivered', executed: 'maybe' };
+    const reply = await replied;
+    const executed = sent ? 'maybe' : 'no';
+    if (reply === 'gone' && !this.node.running) return { verdict: 'lost', executed, reason: 'the node went down' };
+    if (reply === 'gone') return { verdict: 'handler_gone', executed, reason: 'the application has ended' };
     if (reply === 'aborted') {
-      this.send({ case: 'cancel', value: { id, reason: 'the caller gave up' } });
-      return { verdict: 'timed_out', executed: 'maybe', reason: 'the handler did not reply in time' };
+      if (sent) this.send({ case: 'cancel', value: { id, reason: 'the caller gave up' } });
+      return { verdict: 'timed_out', executed, reason: 'the handler did not reply in time' };
     }
     const { outcome } = reply;
     if (outcome.case === 'error') return { verdict: 'app_error', executed: 'yes', error: outcome.value };
     return { verdict: 'replied', executed: 'yes', ...(outcome.case && { payload: outcome.value }) };
   }
 
+  #sendRequests(): void {
+    while (this.#slots > 0 && this.#waiting.size) this.#waiting.shift()?.();
+  }
+
   #closed(): void {
     this.node.apps.delete(this);
     for (const [id, { app }] of this.node.entries) if (app === this) this.node.entries.delete(id);
     for (const reply of this.#requests.values()) reply('gone');
+    this.#sendRequests();
     for (const call of this.#calls.values()) call.abort();
     this.#calls.clear();
     this.node.servingChanged();
@@ -109,40 +143,66 @@ export class Application {
     switch (frame.case) {
       case 'hello': {
         this.name = frame.value.application;
+        this.#slots = frame.value.requests || 64;
         const { name, id: nodeId } = this.node;
-        const welcome = { name, nodeId, version: 'memory', messageMax: 4 << 20, revision: 3 };
+        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 4 };
         return this.send({ case: 'welcome', value: welcome });
       }
       case 'register':
-        ({ methods: this.methods, topics: this.topics, groups: this.groups, tags: this.tags } = frame.value);
+        try {
+          checkRegistration(frame.value);
+        } catch (error) {
+          return this.send({ case: 'registered', value: { id: frame.value.id, failure: toFailure(error) } });
+        }
+        ({ methods: this.methods, groups: this.groups, tags: this.tags } = frame.value);
         this.send({ case: 'registered', value: { id: frame.value.id } });
         return this.node.servingChanged();
+      case 'subscribe':
+        return this.#subscribe(frame.value);
       case 'start':
         return void this.#start(frame.value);
       case 'cancel':
-        this.#calls.get(frame.value.id)?.abort();
-        this.#calls.delete(frame.value.id);
-        return;
+        return this.#calls.get(frame.value.id)?.abort();
       case 'reply':
         this.#requests.get(frame.value.id)?.(frame.value);
         this.#requests.delete(frame.value.id);
+        this.#sendRequests();
     }
   }
 
-  /** Carries out a call of the app, and sends its result unless the call was canceled. */
+  #subscribe({ id, add, remove, resume }: Subscribe): void {
+    for (const topic of remove) this.topics.delete(topic);
+    const refused = add.flatMap(topic => {
+      try {
+        checkName('topics', topic);
+      } catch (error) {
+        return [{ topic, failure: toFailure(error) }];
+      }
+      this.topics.add(topic);
+      if (resume) this.send({ case: 'event', value: { topic, gap: 1 } });
+      return [];
+    });
+    this.send({ case: 'registered', value: { id, refused } });
+  }
+
+  /** Carries out a call of the app, and sends its result. */
   async #start({ id, what }: StartCall): Promise<void> {
     const call = new AbortController();
     this.#calls.set(id, call);
-    const timeout = what.value && 'timeout' in what.value ? Number.parseInt(what.value.timeout, 10) : undefined;
+    const rolling = what.value && 'rolling' in what.value && what.value.rolling;
+    const limit = rolling ? rolling.totalTimeout : what.value && 'timeout' in what.value && what.value.timeout;
+    const timeout = limit ? Number.parseInt(limit, 10) : 0;
     const timer = timeout && setTimeout(() => call.abort(), timeout);
     let result: Result;
     try {
+      checkCall(what);
+      if (what.value && 'bucket' in what.value) this.node.checkGroup(what.value.bucket);
       result = await this.#result(id, what, call);
     } catch (error) {
-      const { code, message } = error as StarlingError;
-      result = { case: 'failure', value: { reason: code, message } };
+      result = { case: 'failure', value: toFailure(error) };
     }
     clearTimeout(timer);
+    if (what.value && 'bucket' in what.value) await nextTurn(); // mirrors get a write before its response
     if (this.#calls.delete(id)) this.send({ case: 'done', value: { id, result } });
   }
 
@@ -195,9 +255,9 @@ export class Application {
         node.servingChanged();
         return { case: 'holdEntry', value: {} };
       case 'putEntry':
-        return { case: 'putEntry', value: this.#putEntry(what.value) };
+        return { case: 'putEntry', value: putEntry(node, what.value) };
       case 'addToEntry':
-        return { case: 'addToEntry', value: this.#addToEntry(what.value) };
+        return { case: 'addToEntry', value: addToEntry(node, what.value) };
       case 'deleteEntry': {
         const id = `${what.value.bucket}/${what.value.key}`;
         const present = node.shared.present(id);
@@ -213,7 +273,7 @@ export class Application {
         return { case: 'listEntries', value: { entries } };
       }
       case 'listConflicts':
-        return { case: 'listConflicts', value: { conflicts: this.#conflicts(what.value.bucket) } };
+        return { case: 'listConflicts', value: { conflicts: conflicts(node, what.value.bucket) } };
       case 'watchEntries':
         await this.#watchEntries(id, what.value.bucket, call.signal);
         break;
@@ -228,8 +288,10 @@ export class Application {
 
   /** Calls all selected members. Those that are still running after minReplies are `abandoned`. */
   async #multicall(r: MulticallRequest, call: AbortController, each = (_: Verdict) => {}): Promise<Verdict[]> {
+    const targets = this.node.select(r.targets);
+    if (r.rolling) return roll(this.node, targets, r, call.signal, each);
     let replied = 0;
-    const run = async ([member, app]: [Member, Application?]) => {
+    const run = async ([member, app]: [Member, Client?]) => {
       const verdict = await this.node.run(member, r, call.signal, app);
       if (verdict.verdict === 'replied') replied++;
       if (r.minReplies && replied >= r.minReplies) {
@@ -239,12 +301,7 @@ export class Application {
       each(verdict);
       return verdict;
     };
-    return Promise.all(
-      this.node
-        .select(r.targets)
-        .flatMap(m => this.node.serving(m, r))
-        .map(run),
-    );
+    return Promise.all(targets.flatMap(m => this.node.serving(m, r)).map(run));
   }
 
   #status() {
@@ -253,46 +310,6 @@ export class Application {
     const self = alive.find(m => m.self) as Member;
     const majority = this.node.hasMajority();
     return { self, alive: alive.length, down: members.length - alive.length, majority, ready: true, version: 'memory' };
-  }
-
-  #putEntry({ bucket, key, value, policy: expected, context, keep }: PutEntryRequest) {
-    const { node } = this;
-    const id = `${bucket}/${key}`;
-    const policy = node.policy(bucket, expected);
-    let replaces = node.shared.present(id);
-    if (policy === 'siblings') {
-      const shown = node.bucket(bucket).find(change => change.key === key);
-      if (!context && shown && !shown.entries.some(entry => isDeepStrictEqual(entry.value, value))) {
-        const why = `the key ${key} has a value; write the new one with the context of an entry`;
-        throw new StarlingError('BAD_REQUEST', why);
-      }
-      replaces = replaces.filter(write => context.split(',').includes(String(write.number)));
-    }
-    node.write(id, { policy, value: value ?? create(PayloadSchema), replaces, expires: expiry(keep) });
-    return {};
-  }
-
-  #addToEntry({ bucket, key, add, keep }: AddToEntryRequest) {
-    const id = `${bucket}/${key}`;
-    const policy = this.node.policy(bucket, 'counter');
-    const present = this.node.shared.present(id);
-    const before = present[0]?.expires ?? Infinity;
-    const expired = before <= performance.now();
-    const expires = keep || expired ? expiry(keep) : before;
-    this.node.write(id, { policy, value: Number(add), replaces: expired ? present : [], expires });
-    const sum = this.node.shared.present(id).reduce((sum, write) => sum + Number(write.value ?? 0), 0);
-    return { sum: BigInt(sum) };
-  }
-
-  #conflicts(selected: string) {
-    const { shared } = this.node;
-    return [...shared.writes.keys()].sort().flatMap(id => {
-      const [bucket, key] = [id.slice(0, id.indexOf('/')), id.slice(id.indexOf('/') + 1)];
-      const values = shared.present(id);
-      const policy = values[0]?.policy;
-      if ((selected && selected !== bucket) || values.length < 2 || policy === 'counter') return [];
-      return [{ bucket, key, policy, bothSides: true, values: values as { value?: Payload }[] }];
-    });
   }
 
   async #watchEntries(id: number, bucket: string, signal: AbortSignal): Promise<void> {
@@ -346,7 +363,7 @@ export class Application {
   }
 }
 
-/** Returns when an entry expires. The packages write durations in milliseconds. */
-function expiry(keep: string): number {
-  return keep ? performance.now() + Number.parseInt(keep, 10) : Infinity;
+function toFailure(error: unknown) {
+  const { code, message } = error as StarlingError;
+  return { reason: code, message };
 }

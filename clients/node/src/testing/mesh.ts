@@ -1,13 +1,15 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Application } from './application.js';
 import { Sidecar } from './sidecar.js';
 
 /**
  * A cluster in memory, for fast tests.
  *
  * Apps connect to its sockets as they connect to a sidecar. It differs from a real cluster in this: a node that is cut
- * off or killed is "down" immediately, keys have other owners, and there are no limits.
+ * off or killed is "down" immediately, keys have other owners, and the rates and total sizes of messages and entries
+ * have no limits.
  */
 export class Mesh {
   /** The path of the socket of each node, by name: node-1, node-2 and so on. */
@@ -18,14 +20,24 @@ export class Mesh {
   private constructor(
     private readonly directory: string,
     nodes: number,
+    stateGroups: string[] | undefined,
   ) {
     const names = Array.from({ length: nodes }, (_, i) => `node-${i + 1}`);
-    this.#nodes = names.map(name => new Sidecar(name, start => this.#reachable(start)));
+    this.#nodes = names.map((name, i) => {
+      const groups = stateGroups?.map(group => group.split('=') as [string, string?]);
+      const own = groups?.filter(([, numbers]) => numbers?.split(',').includes(String(i + 1)) ?? true);
+      return new Sidecar(
+        name,
+        own?.map(([group]) => group),
+        start => this.#reachable(start),
+      );
+    });
     this.sockets = Object.fromEntries(names.map(name => [name, join(directory, name)]));
   }
 
-  static async start({ nodes = 3 } = {}): Promise<Mesh> {
-    const mesh = new Mesh(await mkdtemp(join(tmpdir(), 'starlingmesh-')), nodes);
+  /** stateGroups is as in Sidecars. Without it, all nodes are in all state groups. */
+  static async start({ nodes = 3, stateGroups }: { nodes?: number; stateGroups?: string[] } = {}): Promise<Mesh> {
+    const mesh = new Mesh(await mkdtemp(join(tmpdir(), 'starlingmesh-')), nodes, stateGroups);
     for (const name of Object.keys(mesh.sockets)) await mesh.start(name);
     return mesh;
   }
@@ -56,8 +68,9 @@ export class Mesh {
 
   /** Starts a node. */
   async start(node: string): Promise<void> {
-    await this.#node(node).listen(this.sockets[node] as string);
-    this.#change(() => this.#node(node).join());
+    const sidecar = this.#node(node);
+    await sidecar.listen(this.sockets[node] as string, socket => new Application(sidecar, socket));
+    this.#change(() => sidecar.join());
   }
 
   #node(name: string): Sidecar {

@@ -11,7 +11,7 @@ export interface Write {
   readonly policy: string;
   readonly node: string;
   readonly nodeId: string;
-  readonly value: Payload | number | undefined; // the number is added to a counter; undefined: deleted
+  readonly value: Payload | bigint | undefined; // the number is added to a counter; undefined: deleted
   readonly replaces: readonly Write[];
   readonly expires: number; // as performance.now()
   readonly number: number;
@@ -57,6 +57,11 @@ export class Shared {
   }
 }
 
+/** Returns the value of a counter. */
+export function sum(writes: Write[]): bigint {
+  return writes.reduce((total, { value }) => total + (typeof value === 'bigint' ? value : 0n), 0n);
+}
+
 function show(key: string, present: Write[]): KeyChange {
   const policy = present[0]?.policy;
   const now = performance.now();
@@ -65,7 +70,7 @@ function show(key: string, present: Write[]): KeyChange {
   );
   if (policy === 'counter') {
     if (!shown.length || (present[0] as Write).expires <= now) return create(KeyChangeSchema, { key });
-    const value = fromPayload(Value.of(shown.reduce((sum, write) => sum + Number(write.value), 0)));
+    const value = fromPayload(new Value(Buffer.from(String(sum(shown))), 'application/json'));
     return create(KeyChangeSchema, { key, entries: [{ key, value }] });
   }
   const context = policy === 'siblings' ? present.map(write => write.number).join() : '';

@@ -2,7 +2,7 @@
 
 import { createHash, randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
-import { createServer, type Server } from 'node:net';
+import { createServer, type Server, type Socket } from 'node:net';
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import type { AbcastRequest, CallRequest, CastRequest, MulticallRequest } from '../gen/starling/v1/calls_pb.js';
 import { EntrySchema, type HoldEntryRequest, type KeyChange, KeyChangeSchema } from '../gen/starling/v1/state_pb.js';
@@ -15,20 +15,35 @@ import {
   SelectorSchema,
 } from '../gen/starling/v1/types_pb.js';
 import { StarlingError } from '../types.js';
-import { Application } from './application.js';
 import { newWrite, Shared, type Write } from './shared.js';
 
 export type Verdict = MessageInitShape<typeof NodeVerdictSchema>;
+
+/** A connected app, as its node sees it. */
+export interface Client {
+  readonly name: string;
+  readonly methods: string[];
+  readonly topics: Set<string>;
+  readonly groups: string[];
+  readonly tags: Record<string, string>;
+  /** When the app has applied for each role. */
+  readonly roles: Map<string, number>;
+  /** Sends a request, or a message of a topic. With a signal, it waits for the handler until the signal aborts. */
+  deliver(caller: Sidecar, message: Message, signal?: AbortSignal): Promise<Verdict>;
+  reportGaps(): void;
+  close(): void;
+}
+
 /** An entry of an app. */
 export interface Held extends HoldEntryRequest {
-  app: Application;
+  app: Client;
 }
 
 export type Message = AbcastRequest | CallRequest | CastRequest | MulticallRequest;
 
 /** A sidecar that serves its apps on a socket. It calls the apps of other nodes directly. */
 export class Sidecar {
-  readonly apps = new Set<Application>();
+  readonly apps = new Set<Client>();
   readonly entries = new Map<string, Held>(); // by bucket and key
   readonly shared = new Shared(); // entries that belong to no node
   id = '';
@@ -39,11 +54,12 @@ export class Sidecar {
 
   constructor(
     readonly name: string,
+    private readonly stateGroups: string[] | undefined,
     private readonly reachable: (start: Sidecar) => Sidecar[],
   ) {}
 
-  async listen(path: string): Promise<void> {
-    this.#server = createServer(socket => this.apps.add(new Application(this, socket))).listen(path);
+  async listen(path: string, accept: (socket: Socket) => Client): Promise<void> {
+    this.#server = createServer(socket => this.apps.add(accept(socket))).listen(path);
     await once(this.#server, 'listening');
   }
 
@@ -63,10 +79,7 @@ export class Sidecar {
   /** Wakes the calls that wait for members. After a node has returned, subscriptions may have missed messages. */
   membersChanged(returned = false): void {
     this.#changes.emit('change');
-    if (!returned) return;
-    for (const app of this.apps) {
-      for (const topic of app.topics) app.send({ case: 'event', value: { topic, gap: 1 } });
-    }
+    if (returned) for (const app of this.apps) app.reportGaps();
   }
 
   servingChanged(): void {
@@ -124,6 +137,7 @@ export class Sidecar {
 
   /** Returns a change for each key of a bucket, sorted by key. */
   bucket(name: string): KeyChange[] {
+    if (name === 'starling.leader') return this.#candidates();
     const found = new Map(this.shared.show(name).map(change => [change.key, change]));
     for (const node of this.reachable(this)) {
       for (const { bucket, key, value } of node.entries.values()) {
@@ -134,6 +148,22 @@ export class Sidecar {
       }
     }
     return [...found.values()].sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
+  }
+
+  #candidates(): KeyChange[] {
+    const all = this.reachable(this).flatMap(({ name, id, apps }) =>
+      [...apps].flatMap(app => [...app.roles.keys()].map(key => ({ key, node: name, nodeId: id }))),
+    );
+    return unique(all.map(e => e.key)).map(key =>
+      create(KeyChangeSchema, { key, entries: all.filter(e => e.key === key) }),
+    );
+  }
+
+  /** Throws an error if a bucket belongs to a state group that this node is not in. */
+  checkGroup(bucket: string): void {
+    const group = bucket.match(/@([^@]*)$/)?.[1];
+    if (group === undefined || !this.stateGroups || this.stateGroups.includes(group)) return;
+    throw new StarlingError('NOT_IN_GROUP', `${this.name} is not in the state group ${group}; set stateGroups`);
   }
 
   /** Returns the policy of a bucket for a write. */
@@ -157,7 +187,7 @@ export class Sidecar {
   }
 
   /** Returns the app that has applied for a role first. */
-  leader(role: string): Application | undefined {
+  leader(role: string): Client | undefined {
     const apps = this.reachable(this).flatMap(node => [...node.apps].filter(app => app.roles.has(role)));
     return apps.sort((a, b) => (a.roles.get(role) as number) - (b.roles.get(role) as number))[0];
   }
@@ -175,21 +205,21 @@ export class Sidecar {
   }
 
   /** Returns a member with each app that a multicall goes to. Without an app, run() chooses one. */
-  serving(member: Member, { method, targets }: MulticallRequest): [Member, Application?][] {
+  serving(member: Member, { method, targets }: MulticallRequest): [Member, Client?][] {
     const node = this.reachable(this).find(n => n.id === member.nodeId);
     const apps = [...(node?.apps ?? [])].filter(app => app.methods.includes(method));
     return targets?.applications === 'all' && apps.length ? apps.map(app => [member, app]) : [[member]];
   }
 
   /** Sends a request or a message to a member. With a signal, it waits for the handler until the signal aborts. */
-  async run(member: Member, message: Message, signal?: AbortSignal, chosen?: Application): Promise<Verdict> {
+  async run(member: Member, message: Message, signal?: AbortSignal, chosen?: Client): Promise<Verdict> {
     const { method, payload } = message;
     const topic = 'topic' in message ? message.topic : '';
     const { name, nodeId } = member;
     const node = this.reachable(this).find(n => n.id === nodeId);
     const running = [...(node?.apps ?? [])];
     const server = chosen ?? running.find(a => a.methods.includes(method));
-    const apps = server ? [server] : running.filter(a => a.topics.includes(topic));
+    const apps = server ? [server] : running.filter(a => a.topics.has(topic));
     let verdict: Verdict;
     if (!node) verdict = { verdict: 'down', executed: 'no', reason: 'the node is down' };
     else if (method === 'starling.ping') verdict = { verdict: 'replied', executed: 'yes', ...(payload && { payload }) };

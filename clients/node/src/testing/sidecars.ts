@@ -1,20 +1,27 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 
-/** A cluster of real sidecars on this machine. It needs the program `starling`. */
+/** A cluster of real sidecars on this machine. It needs the binary `starling`, in node_modules/.bin or in the PATH. */
 export class Sidecars {
   /** The path of the socket of each node, by name: node-1, node-2 and so on. */
   readonly sockets: Readonly<Record<string, string>>;
+  readonly #ended: Promise<unknown>;
+  #last: Promise<unknown> = Promise.resolve(); // the latest command
 
   private constructor(
     private readonly process: ChildProcess,
     output: string,
   ) {
+    this.#ended = new Promise(resolve => process.once('exit', resolve));
+    process.stdin?.on('error', () => {}); // read() reports that the process has ended
     this.sockets = Object.fromEntries([...output.matchAll(/(\S+) +STARLING_SOCKET=(\S+)/g)].map(m => [m[1], m[2]]));
   }
 
-  /** All nodes are in `stateGroups`: with `['shop']`, they have buckets such as `carts@shop`. */
-  static async start({ nodes = 3, program = 'starling', stateGroups = [] as string[] } = {}): Promise<Sidecars> {
+  /** All nodes are in `stateGroups`: with `['shop']`, they have buckets such as `carts@shop`. 'shop=2,3' selects nodes. */
+  static async start({ nodes = 3, program = findBinary(), stateGroups = [] as string[] } = {}): Promise<Sidecars> {
     const groups = stateGroups.map(name => `--state-group=${name}`);
     const child = spawn(program, ['dev', '--nodes', String(nodes), ...groups], { stdio: ['pipe', 'pipe', 'inherit'] });
     try {
@@ -27,9 +34,8 @@ export class Sidecars {
   }
 
   async close(): Promise<void> {
-    const ended = once(this.process, 'exit');
-    this.process.stdin?.end('quit\n');
-    await ended;
+    if (this.process.stdin?.writable) this.process.stdin.end('quit\n');
+    await this.#ended;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -57,9 +63,24 @@ export class Sidecars {
   }
 
   async #order(command: string): Promise<void> {
-    this.process.stdin?.write(`${command}\n`);
-    await read(this.process);
+    const send = () => {
+      this.process.stdin?.write(`${command}\n`);
+      return read(this.process);
+    };
+    this.#last = this.#last.then(send, send);
+    await this.#last;
   }
+}
+
+/** Returns the binary that an npm package has installed for this library or for the current directory, or else its name. */
+function findBinary(): string {
+  for (let directory of [dirname(fileURLToPath(import.meta.url)), process.cwd()]) {
+    for (let child = ''; directory !== child; [child, directory] = [directory, dirname(directory)]) {
+      const binary = join(directory, 'node_modules', '.bin', 'starling');
+      if (existsSync(binary)) return binary;
+    }
+  }
+  return 'starling';
 }
 
 /** Reads until `starling dev` waits for a command. */
@@ -67,6 +88,7 @@ function read({ stdout }: ChildProcess): Promise<string> {
   return new Promise((resolve, reject) => {
     let output = '';
     const ended = () => reject(new Error(`\`starling dev\` ended: ${output}`));
+    if (stdout?.readableEnded) return ended();
     const received = (data: Buffer) => {
       output += data;
       if (!`\n${output}`.endsWith('\n> ')) return;

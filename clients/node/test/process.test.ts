@@ -1,0 +1,97 @@
+/** Programs in processes of their own, with a real sidecar. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Agent } from './helpers.js';
+
+const node = 'node-1';
+
+for (const signal of ['SIGTERM', 'SIGINT'] as const) {
+  test(`run() ends with ${signal}, also while it waits for the sidecar`, async () => {
+    await using agent = await Agent.start();
+    const text = `const app = new App(); setImmediate(() => app.status().then(() => console.log('ready'), () => {})); await app.run();`;
+    using serving = await agent.run(text);
+    await serving.says('ready');
+    await serving.stop(signal);
+    await agent.kill();
+    using waiting = await agent.run(text);
+    await waiting.says('cannot connect to a sidecar');
+    await waiting.stop(signal);
+  });
+}
+
+test('a process exits although a handler hangs, after the code that follows run()', async () => {
+  await using agent = await Agent.start();
+  await using app = await agent.started();
+  using program = await agent.run(`
+    const app = new App();
+    app.handle('hang', () => new Promise(() => { setInterval(() => {}, 1000); console.log('hanging'); }));
+    await app.run();
+    console.log('cleaned up');`);
+  const call = app.call('hang', 1, { node, timeout: Infinity, retry: 'if_not_executed' });
+  await program.says('hanging');
+  await program.stop();
+  assert.match(program.output, /cleaned up\n.*exiting although a handler/);
+  assert.equal((await call).verdict, 'handler_gone');
+});
+
+test('run() ends when the app is closed, and with its signal', async () => {
+  await using agent = await Agent.start();
+  const app = agent.app();
+  const stop = new AbortController();
+  for (const end of [() => app.close(), () => stop.abort()]) {
+    const running = app.run({ signal: stop.signal });
+    await app.status();
+    await Promise.all([end(), running]);
+    await assert.rejects(app.status(), { code: 'NOT_RUNNING' });
+  }
+});
+
+test('workers of the module cluster exit when they are disconnected or terminated', async () => {
+  await using agent = await Agent.start();
+  using program = await agent.run(`
+    import cluster from 'node:cluster';
+    import { once } from 'node:events';
+    const app = new App();
+    if (cluster.isWorker) {
+      app.handle('id', () => cluster.worker.id);
+      process.on('message', () => {});
+      await app.run();
+    } else {
+      const workers = [cluster.fork(), cluster.fork()];
+      await app.start();
+      while ((await app.multicall('id', 0, { applications: 'all' })).replies.length < 2) await new Promise(r => setTimeout(r, 20));
+      workers[0].disconnect();
+      workers[1].process.kill('SIGTERM');
+      console.log(JSON.stringify(await Promise.all(workers.map(worker => once(worker, 'exit')))));
+      await app.close();
+    }`);
+  await program.ended;
+  assert.equal(program.output, '[[0,null],[0,null]]\n');
+});
+
+test('a worker thread keeps its role while the main thread is busy, and loses it when it is terminated', async () => {
+  await using agent = await Agent.start();
+  using program = await agent.run(`
+    import { once } from 'node:events';
+    import { isMainThread, parentPort, Worker } from 'node:worker_threads';
+    const app = new App();
+    await app.start();
+    if (isMainThread) {
+      const worker = new Worker(new URL(import.meta.url));
+      await once(worker, 'message');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3500);
+      console.log((await app.call('leads', 0, { node: 'node-1' })).value);
+      await worker.terminate();
+      console.log(await app.lead('role', () => 'main leads'));
+      await app.close();
+    } else {
+      await app.lead('role', async lost => {
+        await app.handle('leads', () => (lost.aborted ? 'lost' : 'worker leads'));
+        parentPort.postMessage('leading');
+        await once(lost, 'abort');
+      });
+    }`);
+  await program.ended;
+  assert.equal(program.output, 'worker leads\nmain leads\n');
+});

@@ -1,0 +1,92 @@
+/** A value arrives exactly, or is an error. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { AppError, Payload } from '../src/index.js';
+import { Mesh } from '../src/testing/index.js';
+import { Agent } from './helpers.js';
+
+const node = 'node-1';
+const json = (text: string) => new Payload(Buffer.from(text), 'application/json').value;
+
+test('values arrive exactly', async () => {
+  await using agent = await Agent.start();
+  await using app = await agent.started();
+  await app.handle('echo', request => request.value);
+  const large = [2n ** 53n, -(2n ** 53n) - 1n, 10n ** 400n, 2 ** 53, 2 ** 60, 1e21, 1e308, 2 ** 53 - 1];
+  const texts = ['half \ud83d', '"9007199254740993" \\', '9007199254740993'];
+  for (const value of [...large, ...texts, -0, 0.1 + 0.2, 1e-300, JSON.parse('{"__proto__": [-0]}')]) {
+    for (const sent of [value, { id: [value, ...texts] }]) {
+      assert.deepEqual((await app.call('echo', sent, { node })).value, sent);
+    }
+  }
+});
+
+test('integers of other languages are read exactly', () => {
+  assert.deepEqual(json('{"id": 9007199254740993, "x": 1.5e3, "9007199254740993": 1}'), {
+    id: 9007199254740993n,
+    x: 1500,
+    '9007199254740993': 1,
+  });
+  assert.throws(() => json('[1e999]'), RangeError);
+  assert.throws(() => json('{9007199254740993: 1}'), SyntaxError);
+});
+
+test('a value that JSON would change is an error that names its place', () => {
+  const cycle: unknown[] = [];
+  cycle.push(cycle, cycle);
+  const objects = [new Set([1]), new Map(), new WeakMap(), /x/, new Error(), new Date(Number.NaN), Promise.resolve()];
+  for (const value of [Number.NaN, Infinity, 1n, Symbol(), () => {}, cycle, ...objects]) {
+    assert.throws(() => Payload.of(value), TypeError);
+    assert.throws(() => Payload.of({ a: [0, value] }), /cannot encode the value\.a\[1\]/);
+  }
+  for (const value of [Buffer.of(1), new Uint16Array(1), new ArrayBuffer(1), undefined, { toJSON: () => new Set() }]) {
+    assert.throws(() => Payload.of([value]), /cannot encode the value\[0\]/);
+  }
+});
+
+test('classes, toJSON and optional properties work as in JSON.stringify', () => {
+  class Price {
+    cents = 45;
+    format = () => '';
+  }
+  const value = {
+    price: new Price(),
+    at: new Date(0),
+    url: new URL('http://localhost/'),
+    none: undefined,
+    n: Object(1),
+  };
+  assert.equal(Buffer.from(Payload.of(value).data).toString(), JSON.stringify(value));
+});
+
+test('whatever a handler throws, its caller gets a result and the connection stays', async () => {
+  await using agent = await Agent.start();
+  await using app = await agent.started({ handlers: 1 });
+  const huge = 'x'.repeat(8 << 20);
+  const thrown = [
+    Object.create(null),
+    null,
+    new AppError('a', huge),
+    new AppError('b', '', huge),
+    new AppError(404 as any),
+  ];
+  await app.handle('fail', request => Promise.reject(thrown[request.value]));
+  const codes = [];
+  for (const i of thrown.keys()) codes.push((await app.call('fail', i, { node })).error?.code);
+  assert.deepEqual(codes, ['error', 'error', 'a', 'reply_too_large', '404']);
+});
+
+test('counters are exact, in a sidecar and in a Mesh', async () => {
+  await using agent = await Agent.start();
+  await using mesh = await Mesh.start({ nodes: 1 });
+  for (const socket of [agent.socket, mesh.sockets[node] as string]) {
+    await using app = await agent.started({ socket });
+    const bytes = app.bucket('bytes');
+    assert.equal(await bytes.add('sent', 2n ** 53n), 2n ** 53n);
+    await assert.rejects(bytes.add('sent'), { code: 'SUM_TOO_LARGE', executed: 'yes', message: /9007199254740993/ });
+    await assert.rejects(bytes.add('sent', 2 ** 53), RangeError);
+    await assert.rejects(bytes.add('sent', 2n ** 63n), RangeError);
+    assert.equal((await bytes.mirror()).value('sent'), 2n ** 53n + 1n);
+  }
+});
