@@ -7,13 +7,16 @@
 package rawsession
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"net"
+	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,6 +42,9 @@ type Conn struct {
 
 	// SendTimeout is the maximum duration of a write. 0 means no limit.
 	SendTimeout time.Duration
+	// WaitMax, if not 0, is how long Send and Flush wait for the other side to read. A goroutine then continues the write. It also
+	// writes everything above 64 KiB.
+	WaitMax time.Duration
 	// Large, if not nil, is called when a message of more than 64 KiB begins to arrive. It may wait. The function that it
 	// returns is called after the message was received.
 	Large func(size int) (done func())
@@ -97,12 +103,12 @@ func (c *Conn) Flush(gather bool) error {
 		runtime.Gosched()
 		c.mu.Lock()
 	}
-	err := c.writeBatches(batchesMax)
-	if err == nil && len(c.out) > 0 { // others send all the time, and this call must not wait for them
+	err := c.writeBatches(batchesMax, c.WaitMax)
+	if err == nil && len(c.out) > 0 { // others send all the time, or the other side is slow, and this call must not wait for them
 		go func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			_ = c.writeBatches(math.MaxInt) // Recv returns an error as well
+			_ = c.writeBatches(math.MaxInt, 0) // Recv returns an error as well
 			c.writing = false
 		}()
 		return nil
@@ -111,10 +117,16 @@ func (c *Conn) Flush(gather bool) error {
 	return err
 }
 
-// writeBatches writes until nothing is queued, but at most n times. The caller holds mu.
-func (c *Conn) writeBatches(n int) error {
-	for ; n > 0 && len(c.out) > 0; n-- {
-		if err := c.writeOut(); err != nil {
+// writeBatches writes until nothing is queued, but at most n times. If waitMax is not 0, it leaves what would take longer in out. The
+// caller holds mu.
+func (c *Conn) writeBatches(n int, waitMax time.Duration) error {
+	for ; n > 0 && len(c.out) > 0 && (waitMax == 0 || len(c.out) <= bufferMax); n-- {
+		rest, err := c.writeOut(cmp.Or(waitMax, c.SendTimeout))
+		if waitMax > 0 && errors.Is(err, os.ErrDeadlineExceeded) {
+			c.out = slices.Concat(rest, c.out)
+			return nil
+		}
+		if err != nil {
 			_ = c.Close() // the error of the write is the cause
 			return err
 		}
@@ -122,20 +134,22 @@ func (c *Conn) writeBatches(n int) error {
 	return nil
 }
 
-// writeOut writes what is in out. It releases mu during the write.
-func (c *Conn) writeOut() error {
+// writeOut writes what is in out, and returns what was not written. It releases mu during the write.
+func (c *Conn) writeOut(timeout time.Duration) (rest []byte, err error) {
 	batch := c.out
 	c.out, c.spare = c.spare, nil
 	c.mu.Unlock()
 	defer c.mu.Lock()
-	if c.SendTimeout > 0 {
-		_ = c.SetWriteDeadline(time.Now().Add(c.SendTimeout)) // fails only if the connection is closed, and then Write fails as well
+	if timeout > 0 { // this fails only if the connection is closed, and then Write fails as well
+		_ = c.SetWriteDeadline(time.Now().Add(timeout))
+	} else if c.WaitMax > 0 {
+		_ = c.SetWriteDeadline(time.Time{})
 	}
-	_, err := c.Write(batch)
+	n, err := c.Write(batch)
 	if cap(batch) <= bufferMax {
 		c.spare = batch[:0]
 	}
-	return err
+	return batch[n:], err
 }
 
 // Recv waits for a message and decodes it into m. Only one goroutine can call it at a time. The error is io.EOF if the other side

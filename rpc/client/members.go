@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math"
 	"reflect"
 	"time"
 
@@ -117,17 +118,22 @@ func (r roster) update(u *starlingv1.WatchMembersResponse) []MemberChange {
 // expects. If the deadline is reached first, it returns a result with Satisfied == false. The deadline is set by Timeout or by the
 // context. Without both it is 30 seconds.
 func (c *Client) AwaitPeers(ctx context.Context, count int, opts ...CallOption) (*Peers, error) {
-	o := collect(ctx, awaitTimeout, awaitMax, opts)
+	o := collect(ctx, awaitTimeout, math.MaxInt64, opts)
 	if end, ok := ctx.Deadline(); ok {
-		o.timeout = min(o.timeout, max(time.Until(end)*9/10, time.Millisecond)) // the result must arrive before the deadline
+		o.timeout = min(o.timeout, max(time.Until(end)/10*9, time.Millisecond)) // the result must arrive before the deadline
 	}
 	r := &o.await
-	r.Count, r.Select, r.Timeout = uint32(max(count, 0)), o.targets, o.timeout.String()
-	done, err := c.call(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_AwaitPeers{AwaitPeers: r}})
-	if err != nil {
-		return nil, fmt.Errorf("await peers: %w", err)
+	r.Count, r.Select = uint32(max(count, 0)), o.targets
+	var p *starlingv1.AwaitPeersResponse
+	for left := o.timeout; left > 0 && !p.GetSatisfied(); left -= awaitMax {
+		o.timeout = min(left, awaitMax)
+		r.Timeout = o.timeout.String()
+		done, err := c.call(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_AwaitPeers{AwaitPeers: r}})
+		if err != nil {
+			return nil, fmt.Errorf("await peers: %w", err)
+		}
+		p = done.GetAwaitPeers()
 	}
-	p := done.GetAwaitPeers()
 	return &Peers{
 		Satisfied: p.GetSatisfied(), Alive: int(p.GetAlive()), Wanted: int(p.GetWanted()), Members: convertAll(p.GetMembers(), member),
 	}, nil

@@ -90,10 +90,10 @@ func (m *Mirror) Changes(ctx context.Context) iter.Seq[string] {
 		}()
 		for {
 			m.mu.Lock()
-			keys := slices.Sorted(maps.Keys(w.changed))
-			clear(w.changed)
+			changed := w.changed
+			w.changed = map[string]struct{}{} // a cleared map keeps its size, and so the cost of a loop over it
 			m.mu.Unlock()
-			for _, key := range keys {
+			for _, key := range slices.Sorted(maps.Keys(changed)) {
 				if ctx.Err() != nil || !yield(key) {
 					return
 				}

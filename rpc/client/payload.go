@@ -31,9 +31,14 @@ func JSON(value any) (Payload, error) {
 	return Payload{Data: data, ContentType: "application/json"}, nil
 }
 
-// Decode parses a JSON payload and stores the result in value.
+// Decode parses a JSON payload and stores the result in value. It returns an error if an integer above 2^53 would be rounded, because
+// its place in value has the type any or float64.
 func (p Payload) Decode(value any) error {
-	if err := json.Unmarshal(p.Data, value); err != nil {
+	err := json.Unmarshal(p.Data, value)
+	if err == nil {
+		err = checkRounding(p.Data, value)
+	}
+	if err != nil {
 		return fmt.Errorf("payload (%s, %d bytes) as JSON: %w", p.ContentType, len(p.Data), err)
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"os"
 	"sync"
 	"time"
@@ -128,11 +129,11 @@ func (d *driver) start(ctx context.Context, c *command) (object, error) {
 		return nil, err
 	}
 	d.client = connection
-	topics := 0
 	for _, s := range d.served {
 		if s.Topic != "" {
-			topics++
-			go d.subscribe(context.WithoutCancel(ctx), s.Topic)
+			if err := d.subscribe(context.WithoutCancel(ctx), s.Topic); err != nil {
+				return nil, err
+			}
 			continue
 		}
 		if err := d.client.Handle(ctx, s.Method, d.handler(s)); err != nil {
@@ -144,33 +145,28 @@ func (d *driver) start(ctx context.Context, c *command) (object, error) {
 			}
 		}
 	}
-	for topics > 0 { // until the sidecar knows all of them
-		status, err := d.client.Status(ctx)
-		if err != nil {
-			return nil, err
-		}
-		for _, a := range status.GetApplications() {
-			if a.GetName() == name && len(a.GetTopics()) == topics {
-				topics = 0
-			}
-		}
-		<-time.After(time.Millisecond)
-	}
 	return object{"node": d.client.Node().Name}, nil
 }
 
 func (d *driver) close(ctx context.Context) error {
 	err := d.client.Drain(ctx)
-	_ = d.client.Close() // it never fails
-	return err
+	return errors.Join(err, d.client.Close())
 }
 
-func (d *driver) subscribe(ctx context.Context, topic string) {
+func (d *driver) subscribe(ctx context.Context, topic string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	d.mu.Lock()
 	d.subscriptions[topic] = cancel
 	d.mu.Unlock()
-	for e, err := range d.client.Subscribe(ctx, topic) {
+	events, err := d.client.Listen(ctx, topic)
+	if err == nil {
+		go d.showEvents(topic, events)
+	}
+	return err
+}
+
+func (d *driver) showEvents(topic string, events iter.Seq2[client.Event, error]) {
+	for e, err := range events {
 		switch {
 		case err != nil:
 			return
