@@ -58,7 +58,7 @@ func randomFaults(t *testing.T, c *nodetest.Cluster, n *nodetest.Node, random *r
 	const steps, handlers = 200, 2
 	var left atomic.Int64
 	app, err := client.Dial(t.Context(), client.Options{Handlers: handlers, Dial: func(context.Context) (net.Conn, error) {
-		conn, err := sock.Dial(c.Context(), n.Socket())
+		conn, err := sock.DialUnix(c.Context(), n.Socket())
 		return breaking{conn, &left}, err
 	}})
 	succeeds(t, err)
