@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -76,6 +77,8 @@ type term struct {
 	running chan struct{} // closed when work has returned; nil if it does not run
 	expiry  *time.Timer   // calls lose; set while work runs
 
+	extensions atomic.Uint64 // how often extend was called
+
 	// The rest is set while work runs.
 	complete bool // work has returned by itself
 	err      error
@@ -106,7 +109,23 @@ func (t *term) extend(valid time.Duration) {
 	if t.expiry != nil {
 		t.expiry.Stop()
 	}
-	t.expiry = time.AfterFunc(valid, t.lose)
+	due, extension, lose := time.Now().Add(valid), t.extensions.Add(1), t.lose
+	t.expiry = time.AfterFunc(valid, func() {
+		if t.expired(due, extension) {
+			lose()
+		}
+	})
+}
+
+// A timer that is lateAfter late shows that the process did not run. It then has the time catchUp to read the responses that have arrived.
+const lateAfter, catchUp = 50 * time.Millisecond, 500 * time.Millisecond
+
+// expired reports whether an extension that was valid until due is the last one.
+func (t *term) expired(due time.Time, extension uint64) bool {
+	if time.Since(due) > lateAfter {
+		<-time.After(catchUp)
+	}
+	return t.extensions.Load() == extension
 }
 
 // end stops the work and waits for its end.
