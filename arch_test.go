@@ -88,7 +88,7 @@ var theirs = map[string][]string{
 	"golang.org/x/term":                   {"cmd/starling/internal/term"},
 	"golang.org/x/sys":                    {"overlay", "rpc/local", "cmd/starling/...", "internal/localcluster"},
 	"google.golang.org/genproto":          {"rpc/local", "cmd/starling/internal/cli"},
-	"google.golang.org/grpc":              {"rpc/client"}, // only for the deprecated function Connect
+	"google.golang.org/grpc":              {"rpc/client", "rpc/local"}, // only for the deprecated function Connect, and for the messages of health checks
 	"google.golang.org/protobuf":          {"rpc/...", "internal/...", "cmd/starling/..."},
 	"k8s.io":                              {"strategies/kubernetes"},
 	"k8s.io/client-go/kubernetes":         {}, // the typed clientset, 15 MB

@@ -117,6 +117,9 @@ func tracingConfig(c config.Config, version string, mesh *overlay.Overlay) traci
 
 func socketConfig(a config.API) (local.Socket, error) {
 	s := local.Socket{Path: a.Socket, AllowedUIDs: ids(a.AllowedUIDs), AllowedGIDs: ids(a.AllowedGIDs)}
+	for _, rule := range a.Rules {
+		s.RulesByUser = s.RulesByUser || len(rule.ServeUIDs)+len(rule.CallUIDs) > 0
+	}
 	mode, err := strconv.ParseUint(a.Mode, 8, 32)
 	if err != nil {
 		return s, fmt.Errorf("api.mode: %w", err)

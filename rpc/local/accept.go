@@ -2,6 +2,7 @@ package local
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -133,11 +134,32 @@ type listener struct {
 }
 
 func newListener(ctx context.Context, sock *Socket, log *slog.Logger, count func(string)) (*listener, error) {
+	if !kernelNamesPeers() {
+		if err := sock.withoutPeers(os.Getuid(), log); err != nil {
+			return nil, err
+		}
+	}
 	file, err := listen(ctx, sock)
 	if err != nil {
 		return nil, err
 	}
 	return &listener{socketFile: file, sock: sock, log: log, count: count, open: newConnections(connectionsLimit()), refused: newConnections(refusedMax)}, nil
+}
+
+// withoutPeers prepares the socket for a kernel that does not report the user of a connection. It returns an error if access depends on
+// the user, with one exception: root can give the socket to a single allowed user, so that the file system admits the same users.
+func (s *Socket) withoutPeers(self int, log *slog.Logger) error {
+	switch {
+	case len(s.AllowedUIDs)+len(s.AllowedGIDs) == 0 && !s.RulesByUser:
+		return nil
+	case self == 0 && len(s.AllowedUIDs) == 1 && len(s.AllowedGIDs) == 0 && !s.RulesByUser && s.permissions() == 0o666:
+		s.owner = &s.AllowedUIDs[0]
+		log.Info("the kernel does not report the user of a connection, so the owner and mode of the socket enforce api.allowed_uids", "uid", *s.owner)
+		return nil
+	default:
+		return errors.New("the kernel does not report the user of a connection, which api.allowed_uids, api.allowed_gids and user IDs in api.rules require; " +
+			"use api.mode and api.group instead, or update gVisor if you use it")
+	}
 }
 
 // connectionsLimit returns how many connections one user can have. Together, the applications of all users can use a third of the file
@@ -181,7 +203,7 @@ func (l *listener) Accept() (net.Conn, error) {
 // denied returns why a user may not use the socket, or an empty string if it may.
 func (s *Socket) denied(u User) string {
 	switch {
-	case len(s.AllowedUIDs)+len(s.AllowedGIDs) == 0, u.Known && int(u.UID) == os.Getuid():
+	case len(s.AllowedUIDs)+len(s.AllowedGIDs) == 0, s.owner != nil, u.Known && int(u.UID) == os.Getuid():
 		return ""
 	case !u.Known:
 		return "this operating system does not report the user of a connection, which api.allowed_uids and api.allowed_gids require"

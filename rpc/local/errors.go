@@ -165,8 +165,8 @@ func addTraceContext(metadata *map[string]string, header http.Header) {
 	if (*metadata)["traceparent"] != "" {
 		return
 	}
-	for _, name := range []string{"traceparent", "tracestate"} {
-		value := header.Get(name)
+	for _, field := range [][2]string{{"traceparent", header.Get("traceparent")}, {"tracestate", traceState(header)}} {
+		name, value := field[0], field[1]
 		if value == "" || len(value) > protocol.MaxValue || len(*metadata) >= rpc.MetadataMax {
 			return
 		}
@@ -177,4 +177,13 @@ func addTraceContext(metadata *map[string]string, header http.Header) {
 			(*metadata)[name] = value
 		}
 	}
+}
+
+// traceState combines the tracestate headers. If they are too long, it removes whole members from the end, as W3C Trace Context requires.
+func traceState(header http.Header) string {
+	state := strings.Join(header.Values("tracestate"), ",")
+	if len(state) > protocol.MaxValue {
+		state = state[:max(strings.LastIndexByte(state[:protocol.MaxValue+1], ','), 0)]
+	}
+	return strings.Trim(state, ", ")
 }

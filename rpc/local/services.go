@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"connectrpc.com/grpchealth"
 	"connectrpc.com/grpcreflect"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/rpc"
@@ -76,7 +77,7 @@ func (s *Server) handleStandardServices() {
 	reflector := grpcreflect.NewStaticReflector(append(slices.Clone(s.services), grpchealth.HealthV1ServiceName)...)
 	add := func(path string, h http.Handler) {
 		s.handle(path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if name := strings.TrimPrefix(r.URL.Path, path); !slices.Contains([]string{"Check", "Watch", "ServerReflectionInfo"}, name) {
+			if name := strings.TrimPrefix(r.URL.Path, path); !slices.Contains([]string{"Check", "List", "Watch", "ServerReflectionInfo"}, name) {
 				s.fail(w, r, api.Errorf(api.APIMethodUnknown, "%s has no method %.80q", strings.Trim(path, "/"), name))
 				return
 			}
@@ -86,7 +87,7 @@ func (s *Server) handleStandardServices() {
 			h.ServeHTTP(w, r.WithContext(ctx))
 		}))
 	}
-	add(grpchealth.NewHandler(health{s}, options...))
+	add(health{s}.handler(options))
 	add(grpcreflect.NewHandlerV1(reflector, options...))
 	add(grpcreflect.NewHandlerV1Alpha(reflector, options...))
 }
@@ -94,15 +95,46 @@ func (s *Server) handleStandardServices() {
 // health reports that the server and its services are available. GetStatus reports whether the node is ready.
 type health struct{ *Server }
 
+// handler serves the health service. Package grpchealth has no List, and its Watch fails for an unknown service.
+func (h health) handler(options []connect.HandlerOption) (string, http.Handler) {
+	path, check := grpchealth.NewHandler(h, options...)
+	mux := http.NewServeMux()
+	mux.Handle(path, check)
+	mux.Handle(path+"List", connect.NewUnaryHandlerSimple(path+"List", h.list, options...))
+	mux.Handle(path+"Watch", connect.NewServerStreamHandlerSimple(path+"Watch", h.watch, options...))
+	return path, mux
+}
+
+func (h health) knows(service string) bool {
+	return service == "" || slices.Contains(h.services, service)
+}
+
 // Check returns the state of the server or of one service.
 func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
-	if r.Service != "" && !slices.Contains(h.services, r.Service) {
+	if !h.knows(r.Service) {
 		return nil, connect.NewError(connect.CodeNotFound, fmt.Errorf("no service %.80q", r.Service))
 	}
 	return &grpchealth.CheckResponse{Status: grpchealth.StatusServing}, nil
 }
 
-// Watch never reports a change, because the state is the same until the server stops.
-func (h health) Watch(context.Context, *grpchealth.CheckRequest, func()) (stop func(), err error) {
-	return func() {}, nil
+func (h health) list(context.Context, *healthv1.HealthListRequest) (*healthv1.HealthListResponse, error) {
+	serving := &healthv1.HealthCheckResponse{Status: healthv1.HealthCheckResponse_SERVING}
+	statuses := map[string]*healthv1.HealthCheckResponse{"": serving}
+	for _, service := range h.services {
+		statuses[service] = serving
+	}
+	return &healthv1.HealthListResponse{Statuses: statuses}, nil
+}
+
+// watch sends the state once, because it is the same until the server stops. The call stays open, also for an unknown service.
+func (h health) watch(ctx context.Context, r *healthv1.HealthCheckRequest, out *connect.ServerStream[healthv1.HealthCheckResponse]) error {
+	status := healthv1.HealthCheckResponse_SERVING
+	if !h.knows(r.GetService()) {
+		status = healthv1.HealthCheckResponse_SERVICE_UNKNOWN
+	}
+	if err := out.Send(&healthv1.HealthCheckResponse{Status: status}); err != nil {
+		return fmt.Errorf("send the health: %w", err)
+	}
+	<-ctx.Done()
+	return nil
 }

@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// pathMax is the maximum length of the path of a socket: the size of sun_path without the final zero (unix(7)).
-const pathMax = 107
+// pathMax is the maximum length of the path of a socket: the size of sun_path without the final zero (unix(7)). It is 107 on Linux
+// and 103 on macOS.
+const pathMax = len(syscall.RawSockaddrUnix{}.Path) - 1
 
 // Socket describes a unix socket and the users that may connect to it.
 type Socket struct {
@@ -28,6 +29,10 @@ type Socket struct {
 	// AllowedUIDs and AllowedGIDs are the users and primary groups that may use the API. If both are empty, all may. The user of the
 	// sidecar always may.
 	AllowedUIDs, AllowedGIDs []uint32
+	// RulesByUser is true if access rules depend on the user of a connection.
+	RulesByUser bool
+
+	owner *uint32 // the only other user that the permissions admit, instead of Mode; see withoutPeers
 }
 
 // socketFile is a listener that removes its socket when it is closed.
@@ -71,7 +76,7 @@ func listen(ctx context.Context, s *Socket) (*socketFile, error) {
 	}
 	unixLn.SetUnlinkOnClose(false)
 	defer func() { _ = os.Remove(temp) }() // it has its real name, or listen failed
-	info, err := place(ctx, s, temp)
+	info, err := place(ctx, s, temp, os.Link)
 	if err != nil {
 		_ = ln.Close() // the first error matters
 		return nil, err
@@ -109,20 +114,33 @@ func makeDir(s *Socket) error {
 	return nil
 }
 
-func place(ctx context.Context, s *Socket, temp string) (fs.FileInfo, error) {
+// place sets the permissions of the socket temp, and gives it its real name.
+func place(ctx context.Context, s *Socket, temp string, link func(from, to string) error) (fs.FileInfo, error) {
+	mode := s.permissions()
+	if s.owner != nil {
+		mode = 0o600
+		if err := os.Chown(temp, int(*s.owner), -1); err != nil {
+			return nil, fmt.Errorf("api.allowed_uids: change the owner of the socket %s to %d: %w", s.Path, *s.owner, err)
+		}
+	}
 	if s.GID != nil {
 		if err := os.Chown(temp, -1, *s.GID); err != nil {
 			return nil, fmt.Errorf("change the group of the socket %s to %d: %w", s.Path, *s.GID, err)
 		}
 	}
-	if err := os.Chmod(temp, s.permissions()); err != nil {
+	if err := os.Chmod(temp, mode); err != nil {
 		return nil, fmt.Errorf("set the mode of the socket %s: %w", s.Path, err)
 	}
 	for range 3 {
 		if err := makeRoom(ctx, s.Path); err != nil {
 			return nil, err
 		}
-		err := os.Link(temp, s.Path)
+		err := link(temp, s.Path)
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			// Some file systems cannot link a socket, such as a volume of the host in gVisor. Unlike a link, a rename replaces a socket
+			// that another process has created since makeRoom.
+			err = os.Rename(temp, s.Path)
+		}
 		if err == nil {
 			return os.Lstat(s.Path)
 		}

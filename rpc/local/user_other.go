@@ -4,5 +4,7 @@ package local
 
 import "net"
 
-// peerUser is not available on this operating system. If Socket has a list of allowed users, all connections are rejected.
+func kernelNamesPeers() bool { return false }
+
+// peerUser is not available on this operating system.
 func peerUser(net.Conn) (User, bool) { return User{}, false }

@@ -1,0 +1,113 @@
+package local
+
+import (
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+)
+
+func TestASocketThatCannotBeLinkedIsRenamed(t *testing.T) {
+	dir := t.TempDir()
+	temp, s := filepath.Join(dir, "t"), &Socket{Path: filepath.Join(dir, "s"), Mode: 0o640}
+	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: temp, Net: "unix"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	noLink := func(string, string) error { return syscall.EPERM }
+	if info, err := place(t.Context(), s, temp, noLink); err != nil || info.Mode().Perm() != 0o640 {
+		t.Fatalf("%v, %v", info, err)
+	}
+	if err := os.WriteFile(temp, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, err = place(t.Context(), s, temp, noLink)
+	wantError(t, err, "is in use by a running process")
+}
+
+func TestAccessByUserIsRefusedIfTheKernelDoesNotNamePeers(t *testing.T) {
+	one := []uint32{7}
+	for name, c := range map[string]struct {
+		socket Socket
+		self   int
+		starts bool
+	}{
+		"no restriction":               {Socket{Mode: 0o660}, 1, true},
+		"a user":                       {Socket{AllowedUIDs: one}, 1, false},
+		"a group":                      {Socket{AllowedGIDs: one}, 0, false},
+		"rules":                        {Socket{RulesByUser: true}, 0, false},
+		"root and one user":            {Socket{AllowedUIDs: one}, 0, true},
+		"root and two users":           {Socket{AllowedUIDs: []uint32{7, 8}}, 0, false},
+		"root, one user and rules":     {Socket{AllowedUIDs: one, RulesByUser: true}, 0, false},
+		"root, one user and a mode":    {Socket{AllowedUIDs: one, Mode: 0o660}, 0, false},
+		"root, one user and one group": {Socket{AllowedUIDs: one, AllowedGIDs: one}, 0, false},
+	} {
+		if err := c.socket.withoutPeers(c.self, slog.New(slog.DiscardHandler)); (err == nil) != c.starts {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if runtime.GOOS == "linux" && !kernelNamesPeers() {
+		t.Error("the kernel is taken for one that does not name peers")
+	}
+}
+
+func TestASocketThatIsGivenToItsUserAdmitsNoOther(t *testing.T) {
+	s := &Socket{Path: filepath.Join(t.TempDir(), "s"), AllowedUIDs: []uint32{uint32(os.Getuid())}}
+	if os.Getuid() == 0 {
+		s.AllowedUIDs[0] = 1000
+	}
+	if err := s.withoutPeers(0, slog.New(slog.DiscardHandler)); err != nil {
+		t.Fatal(err)
+	}
+	ln, err := listen(t.Context(), s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	if stat, _ := ln.self.Sys().(*syscall.Stat_t); ln.self.Mode().Perm() != 0o600 || stat.Uid != s.AllowedUIDs[0] {
+		t.Errorf("mode %v, owner %d", ln.self.Mode(), stat.Uid)
+	}
+}
+
+func TestAllTracestateHeadersArePassedOn(t *testing.T) {
+	long := "b=" + strings.Repeat("x", 1018)
+	for want, headers := range map[string][]string{
+		"a=1,b=2,c=3": {"a=1", "b=2,c=3"}, "a=1," + long: {"a=1", long, "c=3"}, "a=1": {"a=1", long + "x"}, "": {long + "too long"},
+	} {
+		var metadata map[string]string
+		addTraceContext(&metadata, http.Header{"Traceparent": {"00-1"}, "Tracestate": headers})
+		if got := metadata["tracestate"]; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestHealthCanBeListedAndWatchedForEveryService(t *testing.T) {
+	h := healthv1.NewHealthClient(newSidecar(t).grpcClient())
+	list, err := h.List(t.Context(), &healthv1.HealthListRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for service, want := range map[string]healthv1.HealthCheckResponse_ServingStatus{
+		"": healthv1.HealthCheckResponse_SERVING, "starling.v1.RpcService": healthv1.HealthCheckResponse_SERVING, "x": healthv1.HealthCheckResponse_SERVICE_UNKNOWN,
+	} {
+		stream, err := h.Watch(t.Context(), &healthv1.HealthCheckRequest{Service: service})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r, err := stream.Recv(); err != nil || r.GetStatus() != want {
+			t.Errorf("watch %q: %v, %v", service, r, err)
+		}
+		if listed := list.GetStatuses()[service]; (listed.GetStatus() == want) != (service != "x") {
+			t.Errorf("%q is listed as %v", service, listed)
+		}
+	}
+}
