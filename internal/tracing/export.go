@@ -5,8 +5,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"net/url"
+	"os"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -22,15 +26,17 @@ import (
 
 const (
 	// spansMax limits the spans that wait for the collector. Each needs about a kilobyte. If it is too small, a call to many nodes loses
-	// spans.
-	spansMax = 4096
+	// spans. OTEL_BSP_MAX_QUEUE_SIZE can set another limit, up to queueSizeMax.
+	spansMax     = 4096
+	queueSizeMax = 65536
+	tracesPath   = "/v1/traces"
 	// flushTimeout is how long the end of the sidecar waits for the collector.
 	flushTimeout = 2 * time.Second
 )
 
 // Config configures a Tracer.
 type Config struct {
-	Endpoint string  // URL of the collector, for OTLP over HTTP; without a path, /v1/traces is added
+	Endpoint string  // URL of the collector, for OTLP over HTTP; without a path, or after a final slash, /v1/traces is added
 	Sample   float64 // the share of calls without a traceparent that are traced, from 0 to 1
 
 	Self                   peer.ID
@@ -49,39 +55,60 @@ type Tracer struct {
 	requests map[protocol.CallID]trace.Span
 }
 
-// New returns a Tracer that exports spans until Run returns, or nil if Endpoint is empty.
+// New returns a Tracer that exports spans until Run returns, or nil if tracing is off. A mistake in a variable of OpenTelemetry is
+// logged and is no error, because it must not keep the sidecar from starting.
 func New(ctx context.Context, cfg Config, log *slog.Logger) (*Tracer, error) {
-	if cfg.Endpoint == "" {
+	if cfg.Endpoint == "" || strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
 		return nil, nil //nolint:nilnil // a nil Tracer is valid
 	}
 	to, err := url.Parse(cfg.Endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("tracing: %w", err)
 	}
-	if to.Path == "" {
-		to.Path = "/v1/traces"
+	if to.Path == "" || strings.HasSuffix(to.Path, "/") && !strings.HasSuffix(to.Path, tracesPath+"/") { // a base URL
+		to.Path = strings.TrimSuffix(to.Path, "/") + tracesPath
+	}
+	if to.User != nil || to.RawQuery != "" {
+		log.Warn("the user and the query in tracing.endpoint are not sent; put credentials into OTEL_EXPORTER_OTLP_HEADERS")
 	}
 	exporter, err := otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(to.String()))
 	if err != nil {
-		return nil, fmt.Errorf("tracing: %w", err)
+		log.Warn("tracing is off, because the variables OTEL_EXPORTER_OTLP_* do not fit tracing.endpoint", "err", err)
+		return nil, nil //nolint:nilnil // see above
 	}
 	about, err := resource.New(ctx, resource.WithAttributes(
 		attribute.String("service.name", "starling"), attribute.String("service.version", cfg.Version),
 		attribute.String("service.instance.id", cfg.Name), attribute.String("starling.cluster", cfg.Cluster),
 	), resource.WithFromEnv())
 	if err != nil {
-		return nil, fmt.Errorf("tracing: read OTEL_RESOURCE_ATTRIBUTES: %w", err)
+		log.Warn("a part of OTEL_RESOURCE_ATTRIBUTES is invalid and was ignored", "err", err)
 	}
-	q := &queue{SpanExporter: exporter, log: log}
-	q.SpanProcessor = sdktrace.NewBatchSpanProcessor(sender{q}, sdktrace.WithMaxQueueSize(spansMax))
-	provider := sdktrace.NewTracerProvider(
-		sdktrace.WithSpanProcessor(q), sdktrace.WithResource(about), sdktrace.WithIDGenerator(ids{}),
-		sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(cfg.Sample))),
-	)
+	q := &queue{SpanExporter: exporter, log: log, size: setting(log, "OTEL_BSP_MAX_QUEUE_SIZE", spansMax, queueSizeMax)}
+	q.SpanProcessor = sdktrace.NewBatchSpanProcessor(sender{q}, sdktrace.WithMaxQueueSize(q.size),
+		sdktrace.WithMaxExportBatchSize(setting(log, "OTEL_BSP_MAX_EXPORT_BATCH_SIZE", min(q.size, sdktrace.DefaultMaxExportBatchSize), q.size)),
+		sdktrace.WithBatchTimeout(time.Duration(setting(log, "OTEL_BSP_SCHEDULE_DELAY", sdktrace.DefaultScheduleDelay, math.MaxInt32))*time.Millisecond))
+	options := []sdktrace.TracerProviderOption{sdktrace.WithSpanProcessor(q), sdktrace.WithResource(about), sdktrace.WithIDGenerator(ids{})}
+	if cfg.Sample < 1 { // otherwise OTEL_TRACES_SAMPLER applies, whose default is the same as a share of 1
+		options = append(options, sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(cfg.Sample))))
+	}
+	provider := sdktrace.NewTracerProvider(options...)
 	return &Tracer{
 		self: cfg.Self, provider: provider, tracer: provider.Tracer("github.com/starlingmesh/starling"), queue: q,
 		calls: map[uint64]*call{}, requests: map[protocol.CallID]trace.Span{},
 	}, nil
+}
+
+// setting returns the number in an environment variable if it is between 1 and most, and otherwise usual. The SDK does not check these
+// numbers: it panics if a size is negative.
+func setting(log *slog.Logger, name string, usual, most int) int {
+	text := os.Getenv(name)
+	if n, err := strconv.Atoi(text); err == nil && n >= 1 && n <= most {
+		return n
+	}
+	if text != "" {
+		log.Warn("a variable of OpenTelemetry is invalid or too large and was ignored", "name", name, "value", text, "max", most)
+	}
+	return usual
 }
 
 // Run waits until ctx ends, and then sends the last spans.
@@ -110,14 +137,15 @@ func (t *Tracer) Dropped() int64 {
 type queue struct {
 	sdktrace.SpanProcessor // sends the spans in batches
 	sdktrace.SpanExporter
-	log *slog.Logger
+	log  *slog.Logger
+	size int
 
 	waiting, dropped atomic.Int64
 }
 
 // OnEnd queues a span.
 func (q *queue) OnEnd(s sdktrace.ReadOnlySpan) {
-	if q.waiting.Add(1) > spansMax {
+	if q.waiting.Add(1) > int64(q.size) {
 		q.waiting.Add(-1)
 		q.dropped.Add(1)
 		return
