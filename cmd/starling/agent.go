@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"os/signal"
 	"runtime"
@@ -40,15 +41,18 @@ The sidecar needs a configuration file. "starling config init" writes one.`,
 		hangups := catch(syscall.SIGHUP)
 		defer signal.Stop(hangups)
 		for end := time.Now().Add(*nameWait); ; {
-			n, log, err := prepare(c, *file)
+			n, err := prepare(c, *file)
 			if err != nil {
 				return err
+			}
+			if err := notifyReady(c.Context()); err != nil {
+				n.log.Warn("systemd was not notified of the start; check NOTIFY_SOCKET", "err", err)
 			}
 			err = runNode(c.Context(), n, hangups)
 			if !n.NameInUse() || time.Now().After(end) {
 				return err
 			}
-			log.Warn("waiting until the other node with this name stops", "err", err)
+			n.log.Warn("waiting until the other node with this name stops", "err", err)
 			select {
 			case <-c.Context().Done():
 				return nil
@@ -59,32 +63,60 @@ The sidecar needs a configuration file. "starling config init" writes one.`,
 	return c
 }
 
+// notifyReady reports to systemd that the sockets are open, if it has started a service of Type=notify (sd_notify(3)). The sidecar does not
+// wait until it has joined, because other nodes can be started later.
+func notifyReady(ctx context.Context) error {
+	path := os.Getenv("NOTIFY_SOCKET")
+	if path == "" {
+		return nil
+	}
+	var d net.Dialer
+	conn, err := d.DialContext(ctx, "unixgram", path)
+	if err != nil {
+		return err
+	}
+	_, err = conn.Write([]byte("READY=1"))
+	return errors.Join(err, conn.Close())
+}
+
+// sidecar is a node in its own process.
+type sidecar struct {
+	*node.Node
+	log    node.Logger
+	memory *memoryUse
+}
+
 // prepare reads the configuration and creates the node, for the commands agent and run.
-func prepare(c *cobra.Command, file string) (*node.Node, node.Logger, error) {
+func prepare(c *cobra.Command, file string) (*sidecar, error) {
 	cfg, err := loadConfig(file)
 	if err != nil {
-		return nil, node.Logger{}, err
+		return nil, err
 	}
 	useCores(cfg.Cores)
 	sock.TuneAll()
 	log := node.NewLogger(c.ErrOrStderr(), cfg.Log)
 	log.Info("starting the sidecar", "version", version())
-	o := node.Options{Config: cfg, Log: log, Version: version(), Memory: useMemory()}
+	memory := useMemory(processLimit())
+	o := node.Options{Config: cfg, Log: log, Version: version(), Memory: memory.budget}
 	if file != "-" {
 		o.Load = func() (config.Config, error) { return loadConfig(file) }
 	}
 	if cfg.API.Socket == "" {
-		return nil, log, errors.New("the socket path is empty; set api.socket")
+		return nil, errors.New("the socket path is empty; set api.socket")
 	}
 	n, err := node.New(c.Context(), o)
-	return n, log, err
+	if err != nil {
+		return nil, err
+	}
+	return &sidecar{n, log, memory}, nil
 }
 
 // runNode runs the node until ctx ends. It reloads the configuration for each signal in hangups.
-func runNode(ctx context.Context, n *node.Node, hangups <-chan os.Signal) error {
+func runNode(ctx context.Context, n *sidecar, hangups <-chan os.Signal) error {
 	life, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the node has left
 	defer stop()
 	cli.ReapOrphans(life)
+	go n.memory.follow(life, n.log.Logger)
 	go func() {
 		for {
 			select {

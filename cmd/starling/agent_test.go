@@ -1,7 +1,9 @@
 package main
 
 import (
+	"net"
 	"os"
+	"path/filepath"
 	"runtime"
 	"testing"
 )
@@ -21,5 +23,25 @@ func TestCoresAreTheConfigurationsUnlessTheEnvironmentSaysSo(t *testing.T) {
 	useCores(3)
 	if n := runtime.GOMAXPROCS(0); n != 3 {
 		t.Errorf("%d cores; want 3", n)
+	}
+}
+
+func TestSystemdIsNotified(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "n")
+	t.Setenv("NOTIFY_SOCKET", path)
+	if notifyReady(t.Context()) == nil {
+		t.Error("no error without a socket")
+	}
+	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer systemd.Close()
+	if err := notifyReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	message := make([]byte, 64)
+	if n, err := systemd.Read(message); err != nil || string(message[:n]) != "READY=1" {
+		t.Errorf("got %q, %v", message[:n], err)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
-	"github.com/starlingmesh/starling/internal/node"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -35,7 +34,7 @@ configuration. If the sidecar fails or is killed, COMMAND gets SIGTERM.`,
 	c.RunE = func(c *cobra.Command, args []string) error {
 		signals := catch(forwarded...)
 		defer signal.Stop(signals)
-		n, _, err := prepare(c, *file)
+		n, err := prepare(c, *file)
 		if err != nil {
 			return err
 		}
@@ -49,7 +48,7 @@ configuration. If the sidecar fails or is killed, COMMAND gets SIGTERM.`,
 }
 
 // runTogether runs the node and the command. The node ends last, because the command can use it until its own end.
-func runTogether(ctx context.Context, n *node.Node, p *exec.Cmd, signals <-chan os.Signal) error {
+func runTogether(ctx context.Context, n *sidecar, p *exec.Cmd, signals <-chan os.Signal) error {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	both, life := errgroup.WithContext(life)

@@ -11,7 +11,7 @@ import (
 
 // Budget counts the bytes that a process holds for others. Its methods are safe for concurrent use. A nil Budget has no limit.
 type Budget struct {
-	max  int64
+	max  atomic.Int64 // not used in a part
 	used atomic.Int64
 	of   *Budget // nil, or the budget that this one is a part of
 
@@ -20,7 +20,14 @@ type Budget struct {
 }
 
 // New returns a budget of maxBytes.
-func New(maxBytes int64) *Budget { return &Budget{max: maxBytes} }
+func New(maxBytes int64) *Budget {
+	b := new(Budget)
+	b.SetMax(maxBytes)
+	return b
+}
+
+// SetMax changes the size of a budget that New returned. Bytes that are in use stay counted.
+func (b *Budget) SetMax(maxBytes int64) { b.max.Store(maxBytes) }
 
 // User returns the part of the budget that a user of this machine uses. What it takes counts in b, too. As long as a user holds little, it
 // can use the reserve for small requests and results. Therefore it can work even when another user has used up the budget.
@@ -35,7 +42,7 @@ func (b *Budget) User(uid uint32) *Budget {
 		if b.users == nil {
 			b.users = map[uint32]*Budget{}
 		}
-		b.users[uid] = &Budget{max: b.max, of: b}
+		b.users[uid] = &Budget{of: b}
 	}
 	return b.users[uid]
 }
@@ -45,15 +52,15 @@ const usersMax = 64
 
 // Begin takes n bytes for a new request. It returns false, and takes nothing, if more than half of the budget would then be in use. The
 // other half is for the results of requests that have started. A request always fits into an empty budget.
-func (b *Budget) Begin(n int) bool { return b == nil || b.take(n, b.limit(n, b.max/2)) }
+func (b *Budget) Begin(n int) bool { return b == nil || b.take(n, b.limit(n, b.Max()/2)) }
 
 // Fits reports whether Begin would take n bytes now.
 func (b *Budget) Fits(n int) bool {
-	return b == nil || b.total().used.Load()+int64(n) <= b.limit(n, b.max/2)
+	return b == nil || b.total().used.Load()+int64(n) <= b.limit(n, b.Max()/2)
 }
 
 // Take takes n bytes for work that has started. It returns false, and takes nothing, if the budget would be exceeded.
-func (b *Budget) Take(n int) bool { return b == nil || b.take(n, b.limit(n, b.max)) }
+func (b *Budget) Take(n int) bool { return b == nil || b.take(n, b.limit(n, b.Max())) }
 
 // small is the size up to which requests and results can use a reserve of an eighth of the budget. Therefore they succeed even when
 // large ones have used up the budget.
@@ -61,16 +68,16 @@ const small = 4 << 10
 
 // limit returns how many bytes may be in use after n more were taken.
 func (b *Budget) limit(n int, large int64) int64 {
-	reserve := b.max / 8
+	reserve := b.Max() / 8
 	switch {
 	case b.of != nil && b.used.Load()+int64(n) <= reserve:
-		return b.max + reserve
+		return b.Max() + reserve
 	case n > small:
 		return large
 	case b.of != nil: // the rest of the reserve is for users that hold less
-		return b.max + reserve/2
+		return b.Max() + reserve/2
 	default:
-		return b.max + reserve
+		return b.Max() + reserve
 	}
 }
 
@@ -120,7 +127,7 @@ func (b *Budget) Max() int64 {
 	if b == nil {
 		return 0
 	}
-	return b.max
+	return b.total().max.Load()
 }
 
 // String describes the budget for the error of a request that does not fit.

@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"math"
 	"sync"
 	"testing"
 	"testing/fstest"
@@ -78,5 +79,30 @@ func TestNewRequestsLeaveMemoryForResults(t *testing.T) {
 	empty := New(mib)
 	if !empty.Begin(2 * mib) {
 		t.Error("a large request does not fit into an empty budget")
+	}
+}
+
+func TestTheLimitFollowsTheCgroup(t *testing.T) {
+	const mib, unset = 1 << 20, math.MaxInt64
+	for name, c := range map[string]struct {
+		goLimit       int64
+		hard, high    string
+		before, after int64
+	}{
+		"resized":                  {unset, "268435456", "max", 128, 256},
+		"memory.high":              {unset, "134217728", "67108864", 128, 64},
+		"no limit any more":        {unset, "max", "max", 128, 0},
+		"GOMEMLIMIT is a copy":     {128*mib + 100, "268435456", "max", 128, 256},
+		"GOMEMLIMIT is higher":     {200 * mib, "268435456", "max", 128, 200},
+		"GOMEMLIMIT is lower":      {100 * mib, "268435456", "max", 100, 100},
+		"resized below GOMEMLIMIT": {100 * mib, "67108864", "max", 100, 64},
+	} {
+		hard, high := &fstest.MapFile{Data: []byte("134217728\n")}, &fstest.MapFile{Data: []byte("max\n")}
+		limit := Limit(fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": hard, "sys/fs/cgroup/memory.high": high}, c.goLimit)
+		before := limit()
+		hard.Data, high.Data = []byte(c.hard), []byte(c.high)
+		if after := limit(); before != c.before*mib || after != c.after*mib {
+			t.Errorf("%s: %d bytes, and then %d", name, before, after)
+		}
 	}
 }
