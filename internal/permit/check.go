@@ -56,7 +56,7 @@ func Check(rules []Rule, provesNames bool) []Problem {
 
 func checkUIDs(uids []int) string {
 	for _, uid := range uids {
-		if uid < 0 || uid >= math.MaxUint32 {
+		if uid < 0 || int64(uid) >= math.MaxUint32 {
 			return fmt.Sprintf("%d is not a user ID", uid)
 		}
 	}

@@ -3,6 +3,7 @@
 package sock
 
 import (
+	"encoding/binary"
 	"os"
 	"strconv"
 	"strings"
@@ -52,11 +53,18 @@ func registered(fd uintptr) *registration {
 			events, _ := strconv.ParseUint(f[3], 16, 32)
 			data, err := strconv.ParseUint(f[5], 16, 64)
 			if err == nil && events&(eventRead|eventWrite) == eventRead|eventWrite {
-				return &registration{epoll, syscall.EpollEvent{Fd: int32(data), Pad: int32(data >> 32)}}
+				return &registration{epoll, eventWith(data, binary.NativeEndian)}
 			}
 		}
 	}
 	return nil
+}
+
+// eventWith returns an event with 64 bits of data. Package syscall divides them into two fields, in the order of memory.
+func eventWith(data uint64, order binary.ByteOrder) syscall.EpollEvent {
+	var b [8]byte
+	order.PutUint64(b[:], data)
+	return syscall.EpollEvent{Fd: int32(order.Uint32(b[:4])), Pad: int32(order.Uint32(b[4:]))}
 }
 
 // epolls returns the epoll instances of this process. The runtime has created its own before the first socket.

@@ -3,6 +3,7 @@
 package sock
 
 import (
+	"encoding/binary"
 	"io"
 	"net"
 	"path/filepath"
@@ -60,5 +61,12 @@ func TestABusyUnixSocketDoesNotWakeItsWriter(t *testing.T) {
 	}
 	if !waitsForRoom() {
 		t.Error("the runtime does not wait for room to write after a write was blocked")
+	}
+}
+
+func TestTheDataOfAnEventHasTheByteOrderOfTheMachine(t *testing.T) {
+	little, big := eventWith(1<<32|2, binary.LittleEndian), eventWith(1<<32|2, binary.BigEndian)
+	if little.Fd != 2 || little.Pad != 1 || big.Fd != 1 || big.Pad != 2 {
+		t.Errorf("little-endian %+v, big-endian %+v", little, big)
 	}
 }
