@@ -157,7 +157,7 @@ func (c *Config) Validate() error {
 		{"chunk_bytes", c.ChunkBytes, 1 << 10, protocol.MaxFrame / 2},
 		{"entries_max", c.EntriesMax, 16, 1 << 20},
 		{"tombstones_max", c.TombstonesMax, 16, 1 << 20},
-		{"bytes_max", c.BytesMax, 1 << 20, min(1<<40, math.MaxInt)},
+		{"bytes_max", c.BytesMax, 1 << 20, math.MaxInt},
 		{"new_max", c.NewMax, 4, 1 << 20},
 	} {
 		if n.is < n.min || n.is > n.max {
