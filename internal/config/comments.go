@@ -50,7 +50,7 @@ var comments = map[string]string{
 	"config.Config.Log":                "What the sidecar logs. Logs are written to standard error.",
 	"config.Config.Name":               "Name of this node, unique in the cluster. It should stay the same when the sidecar restarts. If a running node has this name already, the new node exits. Defaults to the host name.",
 	"config.Config.Security":           "How nodes prove that they belong to the cluster. Set exactly one of these: a pre-shared key (key), certificates (certificate_file, key_file and authority_file), or insecure.",
-	"config.Config.ShutdownTimeout":    "How long this node waits for running calls when it shuts down. After this time it leaves the cluster even if calls are still running.",
+	"config.Config.ShutdownTimeout":    "How long this node waits for its leaders to stop when it shuts down, and then again for running calls and the hand-over of its entries. After this time it leaves the cluster anyway.",
 	"config.Config.State":              "Small entries that all nodes share, such as settings and counters.",
 	"config.Config.Tags":               "Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags.",
 	"config.Config.Tracing":            "Exports each call as OpenTelemetry spans. Off unless endpoint is set.",

@@ -57,8 +57,8 @@ type Config struct {
 	// most nodes and leaves the others to the application; use two or more if the node transfers hundreds of megabytes per
 	// second. The environment variable GOMAXPROCS overrides this value.
 	Cores int `yaml:"cores" range:"0..1024"`
-	// How long this node waits for running calls when it shuts down. After this time it leaves the cluster even if calls are
-	// still running.
+	// How long this node waits for its leaders to stop when it shuts down, and then again for running calls and the hand-over of its
+	// entries. After this time it leaves the cluster anyway.
 	ShutdownTimeout time.Duration `yaml:"shutdown_timeout" range:"100ms..10m"`
 
 	// How nodes prove that they belong to the cluster. Set exactly one of these: a pre-shared key (key), certificates

@@ -166,4 +166,9 @@ var state = []mutation{
 		"c.synced == c.state.Len()", "c.synced == 1",
 		test("overlay/internal/sim", "TestEntriesOfAGroupSurviveWhenAllItsNodesAreReplaced"), "R12: ",
 	},
+	{
+		"R13", "a leaving node does not wait for a confirmation", "overlay/internal/core/leave.go",
+		" && !c.state.IsHandingOver()", "",
+		test("cmd/starling/scenarios", "TestALeavingNodeHandsOverWhatOnlyItHas"), "R13: ",
+	},
 }
