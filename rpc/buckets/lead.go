@@ -23,7 +23,7 @@ const (
 	stopTime = time.Second
 )
 
-// applyFor reserves a role for one local application. It waits while another one has it, and for ever on a node that leaves.
+// applyFor reserves a role for one local application. It waits while another one has it, and while the node leaves.
 func (s *Service) applyFor(ctx context.Context, r *starlingv1.LeadRequest) (end func(), err error) {
 	for name := r.GetName(); ; {
 		var free <-chan struct{}

@@ -138,7 +138,7 @@ var state = []mutation{
 	},
 	{
 		"R11", "the ring has all members", "overlay/internal/state/group.go",
-		"!in || e.ID == g.self", "in && e.ID == g.self",
+		"othersIn(members.Roster(), g.name)", `othersIn(members.Roster(), "")`,
 		test("overlay/internal/sim", "TestAWriteInAGroupNeedsOneMessageForEachOfItsNodes"), "R11: ",
 	},
 	{
