@@ -164,22 +164,6 @@ func (a *App) serve(r registration) {
 	a.registered = r
 }
 
-// updateIndex removes the application from the lists of the old names and adds it to those of the new ones. It replaces the lists,
-// because an application can be detached while another function iterates over one of them.
-func updateIndex(index map[string][]*App, a *App, old, names []string) {
-	for _, n := range old {
-		rest := slices.DeleteFunc(slices.Clone(index[n]), func(b *App) bool { return b == a })
-		if len(rest) == 0 {
-			delete(index, n)
-		} else {
-			index[n] = rest
-		}
-	}
-	for _, n := range names {
-		index[n] = append(slices.Clip(index[n]), a)
-	}
-}
-
 // Ready has a value when Take may have frames.
 func (a *App) Ready() <-chan struct{} { return a.inbox.ready }
 

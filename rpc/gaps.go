@@ -14,7 +14,7 @@ import (
 
 // gap reports lost messages of another node. Their topics are not known, so the subscribers of all topics in the stream get it.
 func (s *Service) gap(g protocol.Gap) {
-	s.releaseStranger(g.Origin)
+	s.releaseOrigin(g.Origin)
 	s.flushLines(g.Origin, 1<<g.Stream)
 	if g.Count == 0 {
 		s.mayHaveMissed(1<<g.Stream, "another node has published messages that this node did not receive; some of them may belong to this topic")
@@ -90,9 +90,9 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 	if reason != "" {
 		s.mayHaveMissed(allStreams, reason)
 	}
-	for id := range s.strangers {
+	for id := range s.unknown {
 		if roster.Get(id) != nil {
-			s.releaseStranger(id)
+			s.releaseOrigin(id)
 		}
 	}
 }

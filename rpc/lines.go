@@ -14,10 +14,10 @@ type ordering struct {
 	lines     map[lineKey]*line
 	places    map[placeID]*place
 	bodies    map[protocol.CallID]*place
-	lineBytes int // of all lines and strangers; at most Config.EventBytes and one message
+	lineBytes int // of all lines and unknown origins; at most Config.EventBytes and one message
 
-	strangers map[peer.ID]*stranger
-	down      map[peer.ID]bool // see watchDown
+	unknown map[peer.ID]*unknownOrigin
+	down    map[peer.ID]bool // see watchDown
 
 	lastCasts  map[peer.ID]uint64 // the number of the last cast to a node, while it is open
 	casters    map[peer.ID]*caster
@@ -28,7 +28,7 @@ type ordering struct {
 func newOrdering() ordering {
 	return ordering{
 		lines: map[lineKey]*line{}, places: map[placeID]*place{}, bodies: map[protocol.CallID]*place{},
-		strangers: map[peer.ID]*stranger{}, down: map[peer.ID]bool{},
+		unknown: map[peer.ID]*unknownOrigin{}, down: map[peer.ID]bool{},
 		lastCasts: map[peer.ID]uint64{}, casters: map[peer.ID]*caster{}, earlyCasts: map[protocol.CallID]*earlyCast{},
 	}
 }

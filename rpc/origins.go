@@ -10,11 +10,11 @@ import (
 // The processes of one node have separate numbers, but their messages have one order. So a message waits until its origin is in the member
 // list, and a gap replaces it if the list has a newer process with the same name, whose messages may have been delivered.
 
-// strangerWait is the time for which messages wait for their origin to appear in the member list.
-const strangerWait = time.Second
+// originWait is the time for which messages wait for their origin to appear in the member list.
+const originWait = time.Second
 
-// stranger has the broadcasts of a node that is not in the member list yet.
-type stranger struct {
+// unknownOrigin has the broadcasts of a node that is not in the member list yet.
+type unknownOrigin struct {
 	broadcasts []*protocol.Deliver
 	bytes      int
 	timer      *time.Timer
@@ -26,7 +26,7 @@ func (s *Service) receive(d *protocol.Deliver) {
 	if s.mesh.Roster().Get(id) == nil && s.holdForOrigin(*d) {
 		return
 	}
-	s.releaseStranger(id)
+	s.releaseOrigin(id)
 	s.deliver(d)
 }
 
@@ -36,22 +36,22 @@ func (s *Service) holdForOrigin(d protocol.Deliver) bool {
 	if !s.takeRoom(size) {
 		return false
 	}
-	st := s.strangers[id]
+	st := s.unknown[id]
 	if st == nil {
-		st = &stranger{timer: s.after(strangerWait, func() { s.releaseStranger(id) })}
-		s.strangers[id] = st
+		st = &unknownOrigin{timer: s.after(originWait, func() { s.releaseOrigin(id) })}
+		s.unknown[id] = st
 	}
 	st.broadcasts, st.bytes = append(st.broadcasts, &d), st.bytes+size
 	return true
 }
 
-// releaseStranger delivers the broadcasts that wait for an origin.
-func (s *Service) releaseStranger(id peer.ID) {
-	st := s.strangers[id]
+// releaseOrigin delivers the broadcasts that wait for an origin.
+func (s *Service) releaseOrigin(id peer.ID) {
+	st := s.unknown[id]
 	if st == nil {
 		return
 	}
-	delete(s.strangers, id)
+	delete(s.unknown, id)
 	st.timer.Stop()
 	s.giveRoom(st.bytes)
 	for _, d := range st.broadcasts {

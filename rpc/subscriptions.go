@@ -114,7 +114,7 @@ func (a *App) checkTopic(topic string) *api.Error {
 	return nil
 }
 
-// checkRoom returns an error if the application cannot have so many topics, or the memory for the new ones among names. Subscriptions
+// checkRoom returns an error if the application cannot have total topics, or the memory for the new ones among names. Subscriptions
 // leave half of the memory for calls.
 func (a *App) checkRoom(total int, names ...string) *api.Error {
 	if total > topicsMax {
@@ -178,4 +178,20 @@ func (a *App) addTopic(topic string, resume bool) *api.Error {
 		a.addEvent(&starlingv1.Event{Topic: topic, Gap: 1, Reason: "the connection to the sidecar was lost; messages may have been missed"})
 	}
 	return nil
+}
+
+// updateIndex removes the application from the lists of the old names and adds it to those of the new ones. It replaces the lists,
+// because an application can be detached while another function iterates over one of them.
+func updateIndex(index map[string][]*App, a *App, old, names []string) {
+	for _, n := range old {
+		rest := slices.DeleteFunc(slices.Clone(index[n]), func(b *App) bool { return b == a })
+		if len(rest) == 0 {
+			delete(index, n)
+		} else {
+			index[n] = rest
+		}
+	}
+	for _, n := range names {
+		index[n] = append(slices.Clip(index[n]), a)
+	}
 }
