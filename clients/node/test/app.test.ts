@@ -209,10 +209,11 @@ test('after a reconnection, subscriptions get a gap and handlers are registered'
   void app.subscribe('t', () => {}, { onGap: () => cache.clear() });
   await Promise.all([app.start(), other.start()]);
   assert.equal(cache.size, 1);
-  const open = app.call('slow', 1, { node: 'node-1' });
+  const lost = { code: 'CONNECTION_LOST', executed: 'maybe' };
+  const open = assert.rejects(app.call('slow', 1, { node: 'node-1', timeout: PATIENCE }), lost);
   await until(() => started);
   await cluster.kill('node-1');
-  await assert.rejects(open, { code: 'CONNECTION_LOST', executed: 'maybe' });
+  await open;
   const next = app.call('m', 1, { node: 'node-1', timeout: 50 }); // it is not sent
   await assert.rejects(next, { code: 'NO_SIDECAR', executed: 'no' });
   assert.match(logger.text, /no connection to the sidecar, trying again/);

@@ -1,8 +1,10 @@
 /** What needs a current sidecar, and what a Mesh has in common with it. */
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
-import { App } from '../src/index.js';
+import { App, IncompleteError } from '../src/index.js';
 import { Mesh, Sidecars } from '../src/testing/index.js';
 import { Agent, PATIENCE, until } from './helpers.js';
 
@@ -59,4 +61,23 @@ test('an app has more topics than fit into a frame, and each gets one gap after 
   await until(() => gaps.every(Boolean));
   assert.ok((await app.publish('t2999', 1, { confirm: 'handler' }))[0]?.ok);
   assert.deepEqual(new Set(gaps), new Set([1]));
+});
+
+test('no result looks complete while discovery names a node that does not respond', async () => {
+  const silent = createServer(socket => socket.destroy()).listen(0, '127.0.0.1');
+  await once(silent.unref(), 'listening');
+  const contacts = [`127.0.0.1:${(silent.address() as AddressInfo).port}`];
+  await using agent = await Agent.start({}, [{ kind: 'static', contacts }]);
+  await using app = await agent.started();
+  await app.handle('m', () => 1);
+  const options = { timeout: PATIENCE, retry: 'if_not_executed' } as const;
+  assert.ok((await app.multicall('m', 0, options)).incomplete);
+  assert.ok((await app.call('m', 0, { key: 'k', ...options })).incomplete);
+  assert.ok((await app.bucket('b').mirror()).incomplete);
+  await assert.rejects(app.bucket('b').entries(), { name: 'IncompleteError', value: [] });
+  await assert.rejects(app.owns('k'), IncompleteError);
+  const stream = app.multicallStream('m');
+  assert.equal((await stream.next()).value?.value, 1);
+  await assert.rejects(stream.next(), IncompleteError);
+  assert.equal((await app.status()).phase, 'isolated');
 });

@@ -48,19 +48,16 @@ export class Agent {
     this.socket = join(directory, 'api.sock');
   }
 
-  static async start(api: object = {}): Promise<Agent> {
+  static async start(api: object = {}, sources: object[] = []): Promise<Agent> {
     const agent = new Agent(await mkdtemp(join(tmpdir(), 'starlingmesh-')));
-    await agent.start(api);
+    await agent.start(api, sources);
     return agent;
   }
 
-  async start(api: object = {}): Promise<void> {
+  async start(api: object = {}, sources: object[] = []): Promise<void> {
     const file = join(this.directory, 'config.yaml');
     const config = { cluster: 'test', name: 'node-1', listen: '127.0.0.1:0', security: { insecure: true } };
-    await writeFile(
-      file,
-      JSON.stringify({ ...config, discovery: { sources: [] }, api: { socket: this.socket, ...api } }),
-    );
+    await writeFile(file, JSON.stringify({ ...config, discovery: { sources }, api: { socket: this.socket, ...api } }));
     this.#process = spawn('starling', ['agent', '--config', file], { stdio: 'ignore' });
     await once(this.#process, 'spawn');
     await using probe = this.app();
