@@ -26,7 +26,7 @@ def written(session: Session) -> list[Any]:
     found = []
     while session.outbox:
         frame = session.outbox.popleft()
-        frame.sent.append(len(frame.data))
+        assert frame.claim(write=True)
         data = frame.data.removeprefix(UPGRADE)
         assert int.from_bytes(data[:4], "big") == len(data) - 4
         found += SessionRequest.FromString(data[4:]).frames

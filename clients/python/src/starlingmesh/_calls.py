@@ -128,8 +128,7 @@ def call(
             if error.code != "NO_OWNER":  # the application that serves the method may be restarting
                 raise
             outcome = error
-        pause = next(pauses)
-        if retry and outcome.executed == "no" and time.monotonic() + pause < deadline:
+        if retry and outcome.executed == "no" and time.monotonic() + (pause := next(pauses)) < deadline:
             yield pause
         elif isinstance(outcome, Error):
             raise outcome
@@ -344,11 +343,11 @@ def _member(m: Any) -> Member:
 
 def _request(name: str, method: str, value: object, metadata: Mapping[str, str] | None) -> Any:
     """Return a message with the fields that all requests with a method have."""
-    request = message(name)()
-    request.method = method
-    sent = Payload.of(value)
-    request.payload.data, request.payload.content_type = sent.data, sent.content_type
-    request.metadata.update(metadata or {})
+    request, sent = message(name)(), Payload.of(value)
+    request.method, content = method, request.payload
+    content.data, content.content_type = sent.data, sent.content_type
+    if metadata:
+        request.metadata.update(metadata)
     return request
 
 

@@ -2,6 +2,7 @@
 
 import os
 import socket
+import threading
 from contextlib import suppress
 
 from ._session import Session
@@ -9,41 +10,55 @@ from ._types import Error
 
 
 class Connection:
-    """One connection to the sidecar. The owner holds a lock while it calls flush(), shut_down() or close()."""
+    """One connection to the sidecar."""
 
     def __init__(self, connected: socket.socket) -> None:
         self.session = Session()
         self.fd = connected.fileno()
         self._socket = connected
+        self.writing = False  # a thread is in flush()
+        self._write_lock = threading.RLock()
         self._open = True
+        self._released = False
 
     def flush(self) -> bool:
-        """Write as many frames as the socket accepts. Return whether some are left.
+        """Write as many frames as the socket accepts. Return whether the caller must arrange another flush().
 
-        A signal handler can raise an exception between any two statements. The next flush() continues correctly.
+        It needs no lock of the caller, so that the response can be processed while this thread is still in write().
         """
-        session = self.session
-        if session.writing:  # a signal handler or a finalizer has interrupted flush()
-            return True
-        try:
-            session.writing = True
-            while session.outbox and self._open:
-                frame = session.outbox[0]
+        if self.writing:  # that thread also writes the new frames
+            return False
+        with self._write_lock:
+            try:
+                self.writing = True
+                self._write()
+            except BlockingIOError:
+                pass
+            except OSError:  # read() reports the end, after the reason that the sidecar may have sent
+                self._open = False
+                with suppress(OSError):
+                    self._socket.shutdown(socket.SHUT_WR)
+            finally:
+                self.writing = False
+                if self._released:
+                    self._socket.close()
+        return self._open and bool(self.session.outbox)
+
+    def _write(self) -> None:
+        """A signal handler can raise an exception between any two statements. The next call continues correctly."""
+        outbox = self.session.outbox
+        while outbox and self._open:
+            try:
+                frame = outbox[0]
                 sent = sum(frame.sent)
-                if sent < len(frame.data):
+                if frame.claim(write=True) and sent < len(frame.data):
                     # This writes and stores the count without running Python code in between.
                     frame.sent.extend(map(os.write, (self.fd,), (memoryview(frame.data)[sent:],)))
-                else:
-                    session.outbox.popleft()
-        except BlockingIOError:
-            return True
-        except OSError:  # read() reports the end, after the reason that the sidecar may have sent
-            self._open = False
-            with suppress(OSError):
-                self._socket.shutdown(socket.SHUT_WR)
-        finally:
-            session.writing = False
-        return False
+                    if sent + frame.sent[-1] < len(frame.data):
+                        continue
+                outbox.remove(frame)
+            except (IndexError, ValueError):  # another thread has withdrawn the frame
+                pass
 
     def read(self) -> bytes:
         """Return the bytes that have arrived, which can be none. Raise an Error at the end of the connection."""
@@ -65,5 +80,6 @@ class Connection:
 
     def close(self) -> None:
         """Release the socket of this process."""
-        self._open = False
-        self._socket.close()
+        self._open, self._released = False, True
+        if not self.writing:  # otherwise the writer closes it, so that it cannot write to a reused descriptor
+            self._socket.close()

@@ -134,9 +134,14 @@ class Engine(ABC):
             raise Error(*self.why.args)
 
     def flush(self, link: Connection) -> None:
-        """Send the frames of a session now, or when the socket accepts them. The caller holds the lock."""
-        if link.flush():
-            self._flush_later(link)
+        """Send the frames of a session now, or when the socket accepts them."""
+        left = True  # after an interrupt
+        try:
+            left = link.flush()
+        finally:
+            if left:
+                with self.lock:
+                    self._flush_later(link)
 
     def add(self, item: Item) -> None:
         """Begin to serve a method or a topic."""
@@ -303,10 +308,10 @@ class Engine(ABC):
                 self.busy.pop(item, None)
             else:
                 link.session.processed(item, outcome)
-            if link is self.opened:
-                self.flush(link)
-            if self._closing:
-                self.changed()
+        if link is self.opened:
+            self.flush(link)
+        if self._closing:
+            self.changed()
 
     @abstractmethod
     def bell(self) -> Bell:

@@ -170,7 +170,7 @@ class LoopEngine(Engine):
 
     def _writable(self, link: Connection) -> None:
         with self.lock:
-            if link is self.opened and not link.flush():
+            if link is self.opened and not link.flush():  # a writer in another thread asks again if it needs to
                 self._writing = None
                 self.loop.remove_writer(link.fd)
 

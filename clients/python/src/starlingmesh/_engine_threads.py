@@ -141,6 +141,7 @@ class ThreadEngine(Engine):
         self._numbers = itertools.count()
         self._pipe: tuple[int, ...] = ()  # wakes the reader
         self._watched: Connection | None = None
+        self._blocked = False  # the reader also waits until the socket accepts bytes
         self._reader: threading.Thread | None = None
 
     def bell(self) -> _Bell:
@@ -157,6 +158,8 @@ class ThreadEngine(Engine):
     def _launch(self) -> None:
         self._pipe = os.pipe()
         os.set_blocking(self._pipe[1], False)
+        self._poll = select.poll()
+        self._poll.register(self._pipe[0], select.POLLIN)
         self.call_later(0, self._connect)
         reader = threading.Thread(target=self._run, name="starlingmesh", daemon=True)
         reader.start()
@@ -178,13 +181,12 @@ class ThreadEngine(Engine):
     def _step(self) -> None:
         while self._timers and self._timers[0][0] <= time.monotonic():
             heapq.heappop(self._timers)[2]()
-        link, poll = self.opened, select.poll()
+        link, poll = self.opened, self._poll
         if self._watched and self._watched is not link:
-            self._watched.close()
-            self._watched = None
-        poll.register(self._pipe[0], select.POLLIN)
-        if link:
-            poll.register(link.fd, select.POLLIN | (select.POLLOUT if link.session.outbox else 0))
+            self._unwatch()
+        if link and self._blocked != (bool(link.session.outbox) and not link.writing):
+            self._blocked = not self._blocked
+            poll.modify(link.fd, select.POLLIN | (select.POLLOUT if self._blocked else 0))
         milliseconds = max(self._timers[0][0] - time.monotonic(), 0) * 1000 if self._timers else None
         for fd, events in poll.poll(milliseconds):
             if not self.running:
@@ -193,8 +195,7 @@ class ThreadEngine(Engine):
                 os.read(fd, 4096)
                 continue
             if events & select.POLLOUT:
-                with self.lock:
-                    link.flush()
+                link.flush()
             if events & ~select.POLLOUT:
                 self._read(link)
 
@@ -216,9 +217,15 @@ class ThreadEngine(Engine):
             self._watched.close()
 
     def _watch(self, link: Connection) -> None:
-        if self._watched:
-            self._watched.close()
-        self._watched = link
+        self._unwatch()
+        self._watched, self._blocked = link, False
+        self._poll.register(link.fd, select.POLLIN)
+
+    def _unwatch(self) -> None:
+        if link := self._watched:
+            self._watched = None
+            self._poll.unregister(link.fd)
+            link.close()
 
     def _flush_later(self, link: Connection) -> None:
         self._wake()

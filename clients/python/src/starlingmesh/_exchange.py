@@ -46,18 +46,18 @@ class Exchange:
     def next(self) -> Waiting[Any]:
         """Return the next response. The first use starts the call."""
         engine, call = self.engine, self.call
-        while not self.link:
+        while not (link := self.link):
             with engine.lock:
                 if link := engine.link:
                     self.link = link
                     link.session.start(call)
-                    engine.flush(link)
-                    break
-            yield from engine.wait_for_link(call.deadline)
-        assert self.link
+            if link:
+                engine.flush(link)
+            else:
+                yield from engine.wait_for_link(call.deadline)
         late = False
         while not self._responses:
-            left = self.link.session.deadline(call) + GRACE - time.monotonic()
+            left = link.session.deadline(call) + GRACE - time.monotonic()
             if left <= 0 and late:
                 raise Error(*(NO_RESPONSE if self.close() else NOT_SENT).args)
             late = left <= 0
@@ -81,7 +81,7 @@ class Exchange:
                 if link is self.engine.opened:
                     link.session.cancel(self.call)
                     self.engine.flush(link)
-        return bool(self.call.frame.sent)
+        return self.call.frame.claim(write=False)
 
     def _put(self, response: Any) -> None:
         waiting = len(self._responses)

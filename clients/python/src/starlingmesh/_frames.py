@@ -15,13 +15,18 @@ Callback = Callable[[Any], None]
 
 
 class Frame:
-    """Bytes to send, and how many of them each write has sent."""
+    """Bytes to send. The writer and a caller that gives up hold no common lock: the first one to claim it decides."""
 
-    __slots__ = ("data", "sent")
+    __slots__ = ("_claims", "data", "sent")
 
     def __init__(self, data: bytes) -> None:
         self.data = data
-        self.sent: list[int] = []
+        self.sent: list[int] = []  # the bytes of each write
+        self._claims: dict[str, bool] = {}
+
+    def claim(self, write: bool) -> bool:
+        """Decide whether the frame is written, unless that is already decided. Return the decision."""
+        return self._claims.setdefault("write", write)
 
 
 _NO_FRAME = Frame(b"")

@@ -7,6 +7,7 @@ before it.
 import time
 from collections import OrderedDict, deque
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from ._calls import payload
@@ -69,7 +70,6 @@ class Session:
     def __init__(self) -> None:
         self.node = Node("", "", "", 0)
         self.outbox: deque[Frame] = deque()
-        self.writing = False  # the owner is writing the first frame of the outbox
         self.ended = False
         self._received = bytearray()
         self._upgraded = False
@@ -119,7 +119,7 @@ class Session:
         assert ask
         if ask.kind in STATE:
             self._need(3, "entries and roles")
-        elif getattr(ask.message, "targets", None) and ask.message.targets.applications == "all":
+        elif ask.kind.startswith("multicall") and ask.message.targets.applications == "all":
             self._need(1, "applications='all'")
         if ask.total:
             self._need(4, "the option batch")
@@ -151,11 +151,11 @@ class Session:
         call.callback = None
 
     def withdraw(self, call: Call) -> bool:
-        """Forget a call if none of its bytes were written, and return whether it was so."""
-        if call.frame.sent or (self.writing and self.outbox and self.outbox[0] is call.frame):
+        """Forget a call if the writer has not begun its frame, and return whether it was so."""
+        if call.frame.claim(write=False):
             return False
         if not self._waiting[call.one_way].pop(call.id, None):
-            if call.frame in self.outbox:
+            with suppress(ValueError):  # the writer has removed it
                 self.outbox.remove(call.frame)
             self._forget(call.id)
         return True
@@ -212,7 +212,7 @@ class Session:
         cause = f"the connection to the sidecar was lost during the call: {why.message}"
         lost, not_sent = Error("CONNECTION_LOST", cause, "maybe"), Error("NO_SIDECAR", cause)
         for call in calls:
-            finish(call, lost if call.frame.sent else not_sent)
+            finish(call, lost if call.frame.claim(write=False) else not_sent)
 
     def _put(self, message: Any) -> None:
         if not self.ended:
@@ -237,7 +237,7 @@ class Session:
         size = self._one_way.pop(number, 0)
         self._one_way_bytes = self._one_way_bytes - size if self._one_way else 0  # an interrupt can skip a subtraction
         ended = self._calls.pop(number, None)
-        for waiting in self._waiting:
+        for waiting in filter(None, self._waiting):
             while waiting and self._has_room(next(iter(waiting.values()))):
                 call = waiting.popitem(last=False)[1]
                 assert call.ask
@@ -307,7 +307,7 @@ class Session:
             payload(r.payload),
             caller=r.caller,
             caller_id=r.caller_id,
-            metadata=dict(r.metadata),
+            metadata=dict(r.metadata) if r.metadata else None,
             one_way=r.one_way,
             missed=r.missed,
             timeout=r.remaining_seconds,
