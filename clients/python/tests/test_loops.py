@@ -1,8 +1,10 @@
 """Event loops: cancellations, other loops, and the end of a loop."""
 
 import asyncio
+import socket
 import time
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 from conftest import Run
@@ -133,6 +135,24 @@ def test_a_call_fails_at_once_if_the_loop_of_the_app_is_not_running(path: str) -
     assert loop.run_until_complete(app.status()).alive == 1
     loop.run_until_complete(app.close())
     loop.close()
+
+
+def test_a_reset_that_follows_data_is_noticed(run: Run, directory: Path) -> None:
+    async def test() -> None:
+        with socket.socket(socket.AF_UNIX) as listener:
+            listener.bind(str(directory / "socket"))
+            listener.listen()
+            app = aio.App(socket=str(directory / "socket"))
+            starting = asyncio.create_task(app.start(PATIENCE))
+            await asyncio.sleep(0)
+            with listener.accept()[0] as connection:  # closing it with unread data resets it
+                connection.sendall(b"HTTP/1.1 101 Switching Protocols\r\n\r\n")
+            listener.setblocking(False)
+            again, _ = await asyncio.wait_for(asyncio.get_running_loop().sock_accept(listener), PATIENCE)
+            again.close()
+            starting.cancel()
+
+    run(test())
 
 
 def test_a_leader_whose_loop_was_blocked_keeps_its_role(run: Run, path: str) -> None:

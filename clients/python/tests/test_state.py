@@ -212,6 +212,16 @@ def test_a_mirror_shows_a_write_when_it_has_returned(cluster: Cluster) -> None:
             assert not mirrors[2]
 
 
+def test_a_key_stays_until_all_apps_that_hold_it_have_ended(cluster: Cluster) -> None:
+    with App(socket=cluster.sockets["node-1"]) as first:
+        online = first.bucket("online").mirror()
+        first.bucket("online").hold("ada", "first")
+        with App(socket=cluster.sockets["node-1"]) as second:
+            second.bucket("online").hold("ada", "second")
+            until(lambda: online.value("ada") == "second")
+        until(lambda: online.value("ada") == "first")
+
+
 def test_a_watch_that_is_not_read_begins_again(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_exchange, "UPDATES_MAX", 3)
     with App(socket=cluster.sockets["node-1"]) as app, App(socket=cluster.sockets["node-2"]) as other:

@@ -8,11 +8,11 @@ import math
 import random
 import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
+from ._read import if_complete, read_member, read_result, read_results
 from ._schema import message
-from ._types import AppError, Error, Member, MemberChange, Payload, Result, Results, Snapshot, Status
+from ._types import Error, IncompleteError, Member, Payload, Result, Results, Status
 
 T = TypeVar("T")
 
@@ -123,7 +123,7 @@ def call(
         outcome: Result | Error
         try:
             done = yield Ask("call", request, deadline - time.monotonic())
-            outcome = read_result(done.call.verdict)
+            outcome = read_result(done.call.verdict, done.call.incomplete)
         except Error as error:
             if error.code != "NO_OWNER":  # the application that serves the method may be restarting
                 raise
@@ -149,7 +149,7 @@ def multicall(
     ask = multicall_stream(method, value, timeout, min_replies, **options)
     request = ask.message
     done = yield ask._replace(kind="multicall")
-    results = _results(done.multicall)
+    results = read_results(done.multicall)
     while retry and not ask.total:  # a retry would call the nodes that the stop of a rolling call has protected
         executed = {r.node_id for r in results if r.executed != "no"}  # on the node, or in one of its applications
         missing = {r.node_id for r in results} - executed
@@ -164,10 +164,12 @@ def multicall(
             done = yield Ask("multicall", request, deadline - time.monotonic())
         except Error:  # the results so far are worth more than the error
             break
-        newer = _results(done.multicall)
+        newer = read_results(done.multicall)
         replaced = {r.node_id for r in newer}
         kept = [r for r in results if r.node_id not in replaced]
-        results = Results(sorted([*kept, *newer], key=lambda r: r.node), results.extra, results.snapshot)
+        results = Results(
+            sorted([*kept, *newer], key=lambda r: r.node), results.extra, results.snapshot, results.incomplete
+        )
     return results
 
 
@@ -216,23 +218,25 @@ def abcast(
     request.topic, request.confirm = topic, confirm
     request.targets.CopyFrom(_selector(**targets))
     done = yield Ask("abcast", request, timeout)
-    return _results(done.abcast)
+    return read_results(done.abcast)
 
 
 def members(include_gone: bool = False, **targets: Any) -> Plan[list[Member]]:
     request = message("ListMembersRequest")(select=_selector(**targets), include_gone=include_gone)
     done = yield Ask("list_members", request, 5)
-    return [_member(m) for m in done.list_members.members]
+    return [read_member(m) for m in done.list_members.members]
 
 
 def owner(key: str, group: str = "", method: str = "") -> Plan[Member]:
     done = yield Ask("get_owner", message("GetOwnerRequest")(key={"key": key, "group": group}, method=method), 5)
-    return _member(done.get_owner.member)
+    return if_complete(read_member(done.get_owner.member), done.get_owner.incomplete)
 
 
 def owns(key: str, group: str = "", method: str = "") -> Plan[bool]:
     try:
         return (yield from owner(key, group, method)).self
+    except IncompleteError as error:
+        raise IncompleteError(error.args[0], error.value.self) from None
     except Error as error:
         if error.code == "NO_OWNER":
             return False
@@ -255,7 +259,7 @@ def status() -> Plan[Status]:
     done = yield Ask("get_status", message("GetStatusRequest")(), 5)
     s = done.get_status
     return Status(
-        node=_member(s.self),
+        node=read_member(s.self),
         alive=s.alive,
         suspect=s.suspect,
         down=s.down,
@@ -266,79 +270,11 @@ def status() -> Plan[Status]:
         version=s.version,
         uptime=s.uptime_seconds,
         stable=s.stable_seconds,
+        phase=s.phase,
     )
 
 
 WATCH = Ask("watch_members", message("WatchMembersRequest")(), math.inf)
-
-
-class Roster:
-    """The members that a watch has reported."""
-
-    def __init__(self) -> None:
-        self._members: dict[str, Member] = {}
-
-    def update(self, update: Any) -> Iterator[MemberChange]:
-        """Yield the changes of one update. An update with all members is the first one, also after a reconnection."""
-        if update.members:
-            known, self._members = self._members, {m.node_id: _member(m) for m in update.members}
-            for node_id in known.keys() - self._members.keys():
-                yield MemberChange("down", replace(known[node_id], status="down"))
-            for node_id, member in self._members.items():
-                if node_id not in known:
-                    yield MemberChange("up", member)
-                elif known[node_id] != member:
-                    yield MemberChange("updated", member)
-        for change in update.changes:
-            member = _member(change.member)
-            if change.event in ("down", "left"):
-                self._members.pop(member.node_id, None)
-            else:
-                self._members[member.node_id] = member
-            yield MemberChange(change.event, member)
-
-
-def payload(p: Any) -> Payload:
-    return Payload(p.data, p.content_type)
-
-
-def read_result(v: Any) -> Result:
-    error = AppError(v.error.code, v.error.message, payload(v.error.details)) if v.HasField("error") else None
-    return Result(
-        v.name,
-        v.verdict,
-        v.executed,
-        v.reason,
-        payload(v.payload),
-        error,
-        v.stage,
-        v.elapsed_seconds,
-        v.attempts,
-        v.node_id,
-        v.application,
-    )
-
-
-def _results(r: Any) -> Results:
-    s = r.snapshot
-    snapshot = Snapshot(s.revision, s.size, s.age_seconds, s.discovery, s.expected, s.coverage)
-    return Results([read_result(v) for v in r.verdicts], [read_result(v) for v in getattr(r, "extra", ())], snapshot)
-
-
-def _member(m: Any) -> Member:
-    return Member(
-        name=m.name,
-        node_id=m.node_id,
-        status=m.status,
-        self=m.self,
-        zone=m.zone,
-        tags=dict(m.tags),
-        groups=list(m.groups),
-        methods=list(m.handlers),
-        addresses=list(m.addresses),
-        incarnation=int(m.incarnation),
-        linked=m.linked,
-    )
 
 
 def _request(name: str, method: str, value: object, metadata: Mapping[str, str] | None) -> Any:

@@ -156,8 +156,9 @@ class LoopEngine(Engine):
         self.loop.add_reader(link.fd, self._readable, link)
 
     def _readable(self, link: Connection) -> None:
+        """Read everything. After a reset of the connection, uvloop calls this only once."""
         if link is self.opened:
-            self._read(link)
+            self.catch_up()
 
     def _flush_later(self, link: Connection) -> None:
         def watch() -> None:

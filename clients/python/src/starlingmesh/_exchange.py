@@ -6,12 +6,13 @@ from collections import deque
 from typing import Any
 
 from . import _calls
-from ._calls import Ask, Plan, Roster, delays
+from ._calls import Ask, Plan, delays
 from ._connection import Connection
 from ._engine import NOT_RUNNING, Engine
 from ._frames import Call
+from ._read import Roster, read_result
 from ._session import WRITES
-from ._types import Error, MemberChange, Result
+from ._types import Error, IncompleteError, MemberChange, Result
 from ._wait import Stream, T, Wait, Waiting
 
 GRACE = 2
@@ -149,7 +150,9 @@ def results(engine: Engine, ask: Ask) -> Stream[Result]:
     exchange = Exchange(engine, ask, time.monotonic() + ask.timeout)
     try:
         while hasattr(response := (yield from exchange.next()), "verdict"):
-            yield _calls.read_result(response.verdict)
+            yield read_result(response.verdict)
+        if reason := response.multicall_stream.snapshot.incomplete:
+            raise IncompleteError(reason, executed="maybe")
     finally:
         exchange.close()
 

@@ -132,6 +132,8 @@ class Mirror(Following, Mapping[str, list[Entry]]):
         super().__init__(engine, "watch_entries", message("WatchEntriesRequest")(bucket=bucket))
         self._entries, self._lost = _Table(), _Table()
         self._pid = os.getpid()  # of the process in which the entries were current
+        self.incomplete = ""
+        """Why entries can be missing or outdated: the local node has not received those of the others, or empty."""
         self._sequence = 0  # of the last write that the entries include
         self._missing: set[str] = set()  # keys that a complete list, which arrives in parts, does not have yet
         self._loops: dict[Bell, dict[str, bool]] = {}  # the changed keys of each loop, and whether they are new
@@ -223,6 +225,7 @@ class Mirror(Following, Mapping[str, list[Entry]]):
 
     def _update(self, response: Any) -> None:
         update = response.entries
+        self.incomplete, self._ask.message.resume = update.incomplete, True  # for the next connection
         if update.reset:
             self._missing = {*self._entries.now, *self._lost.now}
         for change in update.changes:
@@ -262,17 +265,24 @@ class Role(Following):
     """A role that one application in the cluster has at a time."""
 
     def __init__(self, engine: Engine, name: str, majority: bool, lost: threading.Event | asyncio.Event) -> None:
-        super().__init__(engine, "lead", message("LeadRequest")(name=name, majority=majority))
+        super().__init__(engine, "lead", message("LeadRequest")(name=name, majority=majority, resigns=True))
         self._lost = lost
+        self._resigned = False  # the role is lost, and is given back at the end of the block
         self._valid_until = math.inf  # without another response by then, the sidecar hangs
 
     def _reset(self, engine: Engine) -> None:
         """Prepare to apply for the role, also after an earlier block."""
         engine.check()
         self._engine, self._started, self._begun, self._error, self._valid_until = engine, None, False, None, math.inf
+        self._resigned = False
         self._lost.clear()
 
     def _update(self, response: Any) -> None:
+        if self._resigned:
+            return
+        if response.lead.resign and self._begun:  # the sidecar leaves, and keeps the role until the block has ended
+            self._resigned, self._valid_until = True, math.inf
+            return self._lose()
         if not response.lead.leading:
             return self._interrupted()
         now, valid = time.monotonic(), response.lead.valid_seconds or math.inf

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from ._calls import payload
 from ._frames import Call, Frame, encode, encode_start, finish
+from ._read import payload
 from ._schema import SessionRequest, SessionResponse
 from ._types import AppError, Error, Event, Node, Payload, Request
 
@@ -78,7 +78,7 @@ class Session:
         self._one_way: dict[int, int] = {}  # the sizes of the open calls without confirmation
         self._one_way_bytes = 0  # their sum
         self._waiting: tuple[OrderedDict[int, Call], ...] = (OrderedDict(), OrderedDict())  # by one_way
-        self._progress = 0.0  # when a waiting call was last sent
+        self._progress = 0.0  # when the sidecar last ended a call
         self._requests: dict[int, Request] = {}
         self._last_id = 0
 
@@ -137,9 +137,11 @@ class Session:
         """Return when the caller gives up."""
         ask = call.ask
         assert ask
-        if call.id not in self._waiting[call.one_way]:
-            return call.sent_at + ask.total if ask.total else call.deadline
-        return max(call.deadline, self._progress + ask.timeout) if ask.kind in MESSAGES else call.deadline
+        if ask.total and call.sent_at:
+            return call.sent_at + ask.total
+        if ask.kind in MESSAGES and not call.frame.sent:
+            call.deadline = max(call.deadline, self._progress + ask.timeout)
+        return call.deadline
 
     def cancel(self, call: Call) -> None:
         """Cancel a call. Its callback is not called any more."""
@@ -237,13 +239,12 @@ class Session:
         size = self._one_way.pop(number, 0)
         self._one_way_bytes = self._one_way_bytes - size if self._one_way else 0  # an interrupt can skip a subtraction
         ended = self._calls.pop(number, None)
-        for waiting in filter(None, self._waiting):
+        for waiting in filter(None, reversed(self._waiting)):
             while waiting and self._has_room(next(iter(waiting.values()))):
                 call = waiting.popitem(last=False)[1]
                 assert call.ask
-                self._progress = time.monotonic()
                 if call.ask.kind in MESSAGES:
-                    call.deadline = self._progress + call.ask.timeout
+                    call.deadline = time.monotonic() + call.ask.timeout
                 call.frame = encode_start(call, call.ask)  # with the time that is left
                 self._send(call)
         return ended
@@ -280,6 +281,7 @@ class Session:
     def _frame(self, kind: str, frame: Any) -> Any:
         """Process one frame. Unknown kinds are ignored, because a newer sidecar may send them."""
         if kind in ("done", "registered"):
+            self._progress = time.monotonic()
             if call := self._forget(frame.id):
                 finish(call, _error(frame.failure) if frame.HasField("failure") else frame)
         elif kind in ("verdict", "members", "update"):

@@ -4,8 +4,9 @@ import math
 import time
 from typing import Any, Literal
 
-from ._calls import Ask, Plan, duration, payload
+from ._calls import Ask, Plan, duration
 from ._engine import Engine
+from ._read import if_complete, payload
 from ._schema import message
 from ._types import Conflict, Entry, Error, Payload
 
@@ -57,7 +58,7 @@ def delete(engine: Engine, bucket: str, key: str) -> Plan[None]:
 
 def entries(bucket: str, prefix: str) -> Plan[list[Entry]]:
     done = yield from _repeated("list_entries", message("ListEntriesRequest")(bucket=bucket, prefix=prefix))
-    return [read_entry(e) for e in done.list_entries.entries]
+    return if_complete([read_entry(e) for e in done.list_entries.entries], done.list_entries.incomplete)
 
 
 def conflicts(bucket: str) -> Plan[list[Conflict]]:

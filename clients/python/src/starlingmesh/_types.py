@@ -47,6 +47,18 @@ class AppError(Error):
         return self.payload.value
 
 
+class IncompleteError(Error):
+    """The local node has not reached the other nodes of its cluster, so a result can lack members or entries.
+
+    value  what the method would have returned
+    """
+
+    def __init__(self, reason: str, value: Any = None, executed: Executed = "no") -> None:
+        super().__init__("INCOMPLETE", f"the result is incomplete: {reason}", executed)
+        self.args = (reason, value, executed)  # for pickle
+        self.value = value
+
+
 @dataclass(frozen=True)
 class Payload:
     """Data with its content type. Use it only if a str, bytes or JSON value is not enough."""
@@ -118,6 +130,8 @@ class Result:
     """The ID of the node. It is new after each restart of the sidecar."""
     application: str = ""
     """The name of the application, after a call with applications="all"."""
+    incomplete: str = ""
+    """After a call by key, why another node may own the key. It is usually empty."""
 
     def __repr__(self) -> str:
         payload = self.payload if self.ok else None
@@ -162,13 +176,19 @@ class Results(Sequence[Result]):
     """
 
     def __init__(
-        self, results: Sequence[Result], extra: Sequence[Result] = (), snapshot: Snapshot | None = None
+        self,
+        results: Sequence[Result],
+        extra: Sequence[Result] = (),
+        snapshot: Snapshot | None = None,
+        incomplete: str = "",
     ) -> None:
         self._results = tuple(results)
         self.extra = tuple(extra)
         """Results of nodes that were not targets, because they joined the cluster during the call."""
         self.snapshot = snapshot
         """The member list that the targets were selected from."""
+        self.incomplete = incomplete
+        """Why nodes can be missing: the local node has not reached those that discovery names. It is usually empty."""
 
     @overload
     def __getitem__(self, index: int) -> Result: ...
@@ -376,3 +396,5 @@ class Status:
     """The seconds since the sidecar started."""
     stable: float
     """The seconds since the set of alive members last changed."""
+    phase: str = ""
+    """"starting", "syncing", "isolated", "joined" or "leaving". An old sidecar does not report it."""

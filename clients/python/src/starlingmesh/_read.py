@@ -1,0 +1,89 @@
+"""Converts messages of the sidecar to the values that applications receive."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from ._types import AppError, IncompleteError, Member, MemberChange, Payload, Result, Results, Snapshot
+
+T = TypeVar("T")
+
+
+def if_complete(value: T, incomplete: str) -> T:
+    if incomplete:
+        raise IncompleteError(incomplete, value)
+    return value
+
+
+class Roster:
+    """The members that a watch has reported."""
+
+    def __init__(self) -> None:
+        self._members: dict[str, Member] = {}
+
+    def update(self, update: Any) -> Iterator[MemberChange]:
+        """Yield the changes of one update. An update with all members is the first one, also after a reconnection."""
+        if update.members:
+            known, self._members = self._members, {m.node_id: read_member(m) for m in update.members}
+            for node_id in known.keys() - self._members.keys():
+                yield MemberChange("down", replace(known[node_id], status="down"))
+            for node_id, member in self._members.items():
+                if node_id not in known:
+                    yield MemberChange("up", member)
+                elif known[node_id] != member:
+                    yield MemberChange("updated", member)
+        for change in update.changes:
+            member = read_member(change.member)
+            if change.event in ("down", "left"):
+                self._members.pop(member.node_id, None)
+            else:
+                self._members[member.node_id] = member
+            yield MemberChange(change.event, member)
+
+
+def payload(p: Any) -> Payload:
+    return Payload(p.data, p.content_type)
+
+
+def read_result(v: Any, incomplete: str = "") -> Result:
+    error = AppError(v.error.code, v.error.message, payload(v.error.details)) if v.HasField("error") else None
+    result = object.__new__(Result)  # the constructor of a frozen dataclass is a noticeable part of a round trip
+    vars(result).update(
+        node=v.name,
+        verdict=v.verdict,
+        executed=v.executed,
+        reason=v.reason,
+        payload=payload(v.payload),
+        error=error,
+        stage=v.stage,
+        elapsed=v.elapsed_seconds,
+        attempts=v.attempts,
+        node_id=v.node_id,
+        application=v.application,
+        incomplete=incomplete,
+    )
+    return result
+
+
+def read_results(r: Any) -> Results:
+    s = r.snapshot
+    snapshot = Snapshot(s.revision, s.size, s.age_seconds, s.discovery, s.expected, s.coverage)
+    return Results(
+        [read_result(v) for v in r.verdicts], [read_result(v) for v in getattr(r, "extra", ())], snapshot, s.incomplete
+    )
+
+
+def read_member(m: Any) -> Member:
+    return Member(
+        name=m.name,
+        node_id=m.node_id,
+        status=m.status,
+        self=m.self,
+        zone=m.zone,
+        tags=dict(m.tags),
+        groups=list(m.groups),
+        methods=list(m.handlers),
+        addresses=list(m.addresses),
+        incarnation=int(m.incarnation),
+        linked=m.linked,
+    )

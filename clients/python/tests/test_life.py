@@ -1,0 +1,65 @@
+"""A sidecar that cannot reach its cluster, and one that leaves."""
+
+import json
+import socket
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from support import PATIENCE
+
+from starlingmesh import App, IncompleteError
+
+Agent = Callable[..., "subprocess.Popen[bytes]"]
+
+
+@pytest.fixture
+def agent(directory: Path) -> Iterator[Agent]:
+    """Start a sidecar with the socket api.sock and further settings."""
+    started = []
+
+    def start(**settings: object) -> "subprocess.Popen[bytes]":
+        settings |= {"cluster": "test", "name": "a", "listen": "127.0.0.1:0", "security": {"insecure": True}}
+        (directory / "a.yaml").write_text(json.dumps({"api": {"socket": str(directory / "api.sock")}, **settings}))
+        started.append(subprocess.Popen(["starling", "agent", "--config", directory / "a.yaml"]))
+        return started[-1]
+
+    yield start
+    for process in started:
+        process.kill()
+        process.wait()
+
+
+def test_no_result_of_an_isolated_node_looks_complete(agent: Agent, directory: Path) -> None:
+    with socket.socket() as silent:
+        silent.bind(("127.0.0.1", 0))
+        silent.listen()
+        agent(discovery={"sources": [{"kind": "static", "contacts": [f"127.0.0.1:{silent.getsockname()[1]}"]}]})
+        with App(socket=str(directory / "api.sock")) as app:
+            app.handle("m")(lambda request: "here")
+            assert app.multicall("m", timeout=PATIENCE).incomplete
+            assert app.status().phase == "isolated"
+            assert app.call("m", key="k").incomplete
+            assert app.bucket("b").mirror(PATIENCE).incomplete
+            reads: list[Callable[[], object]] = [
+                app.bucket("b").entries,
+                lambda: app.owns("k"),
+                lambda: list(app.multicall_stream("m")),
+            ]
+            values: list[object] = [[], True, None]
+            for read, value in zip(reads, values, strict=True):
+                with pytest.raises(IncompleteError) as raised:
+                    read()
+                assert raised.value.value == value
+
+
+def test_a_leaving_sidecar_keeps_the_role_until_the_block_has_ended(agent: Agent, directory: Path) -> None:
+    process = agent(shutdown_timeout=f"{PATIENCE}s")
+    with App(socket=str(directory / "api.sock")) as app:
+        with app.lead("role") as role:
+            process.terminate()
+            assert role.lost.wait(PATIENCE)
+            with pytest.raises(subprocess.TimeoutExpired):
+                process.wait(2)  # it would wait for one second if the library did not resign
+        assert process.wait(PATIENCE / 2) == 0
