@@ -116,8 +116,11 @@ func TestTheOptionsOfResolvConfApplyToItsServers(t *testing.T) {
 	if got := s.questions() + "\n"; got != strings.Repeat("tcp a.example. A\n", 3) || d.resolver.timeout != 30*time.Second {
 		t.Errorf("the timeout is %v, and the queries were\n%s", d.resolver.timeout, got)
 	}
-	cfg.Timeout, cfg.Transport = time.Second, tls
-	if r, err := readResolv(cfg); err != nil || r.timeout != time.Second || r.transport != tls {
+	if err := os.WriteFile(cfg.ResolvConf, []byte("nameserver "+s.addr+"\noptions use-vc timeout:1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Timeout, cfg.Transport = 30*time.Second, tls
+	if r, err := readResolv(cfg); err != nil || r.timeout != cfg.Timeout || r.transport != tls {
 		t.Errorf("the file overrides the configuration: %+v, %v", r, err)
 	}
 }
