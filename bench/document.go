@@ -52,11 +52,14 @@ func (r Report) page() (string, error) {
 		if slices.Contains([]string{read, write, everywhere}, workload) {
 			return r[state]
 		}
+		if workload == forwarded {
+			return r[forwarded]
+		}
 		return r[calls]
 	}
 	page, err := template.New("benchmarks.md").Funcs(template.FuncMap{
 		"about":      func(suite string) string { return r[suite].about() },
-		"comparison": func(workload string) string { return markdown(r[calls].comparison(workload)) },
+		"comparison": func(workload string) string { return markdown(of(workload).comparison(workload)) },
 		"entries":    func() string { return markdown(r[state].entries()) },
 		"goals":      func(suite string) string { return markdown(r[suite].verdicts()) },
 		"idle":       func() string { return markdown(r[calls].idleTable()) },

@@ -30,6 +30,7 @@ var descriptions = map[string]string{
 	latency:    "time of a call, 1 caller (p50)",
 	rate:       fmt.Sprintf("calls/s, %d callers", manyCallers),
 	broadcast:  "broadcasts/s, 1 publisher",
+	forwarded:  "time of a call to an HTTP endpoint on each node, 1 caller (p50)",
 	everywhere: "time until all nodes have an entry (p50)",
 }
 
@@ -83,5 +84,5 @@ func (r *Results) verdicts() [][]string {
 			rows = append(rows, []string{fmt.Sprint(s.Nodes), "Starling: lost " + map[string]string{broadcast: "messages", everywhere: "entries"}[s.Workload], "0", fmt.Sprintf("%d of %d", s.Lost, s.Asked), "", verdict})
 		}
 	}
-	return rows
+	return append(rows, r.forwardedVerdicts()...)
 }

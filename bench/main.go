@@ -49,7 +49,7 @@ func parse(args []string) (options, error) {
 	starling := f.String("starling", "..", "source `directories` of Starling; further ones are compared with the first, for example ..,/tmp/changed")
 	systems := f.String("systems", strings.Join(programs, ","), "systems to compare with Starling")
 	workloads := f.String("workloads", strings.Join(workloadNames, ","), "what to measure: the time of a call with 1 caller, "+
-		"calls per second with 16 callers, broadcasts per second; reads and writes of the replicated state")
+		"calls per second with 16 callers, broadcasts per second, the time of a call to HTTP endpoints; reads and writes of the replicated state")
 	f.IntVar(&o.rounds, "rounds", 0, "number of rounds; in each one, every workload is measured once for each system (default: 30, and 10 for the replicated state)")
 	f.DurationVar(&o.cell, "cell", 200*time.Millisecond, "duration of one measurement of one system")
 	f.DurationVar(&o.idle, "idle", 20*time.Second, "how long to measure memory and processor time without load, with the largest number of nodes; 0 skips it")
@@ -160,6 +160,9 @@ func prepare(o options, s suite, builds []*build, l *lab) ([]*system, error) {
 	}
 	if o.group && s.name == "state" {
 		all = append(all, &system{name: "state group", start: builds[0].starling("group")})
+	}
+	if s.name == forwarded {
+		all = append(all, builds[0].besideForwarded()...)
 	}
 	for _, other := range s.systems {
 		if !slices.Contains(o.systems, other.program) {

@@ -33,6 +33,7 @@ func (r *Results) comparison(workload string) [][]string {
 		rate:      {"nodes", "system", "calls/s", "quartiles", relative, "quartiles", cpu, "calls", "incomplete"},
 		broadcast: {"nodes", "system", "messages/s", "quartiles", relative, "quartiles", cpu, "deliveries", "lost"},
 	}
+	head[forwarded] = head[latency]
 	rows := [][]string{head[workload]}
 	for _, s := range r.ordered(workload) {
 		v, ratio := s.spread(), s.to(r.find(s.Nodes, workload, r.Systems[0]))
@@ -107,7 +108,7 @@ func (r Report) print(w io.Writer) {
 
 func (r *Results) print(w io.Writer) {
 	fmt.Fprintln(w, r.about())
-	for _, workload := range []string{latency, rate, broadcast} {
+	for _, workload := range []string{latency, rate, broadcast, forwarded} {
 		table(w, descriptions[workload], r.comparison(workload))
 	}
 	table(w, "one idle node", r.idleTable())

@@ -32,7 +32,7 @@ const (
 )
 
 var (
-	workloadNames = []string{latency, rate, broadcast, state}
+	workloadNames = []string{latency, rate, broadcast, forwarded, state}
 	programs      = []string{"floor", "erlang", "nats", "serf", "dskit"}
 )
 
@@ -50,6 +50,7 @@ func suites() []suite {
 			{name: "NATS", program: "nats", module: natsServer, start: nats("server", "app", everyNode)},
 			{name: "Serf", program: "serf", module: "github.com/hashicorp/serf", start: serf, slow: true},
 		}},
+		{name: forwarded, workloads: []string{forwarded}, sizes: []int{10}, rounds: 30},
 		{name: state, workloads: []string{state}, sizes: []int{10, 64}, rounds: 10, systems: []system{
 			{name: "NATS KV", program: "nats", module: natsServer, start: nats("store", "state", replicas)},
 			{name: "dskit", program: "dskit", module: "github.com/grafana/dskit", start: dskit},

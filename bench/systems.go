@@ -57,13 +57,17 @@ func (b *build) start(l *lab, hosts []string, suite string) ([]node, error) {
 		if suite == "group" {
 			text += "state: {groups: [all]}\n"
 		}
+		endpoint := withPort(hosts, httpPort)[i]
+		if suite == forwarded {
+			text += fmt.Sprintf("forward: [{method: bench.echo, url: 'http://%s/'}]\n", endpoint)
+		}
 		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 			return n, err
 		}
 		if n.sidecar, err = l.start(name, exec.Command(b.sidecar, "agent", "--config", config)); err != nil { //nolint:noctx // the lab ends it
 			return n, err
 		}
-		if n.app, err = l.startApplication(name+".app", exec.Command(b.app, suite, socket)); err != nil { //nolint:noctx // the lab ends it
+		if n.app, err = l.startApplication(name+".app", exec.Command(b.app, suite, socket, endpoint)); err != nil { //nolint:noctx // the lab ends it
 			return n, err
 		}
 		return n, n.sidecar.listens(socket)

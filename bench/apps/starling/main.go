@@ -3,6 +3,8 @@
 //	starling calls SOCKET   makes calls and publishes messages
 //	starling state SOCKET   reads and writes entries of the replicated state
 //	starling group SOCKET   does the same in the state group "all"
+//	starling forwarded SOCKET ADDRESS   serves HTTP at the address, and calls the method that the sidecars forward to it
+//	starling loop ADDRESS ADDRESS...    serves HTTP at the first address, and sends requests to the others without a sidecar
 package main
 
 import (
@@ -26,6 +28,10 @@ func main() {
 		load.Exit(state(ctx, socket, "bench"))
 	case "group":
 		load.Exit(state(ctx, socket, "bench@all"))
+	case "forwarded":
+		load.Exit(forwarded(ctx, socket, os.Args[3]))
+	case "loop":
+		load.Exit(loop(ctx, os.Args[2], os.Args[3:]))
 	default:
 		load.Exit(calls(ctx, socket))
 	}
@@ -37,15 +43,7 @@ func calls(ctx context.Context, socket string) error {
 		return err
 	}
 	app := load.Application{
-		Caller: func() (load.Call, error) {
-			return func(ctx context.Context, _ int) (int, error) {
-				results, err := sidecar.Multicall(ctx, method, client.Bytes(make([]byte, load.Size)))
-				if err != nil {
-					return 0, err
-				}
-				return results.Summary.Replied, nil
-			}, nil
-		},
+		Caller: multicaller(sidecar),
 		Publish: func(ctx context.Context, messages iter.Seq[[]byte]) error {
 			for m := range messages {
 				if _, err := sidecar.Publish(ctx, topic, client.Bytes(m), client.NoWait()); err != nil {
@@ -68,4 +66,16 @@ func calls(ctx context.Context, socket string) error {
 		return err
 	}
 	return errors.Join(app.Serve(ctx), sidecar.Close())
+}
+
+func multicaller(sidecar *client.Client) func() (load.Call, error) {
+	return func() (load.Call, error) {
+		return func(ctx context.Context, _ int) (int, error) {
+			results, err := sidecar.Multicall(ctx, method, client.Bytes(make([]byte, load.Size)))
+			if err != nil {
+				return 0, err
+			}
+			return results.Summary.Replied, nil
+		}, nil
+	}
 }
