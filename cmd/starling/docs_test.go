@@ -294,7 +294,7 @@ func (p *document) check(t *testing.T, path string) {
 			}
 		}
 	}
-	for _, program := range []string{"curl", "jq"} {
+	for _, program := range []string{"curl", "jq", "varnishd", "gunicorn"} {
 		uses := func(s step) bool { return strings.Contains(s.command, program+" ") }
 		if _, err := exec.LookPath(program); err != nil && slices.ContainsFunc(p.steps, uses) {
 			t.Skipf("the page uses %s, which is not installed", program)

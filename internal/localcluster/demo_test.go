@@ -54,7 +54,7 @@ func wantStory(t *testing.T, said string, err error) {
 	if err != nil {
 		t.Errorf("%v", err)
 	}
-	for _, part := range []string{"node-4 was killed (SIGKILL) and node-5 is paused (SIGSTOP)", "done: each call returned one result for each node"} {
+	for _, part := range []string{"node-4 was killed (SIGKILL) and node-5 is paused (SIGSTOP)", "http_500: shop.conf", "done: each call returned one result for each node"} {
 		if !strings.Contains(said, part) {
 			t.Errorf("the output does not contain %q", part)
 		}

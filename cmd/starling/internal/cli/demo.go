@@ -29,19 +29,24 @@ func Demo(newKey func() string) *cobra.Command {
 		Short: "Demonstrate multicall on five nodes, with one node killed and one paused",
 		Long: `Starts a cluster of five nodes on this machine, each with a sidecar and an example application, and calls
 all of them. It then kills one sidecar (SIGKILL), pauses another (SIGSTOP) and calls all nodes again, to
-show the result for each node. Finally it restores both nodes and calls all nodes once more.
+show the result for each node. It restores both nodes and calls all nodes once more. Finally it calls a
+plain HTTP endpoint of each node in batches, and stops at the first error.
 
 The demonstration takes less than a minute. It removes its processes and files when it ends.`,
 		Args: term.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(c.Context(), demoTimeout)
 			defer cancel()
-			f, err := localcluster.New(localcluster.Options{Nodes: demoNodes, Key: newKey()})
+			site, err := startDemoSite(ctx)
 			if err != nil {
 				return err
 			}
+			f, err := localcluster.New(localcluster.Options{Nodes: demoNodes, Key: newKey(), Change: site.addRoute})
+			if err != nil {
+				return errors.Join(err, site.close())
+			}
 			err = (&demo{Cluster: f, w: c.OutOrStdout(), began: time.Now()}).run(ctx)
-			return errors.Join(err, f.Close())
+			return errors.Join(err, f.Close(), site.close())
 		},
 	}
 }
@@ -91,6 +96,9 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	d.say("the cluster is complete again; %s calls every node", caller.Name)
 	if err := d.multicall(ctx, caller, nil); err != nil {
+		return err
+	}
+	if err := d.forwarded(ctx, caller); err != nil {
 		return err
 	}
 	d.say("done: each call returned one result for each node; next, follow the tutorial in docs/getting-started.md")
