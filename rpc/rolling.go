@@ -75,10 +75,7 @@ func newRolling(r *starlingv1.MulticallRequest, l *memberList, sel protocol.Sele
 func rollingTargets(l *memberList, sel *protocol.Selector) []peer.ID {
 	ids := []peer.ID{}
 	for _, i := range l.byName {
-		m := l.Roster.Members[i]
-		listed := m.Status == protocol.StatusAlive || m.Status == protocol.StatusSuspect ||
-			m.Status == protocol.StatusDown && !m.Superseded && time.Since(m.Since) < protocol.RecentlyDown
-		if l.matches(sel, m) && (sel.IDs != nil || listed && !m.Doubtful) {
+		if m := l.Roster.Members[i]; l.matches(sel, m) && (sel.IDs != nil || m.IsTarget(time.Now())) {
 			ids = append(ids, m.Entry.ID)
 		}
 	}

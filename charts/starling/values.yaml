@@ -48,10 +48,36 @@ image:
   pullSecrets: []
 
 # Configuration of the sidecar, with the keys of docs/reference/configuration.md. It is merged into the configuration that the chart writes.
-# Sources in config.discovery.sources are used in addition to discovery.strategy. The keys cluster, listen, http, admin, security
-# and api.socket cannot be set here, because the chart has its own values for them.
+# Sources in config.discovery.sources are used in addition to discovery.strategy. The keys cluster, listen, http, admin, security,
+# gateway and api.socket cannot be set here, because the chart has its own values for them.
 # @schema {"agent": true}
 config: {}
+
+# Routes of all pods, which serve a method with an HTTP endpoint of the application. For the routes of one workload, use the annotation
+# starlingmesh.github.io/forward. Running sidecars read both again about a minute after a change.
+# @schema {"agent": "forward"}
+forward: []
+
+gateway:
+  # Whether each sidecar opens a port on which programs without a sidecar can call all pods. The chart creates a Service for it.
+  enabled: false
+  # Name of a Secret with the entry token, and optionally accept_token with a second valid one. If empty, the chart creates a Secret.
+  # Running sidecars read it again about a minute after a change.
+  # @schema {"type": ["string", "integer"]}
+  existingSecret: ""
+  # Name of a Secret with tls.crt and tls.key. If empty, the gateway does not use TLS.
+  # @schema {"type": ["string", "integer"]}
+  tlsSecret: ""
+  # Methods that callers can reach. If empty, they can reach all forwarded methods.
+  # @schema {"items": {"type": "string"}}
+  methods: []
+  service:
+    # Type of the Service.
+    # @schema {"enum": ["ClusterIP", "NodePort", "LoadBalancer"]}
+    type: ClusterIP
+    # Annotations of the Service.
+    # @schema {"additionalProperties": {"type": "string"}}
+    annotations: {}
 
 autoInject:
   # Whether the API server adds the sidecar to new pods with the label of the cluster. Requires Kubernetes 1.36 and the permission to
@@ -166,6 +192,9 @@ ports:
   # Port for probes and metrics.
   # @schema {"minimum": 1, "maximum": 65535}
   http: 7828
+  # Port of the gateway.
+  # @schema {"minimum": 1, "maximum": 65535}
+  gateway: 7829
   # Port for gossip, TCP and UDP. Only for strategy gossip.
   # @schema {"minimum": 1, "maximum": 65535}
   gossip: 7946
@@ -213,6 +242,9 @@ networkPolicy:
   # Sources that can read the metrics. If empty, everyone can.
   # @schema {"items": {"type": "object"}}
   metricsFrom: []
+  # Sources that can connect to the gateway. If empty, all can.
+  # @schema {"items": {"type": "object"}}
+  gatewayFrom: []
   # Additional ingress rules, for the ports of your applications.
   # @schema {"items": {"type": "object"}}
   ingress: []

@@ -93,7 +93,7 @@ func TestWhatAPodNamesIsThere(t *testing.T) {
 				}
 			}
 		}
-		service := one[*corev1.Service](t, list)
+		service := one[*corev1.Service](t, withoutGateway(list))
 		for name, p := range podsOf(list) {
 			if !labels.SelectorFromSet(service.Spec.Selector).Matches(labels.Set(p.Labels)) {
 				t.Errorf("%s is not in the Service", name)
@@ -120,7 +120,7 @@ func named(p *corev1.Pod) []string {
 			continue
 		}
 		for _, s := range v.Projected.Sources {
-			if s.Secret != nil {
+			if s.Secret != nil && (s.Secret.Optional == nil || !*s.Secret.Optional) {
 				list = append(list, "Secret/"+s.Secret.Name)
 			}
 			if s.ConfigMap != nil {
@@ -184,7 +184,7 @@ func readConfig(t *testing.T, list []runtime.Object) config.Config {
 func readConfigIn(t *testing.T, list []runtime.Object, namespace string) config.Config {
 	t.Helper()
 	dir := t.TempDir()
-	for _, name := range []string{"key", "accept_key"} {
+	for _, name := range []string{"key", "accept_key", "gateway_token"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(aKey+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}

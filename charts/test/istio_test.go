@@ -73,7 +73,7 @@ func TestThePodStartsBesideTheProxyOfIstio(t *testing.T) {
 
 func TestTheServiceNamesTheProtocolOfItsPorts(t *testing.T) {
 	eachExample(t, func(t *testing.T, _ string, files map[string]string, _ string) {
-		for _, p := range one[*corev1.Service](t, objects(t, files)).Spec.Ports {
+		for _, p := range one[*corev1.Service](t, withoutGateway(objects(t, files))).Spec.Ports {
 			wantEqual(t, "protocol of "+p.Name, p.AppProtocol, new("tcp"))
 		}
 	})

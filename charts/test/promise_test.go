@@ -19,7 +19,7 @@ import (
 // TestTheServiceTellsOfPodsBeforeTheyAreReady checks that sidecars can discover each other while they wait to become ready.
 func TestTheServiceTellsOfPodsBeforeTheyAreReady(t *testing.T) {
 	eachExample(t, func(t *testing.T, _ string, files map[string]string, _ string) {
-		s := one[*corev1.Service](t, objects(t, files)).Spec
+		s := one[*corev1.Service](t, withoutGateway(objects(t, files))).Spec
 		if s.ClusterIP != corev1.ClusterIPNone || !s.PublishNotReadyAddresses || s.Ports[0].Name != "starling" {
 			t.Errorf("got %+v", s)
 		}
@@ -30,7 +30,7 @@ func TestTheServiceTellsOfPodsBeforeTheyAreReady(t *testing.T) {
 func TestTheSourceAsksForWhatThereIs(t *testing.T) {
 	eachExample(t, func(t *testing.T, name string, files map[string]string, _ string) {
 		list := objects(t, files)
-		service := one[*corev1.Service](t, list)
+		service := one[*corev1.Service](t, withoutGateway(list))
 		for _, s := range readConfig(t, list).Discovery.Sources {
 			switch o := s.Options.(type) {
 			case *kubernetes.Config:

@@ -3,6 +3,7 @@ package charttest
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 
 	"github.com/starlingmesh/starling/internal/config"
 )
@@ -47,6 +48,8 @@ func sectionSchema(values []Value, agent object) object {
 			properties[v.Name] = sectionSchema(v.Children, agent)
 		case v.Schema["agent"] == true:
 			properties[v.Name] = agent
+		case v.Schema["agent"] != nil: // the name of one key of the agent
+			properties[v.Name] = maps.Clone(agent["properties"].(object)[v.Schema["agent"].(string)].(object)) //nolint:forcetypeassert // a schema
 		default:
 			properties[v.Name] = v.Schema
 		}
@@ -59,7 +62,7 @@ func sectionSchema(values []Value, agent object) object {
 
 // decided are the configuration keys of the agent that the chart sets, because probes, volumes and policies depend on them.
 var decided = [][]string{
-	{"cluster"}, {"name"}, {"listen"}, {"http"}, {"admin"}, {"security"}, {"api", "socket"},
+	{"cluster"}, {"name"}, {"listen"}, {"http"}, {"admin"}, {"security"}, {"gateway"}, {"api", "socket"},
 }
 
 // agentSchema returns the schema of the agent's configuration, without the keys that the chart sets.

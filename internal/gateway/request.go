@@ -102,6 +102,11 @@ func (g *Gateway) translate(r *http.Request, s *Settings, token string) (*call, 
 		return nil, badRequest("the URL contains the token, which must not reach the applications; send it only in the header Authorization")
 	}
 	passed, forwarded := g.route(method)
+	if !forwarded && s.allows(method, true) { // a node that this one has not reached may forward it
+		if why := g.calls.Status().GetSnapshot().GetIncomplete(); why != "" {
+			return nil, refusef(http.StatusServiceUnavailable, api.NotJoined, "it is not known which nodes forward the method %.80q: %s", method, why)
+		}
+	}
 	switch {
 	case !s.allows(method, forwarded) && len(s.Methods) == 0:
 		return nil, refusef(http.StatusForbidden, api.NotAllowed, "no member forwards the method %.80q; add a route to `forward`, or list the method in gateway.methods", method)

@@ -28,6 +28,20 @@ starling.config is the configuration of the sidecar: the keys that the chart set
 {{- with .Values.security.deny -}}
 {{- $_ := set $ours.security "deny" . -}}
 {{- end -}}
+{{- with concat (default list .Values.forward) (default list $given.forward) -}}
+{{- $_ := set $given "forward" . -}}
+{{- end -}}
+{{- $g := include "starling.gateway" . | fromYaml -}}
+{{- if $g.enabled -}}
+{{- $_ := set $ours "gateway" (dict
+      "listen" (printf ":%d" (int $g.port))
+      "token" "file:/etc/starling/gateway_token"
+      "accept_token" "file:/etc/starling/gateway_accept_token"
+      "methods" (default list $g.methods)) -}}
+{{- if $g.tlsSecret -}}
+{{- $_ := merge $ours.gateway (dict "certificate_file" "/etc/starling/gateway.crt" "key_file" "/etc/starling/gateway.key") -}}
+{{- end -}}
+{{- end -}}
 {{- $log := default dict $given.log -}}
 {{- $_ := set $given "log" (merge (dict "level" (printf "${STARLING_LOG_LEVEL:-%s}" (default "info" $log.level))) $log) -}}
 {{- $all := mergeOverwrite $ours $given -}}

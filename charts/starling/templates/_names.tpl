@@ -115,11 +115,13 @@ starlingmesh.github.io/cluster: {{ include "starling.fullname" . | quote }}
 
 {{/*
 starling.podAnnotations are annotations that change with the configuration, so that Kubernetes replaces the pods. Running sidecars read
-security.deny again, so that it does not count.
+security.deny, the routes and the methods of the gateway again, so that they do not count.
 */}}
 {{- define "starling.podAnnotations" -}}
 {{- $config := include "starling.config" . | fromYaml -}}
 {{- $_ := unset $config.security "deny" -}}
+{{- $_ := unset $config "forward" -}}
+{{- $_ := unset (default dict $config.gateway) "methods" -}}
 starlingmesh.github.io/config: {{ toYaml $config | sha256sum | trunc 16 | quote }}
 {{- end -}}
 

@@ -50,6 +50,7 @@ contains a dot or a colon.
 {{- $s := .Values.sidecar -}}
 {{- $given := dict -}}
 {{- range $s.env }}{{ $_ := set $given (toString .name) true }}{{ end -}}
+{{- $g := include "starling.gateway" . | fromYaml -}}
 - name: starling
   image: {{ include "starling.image" . | quote }}
   imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -84,12 +85,19 @@ contains a dot or a colon.
     {{- end }}
     - name: STARLING_ADMIN_SOCKET
       value: /run/starling-admin/admin.sock
+    {{- if not $given.STARLING_FORWARD_FILE }}
+    - name: STARLING_FORWARD_FILE
+      value: /etc/starling/forward.yaml
+    {{- end }}
     {{- with $s.env }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
   ports:
     - {name: starling, containerPort: {{ int .Values.ports.starling }}, protocol: TCP}
     - {name: starling-http, containerPort: {{ int .Values.ports.http }}, protocol: TCP}
+    {{- if $g.enabled }}
+    - {name: starling-gate, containerPort: {{ int $g.port }}, protocol: TCP}
+    {{- end }}
     {{- if eq .Values.discovery.strategy "gossip" }}
     - {name: starling-gossip, containerPort: {{ int .Values.ports.gossip }}, protocol: TCP}
     - {name: starling-gosudp, containerPort: {{ int .Values.ports.gossip }}, protocol: UDP}
@@ -148,9 +156,10 @@ starling.token is not empty if the sidecar needs access to the API server. Only 
 
 {{/*
 starling.volumes are items of volumes. The volumes for the sockets are in memory, because the Cluster Autoscaler does not remove a
-node that has pods with local storage.
+node that has pods with local storage. The token of the gateway is always listed, so that pods from `starling inject` have it when it exists.
 */}}
 {{- define "starling.volumes" -}}
+{{- $g := include "starling.gateway" . | fromYaml -}}
 - name: starling-socket
   emptyDir: {medium: Memory, sizeLimit: 1Mi}
 - name: starling-admin
@@ -169,6 +178,16 @@ node that has pods with local storage.
           items: [{key: {{ .Values.security.acceptKeyEntry | quote }}, path: accept_key}]
           optional: true
       {{- end }}
+      {{- end }}
+      - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+      - secret:
+          name: {{ $g.secret | quote }}
+          items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
+          optional: true
+      {{- if and $g.enabled $g.tlsSecret }}
+      - secret:
+          name: {{ $g.tlsSecret | quote }}
+          items: [{key: tls.crt, path: gateway.crt}, {key: tls.key, path: gateway.key}]
       {{- end }}
 {{- if include "starling.certificates" . }}
 - name: starling-tls

@@ -43,6 +43,15 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- $g := include "starling.gateway" $ | fromYaml }}
+    {{- if $g.enabled }}
+    - ports:
+        - {port: {{ int $g.port }}, protocol: TCP}
+      {{- with $.Values.networkPolicy.gatewayFrom }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
     {{- with $.Values.networkPolicy.ingress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

@@ -39,7 +39,7 @@ spec:
           [
             JSONPatch{op: "add", path: "/spec/initContainers/0", value: {
               "args": dyn(["agent", "--wait-for-name", "1m"]),
-              "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}]),
+              "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}]),
               "image": dyn("mirror.example.com/starlingmesh/starling:dev"),
               "imagePullPolicy": dyn("IfNotPresent"),
               "lifecycle": dyn({"preStop": dyn({"exec": dyn({"command": dyn(["/starling", "drain"])})})}),
@@ -55,7 +55,7 @@ spec:
             }},
             JSONPatch{op: "add", path: "/spec/volumes/-", value: {"emptyDir": dyn({"medium": dyn("Memory"), "sizeLimit": dyn("1Mi")}), "name": dyn("starling-socket")}},
             JSONPatch{op: "add", path: "/spec/volumes/-", value: {"emptyDir": dyn({"medium": dyn("Memory"), "sizeLimit": dyn("1Mi")}), "name": dyn("starling-admin")}},
-            JSONPatch{op: "add", path: "/spec/volumes/-", value: {"name": dyn("starling-config"), "projected": dyn({"sources": dyn([{"configMap": dyn({"items": dyn([{"key": dyn("config.yaml"), "path": dyn("config.yaml")}]), "name": dyn("cart-starling")})}, {"secret": dyn({"items": dyn([{"key": dyn("key"), "path": dyn("key")}]), "name": dyn("cart-starling-key")})}, {"secret": dyn({"items": dyn([{"key": dyn("accept_key"), "path": dyn("accept_key")}]), "name": dyn("cart-starling-key"), "optional": dyn(true)})}])})}},
+            JSONPatch{op: "add", path: "/spec/volumes/-", value: {"name": dyn("starling-config"), "projected": dyn({"sources": dyn([{"configMap": dyn({"items": dyn([{"key": dyn("config.yaml"), "path": dyn("config.yaml")}]), "name": dyn("cart-starling")})}, {"secret": dyn({"items": dyn([{"key": dyn("key"), "path": dyn("key")}]), "name": dyn("cart-starling-key")})}, {"secret": dyn({"items": dyn([{"key": dyn("accept_key"), "path": dyn("accept_key")}]), "name": dyn("cart-starling-key"), "optional": dyn(true)})}, {"downwardAPI": dyn({"items": dyn([{"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/forward']")}), "path": dyn("forward.yaml")}])})}, {"secret": dyn({"items": dyn([{"key": dyn("token"), "path": dyn("gateway_token")}, {"key": dyn("accept_token"), "path": dyn("gateway_accept_token")}]), "name": dyn("cart-starling-gateway"), "optional": dyn(true)})}])})}},
             JSONPatch{op: "add", path: "/spec/volumes/-", value: {"name": dyn("starling-token"), "projected": dyn({"sources": dyn([{"serviceAccountToken": dyn({"expirationSeconds": dyn(3607), "path": dyn("token")})}, {"configMap": dyn({"items": dyn([{"key": dyn("ca.crt"), "path": dyn("ca.crt")}]), "name": dyn("kube-root-ca.crt")})}, {"downwardAPI": dyn({"items": dyn([{"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")}), "path": dyn("namespace")}])})}])})}}
           ] +
           (object.spec.?securityContext.?runAsUser.orValue(-1) != 0 ? [] :
@@ -176,6 +176,8 @@ data:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -237,6 +239,11 @@ data:
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
                   optional: true
         - name: starling-token
           projected:
@@ -320,6 +327,8 @@ data:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -381,6 +390,11 @@ data:
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
                   optional: true
         - name: starling-token
           projected:
@@ -581,6 +595,8 @@ spec:
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         - name: STARLING_ADMIN_SOCKET
           value: /run/starling-admin/admin.sock
+        - name: STARLING_FORWARD_FILE
+          value: /etc/starling/forward.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -673,6 +689,11 @@ spec:
           - secret:
               name: "cart-starling-key"
               items: [{key: "accept_key", path: accept_key}]
+              optional: true
+          - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+          - secret:
+              name: "cart-starling-gateway"
+              items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
               optional: true
     - name: starling-token
       projected:

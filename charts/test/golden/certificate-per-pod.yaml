@@ -60,6 +60,8 @@ data:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -116,6 +118,11 @@ data:
           projected:
             sources:
               - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
+                  optional: true
         - name: starling-tls
           csi:
             driver: csi.cert-manager.io
@@ -191,6 +198,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -277,6 +286,11 @@ spec:
           projected:
             sources:
               - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
+                  optional: true
         - name: starling-tls
           csi:
             driver: csi.cert-manager.io
@@ -386,6 +400,8 @@ spec:
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         - name: STARLING_ADMIN_SOCKET
           value: /run/starling-admin/admin.sock
+        - name: STARLING_FORWARD_FILE
+          value: /etc/starling/forward.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -474,6 +490,11 @@ spec:
       projected:
         sources:
           - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+          - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+          - secret:
+              name: "cart-starling-gateway"
+              items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
+              optional: true
     - name: starling-tls
       csi:
         driver: csi.cert-manager.io

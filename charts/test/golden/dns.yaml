@@ -56,6 +56,8 @@ data:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -117,6 +119,11 @@ data:
                   name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
+                  optional: true
     application:
       env:
         - name: STARLING_SOCKET
@@ -177,6 +184,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -268,6 +277,11 @@ spec:
                   name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
                   optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
+                  optional: true
 # starling/templates/service.yaml
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
@@ -327,6 +341,8 @@ spec:
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         - name: STARLING_ADMIN_SOCKET
           value: /run/starling-admin/admin.sock
+        - name: STARLING_FORWARD_FILE
+          value: /etc/starling/forward.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -417,6 +433,11 @@ spec:
           - secret:
               name: "cart-starling-key"
               items: [{key: "accept_key", path: accept_key}]
+              optional: true
+          - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+          - secret:
+              name: "cart-starling-gateway"
+              items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
               optional: true
 # NOTES
 # The Starling cluster is called shop/cart.

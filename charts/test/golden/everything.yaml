@@ -62,6 +62,8 @@ data:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
             - name: ROLE
               value: cart
           ports:
@@ -123,6 +125,11 @@ data:
               - secret:
                   name: "given"
                   items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "a-name-that-is-much-longer-than-kubernetes-would-ever-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
                   optional: true
         - name: starling-token
           projected:
@@ -214,6 +221,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
             - name: ROLE
               value: cart
           ports:
@@ -302,6 +311,11 @@ spec:
               - secret:
                   name: "given"
                   items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "a-name-that-is-much-longer-than-kubernetes-would-ever-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
                   optional: true
         - name: starling-token
           projected:
@@ -1076,6 +1090,8 @@ spec:
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         - name: STARLING_ADMIN_SOCKET
           value: /run/starling-admin/admin.sock
+        - name: STARLING_FORWARD_FILE
+          value: /etc/starling/forward.yaml
         - name: ROLE
           value: cart
       ports:
@@ -1168,6 +1184,11 @@ spec:
           - secret:
               name: "given"
               items: [{key: "accept_key", path: accept_key}]
+              optional: true
+          - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+          - secret:
+              name: "a-name-that-is-much-longer-than-kubernetes-would-ever-gateway"
+              items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
               optional: true
     - name: starling-token
       projected:

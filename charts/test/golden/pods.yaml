@@ -57,6 +57,8 @@ data:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -118,6 +120,11 @@ data:
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
                   optional: true
         - name: starling-token
           projected:
@@ -185,6 +192,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -276,6 +285,11 @@ spec:
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
                   optional: true
         - name: starling-token
           projected:
@@ -377,6 +391,8 @@ spec:
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         - name: STARLING_ADMIN_SOCKET
           value: /run/starling-admin/admin.sock
+        - name: STARLING_FORWARD_FILE
+          value: /etc/starling/forward.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -469,6 +485,11 @@ spec:
           - secret:
               name: "cart-starling-key"
               items: [{key: "accept_key", path: accept_key}]
+              optional: true
+          - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+          - secret:
+              name: "cart-starling-gateway"
+              items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
               optional: true
     - name: starling-token
       projected:

@@ -61,6 +61,8 @@ data:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -121,6 +123,11 @@ data:
               - secret:
                   name: "given"
                   items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
                   optional: true
     application:
       env:
@@ -186,6 +193,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: STARLING_ADMIN_SOCKET
               value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -276,6 +285,11 @@ spec:
               - secret:
                   name: "given"
                   items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "cart-starling-gateway"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
                   optional: true
 # starling/templates/networkpolicy.yaml
 ---
@@ -376,6 +390,8 @@ spec:
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         - name: STARLING_ADMIN_SOCKET
           value: /run/starling-admin/admin.sock
+        - name: STARLING_FORWARD_FILE
+          value: /etc/starling/forward.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -466,6 +482,11 @@ spec:
           - secret:
               name: "given"
               items: [{key: "accept_key", path: accept_key}]
+              optional: true
+          - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+          - secret:
+              name: "cart-starling-gateway"
+              items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
               optional: true
 # NOTES
 # The Starling cluster is called everywhere.

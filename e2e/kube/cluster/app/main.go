@@ -18,9 +18,10 @@ func main() {
 		"serve": serve, // handle requests
 		"load":  load,  // handle requests, and call all nodes repeatedly
 		"once":  once,  // call all nodes once, for a Job
+		"web":   web,   // serve HTTP, without a client library
 	}
 	if len(os.Args) != 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: app pause|serve|load|once")
+		fmt.Fprintln(os.Stderr, "usage: app pause|serve|load|once|web")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](ctx); err != nil {

@@ -1,0 +1,12 @@
+{{/*
+starling.gateway is .Values.gateway as YAML, with the port and the names of its Secret and Service. It repeats the defaults, because
+`helm upgrade --reuse-values` of a release without these values does not add them.
+*/}}
+{{- define "starling.gateway" -}}
+{{- $g := merge (deepCopy (default dict .Values.gateway)) (dict "service" (dict "type" "ClusterIP")) -}}
+{{- $_ := set $g "port" (int (default 7829 .Values.ports.gateway)) -}}
+{{- $_ := set $g "secret" (default (printf "%s-gateway" (include "starling.fullname" .)) (include "starling.text" $g.existingSecret)) -}}
+{{- $_ := set $g "tlsSecret" (include "starling.text" $g.tlsSecret) -}}
+{{- $_ := set $g "serviceName" (printf "%s-gateway" (include "starling.serviceName" . | trunc 55 | trimSuffix "-")) -}}
+{{- toYaml $g -}}
+{{- end -}}

@@ -1,0 +1,448 @@
+# starling/templates/configmap.yaml
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    forward:
+    - method: varnish
+      subpaths: true
+      url: http://127.0.0.1:6081/
+      verbs:
+      - PURGE
+    gateway:
+      accept_token: file:/etc/starling/gateway_accept_token
+      certificate_file: /etc/starling/gateway.crt
+      key_file: /etc/starling/gateway.key
+      listen: :7829
+      methods:
+      - varnish
+      - cache.*
+      token: file:/etc/starling/gateway_token
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+  pod.yaml: |
+    # Use this to add the sidecar to your own pods: starling inject --pod FILE -f MANIFEST
+    metadata:
+      labels:
+        starlingmesh.github.io/cluster: "cart-starling"
+      annotations:
+        starlingmesh.github.io/config: "e79f4092b064ea08"
+    spec:
+      initContainers:
+        - name: starling
+          image: "ghcr.io/starlingmesh/starling:dev"
+          imagePullPolicy: IfNotPresent
+          args: [agent, --wait-for-name, 1m]
+          env:
+            - name: GOMEMLIMIT
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+            - name: STARLING_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: STARLING_LOG_LEVEL
+              valueFrom: {fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/log-level']"}}
+            - name: STARLING_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: STARLING_ADMIN_SOCKET
+              value: /run/starling-admin/admin.sock
+            - name: STARLING_FORWARD_FILE
+              value: /etc/starling/forward.yaml
+          ports:
+            - {name: starling, containerPort: 7827, protocol: TCP}
+            - {name: starling-http, containerPort: 7828, protocol: TCP}
+            - {name: starling-gate, containerPort: 7829, protocol: TCP}
+          startupProbe:
+            exec:
+              command: [/starling, status, --socket, /run/starling/api.sock]
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 60
+          livenessProbe:
+            httpGet: {path: /livez, port: 7828}
+            initialDelaySeconds: 300
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 3
+          readinessProbe:
+            httpGet: {path: /readyz, port: 7828}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          lifecycle:
+            preStop:
+              exec:
+                command: [/starling, drain]
+          resources:
+            limits:
+              ephemeral-storage: 1Gi
+              memory: 128Mi
+            requests:
+              cpu: 30m
+              ephemeral-storage: 50Mi
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+            runAsNonRoot: true
+            seccompProfile:
+              type: RuntimeDefault
+          volumeMounts:
+            - {name: starling-socket, mountPath: /run/starling}
+            - {name: starling-admin, mountPath: /run/starling-admin}
+            - {name: starling-config, mountPath: /etc/starling, readOnly: true}
+            - {name: starling-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+          restartPolicy: Always
+      volumes:
+        - name: starling-socket
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
+        - name: starling-admin
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
+        - name: starling-config
+          projected:
+            sources:
+              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - secret:
+                  name: "cart-starling-key"
+                  items: [{key: "key", path: key}]
+              - secret:
+                  name: "cart-starling-key"
+                  items: [{key: "accept_key", path: accept_key}]
+                  optional: true
+              - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+              - secret:
+                  name: "given"
+                  items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
+                  optional: true
+              - secret:
+                  name: "given"
+                  items: [{key: tls.crt, path: gateway.crt}, {key: tls.key, path: gateway.key}]
+        - name: starling-token
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3607}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+    application:
+      env:
+        - name: STARLING_SOCKET
+          value: /run/starling/api.sock
+      volumeMounts:
+        - {name: starling-socket, mountPath: /run/starling, readOnly: true}
+      lifecycle:
+        preStop:
+          sleep: {seconds: 2}
+# starling/templates/gateway.yaml
+---
+# Unlike the headless Service, this one has only pods that are ready. Each of them can call all others.
+apiVersion: v1
+kind: Service
+metadata:
+  name: "cart-starling-gateway"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
+spec:
+  type: ClusterIP
+  selector:
+    starlingmesh.github.io/cluster: "cart-starling"
+  ports:
+    - {name: https, port: 7829, targetPort: 7829, protocol: TCP}
+# starling/templates/networkpolicy.yaml
+---
+# A NetworkPolicy applies to whole pods, so it also blocks the ports of the applications. Open them with networkPolicy.ingress.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: "cart-starling"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
+spec:
+  podSelector:
+    matchLabels:
+      starlingmesh.github.io/cluster: "cart-starling"
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              starlingmesh.github.io/cluster: "cart-starling"
+      ports:
+        - {port: 7827, protocol: TCP}
+        - {port: 15008, protocol: TCP} # In Istio's ambient mode, the connections arrive through a tunnel on this port.
+    # In Istio's ambient mode, the probes of the kubelet come from these addresses.
+    - from:
+        - ipBlock: {cidr: 169.254.7.127/32}
+        - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
+    - ports:
+        - {port: 7828, protocol: TCP}
+    - ports:
+        - {port: 7829, protocol: TCP}
+      from:
+        - podSelector:
+            matchLabels:
+              app: cms
+# starling/templates/rbac.yaml
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: "cart-starling"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
+rules:
+  - apiGroups: ["discovery.k8s.io"]
+    resources: [endpointslices]
+    verbs: [get, list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: "cart-starling"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: "cart-starling"
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:shop"}
+# starling/templates/service.yaml
+---
+# The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
+# after it has found others. With appProtocol, a service mesh forwards the connections without inspecting them.
+apiVersion: v1
+kind: Service
+metadata:
+  name: "cart-starling"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    starlingmesh.github.io/cluster: "cart-starling"
+  ports:
+    - {name: starling, port: 7827, targetPort: 7827, protocol: TCP, appProtocol: tcp}
+# starling/templates/tests/test.yaml
+# Pod for `helm test`. It joins the cluster and runs `starling check`, which also calls all members. `helm test --logs` prints its output.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: "cart-starling-test"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/component: test
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.1.0
+    starlingmesh.github.io/cluster: cart-starling
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  restartPolicy: Never
+  automountServiceAccountToken: false
+  initContainers:
+    - name: starling
+      image: "ghcr.io/starlingmesh/starling:dev"
+      imagePullPolicy: IfNotPresent
+      args: [agent, --wait-for-name, 1m]
+      env:
+        - name: GOMEMLIMIT
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+        - name: STARLING_NAME
+          valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: STARLING_LOG_LEVEL
+          valueFrom: {fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/log-level']"}}
+        - name: STARLING_ZONE
+          valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+        - name: STARLING_ADMIN_SOCKET
+          value: /run/starling-admin/admin.sock
+        - name: STARLING_FORWARD_FILE
+          value: /etc/starling/forward.yaml
+      ports:
+        - {name: starling, containerPort: 7827, protocol: TCP}
+        - {name: starling-http, containerPort: 7828, protocol: TCP}
+        - {name: starling-gate, containerPort: 7829, protocol: TCP}
+      startupProbe:
+        exec:
+          command: [/starling, status, --socket, /run/starling/api.sock]
+        periodSeconds: 1
+        timeoutSeconds: 5
+        failureThreshold: 60
+      livenessProbe:
+        httpGet: {path: /livez, port: 7828}
+        initialDelaySeconds: 300
+        periodSeconds: 10
+        timeoutSeconds: 5
+        failureThreshold: 3
+      readinessProbe:
+        httpGet: {path: /readyz, port: 7828}
+        periodSeconds: 2
+        timeoutSeconds: 5
+      lifecycle:
+        preStop:
+          exec:
+            command: [/starling, drain]
+      resources:
+        limits:
+          ephemeral-storage: 1Gi
+          memory: 128Mi
+        requests:
+          cpu: 30m
+          ephemeral-storage: 50Mi
+          memory: 64Mi
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities:
+          drop:
+          - ALL
+        readOnlyRootFilesystem: true
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      volumeMounts:
+        - {name: starling-socket, mountPath: /run/starling}
+        - {name: starling-admin, mountPath: /run/starling-admin}
+        - {name: starling-config, mountPath: /etc/starling, readOnly: true}
+        - {name: starling-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+      restartPolicy: Always
+  containers:
+    - name: check
+      args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
+      image: "ghcr.io/starlingmesh/starling:dev"
+      imagePullPolicy: IfNotPresent
+      resources:
+        limits:
+          ephemeral-storage: 1Gi
+          memory: 64Mi
+        requests:
+          cpu: 10m
+          ephemeral-storage: 50Mi
+          memory: 16Mi
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities:
+          drop:
+          - ALL
+        readOnlyRootFilesystem: true
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      env:
+        - name: STARLING_SOCKET
+          value: /run/starling/api.sock
+        - {name: STARLING_ADMIN_SOCKET, value: /run/starling-admin/admin.sock}
+      volumeMounts:
+        - {name: starling-socket, mountPath: /run/starling, readOnly: true}
+        - {name: starling-admin, mountPath: /run/starling-admin, readOnly: true}
+        - {name: starling-config, mountPath: /etc/starling, readOnly: true}
+        - {name: starling-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+  volumes:
+    - name: starling-socket
+      emptyDir: {medium: Memory, sizeLimit: 1Mi}
+    - name: starling-admin
+      emptyDir: {medium: Memory, sizeLimit: 1Mi}
+    - name: starling-config
+      projected:
+        sources:
+          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+          - secret:
+              name: "cart-starling-key"
+              items: [{key: "key", path: key}]
+          - secret:
+              name: "cart-starling-key"
+              items: [{key: "accept_key", path: accept_key}]
+              optional: true
+          - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
+          - secret:
+              name: "given"
+              items: [{key: token, path: gateway_token}, {key: accept_token, path: gateway_accept_token}]
+              optional: true
+          - secret:
+              name: "given"
+              items: [{key: tls.crt, path: gateway.crt}, {key: tls.key, path: gateway.key}]
+    - name: starling-token
+      projected:
+        sources:
+          - serviceAccountToken: {path: token, expirationSeconds: 3607}
+          - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+          - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+# NOTES
+# The Starling cluster is called shop/cart.
+# 
+# Add the sidecar to your own pods:
+# 
+#   starling inject -f your.yaml --release cart | kubectl apply -n shop -f -
+# 
+# Call a forwarded method on all pods, from inside the Kubernetes cluster:
+# 
+#   TOKEN=$(kubectl get secret -n shop given -o jsonpath={.data.token} | base64 -d)
+#   curl -X POST -H "Authorization: Bearer $TOKEN" https://cart-starling-gateway.shop:7829/all/METHOD
+# 
+# List the members of the cluster:
+# 
+#   kubectl exec -n shop YOUR-POD -c starling -- starling members
+# 
+# Check that everything works:
+# 
+#   helm test cart -n shop --logs
+# 
+# The pre-shared key is in the Secret cart-starling-key. Anyone who can read it can join the cluster. The Secret is
+# kept when you uninstall the release.
