@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/gateway"
@@ -263,6 +264,23 @@ func TestTheGatewayUsesTheCurrentCertificate(t *testing.T) {
 		w.Sleep(5 * time.Second)
 		if status, text := w.exchange(tls.Client(w.dialGateway(w.Node(1)), trust), "POST /all/clear", "", ""); status != http.StatusOK {
 			t.Errorf("status %d: %s", status, text)
+		}
+	})
+}
+
+func TestAnIncompleteListIsNoSuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := world{nodetest.New(t, nodetest.Options{Nodes: 2, Config: hasRoutes + hasGateway}), t}
+		n := w.Node(1)
+		serveSites(w)
+		n.Start() // discovery also names node-2
+		w.awaitOutput(n, 2*time.Minute, "multicall clear --batch 1", 3, "1 of 1 replied", "incomplete")
+		for line, want := range map[string]string{
+			"POST /all/clear": "incomplete", "POST /all/clear?starling-batch=1": "incomplete", "POST /all/unknown": "NOT_JOINED",
+		} {
+			if status, text := w.send(n, line, "", ""); status != http.StatusServiceUnavailable || !strings.Contains(text, want) {
+				t.Errorf("%s: status %d: %s", line, status, text)
+			}
 		}
 	})
 }
