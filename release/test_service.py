@@ -1,4 +1,4 @@
-"""Runs the sidecar under the system call filter of its systemd unit, with each option that makes it use other system calls.
+"""Runs the sidecar under the system call filter of its systemd unit, with each option that needs other calls.
 
 Usage, as root: python3 test_service.py BINARY UNIT. It needs systemd-analyze and libseccomp, but no running systemd.
 """
