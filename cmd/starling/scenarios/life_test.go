@@ -237,6 +237,7 @@ func TestAMirrorSurvivesTheRestartOfANodeWithoutDiscovery(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 2, ConfigOf: seed}, func(t *testing.T, w world) {
 		n := w.Node(1)
 		w.must(n, "state put flags a on")
+		w.awaitOutput(w.Node(2), 5*time.Second, "state get flags a", 0, "on") // a crash can lose a write that has not left the node
 		m, err := n.Client().Bucket("flags").Mirror(t.Context())
 		check(t, err)
 		n.Restart()
