@@ -15,7 +15,7 @@ func ExplainedVerdicts() []VerdictExplanation {
 		{"delivered", "The message of an abcast reached the node, or its handler if the caller asked for that confirmation.", "yes if the handler confirmed it, otherwise maybe", "Nothing, the abcast succeeded."},
 		{"app_error", "The handler returned an error. The reason has its text.", "yes", "See the application's error. The call itself worked."},
 		{"result_lost", "The handler replied, but the reply was too large or was discarded before the caller received it.", "yes", "Retry only if the handler can safely run twice. Return smaller replies, or raise api.reply_bytes."},
-		{"no_handler", "No application on the node serves the method.", "no", "Check the method's name, and check with `starling members` that the application is connected. Use --serving to call only nodes that serve the method."},
+		{"no_handler", "No application on the node serves the method, or the port of its route is closed.", "no", "Check the method's name, and check with `starling members` that the application is connected. Use --serving to call only nodes that serve the method."},
 		{"overloaded", "The sidecar or the application on the node reached a limit. The reason names the limit.", "no", "Retry later, and call less often."},
 		{"rejected", "The node rejected the request, for example because it is draining or the request arrived after the deadline. The reason has the cause.", "no", "Retry if the cause is temporary. This cannot run the handler twice."},
 		{"handler_gone", "The application disconnected after it received the request and before it replied.", "maybe", "Check why the application stopped. Retry only if the handler can safely run twice."},
@@ -25,6 +25,6 @@ func ExplainedVerdicts() []VerdictExplanation {
 		{"left", "The node left the cluster during the call.", "no if the node confirmed that, otherwise maybe", "Call another node."},
 		{"unreachable", "The node did not acknowledge the request.", "no if nothing was sent, otherwise maybe", "Check the network in both directions. Run `starling ping` and `starling members --why NAME`."},
 		{"abandoned", "The caller canceled the call, or had enough replies.", "maybe", "Nothing, the caller requested this (--min-replies)."},
-		{"not_attempted", "The request was not sent, because a local limit or the deadline was reached first.", "no", "Retry with a longer timeout (--timeout) or fewer calls at the same time."},
+		{"not_attempted", "The request was not sent, because a local limit or the deadline was reached first, or a rolling call has stopped.", "no", "After a stop, correct the failure that the reason names. Otherwise retry with a longer timeout (--timeout) or fewer calls at the same time."},
 	}
 }

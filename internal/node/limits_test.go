@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/starlingmesh/starling/internal/gateway"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -44,6 +45,8 @@ func limitsReference() string {
 		{"received messages that are not processed yet", size(links.Inbox), fmt.Sprintf("connection: %d KiB", links.Inbox/overlay.LinkShare>>10), "The node reads no further messages."},
 		{"messages that wait until a peer reads them", "-", "connection: " + size(links.Link.ControlQueue+links.Link.EchoQueue+links.Link.BulkQueue), "The connection is closed."},
 		{"connections to other nodes", count(links.Links), "address: " + count(links.Links/2), "Further ones are refused."},
+		{"open requests to the gateway", count(gateway.RequestsMax), fmt.Sprintf("request: %d KiB of headers, a body of `api.message_max`, %v to arrive", gateway.HeaderBytes>>10, gateway.TransferTime), "The status is 429, 431, 413 or 408."},
+		{"connections to the gateway", count(gateway.ConnectionsMax), "-", "The oldest one is closed that has no open request with a valid token."},
 		{"connections without a completed handshake", count(links.Handshakes), "address: its share", "The oldest one is closed, from the address that has the most."},
 	} {
 		b.WriteString("| " + strings.Join(r[:], " | ") + " |\n")
