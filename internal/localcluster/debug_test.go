@@ -107,7 +107,7 @@ func TestTheDebugArchiveHasNoSecrets(t *testing.T) {
 	if err := w.AwaitAll(w.WaitContext(10*time.Second), 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Node(1).Client().Multicall(t.Context(), localcluster.EchoMethod, client.Text(secret("payload"))); err != nil {
+	if _, err := w.Node(1).Client().Call(t.Context(), "node-1", localcluster.EchoMethod, client.Text(secret("payload"))); err != nil {
 		t.Fatal(err)
 	}
 

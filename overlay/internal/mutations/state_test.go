@@ -159,7 +159,7 @@ var state = []mutation{
 	{
 		"R12", "a pull from another new node is enough", "overlay/internal/state/sync.go",
 		" && !l.partial", "",
-		test("overlay/internal/sim", "TestEntriesOfAGroupSurviveWhenAllItsNodesAreReplaced"), "R12: ",
+		test("overlay/internal/state", "TestANewNodeDoesNotTrustAnotherNewNode"), "R12: ",
 	},
 	{
 		"R12", "a node is synced without its groups", "overlay/internal/core/route.go",

@@ -63,3 +63,17 @@ func TestANewNodeIsSyncingUntilItHasAllEntries(t *testing.T) {
 		}
 	})
 }
+
+func TestANewNodeDoesNotTrustAnotherNewNode(t *testing.T) {
+	now, out := time.Unix(1_700_000_000, 0), &protocol.Out{}
+	s := New(Default(), peer.ID{2}, 1, noMembers{}, now)
+	s.progress.syncing = true
+	s.NeighborUp(1, out)
+	for _, syncing := range []bool{true, false} {
+		s.PullFromAll(now, out)
+		s.Receive(now, 1, peer.ID{1}, protocol.StateReplicas{Syncing: syncing}, out)
+		if s.HasCopied() == syncing || s.AllPeersAreNew() != syncing {
+			t.Fatalf("R12: the peer is syncing: %t; copied: %t; all peers are new: %t", syncing, s.HasCopied(), s.AllPeersAreNew())
+		}
+	}
+}
