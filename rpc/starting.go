@@ -24,6 +24,9 @@ func (s *Service) needsMembers(f *starlingv1.StartCall) (timeout *string, needs 
 	switch r := f.GetWhat().(type) {
 	case *starlingv1.StartCall_Multicall:
 		timeout, method = &r.Multicall.Timeout, r.Multicall.GetMethod()
+		if nodes := r.Multicall.GetTargets().GetNodes(); len(nodes) == 1 {
+			node = nodes[0]
+		}
 	case *starlingv1.StartCall_MulticallStream:
 		timeout, method = &r.MulticallStream.Timeout, r.MulticallStream.GetMethod()
 	case *starlingv1.StartCall_Abcast:

@@ -184,6 +184,7 @@ func TestNewNodesThatCannotReachTheOldOneNeverLookComplete(t *testing.T) {
 		n.Restart()
 		app := n.Connect(client.Options{})
 
+		w.awaitOutput(n, 0, "check", term.Findings, "the sidecar is running")
 		began := time.Now()
 		_, err = app.Multicall(t.Context(), nodetest.EchoMethod, client.Payload{}, client.Timeout(time.Second))
 		if wantCode(t, "multicall", err, "NOT_JOINED"); time.Since(began) > time.Second {

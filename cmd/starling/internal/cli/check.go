@@ -75,7 +75,11 @@ func checkNode(ctx context.Context, sidecar API, version string, expect uint32) 
 	if err != nil {
 		return nil, err
 	}
-	pinged, err := sidecar.Multicall(ctx, &starlingv1.MulticallRequest{Method: pingMethod, Timeout: "3s"})
+	ping := &starlingv1.MulticallRequest{Method: pingMethod, Timeout: "3s"}
+	if s.GetPhase() == "starting" { // a call to all members would wait, and the findings have the reason
+		ping.Targets = &starlingv1.Selector{Nodes: []string{s.GetSelf().GetNodeId()}}
+	}
+	pinged, err := sidecar.Multicall(ctx, ping)
 	if err != nil {
 		return nil, err
 	}
