@@ -3,6 +3,7 @@ package buckets
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -78,6 +79,7 @@ func TestAKeyStaysUntilAllItsHoldersHaveEnded(t *testing.T) {
 		tabs[1].Close()
 		want(t, keysOf(t, s, "online"), "a user http")
 		time.Sleep(10 * time.Second)
+		synctest.Wait()
 		want(t, keysOf(t, s, "online"), "a user tab-2")
 		if err := tabs[2].Delete("online", "user", func(*api.Error) {}); err != nil {
 			t.Fatal(err)
