@@ -156,9 +156,8 @@ class LoopEngine(Engine):
         self.loop.add_reader(link.fd, self._readable, link)
 
     def _readable(self, link: Connection) -> None:
-        """Read everything. After a reset of the connection, uvloop calls this only once."""
-        if link is self.opened:
-            self.catch_up()
+        if link is self.opened and self._read(link) and not isinstance(self.loop, asyncio.BaseEventLoop):
+            self.catch_up()  # after a reset of the connection, uvloop calls a reader only once
 
     def _flush_later(self, link: Connection) -> None:
         def watch() -> None:
