@@ -127,7 +127,10 @@ def use(agent: "subprocess.Popen[str]", systemd: socket.socket, binary: Path, ho
             raise RuntimeError("the sidecar did not report its start")
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         direct.open(f"http://{json.loads(line)['addr']}/metrics", timeout=PATIENCE).close()
-        subprocess.run([binary, "ping", "--socket", "run/api.sock"], cwd=home, check=True, stdout=subprocess.DEVNULL)
+        command = [str(binary), "ping", "--socket", "run/api.sock"]
+        ping = subprocess.run(command, cwd=home, check=False, capture_output=True, text=True)
+        if ping.returncode != 0 and "NOT_JOINED" not in ping.stderr:  # a node whose sources fail does not join
+            raise RuntimeError(ping.stderr)
         agent.send_signal(signal.SIGHUP)
         break
     return log
