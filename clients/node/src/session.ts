@@ -42,7 +42,7 @@ const OVERHEAD = 1 << 20;
 const EVENT_BYTES = 16 << 20;
 
 /** The bytes of memory that a waiting message, and each pair of its metadata, needs in addition to its content. */
-const [MESSAGE_SIZE, PAIR_SIZE] = [512, 64];
+const [MESSAGE_SIZE, PAIR_SIZE] = [1024, 64];
 
 /** The code and the message of an error are cut to this length, because a much too large reply would end the session. */
 const ERROR_MAX = 64 << 10;
