@@ -15,6 +15,8 @@ type fileState struct {
 }
 
 // read reads a file and adds it to the list; "-" is standard input.
+//
+//nolint:gosec // the operator chooses the paths, also in the environment
 func (f *Files) read(path string) ([]byte, error) {
 	if path == "-" {
 		return io.ReadAll(os.Stdin)

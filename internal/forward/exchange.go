@@ -79,7 +79,7 @@ func (s *server) exchange(ctx context.Context, r *starlingv1.Request) {
 	var response *http.Response
 	var held int
 	if sent > 0 { // after an error, too: a server can respond before it has read the body
-		if response, err = c.response(verb); err == nil {
+		if response, err = c.response(verb); err == nil { //nolint:bodyclose // the connection is closed unless the body was read
 			reply, held, err = s.read(response)
 		}
 	}

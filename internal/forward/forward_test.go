@@ -2,7 +2,6 @@ package forward_test
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -34,7 +33,7 @@ func start(t *testing.T, route config.Route) (call func(metadata ...string) clie
 		t.Fatal(err)
 	}
 	var running sync.WaitGroup
-	running.Go(func() { _ = n.Run(context.Background()) })
+	running.Go(func() { _ = n.Run(t.Context()) })
 	c, err := n.Client(t.Context(), client.Options{})
 	if err != nil {
 		t.Fatal(err)

@@ -95,7 +95,7 @@ func (g *Gateway) Serve(ctx context.Context, l net.Listener, certificate *Certif
 		<-stopped
 	}
 	if errors.Is(err, http.ErrServerClosed) || ctx.Err() != nil {
-		return nil
+		return nil //nolint:nilerr // the node stops
 	}
 	return fmt.Errorf("serve the gateway: %w", err)
 }

@@ -67,7 +67,7 @@ func (w *response) begin(status int) {
 func (w *response) fail(status int, code, problem string) {
 	w.begin(status)
 	if w.table {
-		fmt.Fprintln(w, "failed:", visible(problem))
+		fmt.Fprintln(w, "failed:", visible(problem)) //nolint:gosec // it is text/plain with nosniff
 		return
 	}
 	_ = json.NewEncoder(w).Encode(outcome{Problem: problem, Code: code}) //nolint:errchkjson // see response

@@ -33,7 +33,7 @@ const (
 `
 )
 
-// serveSites starts an HTTP server at each node that describes the request. It fails or hangs if the body says so, as in "fail node-2".
+// serveSites starts an HTTP server at each node that describes the request. It fails or hangs if the body names the node, as in "fail node-2".
 func serveSites(w world) (servers []*memnet.Host, requests *atomic.Int32) {
 	requests = new(atomic.Int32)
 	for _, n := range w.Nodes() {
