@@ -28,6 +28,8 @@ func fill(r *rand.Rand, m protoreflect.Message, depth int) {
 			return protoreflect.ValueOfBytes(make([]byte, r.IntN(200)))
 		case protoreflect.Uint32Kind:
 			return protoreflect.ValueOfUint32(r.Uint32() >> r.IntN(33))
+		case protoreflect.Uint64Kind:
+			return protoreflect.ValueOfUint64(r.Uint64() >> r.IntN(65))
 		case protoreflect.Int32Kind:
 			return protoreflect.ValueOfInt32(r.Int32() - r.Int32())
 		case protoreflect.Int64Kind:
