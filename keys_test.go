@@ -24,7 +24,7 @@ func TestMessagesAndPagesNameKeysThatExist(t *testing.T) {
 		t.Fatalf("%s has no key api.socket: does this test still read its form?", reference)
 	}
 	key := regexp.MustCompile(`(?:^|[\s(\x60"])((?:api|discovery|security|bootstrap|tuning|overlay|detection|limits)\.[a-z_]+)\b`)
-	files, err := exec.CommandContext(t.Context(), "git", "ls-files", "*.md", ":!charts").Output() // the chart has values of its own
+	files, err := exec.CommandContext(t.Context(), "git", "ls-files", "*.md", ":!charts", ":!docs/reference/chart.md").Output() // the chart has values of its own
 	if err != nil {
 		t.Fatal(err)
 	}

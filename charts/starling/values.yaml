@@ -1,4 +1,4 @@
-# Values of the Starling chart. README.md and values.schema.json are generated from these comments.
+# Values of the Starling chart. docs/reference/chart.md and values.schema.json are generated from these comments.
 
 # Has no effect in this chart. A chart that depends on it can use `condition: starling.enabled`.
 enabled: true
@@ -286,5 +286,5 @@ demo:
 test:
   # Whether to create the pod for `helm test`. Requires native sidecars.
   enabled: true
-  # Maximum number of seconds that `helm test` repeats the checks until they all succeed.
+  # Maximum number of seconds that `helm test` retries the checks until they all succeed.
   timeoutSeconds: 60

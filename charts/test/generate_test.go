@@ -24,11 +24,15 @@ func TestTheSchemaIsCurrent(t *testing.T) {
 }
 
 func TestTheReadmeIsCurrent(t *testing.T) {
-	text, err := Readme(values(t), "..")
+	text, err := Readme("..")
 	if err != nil {
 		t.Fatal(err)
 	}
 	current(t, filepath.Join(chartDir, "README.md"), text)
+}
+
+func TestTheReferenceIsCurrent(t *testing.T) {
+	current(t, "../../docs/reference/chart.md", Reference(values(t)))
 }
 
 func TestEveryValueIsDocumented(t *testing.T) {

@@ -53,7 +53,7 @@ type Config struct {
 	// listen address. If that has no host, the node uses the local address from which it reaches other nodes.
 	Advertise string `yaml:"advertise" eg:"10.1.2.3:7827"`
 
-	// Maximum number of processor cores that the sidecar uses at the same time. 0 uses all cores. One core is enough for
+	// Maximum number of CPU cores that the sidecar uses at the same time. 0 uses all cores. One core is enough for
 	// most nodes and leaves the others to the application; use two or more if the node transfers hundreds of megabytes per
 	// second. The environment variable GOMAXPROCS overrides this value.
 	Cores int `yaml:"cores" range:"0..1024"`
@@ -230,7 +230,7 @@ type Log struct {
 
 // State configures the replicated state.
 type State struct {
-	// Folder in which the sidecar saves settings and counters, so that they survive when all nodes stop. It creates the folder if
+	// Directory in which the sidecar saves settings and counters, so that they survive when all nodes stop. It creates it if
 	// it does not exist. Set it on at least one node that starts together with the others, or on all of them. Each cluster needs its own
 	// folder. After a stop of more than three days, restore the entries with `starling state restore`. If empty, nothing is saved.
 	Folder string `yaml:"folder" eg:"/var/lib/starling/state"`
@@ -264,7 +264,7 @@ type Tuning struct {
 	// node of a cluster of up to 6 nodes is connected to all others. Use the same value on all nodes.
 	Peers int `yaml:"peers" range:"3..32"`
 	// Factor for the times after which a node that does not respond is reported as down. With 1, this takes about 6 seconds.
-	// Use a higher value if the latency of the network often exceeds a second, or if nodes often get no processor time for
+	// Use a higher value if the latency of the network often exceeds a second, or if nodes often get no CPU time for
 	// seconds. The factor has no effect on a process that ended: its node is reported as down after about one second. Use the
 	// same value on all nodes.
 	DetectionFactor int `yaml:"detection_factor" range:"1..30"`

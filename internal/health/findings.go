@@ -35,7 +35,7 @@ var Checks = [][2]string{
 	{CheckClock, "clocks of nodes differ by a minute or more"},
 	{CheckReach, "members to which others cannot connect"},
 	{CheckAddress, "members that advertise the same address"},
-	{CheckFaults, "`starling fault` disturbs connections of this node"},
+	{CheckFaults, "`starling fault` injects faults into connections of this node"},
 	{CheckViolations, "peers that sent invalid messages in the last hour"},
 	{CheckCPU, "the sidecar gets too little CPU time"},
 	{CheckCache, "the sidecar cannot write `discovery.cache_file`"},

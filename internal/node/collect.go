@@ -98,7 +98,7 @@ func profiles(cpu time.Duration) []debugSource {
 	if cpu == 0 {
 		return list
 	}
-	return append(list, debugSource{"cpu.pprof", fmt.Sprintf("processor time during %v, by the place in the code; for `go tool pprof`", cpu), func(ctx context.Context) ([]byte, error) {
+	return append(list, debugSource{"cpu.pprof", fmt.Sprintf("CPU time during %v, by the place in the code; for `go tool pprof`", cpu), func(ctx context.Context) ([]byte, error) {
 		var out bytes.Buffer
 		if err := pprof.StartCPUProfile(&out); err != nil {
 			return nil, fmt.Errorf("start the profile: %w", err)

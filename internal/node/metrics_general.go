@@ -10,7 +10,7 @@ func generalMetrics() []metric {
 	return []metric{
 		{
 			name: "build_info", kind: gauge, help: "Version of the sidecar. The value is always 1.", labels: []label{
-				{name: "version", means: "the version of the program"}, {name: "cluster", means: "the name of the cluster"}, {name: "node", means: "the name of the node"},
+				{name: "version", means: "the version of the binary"}, {name: "cluster", means: "the name of the cluster"}, {name: "node", means: "the name of the node"},
 			},
 			watch: "Several versions are normal during an upgrade only.",
 			read:  func(s *sample, set setter) { set(1, s.version, s.cfg.Cluster, s.status.GetSelf().GetName()) },
@@ -35,7 +35,7 @@ func generalMetrics() []metric {
 			read:   func(s *sample, set setter) { setAll(set, s.doctor.Problems()) },
 		},
 		{
-			name: "certificate_expiration_timestamp_seconds", kind: gauge, help: "Time at which this node's certificate, or the authority that signed it, expires, in seconds since 1970. Missing if the node uses a pre-shared key.",
+			name: "certificate_expiration_timestamp_seconds", kind: gauge, help: "Time at which this node's certificate, or the CA that signed it, expires, in seconds since 1970. Missing if the node uses a pre-shared key.",
 			watch: "Alert some days before it: the nodes reject each other after that time.",
 			read: func(s *sample, set setter) {
 				if _, ends := s.mesh.Certificate(); !ends.IsZero() {

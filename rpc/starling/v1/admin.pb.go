@@ -395,7 +395,7 @@ func (x *SetLogLevelResponse) GetBefore() string {
 	return ""
 }
 
-// Fault disturbs the connections to a peer. The peer has no fault itself and needs no permission.
+// Fault is injected into the connections to a peer. The peer has no fault itself and needs no permission.
 type Fault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name, ID or address of the peer, `zone=NAME` for all members of a zone, or "*" for all
@@ -411,7 +411,7 @@ type Fault struct {
 	Value string `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	// The time until the fault ends. The default is 60 seconds and the maximum is 1 hour.
 	Duration string `protobuf:"bytes,4,opt,name=duration,proto3" json:"duration,omitempty"`
-	// The disturbed direction: `both`, which is the default, `in` (from the peer) or `out` (to the
+	// The affected direction: `both`, which is the default, `in` (from the peer) or `out` (to the
 	// peer). `cut` always has both.
 	Direction     string `protobuf:"bytes,5,opt,name=direction,proto3" json:"direction,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1263,10 +1263,10 @@ func (x *Listing) GetWithdrawn() *timestamppb.Timestamp {
 	return nil
 }
 
-// OpenPageRequest opens the page.
+// OpenPageRequest opens the web UI.
 type OpenPageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long the page stays open while no browser shows it, for example "1h", which is the default.
+	// How long the web UI stays open while no browser shows it, for example "1h", which is the default.
 	// The maximum is 24 hours.
 	Keep          string `protobuf:"bytes,1,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1310,11 +1310,11 @@ func (x *OpenPageRequest) GetKeep() string {
 	return ""
 }
 
-// OpenPageResponse has the address of the page.
+// OpenPageResponse has the address of the web UI.
 type OpenPageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The address. It works only on this machine, and contains a secret: everyone who has it can see
-	// the page.
+	// the web UI.
 	Url           string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

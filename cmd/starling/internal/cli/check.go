@@ -30,7 +30,7 @@ func Check(version string, checkSources func(ctx context.Context, file string) (
 	expect := c.Flags().Uint32("expect", 0, "expected `number` of members (0: the number that discovery finds)")
 	admin := c.Flags().String("admin-socket", "", adminSocketHelp)
 	file := c.Flags().StringP("config", "c", "", "also query the discovery sources in this configuration `file`")
-	wait := c.Flags().Duration("wait", 0, "repeat the checks until they succeed, for at most this long")
+	wait := c.Flags().Duration("wait", 0, "retry the checks until they succeed, for at most this long")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		sidecar, err := connect()

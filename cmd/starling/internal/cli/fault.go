@@ -22,7 +22,7 @@ func Fault() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "fault",
 		Short: "Inject network faults for a limited time, to test failure handling",
-		Long: `Disturbs the connections between the local sidecar and other nodes for a limited time. Use it to test how
+		Long: `Injects faults into the connections between the local sidecar and other nodes for a limited time. Use it to test how
 your application handles failures. The other nodes have no fault themselves and need no configuration.
 
 The configuration of this sidecar must contain "faults: {allowed: true}". NODE is the name, ID or address
@@ -55,7 +55,7 @@ func newFault(use, short string, connect connectAdmin) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: cobra.ExactArgs(len(words) - 1), ValidArgsFunction: completeArgs(nodeNames)}
 	term.DurationFlag(c, &f.Duration, "for", "1m", "duration of the fault, at most 1h")
 	if f.GetKind() != "cut" {
-		c.Flags().StringVar(&f.Direction, "direction", "both", "disturb only one `direction`: in (what this node receives) or out (what it sends)")
+		c.Flags().StringVar(&f.Direction, "direction", "both", "affect only one `direction`: in (what this node receives) or out (what it sends)")
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
 		f.Peer, f.Value = args[0], strings.Join(args[1:], "")

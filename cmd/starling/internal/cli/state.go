@@ -111,7 +111,7 @@ func printEntries(w io.Writer, r *starlingv1.ListEntriesResponse) {
 func stateLeaders() *cobra.Command {
 	c := &cobra.Command{Use: "leaders [ROLE]", Short: "List the roles, and the nodes that lead and wait", Args: cobra.MaximumNArgs(1)}
 	c.Long = c.Short + `.
-"starling lead" and the packages apply for roles. If the leader ends, the first waiting node takes over. A node is
+"starling lead" and the client libraries apply for roles (leader election). If the leader exits, the first waiting node takes over. A node is
 listed once, also if several of its applications have applied.
 
 In a partition, each side has its own list. A leader with --majority does not lead on the smaller side.`

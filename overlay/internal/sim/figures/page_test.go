@@ -14,7 +14,7 @@ var page = flag.Bool("page", false, "write docs/figures/protocols.md and its dia
 
 const docs = "../../../../docs/figures/"
 
-const introduction = `# Figures of the protocols
+const introduction = `# Simulations of the protocols
 
 How Starling's protocols behave in a simulation, next to the figures of the papers that they implement. The time is simulated,
 so the figures are the same on every machine. ` + "`make soak PART=figures`" + ` repeats them.
@@ -29,8 +29,8 @@ seed. The papers used 10,000 nodes; the first column has our number.
 ![reached after a crash](crash.svg)
 ![messages of a call to all nodes](calls.svg)
 
-| nodes | figure | paper | goal | measured | goal met |
-|---|---|---|---|---|---|
+| nodes | figure | paper | measured | note |
+|---|---|---|---|---|
 `
 
 // TestPageHasTheFiguresOfTheReport compares the page with the committed report, or writes it.
@@ -38,7 +38,9 @@ func TestPageHasTheFiguresOfTheReport(t *testing.T) {
 	report := readReport(t)
 	text := introduction
 	for _, key := range sortedKeys(report) {
-		text += "| " + strings.Join(report[key], " | ") + " |\n"
+		cells := report[key]
+		_, note, _ := strings.Cut(cells[5], ": ")
+		text += "| " + strings.Join([]string{cells[0], cells[1], cells[2], cells[4], note}, " | ") + " |\n"
 	}
 	for name, want := range map[string]string{
 		"protocols.md": text,

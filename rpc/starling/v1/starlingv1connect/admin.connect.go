@@ -76,7 +76,7 @@ type AdminServiceClient interface {
 	ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error)
 	// SetLogLevel changes the log level until the sidecar restarts.
 	SetLogLevel(context.Context, *v1.SetLogLevelRequest) (*v1.SetLogLevelResponse, error)
-	// SetFault disturbs the connections to a peer for a limited time, for tests. It fails with the
+	// SetFault injects faults into connections to a peer for a limited time, for tests. It fails with the
 	// error code FAULTS_OFF unless the configuration has faults.allowed: true.
 	SetFault(context.Context, *v1.SetFaultRequest) (*v1.SetFaultResponse, error)
 	// ClearFaults ends active faults.
@@ -86,8 +86,8 @@ type AdminServiceClient interface {
 	// Evidence returns what this node knows about the discovery sources, and about one member or
 	// address: which sources list it and the results of connection attempts.
 	Evidence(context.Context, *v1.EvidenceRequest) (*v1.EvidenceResponse, error)
-	// OpenPage opens the page for browsers, which shows the state of the cluster. Each time, it returns
-	// the same address until the page closes.
+	// OpenPage opens the web UI, which shows the state of the cluster. Each time, it returns
+	// the same address until the web UI closes.
 	OpenPage(context.Context, *v1.OpenPageRequest) (*v1.OpenPageResponse, error)
 	// Dump returns the internal state of the sidecar. It contains no secrets.
 	Dump(context.Context, *v1.DumpRequest) (*v1.DumpResponse, error)
@@ -303,7 +303,7 @@ type AdminServiceHandler interface {
 	ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error)
 	// SetLogLevel changes the log level until the sidecar restarts.
 	SetLogLevel(context.Context, *v1.SetLogLevelRequest) (*v1.SetLogLevelResponse, error)
-	// SetFault disturbs the connections to a peer for a limited time, for tests. It fails with the
+	// SetFault injects faults into connections to a peer for a limited time, for tests. It fails with the
 	// error code FAULTS_OFF unless the configuration has faults.allowed: true.
 	SetFault(context.Context, *v1.SetFaultRequest) (*v1.SetFaultResponse, error)
 	// ClearFaults ends active faults.
@@ -313,8 +313,8 @@ type AdminServiceHandler interface {
 	// Evidence returns what this node knows about the discovery sources, and about one member or
 	// address: which sources list it and the results of connection attempts.
 	Evidence(context.Context, *v1.EvidenceRequest) (*v1.EvidenceResponse, error)
-	// OpenPage opens the page for browsers, which shows the state of the cluster. Each time, it returns
-	// the same address until the page closes.
+	// OpenPage opens the web UI, which shows the state of the cluster. Each time, it returns
+	// the same address until the web UI closes.
 	OpenPage(context.Context, *v1.OpenPageRequest) (*v1.OpenPageResponse, error)
 	// Dump returns the internal state of the sidecar. It contains no secrets.
 	Dump(context.Context, *v1.DumpRequest) (*v1.DumpResponse, error)
