@@ -66,7 +66,7 @@ generate: ## write the generated code, configuration reference, and the chart's 
 image: ## write the container image to bin/starling.tar, without Docker (NAME=registry/name:tag, ARCH=amd64, VERSION=…)
 	go run ./release/image $(if $(NAME),-name $(NAME)) $(if $(ARCH),-arch $(ARCH)) $(if $(VERSION),-version $(VERSION))
 
-release: ## write programs, packages, image and checksums to dist/ (VERSION=0.1.0; 3 minutes)
+release: ## write binaries, packages, image and checksums to dist/ (VERSION=0.1.0; 3 minutes)
 	release/build $(or $(VERSION),0.0.0-dev)
 
 ##@ Complete tests. CI runs a part of them with .ci/run.
@@ -80,7 +80,7 @@ coverage: ## compare the statement coverage of test and verify for each package 
 test-busy: ## run the quick tests three times while other processes use all cores (15 minutes)
 	.ci/busy
 
-soak: ## run what is too long for verify, see docs/soak.md (hours; PART=name for one part)
+soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name for one part)
 	.ci/soak $(PART)
 
 # BENCHFLAGS="-starling ..,/tmp/changed -systems floor" compares two source trees. BENCHFLAGS=-help prints all options.
@@ -114,7 +114,7 @@ compat: ## check that programs, files and sidecars of the release work with the 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
 	$(GOTEST) -p 1 -count=1 -v ./internal/localcluster/loadtest
 
-spec: ## check the TLA+ models in spec/ and the faults planted in them (7 minutes; needs Java 17)
+spec: ## check the TLA+ models in spec/ and their mutations (7 minutes; needs Java 17)
 	spec/run
 
 chart-test: ## render the Helm chart and validate it against the Kubernetes types (1 minute)
@@ -140,7 +140,7 @@ servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cac
 release-test: ## build the packages, and install the Debian package in a copy of the file system (1 minute; as root)
 	release/test
 
-recipes: ## test the packages for Python and Node, and run the pages that use them (1 minute)
+recipes: ## test the client libraries for Python and Node, and run the pages that use them (1 minute)
 recipes: python node
 	$(GOTEST) -count=1 -v ./cmd/starling -run '$(call any,$(addprefix TestDocs/,$(RECIPES)))'
 RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
@@ -148,7 +148,7 @@ RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
 conformance: ## run the same scenarios with each client library and with plain HTTP (2 minutes; SDK=python for one; needs Python 3.10 and Node 20)
 	$(GOTEST) -count=1 -parallel 8 ./clients/conformance -sdk $(or $(SDK),all)
 
-python: ## lint and test the Python package in an environment of its own (1 minute; needs Python 3.10)
+python: ## lint and test the Python library in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed
 	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy
 	go build -buildvcs=false -o bin/starling ./cmd/starling
@@ -170,7 +170,7 @@ clients/python/.venv/installed: clients/python/pyproject.toml $(PYTHON_TOOLS)/in
 	$(@D)/bin/python -m pip install --quiet --no-deps --no-build-isolation --editable clients/python
 	touch $@
 
-node: ## lint and test the Node package, and install it in an empty folder (1 minute; needs Node 20)
+node: ## lint and test the Node library, and install it in an empty directory (1 minute; needs Node 20)
 node: clients/node/node_modules/.package-lock.json
 	go build -buildvcs=false -o bin/starling ./cmd/starling
 	cd clients/node && npm run lint && npm run build && PATH=$(CURDIR)/bin:$$PATH $(if $(JUNIT),$(NODE_REPORTS)) npm test

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"text/template"
 )
@@ -49,9 +48,6 @@ func (r Report) document(docs string) error {
 // page returns the text of benchmarks.md. The functions of the template select the suite by the workload.
 func (r Report) page() (string, error) {
 	of := func(workload string) *Results {
-		if slices.Contains([]string{read, write, everywhere}, workload) {
-			return r[state]
-		}
 		if workload == forwarded {
 			return r[forwarded]
 		}
@@ -61,51 +57,16 @@ func (r Report) page() (string, error) {
 		"about":      func(suite string) string { return r[suite].about() },
 		"comparison": func(workload string) string { return markdown(of(workload).comparison(workload)) },
 		"entries":    func() string { return markdown(r[state].entries()) },
-		"goals":      func(suite string) string { return markdown(r[suite].verdicts()) },
 		"idle":       func() string { return markdown(r[calls].idleTable()) },
-		"median": func(nodes int, workload, system string) (string, error) {
-			return of(workload).median(nodes, workload, system)
-		},
-		"ratio": func(nodes int, workload, system string) (string, error) {
-			return of(workload).ratio(nodes, workload, system)
-		},
-		"cpu": r[calls].cpuOf,
 	}).Parse(documentText)
 	if err != nil {
 		return "", fmt.Errorf("read the template of the report: %w", err)
 	}
 	var text bytes.Buffer
-	if err := page.Execute(&text, nil); err != nil {
+	if err := page.Execute(&text, r); err != nil {
 		return "", fmt.Errorf("write the report: %w", err)
 	}
 	return text.String(), nil
-}
-
-// median returns the median of a series as text.
-func (r *Results) median(nodes int, workload, system string) (string, error) {
-	s := r.find(nodes, workload, system)
-	if s == nil {
-		return "", fmt.Errorf("there is no %s of %s with %d nodes", workload, system, nodes)
-	}
-	return figure(s.spread().Median), nil
-}
-
-// ratio returns the median ratio of Starling to another system as text.
-func (r *Results) ratio(nodes int, workload, system string) (string, error) {
-	s, other := r.find(nodes, workload, r.Systems[0]), r.find(nodes, workload, system)
-	if s == nil || other == nil {
-		return "", fmt.Errorf("there is no %s of %s with %d nodes", workload, system, nodes)
-	}
-	return figure(s.to(other).Median), nil
-}
-
-// cpuOf returns the CPU time of sidecar and application as text.
-func (r *Results) cpuOf(nodes int, workload, system string) (string, error) {
-	s := r.find(nodes, workload, system)
-	if s == nil {
-		return "", fmt.Errorf("there is no %s of %s with %d nodes", workload, system, nodes)
-	}
-	return s.cpuShares(), nil
 }
 
 func markdown(rows [][]string) string {

@@ -23,7 +23,7 @@ var (
 const idleMemoryMax = 64
 
 // TestWhatASidecarNeeds measures sidecars without load, and while one application calls all nodes ten times per second. This
-// measures the table in docs/operations.md again:
+// measures the table in bench/benchmarks.md.tmpl again:
 //
 //	go test ./internal/localcluster/loadtest -run TestWhatASidecarNeeds -v -args -sizes 10,50,100 -measure 20s
 func TestWhatASidecarNeeds(t *testing.T) {
