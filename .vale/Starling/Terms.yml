@@ -1,0 +1,8 @@
+extends: substitution
+message: "Use the standard term '%s' instead of '%s'."
+level: error
+ignorecase: true
+swap:
+  processor time: CPU time
+  repeat the call: retry the call
+  the packages for: the client libraries for
