@@ -52,7 +52,7 @@ func parse(args []string) (options, error) {
 		"calls per second with 16 callers, broadcasts per second, the time of a call to HTTP endpoints; reads and writes of the replicated state")
 	f.IntVar(&o.rounds, "rounds", 0, "number of rounds; in each one, every workload is measured once for each system (default: 30, and 10 for the replicated state)")
 	f.DurationVar(&o.cell, "cell", 200*time.Millisecond, "duration of one measurement of one system")
-	f.DurationVar(&o.idle, "idle", 20*time.Second, "how long to measure memory and processor time without load, with the largest number of nodes; 0 skips it")
+	f.DurationVar(&o.idle, "idle", 20*time.Second, "how long to measure memory and CPU time without load, with the largest number of nodes; 0 skips it")
 	f.StringVar(&o.json, "json", "", "write the results to this `file`")
 	f.StringVar(&o.from, "from", "", "read the results from a `file` that -json wrote, instead of measuring")
 	f.BoolVar(&o.report, "report", false, "write docs/benchmarks.md and its figures")

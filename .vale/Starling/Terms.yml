@@ -4,5 +4,4 @@ level: error
 ignorecase: true
 swap:
   processor time: CPU time
-  repeat the call: retry the call
   the packages for: the client libraries for

@@ -31,7 +31,7 @@ import (
 //   - A block after <!-- file: NAME --> is written to that file.
 //   - A block after <!-- code: FILE FUNCTION --> must be the body of that Go function of the repository.
 //   - <!-- run COMMANDS --> holds commands that only the test needs, for example to wait for something.
-//   - <!-- run clients --> makes the packages for Python and Node available. Without them, the page is skipped.
+//   - <!-- run clients --> makes the libraries for Python and Node available. Without them, the page is skipped.
 //   - A block that begins with ```console not-run is skipped. Say why in the same line: ```console not-run (needs Kubernetes)
 func TestDocs(t *testing.T) {
 	if _, err := exec.LookPath("bash"); err != nil {
@@ -290,7 +290,7 @@ func (p *document) check(t *testing.T, path string) {
 	if slices.ContainsFunc(p.steps, func(s step) bool { return strings.TrimSpace(s.command) == "clients" }) {
 		for _, built := range []string{"../../clients/python/.venv/bin/python", "../../clients/node/dist/src/index.js"} {
 			if _, err := os.Stat(built); err != nil {
-				t.Skip("the page needs the packages for Python and Node; run `make python node`")
+				t.Skip("the page needs the libraries for Python and Node; run `make python node`")
 			}
 		}
 	}

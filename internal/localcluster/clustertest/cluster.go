@@ -26,7 +26,7 @@ const HangTimeout = 3 * time.Minute
 // patience returns the time to wait for an event. It is longer than HangTimeout if users can expect a long time.
 func patience(bound time.Duration) time.Duration { return max(HangTimeout, 10*bound) }
 
-// SlowDetection is a value for Settings.ExtraYAML. With it, a sidecar that gets no processor time for a minute is not
+// SlowDetection is a value for Settings.ExtraYAML. With it, a sidecar that gets no CPU time for a minute is not
 // suspected. The end of a process is still detected at once.
 const SlowDetection = "tuning: {detection_factor: 30}\n"
 
