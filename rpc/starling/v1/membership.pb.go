@@ -889,7 +889,7 @@ type Application struct {
 	Uid uint32 `protobuf:"varint,2,opt,name=uid,proto3" json:"uid,omitempty"`
 	// The methods that it serves.
 	Methods []string `protobuf:"bytes,3,rep,name=methods,proto3" json:"methods,omitempty"`
-	// The topics that it subscribes to. If there are more than 1,024, only so many are listed.
+	// The topics that it subscribes to. If there are more than 1,024, only this many are listed.
 	Topics []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
 	// The groups that it joined.
 	Groups []string `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
