@@ -32,7 +32,7 @@ type layer struct {
 // leaves import nothing of this module, so that every package may import them.
 var leaves = []string{
 	"internal/atomicfile", "internal/cgroup", "internal/closest", "internal/deadline", "internal/histogram", "internal/human", "internal/life", "internal/panics",
-	"internal/rendezvous", "internal/sock",
+	"internal/rendezvous", "internal/sock", "internal/userfile/...",
 }
 
 // layers are ordered: the first one that has a package counts. A package without a layer may import all that reserved does not name.
@@ -92,7 +92,7 @@ var theirs = map[string][]string{
 	"google.golang.org/protobuf":          {"rpc/...", "internal/...", "cmd/starling/..."},
 	"k8s.io":                              {"strategies/kubernetes"},
 	"k8s.io/client-go/kubernetes":         {}, // the typed clientset, 15 MB
-	"gopkg.in/yaml.v3":                    {"internal/config", "internal/inject", "discovery/targets"},
+	"gopkg.in/yaml.v3":                    {"internal/config", "internal/inject", "internal/userfile/yamlfile", "discovery/targets"},
 }
 
 // A source is one parsed .go file. Parsing means opening: `go test` caches a pass by the files the test opened, so a

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // Class is the kind of a failure of a source, for output and metrics.
@@ -61,11 +63,14 @@ func Classed(class Class, format string, args ...any) error {
 // ClassOf returns the class that was set with [Classed], or derives it from errors of the standard library.
 func ClassOf(err error) Class {
 	var c *classed
+	var content *userfile.Error
 	var netErr net.Error
 	var dnsErr *net.DNSError
 	switch {
 	case errors.As(err, &c):
 		return c.class
+	case errors.As(err, &content):
+		return Misconfigured
 	case errors.As(err, &dnsErr) && dnsErr.IsNotFound, errors.Is(err, fs.ErrNotExist):
 		return NotFound
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &netErr) && netErr.Timeout():

@@ -17,43 +17,75 @@ import (
 func newConfig() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "config",
-		Short: "Create, validate and explain a configuration file",
+		Short: "Create, validate, show and explain a configuration file",
 		Args:  cobra.NoArgs, // with RunE it rejects an unknown subcommand
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newConfigValidate(), newConfigExplain(), newConfigSchema(), newConfigInit())
+	c.AddCommand(newConfigValidate(), newConfigShow(), newConfigExplain(), newConfigSchema(), newConfigInit())
 	return c
 }
 
 func newConfigValidate() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "validate FILE",
-		Short:   "Check a configuration file for errors",
-		Long:    "Lists every error in a configuration file with its line and key. FILE \"-\" reads standard input.\nThe exit code is 2 if there is an error.",
+		Use:   "validate FILE",
+		Short: "Check a configuration file for errors",
+		Long: `Lists up to 50 errors in a configuration file with their lines and keys. It also reads the secrets,
+certificates, key rings, routes and address lists that the file names. FILE "-" reads standard input.
+The exit code is 2 if there is an error.`,
 		Example: "  starling config validate starling.yaml\n  starling config validate -c starling.yaml",
-		Args:    cobra.MaximumNArgs(1),
 	}
-	flag := c.Flags().StringP("config", "c", "", "the configuration `file`, as an alternative to the argument")
-	c.RunE = func(c *cobra.Command, args []string) error {
-		file := *flag
-		if (file == "") == (len(args) == 0) {
-			return term.Usagef("specify exactly one configuration file: `starling config validate FILE` or -c FILE")
-		}
-		if len(args) == 1 {
-			file = args[0]
-		}
-		cfg, err := loadConfig(file)
-		printWarnings(c.ErrOrStderr(), cfg)
-		if missing := cfg.MissingFiles(file); len(missing) > 0 {
-			err = term.Exit{Code: term.Usage, Err: errors.Join(err, missing)}
+	onConfigFile(c, func(file string, cfg config.Config, err error) error {
+		known, _ := errors.AsType[config.Problems](err)
+		if all := cfg.CheckFiles(file, known); len(all) > 0 {
+			return term.Exit{Code: term.Usage, Err: all}
 		}
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s is valid: cluster %s, %s\n", file, cfg.Cluster, human.Count(len(cfg.Discovery.Sources), "discovery source", "discovery sources"))
 		return nil
-	}
+	})
 	return c
+}
+
+func newConfigShow() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "show FILE",
+		Short: "Print the effective configuration, without secrets",
+		Long: `Prints every key as a sidecar on this machine would use it: with the defaults, the values of environment
+variables, and the routes of forward_file. Secrets are replaced by [redacted]. FILE "-" reads standard input.`,
+		Example: "  starling config show starling.yaml",
+	}
+	onConfigFile(c, func(_ string, cfg config.Config, err error) error {
+		if err != nil {
+			return err
+		}
+		if cfg.Name, err = cfg.NodeName(); err != nil {
+			return err
+		}
+		cfg.Admin.Socket = cfg.AdminSocket()
+		_, err = io.WriteString(c.OutOrStdout(), cfg.Redacted())
+		return err
+	})
+	return c
+}
+
+// onConfigFile makes a command load the file that its argument or the flag --config names, and pass the result to run.
+func onConfigFile(c *cobra.Command, run func(file string, cfg config.Config, err error) error) {
+	flag := c.Flags().StringP("config", "c", "", "the configuration `file`, as an alternative to the argument")
+	c.Args = cobra.MaximumNArgs(1)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		file := *flag
+		if (file == "") == (len(args) == 0) {
+			return term.Usagef("specify exactly one configuration file: `%s FILE` or -c FILE", c.CommandPath())
+		}
+		if len(args) == 1 {
+			file = args[0]
+		}
+		cfg, err := loadConfig(file)
+		printWarnings(c.ErrOrStderr(), cfg)
+		return run(file, cfg, err)
+	}
 }
 
 // printWarnings prints the deprecated keys of a configuration.

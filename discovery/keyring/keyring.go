@@ -9,19 +9,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // KeyLen is the length of a key in bytes.
 const KeyLen = 32
 
-const (
-	keysMax = 16      // a message with an unknown key is tried with all of them
-	fileMax = 4 << 10 // bytes
-)
+const keysMax = 16 // a message with an unknown key is tried with all of them
 
 // Ring is a list of keys. Its methods can be called from any goroutine.
 type Ring struct {
@@ -70,7 +67,7 @@ func (r *Ring) read() ([][]byte, error) {
 		keys := r.current()
 		return keys, check(keys)
 	}
-	text, err := discovery.ReadFile(r.path, fileMax)
+	text, err := userfile.ReadText(r.path, userfile.SecretMax)
 	if err != nil {
 		return nil, discovery.Classed(discovery.Misconfigured, "keyring_file: %w", err)
 	}
@@ -84,23 +81,29 @@ func (r *Ring) read() ([][]byte, error) {
 // parse parses the content of a file. Its errors contain the number of a key and never the key.
 func parse(text []byte) ([][]byte, error) {
 	var words []string
+	var lines []int // of the words; none for JSON
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("[")) {
 		if err := json.Unmarshal(text, &words); err != nil {
 			return nil, errors.New("the file begins like JSON, but is not a JSON list of strings")
 		}
 	} else {
-		for line := range strings.Lines(string(text)) {
-			line, _, _ = strings.Cut(line, "#")
-			if line = strings.TrimSpace(line); line != "" {
-				words = append(words, line)
-			}
+		for number, line := range userfile.Lines(text) {
+			words, lines = append(words, line), append(lines, number)
 		}
 	}
 	keys := make([][]byte, 0, len(words))
 	for i, w := range words {
 		key, err := base64.StdEncoding.DecodeString(w)
 		if err != nil {
-			return nil, fmt.Errorf("key %d is not base64; create a key with `head -c 32 /dev/urandom | base64`", i+1)
+			err = fmt.Errorf("key %d is not base64", i+1)
+		} else if len(key) != KeyLen {
+			err = wrongLength(i, key)
+		}
+		if err != nil && lines != nil {
+			err = fmt.Errorf("line %d: %w", lines[i], err)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w; create a key with `head -c 32 /dev/urandom | base64`", err)
 		}
 		keys = append(keys, key)
 	}
@@ -113,8 +116,21 @@ func check(keys [][]byte) error {
 	}
 	for i, k := range keys {
 		if len(k) != KeyLen {
-			return fmt.Errorf("key %d has %d bytes instead of %d", i+1, len(k), KeyLen)
+			return wrongLength(i, k)
 		}
 	}
 	return nil
+}
+
+func wrongLength(index int, key []byte) error {
+	return fmt.Errorf("key %d has %d bytes instead of %d", index+1, len(key), KeyLen)
+}
+
+// CheckFile returns an error if path is not empty and Open would reject the file.
+func CheckFile(path string) error {
+	if path == "" {
+		return nil
+	}
+	_, err := Open(path, nil)
+	return err
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/starlingmesh/starling/internal/userfile/userfiletest"
 )
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, KeyLen) }
@@ -71,11 +73,11 @@ func TestErrorsContainThePathAndNoKey(t *testing.T) {
 	short := base64.StdEncoding.EncodeToString([]byte("sesame sesame"))
 	for name, tt := range map[string]struct{ text, want string }{
 		"empty":      {"# none\n", "found 0 keys"},
-		"not base64": {encoded(1) + "\nopen sesame!\n", "key 2 is not base64"},
+		"not base64": {encoded(1) + "\nopen sesame!\n", "line 2: key 2 is not base64"},
 		"short":      {short, "key 1 has 13 bytes instead of 32"},
 		"json":       {`[1]`, "not a JSON list of strings"},
 		"many":       {strings.Repeat(encoded(1)+"\n", keysMax+1), "found 17 keys"},
-		"long":       {strings.Repeat("#", fileMax+1), "longer than"},
+		"long":       {strings.Repeat("#", 64<<10+1), "longer than"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "keys")
@@ -95,4 +97,24 @@ func TestErrorsContainThePathAndNoKey(t *testing.T) {
 	if _, err := Open("", nil); err == nil || !strings.Contains(err.Error(), "keyring_file") {
 		t.Errorf("without keys: %v", err)
 	}
+}
+
+func TestEveryWayToSaveTheFileGivesTheSameKeys(t *testing.T) {
+	for way, save := range userfiletest.Ways {
+		path := filepath.Join(t.TempDir(), "keys")
+		write(t, path, string(save(encoded(1)+" # new\n"+encoded(2)+"\n")))
+		if r, err := Open(path, nil); err != nil || len(r.Keys()) != 2 {
+			t.Errorf("%s: %v", way, err)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add([]byte(encoded(1) + " # new\n"))
+	f.Add([]byte(`["` + encoded(1) + `"]`))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if keys, err := parse(text); err == nil && len(keys[0]) != KeyLen {
+			t.Errorf("a key has %d bytes", len(keys[0]))
+		}
+	})
 }

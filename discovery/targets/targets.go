@@ -3,27 +3,25 @@
 package targets
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"net"
 	"net/netip"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"gopkg.in/yaml.v3"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // The formats of a list.
 const (
-	Auto = "auto" // the strategy selects one of the others
-	JSON = "json" // Prometheus target groups: [{"targets": ["host:port"], "labels": {"zone": "a"}}]
+	Auto = "auto" // one of the others, selected by the beginning of the text
+	JSON = "json" // ["host:port"], or Prometheus target groups: [{"targets": ["host:port"], "labels": {"zone": "a"}}]
 	YAML = "yaml" // the same in YAML
 	List = "list" // addresses separated by spaces or line breaks; # begins a comment
 )
@@ -43,52 +41,164 @@ func FormatOf(path string) string {
 	}
 }
 
-// group is a target group of Prometheus (prometheus.io/docs, configuration, file_sd_config).
-type group struct {
-	Targets []string          `json:"targets" yaml:"targets"`
-	Labels  map[string]string `json:"labels" yaml:"labels"`
-}
-
-// Parse returns the entries of a list in the format JSON, YAML or List. Addresses without a port get the given port. Errors have
-// the form "where:line: cause". One invalid address makes the whole list invalid, because the others can be wrong, too.
+// Parse returns the entries of a list. Addresses without a port get the given port. Errors have the form "where:line: cause". One invalid
+// address makes the whole list invalid, because the others can be wrong, too.
 func Parse(where, format string, port int, data []byte) ([]discovery.Entry, error) {
-	entries, err := parse(where, format, port, bytes.TrimPrefix(data, []byte("\ufeff")))
+	text, err := userfile.Text(where, data)
 	if err != nil {
-		return nil, discovery.Classed(discovery.Misconfigured, "%w", err)
+		return nil, err
 	}
-	return entries, nil
-}
-
-func parse(where, format string, port int, data []byte) ([]discovery.Entry, error) {
-	var groups []group
-	var err error
+	if format == Auto {
+		format = detect(text)
+	}
+	p := parser{where: where, port: port}
 	switch format {
 	case JSON:
-		groups, err = parseJSON(where, data)
+		err = p.tree(yamlfile.LoadJSON(where, text))
 	case YAML:
-		groups, err = parseYAML(where, data)
+		err = p.tree(yamlfile.Load(where, text))
 	case List:
-		groups = parseList(data)
+		err = p.list(text)
 	default:
 		panic("targets: unknown format " + format)
 	}
 	if err != nil {
 		return nil, err
 	}
-	var all []discovery.Entry
-	for _, g := range groups {
-		for _, t := range g.Targets {
-			addr, err := discovery.ParseAddr(withPort(t, port))
-			if err != nil {
-				return nil, fmt.Errorf("%s:%d: %w", where, lineOf(data, t), err)
-			}
-			if len(all) == Max {
-				return nil, fmt.Errorf("%s:%d: more than %d targets", where, lineOf(data, t), Max)
-			}
-			all = append(all, discovery.Entry{Addr: addr, Labels: g.Labels})
+	return p.entries, nil
+}
+
+// No address begins like these. An address can begin with a bracket: [fd00::1].
+var (
+	likeJSON = regexp.MustCompile(`^(\{|\[\s*($|[]{"]))`)
+	likeYAML = regexp.MustCompile(`^(-|---)($|\s)`)
+)
+
+// detect returns the format of a text.
+func detect(text []byte) string {
+	for _, line := range userfile.Lines(text) {
+		switch {
+		case likeJSON.MatchString(line):
+			return JSON
+		case likeYAML.MatchString(line):
+			return YAML
+		default:
+			return List
 		}
 	}
-	return all, nil
+	return List
+}
+
+// parser collects the entries of a list.
+type parser struct {
+	where   string
+	port    int
+	entries []discovery.Entry
+}
+
+func (p *parser) add(line int, target string, labels map[string]string) error {
+	addr, err := discovery.ParseAddr(withPort(target, p.port))
+	if err != nil {
+		return userfile.Errorf(p.where, line, "%v", err)
+	}
+	if len(p.entries) == Max {
+		return userfile.Errorf(p.where, line, "more than %d targets; list only some nodes, and set complete: false", Max)
+	}
+	p.entries = append(p.entries, discovery.Entry{Addr: addr, Labels: labels})
+	return nil
+}
+
+func (p *parser) list(text []byte) error {
+	for number, line := range userfile.Lines(text) {
+		for target := range strings.FieldsSeq(line) {
+			if err := p.add(number, target, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// tree reads a list in JSON or YAML, whose items are addresses or target groups.
+func (p *parser) tree(root *yaml.Node, err error) error {
+	switch {
+	case root == nil: // an error, or only comments
+		return err
+	case yamlfile.IsNull(root):
+		return userfile.Errorf(p.where, root.Line, "null is not a list; write [] for an empty list")
+	case root.Kind != yaml.SequenceNode:
+		return userfile.Errorf(p.where, root.Line, `this is not a list; write ["10.0.0.1:7827"] or [{"targets": ["10.0.0.1:7827"]}], or set format: list`)
+	}
+	for _, item := range root.Content {
+		if item.Kind == yaml.MappingNode {
+			err = p.group(item)
+		} else {
+			err = p.target(item, nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *parser) target(n *yaml.Node, labels map[string]string) error {
+	if n.ShortTag() != "!!str" {
+		return userfile.Errorf(p.where, n.Line, `this item is empty, or is not an address; remove it, or write an address in quotes, such as "10.0.0.1:7827"`)
+	}
+	return p.add(n.Line, n.Value, labels)
+}
+
+// group reads a target group of Prometheus (prometheus.io/docs, configuration, file_sd_config).
+func (p *parser) group(n *yaml.Node) error {
+	var targets []*yaml.Node
+	var labels map[string]string
+	seen := map[string]bool{}
+	for entry := range slices.Chunk(n.Content, 2) {
+		key, value := strings.ToLower(entry[0].Value), entry[1] // Go programs write Targets
+		var err error
+		switch {
+		case key != "targets" && key != "labels":
+			err = userfile.Errorf(p.where, entry[0].Line, "unknown key %q; a group has the keys targets and labels", entry[0].Value)
+		case seen[key]:
+			err = userfile.Errorf(p.where, entry[0].Line, "the group has the key %s twice; begin a new group", key)
+		case yamlfile.IsNull(value):
+		case key == "labels":
+			labels, err = p.labels(value)
+		case value.Kind != yaml.SequenceNode:
+			err = userfile.Errorf(p.where, value.Line, `targets must be a list, such as ["10.0.0.1:7827"]`)
+		default:
+			targets = slices.DeleteFunc(value.Content, yamlfile.IsEmpty)
+		}
+		if err != nil {
+			return err
+		}
+		seen[key] = true
+	}
+	for _, t := range targets {
+		if err := p.target(t, labels); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *parser) labels(n *yaml.Node) (map[string]string, error) {
+	if n.Kind != yaml.MappingNode || slices.ContainsFunc(n.Content, func(c *yaml.Node) bool { return c.Kind != yaml.ScalarNode }) {
+		return nil, userfile.Errorf(p.where, n.Line, `labels must be a map of texts, such as {"zone": "a"}`)
+	}
+	labels := map[string]string{}
+	for entry := range slices.Chunk(n.Content, 2) {
+		name, value := entry[0].Value, entry[1].Value
+		if yamlfile.IsNull(entry[1]) {
+			value = ""
+		}
+		if first, twice := labels[name]; twice && first != value {
+			return nil, userfile.Errorf(p.where, entry[0].Line, "the label %q has two values; remove one", name)
+		}
+		labels[name] = value
+	}
+	return labels, nil
 }
 
 // withPort adds the port to an address without one: 10.0.0.1, fd00::1, [fd00::1] or a host name.
@@ -98,85 +208,4 @@ func withPort(s string, port int) string {
 		return net.JoinHostPort(bare, strconv.Itoa(port))
 	}
 	return s
-}
-
-func parseJSON(where string, data []byte) ([]group, error) {
-	dec := json.NewDecoder(bytes.NewReader(data))
-	dec.DisallowUnknownFields()
-	var groups []group
-	err := dec.Decode(&groups)
-	if err == nil {
-		if _, more := dec.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("unexpected text after the list")
-		}
-	}
-	if err == nil && groups == nil {
-		err = errors.New("null is not a list; write [] for an empty list")
-	}
-	if err == nil {
-		return groups, nil
-	}
-	offset := dec.InputOffset()
-	var syntax *json.SyntaxError
-	var wrongType *json.UnmarshalTypeError
-	switch {
-	case errors.As(err, &syntax):
-		offset = syntax.Offset
-	case errors.As(err, &wrongType):
-		offset = wrongType.Offset
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		err, offset = errors.New("unexpected end of the list"), int64(len(data))
-	}
-	return nil, fmt.Errorf("%s:%d: %w", where, lineAt(data, int(offset)), err)
-}
-
-var yamlLine = regexp.MustCompile(`line (\d+): (.*)`)
-
-func parseYAML(where string, data []byte) ([]group, error) {
-	dec := yaml.NewDecoder(bytes.NewReader(data))
-	dec.KnownFields(true)
-	var groups []group
-	err := dec.Decode(&groups)
-	if errors.Is(err, io.EOF) { // only comments: an empty list
-		return nil, nil
-	}
-	if err == nil {
-		var next yaml.Node
-		if err = dec.Decode(&next); errors.Is(err, io.EOF) {
-			return groups, nil
-		}
-		if err == nil {
-			err = fmt.Errorf("line %d: a second YAML document begins here, and only one is read; remove the --- before it", next.Line)
-		}
-	}
-	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
-		return nil, fmt.Errorf("%s:%s: %s", where, m[1], m[2])
-	}
-	return nil, fmt.Errorf("%s: %w", where, err)
-}
-
-func parseList(data []byte) []group {
-	var g group
-	for line := range strings.Lines(string(data)) {
-		line, _, _ = strings.Cut(line, "#")
-		g.Targets = append(g.Targets, strings.Fields(line)...)
-	}
-	return []group{g}
-}
-
-// lineOf returns the number of the first line that contains target outside of a comment.
-func lineOf(data []byte, target string) int {
-	n := 0
-	for line := range bytes.Lines(data) {
-		n++
-		at, comment := bytes.Index(line, []byte(target)), bytes.IndexByte(line, '#')
-		if at >= 0 && (comment < 0 || at <= comment) {
-			return n
-		}
-	}
-	return 1
-}
-
-func lineAt(data []byte, offset int) int {
-	return 1 + bytes.Count(data[:min(max(offset, 0), len(data))], []byte("\n"))
 }

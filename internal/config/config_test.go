@@ -121,8 +121,23 @@ func TestParseReportsErrorsWithLineAndRemedy(t *testing.T) {
 		{"no such secret", "security: {key: 'file:/nonexistent/key'}", "cannot read the secret: open /nonexistent/key"},
 		{"list for a word", "zone: [a]", "zone: must be text"},
 		{"word for a section", "tuning: 5", "tuning: must contain keys such as detection_factor"},
-		{"no YAML", "a: b: c", "f: mapping values are not allowed"},
-		{"two documents", "cluster: a\n---\nzone: b\n", "line 2: a second YAML document begins here"},
+		{"no YAML", "a: b: c", "f:1: mapping values are not allowed"},
+		{"two documents", "cluster: a\n---\nzone: b\n", "f:2: a second YAML document begins here"},
+		{"fraction", "api: {calls_max: 1.5}", `api.calls_max: must be a whole number, not "1.5"`},
+		{"fraction in a list", "api: {allowed_uids: [0.5]}", `api.allowed_uids[0]: must be a whole number`},
+		{"point for thousands", "api: {calls_max: 2.000}", "2.000 is ambiguous"},
+		{"octal", "api: {allowed_uids: [01000]}", "YAML reads 01000 as the octal number for 512"},
+		{"not a number", "tracing: {sample: .nan}", "must be between 0 and 1"},
+		{"empty user", "api:\n  allowed_uids:\n    - ${STARLING_NO_SUCH:-}\n", "f:3: api.allowed_uids[0]: must be a whole number, but is empty"},
+		{"null in a list", "security: {deny: [a, null]}", "security.deny[1]: must be text, but is empty or null"},
+		{"no space in a map", "tags: {role:cart}", "f:1: tags: an entry has no value"},
+		{"twice in a map", "tags:\n  a: b\n  a: c\n", "f:3: tags.a: duplicate key; it is already set in line 2"},
+		{"tag of another program", "zone: !env ZONE", "zone: YAML tags are not supported"},
+		{"no-break space", "log:\n\u00a0\u00a0level: info\n", "no-break spaces"},
+		{"template without quotes", "zone: {{ .zone }}", "zone: {{ }} was not replaced"},
+		{"endless secret", "security: {key: 'file:/dev/zero'}", "/dev/zero: the input is longer than 65536 bytes"},
+		{"many keys", "tags:\n" + strings.Repeat(" a: b\n", KeysMax+1), "tags: has 1025 keys; the limit is 1024"},
+		{"many rules", "api: {rules: [" + strings.Repeat("{},", SectionsMax+1) + "]}", "api.rules: has 2049 items; the limit is 2048"},
 		{"variable without braces", "zone: $ZONE", "zone: $ZONE was not replaced; write ${NAME}"},
 		{"variable of another syntax", "zone: '${ZONE:?missing}'", "zone: ${ZONE:?missing} was not replaced"},
 		{"template that nothing rendered", "zone: 'eu-{{ .Values.zone }}'", "{{ .Values.zone }} was not replaced"},
@@ -196,6 +211,7 @@ func TestValidateReportsMissingAndConflictingKeys(t *testing.T) {
 		{"a state group twice", "state: {groups: [a, a]}\n", `state.groups[1]: "a" is listed twice`},
 		{"many state groups", "state: {groups: [a, b, c, d, e, f, g, h, i]}\n", "has 9 groups; the limit is 8"},
 		{"the tag of a state group", "tags: {starling.state.shop: x}\n", "is reserved; use state.groups"},
+		{"a list without commas", "security: {deny: [a b]}", `security.deny[0]: "a b" contains spaces`},
 		{"no names", "cluster: a\n" + key + "discovery: {sources: [{kind: dns}]}\n", "names: must have 1 to 64 entries, not 0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -247,6 +263,7 @@ func FuzzParseNeverPanics(f *testing.F) {
 	f.Add(Example("c", ""))
 	f.Add("discovery: {sources: [{kind: dns, names: [a]}]}")
 	f.Add("a: &a [*a]")
+	f.Add("log: &a {level: info}\ntags: {<<: [*a], b: 1.5}\n---\n")
 	f.Fuzz(func(_ *testing.T, text string) {
 		c, err := Parse("f", []byte(text))
 		if err == nil {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // A successor describes what replaces a deprecated key. The zero value means that the sidecar chooses the value itself.
@@ -87,7 +89,6 @@ func (s *strict) checkDeprecated(name, value *node, key, path string) bool {
 	if strings.Contains(name.Value, ".") {
 		return false
 	}
-	value = resolved(value)
 	next, ok := deprecated[path]
 	switch {
 	case !ok && !isDeprecatedSection(path):
@@ -95,7 +96,7 @@ func (s *strict) checkDeprecated(name, value *node, key, path string) bool {
 	case !ok && value.Kind == mapping:
 		section := *value // checkKeys removes the keys
 		s.checkKeys(&section, nil, key, path)
-	case !ok && !isNull(value):
+	case !ok && !yamlfile.IsNull(value):
 		s.report(name, key, "unknown key")
 	case !ok:
 	case next.same:
@@ -126,10 +127,10 @@ func (s *strict) applyMoves(root *node, c *Config) {
 		given := root
 		for name := range strings.SplitSeq(m.to, ".") {
 			if given != nil {
-				given = child(resolved(given), name)
+				given = child(given, name)
 			}
 		}
-		if given != nil && !isNull(given) {
+		if given != nil && !yamlfile.IsNull(given) {
 			s.warnings[m.warning].What = "deprecated and ignored; remove it, because " + m.to + " is set"
 			continue
 		}
@@ -155,7 +156,7 @@ func (s *strict) translateLeaveAfter(source *node, key string) {
 	if given == nil {
 		return
 	}
-	word := *resolved(given)
+	word := *given
 	quiet := strict{env: s.env} // checkKeys reports a variable that is not set
 	quiet.fill(&word, reflect.TypeFor[string](), key)
 	duration := node{Kind: scalar, Tag: "!!str", Line: given.Line}
@@ -166,8 +167,8 @@ func (s *strict) translateLeaveAfter(source *node, key string) {
 		duration.Value = "30s"
 		if wait := child(source, "converged_for"); wait != nil {
 			s.check(wait, reflect.TypeFor[time.Duration](), key+".converged_for", `range:"1s..1h"`)
-			if !isNull(wait) {
-				duration.Value = resolved(wait).Value
+			if !yamlfile.IsNull(wait) {
+				duration.Value = wait.Value
 			}
 			at := slices.Index(source.Content, wait)
 			s.warn(wait, key+".converged_for", "deprecated; use leave_after: "+duration.Value)
@@ -179,16 +180,6 @@ func (s *strict) translateLeaveAfter(source *node, key string) {
 	s.warn(given, key+".leave_after", word.Value+" is deprecated; use leave_after: "+duration.Value)
 	source.Content[slices.Index(source.Content, given)] = &duration
 }
-
-// resolved returns the node that an alias refers to, or else n.
-func resolved(n *node) *node {
-	if n.Kind == alias {
-		return n.Alias
-	}
-	return n
-}
-
-func isNull(n *node) bool { return resolved(n).ShortTag() == "!!null" }
 
 // SchemaWithDeprecated returns a JSON schema that also accepts the deprecated keys. Helm needs it, because it rejects values that
 // do not match the schema of a chart.

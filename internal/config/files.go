@@ -1,9 +1,10 @@
 package config
 
 import (
-	"io"
 	"os"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // Files are the files that a configuration was read from: the configuration file, and the files of its secrets.
@@ -17,13 +18,13 @@ type fileState struct {
 // read reads a file and adds it to the list; "-" is standard input.
 //
 //nolint:gosec // the operator chooses the paths, also in the environment
-func (f *Files) read(path string) ([]byte, error) {
+func (f *Files) read(path string, limit int) ([]byte, error) {
 	if path == "-" {
-		return io.ReadAll(os.Stdin)
+		return userfile.ReadFrom("standard input", os.Stdin, limit)
 	}
-	info, _ := os.Stat(path) // ReadFile returns the error
+	info, _ := os.Stat(path) // Read returns the error
 	*f = append(*f, fileState{path, info})
-	return os.ReadFile(path)
+	return userfile.Read(path, limit)
 }
 
 // settled is the age at which a changed file counts as completely written.

@@ -12,6 +12,8 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/forward"
+	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // Route serves a method with an HTTP endpoint.
@@ -78,13 +80,13 @@ func (c *Config) readForwardFile() Problems {
 	if file == "" {
 		return nil
 	}
-	text, err := c.Files.read(file)
+	text, err := c.Files.read(file, userfile.ConfigMax)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return Problems{{File: file, Key: "forward_file", What: err.Error()}}
+		return problemsOf(file, "forward_file", err)
 	}
-	root, err := parseYAML(text)
+	root, err := yamlfile.Load(file, text)
 	if err != nil {
-		return Problems{{File: file, Key: "forward_file", What: strings.TrimPrefix(err.Error(), "yaml: ")}}
+		return problemsOf(file, "forward_file", err)
 	}
 	if root == nil {
 		return nil
@@ -95,7 +97,7 @@ func (c *Config) readForwardFile() Problems {
 		return s.problems
 	}
 	if err := root.Decode(&routes); err != nil {
-		return Problems{{File: file, Key: "forward_file", What: err.Error()}}
+		return problemsOf(file, "forward_file", err)
 	}
 	v := validation{file: file}
 	if v.routes("forward_file", routes); len(v.problems) == 0 {

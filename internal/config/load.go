@@ -7,6 +7,9 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // A Problem is one error or warning in a configuration file.
@@ -24,20 +27,39 @@ func (p Problem) String() string {
 		where = fmt.Sprintf("%s:%d", p.File, p.Line)
 	}
 	if p.Key != "" {
-		where += ": " + p.Key
+		where += ": " + userfile.Shorten(p.Key)
 	}
-	return where + ": " + p.What
+	return where + ": " + userfile.Shorten(p.What)
 }
 
-// Problems lists all errors in a configuration file, in the order of the file.
+// ProblemsMax is the number of errors, and of warnings, that are shown.
+const ProblemsMax = 50
+
+// Problems lists the errors in a configuration file, in the order of the file.
 type Problems []Problem
 
+// Error returns a line for each of the first ProblemsMax problems.
 func (ps Problems) Error() string {
-	lines := make([]string, 0, len(ps))
-	for _, p := range ps {
+	var lines []string
+	for _, p := range ps[:min(len(ps), ProblemsMax)] {
 		lines = append(lines, p.String())
 	}
-	return strings.Join(lines, "\n")
+	text := strings.Join(lines, "\n")
+	if ps.full() {
+		text += fmt.Sprintf(" (only the first %d errors are shown)", ProblemsMax)
+	}
+	return text
+}
+
+// full reports whether there are more problems than are shown, so that it is useless to look for others.
+func (ps Problems) full() bool { return len(ps) > ProblemsMax }
+
+// problemsOf returns the problem for an error in reading or decoding a file.
+func problemsOf(file, key string, err error) Problems {
+	if e, ok := errors.AsType[*userfile.Error](err); ok {
+		return Problems{{File: file, Line: e.Line, Key: key, What: e.What}}
+	}
+	return Problems{{File: file, Key: key, What: err.Error()}}
 }
 
 // Load reads and validates a file; "-" is standard input. If the file can be read but has mistakes, the error is a Problems that
@@ -47,17 +69,20 @@ func Load(file string) (Config, error) { return LoadOver(Default(), file, func(*
 // LoadOver is like Load with other defaults. It calls override before it validates the result.
 func LoadOver(defaults Config, file string, override func(*Config)) (Config, error) {
 	var files Files
-	text, err := files.read(file)
+	text, err := files.read(file, userfile.ConfigMax)
 	if err != nil {
 		return Config{Files: files}, fmt.Errorf("read the configuration: %w", err)
 	}
-	c, problems := parse(defaults, file, text)
+	c, problems, empty := parse(defaults, file, text)
 	override(&c)
 	problems = append(problems, c.readForwardFile()...)
 	c.Files = append(files, c.Files...)
 	if invalid, ok := errors.AsType[Problems](c.Validate(file)); ok {
 		for _, p := range invalid {
-			if !slices.ContainsFunc(problems, func(known Problem) bool { return related(known.Key, p.Key) }) {
+			if i := slices.IndexFunc(empty, func(e Problem) bool { return related(e.Key, p.Key) }); i >= 0 {
+				p = empty[i]
+			}
+			if !problems.full() && !slices.ContainsFunc(problems, func(known Problem) bool { return related(known.Key, p.Key) }) {
 				problems = append(problems, p)
 			}
 		}
@@ -81,30 +106,31 @@ func related(known, other string) bool {
 // Parse applies a configuration file to the defaults. It rejects unknown keys, wrong types and values out of range.
 // Validate checks the rest: required keys, and keys that depend on each other.
 func Parse(file string, text []byte) (Config, error) {
-	c, problems := parse(Default(), file, text)
+	c, problems, _ := parse(Default(), file, text)
 	if len(problems) > 0 {
 		return Config{}, problems
 	}
 	return c, nil
 }
 
-// parse returns the configuration without the invalid values, and all mistakes.
-func parse(c Config, file string, text []byte) (Config, Problems) {
-	root, err := parseYAML(text)
+// parse returns the configuration without the invalid values, and all mistakes. empty lists the secrets whose files are empty, which is a
+// mistake only if Validate misses the secret.
+func parse(c Config, file string, text []byte) (_ Config, problems, empty Problems) {
+	root, err := yamlfile.Load(file, text)
 	if err != nil {
-		return c, Problems{{File: file, What: strings.TrimPrefix(err.Error(), "yaml: ")}}
+		return c, problemsOf(file, "", err), nil
 	}
 	if root == nil {
-		return c, nil
+		return c, nil, nil
 	}
 	s := strict{file: file, env: os.LookupEnv, readFile: c.Files.read}
 	s.check(root, reflect.TypeFor[Config](), "", "")
 	if err := root.Decode(&c); err != nil && len(s.problems) == 0 {
-		s.problems = Problems{{File: file, What: err.Error()}}
+		s.problems = problemsOf(file, "", err)
 	}
 	s.applyMoves(root, &c)
-	c.Warnings = s.warnings
-	return c, s.problems
+	c.Warnings = s.warnings[:min(len(s.warnings), ProblemsMax)]
+	return c, s.problems, s.empty
 }
 
 // IsProblem reports whether err describes errors in a configuration file, as opposed to a file that cannot be read.

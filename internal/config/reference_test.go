@@ -22,7 +22,7 @@ func Reference() string {
 		"source in `discovery.sources` to find other nodes. Every other key that you leave out keeps its default.")
 	paragraph("", strings.NewReplacer("${NAME}", "`${NAME}`", "${NAME:-default}", "`${NAME:-default}`", "file:/path", "`file:/path`").Replace(syntax))
 	paragraph("", "`starling config init` writes a file to start with, such as [config.example.yaml](../../config.example.yaml). `starling "+
-		"config validate FILE` checks a file, and `starling config explain KEY` prints the description of a key.")
+		"config validate FILE` checks a file, `starling config show FILE` prints its effective values, and `starling config explain KEY` prints the description of a key.")
 	item := func(k Key) {
 		fmt.Fprintf(&b, "* `%s`: %s\n\n", k.Name, summary(k))
 		paragraph("  ", k.Doc)

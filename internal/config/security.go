@@ -65,6 +65,9 @@ func (s *Security) validate(v *validation, listen string) {
 		}
 	}
 	for i, item := range s.Deny {
+		if len(strings.Fields(item)) > 1 {
+			v.add(fmt.Sprintf("security.deny[%d]", i), "%q contains spaces; write each name or address as an item of its own", item)
+		}
 		if host, _, isNetwork := strings.Cut(item, "/"); isNetwork && isAddress(host) && !isPrefix(item) {
 			v.add(fmt.Sprintf("security.deny[%d]", i), "%q is not a valid network; write for example 10.1.2.0/24", item)
 		}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,23 +9,38 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
-// strict compares a YAML tree with the Go types that it will be decoded into. It reports errors that the decoder would ignore
+// These limits keep the checks fast that compare each entry with all others.
+const (
+	// KeysMax is the number of keys in a map.
+	KeysMax = 1024
+	// SectionsMax is the number of items in a list of sources, rules or routes.
+	SectionsMax = 2048
+)
+
+// strict compares a YAML tree without aliases with the Go types that it will be decoded into. It reports errors that the decoder would ignore
 // or describe badly. It also replaces references to environment variables and files by their values.
 type strict struct {
 	file     string
 	env      func(string) (string, bool)
-	readFile func(string) ([]byte, error)
+	readFile func(path string, limit int) ([]byte, error)
 	problems Problems
+	empty    Problems // secrets whose files are empty
 	warnings []Problem
 	moves    []move
 }
 
 func (s *strict) report(n *node, key, format string, args ...any) {
-	s.problems = append(s.problems, Problem{File: s.file, Line: n.Line, Key: key, What: fmt.Sprintf(format, args...)})
+	if !s.problems.full() {
+		s.problems = append(s.problems, Problem{File: s.file, Line: n.Line, Key: key, What: fmt.Sprintf(format, args...)})
+	}
 }
 
 // reject reports a value and takes it out of the tree, so that the rest can be read and checked.
@@ -35,13 +51,16 @@ func (s *strict) reject(n *node, key, format string, args ...any) {
 
 // check compares a node with the type t. tag is that of the field; it contains ranges and choices.
 func (s *strict) check(n *node, t reflect.Type, key string, tag reflect.StructTag) {
-	if n.Kind == alias {
-		n = n.Alias
-	}
-	if n.Kind == scalar && n.ShortTag() == "!!null" {
-		return // a key without a value keeps its default
-	}
 	switch {
+	case yamlfile.IsNull(n): // a key without a value keeps its default
+	case s.problems.full():
+		s.reject(n, key, "was not checked")
+	case !strings.HasPrefix(n.ShortTag(), "!!"):
+		s.reject(n, key, "YAML tags are not supported; write ${NAME} for a variable, or put a value in quotes if it begins with !")
+	case n.Kind == mapping && len(n.Content) > 2*KeysMax:
+		s.reject(n, key, "has %d keys; the limit is %d", len(n.Content)/2, KeysMax)
+	case n.Kind == mapping && len(n.Content) > 0 && n.Content[0].Kind == mapping:
+		s.reject(n, key, "{{ }} was not replaced; render the template first")
 	case t == reflect.TypeFor[Source]():
 		s.checkSource(n, key)
 	case isScalar(t):
@@ -49,24 +68,57 @@ func (s *strict) check(n *node, t reflect.Type, key string, tag reflect.StructTa
 	case t.Kind() == reflect.Struct:
 		s.checkKeys(n, fieldsOf(t), key, key)
 	case t.Kind() == reflect.Slice:
-		if n.Kind != sequence {
-			s.reject(n, key, "must be a list")
-			return
-		}
-		for i, item := range n.Content {
-			s.check(item, t.Elem(), fmt.Sprintf("%s[%d]", key, i), "")
-		}
+		s.checkList(n, t.Elem(), key)
 	case t.Kind() == reflect.Map:
-		if n.Kind != mapping {
-			s.reject(n, key, "must be a map, such as {name: value}")
-			return
-		}
-		for i := 0; i < len(n.Content); i += 2 {
-			s.check(n.Content[i+1], t.Elem(), key+"."+n.Content[i].Value, "")
-		}
+		s.checkMap(n, t.Elem(), key)
 	default:
 		panic("config: no rule for " + t.String())
 	}
+}
+
+// checkList checks the items of a list. The decoder would drop those that are null, and an empty list of users allows all users.
+func (s *strict) checkList(n *node, item reflect.Type, key string) {
+	if n.Kind != sequence {
+		s.reject(n, key, "must be a list; write [a, b], or begin each item with a dash and a space")
+		return
+	}
+	if !isScalar(item) && len(n.Content) > SectionsMax {
+		s.reject(n, key, "has %d items; the limit is %d", len(n.Content), SectionsMax)
+		return
+	}
+	for i, v := range n.Content {
+		at, before := fmt.Sprintf("%s[%d]", key, i), len(s.problems)
+		s.check(v, item, at, "")
+		if isScalar(item) && len(s.problems) == before && yamlfile.IsNull(v) && (v.Value != "" || item.Kind() != reflect.String) {
+			s.report(v, at, "must be %s, but is empty or null; remove the item, or give it a value", wanted(item))
+		}
+	}
+}
+
+// checkMap checks a map whose keys the user chooses.
+func (s *strict) checkMap(n *node, item reflect.Type, key string) {
+	if n.Kind != mapping {
+		s.reject(n, key, "must be a map, such as {name: value}")
+		return
+	}
+	seen := map[string]int{}
+	var valid []*node
+	for entry := range slices.Chunk(n.Content, 2) {
+		name, value := entry[0], entry[1]
+		switch full := join(key, name.Value); {
+		case name.Kind != scalar:
+			s.report(name, key, "a key must be text; put it in quotes")
+		case seen[name.Value] > 0:
+			s.report(name, full, "duplicate key; it is already set in line %d", seen[name.Value])
+		case n.Style&flowStyle != 0 && name.Style == 0 && yamlfile.IsEmpty(value) && strings.ContainsAny(name.Value, ":="):
+			s.report(name, key, "an entry has no value; write {name: value}, with a space after the colon") // it can contain a secret
+		default:
+			name.Tag, seen[name.Value] = "!!str", name.Line // the decoder would drop the key null
+			s.check(value, item, full, "")
+			valid = append(valid, name, value)
+		}
+	}
+	n.Content = valid
 }
 
 // checkKeys reports unknown and duplicate keys of a section and checks the values of the known ones. key is the place of the
@@ -79,7 +131,7 @@ func (s *strict) checkKeys(n *node, fields map[string]reflect.StructField, key, 
 	seen := map[string]int{}
 	var known []*node
 	defer func() { n.Content = known }()
-	for i := 0; i < len(n.Content); i += 2 {
+	for i := 0; i < len(n.Content) && !s.problems.full(); i += 2 {
 		name, value := n.Content[i], n.Content[i+1]
 		full := join(key, name.Value)
 		if line := seen[name.Value]; line > 0 {
@@ -89,6 +141,10 @@ func (s *strict) checkKeys(n *node, fields map[string]reflect.StructField, key, 
 		seen[name.Value] = name.Line
 		f, ok := fields[name.Value]
 		if !ok && s.checkDeprecated(name, value, full, join(path, name.Value)) {
+			continue
+		}
+		if strings.Contains(name.Value, "\u00a0") {
+			s.report(name, full, "the line has no-break spaces; replace them with ordinary spaces")
 			continue
 		}
 		if !ok {
@@ -150,8 +206,31 @@ func (s *strict) checkScalar(n *node, t reflect.Type, key string, tag reflect.St
 		s.reject(n, key, "must be %s, not %q", wanted(t), shown(n, t))
 		return
 	}
-	if why := violation(v.Elem(), tag); why != "" {
+	if why := cmp.Or(misread(n, v.Elem()), violation(v.Elem(), tag)); why != "" {
 		s.reject(n, key, "%s", why)
+	}
+}
+
+var (
+	leadingZero = regexp.MustCompile(`^[-+]?0[0-9_]+$`)
+	thousands   = regexp.MustCompile(`^[1-9][0-9]{0,2}\.000$`)
+)
+
+// misread returns why the whole number v may not be what the author of n meant, or an empty string.
+func misread(n *node, v reflect.Value) string {
+	if v.Kind() != reflect.Int {
+		return ""
+	}
+	decimal, err := strconv.ParseFloat(strings.ReplaceAll(n.Value, "_", ""), 64)
+	switch {
+	case thousands.MatchString(n.Value):
+		return fmt.Sprintf("%s is ambiguous; write a whole number without a point", n.Value)
+	case err != nil || decimal == float64(v.Int()):
+		return ""
+	case leadingZero.MatchString(n.Value):
+		return fmt.Sprintf("YAML reads %s as the octal number for %d; remove the leading zero", n.Value, v.Int())
+	default:
+		return fmt.Sprintf("must be a whole number, not %q", n.Value)
 	}
 }
 
@@ -165,7 +244,7 @@ func isCommand(key string) bool { return strings.Contains(key, ".command[") }
 
 // fill replaces ${NAME} in any value, and file:PATH in a secret. It returns false after an error.
 func (s *strict) fill(n *node, t reflect.Type, key string) bool {
-	ok := true
+	ok, written := true, n.Value
 	filled := variable.ReplaceAllStringFunc(n.Value, func(use string) string {
 		m := variable.FindStringSubmatch(use)
 		if v, set := s.env(m[1]); set && (v != "" || m[2] == "") {
@@ -181,6 +260,9 @@ func (s *strict) fill(n *node, t reflect.Type, key string) bool {
 		n.SetString(filled)
 	}
 	if rest := unreplaced.FindString(n.Value); rest != "" && ok && !isCommand(key) {
+		if t == reflect.TypeFor[Secret]() && filled != written {
+			rest = "a placeholder" // it is a part of the secret
+		}
 		s.report(n, key, "%s was not replaced; write ${NAME} for a variable of the environment", rest)
 		return false
 	}
@@ -188,15 +270,30 @@ func (s *strict) fill(n *node, t reflect.Type, key string) bool {
 	if !ok || !isFile || t != reflect.TypeFor[Secret]() {
 		return ok
 	}
-	text, err := s.readFile(path)
-	if (key == "security.accept_key" || key == "gateway.accept_token") && errors.Is(err, fs.ErrNotExist) {
-		err = nil // the file exists only while the key changes
+	return s.readSecret(n, key, path)
+}
+
+// readSecret replaces a value by the content of a file. It returns false after an error.
+func (s *strict) readSecret(n *node, key, path string) bool {
+	optional := key == "security.accept_key" || key == "gateway.accept_token" // the file exists only while the secret changes
+	text, err := s.readFile(path, userfile.SecretMax)
+	if err == nil {
+		text, err = userfile.Text(path, text)
 	}
-	if err != nil {
+	if err != nil && (!optional || !errors.Is(err, fs.ErrNotExist)) {
 		s.report(n, key, "cannot read the secret: %v", err)
 		return false
 	}
-	n.SetString(strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))) // a byte order mark, as Windows editors write it
+	secret := strings.TrimSpace(string(text))
+	if secret == "" && !optional {
+		p := Problem{File: s.file, Line: n.Line, Key: key, What: path + " is empty; write the secret into it"}
+		if key != "security.key" && key != "gateway.token" {
+			s.problems = append(s.problems, p)
+			return false
+		}
+		s.empty = append(s.empty, p)
+	}
+	n.SetString(secret)
 	return true
 }
 

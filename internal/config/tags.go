@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strconv"
@@ -45,7 +46,7 @@ func violation(v reflect.Value, tag reflect.StructTag) string {
 		return ""
 	}
 	low, high := parseBound(v.Type(), lowText), parseBound(v.Type(), highText)
-	if n := v.Convert(reflect.TypeFor[float64]()).Float(); n < float64(low) || n > float64(high) {
+	if n := v.Convert(reflect.TypeFor[float64]()).Float(); math.IsNaN(n) || n < float64(low) || n > float64(high) {
 		return fmt.Sprintf("must be between %s and %s, not %s", lowText, highText, display(v.Interface()))
 	}
 	return ""

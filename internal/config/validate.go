@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,27 +77,6 @@ func (d *Discovery) validate(v *validation) {
 	}
 }
 
-// MissingFiles reports which certificate files cannot be read on this machine. Validate does not check that, because a
-// configuration can be written on one machine for another.
-func (c *Config) MissingFiles(file string) Problems {
-	v := validation{file: file}
-	for key, path := range map[string]string{
-		"security.certificate_file": c.Security.CertificateFile, "security.key_file": c.Security.KeyFile, "security.authority_file": c.Security.AuthorityFile,
-		"gateway.certificate_file": c.Gateway.CertificateFile, "gateway.key_file": c.Gateway.KeyFile,
-	} {
-		if path == "" {
-			continue
-		}
-		if f, err := os.Open(path); err != nil {
-			v.add(key, "%v", err)
-		} else {
-			_ = f.Close() // nothing was written
-		}
-	}
-	slices.SortFunc(v.problems, func(a, b Problem) int { return strings.Compare(a.Key, b.Key) })
-	return v.problems
-}
-
 // CheckCluster returns an error if name cannot be the name of a cluster. An empty name is allowed: the user sets it later.
 func CheckCluster(name string) error {
 	var v validation
@@ -125,6 +105,14 @@ func (c *Config) NodeName() (string, error) {
 		return "", fmt.Errorf("name: cannot determine the host name: %w; set name", err)
 	}
 	return name, nil
+}
+
+// AdminSocket returns the path of the socket for operators. It is empty if there is none.
+func (c *Config) AdminSocket() string {
+	if c.Admin.Socket != "" || c.API.Socket == "" {
+		return c.Admin.Socket
+	}
+	return filepath.Join(filepath.Dir(c.API.Socket), "admin.sock")
 }
 
 // validation collects problems.
@@ -158,7 +146,7 @@ func (v *validation) entry(c *Config) {
 
 // stateGroups checks the state groups. The node publishes each one as a tag.
 func (v *validation) stateGroups(c *Config) {
-	for i, name := range c.State.Groups {
+	for i, name := range c.State.Groups[:min(len(c.State.Groups), protocol.MaxStateGroups)] {
 		if why := api.CheckStateGroup(name); why != "" {
 			v.add(fmt.Sprintf("state.groups[%d]", i), "%.70q %s", name, why)
 		} else if slices.Index(c.State.Groups, name) < i {

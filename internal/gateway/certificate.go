@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // certificateFor is the time after which the files are read again.
@@ -29,7 +31,7 @@ func LoadCertificate(certFile, keyFile string, log *slog.Logger) (*Certificate, 
 
 func (c *Certificate) load() error {
 	c.at = time.Now()
-	pair, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
+	pair, err := userfile.ReadKeyPair(c.certFile, c.keyFile)
 	if err != nil {
 		return fmt.Errorf("read gateway.certificate_file and gateway.key_file: %w", err)
 	}

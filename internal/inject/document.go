@@ -1,15 +1,17 @@
 package inject
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"strings"
 
 	yaml "gopkg.in/yaml.v3"
+
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // A document is the text of one YAML document, and the changes to make in it. The text outside of the changes stays as it is.
@@ -39,10 +41,16 @@ type edit struct {
 
 // parse reads one document.
 func parse(text string) (*document, error) {
-	d := &document{text: []rune(text), lines: []int{0}, eol: "\n", json: isJSON(text)}
+	d := &document{lines: []int{0}, eol: "\n", json: isJSON(text)}
+	data := []byte(text)
 	if d.json {
-		text = strings.ReplaceAll(text, "\t", " ") // YAML does not allow tabs everywhere, JSON does
+		data = bytes.ReplaceAll(data, []byte("\t"), []byte(" ")) // YAML does not allow tabs everywhere, JSON does
 	}
+	root, err := yamlfile.Parse("", data, yamlfile.ManifestItemsMax)
+	if err != nil {
+		return nil, err
+	}
+	d.root, d.text = root, []rune(text)
 	if strings.Contains(text, "\r\n") {
 		d.eol = "\r\n"
 	}
@@ -53,17 +61,6 @@ func parse(text string) (*document, error) {
 			d.lines = append(d.lines, i+1)
 		}
 	}
-	var root yaml.Node
-	decoder := yaml.NewDecoder(strings.NewReader(text))
-	if err := decoder.Decode(&root); errors.Is(err, io.EOF) {
-		return d, nil
-	} else if err != nil {
-		return nil, err
-	}
-	if err := decoder.Decode(&yaml.Node{}); !errors.Is(err, io.EOF) {
-		return nil, errors.New("unexpected text after the end of the document")
-	}
-	d.root = root.Content[0]
 	return d, nil
 }
 

@@ -3,6 +3,7 @@
 package inject
 
 import (
+	"bytes"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -13,6 +14,9 @@ import (
 	"strings"
 
 	yaml "gopkg.in/yaml.v3"
+
+	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // defaultPod is the chart's template starling.pod for a release with default values. charts/test writes it, with nameToken in place of
@@ -65,13 +69,29 @@ func fullname(release string) string {
 // Parse reads a Pod, as the ConfigMap of a release contains it under pod.yaml.
 func Parse(text []byte) (Pod, error) {
 	var p Pod
-	if err := yaml.Unmarshal(text, &p); err != nil {
-		return p, fmt.Errorf("read the pod definition: %w", err)
+	root, err := yamlfile.Load("", text)
+	if root != nil {
+		err = decodePod(root, &p)
+	}
+	if err != nil {
+		return p, fmt.Errorf("invalid pod definition: %w", withLine(err, 0))
 	}
 	if len(p.sidecars()) == 0 || p.Application.Env.Kind != yaml.SequenceNode {
 		return p, errors.New("invalid pod definition: the sidecar or the application section is missing; use the value of pod.yaml from the ConfigMap of a Helm release")
 	}
 	return p, nil
+}
+
+// podKeysMax limits the maps of a pod definition, because the decoder compares each key with all others.
+const podKeysMax = 1024
+
+func decodePod(root *yaml.Node, p *Pod) error {
+	for _, n := range append([]*yaml.Node{root}, root.Content...) {
+		if len(n.Content) > 2*podKeysMax {
+			return fmt.Errorf("line %d: more than %d keys; use the value of pod.yaml from the ConfigMap of a Helm release", n.Line, podKeysMax)
+		}
+	}
+	return root.Decode(p)
 }
 
 // sidecars returns the containers to add, of either kind.
@@ -125,25 +145,33 @@ type Change struct {
 	Notes      []string // what its author should know
 }
 
+// withoutBareCR replaces the line end CR, at which kubectl does not split documents.
+var withoutBareCR = strings.NewReplacer("\r\n", "\r\n", "\r", "\n")
+
 // Inject copies manifests from in to out, and adds the sidecar to every pod and pod template. Only the containers in only get the
 // socket, or all if it is empty. A sidecar that is already there is replaced. Everything else is copied unchanged. If Inject returns
-// an error, nothing was written.
+// an error, nothing was written. The output is UTF-8.
 func (p *Pod) Inject(in io.Reader, out io.Writer, only []string) ([]Change, error) {
-	stream, err := io.ReadAll(in)
+	stream, err := userfile.ReadFrom("read the manifests", in, userfile.ManifestsMax)
 	if err != nil {
-		return nil, fmt.Errorf("read the manifests: %w", err)
+		return nil, err
 	}
-	text, bom := strings.CutPrefix(string(stream), "\ufeff")
+	text, err := userfile.Decode("manifests", stream)
+	if err != nil {
+		return nil, err
+	}
 	var result strings.Builder
-	if bom {
-		result.WriteString("\ufeff")
+	if bytes.HasPrefix(stream, []byte(userfile.BOM)) {
+		result.WriteString(userfile.BOM)
 	}
 	var changes []Change
-	for i, doc := range split(text) {
+	before := 0 // lines in earlier documents
+	for i, doc := range split(withoutBareCR.Replace(string(text))) {
 		injected, more, err := p.document(doc, only)
 		if err != nil {
-			return nil, fmt.Errorf("document %d: %w", i+1, err)
+			return nil, fmt.Errorf("document %d: %w", i+1, withLine(err, before))
 		}
+		before += strings.Count(doc, "\n")
 		result.WriteString(injected)
 		changes = append(changes, more...)
 	}
@@ -151,6 +179,14 @@ func (p *Pod) Inject(in io.Reader, out io.Writer, only []string) ([]Change, erro
 		return nil, fmt.Errorf("write the manifests: %w", err)
 	}
 	return changes, nil
+}
+
+// withLine describes a mistake in a text that begins after some lines of its file, whose name is not known here.
+func withLine(err error, before int) error {
+	if mistake, ok := errors.AsType[*userfile.Error](err); ok {
+		return fmt.Errorf("line %d: %s", before+max(mistake.Line, 1), mistake.What)
+	}
+	return err
 }
 
 // document changes the text of one document.

@@ -32,13 +32,14 @@ func (p *Pod) pod(d *document, pod *yaml.Node, only []string, change *Change) er
 	if err := p.clash(spec); err != nil {
 		return err
 	}
+	grace := graceOf(spec)
 	for _, list := range []string{"initContainers", "containers"} {
 		for _, c := range items(d.get(spec, list)) {
 			name := word(c, "name")
 			if p.isSidecar(c) || len(only) > 0 && !slices.Contains(only, name) {
 				continue
 			}
-			if err := p.application(d, spec, d.own(c), list == "containers", change); err != nil {
+			if err := p.application(d, d.own(c), grace, list == "containers", change); err != nil {
 				return fmt.Errorf("container %s: %w", name, err)
 			}
 			change.Containers = append(change.Containers, name)
@@ -100,7 +101,7 @@ func (p *Pod) clash(spec *yaml.Node) error {
 }
 
 // application gives a container the socket. Unless it is an init container, it also gets a delay before SIGTERM.
-func (p *Pod) application(d *document, spec, c *yaml.Node, lives bool, change *Change) error {
+func (p *Pod) application(d *document, c *yaml.Node, grace int, lives bool, change *Change) error {
 	name := word(c, "name")
 	note := func(format string, args ...any) {
 		change.Notes = append(change.Notes, fmt.Sprintf("container "+name+" "+format, args...))
@@ -131,7 +132,7 @@ func (p *Pod) application(d *document, spec, c *yaml.Node, lives bool, change *C
 	switch {
 	case theirs != nil:
 		note("already has a preStop hook, which was kept: make it wait %d seconds, so that other nodes stop calling this pod before the container ends", seconds)
-	case graceOf(spec) < seconds:
+	case grace < seconds:
 		note("has no preStop hook, because terminationGracePeriodSeconds is less than %d: calls that arrive while the pod stops can be lost", seconds)
 	default:
 		d.addKeys(c, "lifecycle", &p.Application.Lifecycle)

@@ -2,29 +2,22 @@ package inject
 
 import (
 	"errors"
-	"slices"
 
 	yaml "gopkg.in/yaml.v3"
+
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // This file reads maps and lists that YAML uses in several places. In a manifest, one place can need a change that the others must
 // not get. Then the document is first rewritten without aliases (expand), and the changes are made in the result.
 
-// isMerge reports whether a key adds the entries of other maps (<<).
-func isMerge(key *yaml.Node) bool { return key.Tag == "!!merge" }
-
 // target returns the node itself, or the node that an alias stands for.
-func target(n *yaml.Node) *yaml.Node {
-	for n != nil && n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
-	return n
-}
+func target(n *yaml.Node) *yaml.Node { return yamlfile.Target(n) }
 
 // find returns the value of a key. It can come from an alias or a merge key. A value of null counts as missing.
 func find(m *yaml.Node, path ...string) *yaml.Node {
 	for _, key := range path {
-		m = findRaw(target(m), key, 0)
+		m = findRaw(target(m), key)
 		if t := target(m); t == nil || t.ShortTag() == "!!null" {
 			return nil
 		}
@@ -32,42 +25,26 @@ func find(m *yaml.Node, path ...string) *yaml.Node {
 	return m
 }
 
-// mergesMax is the maximum depth of merge keys in merge keys.
-const mergesMax = 16
-
-func findRaw(m *yaml.Node, key string, depth int) *yaml.Node {
-	if m == nil || m.Kind != yaml.MappingNode || depth > mergesMax {
+func findRaw(m *yaml.Node, key string) *yaml.Node {
+	if m == nil || m.Kind != yaml.MappingNode {
 		return nil
 	}
 	for i := 0; i < len(m.Content); i += 2 {
-		if m.Content[i].Value == key && !isMerge(m.Content[i]) {
+		if m.Content[i].Value == key && !yamlfile.IsMerge(m.Content[i]) {
 			return m.Content[i+1]
 		}
 	}
 	for i := 0; i < len(m.Content); i += 2 {
-		if !isMerge(m.Content[i]) {
+		if !yamlfile.IsMerge(m.Content[i]) {
 			continue
 		}
-		for _, from := range merged(m.Content[i+1]) {
-			if v := findRaw(from, key, depth+1); v != nil {
+		for _, from := range yamlfile.Merged(m.Content[i+1]) {
+			if v := findRaw(from, key); v != nil {
 				return v
 			}
 		}
 	}
 	return nil
-}
-
-// merged returns the maps that the value of a merge key names, the most important first.
-func merged(v *yaml.Node) []*yaml.Node {
-	v = target(v)
-	if v.Kind != yaml.SequenceNode {
-		return []*yaml.Node{v}
-	}
-	var maps []*yaml.Node
-	for _, m := range v.Content {
-		maps = append(maps, target(m))
-	}
-	return maps
 }
 
 // word returns the value of a key as text, or "" if it is missing or not a scalar.
@@ -120,8 +97,8 @@ func (d *document) expandIn(n *yaml.Node, left *int) {
 		for i := 0; i < len(n.Content); i += 2 {
 			key, v := n.Content[i], n.Content[i+1]
 			switch {
-			case isMerge(key):
-				d.write(n, key, v, mergedInto(n, merged(v), left))
+			case yamlfile.IsMerge(key):
+				d.write(n, key, v, mergedInto(n, yamlfile.Merged(v), left))
 			case v.Kind == yaml.AliasNode && isCollection(v):
 				d.write(n, key, v, &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{copyOf(key, left), copyOf(v, left)}})
 			default:
@@ -151,16 +128,16 @@ func inner(text string) string { return text[1 : len(text)-1] }
 
 // mergedInto returns the entries of other maps that m does not have itself.
 func mergedInto(m *yaml.Node, maps []*yaml.Node, left *int) *yaml.Node {
-	var own []string
+	own := map[string]bool{}
 	for i := 0; i < len(m.Content); i += 2 {
-		own = append(own, m.Content[i].Value)
+		own[m.Content[i].Value] = true
 	}
 	all := &yaml.Node{Kind: yaml.MappingNode}
 	for _, from := range maps {
 		whole := copyOf(from, left)
 		for i := 0; i < len(whole.Content); i += 2 {
-			if key := whole.Content[i].Value; !slices.Contains(own, key) {
-				own = append(own, key)
+			if key := whole.Content[i].Value; !own[key] {
+				own[key] = true
 				all.Content = append(all.Content, whole.Content[i], whole.Content[i+1])
 			}
 		}
@@ -177,9 +154,9 @@ func copyOf(n *yaml.Node, left *int) *yaml.Node {
 	}
 	for i, child := range n.Content {
 		switch {
-		case n.Kind == yaml.MappingNode && i%2 == 0 && isMerge(child):
-			c.Content = append(c.Content, mergedInto(n, merged(n.Content[i+1]), left).Content...)
-		case n.Kind == yaml.MappingNode && i%2 == 1 && isMerge(n.Content[i-1]):
+		case n.Kind == yaml.MappingNode && i%2 == 0 && yamlfile.IsMerge(child):
+			c.Content = append(c.Content, mergedInto(n, yamlfile.Merged(n.Content[i+1]), left).Content...)
+		case n.Kind == yaml.MappingNode && i%2 == 1 && yamlfile.IsMerge(n.Content[i-1]):
 		default:
 			c.Content = append(c.Content, copyOf(child, left))
 		}

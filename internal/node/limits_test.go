@@ -4,8 +4,12 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/starlingmesh/starling/discovery/targets"
+	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/gateway"
 	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
@@ -57,7 +61,24 @@ func limitsReference() string {
 		"  node that fills the table does not delay others.\n" +
 		"* **Recent messages of topics**: every node forwards the messages of all others, so the node that sends a message to this one is not responsible for\n" +
 		"  it. If a node floods a topic, others have less time to request messages that they missed. They are informed about the ones that they do not get.\n")
-	return b.String()
+	return b.String() + inputLimits()
+}
+
+func inputLimits() string {
+	items := count(yamlfile.ItemsMax) + " keys and list items"
+	return "\n## Files and other input\n\n" +
+		"Text can be UTF-8, or UTF-16 with a byte order mark, and can have any line ends. Input beyond a limit is refused as a whole.\n\n" +
+		"| input | limit |\n|---|---|\n" +
+		fmt.Sprintf("| configuration, `forward_file` | %s, %s; %s keys in a map; %s sources or rules |\n", size(userfile.ConfigMax), items, count(config.KeysMax), count(config.SectionsMax)) +
+		fmt.Sprintf("| secret, token, password, key ring | %d KiB |\n", userfile.SecretMax>>10) +
+		fmt.Sprintf("| PEM file | %s |\n", size(userfile.PEMMax)) +
+		fmt.Sprintf("| address list of a `file`, `http` or `exec` source | %s, %s addresses, %s |\n", size(userfile.ListMax), count(targets.Max), items) +
+		fmt.Sprintf("| `kubeconfig` | %s |\n", size(userfile.KubeconfigMax)) +
+		fmt.Sprintf("| `resolv_conf`, `inject --pod` | %s |\n", size(userfile.ConfigMax)) +
+		fmt.Sprintf("| manifests | %s; %d million keys and list items in a document |\n", size(userfile.ManifestsMax), yamlfile.ManifestItemsMax/1_000_000) +
+		fmt.Sprintf("| YAML document, except `kubeconfig` | %d levels; aliases and merge keys for %s values |\n", yamlfile.DepthMax, count(yamlfile.AliasesMax)) +
+		fmt.Sprintf("| payload of a command | %s; the sidecar then applies `api.message_max` |\n", size(userfile.PayloadMax)) +
+		"\nIn YAML, commas and brackets in texts and comments also count as items.\n"
 }
 
 func count(n int) string {

@@ -167,7 +167,7 @@ func (n *Node) listen(ctx context.Context) error {
 	} else if n.apps, err = local.Listen(ctx, socket, n.calls, n.log.Logger); err != nil {
 		return err
 	}
-	if path := adminPath(n.cfg); path != "" {
+	if path := n.cfg.AdminSocket(); path != "" {
 		n.operators, err = local.ListenAdmin(ctx, path, &admin{n}, n.log.Logger)
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"maps"
 	"os/user"
-	"path/filepath"
 	"strconv"
 	"time"
 
@@ -148,12 +147,4 @@ func ids(list []int) []uint32 {
 		out = append(out, uint32(id))
 	}
 	return out
-}
-
-// adminPath returns the path of the socket for operators. It is empty if there is none.
-func adminPath(c config.Config) string {
-	if c.Admin.Socket != "" || c.API.Socket == "" {
-		return c.Admin.Socket
-	}
-	return filepath.Join(filepath.Dir(c.API.Socket), "admin.sock")
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // Identity describes what a certificate from files proves in addition to membership.
@@ -120,17 +122,13 @@ func (c *certs) stat() (seen [3]os.FileInfo, err error) {
 
 func (c *certs) load() (certSet, error) {
 	var set certSet
-	pair, err := tls.LoadX509KeyPair(c.files.Cert, c.files.Key)
+	pair, err := userfile.ReadKeyPair(c.files.Cert, c.files.Key)
 	if err != nil {
-		return set, fmt.Errorf("read %s with %s: %w", c.files.Cert, c.files.Key, err)
+		return set, err
 	}
-	pem, err := os.ReadFile(c.files.CA)
+	roots, pem, err := userfile.ReadAuthorities(c.files.CA)
 	if err != nil {
 		return set, fmt.Errorf("read the certificate authority file: %w", err)
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(pem) {
-		return set, fmt.Errorf("read the certificate authority file: %s contains no PEM certificate", c.files.CA)
 	}
 	name, err := c.nameIn(pair.Leaf)
 	if err != nil {

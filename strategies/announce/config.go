@@ -2,7 +2,6 @@ package announce
 
 import (
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -57,8 +56,10 @@ func Default() Config {
 func (c Config) Validate() error {
 	var v discovery.Validation
 	v.Check(len(c.Interfaces) <= interfacesMax, "interfaces: must have at most %d entries, not %d", interfacesMax, len(c.Interfaces))
+	seen := map[string]bool{}
 	for i, name := range c.Interfaces {
-		v.Check(name != "" && !slices.Contains(c.Interfaces[:i], name), "interfaces[%d]: %q is empty or a duplicate", i, name)
+		v.Check(name != "" && !seen[name], "interfaces[%d]: %q is empty or a duplicate", i, name)
+		seen[name] = true
 	}
 	group4, err := netip.ParseAddr(c.Group4)
 	v.Check(err == nil && group4.Is4() && group4.IsMulticast(), "group4: must be an IPv4 multicast address such as 239.255.78.27, not %q", c.Group4)
@@ -67,6 +68,9 @@ func (c Config) Validate() error {
 	v.Check(c.Hops == 1 || c.Mode == multicast, "hops: must be 1 with mode broadcast, because routers do not forward broadcasts")
 	return v.Err()
 }
+
+// CheckFiles reads the files that the source needs, and returns their errors.
+func (c Config) CheckFiles() error { return keyring.CheckFile(c.KeyringFile) }
 
 // Source implements [discovery.Options].
 func (c Config) Source(self discovery.Sidecar) (discovery.Source, error) {

@@ -6,12 +6,12 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net/netip"
-	"os"
 	"time"
 
 	"github.com/miekg/dns"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // kind is the type of the records in a query.
@@ -70,13 +70,9 @@ func newClient(cfg Config) (*miekg, error) {
 	if cfg.TLSCA == "" {
 		return m, nil
 	}
-	pem, err := os.ReadFile(cfg.TLSCA)
-	if err != nil {
+	var err error
+	if m.roots, _, err = userfile.ReadAuthorities(cfg.TLSCA); err != nil {
 		return nil, fmt.Errorf("tls_ca: %w", err)
-	}
-	m.roots = x509.NewCertPool()
-	if !m.roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("tls_ca: %s contains no PEM certificate", cfg.TLSCA)
 	}
 	return m, nil
 }

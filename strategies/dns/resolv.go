@@ -11,6 +11,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // resolver contains the name servers and the rules for names that are not absolute.
@@ -24,6 +25,16 @@ type resolver struct {
 	attempts  int // how often each server is queried before a query fails
 }
 
+// CheckFiles reads the files that the source needs, and returns their errors.
+func (c Config) CheckFiles() error {
+	_, err := newClient(c)
+	if c.ResolvConf == Default().ResolvConf { // it is not part of the configuration, and can be missing where a file is only checked
+		return err
+	}
+	_, resolvErr := readResolv(c)
+	return errors.Join(err, resolvErr)
+}
+
 // readResolv returns the configured resolver. Settings that are not configured come from resolv.conf.
 func readResolv(cfg Config) (resolver, error) {
 	port := "53"
@@ -34,7 +45,7 @@ func readResolv(cfg Config) (resolver, error) {
 	servers := cfg.Nameservers
 	if cfg.ResolvConf != "" {
 		var conf *dns.ClientConfig
-		text, err := os.ReadFile(cfg.ResolvConf)
+		text, err := userfile.ReadText(cfg.ResolvConf, userfile.ConfigMax)
 		if err == nil {
 			conf, err = dns.ClientConfigFromReader(bytes.NewReader(text))
 		}

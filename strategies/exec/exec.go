@@ -6,7 +6,6 @@
 package exec
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/targets"
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // Config contains the options of the source.
@@ -31,8 +31,8 @@ type Config struct {
 	// Environment variables for the program, in addition to PATH, HOME, TMPDIR, LANG and TZ. The program gets no other variables
 	// from the sidecar. The values are never logged.
 	Environment map[string]string `yaml:"environment" secret:"values" eg:"{AWS_REGION: eu-west-1}"`
-	// Format of the output. list: addresses separated by spaces or line breaks. json and yaml: Prometheus target groups. auto
-	// selects json if the output begins like JSON, otherwise list.
+	// Format of the output. list: addresses separated by spaces or line breaks. json and yaml: a list of addresses, or Prometheus
+	// target groups. auto selects the format by the content.
 	Format string `yaml:"format" oneof:"auto,json,yaml,list"`
 	// Port for addresses in the output that have none.
 	Port int `yaml:"port" range:"1..65535"`
@@ -46,9 +46,9 @@ type Config struct {
 }
 
 const (
-	wordsMax  = 64      // in command and in environment
-	outputMax = 4 << 20 // bytes of standard output
-	errorMax  = 1024    // bytes of standard error that are kept, as in go-netaddrs
+	wordsMax  = 64               // in command and in environment
+	outputMax = userfile.ListMax // bytes of standard output
+	errorMax  = 1024             // bytes of standard error that are kept, as in go-netaddrs
 	pipeDelay = time.Second
 )
 
@@ -116,25 +116,11 @@ func (e *Exec) query(ctx context.Context) discovery.Round {
 	if err != nil {
 		return discovery.Round{Err: err}
 	}
-	format := e.cfg.Format
-	if format == targets.Auto {
-		format = formatOf(out)
-	}
-	entries, err := targets.Parse("output of "+e.cfg.Command[0], format, e.cfg.Port, out)
+	entries, err := targets.Parse("output of "+e.cfg.Command[0], e.cfg.Format, e.cfg.Port, out)
 	if err != nil {
 		return discovery.Round{Err: err}
 	}
 	return e.names.Round(ctx, entries, e.cfg.Complete)
-}
-
-// formatOf distinguishes JSON from a list, which can begin with [fd00::1].
-func formatOf(out []byte) string {
-	rest, bracket := bytes.CutPrefix(bytes.TrimSpace(out), []byte("["))
-	rest = bytes.TrimSpace(rest)
-	if bracket && (len(rest) == 0 || rest[0] == '{' || rest[0] == ']') {
-		return targets.JSON
-	}
-	return targets.List
 }
 
 var errTimeout = errors.New("timeout")

@@ -96,12 +96,9 @@ func TestCommandsForGoNetaddrsWork(t *testing.T) {
 }
 
 func TestTheFormatOfTheOutputIsDetected(t *testing.T) {
-	for out, want := range map[string]string{
-		"[]": "json", " [\n]": "json", "[ {\"targets\":[]}]": "json", "[": "json",
-		"": "list", "10.0.0.1": "list", "[fd00::1]:7000": "list", "[::1]": "list",
-	} {
-		if got := formatOf([]byte(out)); got != want {
-			t.Errorf("%q is %s, want %s", out, got, want)
+	for _, out := range []string{`10.0.0.1`, `["10.0.0.1"]`, `[ {"targets":["10.0.0.1"]}]`, `- 10.0.0.1`, `\357\273\277["10.0.0.1"]`, `\377\376[\0"\0:\0:\0001\0"\0]\0`} {
+		if found, err := query(t, newExec(t, nil, sh("printf -- '"+out+"'")...)); err != nil || !strings.HasSuffix(found, ":7827") {
+			t.Errorf("%s: %v, %v", out, found, err)
 		}
 	}
 }

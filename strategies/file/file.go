@@ -8,18 +8,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/targets"
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // Config contains the options of the source.
 type Config struct {
 	// Path of the file. It does not have to exist when the sidecar starts.
 	Path string `yaml:"path" eg:"/etc/starling/contacts"`
-	// Format of the file. list: addresses separated by spaces or line breaks. json and yaml: Prometheus file_sd. auto selects
-	// the format by the file name extension (.json, .yaml or .yml), otherwise list.
+	// Format of the file. list: addresses separated by spaces or line breaks. json and yaml: a list of addresses, or Prometheus
+	// file_sd. auto selects the format by the file name extension (.json, .yaml or .yml), otherwise by the content.
 	Format string `yaml:"format" oneof:"auto,json,yaml,list"`
 	// Port for addresses in the file that have none.
 	Port int `yaml:"port" range:"1..65535"`
@@ -29,8 +31,6 @@ type Config struct {
 	// file lists only some nodes to start with.
 	Complete bool `yaml:"complete"`
 }
-
-const bytesMax = 4 << 20
 
 // Default returns the defaults. Path has none.
 func Default() Config {
@@ -81,17 +81,29 @@ func (f *File) Describe() discovery.Description {
 }
 
 func (f *File) query(ctx context.Context) discovery.Round {
-	data, err := discovery.ReadFile(f.cfg.Path, bytesMax)
-	if err != nil {
-		return discovery.Round{Err: err}
-	}
-	format := f.cfg.Format
-	if format == targets.Auto {
-		format = targets.FormatOf(f.cfg.Path)
-	}
-	entries, err := targets.Parse(f.cfg.Path, format, f.cfg.Port, data)
+	entries, err := f.cfg.read()
 	if err != nil {
 		return discovery.Round{Err: err}
 	}
 	return f.names.Round(ctx, entries, f.cfg.Complete)
+}
+
+func (c Config) read() ([]discovery.Entry, error) {
+	data, err := userfile.Read(c.Path, userfile.ListMax)
+	if err != nil {
+		return nil, err
+	}
+	format := c.Format
+	if named := targets.FormatOf(c.Path); format == targets.Auto && named != targets.List {
+		format = named
+	}
+	return targets.Parse(c.Path, format, c.Port, data)
+}
+
+// CheckFiles reads the list, and returns its error. A missing file is no error, because it can appear later.
+func (c Config) CheckFiles() error {
+	if _, err := c.read(); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

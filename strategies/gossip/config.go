@@ -83,6 +83,9 @@ func (c Config) Validate() error {
 	return v.Err()
 }
 
+// CheckFiles reads the files that the source needs, and returns their errors.
+func (c Config) CheckFiles() error { return keyring.CheckFile(c.KeyringFile) }
+
 // Source implements [discovery.Options].
 func (c Config) Source(self discovery.Sidecar) (discovery.Source, error) {
 	var ring *keyring.Ring

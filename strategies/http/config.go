@@ -16,8 +16,8 @@ import (
 type Config struct {
 	// URL to request. Redirects are followed only if scheme, host and port stay the same.
 	URL string `yaml:"url" secret:"query" eg:"https://registry.example/v1/cart"`
-	// Format of the response. list: addresses separated by spaces or line breaks. json and yaml: Prometheus http_sd. auto
-	// selects the format by the Content-Type header: application/json, application/yaml, or text/plain for list.
+	// Format of the response. list: addresses separated by spaces or line breaks. json and yaml: a list of addresses, or Prometheus
+	// http_sd. auto selects the format by the Content-Type header (application/json or application/yaml), or for text/plain by the content.
 	Format string `yaml:"format" oneof:"auto,json,yaml,list"`
 	// Port for addresses in the response that have none.
 	Port int `yaml:"port" range:"1..65535"`

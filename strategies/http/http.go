@@ -7,7 +7,6 @@ package http
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -20,11 +19,11 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/targets"
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 const (
-	bytesMax     = 4 << 20  // of an uncompressed response
-	secretMax    = 64 << 10 // bytes in a file with a token, a password or certificates
+	bytesMax     = userfile.ListMax // of an uncompressed response
 	redirectsMax = 5
 )
 
@@ -147,7 +146,7 @@ func formatOf(contentType string) (string, error) {
 	case media == "application/yaml", media == "application/x-yaml", media == "text/yaml":
 		return targets.YAML, nil
 	case media == "text/plain":
-		return targets.List, nil
+		return targets.Auto, nil // many servers send every file with this type
 	default:
 		return "", fmt.Errorf("the response has the Content-Type %s instead of application/json, application/yaml or text/plain; check url, or set format", media)
 	}
@@ -168,14 +167,14 @@ func (h *HTTP) request(ctx context.Context) (*http.Request, error) {
 		}
 	}
 	if h.cfg.TokenFile != "" {
-		token, err := secret(h.cfg.TokenFile)
+		token, err := readToken(h.cfg.TokenFile)
 		if err != nil {
 			return nil, err
 		}
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	if h.cfg.Username != "" {
-		password, err := secret(h.cfg.PasswordFile)
+		password, err := userfile.ReadSecret(h.cfg.PasswordFile)
 		if err != nil {
 			return nil, err
 		}
@@ -191,23 +190,9 @@ func (h *HTTP) request(ctx context.Context) (*http.Request, error) {
 
 // client returns a new client for each request, so that changed certificates are used and no connection stays open.
 func (h *HTTP) client() (*http.Client, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: h.cfg.ServerName}
-	if h.cfg.CAFile != "" {
-		pem, err := secret(h.cfg.CAFile)
-		if err != nil {
-			return nil, err
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM([]byte(pem)) {
-			return nil, discovery.Classed(discovery.Misconfigured, "ca_file: %s contains no PEM certificate", h.cfg.CAFile)
-		}
-	}
-	if h.cfg.CertificateFile != "" {
-		cert, err := tls.LoadX509KeyPair(h.cfg.CertificateFile, h.cfg.KeyFile)
-		if err != nil {
-			return nil, fmt.Errorf("certificate_file, key_file: %w", err)
-		}
-		config.Certificates = []tls.Certificate{cert}
+	config, err := h.cfg.tlsConfig()
+	if err != nil {
+		return nil, err
 	}
 	return &http.Client{
 		Transport: &http.Transport{
@@ -266,8 +251,42 @@ func retryAfter(res *http.Response) time.Duration {
 	return 0
 }
 
-// secret returns the content of a file without the white space around it.
-func secret(path string) (string, error) {
-	text, err := discovery.ReadFile(path, secretMax)
-	return strings.TrimSpace(string(text)), err
+func (c Config) tlsConfig() (config *tls.Config, err error) {
+	config = &tls.Config{MinVersion: tls.VersionTLS12, ServerName: c.ServerName}
+	if c.CAFile != "" {
+		if config.RootCAs, _, err = userfile.ReadAuthorities(c.CAFile); err != nil {
+			return nil, fmt.Errorf("ca_file: %w", err)
+		}
+	}
+	if c.CertificateFile != "" {
+		cert, err := userfile.ReadKeyPair(c.CertificateFile, c.KeyFile)
+		if err != nil {
+			return nil, fmt.Errorf("certificate_file, key_file: %w", err)
+		}
+		config.Certificates = []tls.Certificate{cert}
+	}
+	return config, nil
+}
+
+func readToken(path string) (string, error) {
+	token, err := userfile.ReadSecret(path)
+	if err == nil && (token == "" || !validHeader("Authorization", token)) {
+		err = userfile.Errorf(path, 0, "the file is empty or has several lines; write only the token into it")
+	}
+	return token, err
+}
+
+// CheckFiles reads the files that the source needs, and returns their errors.
+func (c Config) CheckFiles() error {
+	_, err := c.tlsConfig()
+	v := discovery.Validation{err}
+	if c.TokenFile != "" {
+		_, err := readToken(c.TokenFile)
+		v.Check(err == nil, "token_file: %w", err)
+	}
+	if c.PasswordFile != "" {
+		_, err := userfile.ReadSecret(c.PasswordFile)
+		v.Check(err == nil, "password_file: %w", err)
+	}
+	return v.Err()
 }

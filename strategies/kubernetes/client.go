@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -29,6 +28,7 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 const (
@@ -60,6 +60,18 @@ type api struct {
 	http      *http.Client
 	conns     *connrotation.Dialer
 	namespace string // of this pod, or of the context in the kubeconfig
+}
+
+// CheckFiles reads the kubeconfig and the files that it names, and returns their errors. The files of a ServiceAccount exist only in the pod.
+func (c Config) CheckFiles() error {
+	if c.Kubeconfig == "" {
+		return nil
+	}
+	a, err := connect(&c)
+	if err == nil {
+		a.close()
+	}
+	return err
 }
 
 // connect reads the credentials. It does not open a connection.
@@ -161,22 +173,32 @@ func fromServiceAccount(c *Config) (config *rest.Config, namespace string, err e
 	}
 	token, ca := filepath.Join(c.ServiceAccount, "token"), filepath.Join(c.ServiceAccount, "ca.crt")
 	for _, file := range []string{token, ca} {
-		if _, err := os.ReadFile(file); err != nil {
+		if _, err := userfile.Read(file, userfile.PEMMax); err != nil {
 			return nil, "", fmt.Errorf("no ServiceAccount token is mounted: %w; set automountServiceAccountToken: true for the pod, or mount a projected token and set service_account to its directory", err)
 		}
 	}
-	name, _ := os.ReadFile(filepath.Join(c.ServiceAccount, "namespace")) // without the file, namespaces is required
+	name, _ := userfile.ReadSecret(filepath.Join(c.ServiceAccount, "namespace")) // without the file, namespaces is required
 	return &rest.Config{
 		Host:            "https://" + net.JoinHostPort(host, port),
 		TLSClientConfig: rest.TLSClientConfig{CAFile: ca},
 		BearerTokenFile: token,
-	}, strings.TrimSpace(string(name)), nil
+	}, name, nil
 }
 
 func fromKubeconfig(c *Config) (config *rest.Config, namespace string, err error) {
-	file, err := clientcmd.LoadFromFile(c.Kubeconfig)
+	text, err := userfile.ReadText(c.Kubeconfig, userfile.KubeconfigMax)
 	if err != nil {
 		return nil, "", fmt.Errorf("kubeconfig: %w", err)
+	}
+	file, err := clientcmd.Load(text)
+	if err != nil {
+		return nil, "", fmt.Errorf("kubeconfig %s: %w", c.Kubeconfig, err)
+	}
+	for _, cluster := range file.Clusters { // relative paths begin at the file
+		cluster.LocationOfOrigin = c.Kubeconfig
+	}
+	for _, user := range file.AuthInfos {
+		user.LocationOfOrigin = c.Kubeconfig
 	}
 	if err := clientcmd.ResolveLocalPaths(file); err != nil {
 		return nil, "", fmt.Errorf("kubeconfig %s: %w", c.Kubeconfig, err)

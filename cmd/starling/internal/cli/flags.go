@@ -1,13 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
-	"fmt"
-	"io"
-	"os"
-	"strings"
-	"unicode/utf8"
-
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
@@ -41,44 +34,4 @@ func selectorFlags(c *cobra.Command, s *starlingv1.Selector) {
 func pairsFlag(c *cobra.Command, pairs *map[string]string, name, usage string) {
 	c.Flags().StringToStringVar(pairs, name, nil, usage)
 	c.Flags().Lookup(name).DefValue = "" // without this, the help prints "(default [])"
-}
-
-// PayloadHelp is the end of the help of each command that has a PAYLOAD.
-const PayloadHelp = `
-
-PAYLOAD is text, @FILE to read a file, or @- to read standard input. A JSON object or array is sent with the
-content type application/json, any other text as text/plain, and other data as application/octet-stream. A
-number such as 1e3 is text. Use --content-type to choose another type.`
-
-// PayloadFlag adds the flag --content-type. The result reads the PAYLOAD in args. Without an argument the payload is empty.
-func PayloadFlag(c *cobra.Command) func(args []string) (*starlingv1.Payload, error) {
-	contentType := c.Flags().String("content-type", "", "content `type` of the payload")
-	return func(args []string) (*starlingv1.Payload, error) {
-		if len(args) == 0 {
-			return &starlingv1.Payload{ContentType: *contentType}, nil
-		}
-		data, err := []byte(args[0]), error(nil)
-		if name, isFile := strings.CutPrefix(args[0], "@"); isFile && name == "-" {
-			data, err = io.ReadAll(c.InOrStdin())
-		} else if isFile {
-			data, err = os.ReadFile(name)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read the payload: %w", err)
-		}
-		p := &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: data}, ContentType: *contentType}
-		switch {
-		case *contentType != "":
-		case isObjectOrArray(data):
-			p.ContentType = "application/json"
-		case utf8.Valid(data):
-			p.ContentType = "text/plain; charset=utf-8"
-		}
-		return p, nil
-	}
-}
-
-func isObjectOrArray(data []byte) bool {
-	text := strings.TrimSpace(string(data))
-	return (strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")) && json.Valid(data)
 }

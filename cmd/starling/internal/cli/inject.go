@@ -11,6 +11,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/inject"
+	"github.com/starlingmesh/starling/internal/userfile"
 )
 
 // Inject is `starling inject`.
@@ -80,7 +81,7 @@ func podOf(release, file string) (inject.Pod, error) {
 		}
 		return inject.ForRelease(release)
 	}
-	text, err := os.ReadFile(file)
+	text, err := userfile.Read(file, userfile.ConfigMax)
 	if err != nil {
 		return inject.Pod{}, fmt.Errorf("read the pod definition: %w", err)
 	}

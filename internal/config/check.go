@@ -1,0 +1,58 @@
+package config
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/overlay/keys"
+)
+
+// fileChecker is implemented by the options of each source that reads files.
+type fileChecker interface{ CheckFiles() error }
+
+// CheckFiles reads the certificates, key rings, lists and credentials that the configuration names, as a sidecar would. It adds their
+// errors to known, the errors of [Load]. Validate does not read them, because a sidecar can start before some of them exist.
+func (c *Config) CheckFiles(file string, known Problems) Problems {
+	v, s, g := validation{file: file, problems: known}, c.Security, c.Gateway
+	if v.pemFiles("security.", "certificate_file", s.CertificateFile, "key_file", s.KeyFile, "authority_file", s.AuthorityFile) {
+		files := keys.Files{Cert: s.CertificateFile, Key: s.KeyFile, CA: s.AuthorityFile, Identity: keys.Identity(s.Identity)}
+		if _, err := keys.FromFiles(files, slog.New(slog.DiscardHandler)); err != nil {
+			v.add("security", "%v", err)
+		}
+	}
+	if g.Listen != "" && v.pemFiles("gateway.", "certificate_file", g.CertificateFile, "key_file", g.KeyFile) {
+		if _, err := userfile.ReadKeyPair(g.CertificateFile, g.KeyFile); err != nil {
+			v.add("gateway", "%v", err)
+		}
+	}
+	for i, source := range c.Discovery.Sources {
+		key := fmt.Sprintf("discovery.sources[%d]", i)
+		checker, ok := source.Options.(fileChecker)
+		if !ok || v.problems.full() || slices.ContainsFunc(known, func(p Problem) bool { return related(p.Key, key) }) {
+			continue
+		}
+		if err := checker.CheckFiles(); err != nil {
+			for line := range strings.Lines(err.Error()) {
+				v.add(key, "%s", strings.TrimSpace(line))
+			}
+		}
+	}
+	return v.problems
+}
+
+// pemFiles checks pairs of a key and a path. It reports whether all of them name valid PEM files.
+func (v *validation) pemFiles(section string, pairs ...string) bool {
+	valid := true
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] == "" {
+			valid = false
+		} else if _, err := userfile.ReadPEM(pair[1]); err != nil {
+			v.add(section+pair[0], "%v", err)
+			valid = false
+		}
+	}
+	return valid
+}
