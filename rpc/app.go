@@ -40,6 +40,8 @@ type App struct {
 	handed int               // bytes in Config.Memory of the frames that the last Take returned
 	lastID uint32            // of requests and confirmed events
 
+	delays delays
+
 	idle      bool // the application does not wait for requests
 	credit    int  // number of requests that it handles at the same time
 	open      int  // requests that it has received and not replied to

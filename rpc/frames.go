@@ -26,6 +26,9 @@ func (a *App) Receive(frames []*starlingv1.ClientFrame) *api.Error {
 func (a *App) receive(f *starlingv1.ClientFrame) *api.Error {
 	switch f := f.GetFrame().(type) {
 	case *starlingv1.ClientFrame_Start:
+		if f.Start.GetCast() != nil || f.Start.GetAbcast() != nil {
+			a.awaitRoom()
+		}
 		return a.startOrHold(f.Start)
 	case *starlingv1.ClientFrame_Reply:
 		if _, err := a.Reply(f.Reply); err != nil {
@@ -125,6 +128,15 @@ func (a *App) startCall(f *starlingv1.StartCall) *api.Error {
 	o.uid, o.memory = a.uid, a.memory
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if a.mustWait(o) {
+		return a.delay(o, id)
+	}
+	return a.begin(o, id)
+}
+
+// begin gives a call of the application to the overlay. The caller holds Service.mu.
+func (a *App) begin(o *order, id uint32) *api.Error {
+	s := a.svc
 	if err := a.admit(id); err != nil {
 		return err
 	}
@@ -154,8 +166,8 @@ func (a *App) admit(id uint32) *api.Error {
 	if err := a.checkID(id); err != nil {
 		return err
 	}
-	if len(a.calls) >= a.svc.cfg.AppCallsMax {
-		return api.Errorf(api.TooManyCalls, "this session has %d open calls, which is the maximum (api.app_calls_max); nothing was sent, retry later", len(a.calls))
+	if a.openCalls() >= a.svc.cfg.AppCallsMax {
+		return api.Errorf(api.TooManyCalls, "this session has %d open calls, which is the maximum (api.app_calls_max); nothing was sent, retry later", a.openCalls())
 	}
 	return nil
 }
@@ -191,6 +203,7 @@ func (a *App) run(id uint32, method func(ctx context.Context, done *starlingv1.C
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(a.calls, id)
+		s.resumeIn(0)
 		a.put(item{frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Done{Done: done}}, size: responseSize + codec.Size(done), held: taken()})
 	})
 	return nil

@@ -50,6 +50,8 @@ type Service struct {
 	calls   map[uint64]*call
 	callsOf *quota.Users // open calls
 	casts   *quota.Pace
+	turns   []*App      // the applications with delayed messages; the first one is next
+	resume  *time.Timer // starts delayed messages
 
 	apps    []*App // in the order in which they connected
 	appsOf  *quota.Users

@@ -24,6 +24,15 @@ func NewPace(perSecond, bytesPerSecond int) *Pace {
 	return &Pace{perSecond: perSecond, bytesPerSecond: bytesPerSecond, users: map[uint32]sender{}}
 }
 
+// Ahead returns how long a user must send nothing until it is within the limit again.
+func (p *Pace) Ahead(now time.Time, uid uint32) time.Duration {
+	s, sends := p.users[uid]
+	if !sends {
+		return 0
+	}
+	return max(0, s.ahead-now.Sub(s.at))
+}
+
 // Take counts a message of a user. It returns the time at which the message can be accepted, or false if it is refused.
 func (p *Pace) Take(now time.Time, uid uint32, size int) (at time.Time, ok bool) {
 	own := sender{-burst, now}

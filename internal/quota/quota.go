@@ -16,13 +16,18 @@ func New(limit int) *Users { return &Users{limit: limit, used: map[uint32]int{}}
 
 // Take adds one to what a user has. It returns false, and adds nothing, if the user has reached its limit.
 func (u *Users) Take(uid uint32) bool {
-	own := u.used[uid]
-	if own >= Limit(u.limit, u.total-own) {
+	if u.Full(uid) {
 		return false
 	}
 	u.used[uid]++
 	u.total++
 	return true
+}
+
+// Full reports whether a user has reached its limit.
+func (u *Users) Full(uid uint32) bool {
+	own := u.used[uid]
+	return own >= Limit(u.limit, u.total-own)
 }
 
 // Give takes one from what a user has.

@@ -68,7 +68,7 @@ func (c *Client) send(ctx context.Context, o *callOptions, start *starlingv1.Sta
 	began, timeout, before := time.Now(), o.timeout, c.senders.sent.Load()
 	for delay := busyMin; ; delay = min(2*delay, busyMax) {
 		setTimeout(start, o.timeout)
-		done, err := c.call(ctx, o, start)
+		done, err := c.offer(ctx, o, start)
 		if err == nil {
 			c.senders.sent.Add(1)
 		}
@@ -83,6 +83,28 @@ func (c *Client) send(ctx context.Context, o *callOptions, start *starlingv1.Sta
 		}
 		o.timeout = max(timeout-time.Since(began), time.Millisecond)
 	}
+}
+
+// offer is like call. The sidecar can delay a message, so one without a timeout of the caller waits as long as others make progress.
+func (c *Client) offer(ctx context.Context, o *callOptions, start *starlingv1.StartCall) (done *starlingv1.CallDone, err error) {
+	if !o.patient || start.GetCast() == nil && (start.GetAbcast() == nil || start.GetAbcast().GetConfirm() != "") {
+		return c.call(ctx, o, start)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	patience, before := o.timeout+grace, c.senders.sent.Load()
+	watch := time.AfterFunc(patience, func() {
+		for now := c.senders.sent.Load(); now != before && pause(ctx, patience); now = c.senders.sent.Load() {
+			before = now
+		}
+		cancel(errNoResponse)
+	})
+	defer watch.Stop()
+	err = c.exchange(ctx, o.timeout, start, func(f *starlingv1.ServerFrame) bool {
+		done = f.GetDone()
+		return done == nil
+	})
+	return done, err
 }
 
 // setTimeout replaces the timeout of a request that has one, after a part of it has passed.

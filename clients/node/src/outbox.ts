@@ -206,8 +206,9 @@ export class Outbox {
 
   #expire(op: Operation): void {
     let end = op.deadline;
-    if (op.cancel) end += GRACE;
-    else if (op.patient) end = op.lane.movedAt + op.timeout;
+    // The sidecar can delay a message as well.
+    if (op.patient && !(op.cancel && isConfirmed(op.call))) end = op.lane.movedAt + op.timeout;
+    if (op.cancel) end = Math.max(end, op.deadline) + GRACE;
     const left = end - performance.now();
     if (left > 0) op.stopTimer = after(left, () => this.#expire(op));
     else if (op.cancel) this.#end(op, failure('NO_RESPONSE', 'the sidecar did not respond in time', 'maybe'));

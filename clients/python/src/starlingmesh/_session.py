@@ -139,7 +139,7 @@ class Session:
         assert ask
         if ask.total and call.sent_at:
             return call.sent_at + ask.total
-        if ask.kind in MESSAGES and not call.frame.sent:
+        if ask.kind in MESSAGES:  # also the sidecar can delay them
             call.deadline = max(call.deadline, self._progress + ask.timeout)
         return call.deadline
 

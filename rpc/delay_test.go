@@ -1,0 +1,64 @@
+package rpc
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// publish passes a message to the service as a session does.
+func (s *testService) publish(t *testing.T, a *App, id uint32, size int) {
+	t.Helper()
+	r := &starlingv1.AbcastRequest{Topic: "t", Payload: &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: make([]byte, size)}}}
+	if err := a.Receive([]*starlingv1.ClientFrame{{Frame: &starlingv1.ClientFrame_Start{Start: abcast(id, r)}}}); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestADelayedMessageEndsWithItsCancellationOrTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t, func(c *Config) { c.AppCallsMax = 1 })
+		defer s.Close()
+		a := s.app("app")
+		call := s.start(a, multicall(1, &starlingv1.MulticallRequest{Method: "m"}))
+		s.publish(t, a, 2, 1)
+		s.publish(t, a, 3, 1)
+		a.cancel(3)
+		for _, id := range []uint32{3, 2} {
+			if done := s.done(a); done.GetId() != id || done.GetFailure().GetReason() != "CALL_REFUSED" {
+				t.Errorf("got %v, want the refusal of %d", done, id)
+			}
+			time.Sleep(DefaultTimeout)
+		}
+		s.Handle(protocol.CallDone{Ref: call.Ref})
+		synctest.Wait()
+		if open := s.Gauges().Calls; open != 0 {
+			t.Errorf("%d refused messages were sent", open)
+		}
+	})
+}
+
+func TestASessionWithTooManyDelayedBytesIsNotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t, func(c *Config) { c.CallsMax = 1 })
+		defer s.Close()
+		a, read := s.app("app"), make(chan struct{}, 6)
+		call := s.start(a, multicall(0, &starlingv1.MulticallRequest{Method: "m"}))
+		go func() {
+			for id := range uint32(5) {
+				s.publish(t, a, id+1, delayedMax/4)
+				read <- struct{}{}
+			}
+		}()
+		if synctest.Wait(); len(read) != 4 {
+			t.Errorf("%d messages were read, want 4", len(read))
+		}
+		s.Handle(protocol.CallDone{Ref: call.Ref})
+		if synctest.Wait(); len(read) != 5 {
+			t.Errorf("%d messages were read after the first one started, want 5", len(read))
+		}
+	})
+}
