@@ -1,6 +1,9 @@
 package discovery
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // Withdrawn reports whether the sources show that there is no node at these addresses any more: no source lists one of them, and either
 // one has listed it before, or a source that lists all nodes has all live members. A node that is reported as terminating counts as not
@@ -11,6 +14,29 @@ func (m *Manager) Withdrawn(addrs []string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.registry.withdrawn(addrs)
+}
+
+// Vacancy is a candidate whose member has left or is down, while a source still lists it as usable. A new process may start there.
+type Vacancy struct {
+	Addrs   []string
+	DialErr error // of the last connection
+}
+
+// Vacancies returns the vacancies in no particular order.
+func (m *Manager) Vacancies() []Vacancy {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var found []Vacancy
+	r, now := m.registry, time.Now()
+	for _, rec := range r.records {
+		if rec.ended == notEnded || !r.listed(rec) || r.alive(rec, now) || r.isSelf(rec, now) {
+			continue
+		}
+		if c := rec.candidate(); c.Terminating != Yes && c.Serving != No {
+			found = append(found, Vacancy{slices.Clone(rec.addrs()), rec.dialErr})
+		}
+	}
+	return found
 }
 
 func (r *registry) withdrawn(addrs []string) bool {

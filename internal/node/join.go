@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -42,6 +43,42 @@ func (n *Node) followJoin(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// Each vacancyEvery, about vacancyProbers members probe up to vacanciesMax vacancies each. With fewer probes, a restarted node may not be
+// found within life.ResetAfter.
+const (
+	vacancyEvery   = time.Second
+	vacancyProbers = 8
+	vacanciesMax   = 4
+)
+
+// probeVacancies looks for new processes at the addresses of members that have ended. A node without discovery sources, such as the first
+// one of a cluster, cannot find the others after a restart.
+func (n *Node) probeVacancies(ctx context.Context) error {
+	for {
+		select {
+		case <-time.After(discovery.Jitter(vacancyEvery)):
+		case <-ctx.Done():
+			return nil
+		}
+		var open []protocol.Contact
+		for _, v := range n.finder.Vacancies() {
+			if !errors.Is(v.DialErr, discovery.ErrLedBack) && !hasReplied(v.DialErr) {
+				open = append(open, protocol.Contact{Addrs: v.Addrs})
+			}
+		}
+		if len(open) > 0 && n.life.State().Has(life.Entries) && rand.IntN(max(1, len(n.relay.Members()))) < vacancyProbers {
+			rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] })
+			n.mesh.Submit(protocol.Searched{Done: true, Open: open[:min(len(open), vacanciesMax)]})
+		}
+	}
+}
+
+// hasReplied reports whether a connection failed because of what runs at the address.
+func hasReplied(err error) bool {
+	failed, ok := errors.AsType[*overlay.DialError](err)
+	return ok && failed.Cause.Replied()
 }
 
 func (n *Node) logPhase(s *life.State) {

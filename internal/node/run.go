@@ -27,6 +27,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return nil
 		},
 		n.followJoin,
+		n.probeVacancies,
 		n.saver.Run,
 		n.apps.Run,
 		n.operators.Run,

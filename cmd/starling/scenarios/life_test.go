@@ -250,6 +250,36 @@ func TestAMirrorSurvivesTheRestartOfANodeWithoutDiscovery(t *testing.T) {
 	})
 }
 
+func TestTheOthersFindARestartedNodeWithoutDiscovery(t *testing.T) {
+	seed := func(n *nodetest.Node) string { return map[string]string{"node-1": "discovery: {sources: []}"}[n.Name] }
+	for how, end := range map[string]func(*nodetest.Node){"stop": (*nodetest.Node).Stop, "kill": (*nodetest.Node).Kill} {
+		for _, away := range []time.Duration{0, 5 * time.Second, 3 * time.Minute} {
+			t.Run(fmt.Sprint(how, " for ", away), func(t *testing.T) {
+				inCluster(t, nodetest.Options{Nodes: 4, ConfigOf: seed}, func(t *testing.T, w world) {
+					n := w.Node(1)
+					w.must(w.Node(2), "state put flags a on")
+					w.awaitOutput(n, 5*time.Second, "state get flags a", 0, "on")
+					m, err := n.Connect(client.Options{}).Bucket("flags").Mirror(t.Context())
+					check(t, err)
+					end(n)
+					w.Sleep(away)
+					n.Start()
+					w.awaitOutput(n, 2*time.Second, "state get flags a", 0, "on")
+					w.must(w.Node(2), "state put flags b on")
+					for range 150 {
+						if w.Sleep(100 * time.Millisecond); m.Get("a") == nil {
+							t.Fatal("the mirror has lost the entry")
+						}
+					}
+					if m.Get("b") == nil {
+						t.Error("the mirror lacks the new entry")
+					}
+				})
+			})
+		}
+	}
+}
+
 func TestASlowTransferIsWaitedFor(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 1}, func(t *testing.T, w world) {
 		const entries = 60

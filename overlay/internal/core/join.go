@@ -39,6 +39,18 @@ func (c *Core) searched(now time.Time, in protocol.Searched) {
 	if c.join.search = in; in.Done {
 		c.hurryJoin(now)
 	}
+	if !c.state.Common.IsSyncing() && c.leave.stage == leaveNot {
+		c.probeContacts(in.Open)
+	}
+}
+
+func (c *Core) probeContacts(contacts []protocol.Contact) {
+	for _, contact := range contacts {
+		t := target{key: contact.Addrs[0], addrs: contact.Addrs}
+		if len(c.heal.probes) < probesMax && !slices.ContainsFunc(c.heal.probes, func(p probe) bool { return p.key == t.key }) {
+			c.heal.dial(&t, &c.inner)
+		}
+	}
 }
 
 // noteRecords is called with each message of the directory that was handled.
@@ -109,19 +121,17 @@ func (c *Core) isFirst() bool {
 	if !c.cfg.AwaitSearch {
 		return len(peers) > 0
 	}
-	for _, contact := range c.join.search.Open {
-		t := target{key: contact.Addrs[0], addrs: contact.Addrs}
-		if len(peers) > 0 && len(c.heal.probes) < probesMax && !slices.ContainsFunc(c.heal.probes, func(p probe) bool { return p.key == t.key }) {
-			c.heal.dial(&t, &c.inner)
-		}
+	if len(peers) > 0 {
+		c.probeContacts(c.join.search.Open)
 	}
 	c.join.search.Open = nil
 	return c.join.search.Done
 }
 
-// probed is called when a probe has reached a node. New nodes that have started together can form separate clusters at first.
+// probed is called when a probe has reached a node. New nodes that have started together can form separate clusters at first, and
+// so does a restarted node that has no contacts.
 func (c *Core) probed(now time.Time, who protocol.PeerInfo) {
-	if c.cfg.AwaitSearch && c.state.Common.IsSyncing() && c.dir.Member(who.ID) == nil {
+	if c.cfg.AwaitSearch && c.dir.Member(who.ID) == nil {
 		c.views.Bridge(now, who, &c.inner)
 	}
 }
