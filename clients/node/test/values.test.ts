@@ -49,6 +49,9 @@ test('classes, toJSON and optional properties work as in JSON.stringify', () => 
   class Price {
     cents = 45;
     format = () => '';
+    *[Symbol.iterator]() {
+      yield this.cents;
+    }
   }
   const value = {
     price: new Price(),

@@ -1,5 +1,6 @@
 """A value arrives as it was sent, or raises an error."""
 
+import json
 import math
 
 import pytest
@@ -22,7 +23,7 @@ EXACT = [
     "\0ü",
 ]
 REFUSED = [math.nan, [math.inf], {1, 2}, {"data": b"x"}, "\ud800", ["\ud800"]]
-REFUSED += [[{"nested": {key: 0}}] for key in (1, -1, 1.5e300, True, None, (1, 2))]
+REFUSED += [{(1, 2): 0}, *([{"nested": {key: 0, json.dumps(key): 1}}] for key in (1, -1, 1.5e300, True, None))]
 
 
 def test_values_arrive_exactly_or_raise(app: App) -> None:
@@ -38,6 +39,11 @@ def test_values_arrive_exactly_or_raise(app: App) -> None:
                 app.publish("t", refused)
             assert app.call("refused", i, node="node-1").verdict == "app_error"
         assert app.bucket("counters").add("k", 2**53 + 1) == 2**53 + 1
+
+
+def test_keys_become_strings_as_in_the_json_module() -> None:
+    value = {200: 5, None: {200: 1, 0.5: 2}, False: 3, "other": 4}
+    assert Payload.of(value).value == {"200": 5, "null": {"200": 1, "0.5": 2}, "false": 3, "other": 4}
 
 
 def test_text_that_is_not_utf8_is_not_replaced() -> None:
