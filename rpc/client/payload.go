@@ -22,9 +22,13 @@ func Text(text string) Payload {
 	return Payload{Data: []byte(text), ContentType: "text/plain; charset=utf-8"}
 }
 
-// JSON returns a payload with the JSON encoding of value.
+// JSON returns a payload with the JSON encoding of value. It returns an error if a string in value is not valid UTF-8, which JSON cannot
+// represent. Use a []byte for such data.
 func JSON(value any) (Payload, error) {
 	data, err := json.Marshal(value)
+	if err == nil {
+		err = checkStrings(data, value)
+	}
 	if err != nil {
 		return Payload{}, fmt.Errorf("payload as JSON: %w", err)
 	}
