@@ -34,6 +34,16 @@ var clients = map[string]struct {
 	}, "java -jar target/client.jar SOCKET"},
 }
 
+// need installs Debian packages if a program does not exist.
+func need(t *testing.T, program string, packages []string) {
+	t.Helper()
+	if _, err := exec.LookPath(program); err != nil {
+		if err := netns.Install(packages...); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestClientsOfOtherLanguagesWork(t *testing.T) {
 	w := clustertest.Start(t, localcluster.Options{Nodes: 2})
 	proto, err := filepath.Abs("../../rpc")
@@ -46,11 +56,7 @@ func TestClientsOfOtherLanguagesWork(t *testing.T) {
 	}
 	for language, c := range clients {
 		t.Run(language, func(t *testing.T) {
-			if _, err := exec.LookPath(c.program); err != nil {
-				if err := netns.Install(c.packages...); err != nil {
-					t.Fatal(err)
-				}
-			}
+			need(t, c.program, c.packages)
 			dir := t.TempDir()
 			if err := os.CopyFS(dir, os.DirFS(language)); err != nil {
 				t.Fatal(err)
