@@ -66,7 +66,7 @@ generate: ## write the generated code, configuration reference, and the chart's 
 image: ## write the container image to bin/starling.tar, without Docker (NAME=registry/name:tag, ARCH=amd64, VERSION=…)
 	go run ./release/image $(if $(NAME),-name $(NAME)) $(if $(ARCH),-arch $(ARCH)) $(if $(VERSION),-version $(VERSION))
 
-release: ## write binaries, packages, image and checksums to dist/ (VERSION=0.1.0; 3 minutes)
+release: ## write binaries, wheels, npm and Linux packages, image and chart to dist/ (VERSION=0.1.0, PLATFORMS=linux/amd64; 3 minutes for each platform)
 	release/build $(or $(VERSION),0.0.0-dev)
 
 ##@ Complete tests. CI runs a part of them with .ci/run.
@@ -137,7 +137,7 @@ e2e: ## test with real networks, name servers and a Kubernetes cluster (32 minut
 servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cache, and print their paths (9 minutes, once)
 	@go run -C e2e/kube ./build/program
 
-release-test: ## build the packages, and install the Debian package in a copy of the file system (1 minute; as root)
+release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (5 minutes; as root)
 	release/test
 
 recipes: ## test the client libraries for Python and Node, and run the pages that use them (1 minute)
