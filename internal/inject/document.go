@@ -11,6 +11,7 @@ import (
 
 	yaml "gopkg.in/yaml.v3"
 
+	"github.com/starlingmesh/starling/internal/userfile"
 	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
@@ -24,6 +25,8 @@ type document struct {
 	eol   string
 	json  bool
 	root  *yaml.Node // nil if the document is empty
+
+	mistake error // the first one in the structure; the edits are then useless
 
 	edits []edit
 	strip int // where a "-" must be inserted if text is added at the end; 0: nowhere
@@ -123,6 +126,18 @@ func isFlow(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode || n.Kind == yaml.AliasNode || n.Style&yaml.FlowStyle != 0 || len(n.Content) == 0
 }
 
+// lacksBraces reports whether a node is a map with one entry, as in [a: b].
+func (d *document) lacksBraces(n *yaml.Node) bool {
+	return n.Kind == yaml.MappingNode && len(n.Content) == 2 && (d.text[d.value(n)] != '{' || d.at(n) == d.at(n.Content[0]))
+}
+
+// refuse notes a mistake in the structure of the document.
+func (d *document) refuse(n *yaml.Node, format string, args ...any) {
+	if d.mistake == nil {
+		d.mistake = userfile.Errorf("", n.Line, format, args...)
+	}
+}
+
 // column returns the column of the keys or dashes of a block collection.
 func (d *document) column(n *yaml.Node) int {
 	if n.Kind == yaml.MappingNode {
@@ -148,6 +163,8 @@ func (d *document) end(n *yaml.Node, indent int) int {
 	switch {
 	case n.Kind == yaml.AliasNode:
 		return at + 1 + len([]rune(n.Value))
+	case d.lacksBraces(n):
+		return d.end(n.Content[1], indent)
 	case n.Kind != yaml.ScalarNode:
 		if at++; len(n.Content) > 0 {
 			at = d.end(n.Content[len(n.Content)-1], indent)
@@ -229,6 +246,9 @@ func (d *document) insertLines(in *yaml.Node, at int, text string) {
 
 // insertFlow adds an entry to a flow collection, at its end or at its beginning.
 func (d *document) insertFlow(in *yaml.Node, text string, first bool) {
+	if d.lacksBraces(in) {
+		d.refuse(in, "this map in a list has no braces; write [{key: value}]")
+	}
 	at := d.value(in) + 1
 	switch {
 	case len(in.Content) == 0:

@@ -4,6 +4,7 @@ package inject
 
 import (
 	"bytes"
+	"cmp"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -196,22 +197,23 @@ func (p *Pod) document(text string, only []string) (string, []Change, error) {
 		return text, nil, err
 	}
 	changes, err := p.object(d, d.root, only)
-	if d.shared && err == nil {
+	if err = cmp.Or(d.mistake, err); d.shared && err == nil {
 		if text, err = d.expand(); err != nil {
 			return "", nil, err
 		}
 		if d, err = parse(text); err != nil {
-			return "", nil, fmt.Errorf("replace the YAML aliases with their values: %w", err)
+			return "", nil, fmt.Errorf("replace the YAML aliases with their values: %s", err.Error()) // its line is not in the file
 		}
 		d.expanded = true
 		changes, err = p.object(d, d.root, only)
+		err = cmp.Or(d.mistake, err)
 	}
 	if err != nil || len(d.edits) == 0 {
 		return text, changes, err
 	}
 	text = d.String()
 	if _, err := parse(text); err != nil {
-		return "", nil, fmt.Errorf("the result is not valid YAML, which is a bug of starling inject: %w", err)
+		return "", nil, fmt.Errorf("the result is not valid YAML, which is a bug of starling inject: %s", err.Error())
 	}
 	return text, changes, nil
 }
@@ -230,7 +232,7 @@ var groups = []string{"", "apps", "batch", "extensions"}
 // object changes one object, or those of a List.
 func (p *Pod) object(d *document, o *yaml.Node, only []string) ([]Change, error) {
 	kind := word(o, "kind")
-	if list := find(o, "items"); strings.HasSuffix(kind, "List") && list != nil {
+	if list := find(o, "items"); strings.HasSuffix(kind, "List") && len(items(list)) > 0 {
 		var all []Change
 		for _, item := range items(d.get(o, "items")) {
 			changes, err := p.object(d, d.own(item), only)

@@ -35,6 +35,10 @@ func (p *Pod) pod(d *document, pod *yaml.Node, only []string, change *Change) er
 	grace := graceOf(spec)
 	for _, list := range []string{"initContainers", "containers"} {
 		for _, c := range items(d.get(spec, list)) {
+			if target(c).Kind != yaml.MappingNode {
+				d.refuse(c, "a container must be a map with keys such as name and image")
+				continue
+			}
 			name := word(c, "name")
 			if p.isSidecar(c) || len(only) > 0 && !slices.Contains(only, name) {
 				continue

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/inject/injecttest"
 	"github.com/starlingmesh/starling/internal/userfile/userfiletest"
 )
 
@@ -47,14 +46,24 @@ func TestMergeKeysAreFollowedUpToALimit(t *testing.T) {
 }
 
 func TestErrorsHaveTheLineInTheFile(t *testing.T) {
-	if err := injectError(smallPod + "---\nkind: Pod\nspec:\n\ta: b\n"); !strings.HasPrefix(fmt.Sprint(err), "document 2: line 8: ") {
-		t.Errorf("got %v", err)
+	for text, want := range map[string]string{
+		"spec:\n\ta: b\n":                               "line 8: found character",
+		"spec: {containers: [a]}":                       "line 7: a container must be a map",
+		"spec: {containers: [name: a]}":                 "line 7: this map in a list has no braces",
+		"spec: {containers: [{name: a, env: {A: b}}]}":  "line 7: env must be a list",
+		"spec: {containers: [{name: a}]}\nmetadata: []": "line 8: metadata must be a map",
+		smallPod[len("kind: Pod\n"):] + smallPod:        "line 7: the key spec is set again",
+	} {
+		if err := injectError(smallPod + "---\nkind: Pod\n" + text); !strings.HasPrefix(fmt.Sprint(err), "document 2: "+want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
 	}
 }
 
 func FuzzInjectNeverPanics(f *testing.F) {
 	f.Add(smallPod)
 	f.Add("kind: Pod\nx: &a {name: a, env: []}\nspec: {containers: [{<<: *a}, *a]}\n")
-	f.Add(injecttest.Manifests(1))
+	f.Add("kind: Pod\nspec: {containers: [{name: 'a', env: [name: \"b\"]}], volumes: ~}")
+	f.Add("kind: Pod\nmetadata: !!map\n  ? labels\nspec:\n  containers: &a\n  - args: |+\n      a\n")
 	f.Fuzz(func(_ *testing.T, text string) { _ = injectError(text) })
 }

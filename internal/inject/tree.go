@@ -1,6 +1,13 @@
 package inject
 
-import yaml "gopkg.in/yaml.v3"
+import (
+	"slices"
+
+	yaml "gopkg.in/yaml.v3"
+)
+
+// lists are the keys whose lists can change. All other values that can change are maps.
+var lists = []string{"items", "containers", "initContainers", "volumes", "env", "volumeMounts"}
 
 // own returns an element of a list that is about to change. It notes whether its text is also used elsewhere.
 func (d *document) own(n *yaml.Node) *yaml.Node {
@@ -16,8 +23,18 @@ func (d *document) get(m *yaml.Node, key string) *yaml.Node {
 	if v == nil {
 		return nil
 	}
-	if at(m, key) < 0 {
+	if i := at(m, key); i < 0 {
 		d.shared = true // it comes from a merge key
+	} else if at(&yaml.Node{Content: m.Content[i+1:]}, key) >= 0 {
+		d.refuse(m.Content[i-1], "the key %s is set again below; join the two, or separate the objects with ---", key)
+	}
+	switch isList, kind := slices.Contains(lists, key), target(v).Kind; {
+	case isList && kind != yaml.SequenceNode:
+		d.refuse(v, "%s must be a list; begin each item with a dash and a space", key)
+		return nil
+	case !isList && kind != yaml.MappingNode:
+		d.refuse(v, "%s must be a map; write key: value in indented lines below it", key)
+		return nil
 	}
 	return d.own(v)
 }

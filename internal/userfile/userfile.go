@@ -58,7 +58,7 @@ func Shorten(message string) string {
 
 // Read returns the bytes of a file, unchanged. More than limit bytes are an error.
 func Read(path string, limit int) ([]byte, error) {
-	f, err := os.Open(path) //nolint:gosec // the user chooses the path
+	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func syntaxError(name string, text []byte, err error) error {
 	cause := parts[2]
 	if len(text) > searchMax {
 		line, _ := strconv.Atoi(parts[1]) // 0 without a line
-		return userfile.Errorf(name, max(line, 1), "%s, in this line or below; %s", cause, remedy(cause, ""))
+		return userfile.Errorf(name, max(line, 1), "%s, in this line or below; %s", cause, remedy(cause, "", ""))
 	}
 	// The empty line makes the parser name the beginning of a map in the first line too, so that its message depends on nothing else.
 	lines := append([][]byte{{'\n'}}, slices.Collect(bytes.Lines(text))...)
@@ -36,17 +36,19 @@ func syntaxError(name string, text []byte, err error) error {
 	last := len(lines) - 1
 	whole := errorOf(last)
 	line := min(last, 1+sort.Search(last, func(i int) bool { return errorOf(i+1) == whole }))
-	return userfile.Errorf(name, line, "%s; %s", cause, remedy(cause, string(lines[line])))
+	return userfile.Errorf(name, line, "%s; %s", cause, remedy(cause, string(lines[max(line-1, 0)]), string(lines[line])))
 }
 
-// remedy returns advice for an error of the parser in a line.
-func remedy(cause, line string) string {
+// remedy returns advice for an error of the parser in a line. The cause can be in the line before it.
+func remedy(cause, before, line string) string {
 	indentation := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 	switch has := strings.Contains; {
 	case has(indentation, "\t") || has(cause, "tab character"):
 		return "YAML does not allow tabs for indentation, so replace them with spaces"
-	case has(line, "\u00a0"):
-		return "replace the no-break spaces in this line with ordinary spaces"
+	case has(before+line, "\u00a0"):
+		return "replace the no-break spaces in this line or the one before with ordinary spaces"
+	case strings.HasPrefix(line, "```"):
+		return "remove the lines of Markdown"
 	case has(cause, "control characters"):
 		return "remove the invisible character"
 	case has(line, "{{"):

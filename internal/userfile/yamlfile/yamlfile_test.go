@@ -31,6 +31,8 @@ func TestErrorsHaveTheLineAndARemedy(t *testing.T) {
 		"a: b\n---\n---\nc: d\n":                   `f:3: a second YAML document`,
 		"a: &a\n  b: *a\n":                         `f:2: the alias \*a is inside`,
 		"a: b\n<<: c\n":                            `f:2: the merge key`,
+		"a:\u00a0b\nc: d\n":                        `f:2: .*no-break`,
+		"```yaml\na: b\n```\n":                     `f:1: .*Markdown`,
 		nested:                                     `f:\d: .*more than 250000 values`,
 		strings.Repeat("a,", ItemsMax+1):           `f: .*more than 400000 keys`,
 		strings.Repeat("- ", DepthMax+1):           `f:1: .*nested`,
