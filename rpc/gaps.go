@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"maps"
 	"strings"
 	"time"
 
@@ -83,8 +84,8 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 			s.flushLines(e.ID, allStreams)
 			s.watchDown(e.ID)
 			reason = "the node " + e.Name + " is down; its last messages may have been missed"
-		case c.Kind == protocol.ChangeUp && reason == "" && len(s.topics) > 0 && mayHaveRunUnseen(roster, e):
-			reason = "the node " + e.Name + " is reachable again; messages from the time of its absence may have been missed"
+		case c.Kind == protocol.ChangeUp:
+			s.meet(roster, e)
 		}
 	}
 	if reason != "" {
@@ -94,6 +95,19 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 		if roster.Get(id) != nil {
 			s.releaseOrigin(id)
 		}
+	}
+	maps.DeleteFunc(s.met, func(id peer.ID, _ uint64) bool { return roster.Get(id) == nil })
+}
+
+// meet reports the gap for the absence of a member, once for each incarnation. Its first message can arrive before it is reported as up, and
+// must not overtake that gap.
+func (s *Service) meet(roster *protocol.Roster, e *protocol.Entry) {
+	if known, met := s.met[e.ID]; met && known >= e.Incarnation || e.ID == roster.Self {
+		return
+	}
+	s.met[e.ID] = e.Incarnation
+	if len(s.topics) > 0 && mayHaveRunUnseen(roster, e) {
+		s.mayHaveMissed(allStreams, "the node "+e.Name+" is reachable again; messages from the time of its absence may have been missed")
 	}
 }
 

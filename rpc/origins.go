@@ -23,7 +23,10 @@ type unknownOrigin struct {
 // receive handles a broadcast.
 func (s *Service) receive(d *protocol.Deliver) {
 	id := d.ID.Origin
-	if s.mesh.Roster().Get(id) == nil && s.holdForOrigin(*d) {
+	roster := s.mesh.Roster()
+	if m := roster.Get(id); m != nil {
+		s.meet(roster, m.Entry)
+	} else if s.holdForOrigin(*d) {
 		return
 	}
 	s.releaseOrigin(id)
@@ -54,6 +57,9 @@ func (s *Service) releaseOrigin(id peer.ID) {
 	delete(s.unknown, id)
 	st.timer.Stop()
 	s.giveRoom(st.bytes)
+	if roster := s.mesh.Roster(); roster.Get(id) != nil {
+		s.meet(roster, roster.Get(id).Entry)
+	}
 	for _, d := range st.broadcasts {
 		s.deliver(d)
 	}
