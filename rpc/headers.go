@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"strconv"
@@ -43,12 +44,13 @@ func topicsOfStreams(prefix string) (names [protocol.Streams]string) {
 	return names
 }
 
-// headerOf returns the header of an abcast. Its content type is the topic, and its payload is a Selector of the API.
-func headerOf(c *call) protocol.CastBody {
+// headerOf returns the header of an abcast. Its content type is the topic, and its payload is a Selector of the API. That has
+// names, so that the next process of a selected node reports a gap.
+func headerOf(c *call, roster *protocol.Roster) protocol.CastBody {
 	sel, topic := &c.call.Select, addressOf(&c.call.Request)
 	targets := &starlingv1.Selector{Zone: sel.Zone, Group: sel.Group, Handler: sel.Handler, Tags: protocol.TagMap(sel.Tags), ExcludeSelf: sel.NotSelf}
 	for _, id := range sel.IDs {
-		targets.Nodes = append(targets.Nodes, id.String())
+		targets.Nodes = append(targets.Nodes, cmp.Or(nodeName(roster, id), id.String()))
 	}
 	payload, err := codec.MarshalAppend(nil, targets)
 	if err != nil { // a text is not valid UTF-8; then all nodes expect the body
@@ -78,7 +80,7 @@ func (s *Service) isSelected(d *protocol.Deliver) bool {
 	roster, t := s.mesh.Roster(), &starlingv1.Selector{}
 	self := roster.Get(roster.Self)
 	if codec.Unmarshal(d.Body.Payload, t) != nil || self == nil || d.Local && t.GetExcludeSelf() ||
-		len(t.GetNodes()) > 0 && !slices.Contains(t.GetNodes(), roster.Self.String()) {
+		len(t.GetNodes()) > 0 && !slices.Contains(t.GetNodes(), self.Entry.Name) && !slices.Contains(t.GetNodes(), roster.Self.String()) {
 		return false
 	}
 	sel := protocol.Selector{Zone: t.GetZone(), Group: t.GetGroup(), Handler: t.GetHandler(), Tags: protocol.TagList(t.GetTags())}

@@ -34,7 +34,7 @@ func (s *testService) plain(topic, text string) {
 }
 
 func (s *testService) header(ref uint64, sel protocol.Selector) {
-	s.broadcast(headerOf(&call{ref: ref, order: &order{call: protocol.StartCall{Select: sel, Request: protocol.Request{Mode: protocol.ModeDeliver, Method: "t"}}}}))
+	s.broadcast(headerOf(&call{ref: ref, order: &order{call: protocol.StartCall{Select: sel, Request: protocol.Request{Mode: protocol.ModeDeliver, Method: "t"}}}}, &protocol.Roster{}))
 }
 
 // numbered passes a request of node "b" to the service. Its payload is its number.
