@@ -250,6 +250,9 @@ type Member struct {
 	Accused []Opinion // current opinions
 	// Superseded is set if the node is not alive and a newer process has its name.
 	Superseded bool
+	// Second is set if the node is living, but another living process has its name first: an earlier one, or the observer. So it is
+	// for a moment after a restart.
+	Second bool
 	// Doubtful is set if the node has not responded to any other node, as far as the observer knows. Probably it never
 	// existed.
 	Doubtful bool
@@ -264,10 +267,10 @@ type Member struct {
 const RecentlyDown = time.Minute
 
 // IsTarget reports whether a call to all members has a result for this one. That includes a member that went down a short time
-// ago, so that the caller learns about it, unless a new process has its name.
+// ago, so that the caller learns about it, unless a new process has its name. Each name has one target, because `executed` is about the name.
 func (m *Member) IsTarget(now time.Time) bool {
 	recent := m.Status == StatusDown && !m.Superseded && now.Sub(m.Since) < RecentlyDown
-	return !m.Doubtful && (m.Status == StatusAlive || m.Status == StatusSuspect || recent)
+	return !m.Doubtful && !m.Second && (m.Status == StatusAlive || m.Status == StatusSuspect || recent)
 }
 
 // TakesPart reports whether the member takes part in calls. A suspect member does.

@@ -31,9 +31,9 @@ func (d *Directory) addClaim(now time.Time, name string, c claim) {
 		return
 	}
 	d.names[name] = slices.Insert(d.names[name], i, c)
-	for _, older := range d.names[name][i+1:] {
-		if r, ok := d.records.Get(older.id); ok {
-			r.member = nil // it may be superseded now
+	for _, other := range d.names[name] {
+		if r, ok := d.records.Get(other.id); ok && other != c {
+			r.member = nil // it may be superseded or second now
 			d.rosterChanged()
 		}
 	}
@@ -55,6 +55,20 @@ func (d *Directory) deleteClaim(name string, id peer.ID) {
 // a member is the earlier process of a node that was restarted.
 func (d *Directory) isSuperseded(r *record) bool {
 	return !r.isLiving() && r != d.self && d.names[r.entry.Name][0].id != r.id()
+}
+
+// isSecond reports whether a living member has the name of this node, or of an earlier process that is a living member too.
+func (d *Directory) isSecond(r *record) bool {
+	if r == d.self || !r.isLiving() {
+		return false
+	}
+	return r.entry.Name == d.self.entry.Name || slices.ContainsFunc(d.names[r.entry.Name], func(c claim) bool {
+		if newerClaim(claim{r.entry.Started, r.id()}, c) >= 0 {
+			return false
+		}
+		o, ok := d.records.Get(c.id)
+		return ok && o.isLiving() && !o.isDoubtful()
+	})
 }
 
 // Admission is the decision about a node that wants to join.

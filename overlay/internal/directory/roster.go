@@ -18,7 +18,7 @@ func (d *Directory) Roster() *protocol.Roster {
 	}
 	members := make([]*protocol.Member, 0, d.records.Len())
 	for _, r := range d.records.All() {
-		if r.member == nil {
+		if r.member == nil || r.member.Second && !d.isSecond(r) {
 			r.member = d.newMember(r)
 		}
 		members = append(members, r.member)
@@ -62,7 +62,7 @@ func (d *Directory) newMember(r *record) *protocol.Member {
 		Entry: r.entry, Status: r.status,
 		Since: d.last.Add(-r.statusAge(d.last)), // correct even if the wall clock was changed since
 		Down:  r.down, Why: why, Heard: r.heard, Accused: r.exportOpinions(), Superseded: d.isSuperseded(r), Doubtful: r.isDoubtful(), Unconfirmed: r.waits,
-		Readmitted: r.readmitted,
+		Readmitted: r.readmitted, Second: d.isSecond(r),
 	}
 }
 
