@@ -49,6 +49,8 @@ type Config struct {
 
 	// Life is the life cycle of the node. nil means that it has joined.
 	Life *life.Cycle
+	// Pauses returns how often the node has stood still for seconds. nil means never.
+	Pauses func() uint64
 	// Permit decides which users and nodes may call and serve methods. nil allows everything.
 	Permit *permit.Policy
 	// Observer receives the steps of calls. It may be nil.

@@ -107,15 +107,23 @@ func (s *Service) candidate(ctx context.Context, r *starlingv1.LeadRequest, key 
 	defer endRole()
 	h := s.NewHolder(api.UserOf(ctx))
 	defer h.Close()
-	turn := protocol.WriteState{Key: key, Value: NextTurn(time.Now(), s.store.Get(LeaderBucket, r.GetName()).Entries)}
-	if err := wait(ctx, func(done func(*api.Error)) *api.Error { return s.submit(turn, h, time.Time{}, done) }); err != nil {
-		return err
+	for {
+		pauses := s.cfg.Pauses()
+		turn := protocol.WriteState{Key: key, Value: NextTurn(time.Now(), s.store.Get(LeaderBucket, r.GetName()).Entries)}
+		if err := wait(ctx, func(done func(*api.Error)) *api.Error { return s.submit(turn, h, time.Time{}, done) }); err != nil {
+			return err
+		}
+		if err := s.reportLeader(ctx, r, pauses, send); !errors.Is(err, errSkipped) {
+			return err
+		}
 	}
-	return s.reportLeader(ctx, r, send)
 }
 
+// errSkipped means that a waiting candidate needs a new turn. Its node was paused, so a later candidate may lead by now.
+var errSkipped = errors.New("the turn may have been skipped")
+
 // reportLeader returns nil when the node leaves, and the application does not lead.
-func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, send func(*starlingv1.LeadResponse) error) error {
+func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, pauses uint64, send func(*starlingv1.LeadResponse) error) error {
 	look := time.NewTicker(repeatEvery)
 	defer look.Stop()
 	last, repeat := (*starlingv1.LeadResponse)(nil), false
@@ -128,6 +136,9 @@ func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, s
 			return nil
 		}
 		now := s.leader(r)
+		if !last.GetLeading() && s.cfg.Pauses() != pauses {
+			return errSkipped
+		}
 		if last == nil || now.GetLeading() != last.GetLeading() || now.GetLeader() != last.GetLeader() || now.GetLeading() && repeat {
 			if err := send(now); err != nil {
 				return err

@@ -43,6 +43,8 @@ type Config struct {
 	Groups []string
 	// Majority reports whether this node sees more than half of the members.
 	Majority func() bool
+	// Pauses returns how often the node has stood still for seconds. nil means never.
+	Pauses func() uint64
 }
 
 // Service is the replicated state for local applications. Its methods are safe for concurrent use.
@@ -69,6 +71,9 @@ type Service struct {
 
 // New returns a Service without entries. It starts no goroutines.
 func New(mesh Mesh, cfg Config) *Service {
+	if cfg.Pauses == nil {
+		cfg.Pauses = func() uint64 { return 0 }
+	}
 	return &Service{
 		cfg: cfg, mesh: mesh, process: fmt.Sprintf("%x-", time.Now().UnixNano()), store: NewStore(), writes: map[uint64]*write{},
 		pace: quota.NewPace(WritesPerSecond, BytesPerSecond), held: newHoldings(), open: map[*request]struct{}{}, openOf: quota.New(requestsMax),

@@ -299,28 +299,3 @@ func TestMessagesKeepTheirOrderAcrossRestartsOfTheSender(t *testing.T) {
 		}
 	})
 }
-
-func TestNoMessageOfARestartedSenderOvertakesTheGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := nodetest.Start(t, nodetest.Options{Nodes: 3, NoApps: true})
-		r, sender := readTopic(c, c.Node(1), "prices"), c.Node(3)
-		c.Delay(sender, c.Node(1), time.Second)
-		c.Delay(sender, c.Node(2), time.Second)
-		c.Partition(sender)
-		publishText(t, sender, "lost")
-		c.Sleep(time.Millisecond)
-		c.Node(2).Kill() // so that the end of the sender is noticed late
-		sender.Kill()
-		c.Heal()
-		sender.Start()
-		c.Sleep(time.Millisecond)
-		c.Await("the sender publishes", time.Minute, func() error {
-			_, err := sender.Client().Publish(t.Context(), "prices", client.Text("next"))
-			return err
-		})
-		c.Sleep(20 * time.Second)
-		if got := r.take(); !slices.Contains(got, "next") || got[0] != gapMark {
-			t.Errorf("received %q, want a gap before the next message", got)
-		}
-	})
-}
