@@ -84,7 +84,8 @@ function problemOf(value: unknown): string | false {
   if (types.isDate(value)) return 'it is an invalid Date';
   const kind = Object.prototype.toString.call(value).slice('[object '.length, -1);
   const special = kind !== 'Object' || Symbol.iterator in value;
-  const hidden = kind === 'Error' || types.isMap(value) || types.isSet(value) || (special && !Object.keys(value).length);
+  const hidden =
+    kind === 'Error' || types.isMap(value) || types.isSet(value) || (special && !Object.keys(value).length);
   return hidden && `the content of this ${kind} would be lost; use an array or a plain object`;
 }
 

@@ -2,7 +2,8 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import type { Message, Receiver } from './session.js';
+import type { Message } from './message.js';
+import type { Receiver } from './session.js';
 import { AppError, type Event, type Logger, Payload, type Request } from './types.js';
 import { Occasion, type Outcome, Queue } from './waiting.js';
 

@@ -22,7 +22,8 @@ import {
   SessionResponseSchema,
   type StartCallSchema,
 } from './gen/starling/v1/session_pb.js';
-import { AppError, Event, type Executed, type Node, Payload, Request, StarlingError } from './types.js';
+import { Message, Source } from './message.js';
+import { AppError, type Executed, type Node, Payload, Request, StarlingError } from './types.js';
 import type { Outcome } from './waiting.js';
 
 export const UPGRADE = `GET /starling.v1.RpcService/Session HTTP/1.1\r
@@ -40,9 +41,6 @@ const OVERHEAD = 1 << 20;
 
 /** How many bytes of payloads the sidecar may send before subscriptions have processed them. Its own limit can be lower. */
 const EVENT_BYTES = 16 << 20;
-
-/** The bytes of memory that a waiting message, and each pair of its metadata, needs in addition to its content. */
-const [MESSAGE_SIZE, PAIR_SIZE] = [1024, 64];
 
 /** The code and the message of an error are cut to this length, because a much too large reply would end the session. */
 const ERROR_MAX = 64 << 10;
@@ -71,17 +69,6 @@ export type Registration = Required<
 
 /** Receives each response to a call. With the last one, end is the error code, or empty. */
 export type Callback = (response: Outcome<Response>, end?: string) => void;
-
-/** A message of a topic that waits for its subscription. */
-export interface Message {
-  /** The bytes of memory that it needs. */
-  readonly size: number;
-  /** The sender waits for the subscription. */
-  readonly awaited: boolean;
-  event(): Event;
-  /** It must be called exactly once. */
-  processed(outcome: Outcome): void;
-}
 
 /** Reacts to what the sidecar sends without being asked. */
 export interface Receiver {
@@ -113,6 +100,7 @@ export class Session {
   #lastId = 0;
   #credit = 0; // bytes of processed events that the sidecar does not know yet
   #ended: Outcome<never> | undefined;
+  readonly #messages = new Source((id, bytes, outcome) => this.#processed(id, bytes, outcome));
   #welcomed = (_: boolean) => {};
 
   constructor(
@@ -301,17 +289,8 @@ export class Session {
     this.#requests.get(id)?.abort(new DOMException('the caller gave up', 'AbortError'));
   }
 
-  #event({ id, topic, gap, payload: received, origin, originId, metadata }: EventFrame): void {
-    if (gap) return this.receiver.event(topic, undefined);
-    const payload = toPayload(received, true);
-    let size = MESSAGE_SIZE + payload.data.length + topic.length + origin.length + payload.contentType.length;
-    for (const key in metadata) size += PAIR_SIZE + key.length + (metadata[key]?.length ?? 0);
-    this.receiver.event(topic, {
-      size,
-      awaited: id !== 0,
-      event: () => new Event(topic, payload, { origin, originId, metadata }),
-      processed: outcome => this.#processed(id, payload.data.length, outcome),
-    });
+  #event(frame: EventFrame): void {
+    this.receiver.event(frame.topic, frame.gap ? undefined : new Message(frame, this.#messages));
   }
 
   #processed(id: number, bytes: number, outcome: Outcome): void {

@@ -83,6 +83,26 @@ test('a stuck subscription needs bounded memory, gets a gap, and does not stop o
   assert.ok(grown < 48 << 20 && verdict === 'delivered' && messages > 100, program.output);
 });
 
+test('a tiny message that waits needs little memory', async () => {
+  await using agent = await Agent.start();
+  using program = await agent.run(
+    `${MEASURING}
+    await app.subscribe('stuck', () => new Promise(() => {}), { onGap });
+    await app.subscribe('other', onGap, { onGap });
+    const burst = async count => {
+      await Promise.all(Array.from({ length: count }, () => app.publish('stuck', '12345678')));
+      await app.publish('other', 1, { confirm: 'handler' });
+      return used();
+    };
+    const before = await burst(5000);
+    console.log(((await burst(5000)) - before) / 5000);
+    process.exit(0);`,
+    '--expose-gc',
+  );
+  await program.ended;
+  assert.ok(Number.parseFloat(program.output) < 350, `bytes per message: ${program.output}`);
+});
+
 test('nothing remains of topics that were left', async () => {
   await using agent = await Agent.start();
   using program = await agent.run(

@@ -13,7 +13,8 @@ import {
 } from '../src/gen/starling/v1/session_pb.js';
 import type { MemberSchema } from '../src/gen/starling/v1/types_pb.js';
 import { AppError, Payload, type Request } from '../src/index.js';
-import { type Call, type Message, type Response, Session, UPGRADE, withLength } from '../src/session.js';
+import type { Message } from '../src/message.js';
+import { type Call, type Response, Session, UPGRADE, withLength } from '../src/session.js';
 import type { Outcome } from '../src/waiting.js';
 
 const UPGRADED = Buffer.from('HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n');

@@ -1,0 +1,78 @@
+/**
+ * A message of a topic that waits for its subscription.
+ *
+ * It keeps no object of the frame. If many of those stay alive, V8 allocates all further ones in its old generation, where
+ * also the frames of dropped messages stay for long.
+ */
+
+import type { Event as EventFrame } from './gen/starling/v1/calls_pb.js';
+import { Event, Payload } from './types.js';
+import type { Outcome } from './waiting.js';
+
+/** The bytes that a message, and each pair of its metadata, counts in addition to its content. */
+const [MESSAGE_SIZE, PAIR_SIZE] = [1024, 64];
+
+/** Up to this many bytes, a payload is kept as a string, which needs much less memory than a Buffer. */
+const TINY = 64;
+
+type Header = Pick<EventFrame, 'topic' | 'origin' | 'originId'> & { contentType: string };
+
+/** What the messages of one session share. */
+export class Source {
+  #last: Header | undefined;
+
+  constructor(readonly processed: (id: number, bytes: number, outcome: Outcome) => void) {}
+
+  /** Returns the header of a message. Consecutive messages mostly have the same one. */
+  header({ topic, origin, originId, payload }: EventFrame): Header {
+    const last = this.#last;
+    const contentType = payload?.contentType ?? '';
+    if (last?.topic === topic && last.originId === originId && last.origin === origin) {
+      if (last.contentType === contentType) return last;
+    }
+    this.#last = { topic, origin, originId, contentType };
+    return this.#last;
+  }
+}
+
+export class Message {
+  /** The bytes of memory that it counts. */
+  readonly size: number;
+  readonly #id: number;
+  readonly #source: Source;
+  readonly #header: Header;
+  readonly #data: Buffer | string;
+  readonly #metadata: Record<string, string> | undefined;
+
+  constructor(frame: EventFrame, source: Source) {
+    const received = (frame.payload?.body.value as Uint8Array | undefined) ?? new Uint8Array();
+    const data = Buffer.from(received.buffer, received.byteOffset, received.length);
+    const header = source.header(frame);
+    let pairs = 0;
+    for (const key in frame.metadata) pairs += PAIR_SIZE + key.length + (frame.metadata[key]?.length ?? 0);
+    this.size =
+      MESSAGE_SIZE + data.length + pairs + header.topic.length + header.origin.length + header.contentType.length;
+    this.#id = frame.id;
+    this.#source = source;
+    this.#header = header;
+    // Without a copy, it would keep all bytes in memory that arrived together with it.
+    this.#data = data.length <= TINY ? data.toString('latin1') : (Uint8Array.prototype.slice.call(data) as Buffer);
+    this.#metadata = pairs ? frame.metadata : undefined;
+  }
+
+  /** Whether the sender waits for the subscription. */
+  get awaited(): boolean {
+    return this.#id !== 0;
+  }
+
+  event(): Event {
+    const { topic, origin, originId, contentType } = this.#header;
+    const data = typeof this.#data === 'string' ? Buffer.from(this.#data, 'latin1') : this.#data;
+    return new Event(topic, new Payload(data, contentType), { origin, originId, metadata: this.#metadata ?? {} });
+  }
+
+  /** It must be called exactly once. */
+  processed(outcome: Outcome): void {
+    this.#source.processed(this.#id, this.#data.length, outcome);
+  }
+}
