@@ -62,3 +62,17 @@ func TestASessionWithTooManyDelayedBytesIsNotRead(t *testing.T) {
 		}
 	})
 }
+
+func TestAbcastsStayWithinTheRateOfTheOverlay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t, func(c *Config) { c.CastsPerSecond, c.CallsMax, c.AppCallsMax = 1_000_000, 100_000, 100_000 })
+		defer s.Close()
+		a := s.app("app")
+		for id := range uint32(broadcastsPerSecond + 100) {
+			s.publish(t, a, id, 1)
+		}
+		if synctest.Wait(); s.Gauges().Calls > broadcastsPerSecond {
+			t.Errorf("%d abcasts were sent at once", s.Gauges().Calls)
+		}
+	})
+}

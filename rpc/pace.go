@@ -7,6 +7,17 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
+// broadcastsPerSecond is what the overlay accepts, whatever Config.CastsPerSecond allows.
+const broadcastsPerSecond = 50_000
+
+// weight returns the bytes that a message counts for castBytesPerSecond. The overlay must not refuse an abcast that has passed that limit.
+func (o *order) weight() int {
+	if o.kind == kindAbcast {
+		return max(o.size()+frameSize, castBytesPerSecond/broadcastsPerSecond+1)
+	}
+	return o.size() + frameSize
+}
+
 // accepted ends a call without confirmation for its caller, but not before its time. The overlay can still work on it.
 func (s *Service) accepted(c *call) {
 	if early := time.Until(c.acceptAt); early > 0 {
