@@ -1,10 +1,10 @@
 package protocol
 
-// Searched reports what discovery has found out, while a new node has not reported StateSynced. It replaces the previous one.
+// Searched reports what discovery has found out. It replaces the previous one.
 type Searched struct {
 	// Done is set if no other node runs at the addresses of discovery, except members.
 	Done bool
-	// Open has contacts for which that is unknown. The core connects to them if it waits only for this.
+	// Open has contacts for which that is unknown. The core connects to them if it waits only for this, or has its entries.
 	Open []Contact
 }
 
