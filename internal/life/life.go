@@ -52,12 +52,17 @@ type State struct {
 	Progress time.Time
 	// ResetAt is the earliest time at which applications may drop the entries of an earlier process, see ResetAfter.
 	ResetAt time.Time
+	// KnownAt is when the other nodes show the entries of this one, which has joined them. It is zero for the first node.
+	KnownAt time.Time
 
 	has     [2]bool // by Need
 	leaving bool
 	full    bool    // there is no memory for the entries
 	search  Verdict // the last one
 }
+
+// knownAfter is the time that a node needs to publish its record after it has joined, and that the others need to report it.
+const knownAfter = 400 * time.Millisecond
 
 // Phase returns the phase.
 func (s *State) Phase() Phase {
@@ -156,6 +161,9 @@ func (c *Cycle) Received(members, full bool) {
 // Synced reports that the entries are complete. first is set if no other node had complete entries.
 func (c *Cycle) Synced(first bool) {
 	c.change(func(s *State) {
+		if !first && !s.has[Entries] {
+			s.KnownAt = time.Now().Add(knownAfter)
+		}
 		s.has = [2]bool{true, true}
 		if first {
 			s.ResetAt = c.began.Add(ResetAfter)

@@ -100,6 +100,13 @@ func (s *Service) candidate(ctx context.Context, r *starlingv1.LeadRequest, key 
 	case err != nil:
 		return err
 	}
+	if early := time.Until(s.cfg.Life.State().KnownAt); early > 0 { // a candidate that others do not see would lead together with one of them
+		select {
+		case <-time.After(early):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 	endRole, err := s.applyFor(ctx, r)
 	if err != nil {
 		return err

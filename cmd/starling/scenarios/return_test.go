@@ -100,3 +100,30 @@ func TestACandidateThatWasPausedDoesNotDisplaceTheLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestANewNodeDoesNotLeadBeforeTheOthersSeeIt(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
+		var l leaders
+		added := w.Add("new")
+		added.Start()
+		w.Go(func() {
+			for s, err := added.Client().Status(t.Context()); err == nil && s.GetPhase() != "joined"; s, err = added.Client().Status(t.Context()) {
+				<-time.After(5 * time.Millisecond)
+			}
+			<-time.After(20 * time.Millisecond)
+			l.apply(t.Context(), w, w.Node(1), 0)
+		})
+		w.Go(func() {
+			_ = added.Client().Lead(t.Context(), "job", func(ctx context.Context) error {
+				l.terms.Add(1)
+				<-ctx.Done()
+				return nil
+			})
+		})
+		<-time.After(10 * time.Second)
+		if terms := l.terms.Load(); terms != 1 {
+			t.Errorf("%d terms, want 1", terms)
+		}
+		added.Client().Kill() // so that no work begins at the end of the test
+	})
+}
