@@ -122,7 +122,7 @@ func (a *app) repeat(ctx context.Context, do func(ctx context.Context, random *r
 			case <-a.r.nextFault():
 				pause = shortest
 			case <-time.After(time.Duration(random.Int64N(int64(pause)))):
-				pause = min(a.r.Growth*pause, 4*time.Second)
+				pause = min(time.Duration(a.r.Growth)*pause, 4*time.Second)
 			}
 			do(ctx, random, n)
 		}
@@ -158,7 +158,7 @@ func (a *app) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusInternalServerError)
 	}
 	w.Header().Set("Content-Type", "text/plain")
-	fmt.Fprint(w, reply(string(call), a.name)) //nolint:gosec // plain text for a test
+	fmt.Fprint(w, reply(string(call), a.name))
 }
 
 func pick[T any](random *rand.Rand, from ...T) T { return from[random.IntN(len(from))] }
@@ -169,7 +169,7 @@ func (a *app) call(ctx context.Context, random *rand.Rand, n int) {
 		Value: pick(random, "multicall", "multicall", "stream", "rolling", "abcast", formOwner),
 	}
 	payload := client.Text(e.Key)
-	opts := []client.CallOption{client.Timeout(pick[time.Duration](random, 50, 500, 2000, 5000) * time.Millisecond)}
+	opts := []client.CallOption{client.Timeout(time.Duration(pick(random, 50, 500, 2000, 5000)) * time.Millisecond)}
 	a.request(e, func(e *Event) error {
 		send := a.Multicall
 		switch e.Value {

@@ -56,7 +56,7 @@ const (
 	Unknown Outcome = "unknown" // any other error
 )
 
-// An Event is one line of a history. Its Kind says which fields it has.
+// An Event is one line of a history. Its fields depend on its Kind.
 type Event struct {
 	Kind       Kind
 	Begin, End time.Duration // since the start of the run

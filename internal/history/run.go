@@ -60,7 +60,7 @@ type Plan struct {
 	Nodes  int    // at least 3
 	Faults []Fault
 	// Growth is the factor by which the pauses of applications grow after a fault. A larger one saves CPU time. The default is 5.
-	Growth time.Duration
+	Growth int
 	// FixedKeys makes the applications write only a fixed set of keys, so that the state need not grow.
 	FixedKeys bool
 	// AfterFault is called when all nodes have joined again. It can be nil.
@@ -245,7 +245,7 @@ func (r *run) disturb(f Fault, order []string, during func()) {
 		right = right[1:]
 	}
 	e := Event{Kind: Disturbed, Begin: r.now(), Value: fmt.Sprint(f, left, right)}
-	delay := pick[time.Duration](r.random, 20, 200, 700) * time.Millisecond
+	delay := time.Duration(pick(r.random, 20, 200, 700)) * time.Millisecond
 	if f == Delay {
 		e.Note = delay.String()
 	}

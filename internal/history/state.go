@@ -27,7 +27,7 @@ const (
 
 type place struct{ bucket, key string }
 
-// durable reports whether a write must survive. It can be lost only with a crash, or with a sidecar that stops while it reaches nobody.
+// durable reports whether a write must survive. It can be lost only with a crash, or with a sidecar that stops while it reaches no other.
 func (c *checker) durable(w Event) bool {
 	spread := c.connectedFor(spreadTime, w.End)
 	if w.Outcome != OK || c.had(w.Node, w.Begin, spread, Killed) {

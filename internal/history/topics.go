@@ -68,7 +68,7 @@ func (c *checker) checkMissed(p, sub Event, stream []Event) {
 		}
 	}
 	if s := c.sidecarAt(p.Node, p.End); c.apart(s.Begin, s.End) && c.had(p.Node, p.End, c.connectedFor(0, s.Begin), Killed, Stopped) {
-		return // the sender may have started and ended without reaching anybody
+		return // the sender may have started and ended without reaching another node
 	}
 	for _, e := range stream {
 		switch {

@@ -2,43 +2,61 @@ package scenarios
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 // These tests are about the moment in which a node returns, and the others have not noticed its absence or its return.
 
-// restartTwo restarts the last two of five nodes. They cannot report each other, so their earlier processes stay members for a moment.
+// restartTwo restarts the last two of three nodes. They cannot report each other, so their earlier processes stay members for a moment.
 func (w world) restartTwo() {
-	w.Node(4).Kill()
-	w.Node(5).Kill()
-	w.Node(4).Start()
-	w.Node(5).Start()
+	w.Node(2).Kill()
+	w.Node(3).Kill()
+	w.Heal()
+	w.Node(2).Start()
+	w.Node(3).Start()
 }
 
 func TestNoMessageOfARestartedSenderOvertakesTheGap(t *testing.T) {
-	inCluster(t, nodetest.Options{Nodes: 5, NoApps: true}, func(t *testing.T, w world) {
-		r, sender := readTopic(w.Cluster, w.Node(1), "prices"), w.Node(5)
+	inCluster(t, nodetest.Options{Nodes: 4, NoApps: true}, func(t *testing.T, w world) {
+		r, sender := readTopic(w.Cluster, w.Node(1), "prices"), w.Node(4)
+		w.Partition(w.Node(3), sender)
+		w.Sleep(20 * time.Second)
+		r.take()
+		publishText(t, sender, "lost")
+		w.Sleep(time.Minute) // until no node can repeat it
+		sender.Restart()
+		w.awaitPhase(sender, time.Minute, life.Joined)
+		w.Heal()
+		for range 500 {
+			publishText(t, sender, "next")
+			w.Sleep(40 * time.Millisecond)
+		}
+		if got := r.take(); !slices.Contains(got, "next") || got[0] != gapMark {
+			t.Errorf("received %q, want a gap before the next message", slices.Compact(got))
+		}
+	})
+}
+
+func TestNoMessageOvertakesTheGapForACrashThatIsNotNoticedYet(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
+		r, sender := readTopic(w.Cluster, w.Node(1), "prices"), w.Node(3)
 		w.Partition(sender)
 		publishText(t, sender, "lost")
-		w.Sleep(10 * time.Second)
-		r.take()
-		publishText(t, sender, "lost too")
-		sender.Kill()
-		w.Heal()
-		sender.Start()
-		w.Await("the sender publishes", time.Minute, func() error {
-			_, err := sender.Client().Publish(t.Context(), "prices", client.Text("next"))
-			return err
-		})
-		w.Sleep(20 * time.Second)
-		if got := r.take(); !slices.Contains(got, "next") || got[0] != gapMark {
-			t.Errorf("received %q, want a gap before the next message", got)
+		w.restartTwo()
+		for range 100 {
+			_, _ = sender.Client().Publish(t.Context(), "prices", client.Text("next")) // it fails if the connection is lost meanwhile
+			w.Sleep(10 * time.Millisecond)
+		}
+		if got := r.take(); !slices.Contains(got, "next") || got[0] == "next" {
+			t.Errorf("received %q, want a gap before the next message", slices.Compact(got))
 		}
 	})
 }
@@ -58,10 +76,10 @@ func TestAMessageForTheEarlierProcessOfANodeHasAGap(t *testing.T) {
 }
 
 func TestANameHasOneResultWhileTwoOfItsProcessesAreMembers(t *testing.T) {
-	inCluster(t, nodetest.Options{Nodes: 5}, func(t *testing.T, w world) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		w.restartTwo()
 		for range 30 {
-			for _, n := range []*nodetest.Node{w.Node(1), w.Node(5)} {
+			for _, n := range w.Nodes() {
 				w.Go(func() {
 					if r, err := n.Client().Multicall(t.Context(), nodetest.EchoMethod, client.Text("hi")); err == nil {
 						w.Verdicts(r)
@@ -103,27 +121,30 @@ func TestACandidateThatWasPausedDoesNotDisplaceTheLeader(t *testing.T) {
 
 func TestANewNodeDoesNotLeadBeforeTheOthersSeeIt(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
-		var l leaders
+		var terms [20]atomic.Int32
+		apply := func(n *nodetest.Node, role int) {
+			w.Go(func() {
+				_ = n.Client().Lead(t.Context(), fmt.Sprint("job-", role), func(ctx context.Context) error {
+					terms[role].Add(1)
+					<-ctx.Done()
+					return nil
+				})
+			})
+		}
 		added := w.Add("new")
 		added.Start()
-		w.Go(func() {
-			for s, err := added.Client().Status(t.Context()); err == nil && s.GetPhase() != "joined"; s, err = added.Client().Status(t.Context()) {
-				<-time.After(5 * time.Millisecond)
-			}
-			<-time.After(20 * time.Millisecond)
-			l.apply(t.Context(), w, w.Node(1), 0)
-		})
-		w.Go(func() {
-			_ = added.Client().Lead(t.Context(), "job", func(ctx context.Context) error {
-				l.terms.Add(1)
-				<-ctx.Done()
-				return nil
-			})
-		})
-		<-time.After(10 * time.Second)
-		if terms := l.terms.Load(); terms != 1 {
-			t.Errorf("%d terms, want 1", terms)
+		for role := range terms {
+			apply(added, role)
 		}
-		added.Client().Kill() // so that no work begins at the end of the test
+		for role := range terms { // one role for each moment of the start
+			apply(w.Node(1), role)
+			w.Sleep(15 * time.Millisecond)
+		}
+		w.Sleep(10 * time.Second)
+		for role := range terms {
+			if n := terms[role].Load(); n != 1 {
+				t.Errorf("the role %d had %d terms, want 1", role, n)
+			}
+		}
 	})
 }
