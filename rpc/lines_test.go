@@ -218,3 +218,17 @@ func TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) 
 	s.plain("t", "2")
 	s.wantTexts(a, "3", "gap 1")
 }
+
+// A new process is in the member list before it is reported as up.
+func TestNoMessageOfARestartedSenderOvertakesTheGap(t *testing.T) { // T2
+	for _, earlier := range []protocol.Status{protocol.StatusAlive, protocol.StatusDown} {
+		s := newTestService(t)
+		a := s.subscriber("app", "t")
+		s.roster.Members[2] = newTestMember(3, "b", func(m *protocol.Member) { m.Status = earlier })
+		s.plain("t", "1")
+		s.wantTexts(a, "gap 1", "1")
+		s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeUp, Member: s.roster.Get(nodeID(2))}}})
+		s.plain("t", "2")
+		s.wantTexts(a, "2")
+	}
+}

@@ -3,63 +3,15 @@ package scenarios
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 // These tests are about the moment in which a node returns, and the others have not noticed its absence or its return.
-
-// restartTwo restarts the last two of three nodes. They cannot report each other, so their earlier processes stay members for a moment.
-func (w world) restartTwo() {
-	w.Node(2).Kill()
-	w.Node(3).Kill()
-	w.Heal()
-	w.Node(2).Start()
-	w.Node(3).Start()
-}
-
-func TestNoMessageOfARestartedSenderOvertakesTheGap(t *testing.T) {
-	inCluster(t, nodetest.Options{Nodes: 4, NoApps: true}, func(t *testing.T, w world) {
-		r, sender := readTopic(w.Cluster, w.Node(1), "prices"), w.Node(4)
-		w.Partition(w.Node(3), sender)
-		w.Sleep(20 * time.Second)
-		r.take()
-		publishText(t, sender, "lost")
-		w.Sleep(time.Minute) // until no node can repeat it
-		sender.Restart()
-		w.awaitPhase(sender, time.Minute, life.Joined)
-		w.Heal()
-		for range 500 {
-			publishText(t, sender, "next")
-			w.Sleep(40 * time.Millisecond)
-		}
-		if got := r.take(); !slices.Contains(got, "next") || got[0] != gapMark {
-			t.Errorf("received %q, want a gap before the next message", slices.Compact(got))
-		}
-	})
-}
-
-func TestNoMessageOvertakesTheGapForACrashThatIsNotNoticedYet(t *testing.T) {
-	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
-		r, sender := readTopic(w.Cluster, w.Node(1), "prices"), w.Node(3)
-		w.Partition(sender)
-		publishText(t, sender, "lost")
-		w.restartTwo()
-		for range 100 {
-			_, _ = sender.Client().Publish(t.Context(), "prices", client.Text("next")) // it fails if the connection is lost meanwhile
-			w.Sleep(10 * time.Millisecond)
-		}
-		if got := r.take(); !slices.Contains(got, "next") || got[0] == "next" {
-			t.Errorf("received %q, want a gap before the next message", slices.Compact(got))
-		}
-	})
-}
 
 func TestAMessageForTheEarlierProcessOfANodeHasAGap(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
@@ -77,7 +29,9 @@ func TestAMessageForTheEarlierProcessOfANodeHasAGap(t *testing.T) {
 
 func TestANameHasOneResultWhileTwoOfItsProcessesAreMembers(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
-		w.restartTwo()
+		w.Node(2).Kill()
+		w.Node(3).Restart() // two nodes cannot report each other, so their earlier processes stay members for a moment
+		w.Node(2).Start()
 		for range 30 {
 			for _, n := range w.Nodes() {
 				w.Go(func() {

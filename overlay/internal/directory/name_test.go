@@ -24,10 +24,12 @@ func TestANewerProcessWithTheNameEndsNoMember(t *testing.T) {
 		if a, b := d.Member(idOf(1)), d.Member(idOf(2)); a.Status != protocol.StatusAlive || b.Status != protocol.StatusAlive || a.Superseded {
 			t.Errorf("both processes must be alive: older %+v, newer %+v", a, b)
 		}
-		d.Roster()
+		if r := d.Roster(); r.Get(older.ID).Second || !r.Get(newer.ID).Second || r.Get(newer.ID).IsTarget(now) {
+			t.Errorf("only the older process may be a target: older %+v, newer %+v", r.Get(older.ID), r.Get(newer.ID))
+		}
 		for i, e := range []*protocol.Entry{&returned, newer} {
 			d.Delivered(now, e.ID, protocol.DirectoryBody{Records: []protocol.Record{{Entry: e, Down: e.Incarnation}}}, &protocol.Out{})
-			if m := d.Roster().Get(e.ID); m.Status != protocol.StatusDown || m.Superseded != (i == 0) {
+			if m := d.Roster().Get(e.ID); m.Status != protocol.StatusDown || m.Superseded != (i == 0) || d.Roster().Get(newer.ID).Second {
 				t.Errorf("after process %d went down its member is %+v", i, m)
 			}
 		}
