@@ -94,7 +94,7 @@ vulnerabilities: ## search for known vulnerabilities in the code and its librari
 
 # These run in virtual time or without time. The race detector would find nothing in them: one goroutine runs each world. .ci/run
 # gives them almost no processor time for minutes, so a package whose nodes use real sockets belongs into the target race.
-SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/overlaytest) ./strategies/announce ./strategies/kubernetes/delegate
+SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/overlaytest) ./internal/history ./strategies/announce ./strategies/kubernetes/delegate
 # These tests of strategies/announce use the real clock. The targets test and race run them.
 REAL_TIME := ^(TestContract|TestSidecarsOnOneMachineShareThePort|TestTheErrorNamesAMissingInterface)$$
 
@@ -104,9 +104,11 @@ all: ## run the simulator, the state explorer, the figures and the property test
 simulator: ## run only the simulator in full: random clusters with faults, and members that lie
 	$(GOTEST) ./overlay/internal/sim
 
+# By default, each process that was built with -race sleeps for a second before it exits.
+race: export GORACE := atexit_sleep_ms=0
 race: ## run everything that has goroutines with the race detector (7 minutes)
-	$(GOTEST) -race -p 4 $$(go list ./... | grep -v -e /overlay/ -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/overlaytest ./overlay/keys ./overlay/internal/link
-	$(GOTEST) -race -short ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
+	$(GOTEST) -race -p 4 -parallel 4 $$(go list ./... | grep -v -e /overlay/ -e /internal/history -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/overlaytest ./overlay/keys ./overlay/internal/link
+	$(GOTEST) -race -short ./internal/history ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
 
 compat: ## check that programs, files and sidecars of the release work with the working tree (1 minute; needs the git history, Python and Node)
 	$(GOTEST) -count=1 -parallel 8 ./internal/compat -compat
