@@ -126,7 +126,7 @@ func (n *Node) Addr() string {
 	return n.node.Overlay().Addr().String()
 }
 
-// Ready waits until the node has joined its cluster, as /readyz of a sidecar reports it. If ctx ends first, the error says what the node
+// Ready waits until the node has joined its cluster, as /readyz of a sidecar reports it. If ctx ends first, the error names what the node
 // waits for.
 func (n *Node) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)

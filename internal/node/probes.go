@@ -97,7 +97,7 @@ func (p *probes) started() error {
 // readyEvery is the interval at which AwaitReady checks the node.
 const readyEvery = 10 * time.Millisecond
 
-// AwaitReady waits until the node is ready. If ctx ends first, the error says what the node waits for.
+// AwaitReady waits until the node is ready. If ctx ends first, the error names what the node waits for.
 func (n *Node) AwaitReady(ctx context.Context) error {
 	tick := time.NewTicker(readyEvery)
 	defer tick.Stop()

@@ -69,7 +69,7 @@ func (n *Node) awaitEnd(caller, work context.Context) {
 	}
 }
 
-// panicPatience limits the wait for the parts after a panic, which can leave a lock taken for ever.
+// panicPatience limits the wait for the parts after a panic, which can leave a mutex locked.
 const panicPatience = 5 * time.Second
 
 // await waits until all parts have stopped, and returns the reason.

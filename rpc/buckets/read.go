@@ -153,7 +153,7 @@ type update struct {
 // since returns changes after a revision. A revision begins with the process, because another one counts from the beginning.
 //
 // An application that follows a restart of the sidecar has entries that this node may lack. So there is no reset until the node knows better,
-// and the revisions until then have another beginning. resume is set if the application says that it has such entries.
+// and the revisions until then have another beginning. resume is set if the application states that it has such entries.
 func (s *Service) since(bucket, prefix, revision string, resume bool) update {
 	cycle, process := s.cfg.Life.State(), s.process
 	u := update{incomplete: cycle.Lacks(life.Entries), news: cycle.Changed}
@@ -174,7 +174,7 @@ func (s *Service) since(bucket, prefix, revision string, resume bool) update {
 	return u
 }
 
-// sequence returns a revision of the store as the number that tells a client whether its mirror has a write. It begins with the start of
+// sequence returns a revision of the store as the number that shows a client whether its mirror has a write. It begins with the start of
 // the process in microseconds, so that it continues to rise after a restart.
 func (s *Service) sequence(revision uint64) uint64 {
 	if revision == 0 {

@@ -9,7 +9,7 @@ import (
 )
 
 // The Go client library of the release 976aa8e has other field numbers, and would get empty results without an error. It opens a
-// session with the same bytes as the library of the release b8cfa92, so the sidecar cannot tell them apart. Instead it sends both
+// session with the same bytes as the library of the release b8cfa92, so the sidecar cannot distinguish them. Instead it sends both
 // a frame before the Welcome that they read differently. Field 8 of ServerFrame is a Goodbye for the first, whose Dial then fails
 // with the text. For the second it is a MembersUpdate of a call that does not exist, which it ignores. No other client gets the frame.
 

@@ -224,7 +224,7 @@ func (n *Node) kill(p *process) {
 	p.host.Kill()
 }
 
-// Terminate tells the process to stop, like SIGTERM, and does not wait. A paused process is resumed.
+// Terminate makes the process stop, like SIGTERM, and does not wait. A paused process is resumed.
 func (n *Node) Terminate() {
 	if p := n.latest(); p != nil {
 		p.host.Resume()
