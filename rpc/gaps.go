@@ -106,7 +106,7 @@ func (s *Service) meet(roster *protocol.Roster, e *protocol.Entry) {
 		return
 	}
 	s.met[e.ID] = e.Incarnation
-	if len(s.topics) > 0 && mayHaveRunUnseen(roster, e) {
+	if len(s.topics) > 0 && s.mayHaveRunUnseen(roster, e) {
 		s.mayHaveMissed(allStreams, "the node "+e.Name+" is reachable again; messages from the time of its absence may have been missed")
 	}
 }
@@ -144,7 +144,7 @@ const restartMax = 5 * time.Second
 
 // mayHaveRunUnseen reports whether a member that is up now shows that a process may have published and ended out of this node's reach: an
 // earlier one with its name, or one on its side of a partition.
-func mayHaveRunUnseen(roster *protocol.Roster, up *protocol.Entry) bool {
+func (s *Service) mayHaveRunUnseen(roster *protocol.Roster, up *protocol.Entry) bool {
 	if up.Incarnation > up.Started {
 		return true
 	}
@@ -154,7 +154,8 @@ func mayHaveRunUnseen(roster *protocol.Roster, up *protocol.Entry) bool {
 			previous = m
 		}
 	}
-	return previous != nil && (previous.Status != protocol.StatusLeft || time.Since(previous.Since) > restartMax)
+	// A member that was down here has left behind a partition, however new that information is.
+	return previous != nil && (previous.Status != protocol.StatusLeft || s.down[previous.Entry.ID] || time.Since(previous.Since) > restartMax)
 }
 
 func nodeName(roster *protocol.Roster, id peer.ID) string {

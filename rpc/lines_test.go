@@ -221,10 +221,11 @@ func TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) 
 
 // A new process is in the member list before it is reported as up.
 func TestNoMessageOfARestartedSenderOvertakesTheGap(t *testing.T) { // T2
-	for _, earlier := range []protocol.Status{protocol.StatusAlive, protocol.StatusDown} {
+	for _, earlier := range []protocol.Status{protocol.StatusAlive, protocol.StatusDown, protocol.StatusLeft} {
 		s := newTestService(t)
 		a := s.subscriber("app", "t")
-		s.roster.Members[2] = newTestMember(3, "b", func(m *protocol.Member) { m.Status = earlier })
+		s.roster.Members[2] = newTestMember(3, "b", func(m *protocol.Member) { m.Status, m.Since = earlier, time.Now() })
+		s.down[nodeID(3)] = earlier == protocol.StatusLeft // it has left behind a partition
 		s.plain("t", "1")
 		s.wantTexts(a, "gap 1", "1")
 		s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeUp, Member: s.roster.Get(nodeID(2))}}})
