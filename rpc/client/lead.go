@@ -40,7 +40,7 @@ func (c *Client) Lead(ctx context.Context, role string, work func(ctx context.Co
 			<-t.busy
 		})
 		err := c.each(applying, 0, start, func(f *starlingv1.ServerFrame) bool {
-			if lead := f.GetUpdate().GetLead(); lead.GetLeading() && ctx.Err() == nil {
+			if lead := f.GetUpdate().GetLead(); lead.GetLeading() && ctx.Err() == nil && applying.Err() == nil { // a response can be older than giveBack
 				t.begin(ctx, giveBack)
 				t.extend(time.Duration(lead.GetValidSeconds() * float64(time.Second)))
 				return true
