@@ -28,6 +28,7 @@ func Reference() string {
 		paragraph("  ", k.Doc)
 	}
 	b.WriteString("## Top-level keys\n\n")
+	section := "" // of the last heading
 	for _, k := range Keys() {
 		switch {
 		case k.Source != "" && k.Section:
@@ -41,11 +42,16 @@ func Reference() string {
 			}
 			fmt.Fprintf(&b, "### Source: %s\n\n", k.Name)
 			paragraph("", k.Doc+fmt.Sprintf(" See [%s](../strategies/%s.md).", k.Name, k.Name))
+		case !k.Section && section != "" && !strings.Contains(k.Path, "."): // a top-level list
+			section = k.Name
+			fmt.Fprintf(&b, "## %s\n\n", k.Name)
+			fallthrough
+		case !k.Section && !k.Shared:
+			item(k)
 		case k.Section:
+			section = k.Name
 			fmt.Fprintf(&b, "## %s\n\n", k.Name)
 			paragraph("", k.Doc)
-		case !k.Shared:
-			item(k)
 		}
 	}
 	return strings.TrimRight(b.String(), "\n") + "\n"

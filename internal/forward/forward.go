@@ -22,6 +22,8 @@ import (
 const (
 	// requestsMax is the number of requests that one route has open. Further ones wait in its queue (api.queue_bytes).
 	requestsMax = 64
+	// applicationPrefix begins the name under which a route appears among the applications.
+	applicationPrefix = "forward:"
 	// probeTimeout limits the time in which the application must accept the connection of a check.
 	probeTimeout = 500 * time.Millisecond
 )
@@ -72,7 +74,7 @@ func (f *Forwarder) setLocked(r Route) error {
 	}
 	s := f.servers[r.Method]
 	if s == nil {
-		app, refused := f.calls.AttachOwn(&starlingv1.Hello{Application: "forward:" + r.Method, Requests: requestsMax}, f.uid)
+		app, refused := f.calls.AttachOwn(&starlingv1.Hello{Application: applicationPrefix + r.Method, Requests: requestsMax}, f.uid)
 		if refused != nil {
 			return refused
 		}
@@ -94,16 +96,24 @@ func (f *Forwarder) setLocked(r Route) error {
 // Wait returns when all goroutines have ended, which they do after the rpc.Service was closed. Do not call Set meanwhile.
 func (f *Forwarder) Wait() { f.running.Wait() }
 
-// Findings connects to each address of the routes, and reports whether that works. It sends no request.
-func (f *Forwarder) Findings() []*starlingv1.Finding {
+// Findings connects to each address of the routes, and reports whether that works. It sends no request. It also reports each of the
+// applications that serves the method of a route.
+func (f *Forwarder) Findings(apps []*starlingv1.Application) (findings []*starlingv1.Finding) {
 	byAddress := map[string][]*endpoint{}
 	f.mu.Lock()
 	for _, method := range slices.Sorted(maps.Keys(f.servers)) {
 		e := f.servers[method].endpoint.Load()
 		byAddress[e.addresses[0]] = append(byAddress[e.addresses[0]], e)
+		for _, a := range apps {
+			if a.GetName() != applicationPrefix+method && slices.Contains(a.GetMethods(), method) {
+				findings = append(findings, &starlingv1.Finding{
+					What: "only the route serves " + method, Saw: a.GetName() + " serves it too, and each call reaches only one of them",
+					Fix: "remove the route from `forward`, or give it another method",
+				})
+			}
+		}
 	}
 	f.mu.Unlock()
-	var findings []*starlingv1.Finding
 	var probes sync.WaitGroup
 	for _, address := range slices.Sorted(maps.Keys(byAddress)) {
 		var methods []string

@@ -76,5 +76,5 @@ func (n *Node) serveGateway(ctx context.Context) error {
 // addChecks adds the results of the node's own checks to its status.
 func (n *Node) addChecks(s *starlingv1.GetStatusResponse) {
 	n.doctor.AddTo(s)
-	s.Findings = append(s.Findings, n.plain.forwarder.Findings()...)
+	s.Findings = append(s.Findings, n.plain.forwarder.Findings(s.GetApplications())...)
 }

@@ -284,3 +284,14 @@ func TestAnIncompleteListIsNoSuccess(t *testing.T) {
 		}
 	})
 }
+
+func TestCheckFindsAMethodWithARouteAndAHandler(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 1, Config: hasRoutes}, func(t *testing.T, w world) {
+		serveSites(w)
+		if said, _ := w.run(w.Node(1), "check"); strings.Contains(said, "only the route") {
+			t.Errorf("without a handler:\n%s", said)
+		}
+		w.Node(1).Connect(client.Options{Application: "shop"}).Serve("clear", nodetest.Echo)
+		w.awaitFinding(w.Node(1), time.Second, "only the route serves clear", "shop serves it too")
+	})
+}
