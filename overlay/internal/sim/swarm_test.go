@@ -37,7 +37,7 @@ var (
 type swarm struct {
 	mu     sync.Mutex // guards the rest
 	counts counts
-	short  int // number of simulations with less than 120 s
+	short  []string // commands of the simulations with less than 120 s
 }
 
 // counts are the numbers that -counts keeps.
@@ -108,8 +108,8 @@ func TestSwarm(t *testing.T) {
 	fmt.Print(text)
 	s.save(t, text)
 	sim.AttackAll(t, &s.counts.Total)
-	if s.short > 0 {
-		t.Errorf("%d simulations were shorter than 120 s", s.short)
+	for _, command := range s.short {
+		t.Errorf("%s\nthe simulation was shorter than 120 s", command)
 	}
 	if n = uint64(len(s.counts.Sizes)); s.counts.Rich < int(n/2) {
 		t.Errorf("only %d of %d simulations have five kinds of faults", s.counts.Rich, n)
@@ -234,7 +234,7 @@ func (s *swarm) add(schedule *faults.Schedule, w *sim.World) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w.Now() < 120*time.Second {
-		s.short++
+		s.short = append(s.short, command(schedule.Plan))
 	}
 	s.counts.Steps += w.Steps()
 	s.counts.Total.Add(&w.Report)

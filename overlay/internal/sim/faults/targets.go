@@ -58,8 +58,11 @@ func (s *Schedule) shuffled() []*sim.Node {
 	return all
 }
 
-// canLose reports whether a node can end. A third of the nodes always runs.
-func (s *Schedule) canLose() bool { return len(s.world.Running()) > max(2, s.Nodes/3) }
+// canLose reports whether a node can end. A third of the nodes always runs, and one of them is not leaving.
+func (s *Schedule) canLose() bool {
+	running := s.world.Running()
+	return len(running) > max(2, s.Nodes/3) && len(stillRunning(running)) > 1
+}
 
 // duration returns a random duration of a fault.
 func (s *Schedule) duration() time.Duration {
