@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/sock"
 )
 
 // idleFor is how long a connection is kept for the next request. It is less than servers wait, because a request on a connection that the
@@ -21,6 +23,7 @@ type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 // conn is an HTTP/1.1 connection. The client of net/http is not used, because it repeats requests when a reused connection breaks.
 type conn struct {
 	net.Conn
+	raw     net.Conn // below Conn
 	to      *endpoint
 	limited io.LimitedReader // of the connection
 	in      *bufio.Reader    // of limited
@@ -38,7 +41,7 @@ type pool struct {
 // get returns an idle connection that the server has not closed, or a new one.
 func (p *pool) get(ctx context.Context, e *endpoint) (*conn, error) {
 	for c := p.pop(); c != nil; c = p.pop() {
-		if c.to == e && isQuiet(c.Conn) {
+		if c.to == e && isQuiet(c.raw) {
 			return c, nil
 		}
 		_ = c.Close() // it has no request
@@ -47,7 +50,8 @@ func (p *pool) get(ctx context.Context, e *endpoint) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: raw, to: e, limited: io.LimitedReader{R: raw}}
+	c := &conn{Conn: sock.New(raw), raw: raw, to: e}
+	c.limited.R = c.Conn
 	c.in = bufio.NewReader(&c.limited)
 	return c, nil
 }

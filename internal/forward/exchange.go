@@ -18,6 +18,9 @@ import (
 // headMax limits the status lines and headers of a response, in bytes.
 const headMax = 64 << 10
 
+// joinMax is the size of the largest body that is copied, so that one write sends the whole request.
+const joinMax = 16 << 10
+
 // The errors of ReadBody.
 var (
 	ErrTooLarge = errors.New("the body is too large")
@@ -74,6 +77,9 @@ func (s *server) exchange(ctx context.Context, r *starlingv1.Request) {
 		return
 	}
 	keep := context.AfterFunc(ctx, func() { _ = c.Close() }) // interrupts reading and writing
+	if len(body) <= joinMax {
+		head, body = append(head, body...), nil
+	}
 	sent, writeErr := (&net.Buffers{head, body}).WriteTo(c.Conn)
 	var reply *starlingv1.Reply
 	var response *http.Response

@@ -81,7 +81,7 @@ func (f *Forwarder) setLocked(r Route) error {
 		limits := f.calls.Limits()
 		s = &server{
 			app: app, pool: pool{dial: f.dial}, memory: limits.Memory.User(f.uid), bodyMax: limits.MessageMax, panics: limits.Panics,
-			removed: make(chan struct{}), cancels: map[uint32]context.CancelFunc{},
+			removed: make(chan struct{}), idle: make(chan func()), cancels: map[uint32]context.CancelFunc{},
 		}
 		f.servers[r.Method] = s
 		s.panics.Go(&f.running, s.run)
@@ -147,6 +147,7 @@ type server struct {
 	bodyMax  int
 	panics   panics.Handler
 	removed  chan struct{} // closed when the configuration no longer has the route
+	idle     chan func()   // to the goroutines that have finished a request
 
 	mu      sync.Mutex                    // guards cancels
 	cancels map[uint32]context.CancelFunc // of the open requests
@@ -182,18 +183,32 @@ func (s *server) run() {
 	}
 }
 
-func (s *server) start(ctx context.Context, requests *sync.WaitGroup, r *starlingv1.Request) {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(r.GetRemainingSeconds()*float64(time.Second)))
+// start sends a request in another goroutine. That one stays for further requests, because a new one must grow its stack first.
+func (s *server) start(route context.Context, requests *sync.WaitGroup, r *starlingv1.Request) {
+	ctx, cancel := context.WithTimeout(route, time.Duration(r.GetRemainingSeconds()*float64(time.Second)))
 	s.mu.Lock()
 	s.cancels[r.GetId()] = cancel
 	s.mu.Unlock()
 	size := len(r.GetPayload().GetData())
 	s.memory.Add(size) // the next Take releases it
-	s.panics.Go(requests, func() {
+	work := func() {
 		defer s.memory.Give(size)
 		defer s.cancel(r.GetId())
 		s.exchange(ctx, r)
-	})
+	}
+	select {
+	case s.idle <- work:
+	default:
+		s.panics.Go(requests, func() {
+			for work(); ; work() {
+				select {
+				case work = <-s.idle:
+				case <-route.Done():
+					return
+				}
+			}
+		})
+	}
 }
 
 func (s *server) cancel(id uint32) {

@@ -17,7 +17,6 @@ func isQuiet(c net.Conn) (quiet bool) {
 	raw, err := socket.SyscallConn()
 	return err == nil && raw.Control(func(fd uintptr) {
 		var one [1]byte
-		_, err := syscall.Read(int(fd), one[:])
-		quiet = errors.Is(err, syscall.EAGAIN)
+		quiet = errors.Is(readNow(fd, &one), syscall.EAGAIN)
 	}) == nil && quiet
 }
