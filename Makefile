@@ -153,6 +153,8 @@ conformance: ## run the same scenarios with each client library and with plain H
 python: ## lint and test the Python library in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed
 	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy
+	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml release internal/compat
+	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir bin/mypy release/package.py release/registries.py internal/compat/testdata/surface.py
 	go build -buildvcs=false -o bin/starling ./cmd/starling
 	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
