@@ -63,4 +63,5 @@ func TestOneCurlReachesEveryPodOfAnUnchangedApplication(t *testing.T) {
 		err = want(out, "status 502", "VERDICT", "replied", "no_handler", "down")
 	}
 	w.must("call while one application is down and one pod hangs", err)
+	w.helm("uninstall", "starling") // the admission policy belongs to no namespace
 }
