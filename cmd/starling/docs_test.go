@@ -352,8 +352,8 @@ var variable = []struct {
 	{regexp.MustCompile(`127\.0\.0\.1:[0-9]+`), "ADDRESS"},
 	{regexp.MustCompile(`/\S*/starling-[0-9]+/`), "DIRECTORY/"},
 	{regexp.MustCompile(`\bby node-[0-9]+(, node-[0-9]+)*`), "by NODES"}, // whichever nodes reported first
-	// For a paused node, the first of two timers gives the reason.
-	{regexp.MustCompile(`a new connection to the node failed: timeout|the node did not acknowledge the request`), "SILENCE"},
+	// For a paused node, the first of several timers gives the reason.
+	{regexp.MustCompile(`a new connection to the node failed: timeout|the node did not acknowledge the request|the connection to the node was lost`), "SILENCE"},
 	{regexp.MustCompile(`[ \t]+`), " "},
 	{regexp.MustCompile(`(?m) $`), ""},
 }
