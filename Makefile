@@ -32,10 +32,10 @@ demo: ## start five sidecars, kill one, pause one, and show the results of a cal
 QUICK = $(GOTEST) -short -p 4 $(QUICKFLAGS)
 test check all simulator race: export RAPID_SEED ?= 1
 
-test: ## run the quick tests of every package (under 2 minutes)
+test: ## run the quick tests of every package (2 to 3 minutes)
 	$(QUICK) ./...
 
-check: ## before a commit: lint, check the generated files, and run the quick tests (under 3 minutes)
+check: ## before a commit: lint, check the generated files, and run the quick tests (a minute more than test)
 check: lint
 	cd charts/test && go test -run IsCurrent .
 	$(QUICK) ./...
