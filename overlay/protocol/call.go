@@ -76,6 +76,9 @@ type Request struct {
 	ContentType string
 	Payload     []byte
 	Meta        []Tag // for example traceparent
+	// Count is the number of messages that Payload has in the format of package batch. 0: it has one message, which is not packed. Only
+	// broadcasts and requests with ModeCast can be batches, and a request only if its target supports VersionBatches.
+	Count uint32
 }
 
 // Verdict is the result of a call at one target. The documentation of package

@@ -34,6 +34,8 @@ const (
 
 	// VersionGroups is the first protocol version with state groups.
 	VersionGroups = 5
+	// VersionBatches is the first protocol version with batches, and with a broadcast tree for each origin.
+	VersionBatches = 6
 
 	// MaxBudget is the longest timeout of a call.
 	MaxBudget = 24 * time.Hour

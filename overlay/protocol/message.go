@@ -167,7 +167,8 @@ type DirectoryBody struct{ Records []Record }
 // part of the cluster.
 type BeaconBody struct{}
 
-// CastBody is an application's message to the subscribers of a topic, which is the Method. It has no Mode.
+// CastBody is an application's message to the subscribers of a topic, which is the Method. It has no Mode. A batch takes one
+// sequence number for each of its messages, and its MsgID has the first one.
 type CastBody Request
 
 func (DirectoryBody) body() {}
