@@ -956,7 +956,11 @@ type Request struct {
 	Metadata map[string]string `protobuf:"bytes,8,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// If greater than 0, up to this many earlier casts and abcasts to the method did not reach the
 	// applications of this node, for example because they were too slow.
-	Missed        uint32 `protobuf:"varint,9,opt,name=missed,proto3" json:"missed,omitempty"`
+	Missed uint32 `protobuf:"varint,9,opt,name=missed,proto3" json:"missed,omitempty"`
+	// If not 0, this is a batch of one-way requests, packed as in StartCall.count. It counts as one for
+	// Hello.requests, and needs one Reply after all its handlers. The field missed belongs to its first
+	// message. Only a session with Hello.batches gets batches.
+	Count         uint32 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1054,6 +1058,13 @@ func (x *Request) GetMissed() uint32 {
 	return 0
 }
 
+func (x *Request) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // Event is a message of a topic, or reports that messages were missed.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1080,8 +1091,11 @@ type Event struct {
 	// This is the first event since the application subscribed to the topic. It is unknown whether
 	// earlier messages exist.
 	EarlierUnknown bool `protobuf:"varint,9,opt,name=earlier_unknown,json=earlierUnknown,proto3" json:"earlier_unknown,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// If not 0, this is a batch of messages, packed as in StartCall.count. It has no ID and no gap. The
+	// field earlier_unknown belongs to its first message. Only a session with Hello.batches gets batches.
+	Count         uint32 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
@@ -1175,6 +1189,13 @@ func (x *Event) GetEarlierUnknown() bool {
 		return x.EarlierUnknown
 	}
 	return false
+}
+
+func (x *Event) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
 }
 
 // Reply is the result of a Request, or of an Event that has an ID. Without an outcome it returns an
@@ -1661,7 +1682,7 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\x0eAbcastResponse\x124\n" +
 	"\bverdicts\x18\x01 \x03(\v2\x18.starling.v1.NodeVerdictR\bverdicts\x121\n" +
 	"\bsnapshot\x18\x02 \x01(\v2\x15.starling.v1.SnapshotR\bsnapshot\x12.\n" +
-	"\asummary\x18\x03 \x01(\v2\x14.starling.v1.SummaryR\asummary\"\xf1\x02\n" +
+	"\asummary\x18\x03 \x01(\v2\x14.starling.v1.SummaryR\asummary\"\x87\x03\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12.\n" +
@@ -1671,10 +1692,12 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\x11remaining_seconds\x18\x06 \x01(\x01R\x10remainingSeconds\x12\x17\n" +
 	"\aone_way\x18\a \x01(\bR\x06oneWay\x12>\n" +
 	"\bmetadata\x18\b \x03(\v2\".starling.v1.Request.MetadataEntryR\bmetadata\x12\x16\n" +
-	"\x06missed\x18\t \x01(\rR\x06missed\x1a;\n" +
+	"\x06missed\x18\t \x01(\rR\x06missed\x12\x14\n" +
+	"\x05count\x18\n" +
+	" \x01(\rR\x05count\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe0\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf6\x02\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1b\n" +
@@ -1684,7 +1707,9 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\x03gap\x18\x06 \x01(\rR\x03gap\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12<\n" +
 	"\bmetadata\x18\b \x03(\v2 .starling.v1.Event.MetadataEntryR\bmetadata\x12'\n" +
-	"\x0fearlier_unknown\x18\t \x01(\bR\x0eearlierUnknown\x1a;\n" +
+	"\x0fearlier_unknown\x18\t \x01(\bR\x0eearlierUnknown\x12\x14\n" +
+	"\x05count\x18\n" +
+	" \x01(\rR\x05count\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x83\x01\n" +

@@ -355,6 +355,9 @@ func (m *Hello) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Batches {
+		e.Bool(5)
+	}
 	if m.MessageMax != 0 {
 		e.Number(4, uint64(m.MessageMax))
 	}
@@ -381,6 +384,8 @@ func (m *Hello) Decode(d *codec.Decoder) {
 			m.EventBytes = uint32(d.Number())
 		case 4<<3 | 0:
 			m.MessageMax = uint32(d.Number())
+		case 5<<3 | 0:
+			m.Batches = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -476,6 +481,9 @@ func (m *StartCall) Encode(e *codec.Encoder) {
 		e.Message(18, v.AddToEntry)
 	case *StartCall_ListConflicts:
 		e.Message(19, v.ListConflicts)
+	}
+	if m.Count != 0 {
+		e.Number(20, uint64(m.Count))
 	}
 	if m.Id != 0 {
 		e.Number(1, uint64(m.Id))
@@ -704,6 +712,8 @@ func (m *StartCall) Decode(d *codec.Decoder) {
 				m.What = v
 			}
 			d.Message(v.ListConflicts)
+		case 20<<3 | 0:
+			m.Count = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -858,6 +868,9 @@ func (m *Welcome) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.BatchBytes != 0 {
+		e.Number(7, uint64(m.BatchBytes))
+	}
 	if m.Revision != 0 {
 		e.Number(6, uint64(m.Revision))
 	}
@@ -894,6 +907,8 @@ func (m *Welcome) Decode(d *codec.Decoder) {
 			m.CallsMax = uint32(d.Number())
 		case 6<<3 | 0:
 			m.Revision = uint32(d.Number())
+		case 7<<3 | 0:
+			m.BatchBytes = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -1230,6 +1245,9 @@ func (m *Request) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Count != 0 {
+		e.Number(10, uint64(m.Count))
+	}
 	if m.Missed != 0 {
 		e.Number(9, uint64(m.Missed))
 	}
@@ -1282,6 +1300,8 @@ func (m *Request) Decode(d *codec.Decoder) {
 			d.Map(&m.Metadata)
 		case 9<<3 | 0:
 			m.Missed = uint32(d.Number())
+		case 10<<3 | 0:
+			m.Count = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -1294,6 +1314,9 @@ func (m *Event) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Count != 0 {
+		e.Number(10, uint64(m.Count))
+	}
 	if m.EarlierUnknown {
 		e.Bool(9)
 	}
@@ -1346,6 +1369,8 @@ func (m *Event) Decode(d *codec.Decoder) {
 			d.Map(&m.Metadata)
 		case 9<<3 | 0:
 			m.EarlierUnknown = d.Bool()
+		case 10<<3 | 0:
+			m.Count = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -523,7 +523,9 @@ type Hello struct {
 	// The maximum size of a message that the application can receive with gRPC, in bytes. 0 selects
 	// 4,194,304, which is the default of gRPC clients. A larger reply gets the verdict `result_lost`.
 	// Sessions without gRPC have no such limit.
-	MessageMax    uint32 `protobuf:"varint,4,opt,name=message_max,json=messageMax,proto3" json:"message_max,omitempty"`
+	MessageMax uint32 `protobuf:"varint,4,opt,name=message_max,json=messageMax,proto3" json:"message_max,omitempty"`
+	// The application accepts batches in Event and Request. Otherwise the sidecar unpacks them.
+	Batches       bool `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +588,13 @@ func (x *Hello) GetMessageMax() uint32 {
 	return 0
 }
 
+func (x *Hello) GetBatches() bool {
+	if x != nil {
+		return x.Batches
+	}
+	return false
+}
+
 // Welcome describes the sidecar to the application.
 type Welcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -602,7 +611,10 @@ type Welcome struct {
 	// The revision of the API. It increases when requests get new fields. An older sidecar ignores
 	// these fields, so a client library must not send them if this number is too low. 0 is a sidecar
 	// from before revision 1.
-	Revision      uint32 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint32 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The maximum size of the packed payloads of a batch, in bytes. 0 is a sidecar before revision 5,
+	// which must get no batches.
+	BatchBytes    uint32 `protobuf:"varint,7,opt,name=batch_bytes,json=batchBytes,proto3" json:"batch_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -675,6 +687,13 @@ func (x *Welcome) GetCallsMax() uint32 {
 func (x *Welcome) GetRevision() uint32 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *Welcome) GetBatchBytes() uint32 {
+	if x != nil {
+		return x.BatchBytes
 	}
 	return 0
 }
@@ -993,7 +1012,12 @@ type StartCall struct {
 	//	*StartCall_PutEntry
 	//	*StartCall_AddToEntry
 	//	*StartCall_ListConflicts
-	What          isStartCall_What `protobuf_oneof:"what"`
+	What isStartCall_What `protobuf_oneof:"what"`
+	// If not 0, the cast or abcast is a batch of this many messages, at most 1,024. Payload.data has
+	// their payloads, each as its length in a varint and its bytes. All other fields apply to each
+	// message. An abcast must have no confirmation, and no targets except exclude_self. The batch is
+	// one open call, and its CallDone applies to all messages.
+	Count         uint32 `protobuf:"varint,20,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1202,6 +1226,13 @@ func (x *StartCall) GetListConflicts() *ListConflictsRequest {
 		}
 	}
 	return nil
+}
+
+func (x *StartCall) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
 }
 
 type isStartCall_What interface {
@@ -1997,7 +2028,7 @@ func (x *Failure) GetMessage() string {
 // events.
 type Credit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of payload bytes of the processed events.
+	// The number of payload bytes of the processed events. A batch counts with its packed size.
 	EventBytes    uint32 `protobuf:"varint,1,opt,name=event_bytes,json=eventBytes,proto3" json:"event_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2118,14 +2149,15 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\agoodbye\x18\t \x01(\v2\x14.starling.v1.GoodbyeH\x00R\agoodbye\x121\n" +
 	"\x06update\x18\n" +
 	" \x01(\v2\x17.starling.v1.CallUpdateH\x00R\x06updateB\a\n" +
-	"\x05frame\"\x87\x01\n" +
+	"\x05frame\"\xa1\x01\n" +
 	"\x05Hello\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\rR\brequests\x12\x1f\n" +
 	"\vevent_bytes\x18\x03 \x01(\rR\n" +
 	"eventBytes\x12\x1f\n" +
 	"\vmessage_max\x18\x04 \x01(\rR\n" +
-	"messageMax\"\xaa\x01\n" +
+	"messageMax\x12\x18\n" +
+	"\abatches\x18\x05 \x01(\bR\abatches\"\xcb\x01\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2133,7 +2165,9 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\vmessage_max\x18\x04 \x01(\rR\n" +
 	"messageMax\x12\x1b\n" +
 	"\tcalls_max\x18\x05 \x01(\rR\bcallsMax\x12\x1a\n" +
-	"\brevision\x18\x06 \x01(\rR\brevision\"\xf3\x01\n" +
+	"\brevision\x18\x06 \x01(\rR\brevision\x12\x1f\n" +
+	"\vbatch_bytes\x18\a \x01(\rR\n" +
+	"batchBytes\"\xf3\x01\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\amethods\x18\x02 \x03(\tR\amethods\x12\x16\n" +
@@ -2157,7 +2191,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"Registered\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12.\n" +
 	"\afailure\x18\x02 \x01(\v2\x14.starling.v1.FailureR\afailure\x123\n" +
-	"\arefused\x18\x03 \x03(\v2\x19.starling.v1.RefusedTopicR\arefused\"\xa5\t\n" +
+	"\arefused\x18\x03 \x03(\v2\x19.starling.v1.RefusedTopicR\arefused\"\xbb\t\n" +
 	"\tStartCall\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12=\n" +
 	"\tmulticall\x18\x02 \x01(\v2\x1d.starling.v1.MulticallRequestH\x00R\tmulticall\x12J\n" +
@@ -2182,7 +2216,8 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\tput_entry\x18\x11 \x01(\v2\x1c.starling.v1.PutEntryRequestH\x00R\bputEntry\x12B\n" +
 	"\fadd_to_entry\x18\x12 \x01(\v2\x1e.starling.v1.AddToEntryRequestH\x00R\n" +
 	"addToEntry\x12J\n" +
-	"\x0elist_conflicts\x18\x13 \x01(\v2!.starling.v1.ListConflictsRequestH\x00R\rlistConflictsB\x06\n" +
+	"\x0elist_conflicts\x18\x13 \x01(\v2!.starling.v1.ListConflictsRequestH\x00R\rlistConflicts\x12\x14\n" +
+	"\x05count\x18\x14 \x01(\rR\x05countB\x06\n" +
 	"\x04what\"0\n" +
 	"\x06Cancel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x16\n" +
