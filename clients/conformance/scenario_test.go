@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -188,7 +189,7 @@ func matches(got, want any) bool {
 		return ok
 	case string:
 		text, ok := got.(string)
-		return ok && glob(text, strings.Split(want, "*"))
+		return ok && slices.ContainsFunc(strings.Split(want, "|"), func(one string) bool { return glob(text, strings.Split(one, "*")) })
 	default:
 		return got == want
 	}
@@ -232,6 +233,8 @@ func TestMatches(t *testing.T) {
 		{`"the limit is 5 bytes"`, `"*limit*bytes"`, true},
 		{`"the limit"`, `"*limit*bytes"`, false},
 		{`"limits"`, `"limit"`, false},
+		{`"down"`, `"lost|down"`, true},
+		{`"left"`, `"lost|down"`, false},
 	} {
 		var got, want any
 		if err := json.Unmarshal([]byte(c.got), &got); err != nil {
