@@ -17,7 +17,7 @@ func (s *Service) members() *memberList { return s.lists.List(s.mesh.Roster(), s
 
 // snapshot describes a member list.
 func (s *Service) snapshot(l *memberList) *starlingv1.Snapshot {
-	snap := &starlingv1.Snapshot{Incomplete: s.cfg.Life.State().MissingTargets()}
+	snap := &starlingv1.Snapshot{Incomplete: s.cfg.Life.State().MissingTargets(l.Alive)}
 	if s.cfg.Expected != nil {
 		if n, known := s.cfg.Expected(); known {
 			snap.Expected = uint32(n)
@@ -205,7 +205,7 @@ func (s *Service) WatchMembers(ctx context.Context, send func(*starlingv1.WatchM
 	}
 }
 
-// AwaitPeers waits until enough members are alive. If ctx ends first, it returns the cause.
+// AwaitPeers waits until the node knows the members, and enough of them are alive. If ctx ends first, it returns the cause.
 func (s *Service) AwaitPeers(ctx context.Context, r *starlingv1.AwaitPeersRequest) (*starlingv1.AwaitPeersResponse, error) {
 	timeout, err := api.Duration("timeout", r.GetTimeout(), awaitTimeout, awaitTimeoutMax)
 	if err != nil {
@@ -229,6 +229,9 @@ func (s *Service) AwaitPeers(ctx context.Context, r *starlingv1.AwaitPeersReques
 		}
 		if p.GetAlive() != last {
 			since, last = time.Now(), p.GetAlive()
+		}
+		if s.cfg.Life.State().Waits(life.Members) && s.cfg.Life.Await(over, life.Members) == nil {
+			continue
 		}
 		unchanged := time.Since(since)
 		p.Satisfied = p.GetWanted() > 0 && p.GetAlive() >= p.GetWanted() && unchanged >= stableFor

@@ -103,9 +103,9 @@ func (s *State) Lacks(n Need) string {
 }
 
 // MissingTargets returns why a call to all members can lack some, or an empty string. This includes a first node that is still alone
-// although discovery names others.
-func (s *State) MissingTargets() string {
-	if s.has[Members] {
+// although discovery names others. alive is the present number of members, which can be newer than the last search.
+func (s *State) MissingTargets(alive int) string {
+	if s.has[Members] && alive <= 1 {
 		return s.search.Absent
 	}
 	return s.Lacks(Members)

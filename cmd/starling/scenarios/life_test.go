@@ -108,6 +108,25 @@ func TestTheFirstNodeWorksButItsCallsAreIncomplete(t *testing.T) {
 	})
 }
 
+func TestTheMemberListIsCompleteWhenAwaitHasReturned(t *testing.T) {
+	for _, asked := range []int{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			w := world{nodetest.New(t, nodetest.Options{Nodes: 2, NoApps: true}), t}
+			w.Node(2).Start()
+			w.Node(2).Kill()
+			w.Node(1).Start()
+			w.Sleep(20 * time.Second) // now it looks at discovery only once a second
+			w.Node(2).Start()
+			n := w.Node(asked)
+			peers, err := n.Client().AwaitPeers(w.Context(), 3-asked)
+			check(t, err)
+			if said := w.must(n, "members"); !peers.Satisfied || strings.Contains(said, "incomplete") {
+				t.Errorf("%s: after %+v: %s", n.Name, peers, said)
+			}
+		})
+	}
+}
+
 func TestRequestsToARestartedNodeWaitForTheOthers(t *testing.T) {
 	for name, request := range map[string]func(t *testing.T, w world, n *nodetest.Node, app *nodetest.App){
 		"multicall": func(t *testing.T, w world, _ *nodetest.Node, app *nodetest.App) {
