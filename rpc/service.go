@@ -98,7 +98,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	}
 	s.Entries = buckets.New(mesh, buckets.Config{
 		Life: cfg.Life, Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: func() bool { return s.Status().GetMajority() },
-		Pauses: cfg.Pauses,
+		Pauses: cfg.Pauses, AskAll: s.askForTurns, Panics: cfg.Panics,
 	})
 	s.links.Store(&linkSet{})
 	return s, nil

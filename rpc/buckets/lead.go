@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -29,10 +30,10 @@ func (s *Service) applyFor(ctx context.Context, r *starlingv1.LeadRequest) (end 
 		var free <-chan struct{}
 		s.mu.Lock()
 		if other := s.roles[name]; other != nil {
-			free = other
+			free = other.ended
 		} else if s.cfg.Life.State().Phase() != life.Leaving {
 			mine := make(chan struct{})
-			s.roles[name] = mine
+			s.roles[name] = &application{ended: mine}
 			s.mu.Unlock()
 			return func() {
 				s.mu.Lock()
@@ -58,7 +59,7 @@ func (s *Service) EndRoles(ctx context.Context) (busy []string) {
 	s.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(roles)) {
 		select {
-		case <-roles[name]:
+		case <-roles[name].ended:
 		case <-ctx.Done():
 			s.mu.Lock()
 			if s.roles[name] != nil {
@@ -116,11 +117,12 @@ func (s *Service) candidate(ctx context.Context, r *starlingv1.LeadRequest, key 
 	defer h.Close()
 	for {
 		pauses := s.cfg.Pauses()
-		turn := protocol.WriteState{Key: key, Value: NextTurn(time.Now(), s.store.Get(LeaderBucket, r.GetName()).Entries)}
+		rivals := s.takeTurn(r.GetName())
+		turn := protocol.WriteState{Key: key, Value: strconv.FormatUint(rivals.turn, 10)}
 		if err := wait(ctx, func(done func(*api.Error)) *api.Error { return s.submit(turn, h, time.Time{}, done) }); err != nil {
 			return err
 		}
-		if err := s.reportLeader(ctx, r, pauses, send); !errors.Is(err, errSkipped) {
+		if err := s.reportLeader(ctx, r, pauses, rivals, send); !errors.Is(err, errSkipped) {
 			return err
 		}
 	}
@@ -130,9 +132,10 @@ func (s *Service) candidate(ctx context.Context, r *starlingv1.LeadRequest, key 
 var errSkipped = errors.New("the turn may have been skipped")
 
 // reportLeader returns nil when the node leaves, and the application does not lead.
-func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, pauses uint64, send func(*starlingv1.LeadResponse) error) error {
+func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, pauses uint64, rivals *inquiry, send func(*starlingv1.LeadResponse) error) error {
 	look := time.NewTicker(repeatEvery)
 	defer look.Stop()
+	defer rivals.end()
 	last, repeat := (*starlingv1.LeadResponse)(nil), false
 	for {
 		changed, cycle := s.store.Changed(), s.cfg.Life.State()
@@ -146,7 +149,8 @@ func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, p
 		if !last.GetLeading() && s.cfg.Pauses() != pauses {
 			return errSkipped
 		}
-		if last == nil || now.GetLeading() != last.GetLeading() || now.GetLeader() != last.GetLeader() || now.GetLeading() && repeat {
+		isNews := last == nil || now.GetLeading() != last.GetLeading() || now.GetLeader() != last.GetLeader() || now.GetLeading() && repeat
+		if isNews && (!now.GetLeading() || rivals.allow(ctx)) {
 			if err := send(now); err != nil {
 				return err
 			}
@@ -155,6 +159,8 @@ func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, p
 		repeat = false
 		select {
 		case <-changed:
+		case rivals.none = <-rivals.answer:
+			rivals.end()
 		case <-cycle.Changed:
 		case <-look.C:
 			repeat = true

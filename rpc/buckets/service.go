@@ -10,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/panics"
 	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -45,6 +46,10 @@ type Config struct {
 	Majority func() bool
 	// Pauses returns how often the node has stood still for seconds. nil means never.
 	Pauses func() uint64
+	// AskAll passes a question to Service.Answer of all other members, and returns the answers that arrive. nil means that there are none.
+	AskAll func(ctx context.Context, question []byte) (answers [][]byte, err error)
+	// Panics recovers the goroutines of the service.
+	Panics panics.Handler
 }
 
 // Service is the replicated state for local applications. Its methods are safe for concurrent use.
@@ -66,7 +71,8 @@ type Service struct {
 	expiry  *time.Timer
 	open    map[*request]struct{}
 	openOf  *quota.Users
-	roles   map[string]chan struct{} // the roles that local applications have applied for; closed when the application ends
+	roles   map[string]*application // the roles that local applications have applied for
+	asked   uint64                  // the highest turn with which another node has asked for rivals
 }
 
 // New returns a Service without entries. It starts no goroutines.
@@ -77,7 +83,7 @@ func New(mesh Mesh, cfg Config) *Service {
 	return &Service{
 		cfg: cfg, mesh: mesh, process: fmt.Sprintf("%x-", time.Now().UnixNano()), store: NewStore(), writes: map[uint64]*write{},
 		pace: quota.NewPace(WritesPerSecond, BytesPerSecond), held: newHoldings(), open: map[*request]struct{}{}, openOf: quota.New(requestsMax),
-		roles: map[string]chan struct{}{}, began: time.Now(),
+		roles: map[string]*application{}, began: time.Now(),
 	}
 }
 
