@@ -164,7 +164,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interv
 
 // wrapTCP returns the lower layer of a new connection.
 func (o *Overlay) wrapTCP(c net.Conn) *tcpConn {
-	return &tcpConn{Conn: c, sock: sock.New(c), in: &o.bytesIn, out: &o.bytesOut}
+	return &tcpConn{Conn: c, sock: sock.New(c), stall: o.cfg.Limits.Link.WriteStall, in: &o.bytesIn, out: &o.bytesOut}
 }
 
 // OpenLane opens an additional connection to the peer of a link. It implements link.Host.

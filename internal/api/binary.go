@@ -26,12 +26,17 @@ const treeMax = 4 << 10
 // UnmarshalBinary decodes a message as proto.Unmarshal does. It changes the bytes of encoded. Use FromValue for the JSON payloads of the
 // message.
 func UnmarshalBinary(encoded []byte, m proto.Message) error {
+	HideJSON(encoded, m)
+	return codec.Unmarshal(encoded, m)
+}
+
+// HideJSON changes the bytes of a large message so that decoding it leaves its JSON payloads encoded.
+func HideJSON(encoded []byte, m proto.Message) {
 	if len(encoded) > treeMax {
 		if d := m.ProtoReflect().Descriptor(); mayHold(d) {
 			hide(encoded, d)
 		}
 	}
-	return codec.Unmarshal(encoded, m)
 }
 
 // hide changes the number of the `json` fields of payloads in place, so that the protobuf library does not decode them. It stops at the

@@ -56,10 +56,63 @@ func MarshalAppend(b []byte, m proto.Message) ([]byte, error) {
 	return b, nil
 }
 
+// Apart is a payload that belongs at an index of an encoded message, and was not copied there.
+type Apart struct {
+	At   int
+	Data []byte
+}
+
+// splitFrom is the size from which a Splitter does not copy a payload, in bytes.
+const splitFrom = 2 << 10
+
+// keepMax is the size of the largest buffer that a Splitter keeps, in bytes.
+const keepMax = 32 << 10
+
+// Splitter encodes messages without copying their large payloads. The zero Splitter is ready to use. It is not safe for concurrent use.
+type Splitter struct {
+	e   Encoder
+	buf []byte
+}
+
+// Split encodes a message. The encoding is rest with the payloads inserted, which are in ascending order. Both are valid until the next
+// call.
+func (s *Splitter) Split(m proto.Message) (rest []byte, payloads []Apart, err error) {
+	coded, ok := m.(Message)
+	e := &s.e
+	defer func() { *e = Encoder{} }() // which keeps no payload in memory
+	if ok {
+		*e = Encoder{out: s.buf, split: true}
+		coded.Encode(e)
+	}
+	if !ok || e.failed {
+		rest, err = proto.Marshal(m)
+		return rest, nil, err
+	}
+	size := e.size - e.apartSize
+	if size > len(e.out) {
+		*e = Encoder{out: make([]byte, max(size, min(2*size, keepMax))), split: true}
+		if coded.Encode(e); e.size-e.apartSize != size {
+			panic("codec: the message was changed while it was being encoded")
+		}
+		if size <= keepMax {
+			s.buf = e.out
+		}
+	}
+	slices.Reverse(e.apart)
+	for i := range e.apart {
+		e.apart[i].At = size - e.apart[i].At
+	}
+	return e.out[len(e.out)-size:], e.apart, nil
+}
+
 // Unmarshal decodes a message into m, which must be empty. It does not keep b.
-func Unmarshal(b []byte, m proto.Message) error {
+func Unmarshal(b []byte, m proto.Message) error { return UnmarshalKeeping(b, m, 0) }
+
+// UnmarshalKeeping is Unmarshal, but payloads of keepFrom bytes or more are parts of b and not copies. Such a payload keeps all of b in
+// memory. If keepFrom is 0, all payloads are copies.
+func UnmarshalKeeping(b []byte, m proto.Message, keepFrom int) error {
 	if m, ok := m.(Message); ok {
-		d := Decoder{in: b, end: len(b)}
+		d := Decoder{in: b, end: len(b), keepFrom: keepFrom}
 		if m.Decode(&d); !d.failed {
 			return nil
 		}

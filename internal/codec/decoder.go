@@ -3,6 +3,7 @@ package codec
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -21,6 +22,8 @@ type Decoder struct {
 	end    int             // index of the end of the message
 	texts  strings.Builder // see Text
 	failed bool            // package proto has to decode the message, or to return the error
+
+	keepFrom int // see UnmarshalKeeping
 }
 
 // Next reads the next tag. It returns false at the end of the message.
@@ -93,8 +96,14 @@ func (d *Decoder) Text() string {
 	return d.texts.String()[d.texts.Len()-len(p):]
 }
 
-// Bytes returns a copy of a field of type bytes. It is never nil.
-func (d *Decoder) Bytes() []byte { return append([]byte{}, d.view()...) }
+// Bytes returns a field of type bytes. It is never nil.
+func (d *Decoder) Bytes() []byte {
+	p := d.view()
+	if d.keepFrom > 0 && len(p) >= d.keepFrom {
+		return slices.Clip(p)
+	}
+	return append([]byte{}, p...)
+}
 
 // Count returns how many fields with the current tag follow each other, including the current one. The tag must be that of a message.
 func (d *Decoder) Count() int {

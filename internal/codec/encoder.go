@@ -14,14 +14,18 @@ import (
 // buffer is too small, it counts the bytes.
 type Encoder struct {
 	out    []byte
-	size   int  // bytes that were written, at the end of out
+	size   int  // bytes of the message so far; those that are not apart are at the end of out
 	failed bool // package proto has to encode the message, or to return the error
+
+	split     bool    // do not copy large payloads
+	apart     []Apart // these payloads, the last one first; At counts from the end of out
+	apartSize int
 }
 
 // put makes room for n bytes before the others. It returns their index, or -1 if the buffer is too small.
 func (e *Encoder) put(n int) int {
 	e.size += n
-	return max(len(e.out)-e.size, -1)
+	return max(len(e.out)-e.size+e.apartSize, -1)
 }
 
 func (e *Encoder) varint(v uint64) {
@@ -50,7 +54,12 @@ func (e *Encoder) Text(field int, s string) {
 
 // Bytes writes a field of type bytes.
 func (e *Encoder) Bytes(field int, p []byte) {
-	e.Unknown(p)
+	if e.split && len(p) >= splitFrom {
+		e.apart = append(e.apart, Apart{At: e.size - e.apartSize, Data: p})
+		e.size, e.apartSize = e.size+len(p), e.apartSize+len(p)
+	} else {
+		e.Unknown(p)
+	}
 	e.varint(uint64(len(p)))
 	e.tag(field, protowire.BytesType)
 }

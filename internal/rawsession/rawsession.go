@@ -16,20 +16,23 @@ import (
 	"net"
 	"os"
 	"runtime"
-	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/starlingmesh/starling/internal/blocks"
 	"github.com/starlingmesh/starling/internal/codec"
 )
 
 const (
-	lengthSize = 4        // bytes of the length, in big-endian order
-	bufferMin  = 4 << 10  // initial size of the buffer for reading
-	bufferMax  = 64 << 10 // buffers that have become larger are not kept
-	batchesMax = 16       // writes for other calls before a call of Flush returns
+	lengthSize = 4         // bytes of the length, in big-endian order
+	bufferMin  = 4 << 10   // initial size of the buffer for reading
+	bufferMax  = 128 << 10 // a buffer for reading that has become larger is not kept
+	largeFrom  = 64 << 10  // see Conn.Large
+	ownFrom    = 16 << 10  // a larger message is read into memory of its own, so that its payload needs no copy
+	trustShare = 16        // this memory is allocated when 1/trustShare of the message has arrived
+	batchesMax = 16        // writes for other calls before a call of Flush returns
 )
 
 // ErrBadMessage is returned for a message that cannot be encoded or decoded, or that is too large.
@@ -42,27 +45,31 @@ type Conn struct {
 
 	// SendTimeout is the maximum duration of a write. 0 means no limit.
 	SendTimeout time.Duration
-	// WaitMax, if not 0, is how long Send and Flush wait for the other side to read. A goroutine then continues the write. It also
-	// writes everything above 64 KiB.
+	// WaitMax, if not 0, is how long Send and Flush wait for the other side to read. A goroutine then continues the write.
 	WaitMax time.Duration
+	// Immutable means that the payloads of sent messages never change, so that large ones are written without a copy.
+	Immutable bool
 	// Large, if not nil, is called when a message of more than 64 KiB begins to arrive. It may wait. The function that it
 	// returns is called after the message was received.
 	Large func(size int) (done func())
-	// Unmarshal decodes a message. It may change the bytes but must not keep them. The default is codec.Unmarshal.
-	Unmarshal func([]byte, proto.Message) error
+	// Prepare, if not nil, is called with the bytes of each message before they are decoded into m. It may change the bytes but must not
+	// keep them.
+	Prepare func(encoded []byte, m proto.Message)
 
 	buf    []byte // received bytes
 	unread []byte // the part of buf that was not decoded yet
 
+	batch outbox // is being written; owned by the call or goroutine that has set writing
+
 	mu      sync.Mutex // guards the rest
-	out     []byte     // encoded messages that were not written yet
-	spare   []byte     // an empty buffer that replaces out
-	writing bool       // a call of Flush, or its goroutine, is writing
+	encoder codec.Splitter
+	out     outbox // encoded messages that follow batch
+	writing bool   // a call of Flush, or its goroutine, is writing
 }
 
 // New returns a Conn for a connection that was already upgraded. A message to receive can have up to messageMax bytes.
 func New(c net.Conn, messageMax int) *Conn {
-	return &Conn{Conn: c, messageMax: messageMax, Unmarshal: codec.Unmarshal}
+	return &Conn{Conn: c, messageMax: messageMax}
 }
 
 // Send writes a message. Several goroutines can call it at the same time. If another call is writing, that call also writes
@@ -79,13 +86,27 @@ func (c *Conn) Send(m proto.Message) error {
 func (c *Conn) Queue(m proto.Message) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	begin := len(c.out)
-	out, err := codec.MarshalAppend(append(c.out, make([]byte, lengthSize)...), m)
+	rest, payloads, err := c.encoder.Split(m)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadMessage, err)
 	}
-	binary.BigEndian.PutUint32(out[begin:], uint32(len(out)-begin-lengthSize))
-	c.out = out
+	size := len(rest)
+	for _, p := range payloads {
+		size += len(p.Data)
+	}
+	var length [lengthSize]byte
+	binary.BigEndian.PutUint32(length[:], uint32(size))
+	c.out.add(length[:])
+	at := 0
+	for _, p := range payloads {
+		c.out.add(rest[at:p.At])
+		if at = p.At; c.Immutable && len(p.Data) > blocks.Size {
+			c.out.lend(p.Data)
+		} else {
+			c.out.add(p.Data)
+		}
+	}
+	c.out.add(rest[at:])
 	return nil
 }
 
@@ -104,7 +125,7 @@ func (c *Conn) Flush(gather bool) error {
 		c.mu.Lock()
 	}
 	err := c.writeBatches(batchesMax, c.WaitMax)
-	if err == nil && len(c.out) > 0 { // others send all the time, or the other side is slow, and this call must not wait for them
+	if err == nil && c.pending() { // others send all the time, or the other side is slow, and this call must not wait for them
 		go func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -117,27 +138,31 @@ func (c *Conn) Flush(gather bool) error {
 	return err
 }
 
-// writeBatches writes until nothing is queued, but at most n times. If waitMax is not 0, it leaves what would take longer in out. The
+// pending reports whether bytes wait to be written. The caller holds mu and has set writing.
+func (c *Conn) pending() bool { return !c.batch.empty() || !c.out.empty() }
+
+// writeBatches writes until nothing is queued, but at most n times. If waitMax is not 0, it leaves what would take longer in batch. The
 // caller holds mu.
 func (c *Conn) writeBatches(n int, waitMax time.Duration) error {
-	for ; n > 0 && len(c.out) > 0 && (waitMax == 0 || len(c.out) <= bufferMax); n-- {
-		rest, err := c.writeOut(cmp.Or(waitMax, c.SendTimeout))
+	for ; n > 0 && c.pending(); n-- {
+		if c.batch.empty() {
+			c.batch, c.out = c.out, c.batch
+		}
+		err := c.writeBatch(cmp.Or(waitMax, c.SendTimeout))
 		if waitMax > 0 && errors.Is(err, os.ErrDeadlineExceeded) {
-			c.out = slices.Concat(rest, c.out)
 			return nil
 		}
 		if err != nil {
 			_ = c.Close() // the error of the write is the cause
+			c.batch, c.out = outbox{}, outbox{}
 			return err
 		}
 	}
 	return nil
 }
 
-// writeOut writes what is in out, and returns what was not written. It releases mu during the write.
-func (c *Conn) writeOut(timeout time.Duration) (rest []byte, err error) {
-	batch := c.out
-	c.out, c.spare = c.spare, nil
+// writeBatch writes what is in batch. It releases mu during the write.
+func (c *Conn) writeBatch(timeout time.Duration) error {
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	if timeout > 0 { // this fails only if the connection is closed, and then Write fails as well
@@ -145,11 +170,13 @@ func (c *Conn) writeOut(timeout time.Duration) (rest []byte, err error) {
 	} else if c.WaitMax > 0 {
 		_ = c.SetWriteDeadline(time.Time{})
 	}
-	n, err := c.Write(batch)
-	if cap(batch) <= bufferMax {
-		c.spare = batch[:0]
+	for !c.batch.empty() {
+		n, err := c.Write(c.batch.next())
+		if c.batch.discard(n); err != nil {
+			return err
+		}
 	}
-	return batch[n:], err
+	return nil
 }
 
 // Recv waits for a message and decodes it into m. Only one goroutine can call it at a time. The error is io.EOF if the other side
@@ -163,29 +190,59 @@ func (c *Conn) Recv(m proto.Message) error {
 	if uint64(size) > uint64(c.messageMax) {
 		return fmt.Errorf("%w: it has %d bytes; the maximum is %d", ErrBadMessage, size, c.messageMax)
 	}
-	if c.Large != nil && size > bufferMax {
+	if c.Large != nil && size > largeFrom {
 		defer c.Large(int(size))()
 	}
-	encoded, err := c.next(int(size))
+	var encoded []byte
+	keepFrom := 0
+	if size > ownFrom {
+		encoded, err = c.nextOwned(int(size))
+		keepFrom = len(encoded) / 4 * 3 // a payload must not keep much more memory than its own
+	} else {
+		encoded, err = c.next(int(size))
+	}
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
 		return err
 	}
-	err = c.Unmarshal(encoded, m)
-	if len(c.unread) == 0 && len(c.buf) > bufferMax {
-		c.buf, c.unread = nil, nil
+	if c.Prepare != nil {
+		c.Prepare(encoded, m)
 	}
-	if err != nil {
+	if err := codec.UnmarshalKeeping(encoded, m, keepFrom); err != nil {
 		return fmt.Errorf("%w: %w", ErrBadMessage, err)
 	}
 	return nil
 }
 
-// next waits for n bytes and returns them. They are valid until the next call. The buffer grows with the bytes that arrive, not
-// with the length that the other side announced.
+// nextOwned waits for n bytes and returns them in new memory. It allocates this memory when a part of them has arrived, so that
+// a length alone costs nothing.
+func (c *Conn) nextOwned(n int) ([]byte, error) {
+	if err := c.await(n / trustShare); err != nil {
+		return nil, err
+	}
+	owned := make([]byte, n)
+	got := copy(owned, c.unread)
+	if c.unread = c.unread[got:]; len(c.unread) == 0 && len(c.buf) > bufferMax {
+		c.buf, c.unread = nil, nil
+	}
+	_, err := io.ReadFull(c.Conn, owned[got:])
+	return owned, err
+}
+
+// next waits for n bytes and returns them. They are valid until the next call.
 func (c *Conn) next(n int) ([]byte, error) {
+	if err := c.await(n); err != nil {
+		return nil, err
+	}
+	bytes := c.unread[:n]
+	c.unread = c.unread[n:]
+	return bytes, nil
+}
+
+// await reads until unread has n bytes. The buffer grows with the bytes that arrive, not with the length that the other side announced.
+func (c *Conn) await(n int) error {
 	for len(c.unread) < n {
 		if full := len(c.unread); full == len(c.buf) {
 			c.buf = make([]byte, max(min(2*full, n), bufferMin))
@@ -197,10 +254,8 @@ func (c *Conn) next(n int) ([]byte, error) {
 			if kept > 0 && errors.Is(err, io.EOF) {
 				err = io.ErrUnexpectedEOF
 			}
-			return nil, err
+			return err
 		}
 	}
-	bytes := c.unread[:n]
-	c.unread = c.unread[n:]
-	return bytes, nil
+	return nil
 }

@@ -220,7 +220,7 @@ func TestBuffersOfLargeMessagesAreReleased(t *testing.T) {
 	if len(sidecar.buf) > bufferMax {
 		t.Errorf("the receiver keeps %d bytes", len(sidecar.buf))
 	}
-	if kept := cap(app.out) + cap(app.spare); kept > 2*bufferMax {
+	if kept := cap(app.out.own) + cap(app.batch.own); kept > 4*ownMax {
 		t.Errorf("the sender keeps %d bytes", kept)
 	}
 }

@@ -146,7 +146,10 @@ func TestAppendChunkRejectsEmptyChunksAndInvalidSlots(t *testing.T) {
 // held returns the size of the buffers in bytes.
 func (a *Assembler) held() (n int) {
 	for _, p := range a.part {
-		n += cap(p)
+		n += cap(p.start)
+		for _, b := range p.rest {
+			n += cap(b)
+		}
 	}
 	return n
 }
@@ -169,5 +172,19 @@ func TestBuffersGrowWithTheDataThatArrived(t *testing.T) {
 	}
 	if a.held() > Slots*keepSpace {
 		t.Errorf("no frame is incomplete, and the buffers have %d bytes", a.held())
+	}
+}
+
+func TestALongFrameReturnsTheBuffersThatItBorrowed(t *testing.T) {
+	a, borrowed, most := opened(), 0, 0
+	a.Borrow = func() []byte { borrowed++; most = max(most, borrowed); return make([]byte, 0, ChunkMax) }
+	a.Return = func(b []byte) { borrowed--; clear(b) }
+	want := bytes.Repeat([]byte{7}, 10*ChunkMax)
+	var got []byte
+	for _, c := range chunks(1, want) {
+		got, _, _ = a.Next(c)
+	}
+	if !bytes.Equal(got, want) || borrowed != 0 || most != 10 {
+		t.Errorf("the frame has %d bytes; %d of %d buffers were not returned", len(got), borrowed, most)
 	}
 }

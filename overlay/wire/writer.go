@@ -39,7 +39,7 @@ type apart struct {
 }
 
 // splitFrom is the size from which a payload is not copied, in bytes.
-const splitFrom = 64 << 10
+const splitFrom = 4 << 10
 
 // apartSize returns the size of all payloads that were not copied and belong after an
 // index of writer.out.

@@ -3,6 +3,7 @@ package link
 import (
 	"io"
 
+	"github.com/starlingmesh/starling/internal/blocks"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 
@@ -23,7 +24,7 @@ const partMin = 256 << 10
 // NewFrames returns a reader for a new connection. Until Open is called, it accepts only frames that are not larger
 // than a Hello.
 func NewFrames(from io.Reader) *Frames {
-	return &Frames{from: from, buf: make([]byte, wire.HelloMax)}
+	return &Frames{from: from, asm: wire.Assembler{Borrow: blocks.Get, Return: blocks.Put}, buf: make([]byte, wire.HelloMax)}
 }
 
 // Next returns the next frame, which is valid until the next call.
@@ -53,7 +54,7 @@ func (f *Frames) Next() ([]byte, error) {
 func (f *Frames) Open() {
 	f.asm.Open()
 	rest := f.rest
-	f.buf = make([]byte, max(maxWrite, len(rest)))
+	f.buf = make([]byte, max(Record, len(rest)))
 	f.rest = f.buf[:copy(f.buf, rest)]
 }
 

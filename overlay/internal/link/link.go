@@ -32,6 +32,7 @@ type Conn interface {
 	// Read returns io.EOF only if the peer has called CloseWrite. If the connection just ends, for example because the
 	// peer was killed, it returns io.ErrUnexpectedEOF.
 	io.ReadWriter
+	// SetWriteDeadline limits a write of at most Record bytes. In a longer one, each record has Limits.WriteStall.
 	SetWriteDeadline(t time.Time) error
 	// CloseWrite notifies the peer that nothing more will be written.
 	CloseWrite() error

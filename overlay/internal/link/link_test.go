@@ -189,7 +189,7 @@ func TestLargeMessagesDoNotDelayControlMessages(t *testing.T) {
 		a, b := newLink(1000)
 		laneA, laneB := pair(10)
 		a.lane = func() (Conn, *Frames, error) { return laneA, opened(laneA), nil }
-		a.send(body(1, 50_000), ping(2), body(3, 10))
+		a.send(body(1, maxWrite+50_000), ping(2), body(3, 10))
 		synctest.Wait() // the additional connection is full, because nothing reads it yet
 		if got := order(b.received()); got != "p2" {
 			t.Errorf("before the lane is read came %q", got)

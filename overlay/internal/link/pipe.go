@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/blocks"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
@@ -40,10 +41,18 @@ func (p *pipe) hangup() {
 
 // write is the goroutine that writes to the connection.
 func (p *pipe) write() {
-	var buf []byte
+	var own []byte // for short writes
 	for {
+		limit := maxWrite
+		if p.link.out.now.Load() != nil { // a fault affects each record
+			limit = Record
+		}
 		p.mu.Lock()
-		buf = p.q.take(buf[:0])
+		buf, long := own[:0], p.q.size() > keepBuffer/2 // the headers of chunks need room, too
+		if long {
+			buf = blocks.Get()
+		}
+		buf = p.q.take(buf, limit)
 		hungUp := p.hungUp
 		p.mu.Unlock()
 		switch {
@@ -51,14 +60,16 @@ func (p *pipe) write() {
 			if !p.put(buf) {
 				return
 			}
+			if long {
+				blocks.Put(buf)
+			} else {
+				own = buf
+			}
 		case hungUp:
 			_ = p.conn.SetWriteDeadline(time.Now().Add(p.link.limits.WriteStall))
 			_ = p.conn.CloseWrite()
 			return
 		default:
-			if cap(buf) > keepBuffer {
-				buf = nil
-			}
 			select {
 			case <-p.wake:
 			case <-p.link.over:
@@ -109,7 +120,7 @@ func (p *pipe) read(in *Frames) {
 				err = nil
 			}
 		}
-		if len(items) > 0 && (err != nil || len(in.rest) == 0 || size >= maxWrite || costly) {
+		if len(items) > 0 && (err != nil || len(in.rest) == 0 || size >= Record || costly) {
 			l.deliver(items, size)
 			clear(items)
 			items, size, costly = items[:0], 0, false

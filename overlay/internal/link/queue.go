@@ -3,6 +3,7 @@ package link
 import (
 	"slices"
 
+	"github.com/starlingmesh/starling/internal/blocks"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
@@ -45,9 +46,12 @@ func classOf(msg protocol.Message, size int) (class, protocol.CallID) {
 	return control, protocol.CallID{}
 }
 
-// maxWrite limits the bytes of one write: one TLS record, and so one system call. An urgent frame waits at most for one
-// write.
-const maxWrite = 16 << 10
+const (
+	// Record is the number of bytes in a full TLS record.
+	Record = 16 << 10
+	// maxWrite limits the bytes of one write, so that its records fit into a block. An urgent frame waits at most for one write.
+	maxWrite = blocks.Size - 2<<10
+)
 
 // The slots of a connection (see PROTOCOL.md). A long frame is sent in chunks over one slot. Between the chunks,
 // control frames use the other.
@@ -66,9 +70,9 @@ type queue struct {
 	bulk    []Frame
 
 	long Frame  // the rest of the frame in the long slot
-	cut  []byte // the rest of the current chunk, which must be written first
+	cut  []byte // the rest of the control chunks that are being written
 
-	spare, chunk []byte // buffers to reuse when cut is empty
+	spare []byte // a buffer to reuse when cut is empty
 }
 
 // keepBuffer is the maximum size of a buffer that an idle connection keeps, in bytes.
@@ -124,16 +128,21 @@ func (f *fair) pop() Frame {
 	return frames[0]
 }
 
-// push adds a copy of a frame. It returns false if the queue is full. The chunk that is being written counts as well.
+// push adds a copy of a frame. It returns false if the queue is full. The control chunks that are being written count as well.
 func (q *queue) push(c class, call protocol.CallID, frame ...[]byte) bool {
 	size := Frame(frame).size()
 	if q.bytes[c] > 0 && q.bytes[c]+len(q.cut)+size > q.max[c] {
 		return false
 	}
+	if c == echo && len(q.control)+size <= keepBuffer && len(q.long) == 0 && len(q.echo.turns) == 0 {
+		c = control // which needs no allocation; there is no result that it could overtake
+	}
 	q.bytes[c] += size
 	switch c {
 	case control:
-		q.control, _ = wire.AppendChunk(q.control, controlSlot, frame[0]) // short frames have one part
+		for i, part := range frame { // each part of a short frame fits into a chunk
+			q.control, _ = wire.AppendPart(q.control, controlSlot, part, i == len(frame)-1)
+		}
 		q.bytes[control] = len(q.control)
 	case echo:
 		q.echo.push(call, Frame(frame).clone())
@@ -150,13 +159,14 @@ func (q *queue) size() int {
 	return q.bytes[control] + q.bytes[echo] + q.bytes[bulk] + q.long.size() + len(q.cut)
 }
 
-// take appends the next bytes to write to buf, at most maxWrite. Control frames come first. After each chunk of a long
-// frame, new control frames come first again.
-func (q *queue) take(buf []byte) []byte {
+// take appends the next bytes to write to buf, until it has limit bytes. Control frames come first. A chunk of a long frame ends
+// with the write, so that new control frames can begin the next one.
+func (q *queue) take(buf []byte, limit int) []byte {
 	for {
-		n := min(len(q.cut), maxWrite-len(buf))
+		n := min(len(q.cut), limit-len(buf))
 		buf, q.cut = append(buf, q.cut[:n]...), q.cut[n:]
-		if len(q.cut) > 0 || len(buf) == maxWrite {
+		room := limit - len(buf) - wire.ChunkHead
+		if len(q.cut) > 0 || room <= 0 {
 			return buf
 		}
 		switch {
@@ -167,11 +177,13 @@ func (q *queue) take(buf []byte) []byte {
 			}
 			q.bytes[control] = 0
 		case len(q.long) > 0 || q.nextLong():
-			q.chunk, q.long[0] = wire.AppendPart(q.chunk[:0], longSlot, q.long[0], len(q.long) == 1)
-			if len(q.long[0]) == 0 {
-				q.long = q.long[1:]
+			part := q.long[0]
+			some := part[:min(len(part), room)]
+			var rest []byte
+			buf, rest = wire.AppendPart(buf, longSlot, some, len(q.long) == 1 && len(some) == len(part))
+			if q.long[0] = part[len(some)-len(rest):]; len(q.long[0]) == 0 {
+				q.long[0], q.long = nil, q.long[1:]
 			}
-			q.cut = q.chunk
 		default:
 			return buf
 		}

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -41,34 +42,22 @@ func (r *reading) frames(t *testing.T, p []byte) (msgs []protocol.Message) {
 	return msgs
 }
 
-// A control frame waits for one chunk at most, however long the current frame is.
-func TestControlWaitsForOneChunkAtMost(t *testing.T) {
+// A control frame waits for one write at most, however long the current frame is.
+func TestControlWaitsForOneWriteAtMost(t *testing.T) {
 	q, r := newQueue(), reading{}
 	r.asm.Open()
 	q.put(t, body(1, 4<<20))
-	begun := q.take(nil)
+	begun := q.take(nil, maxWrite)
 	if len(begun) != maxWrite || len(r.frames(t, begun)) != 0 {
 		t.Fatalf("the first write has %d bytes", len(begun))
 	}
 	q.put(t, ping(2))
-	waited := len(begun)
-	for {
-		p := q.take(nil)
-		if len(p) == 0 {
-			t.Fatal("the ping never came")
-		}
-		if got := order(r.frames(t, p)); got == "p2" {
-			break
-		} else if got != "" {
-			t.Fatalf("%s came before the ping", got)
-		}
-		waited += len(p)
+	second := q.take(nil, maxWrite)
+	if got := order(r.frames(t, second[:100])); got != "p2" {
+		t.Fatalf("the second write begins with %q", got)
 	}
-	if waited > wire.ChunkMax {
-		t.Errorf("the ping waited for %d bytes, at most %d", waited, wire.ChunkMax)
-	}
-	var rest []protocol.Message
-	for p := q.take(nil); len(p) > 0; p = q.take(nil) {
+	rest := r.frames(t, second[100:])
+	for p := q.take(nil, maxWrite); len(p) > 0; p = q.take(nil, maxWrite) {
 		rest = append(rest, r.frames(t, p)...)
 	}
 	if order(rest) != "b1" || q.size() != 0 {
@@ -82,7 +71,7 @@ func TestSmallFramesAreWrittenTogether(t *testing.T) {
 	for i := range 9 {
 		q.put(t, ping(i))
 	}
-	if got := order(r.frames(t, q.take(nil))); got != "p0 p1 p2 p3 p4 p5 p6 p7 p8" {
+	if got := order(r.frames(t, q.take(nil, maxWrite))); got != "p0 p1 p2 p3 p4 p5 p6 p7 p8" {
 		t.Errorf("the first write carries %q", got)
 	}
 }
@@ -92,7 +81,7 @@ func TestCallsTakeTurns(t *testing.T) {
 	q, r := newQueue(), reading{}
 	r.asm.Open()
 	part := func(seq uint64, n int) protocol.Message {
-		return protocol.Echo{ID: protocol.CallID{Caller: peer.ID{1}, Seq: seq}, Round: uint8(n), Receipts: []protocol.Receipt{{Node: peer.ID{9}, Parent: peer.ID{8}}}}
+		return protocol.Echo{ID: protocol.CallID{Caller: peer.ID{1}, Seq: seq}, Round: uint8(n), Receipts: slices.Repeat([]protocol.Receipt{{Node: peer.ID{9}, Parent: peer.ID{8}}}, 200)}
 	}
 	for n := range 5 {
 		q.put(t, part(1, n))
@@ -101,7 +90,7 @@ func TestCallsTakeTurns(t *testing.T) {
 	q.put(t, part(2, 1))
 	q.put(t, ping(0))
 	var got []uint64
-	for _, m := range r.frames(t, q.take(nil)) {
+	for _, m := range r.frames(t, q.take(nil, maxWrite)) {
 		if e, ok := m.(protocol.Echo); ok {
 			got = append(got, e.ID.Seq*10+uint64(e.Round))
 		} else if len(got) > 0 {
