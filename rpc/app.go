@@ -29,6 +29,8 @@ type App struct {
 	end     context.CancelFunc
 	updates chan *starlingv1.ServerFrame // of open calls; they wait until the application reads them
 
+	eventBatches, requestBatches bool // it accepts them
+
 	heldBack heldBack
 
 	// Service.mu guards the rest.
@@ -85,11 +87,13 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 		credit: min(int(cmp.Or(hello.GetRequests(), requestsDefault)), s.cfg.HandlersMax),
 		window: min(int(cmp.Or(hello.GetEventBytes(), math.MaxInt32)), s.cfg.EventBytes),
 	}
+	// The handlers of a batch would exceed a limit that the application does not know.
+	a.eventBatches, a.requestBatches = hello.GetBatches(), hello.GetBatches() && int(hello.GetRequests()) <= s.cfg.HandlersMax
 	a.ctx, a.end = context.WithCancel(api.WithUser(context.Background(), uid))
 	s.apps = append(s.apps, a)
 	a.put(item{size: frameSize, frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Welcome{Welcome: &starlingv1.Welcome{
 		NodeId: roster.Self.String(), Name: nodeName(roster, roster.Self), Version: s.cfg.Version,
-		MessageMax: uint32(s.cfg.MessageMax), CallsMax: uint32(s.cfg.AppCallsMax), Revision: Revision,
+		MessageMax: uint32(s.cfg.MessageMax), CallsMax: uint32(s.cfg.AppCallsMax), Revision: Revision, BatchBytes: uint32(s.batchBytes()),
 	}}}})
 	return a, nil
 }
@@ -295,6 +299,8 @@ func (s *Service) returnTasks(a *App) {
 		delete(s.tasks, t.call)
 		if !t.oneWay {
 			s.endRequest(t, gone)
+		} else if t.messages > 1 { // their handlers may not have begun
+			s.miss(t.method, uint64(t.messages))
 		}
 	}
 	for _, c := range a.confirms {
@@ -367,7 +373,7 @@ func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *api.Error) {
 		result = gaveUp(r.GetError().GetMessage())
 	}
 	s.endTask(t)
-	s.handlerTimes.Observe(t.method, result.Outcome.String(), time.Since(t.taken))
+	s.handlerTimes.ObserveMany(t.method, result.Outcome.String(), time.Since(t.taken)/time.Duration(t.messages), t.messages)
 	if t.oneWay {
 		return false, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -36,6 +37,9 @@ func (s *Service) numberCast(c *call) {
 	c.set(castKey, strconv.FormatUint(c.ref, 10))
 	if after := s.lastCasts[target]; after != 0 {
 		c.set(afterKey, strconv.FormatUint(after, 10))
+		if before := s.calls[after]; before != nil && before.messages() > 1 {
+			c.set(afterCountKey, strconv.Itoa(before.messages()))
+		}
 	}
 	s.lastCasts[target] = c.ref
 }
@@ -51,8 +55,9 @@ func (s *Service) orderCast(d *protocol.Dispatch) bool {
 	}
 	from := s.casterOf(d)
 	if c.number <= from.last {
-		s.miss(d.Request.Method, 1)
-		s.submitResult(d.ID, notExecuted(protocol.Rejected, "the cast arrived after a later one"))
+		n := batch.Messages(d.Request.Count)
+		s.miss(d.Request.Method, uint64(n))
+		s.submitResults(d.ID, notExecuted(protocol.Rejected, "the cast arrived after a later one"), n)
 		return true
 	}
 	i, _ := slices.BinarySearchFunc(from.early, c.number, func(e *earlyCast, n uint64) int { return cmp.Compare(e.number, n) })
@@ -78,7 +83,7 @@ func (s *Service) casterOf(d *protocol.Dispatch) *caster {
 
 // skipCasts executes a cast that cannot wait any longer for the previous one.
 func (s *Service) skipCasts(c *earlyCast) {
-	s.miss(c.Request.Method, 1)
+	s.miss(c.Request.Method, min(max(numberAttribute(&c.Request, afterCountKey), 1), batch.MaxCount))
 	s.executeCasts(s.casters[c.From.ID], c.number)
 }
 

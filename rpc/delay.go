@@ -69,7 +69,7 @@ func (a *App) mustWait(o *order) bool {
 		return false
 	}
 	_, exists := a.obstacle(o)
-	return exists || len(a.svc.turns) > 0
+	return exists || o.split != nil || len(a.svc.turns) > 0
 }
 
 // delay adds a message to the waiting ones. The caller holds Service.mu.
@@ -102,7 +102,7 @@ func (a *App) delay(o *order, id uint32) *api.Error {
 func (a *App) giveUp(d *delayed, why string) {
 	if d.timer != nil {
 		a.undelay(d)
-		a.refuse(d.id, api.Errorf(api.CallRefused, "nothing was sent: %s", why))
+		a.refuse(d.id, d.split.explain(api.Errorf(api.CallRefused, "nothing was sent: %s", why)))
 		a.svc.resumeIn(0)
 	}
 }
@@ -160,13 +160,16 @@ func (s *Service) startDelayed() {
 			continue
 		}
 		s.turns = append(slices.Delete(s.turns, i, i+1), a)
-		a.undelay(d)
 		a.delays.movedAt = time.Now()
+		if d.split != nil && a.startPart(d) {
+			continue
+		}
+		a.undelay(d)
 		if !d.oneWay {
 			d.timeout = max(d.timeout-time.Since(d.since), time.Millisecond)
 		}
 		if err := a.begin(d.order, d.id); err != nil {
-			a.refuse(d.id, err)
+			a.refuse(d.id, d.split.explain(err))
 		}
 	}
 	if soonest > 0 {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -37,12 +38,12 @@ func eventSize(e *starlingv1.Event) int { return len(e.GetPayload().GetData()) +
 
 // miss counts a dropped event for the next gap of its topic.
 func (a *App) miss(e *starlingv1.Event) {
-	a.svc.count("dropped", "event_queue_full")
+	a.svc.countMany("dropped", "event_queue_full", batch.Messages(e.GetCount()))
 	if a.missed[e.GetTopic()] == 0 {
 		a.overflows = append(a.overflows, overflow{e.GetTopic(), a.taken + uint64(len(a.events))})
 		a.inbox.wake()
 	}
-	a.missed[e.GetTopic()] = gapOf(uint64(a.missed[e.GetTopic()]) + uint64(max(e.GetGap(), 1)))
+	a.missed[e.GetTopic()] = gapOf(uint64(a.missed[e.GetTopic()]) + uint64(max(e.GetGap(), e.GetCount(), 1)))
 }
 
 // makeRoom keeps the events of all applications within a quarter of Config.Memory. Otherwise a few applications that do not read
@@ -108,20 +109,31 @@ func (a *App) takeEvent() *starlingv1.Event {
 	if len(a.events) == 0 {
 		return nil
 	}
-	e := a.events[0]
-	size := len(e.GetPayload().GetData())
-	if a.unacknowledged > 0 && a.unacknowledged+size > a.window {
+	queued := a.events[0]
+	data, unpack := queued.GetPayload().GetData(), queued.GetCount() > 0 && !a.eventBatches
+	if unpack {
+		data, _, _ = batch.Cut(data)
+	}
+	if a.unacknowledged > 0 && a.unacknowledged+len(data) > a.window {
 		return nil
 	}
-	a.taken++
-	a.events[0] = nil
-	if a.events = a.events[1:]; len(a.events) == 0 {
-		a.events = nil
+	e, freed := queued, eventSize(queued)
+	if unpack {
+		e = cutEvent(queued)
 	}
-	a.eventBytes -= size + frameSize
-	a.svc.eventBytes -= size + frameSize
-	a.handed += size + frameSize
-	a.unacknowledged += size
+	if unpack && queued.GetCount() > 0 {
+		freed -= eventSize(queued)
+	} else {
+		a.taken++
+		a.events[0] = nil
+		if a.events = a.events[1:]; len(a.events) == 0 {
+			a.events = nil
+		}
+	}
+	a.eventBytes -= freed
+	a.svc.eventBytes -= freed
+	a.handed += freed
+	a.unacknowledged += len(data)
 	return e
 }
 

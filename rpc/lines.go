@@ -3,6 +3,7 @@ package rpc
 import (
 	"time"
 
+	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/internal/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -183,7 +184,7 @@ func (s *Service) advance(l *line) {
 		l.places[0], l.places = nil, l.places[1:]
 		s.giveRoom(p.held)
 		if !s.release(p) {
-			lost++
+			lost += p.messages()
 			continue
 		}
 		s.lost(l.lineKey, lost)
@@ -195,6 +196,14 @@ func (s *Service) advance(l *line) {
 	}
 	s.lost(l.lineKey, lost)
 	s.setTimer(l)
+}
+
+// messages returns the number of messages in a place.
+func (p *place) messages() uint64 {
+	if p.broadcast == nil {
+		return 1
+	}
+	return uint64(batch.Messages(p.broadcast.Count))
 }
 
 // release removes a place from the tables, and reports whether its message can be delivered.

@@ -13,7 +13,7 @@ const broadcastsPerSecond = 50_000
 // weight returns the bytes that a message counts for castBytesPerSecond. The overlay must not refuse an abcast that has passed that limit.
 func (o *order) weight() int {
 	if o.kind == kindAbcast {
-		return max(o.size()+frameSize, castBytesPerSecond/broadcastsPerSecond+1)
+		return max(o.size()+frameSize, o.messages()*(castBytesPerSecond/broadcastsPerSecond+1))
 	}
 	return o.size() + frameSize
 }

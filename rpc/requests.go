@@ -34,10 +34,20 @@ type order struct {
 	snapshot *starlingv1.Snapshot
 	doubt    string   // why the target may not be the owner of the key
 	rolling  *rolling // nil unless the targets are called in batches
+	split    *split   // nil unless it belongs to a batch of messages that are sent one by one
+	isPart   bool     // it is one of them, and not the last
 }
 
 // order checks a request and translates it.
 func (s *Service) order(f *starlingv1.StartCall) (*order, *api.Error) {
+	o, err := s.translate(f)
+	if err == nil && f.GetCount() > 0 {
+		err = s.checkBatch(o, f)
+	}
+	return o, err
+}
+
+func (s *Service) translate(f *starlingv1.StartCall) (*order, *api.Error) {
 	switch r := f.GetWhat().(type) {
 	case *starlingv1.StartCall_Multicall:
 		return s.multicall(kindMulticall, r.Multicall)
@@ -164,6 +174,10 @@ const (
 	// castKey has the number of a cast, and afterKey that of the cast that it must not overtake.
 	castKey  = api.BuiltInPrefix + "cast"
 	afterKey = api.BuiltInPrefix + "after"
+	// afterCountKey has the number of messages of that cast, if it is a batch.
+	afterCountKey = api.BuiltInPrefix + "after_count"
+	// countKey has Request.Count of a call.
+	countKey = api.BuiltInPrefix + "count"
 )
 
 // set adds a field that travels in the metadata.
@@ -207,7 +221,7 @@ func newRequest(r *protocol.Request, from protocol.PeerInfo, oneWay bool) *starl
 	}{}
 	out.data.Data, out.payload.Body, out.payload.ContentType = r.Payload, &out.data, r.ContentType
 	out.request.Method, out.request.OneWay, out.request.CallerId, out.request.Caller = r.Method, oneWay, from.ID.String(), from.Name
-	out.request.Payload, out.request.Metadata = &out.payload, metadata(r)
+	out.request.Payload, out.request.Metadata, out.request.Count = &out.payload, metadata(r), r.Count
 	return &out.request
 }
 
@@ -221,7 +235,7 @@ func newEvent(r *protocol.Request, from protocol.PeerInfo) *starlingv1.Event {
 	}{}
 	e.data.Data, e.payload.Body, e.payload.ContentType = r.Payload, &e.data, r.ContentType
 	e.event.Topic, e.event.OriginId, e.event.Origin = r.Method, from.ID.String(), from.Name
-	e.event.Payload, e.event.Metadata = &e.payload, metadata(r)
+	e.event.Payload, e.event.Metadata, e.event.Count = &e.payload, metadata(r), r.Count
 	return &e.event
 }
 

@@ -16,6 +16,9 @@ func (s *Service) callVerdict(v *protocol.CallVerdict) {
 		s.count("dropped", "verdict_after_call_end")
 		return
 	}
+	if n := c.messages(); n > 1 {
+		s.countMany("verdict", v.Verdict.String(), n-1)
+	}
 	if c.inbox == nil {
 		s.observeResult(c, v, s.targetName(c, v), v.Verdict.String(), v.Executed.String(), v.Reason)
 		return

@@ -276,6 +276,9 @@ type CounterValue struct {
 // count adds one to a counter. The caller holds s.mu.
 func (s *Service) count(name, label string) { s.counts[Counter{name, label}]++ }
 
+// countMany adds the number of messages of a batch to a counter. The caller holds s.mu.
+func (s *Service) countMany(name, label string, n int) { s.counts[Counter{name, label}] += uint64(n) }
+
 // Count adds one to a counter.
 func (s *Service) Count(name, label string) {
 	s.mu.Lock()

@@ -63,6 +63,8 @@ type Step struct {
 	// Meta is the metadata of the request, for example traceparent. Keys that begin with "starling." belong to package rpc. In
 	// CallRequested and RequestReceived an observer can replace the list, but not change it. It is empty in RequestEnded.
 	Meta []protocol.Tag
+	// Count is the number of messages of a batch, and otherwise 0. It is 0 in RequestEnded.
+	Count int
 
 	Start   time.Time     // of a call
 	Targets int           // number of nodes, from CallStarted on

@@ -57,6 +57,9 @@ func (l *logger) Observe(s *Step) {
 // attributes returns what all lines of a call have in common.
 func attributes(s *Step) []any {
 	list := []any{"call", s.CallID(), "method", s.Method}
+	if s.Count > 0 {
+		list = append(list, "messages", s.Count)
+	}
 	if trace := TraceID(s.Meta); trace != "" {
 		list = append(list, "trace", trace)
 	}

@@ -79,6 +79,8 @@ func (a *App) Reject(id uint32, why string) {
 		s.endTask(t)
 		if !t.oneWay {
 			s.endRequest(t, result)
+		} else {
+			s.miss(t.method, uint64(t.messages))
 		}
 	}
 }

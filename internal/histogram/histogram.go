@@ -16,10 +16,12 @@ type Histogram struct {
 }
 
 // Observe counts a duration.
-func (h *Histogram) Observe(d time.Duration) {
+func (h *Histogram) Observe(d time.Duration) { h.add(d, 1) }
+
+func (h *Histogram) add(d time.Duration, n int) {
 	i, _ := slices.BinarySearch(bounds[:], d.Seconds())
-	h.counts[i]++
-	h.sum += d
+	h.counts[i] += uint64(n)
+	h.sum += d * time.Duration(n)
 }
 
 // Read returns the number and sum of all durations, and for each upper bound the number of durations up to it. The sum and the bounds
@@ -49,7 +51,10 @@ type Table struct {
 }
 
 // Observe counts a duration.
-func (t *Table) Observe(method, result string, d time.Duration) {
+func (t *Table) Observe(method, result string, d time.Duration) { t.ObserveMany(method, result, d, 1) }
+
+// ObserveMany counts a duration n times.
+func (t *Table) ObserveMany(method, result string, d time.Duration, n int) {
 	if t.series == nil {
 		t.methods, t.series = map[string]string{}, map[Series]*Histogram{}
 	}
@@ -65,7 +70,7 @@ func (t *Table) Observe(method, result string, d time.Duration) {
 		h = &Histogram{}
 		t.series[Series{name, result}] = h
 	}
-	h.Observe(d)
+	h.add(d, n)
 }
 
 // Read returns a copy of all histograms.

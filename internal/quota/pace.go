@@ -35,6 +35,11 @@ func (p *Pace) Ahead(now time.Time, uid uint32) time.Duration {
 
 // Take counts a message of a user. It returns the time at which the message can be accepted, or false if it is refused.
 func (p *Pace) Take(now time.Time, uid uint32, size int) (at time.Time, ok bool) {
+	return p.TakeMany(now, uid, 1, size)
+}
+
+// TakeMany is like Take, for several messages that have this size together.
+func (p *Pace) TakeMany(now time.Time, uid uint32, messages, size int) (at time.Time, ok bool) {
 	own := sender{-burst, now}
 	for u, s := range p.users {
 		s = sender{s.ahead - now.Sub(s.at), now}
@@ -49,7 +54,7 @@ func (p *Pace) Take(now time.Time, uid uint32, size int) (at time.Time, ok bool)
 	if own.ahead > burst {
 		return now, false
 	}
-	cost := max(time.Second/time.Duration(p.perSecond), time.Duration(size)*time.Second/time.Duration(p.bytesPerSecond))
+	cost := max(time.Duration(messages)*time.Second/time.Duration(p.perSecond), time.Duration(size)*time.Second/time.Duration(p.bytesPerSecond))
 	own.ahead += cost * time.Duration(len(p.users))
 	p.users[uid] = own
 	return now.Add(max(0, own.ahead)), true

@@ -81,6 +81,7 @@ func (t *Tracer) callRequested(s *rpc.Step) {
 		t.calls[s.Ref] = &call{span: span}
 		s.ShareID()
 		span.SetAttributes(callID(s))
+		setCount(span, s)
 	}
 }
 
@@ -108,6 +109,14 @@ func (t *Tracer) requestReceived(s *rpc.Step) {
 	about := trace.WithAttributes(callID(s), attribute.String("client.address", s.Name))
 	if span := t.start(s, parent, s.Method, trace.WithSpanKind(trace.SpanKindServer), about); span != nil {
 		t.requests[s.ID] = span
+		setCount(span, s)
+	}
+}
+
+// setCount adds the number of messages to the span of a batch.
+func setCount(span trace.Span, s *rpc.Step) {
+	if s.Count > 0 {
+		span.SetAttributes(attribute.Int("messaging.batch.message_count", s.Count))
 	}
 }
 

@@ -1,0 +1,155 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// A batch travels from application to application as one message, with Request.Count. This file checks batches, and unpacks them for
+// nodes and applications that need single messages.
+
+const (
+	// batchBytes limits the packed payloads of a batch. If it is too large, batches travel with large messages and wait behind them.
+	batchBytes = 24 << 10
+	// batchMessages limits the messages of a batch.
+	batchMessages = 1024
+)
+
+// messages returns the number of messages of an order.
+func (o *order) messages() int { return batch.Messages(o.call.Request.Count) }
+
+func (s *Service) batchBytes() int { return min(batchBytes, s.cfg.MessageMax) }
+
+// checkBatch checks the count of a StartCall, and adds it to the order.
+func (s *Service) checkBatch(o *order, f *starlingv1.StartCall) *api.Error {
+	r, sel := &o.call.Request, &o.call.Select
+	switch {
+	case !o.oneWay || o.kind == kindAbcast && !sel.MatchesAll():
+		return api.Errorf(api.BadRequest, "count: only a cast, or an abcast without confirmation and without targets except exclude_self, can be a batch")
+	case f.GetCount() > batchMessages || len(r.Payload) > s.batchBytes():
+		return api.Errorf(api.PayloadTooLarge, "the batch has %d messages and %d bytes; the maximum is %d messages and %d bytes",
+			f.GetCount(), len(r.Payload), batchMessages, s.batchBytes())
+	}
+	if err := batch.Check(r.Payload, f.GetCount()); err != nil {
+		return api.Errorf(api.BadRequest, "payload: %v", err)
+	}
+	if r.Count = f.GetCount(); !s.travelsWhole(o) {
+		o.split = &split{}
+	}
+	return nil
+}
+
+// travelsWhole reports whether a batch can be sent as it is.
+func (s *Service) travelsWhole(o *order) bool {
+	roster := s.mesh.Roster()
+	reader := roster.Self // the overlay unpacks broadcasts for old nodes
+	if o.kind == kindCast {
+		reader = o.call.Select.IDs[0]
+	} else if s.cfg.Permit.ConcernsNodes(o.call.Request.Method) { // each message needs its own header
+		return false
+	}
+	m := roster.Get(reader)
+	return m != nil && m.Entry.HasBatches() && o.messages() <= s.cfg.CastsPerSecond/10 // a low limit would allow it only in bursts
+}
+
+// split belongs to a batch whose messages are sent one by one. The batch waits among the delayed messages until only its last message is
+// left, which ends the call.
+type split struct {
+	started int                 // messages
+	failure *starlingv1.Failure // of the first one that the overlay has refused
+}
+
+// startPart starts the first message of a batch that is split. It returns false if that is the last one, which the order then consists of.
+func (a *App) startPart(d *delayed) bool {
+	r := &d.call.Request
+	first, rest, _ := batch.Cut(r.Payload)
+	if r.Count == 1 {
+		r.Payload, r.Count = first, 0
+		return false
+	}
+	part := *d.order
+	part.call.Request.Payload, part.call.Request.Count, part.call.Request.Meta = first, 0, slices.Clone(r.Meta)
+	part.snapshot, part.isPart = &starlingv1.Snapshot{}, true
+	if _, err := a.svc.start(&part, nil, 0, &a.inbox); err != nil {
+		a.undelay(d)
+		a.refuse(d.id, d.split.explain(err))
+		return true
+	}
+	r.Payload, r.Count = rest, r.Count-1
+	d.split.started++
+	return true
+}
+
+// explain returns the error for the rest of a batch. p can be nil.
+func (p *split) explain(err *api.Error) *api.Error {
+	if p == nil || p.started == 0 {
+		return err
+	}
+	// Client libraries repeat a call after some other errors.
+	return api.Errorf(api.CallRefused, "the first %d messages of the batch were sent; of the others: %s", p.started, err.Text)
+}
+
+// ended notes the end of a message. The end of the last one gets the first failure.
+func (p *split) ended(done *starlingv1.CallDone) {
+	if f := done.GetFailure(); f != nil && p.failure == nil {
+		p.failure = api.Errorf(api.CallRefused, "some messages of the batch were not sent: %s", f.GetMessage()).Failure()
+	}
+	if done != nil && p.failure != nil {
+		done.Result = &starlingv1.CallDone_Failure{Failure: p.failure}
+	}
+}
+
+// withCountAttribute moves the count of a request into its metadata, because an old node that forwards the request drops unknown fields.
+func withCountAttribute(start protocol.StartCall) protocol.StartCall {
+	if r := &start.Request; r.Count > 0 {
+		r.Meta, r.Count = append(slices.Clip(r.Meta), protocol.Tag{Key: countKey, Value: strconv.Itoa(int(r.Count))}), 0
+	}
+	return start
+}
+
+// restoreCount undoes withCountAttribute. It returns an error if the request is no valid batch.
+func restoreCount(r *protocol.Request) error {
+	if n := numberAttribute(r, countKey); n > 0 {
+		r.Count = uint32(min(n, batch.MaxCount+1))
+	}
+	if r.Count > 0 && (r.Mode != protocol.ModeCast && r.Mode != protocol.ModeDeliver || attribute(r, applicationsKey) != "") {
+		return fmt.Errorf("a request of the kind %v cannot be a batch", r.Mode)
+	}
+	return batch.Check(r.Payload, r.Count)
+}
+
+// placeSingly places the messages of a batch one by one, and reports whether an application got any.
+func (s *Service) placeSingly(t *task) (placed bool) {
+	r := t.request
+	for data := range batch.All(r.GetPayload().GetData(), r.GetCount()) {
+		if len(data) > s.cfg.MessageMax {
+			s.miss(t.method, 1)
+			s.count("dropped", "cast_rejected")
+			continue
+		}
+		placed = s.place(&task{method: t.method, oneWay: true, messages: 1, size: len(data) + frameSize, deadline: t.deadline, request: &starlingv1.Request{
+			Method: t.method, OneWay: true, CallerId: r.GetCallerId(), Caller: r.GetCaller(), Metadata: r.GetMetadata(), Payload: withData(r.GetPayload(), data),
+		}}) || placed
+	}
+	if !placed && t.app == nil && t.call != (protocol.CallID{}) {
+		s.submitResults(t.call, notExecuted(protocol.Overloaded, "no application that serves "+t.method+" could take a message of the batch"), t.messages)
+	}
+	return placed
+}
+
+// cutEvent removes the first message from an event that is a batch, and returns it.
+func cutEvent(e *starlingv1.Event) *starlingv1.Event {
+	first, rest, _ := batch.Cut(e.GetPayload().GetData())
+	e.Payload.Body, e.Count = &starlingv1.Payload_Data{Data: rest}, e.GetCount()-1
+	return &starlingv1.Event{Topic: e.GetTopic(), OriginId: e.GetOriginId(), Origin: e.GetOrigin(), Metadata: e.GetMetadata(), Payload: withData(e.GetPayload(), first)}
+}
+
+func withData(p *starlingv1.Payload, data []byte) *starlingv1.Payload {
+	return &starlingv1.Payload{ContentType: p.GetContentType(), Body: &starlingv1.Payload_Data{Data: data}}
+}

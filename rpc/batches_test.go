@@ -1,0 +1,230 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+func pack(texts ...string) (packed []byte) {
+	for _, text := range texts {
+		packed = batch.Append(packed, []byte(text))
+	}
+	return packed
+}
+
+// batchService returns a service whose members support batches, except "c". At the end of the test, it must hold no memory.
+func batchService(t *testing.T, change ...func(*Config)) *testService {
+	t.Helper()
+	budget := memory.New(64 << 20)
+	t.Cleanup(func() {
+		if budget.Used() != 0 {
+			t.Errorf("%d bytes are in use after Close", budget.Used())
+		}
+	})
+	s := newTestService(t, append(change, func(c *Config) { c.Memory = budget })...)
+	for _, m := range s.roster.Members[:2] {
+		m.Entry.VersionMax = protocol.VersionBatches
+	}
+	return s
+}
+
+// batchApp connects an application that accepts batches, serves the method m and subscribes to the topic t.
+func (s *testService) batchApp(requests uint32) *App {
+	s.t.Helper()
+	a, err := s.Attach(&starlingv1.Hello{Batches: true, Requests: requests}, 0)
+	if err == nil {
+		err = a.Register(&starlingv1.Register{Methods: []string{"m"}, Topics: []string{"t"}})
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.take(a)
+	return a
+}
+
+func castBatch(node string, texts ...string) *starlingv1.StartCall {
+	return &starlingv1.StartCall{Id: 1, Count: uint32(len(texts)), What: &starlingv1.StartCall_Cast{Cast: &starlingv1.CastRequest{
+		Target: &starlingv1.CastRequest_Node{Node: node}, Method: "m", Payload: payload(string(pack(texts...))),
+	}}}
+}
+
+func (s *testService) receiveBatch(topic string, texts ...string) {
+	s.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(2)}, Body: protocol.CastBody{Method: topic, Payload: pack(texts...), Count: uint32(len(texts))}})
+}
+
+// sentCasts returns the calls for the method m that the overlay got.
+func (s *testService) sentCasts() (list []protocol.StartCall) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, in := range s.inputs {
+		if c, ok := in.(protocol.StartCall); ok && c.Request.Method == "m" {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// received describes the events and requests for an application. The messages of a batch are joined by a plus sign.
+func (s *testService) received(a *App) string {
+	var all []string
+	for _, f := range s.take(a) {
+		e, r := f.GetEvent(), f.GetRequest()
+		var texts []string
+		for data := range batch.All(slices.Concat(e.GetPayload().GetData(), r.GetPayload().GetData()), e.GetCount()+r.GetCount()) {
+			texts = append(texts, string(data))
+		}
+		text := strings.Join(texts, "+")
+		if missed := e.GetGap() + r.GetMissed(); missed > 0 {
+			text = fmt.Sprintf("(%d missed)%s", missed, text)
+		}
+		if e.GetEarlierUnknown() {
+			text = "?" + text
+		}
+		all = append(all, text)
+	}
+	return strings.Join(all, " ")
+}
+
+func (s *testService) wantReceived(a *App, want string) {
+	s.t.Helper()
+	if got := s.received(a); got != want {
+		s.t.Errorf("the application received %q, want %q", got, want)
+	}
+}
+
+func TestABatchOfEventsIsUnpackedOnlyForApplicationsThatNeedThat(t *testing.T) {
+	s := batchService(t)
+	recent, old := s.batchApp(0), s.subscriber("old", "t")
+	old.window = 4
+	s.receiveBatch("t", "aa", "", "bb", "cc")
+	s.receiveBatch("t", "dd")
+	s.wantReceived(recent, "?aa++bb+cc dd")
+	s.wantReceived(old, "?aa  bb")
+	old.Acknowledge(4)
+	s.wantReceived(old, "cc dd")
+	if s.eventBytes != 0 {
+		t.Errorf("the empty queues have %d bytes", s.eventBytes)
+	}
+}
+
+func TestGapsAndCountersCountTheMessagesOfABatch(t *testing.T) {
+	s := batchService(t, func(c *Config) { c.EventBytes, c.QueueBytes, c.MessageMax = 1024, 1024, 1024 })
+	a, large := s.batchApp(0), strings.Repeat("x", 900)
+	for _, topic := range []string{"t", "/m"} {
+		s.receiveBatch(topic, large)
+		s.receiveBatch(topic, "a", "b", large)
+	}
+	s.wantReceived(a, "(3 missed)"+large+" ?"+large+" (3 missed)")
+	if events, casts := s.counter("dropped", "event_queue_full"), s.counter("dropped", "cast_overloaded"); events != 3 || casts != 3 {
+		t.Errorf("%d events and %d casts were counted as dropped, want 3 each", events, casts)
+	}
+}
+
+func TestABatchOfCastsSurvivesANodeThatDropsUnknownFields(t *testing.T) {
+	s := batchService(t)
+	a := s.batchApp(0)
+	if err := a.start(castBatch("b", "1", "2", "3")); err != nil {
+		t.Fatal(err)
+	}
+	if done := s.done(a); done.GetCast() == nil {
+		t.Fatalf("the call ended with %v", done)
+	}
+	r := s.sentCasts()[0].Request
+	r.Count = 0
+	s.Handle(protocol.Dispatch{ID: protocol.CallID{Seq: 1}, From: protocol.PeerInfo{ID: nodeID(2)}, Request: r, Budget: time.Second})
+	s.wantReceived(a, "1+2+3")
+	if started, served := s.counter("started", kindCast), s.counter("served", "replied"); started != 3 || served != 3 {
+		t.Errorf("%d casts were counted as started and %d as served, want 3 each", started, served)
+	}
+}
+
+func TestRequestsOfABatchArePlacedSinglyUnlessOneApplicationCanTakeAll(t *testing.T) {
+	s := batchService(t, func(c *Config) { c.HandlersMax = 8 })
+	for _, connect := range []func() *App{func() *App { return s.app("old", "m") }, func() *App { return s.batchApp(9) }} {
+		a := connect()
+		s.receiveBatch("/m", "1", "2")
+		s.wantReceived(a, "1 2")
+		a.Detach(api.ErrShuttingDown())
+	}
+	first, second := s.batchApp(8), s.batchApp(8)
+	s.receiveBatch("/m", "x", "x", "x", "x")
+	s.wantReceived(first, "x x")
+	s.wantReceived(second, "x x")
+}
+
+func TestABatchForAnOldNodeIsSentSinglyAndInOrderWithinTheLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := batchService(t, func(c *Config) { c.CallsMax = 2 })
+		a, later := s.app("app"), castBatch("c", "5")
+		later.Id = 2
+		for _, f := range []*starlingv1.StartCall{castBatch("c", "1", "2", "3", "4"), later} {
+			if err := a.start(f); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range 5 {
+			synctest.Wait()
+			casts := s.sentCasts()
+			if r := casts[i].Request; len(casts) > i+2 || string(r.Payload) != fmt.Sprint(i+1) || attribute(&r, countKey) != "" {
+				t.Fatalf("%d casts were sent, and number %d is %+v", len(casts), i+1, r)
+			}
+			s.Handle(protocol.CallDone{Ref: casts[i].Ref})
+		}
+		if frames := s.take(a); len(frames) != 2 || frames[0].GetDone().GetCast() == nil || frames[1].GetDone().GetCast() == nil {
+			t.Errorf("the application received %v, want one success for each batch", frames)
+		}
+	})
+}
+
+func TestTheErrorOfASplitBatchSaysThatAPartWasSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := batchService(t, func(c *Config) { c.CallsMax = 2 })
+		a := s.app("app")
+		if err := a.start(castBatch("c", "1", "2", "3", "4")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if f := s.done(a).GetFailure(); f.GetReason() != string(api.CallRefused) || !strings.Contains(f.GetMessage(), "first 2 messages") {
+			t.Errorf("the call ended with %v", f)
+		}
+	})
+}
+
+func TestInvalidBatchesAreRefused(t *testing.T) {
+	s := batchService(t)
+	a := s.batchApp(0)
+	counted := func(count uint32, f *starlingv1.StartCall) *starlingv1.StartCall { f.Count = count; return f }
+	one := payload(string(pack("x")))
+	for want, calls := range map[api.Reason][]*starlingv1.StartCall{
+		api.BadRequest: {
+			counted(3, castBatch("b", "1", "2")), counted(1, castBatch("b", "1", "2")),
+			counted(1, multicall(1, &starlingv1.MulticallRequest{Method: "m", Payload: one})),
+			counted(1, abcast(1, &starlingv1.AbcastRequest{Topic: "t", Payload: one, Confirm: "node"})),
+			counted(1, abcast(1, &starlingv1.AbcastRequest{Topic: "t", Payload: one, Targets: &starlingv1.Selector{Sample: 1}})),
+		},
+		api.PayloadTooLarge: {castBatch("b", make([]string, batchMessages+1)...), castBatch("b", strings.Repeat("x", batchBytes))},
+	} {
+		for i, f := range calls {
+			if got := s.refusal(a, f); got != want {
+				t.Errorf("call %d ended with %q, want %s", i, got, want)
+			}
+		}
+	}
+	for i, r := range []protocol.Request{{Mode: protocol.ModeCast, Count: 2}, {Mode: protocol.ModeCall, Count: 1}} {
+		id := protocol.CallID{Seq: uint64(i + 1)}
+		r.Method, r.Payload = "m", pack("x")
+		s.Handle(protocol.Dispatch{ID: id, Request: r, Budget: time.Second})
+		s.wantResult(id, protocol.Rejected, protocol.ExecutedNo)
+	}
+	s.wantReceived(a, "")
+}
