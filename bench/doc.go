@@ -1,10 +1,8 @@
-// Command bench compares Starling with other systems that can call all nodes: a minimal program with the same processes and
-// sockets (the floor), Distributed Erlang, NATS and Serf. It also compares the replicated state with the key-value stores of NATS and
-// dskit. It measures real processes on this machine.
+// Command bench compares Starling with NATS, Distributed Erlang, Serf and dskit. It measures real processes on this machine.
 //
-// The speed of a machine changes within minutes, for example when other virtual machines use the same processor. Therefore the
-// processes of all systems run at the same time, and short measurements of each alternate. Only one system is loaded at a time.
-// The results are ratios between measurements of the same round.
+// Each workload gets new clusters. The speed of a machine changes within minutes, so the clusters of all systems run at the same time,
+// and short measurements of each alternate. Only one system has load at a time. The ratios compare measurements of the same round.
 //
-// The directory apps has the application of each system, and the package load what these applications have in common.
+// workloads.go lists what is measured. The directory apps has the application of each system, and the package load what these have in
+// common. The publishers in Python and Node are in the directories bench of the client libraries.
 package main

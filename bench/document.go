@@ -1,80 +1,120 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	_ "embed"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"text/template"
 )
 
+const docs = "../docs"
+
 //go:embed benchmarks.md.tmpl
-var documentText string
+var pageText string
 
-// document writes benchmarks.md, its figures, and all results as JSON. If this run does not have all suites, the others keep their
-// earlier results.
-func (r Report) document(docs string) error {
-	results := filepath.Join(docs, "figures", "benchmarks.json")
-	all, err := readReport(results)
-	if err != nil {
-		return err
+// A page has the published results, in the order of the workloads. Its exported methods are for the template.
+type page []*Result
+
+// publish adds results to those in figures/benchmarks.json, and writes benchmarks.md and its figure from all of them.
+func publish(docs string, fresh ...*Result) error {
+	path := filepath.Join(docs, "figures", "benchmarks.json")
+	var p page
+	stored, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(stored, &p)
 	}
-	maps.Copy(all, r)
-	for _, s := range suites() {
-		if all[s.name] == nil {
-			return fmt.Errorf("the report needs results of the workloads %s", strings.Join(s.workloads, ","))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read %s: %w", path, err)
+	}
+	p = p.with(fresh)
+	var lines []string
+	for _, r := range p {
+		line, err := json.Marshal(r)
+		if err != nil {
+			return fmt.Errorf("encode the results of %s: %w", r.Workload, err)
 		}
+		lines = append(lines, string(line))
 	}
-	text, err := all.page()
-	if err != nil {
-		return err
+	var text strings.Builder
+	if err := template.Must(template.New("").Parse(pageText)).Execute(&text, p); err != nil {
+		return fmt.Errorf("write the page: %w", err)
 	}
-	write := func(name, text string) error {
-		return os.WriteFile(filepath.Join(docs, name), []byte(text), 0o644) //nolint:gosec // documentation is for everybody
-	}
-	c := all[calls]
 	return errors.Join(
-		write("benchmarks.md", text),
-		write("figures/benchmark-latency.svg", c.plot(latency, "Time of a call to all nodes, one caller: median, in milliseconds (less is better)")),
-		write("figures/benchmark-rate.svg", c.plot(rate, fmt.Sprintf("Calls to all nodes per second, %d callers (more is better)", manyCallers))),
-		write("figures/benchmark-broadcast.svg", c.plot(broadcast, "Messages per second from one publisher to all nodes (more is better)")),
-		all.write(results))
+		os.WriteFile(path, []byte("[\n"+strings.Join(lines, ",\n")+"\n]\n"), 0o644),
+		os.WriteFile(filepath.Join(docs, "benchmarks.md"), []byte(text.String()), 0o644),
+		os.WriteFile(filepath.Join(docs, "figures", "benchmarks.svg"), []byte(p.plot()), 0o644))
 }
 
-// page returns the text of benchmarks.md. The functions of the template select the suite by the workload.
-func (r Report) page() (string, error) {
-	of := func(workload string) *Results {
-		if workload == forwarded {
-			return r[forwarded]
+// with returns the page with the fresh results in the place of older ones, and without the results of workloads that no longer exist.
+func (p page) with(fresh []*Result) (merged page) {
+	for _, w := range workloads {
+		from := len(merged)
+		for _, r := range slices.Concat(fresh, p) {
+			if r.Workload == w.name && !slices.ContainsFunc(merged[from:], func(have *Result) bool { return have.Nodes == r.Nodes }) {
+				merged = append(merged, r)
+			}
 		}
-		return r[calls]
+		slices.SortFunc(merged[from:], func(a, b *Result) int { return cmp.Compare(a.Nodes, b.Nodes) })
 	}
-	page, err := template.New("benchmarks.md").Funcs(template.FuncMap{
-		"about":      func(suite string) string { return r[suite].about() },
-		"comparison": func(workload string) string { return markdown(of(workload).comparison(workload)) },
-		"entries":    func() string { return markdown(r[state].entries()) },
-		"idle":       func() string { return markdown(r[calls].idleTable()) },
-	}).Parse(documentText)
-	if err != nil {
-		return "", fmt.Errorf("read the template of the report: %w", err)
-	}
-	var text bytes.Buffer
-	if err := page.Execute(&text, r); err != nil {
-		return "", fmt.Errorf("write the report: %w", err)
-	}
-	return text.String(), nil
+	return merged
 }
 
-func markdown(rows [][]string) string {
+// About names the machines, the versions and the load of all runs on the page.
+func (p page) About() string {
+	var machines, versions, loads []string
+	var others []float64
+	add := func(list *[]string, word string) {
+		if !slices.Contains(*list, word) {
+			*list = append(*list, word)
+		}
+	}
+	for _, r := range p {
+		add(&machines, r.Machine)
+		add(&loads, r.Load)
+		for _, s := range r.Series {
+			add(&versions, s.Version)
+		}
+		others = append(others, r.Others)
+	}
+	return fmt.Sprintf("Machine: %s. Versions: %s. Load average at the start: %s. Between the workloads, other processes used %.0f %% of the CPU time (median), at most %.0f %%.",
+		strings.Join(machines, "; "), strings.Join(versions, ", "), strings.Join(loads, ", "), quantile(others, 0.5), slices.Max(others))
+}
+
+// Comparison returns the rows of the workloads with this unit: one for each system that Starling is compared with.
+func (p page) Comparison(unit string) string {
 	var b strings.Builder
-	for i, row := range rows {
-		fmt.Fprintf(&b, "| %s |\n", strings.Join(row, " | "))
-		if i == 0 {
-			b.WriteString("|" + strings.Repeat("---|", len(row)) + "\n")
+	for _, r := range p {
+		w, _ := findWorkload(r.Workload)
+		for _, other := range r.Series[1:] {
+			if s := r.Series[0]; w.unit == unit {
+				fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | **%s** | %s / %s | %d / %d |\n", w.about, r.Nodes, other.System,
+					figure(s.median()), figure(other.median()), figure(s.to(other).median), figure(s.cpu()), figure(other.cpu()), s.Lost, other.Lost)
+			}
+		}
+	}
+	return b.String()
+}
+
+// Facts returns one row for each fact. It has the values of all systems.
+func (p page) Facts() string {
+	var b strings.Builder
+	for _, r := range p {
+		w, _ := findWorkload(r.Workload)
+		about := fmt.Sprintf("%s | %d", w.about, r.Nodes)
+		for i, f := range r.Series[0].factsOf(w) {
+			var others []string
+			for _, s := range r.Series[1:] {
+				others = append(others, s.System+": "+figure(s.factsOf(w)[i].Value))
+			}
+			fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", about, f.Name, figure(f.Value), strings.Join(others, "; "))
+			about = "|"
 		}
 	}
 	return b.String()

@@ -7,51 +7,41 @@ import (
 	"strings"
 )
 
-// Sizes of a plot, in pixels.
+// Sizes of the plot, in pixels.
 const (
-	plotWidth = 760
-	labelEnd  = 130 // the names of the systems end here
-	plotEnd   = 640 // the largest value; its number needs the remaining space
-	rowHeight = 20
+	plotWidth = 800
+	labelEnd  = 360
+	equal     = 540 // both systems are equally fast
+	doubling  = 45
+	rowHeight = 18
 )
 
-// plot returns an SVG picture of one workload: a dot for each system at its median, with a line between the quartiles, on a
-// logarithmic scale.
-func (r *Results) plot(workload, title string) string {
-	all := r.ordered(workload)
-	low, high := math.Inf(1), 0.0
-	for _, s := range all {
-		v := s.spread()
-		low, high = min(low, v.Low), max(high, v.High)
-	}
-	low, high = math.Pow(10, math.Floor(math.Log10(low))), math.Pow(10, math.Ceil(math.Log10(high)))
-	x := func(v float64) float64 {
-		return labelEnd + 15 + (plotEnd-labelEnd-15)*math.Log(v/low)/math.Log(high/low)
-	}
+// plot returns an SVG picture that shows how many times as fast as NATS Starling is, on a logarithmic scale.
+func (p page) plot() string {
+	x := func(factor float64) float64 { return equal + doubling*min(max(math.Log2(factor), -3), 4.5) }
 	var rows strings.Builder
-	y, nodes := 40, 0
-	for _, s := range all {
-		if s.Nodes != nodes {
-			nodes, y = s.Nodes, y+10
-			fmt.Fprintf(&rows, `<text x="10" y="%d" font-weight="bold">%d nodes</text>`+"\n", y+4, nodes)
+	y := 45
+	for _, r := range p {
+		w, _ := findWorkload(r.Workload)
+		for _, other := range r.Series[1:] {
+			if w.unit == "" || !strings.HasPrefix(other.System, nats.name) {
+				continue
+			}
+			factor, color := r.Series[0].to(other).median, "#d9480f"
+			if w.unit == milliseconds {
+				factor = 1 / factor
+			}
+			if factor < 1 {
+				color = "#5b6b7b"
+			}
+			fmt.Fprintf(&rows, `<text x="%d" y="%d" text-anchor="end">%s, %d nodes</text><path d="M%d %dH%.1f" stroke="%s" stroke-width="12"/><text x="%.1f" y="%d">%s</text>`+"\n",
+				labelEnd, y+4, html.EscapeString(w.about), r.Nodes, equal, y, x(factor), color, max(x(factor), equal)+6, y+4, figure(factor))
 			y += rowHeight
 		}
-		v, color, weight := s.spread(), "#5b6b7b", "normal"
-		if s.System == r.Systems[0] {
-			color, weight = "#d9480f", "bold"
-		}
-		fmt.Fprintf(&rows, `<text x="%d" y="%d" text-anchor="end" font-weight="%s">%s</text>`, labelEnd, y+4, weight, html.EscapeString(s.System))
-		fmt.Fprintf(&rows, `<path d="M%.1f %dH%.1f" stroke="%s" stroke-width="3" opacity="0.4"/>`, x(v.Low), y, x(v.High), color)
-		fmt.Fprintf(&rows, `<circle cx="%.1f" cy="%d" r="5" fill="%s"/>`, x(v.Median), y, color)
-		fmt.Fprintf(&rows, `<text x="%.1f" y="%d" font-weight="%s">%s</text>`+"\n", max(x(v.Median), x(v.High))+10, y+4, weight, figure(v.Median))
-		y += rowHeight
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n", plotWidth, y+20)
-	fmt.Fprintf(&b, `<rect width="100%%" height="100%%" fill="white"/><text x="10" y="20" font-size="14">%s</text>`+"\n", html.EscapeString(title))
-	for decade := low; decade <= high*1.001; decade *= 10 {
-		fmt.Fprintf(&b, `<path d="M%.1f 35V%d" stroke="#dde3e8"/><text x="%.1f" y="%d" text-anchor="middle" fill="#5b6b7b">%s</text>`+"\n",
-			x(decade), y-5, x(decade), y+10, figure(decade))
-	}
-	return b.String() + rows.String() + "</svg>\n"
+	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">
+<rect width="100%%" height="100%%" fill="white"/><text x="10" y="20" font-size="14">Speed of Starling as a multiple of that of NATS (logarithmic scale; more is better)</text>
+%s<path d="M%d 33V%d" stroke="black"/>
+</svg>
+`, plotWidth, y, &rows, equal, y-6)
 }

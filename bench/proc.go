@@ -1,67 +1,66 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"runtime"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// tick is the unit of the times in /proc/PID/stat (USER_HZ). It is 100 Hz on every Linux that Go supports.
-const tick = 10 * time.Millisecond
-
-// cpuTime returns the user and system time of a process (proc(5), fields 14 and 15), with a precision of 20 ms.
-func cpuTime(pid int) (time.Duration, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) //nolint:gosec // a process that we started
-	if err != nil {
-		return 0, fmt.Errorf("read the CPU times of a process: %w", err)
-	}
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])) // the name before it can contain any character
-	var sum time.Duration
-	for _, field := range fields[11:13] { // the first field after the name has the number 3
-		n, err := strconv.Atoi(field)
-		if err != nil {
-			return 0, fmt.Errorf("read the CPU times of a process: %w", err)
+// cpuTime returns the user and system time of processes. It reads the clock of each (clock_getcpuclockid(3)), because /proc has only
+// steps of 10 ms.
+func cpuTime(processes []*child) (sum time.Duration, err error) {
+	for _, p := range processes {
+		var t unix.Timespec
+		if err := unix.ClockGettime(int32(^p.pid<<3|2), &t); err != nil {
+			return 0, fmt.Errorf("read the CPU time of process %d: %w", p.pid, err)
 		}
-		sum += time.Duration(n) * tick
+		sum += time.Duration(t.Nano())
 	}
 	return sum, nil
 }
 
-// memoryMB returns a value of /proc/PID/status in units of 1,000,000 bytes: VmRSS is the resident memory of a process, and RssAnon the
-// part of it that is not a file.
-func memoryMB(pid int, key string) (float64, error) {
-	kib, err := procLine(fmt.Sprintf("/proc/%d/status", pid), key)
-	if err != nil {
-		return 0, err
+// privateMemory returns the resident memory of a process without the pages of its binary, in MiB. The kernel records only the peak of
+// both together.
+func privateMemory(pid int) (now, peak float64, err error) {
+	var values [3]float64
+	for i, key := range []string{"RssAnon", "VmHWM", "RssFile"} {
+		text, err := procLine(fmt.Sprintf("/proc/%d/status", pid), key)
+		if err != nil {
+			return 0, 0, err
+		}
+		if values[i], err = strconv.ParseFloat(strings.TrimSuffix(text, " kB"), 64); err != nil {
+			return 0, 0, fmt.Errorf("read the memory of a process: %w", err)
+		}
 	}
-	n, err := strconv.ParseFloat(strings.TrimSuffix(kib, " kB"), 64)
-	if err != nil {
-		return 0, fmt.Errorf("read the memory of a process: %w", err)
-	}
-	return n * 1024 / 1e6, nil
+	return values[0] / 1024, max(values[0], values[1]-values[2]) / 1024, nil
 }
 
-// written returns the number of bytes that a process has written to files and sockets (proc(5), wchar).
-func written(pid int) (int, error) { return transferred(pid, "wchar") }
-
-// haveRead returns the number of bytes that a process has read from files and sockets (proc(5), rchar).
-func haveRead(pid int) (int, error) { return transferred(pid, "rchar") }
-
-func transferred(pid int, counter string) (int, error) {
-	text, err := procLine(fmt.Sprintf("/proc/%d/io", pid), counter)
-	if err != nil {
-		return 0, err
+// machineUse returns how much of the machine's CPU time is in use during a moment, in percent. Between two workloads, that is the work
+// of other processes. The load average cannot show this, because it includes the previous workload.
+func machineUse() float64 {
+	read := func() (idle, all float64) {
+		text, _ := os.ReadFile("/proc/stat") // without it, the result is 100
+		var t [8]float64
+		_, _ = fmt.Sscanf(string(text), "cpu %f %f %f %f %f %f %f %f", &t[0], &t[1], &t[2], &t[3], &t[4], &t[5], &t[6], &t[7])
+		for _, ticks := range t {
+			all += ticks
+		}
+		return t[3] + t[4], all
 	}
-	return strconv.Atoi(text)
+	idle, all := read()
+	time.Sleep(300 * time.Millisecond)
+	idleAfter, allAfter := read()
+	return 100 - 100*(idleAfter-idle)/max(1, allAfter-all)
 }
 
 // procLine returns the value of the first line "key : value" of a file.
 func procLine(file, key string) (string, error) {
-	text, err := os.ReadFile(file) //nolint:gosec // one of /proc
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", fmt.Errorf("read %s: %w", key, err)
 	}

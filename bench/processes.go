@@ -4,12 +4,12 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -27,6 +27,7 @@ type lab struct {
 	reserved net.Listener // keeps other runs from using the same addresses
 	prefix   string       // the first two bytes of the addresses
 	networks int          // how many third bytes are in use
+	shaped   bool         // the processes have their own network namespace
 	jobs     chan func()
 
 	mu       sync.Mutex // guards children
@@ -34,12 +35,12 @@ type lab struct {
 }
 
 // newLab creates the directory. Its path is short enough for sockets (107 bytes).
-func newLab() (*lab, error) {
-	l := &lab{jobs: make(chan func())}
+func newLab(shaped bool) (*lab, error) {
+	l := &lab{shaped: shaped, jobs: make(chan func())}
 	var err error
 	for i := 1; i < 255 && l.reserved == nil; i++ {
 		l.prefix = fmt.Sprintf("127.%d", i)
-		l.reserved, err = net.Listen("tcp", l.prefix+".0.1:7827") //nolint:noctx // it does not wait
+		l.reserved, err = net.Listen("tcp", l.prefix+".0.1:7827")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reserve loopback addresses: %w", err)
@@ -53,10 +54,46 @@ func newLab() (*lab, error) {
 			job()
 		}
 	}()
+	if shaped {
+		if err := l.onThread(shape); err != nil {
+			return nil, errors.Join(err, l.close(false))
+		}
+	}
 	return l, nil
 }
 
-func (l *lab) file(name string) string { return filepath.Join(l.dir, name) }
+// onThread runs a function on the thread that starts the processes.
+func (l *lab) onThread(job func() error) error {
+	done := make(chan error)
+	l.jobs <- func() { done <- job() }
+	return <-done
+}
+
+// shape moves the thread, and the processes that it starts, into a new network namespace. There, the connections between nodes share a
+// link of 100 Mbit/s with a queue of 20 ms. The connections of applications to their own NATS server are not limited.
+func shape() error {
+	if err := syscall.Unshare(syscall.CLONE_NEWNET); err != nil {
+		return fmt.Errorf("create a network namespace, which needs root: %w", err)
+	}
+	commands := []string{
+		"ip link set lo up mtu 1500",
+		"tc qdisc add dev lo root handle 1: htb",
+		"tc class add dev lo parent 1: classid 1:1 htb rate 100mbit quantum 1500",
+		"tc qdisc add dev lo parent 1:1 bfifo limit 250000",
+	}
+	for _, port := range []int{starlingPort, natsRoutePort} {
+		for _, end := range []string{"sport", "dport"} {
+			commands = append(commands, fmt.Sprintf("tc filter add dev lo parent 1: protocol ip u32 match ip %s %d 0xffff flowid 1:1", end, port))
+		}
+	}
+	for _, command := range commands {
+		words := strings.Fields(command)
+		if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w %s", command, err, out)
+		}
+	}
+	return nil
+}
 
 // hosts returns addresses that no other system of this run uses.
 func (l *lab) hosts(n int) []string {
@@ -99,23 +136,20 @@ type child struct {
 
 // start runs cmd in its own process group, so that only this program receives Ctrl-C from the terminal. A log file receives
 // standard error, and also standard output unless cmd already has one.
-func (l *lab) start(name string, cmd *exec.Cmd) (*child, error) {
-	path := l.file(name + ".log")
+func (l *lab) start(path string, cmd *exec.Cmd) (*child, error) {
 	log, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("open the log of %s: %w", name, err)
+		return nil, fmt.Errorf("open a log: %w", err)
 	}
 	defer func() { _ = log.Close() }() // the child process has its own copy
 	cmd.Stderr = log
 	if cmd.Stdout == nil {
 		cmd.Stdout = log
 	}
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // as in a container with one core
+	cmd.Env = append(append(os.Environ(), cmd.Env...), "GOMAXPROCS=1") // as in a container with one core
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	started := make(chan error)
-	l.jobs <- func() { started <- cmd.Start() }
-	if err := <-started; err != nil {
-		return nil, fmt.Errorf("start %s: %w", name, err)
+	if err := l.onThread(cmd.Start); err != nil {
+		return nil, fmt.Errorf("start %s: %w", cmd.Path, err)
 	}
 	end, reaped := context.WithCancel(context.Background())
 	go func() { // runs until the process ends
@@ -133,7 +167,7 @@ func (l *lab) start(name string, cmd *exec.Cmd) (*child, error) {
 // other in time.
 func (c *child) listens(socket string) error {
 	for c.end.Err() == nil {
-		if conn, err := net.Dial("unix", socket); err == nil { //nolint:noctx // it does not wait
+		if conn, err := net.Dial("unix", socket); err == nil {
 			return conn.Close()
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -156,7 +190,8 @@ type application struct {
 	results *bufio.Scanner
 }
 
-func (l *lab) startApplication(name string, cmd *exec.Cmd) (*application, error) {
+func (l *lab) startApplication(log string, command []string) (*application, error) {
+	cmd := exec.Command(command[0], command[1:]...)
 	orders, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, fmt.Errorf("create a pipe: %w", err)
@@ -166,20 +201,27 @@ func (l *lab) startApplication(name string, cmd *exec.Cmd) (*application, error)
 		return nil, fmt.Errorf("create a pipe: %w", err)
 	}
 	cmd.Stdout = out
-	c, err := l.start(name, cmd)
+	c, err := l.start(log, cmd)
 	_ = out.Close() // the child process has its own copy
-	return &application{child: c, orders: orders, results: bufio.NewScanner(results)}, err
+	if err != nil {
+		return nil, err
+	}
+	return &application{child: c, orders: orders, results: bufio.NewScanner(results)}, nil
 }
 
 // orderLimit is the maximum time for one order. Applications limit the time of their calls themselves.
-const orderLimit = 2 * time.Minute
+const orderLimit = 45 * time.Second
 
 // do sends an order and waits for the result.
 func (a *application) do(order string, arguments ...any) (load.Result, error) {
-	late := time.AfterFunc(orderLimit, func() { _ = syscall.Kill(a.pid, syscall.SIGQUIT) }) // Go programs print what they wait for
+	late := time.AfterFunc(orderLimit, a.kill)
 	defer late.Stop()
 	var r load.Result
 	if _, err := fmt.Fprintln(a.orders, append([]any{order}, arguments...)...); err != nil || !a.results.Scan() {
+		if !late.Stop() {
+			return r, fmt.Errorf("%s: no result after %v", order, orderLimit)
+		}
+		a.kill()
 		return r, a.died()
 	}
 	if err := json.Unmarshal(a.results.Bytes(), &r); err != nil {

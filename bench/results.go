@@ -1,185 +1,104 @@
 package main
 
 import (
-	"cmp"
-	"context"
-	"encoding/json"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"math"
 	"slices"
-	"strings"
 	"time"
 )
 
-// A Report has the results of each suite by name.
-type Report map[string]*Results
-
-// Results has all figures of one run of a suite.
-type Results struct {
-	Date       string    `json:"date"`
-	Machine    string    `json:"machine"`
-	Versions   []string  `json:"versions"`
-	Systems    []string  `json:"systems"` // the first one is Starling, or the first of several source trees of it
-	Rounds     int       `json:"rounds"`
-	LoadBefore string    `json:"load_before"` // load average over one minute, to show what else used the machine
-	LoadAfter  string    `json:"load_after"`
-	Series     []*Series `json:"series"`
-	Idle       []Idle    `json:"idle,omitempty"`
-	Costs      []Cost    `json:"costs,omitempty"`
+// A Result has the figures of one workload with one number of nodes.
+type Result struct {
+	Workload string `json:"workload"`
+	Nodes    int    `json:"nodes"`
+	Setting
+	Others float64   `json:"others_percent"` // of the machine's CPU time that was in use before the clusters started
+	Series []*Series `json:"series"`         // the first one is compared with the others
 }
 
-// A Series has the results of one workload of one system, one for each round.
+// A Setting describes the machine at the start of a run.
+type Setting struct {
+	Machine string `json:"machine"`
+	Load    string `json:"load_average"`
+}
+
+// A Series has the results of one system.
 type Series struct {
-	Nodes    int             `json:"nodes"`
-	Workload string          `json:"workload"`
-	System   string          `json:"system"`
-	Values   map[int]float64 `json:"values"`        // by round: milliseconds, calls per second, or messages per second
-	P99      float64         `json:"p99,omitempty"` // of entries, over all rounds
-	Asked    int             `json:"asked"`         // calls, deliveries of messages, or entries
-	Lost     int             `json:"lost"`          // calls without a reply from each node, or messages or entries that did not arrive
-	// CPU time per node and call, or per delivery, in microseconds.
-	SidecarCPU float64 `json:"sidecar_us"`
-	AppCPU     float64 `json:"app_us"`
+	System  string    `json:"system"`
+	Version string    `json:"version"`
+	Values  []float64 `json:"values"`          // by round
+	Facts   [][]Fact  `json:"facts,omitempty"` // by round
 
-	cpu     cpuTimes
-	samples []float64
+	// These are sums over the rounds and the nodes.
+	Operations int           `json:"operations"`
+	Lost       int           `json:"lost"`
+	SidecarCPU time.Duration `json:"sidecar_ns"`
+	AppCPU     time.Duration `json:"app_ns"`
+	Sent       float64       `json:"sent_bytes,omitempty"` // between Starling's sidecars
+
+	// The largest private memory of a sidecar after the last round, and at any time.
+	Memory float64 `json:"memory_mib"`
+	Peak   float64 `json:"peak_mib"`
 }
 
-func newResults(ctx context.Context, o options, systems []*system) *Results {
-	r := &Results{Date: time.Now().UTC().Format(time.DateOnly), Machine: machine(), Rounds: o.rounds, LoadBefore: loadAverage()}
-	for _, s := range systems {
-		r.Systems = append(r.Systems, s.name)
-	}
-	for i, dir := range o.starling {
-		commit, err := exec.CommandContext(ctx, "git", "-C", dir, "describe", "--always", "--dirty", "--tags").Output()
-		if err != nil {
-			commit = []byte("of an unknown version")
-		}
-		r.Versions = append(r.Versions, systems[i].name+" "+strings.TrimSpace(string(commit)))
-	}
-	for _, s := range systems[len(o.starling):] {
-		if version := s.version(ctx); version != "" {
-			r.Versions = append(r.Versions, s.name+" "+version)
-		}
-	}
-	return r
+// A Fact is a result without a ratio. Its name ends with its unit.
+type Fact struct {
+	Name  string  `json:"name"`
+	Value float64 `json:"value"`
 }
 
-// version returns the version of a system other than Starling, or an empty string if it has none.
-func (s *system) version(ctx context.Context) string {
-	command := []string{"go", "-C", filepath.Join("apps", s.program), "list", "-m", "-f", "{{.Version}}", s.module}
-	switch {
-	case s.program == "erlang":
-		command = []string{"erl", "-noshell", "-eval", `io:put_chars("OTP " ++ erlang:system_info(otp_release)), halt().`}
-	case s.module == "":
-		return ""
+// add adds the result of the next round.
+func (s *Series) add(v sample, sidecars, apps time.Duration) {
+	s.Values = append(s.Values, v.figure)
+	if v.facts != nil {
+		s.Facts = append(s.Facts, v.facts)
 	}
-	version, err := exec.CommandContext(ctx, command[0], command[1:]...).Output()
-	if err != nil {
-		return "of an unknown version"
-	}
-	return strings.TrimSpace(string(version))
-}
-
-// add adds the result of one round.
-func (r *Results) add(nodes int, workload, system string, round int, v value) {
-	s := r.find(nodes, workload, system)
-	if s == nil {
-		s = &Series{Nodes: nodes, Workload: workload, System: system, Values: map[int]float64{}}
-		r.Series = append(r.Series, s)
-	}
-	s.Values[round] = v.figure
-	s.Asked += v.asked
+	s.Operations += v.operations
 	s.Lost += v.lost
-	if s.samples = append(s.samples, v.samples...); len(s.samples) > 0 {
-		s.P99 = quantile(s.samples, 0.99)
-	}
-	s.cpu.sidecars += v.cpu.sidecars
-	s.cpu.apps += v.cpu.apps
-	shares := s.Asked // a broadcast is counted once for each node
-	if workload != broadcast {
-		shares *= nodes
-	}
-	s.SidecarCPU = float64(s.cpu.sidecars.Microseconds()) / float64(shares)
-	s.AppCPU = float64(s.cpu.apps.Microseconds()) / float64(shares)
+	s.SidecarCPU += sidecars
+	s.AppCPU += apps
 }
 
-func (r *Results) find(nodes int, workload, system string) *Series {
-	i := slices.IndexFunc(r.Series, func(s *Series) bool { return s.Nodes == nodes && s.Workload == workload && s.System == system })
-	if i < 0 {
+func (s *Series) median() float64 { return quantile(s.Values, 0.5) }
+
+// each returns the microseconds of a time for each operation.
+func (s *Series) each(d time.Duration) float64 { return 1e6 * d.Seconds() / float64(s.Operations) }
+
+// cpu returns the microseconds of CPU time that all processes together need for an operation.
+func (s *Series) cpu() float64 { return s.each(s.SidecarCPU + s.AppCPU) }
+
+// facts returns the median of each fact.
+func (s *Series) facts() (medians []Fact) {
+	if len(s.Facts) == 0 {
 		return nil
 	}
-	return r.Series[i]
-}
-
-// ordered returns the results of a workload, by number of nodes and in the order of the systems.
-func (r *Results) ordered(workload string) []*Series {
-	var all []*Series
-	for _, s := range r.Series {
-		if s.Workload == workload {
-			all = append(all, s)
+	for i, f := range s.Facts[0] {
+		var values []float64
+		for _, round := range s.Facts {
+			values = append(values, round[i].Value)
 		}
+		medians = append(medians, Fact{f.Name, quantile(values, 0.5)})
 	}
-	slices.SortFunc(all, func(a, b *Series) int {
-		return cmp.Or(a.Nodes-b.Nodes, slices.Index(r.Systems, a.System)-slices.Index(r.Systems, b.System))
-	})
-	return all
+	return medians
 }
 
 // A spread has the median and the quartiles of some values.
-type spread struct{ Low, Median, High float64 }
+type spread struct{ low, median, high float64 }
 
-func spreadOf(values []float64) spread {
-	if len(values) == 0 {
-		return spread{}
-	}
-	return spread{quantile(values, 0.25), quantile(values, 0.5), quantile(values, 0.75)}
-}
-
-func quantile(values []float64, q float64) float64 {
-	return slices.Sorted(slices.Values(values))[int(q*float64(len(values)-1)+0.5)]
-}
-
-func (s *Series) spread() spread {
-	var all []float64
-	for _, v := range s.Values {
-		all = append(all, v)
-	}
-	return spreadOf(all)
-}
-
-// to returns the ratio to another system, over the rounds in which both were measured.
+// to returns the ratio to another system. Each round is compared with the same round, so a slow phase of the machine cancels out.
 func (s *Series) to(other *Series) spread {
-	var all []float64
+	var ratios []float64
 	for round, v := range s.Values {
-		if base, ok := other.Values[round]; ok {
-			all = append(all, v/base)
-		}
+		ratios = append(ratios, v/other.Values[round])
 	}
-	return spreadOf(all)
+	return spread{quantile(ratios, 0.25), quantile(ratios, 0.5), quantile(ratios, 0.75)}
 }
 
-func (r Report) write(path string) error {
-	text, err := json.Marshal(r)
-	if err != nil {
-		return fmt.Errorf("write the results: %w", err)
+// quantile interpolates between the two nearest values, so the median of two rounds does not prefer one of them.
+func quantile(values []float64, q float64) float64 {
+	sorted, at := slices.Sorted(slices.Values(values)), q*float64(len(values)-1)
+	low, high := sorted[int(at)], sorted[int(math.Ceil(at))]
+	if low == high {
+		return low
 	}
-	if err := os.WriteFile(path, append(text, '\n'), 0o644); err != nil { //nolint:gosec // everybody may read the results
-		return fmt.Errorf("write the results: %w", err)
-	}
-	return nil
-}
-
-func readReport(path string) (Report, error) {
-	text, err := os.ReadFile(path) //nolint:gosec // the user named the file
-	if err != nil {
-		return nil, fmt.Errorf("read the results: %w", err)
-	}
-	r := Report{}
-	if err := json.Unmarshal(text, &r); err != nil {
-		return nil, fmt.Errorf("read the results from %s: %w", path, err)
-	}
-	return r, nil
+	return low + (high-low)*(at-math.Floor(at))
 }

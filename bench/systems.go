@@ -1,223 +1,213 @@
 package main
 
 import (
-	_ "embed"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/starlingmesh/starling/bench/load"
 )
 
-// A system is one of the compared products.
+// A system is a product, used in one way.
 type system struct {
 	name    string
-	program string // the directory in apps; empty for Starling
+	product string // its name in -systems; empty for Starling
+	program string // the directory in apps
 	module  string // the Go module that has the version
-	slow    bool   // it is measured in fewer rounds
-	start   func(l *lab, hosts []string) ([]node, error)
-
-	nodes []node // while it runs
-	runs  int    // broadcasts and groups of entries so far
+	most    int    // the maximum number of nodes, for a system that would disturb or delay the others; 0: any
+	start   func(c *cluster) error
+	ready   func(c *cluster) error
 }
 
-// A node has an application and, unless the application contains it, the process through which it reaches the other nodes.
-type node struct {
-	app     *application
-	sidecar *child
-	local   bool // they are connected by a unix socket
+var products = []string{"nats", "erlang", "serf", "dskit", "http"}
+
+const natsServer = "github.com/nats-io/nats-server/v2"
+
+var (
+	starling      = &system{name: "Starling", program: "starling", start: sidecars("app"), ready: answers}
+	starlingState = &system{name: "Starling", program: "starling", start: sidecars("state"), ready: replicates}
+	forwarding    = &system{name: "Starling", program: "starling", start: sidecars("forwarded"), ready: answers}
+	watched       = &system{name: "Starling", program: "starling", start: startWatched, ready: joins}
+	embedded      = &system{name: "Starling", program: "embedded", start: startEmbedded, ready: answers}
+
+	httpLoop = &system{name: "parallel HTTP requests", product: "http", program: "starling", start: startLoop, ready: answers}
+	nats     = &system{name: "NATS", product: "nats", program: "nats", module: natsServer, start: servers("server", "app", 0), ready: answers}
+	natsKV   = &system{name: "NATS KV", product: "nats", program: "nats", module: natsServer, start: servers("store", "state", 3), ready: replicates}
+	erlang   = &system{name: "Erlang", product: "erlang", program: "erlang", start: startErlang, ready: answers}
+	serf     = &system{name: "Serf", product: "serf", program: "serf", module: "github.com/hashicorp/serf", most: 10, start: startSerf, ready: answers}
+	dskit    = &system{name: "dskit", product: "dskit", program: "dskit", module: "github.com/grafana/dskit", most: 10, start: startDskit, ready: replicates}
+)
+
+// A guest is a further application on the first node.
+type guest struct {
+	install []string // runs in the source tree
+	command func(c *cluster) []string
 }
 
-// contacts is the number of sidecars whose addresses the others get as contacts.
-const contacts = 3
+var (
+	secondApp = &guest{command: func(c *cluster) []string { return []string{c.app, "app", c.nodes[0].address, load.Guest} }}
+	python    = &guest{[]string{"make", "-s", "clients/python/.venv/installed"}, func(c *cluster) []string {
+		return []string{c.tree + "/clients/python/.venv/bin/python", c.tree + "/clients/python/bench/publish.py", c.program, c.nodes[0].address}
+	}}
+	nodeJS = &guest{[]string{"sh", "-c", "make -s clients/node/node_modules/.package-lock.json && npm run --prefix clients/node build"}, func(c *cluster) []string {
+		return []string{"node", c.tree + "/clients/node/dist/bench/publish.js", c.program, c.nodes[0].address}
+	}}
+)
 
-// starling returns a function that starts sidecars with the applications of a suite. Options that influence the measurement have their
-// default values.
-func (b *build) starling(suite string) func(*lab, []string) ([]node, error) {
-	return func(l *lab, hosts []string) ([]node, error) { return b.start(l, hosts, suite) }
+// Each node has its own loopback address, so all use the same ports.
+const (
+	starlingPort  = 7827
+	metricsPort   = 7828
+	endpointPort  = 18080
+	natsPort      = 4222
+	natsRoutePort = 6222
+	dskitPort     = 7946
+)
+
+// answers waits until a call reaches all nodes.
+func answers(c *cluster) error {
+	_, err := c.apps[0].do("ready", len(c.nodes))
+	return err
 }
 
-func (b *build) start(l *lab, hosts []string, suite string) ([]node, error) {
-	key, err := exec.Command(b.sidecar, "keygen").Output() //nolint:noctx // it does not wait
-	if err != nil {
-		return nil, fmt.Errorf("create a key: %w", err)
+// replicates waits until an entry reaches all nodes.
+func replicates(c *cluster) error {
+	for began := time.Now(); time.Since(began) < orderLimit; {
+		if s, _, err := c.put(0, time.Millisecond); err != nil || s.lost == 0 {
+			return err
+		}
 	}
-	return each(hosts, func(i int) (n node, err error) {
-		n.local = true
-		name := fmt.Sprintf("%s-%s-%d-%d", filepath.Base(b.sidecar), suite, len(hosts), i)
-		socket, config := l.file(name+".sock"), l.file(name+".yaml")
-		text := fmt.Sprintf("cluster: bench\nname: node-%d\nlisten: %s:7827\nsecurity: {key: %s}\napi: {socket: %q}\nadmin: {socket: %q}\n"+
-			"discovery:\n  sources:\n    - {kind: static, contacts: [%s]}\n",
-			i, hosts[i], strings.TrimSpace(string(key)), socket, l.file(name+".admin"),
-			strings.Join(withPort(hosts[:min(contacts, len(hosts))], 7827), ", "))
-		if suite == "group" {
-			text += "state: {groups: [all]}\n"
-		}
-		endpoint := withPort(hosts, httpPort)[i]
-		if suite == forwarded {
-			text += fmt.Sprintf("forward: [{method: bench.echo, url: 'http://%s/'}]\n", endpoint)
-		}
-		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-			return n, err
-		}
-		if n.sidecar, err = l.start(name, exec.Command(b.sidecar, "agent", "--config", config)); err != nil { //nolint:noctx // the lab ends it
-			return n, err
-		}
-		if n.app, err = l.startApplication(name+".app", exec.Command(b.app, suite, socket, endpoint)); err != nil { //nolint:noctx // the lab ends it
-			return n, err
-		}
-		return n, n.sidecar.listens(socket)
-	})
+	return fmt.Errorf("no entry has reached all nodes within %v", orderLimit)
 }
 
-func floor(l *lab, hosts []string) ([]node, error) {
-	certificates, err := certificate(l, hosts)
-	if err != nil {
-		return nil, err
+// contacts returns the addresses of the nodes that all others know at their start.
+func (c *cluster) contacts(port int) []string { return withPort(c.hosts[:min(3, len(c.hosts))], port) }
+
+func (c *cluster) key() (string, error) {
+	key, err := exec.Command(c.sidecar, "keygen").Output()
+	return strings.TrimSpace(string(key)), err
+}
+
+// startSidecar starts a sidecar, and waits for its socket. Keys that influence the measurement have their default values.
+func (c *cluster) startSidecar(i int, key, more string) (err error) {
+	n, metrics := &c.nodes[i], withPort(c.hosts, metricsPort)[i]
+	n.address, n.admin, n.metrics = c.file(i, ".sock"), c.file(i, ".admin"), "http://"+metrics+"/metrics"
+	text := fmt.Sprintf("cluster: bench\nname: %s\nlisten: %s\nsecurity: {key: %s}\napi: {socket: %q}\nadmin: {socket: %q}\nhttp: {listen: %q}\n"+
+		"discovery: {sources: [{kind: static, contacts: [%s]}]}\n%s",
+		nodeName(i), withPort(c.hosts, starlingPort)[i], key, n.address, n.admin, metrics, strings.Join(c.contacts(starlingPort), ", "), more)
+	if err := os.WriteFile(c.file(i, ".yaml"), []byte(text), 0o600); err != nil {
+		return err
 	}
-	addresses := withPort(hosts, 7827)
-	return each(hosts, func(i int) (n node, err error) {
-		name := fmt.Sprintf("floor-%d-%d", len(hosts), i)
-		relay := append([]string{"relay", certificates, l.file(name + ".sock"), fmt.Sprint(i)}, addresses...)
-		if n.sidecar, err = l.start(name, exec.Command(l.file("floor"), relay...)); err != nil { //nolint:noctx // the lab ends it
-			return n, err
-		}
-		n.app, err = l.startApplication(name+".app", exec.Command(l.file("floor"), "app", l.file(name+".sock"))) //nolint:noctx // the lab ends it
-		return n, err
-	})
+	if c.lab.shaped {
+		n.metrics = "" // it is in another network namespace
+	}
+	cmd := exec.Command(c.sidecar, "agent", "--config", c.file(i, ".yaml"))
+	if c.budget > 0 {
+		cmd.Env = []string{"GOMEMLIMIT=" + strconv.Itoa(c.budget*mib)}
+	}
+	if n.process, err = c.lab.start(c.file(i, ".log"), cmd); err != nil {
+		return err
+	}
+	return n.process.listens(n.address)
 }
 
-// nats returns a function that starts servers on the first nodes, and an application on each node.
-func nats(server, application string, servers int) func(*lab, []string) ([]node, error) {
-	return func(l *lab, hosts []string) ([]node, error) {
-		certificates, err := certificate(l, hosts)
-		if err != nil {
-			return nil, err
-		}
-		servers := hosts[:min(servers, len(hosts))]
-		clients, cluster := withPort(servers, 4222), withPort(servers, 6222)
-		return each(hosts, func(i int) (n node, err error) {
-			name := fmt.Sprintf("nats-%d-%d", len(hosts), i)
-			if i < len(servers) {
-				arguments := append([]string{server, certificates, clients[i], fmt.Sprint(i)}, cluster...)
-				if n.sidecar, err = l.start(name, exec.Command(l.file("nats"), arguments...)); err != nil { //nolint:noctx // the lab ends it
-					return n, err
-				}
+// sidecars returns a function that starts a sidecar and an application with this role on each node.
+func sidecars(role string) func(*cluster) error {
+	return func(c *cluster) error {
+		key, err := c.key()
+		for i := 0; i < len(c.nodes) && err == nil; i++ {
+			argument, more := nodeName(i), ""
+			if role == "forwarded" {
+				argument = withPort(c.hosts, endpointPort)[i]
+				more = fmt.Sprintf("forward: [{method: bench.all, url: 'http://%s/'}]\n", argument)
 			}
-			n.app, err = l.startApplication(name+".app", exec.Command(l.file("nats"), application, clients[i%len(clients)])) //nolint:noctx // the lab ends it
-			return n, err
-		})
-	}
-}
-
-func dskit(l *lab, hosts []string) ([]node, error) {
-	return each(hosts, func(i int) (n node, err error) {
-		arguments := append([]string{hosts[i]}, withPort(hosts[:min(contacts, len(hosts))], 7946)...)
-		n.app, err = l.startApplication(fmt.Sprintf("dskit-%d-%d", len(hosts), i), exec.Command(l.file("dskit"), arguments...)) //nolint:noctx // the lab ends it
-		return n, err
-	})
-}
-
-func serf(l *lab, hosts []string) ([]node, error) {
-	return each(hosts, func(i int) (n node, err error) {
-		name := fmt.Sprintf("serf-%d-%d", len(hosts), i)
-		n.app, err = l.startApplication(name, exec.Command(l.file("serf"), name, hosts[i], hosts[0])) //nolint:noctx // the lab ends it
-		return n, err
-	})
-}
-
-//go:embed apps/erlang/bench.erl
-var erlangApplication []byte
-
-// erlang starts one virtual machine for each node. All use the same port, so they need no port mapper (epmd).
-func erlang(l *lab, hosts []string) ([]node, error) {
-	source := l.file("bench.erl")
-	if err := os.WriteFile(source, erlangApplication, 0o600); err != nil {
-		return nil, err
-	}
-	if out, err := exec.Command("erlc", "-o", l.dir, source).CombinedOutput(); err != nil { //nolint:noctx // it ends soon
-		return nil, fmt.Errorf("compile the Erlang application: %w\n%s", err, out)
-	}
-	names := make([]string, len(hosts))
-	for i, host := range hosts {
-		names[i] = "bench@" + host
-	}
-	return each(hosts, func(i int) (n node, err error) {
-		arguments := []string{"-noshell", "-pa", l.dir, "-start_epmd", "false", "-erl_epmd_port", "4370", "-name", names[i], "-setcookie", "bench",
-			"-kernel", "inet_dist_use_interface", "{" + strings.ReplaceAll(hosts[i], ".", ",") + "}",
-			"+S", "1:1", "+sbwt", "none", "-s", "bench", "-extra"}
-		n.app, err = l.startApplication(fmt.Sprintf("erlang-%d-%d", len(hosts), i), exec.Command("erl", append(arguments, names...)...)) //nolint:noctx // the lab ends it
-		return n, err
-	})
-}
-
-// each starts the nodes one after another.
-func each(hosts []string, start func(i int) (node, error)) ([]node, error) {
-	var nodes []node
-	for i := range hosts {
-		n, err := start(i)
-		if err != nil {
-			return nil, err
+			if err = c.startSidecar(i, key, more); err == nil {
+				err = c.startApp(c.app, role, c.nodes[i].address, argument)
+			}
 		}
-		nodes = append(nodes, n)
+		return err
 	}
-	return nodes, nil
 }
 
-// certificate writes the certificate of a system, and returns the directory with it.
-func certificate(l *lab, hosts []string) (dir string, err error) {
-	dir = l.file("certificate-" + hosts[0])
-	var addresses []net.IP
-	for _, host := range hosts {
-		addresses = append(addresses, net.ParseIP(host))
+// servers returns a function that starts NATS servers on the first nodes (0: on all), and an application on each node.
+func servers(server, role string, count int) func(*cluster) error {
+	return func(c *cluster) error {
+		hosts, certificates := c.hosts, c.file(0, ".tls")
+		if count > 0 {
+			hosts = hosts[:min(count, len(hosts))]
+		}
+		var ips []net.IP
+		for _, host := range hosts {
+			ips = append(ips, net.ParseIP(host))
+		}
+		err := errors.Join(os.Mkdir(certificates, 0o700), load.WriteCertificate(certificates, ips))
+		clients := withPort(hosts, natsPort)
+		for i := 0; i < len(c.nodes) && err == nil; i++ {
+			c.nodes[i].address = clients[i%len(clients)]
+			if i < len(hosts) {
+				arguments := append([]string{server, certificates, clients[i], strconv.Itoa(i)}, withPort(hosts, natsRoutePort)...)
+				c.nodes[i].process, err = c.lab.start(c.file(i, ".log"), exec.Command(c.app, arguments...))
+			}
+			err = errors.Join(err, c.startApp(c.app, role, c.nodes[i].address, nodeName(i)))
+		}
+		return err
 	}
-	return dir, errors.Join(os.Mkdir(dir, 0o700), load.WriteCertificate(dir, addresses))
+}
+
+// startApps starts a system that has one process on each node.
+func (c *cluster) startApps(command func(i int) []string) (err error) {
+	for i := 0; i < len(c.nodes) && err == nil; i++ {
+		err = c.startApp(command(i)...)
+	}
+	return err
+}
+
+func startEmbedded(c *cluster) error {
+	key, err := c.key()
+	if err != nil {
+		return err
+	}
+	return c.startApps(func(i int) []string {
+		return append([]string{c.app, nodeName(i), key, withPort(c.hosts, starlingPort)[i]}, c.contacts(starlingPort)...)
+	})
+}
+
+func startLoop(c *cluster) error {
+	endpoints := withPort(c.hosts, endpointPort)
+	return c.startApps(func(i int) []string { return append([]string{c.app, "loop", endpoints[i]}, endpoints...) })
+}
+
+func startDskit(c *cluster) error {
+	return c.startApps(func(i int) []string { return append([]string{c.app, c.hosts[i]}, c.contacts(dskitPort)...) })
+}
+
+func startSerf(c *cluster) error {
+	return c.startApps(func(i int) []string { return []string{c.app, nodeName(i), c.hosts[i], c.hosts[0]} })
+}
+
+// startErlang starts one virtual machine for each node. All use the same port, so they need no port mapper (epmd).
+func startErlang(c *cluster) error {
+	var names []string
+	for _, host := range c.hosts {
+		names = append(names, "bench@"+host)
+	}
+	return c.startApps(func(i int) []string {
+		return append([]string{"erl", "-noshell", "-pa", filepath.Dir(c.app), "-start_epmd", "false", "-erl_epmd_port", "4370", "-name", names[i],
+			"-setcookie", "bench", "-kernel", "inet_dist_use_interface", "{" + strings.ReplaceAll(c.hosts[i], ".", ",") + "}",
+			"+S", "1:1", "+sbwt", "none", "-s", "bench", "-extra"}, names...)
+	})
 }
 
 func withPort(hosts []string, port int) []string {
 	list := make([]string, len(hosts))
 	for i, host := range hosts {
-		list[i] = net.JoinHostPort(host, fmt.Sprint(port))
+		list[i] = net.JoinHostPort(host, strconv.Itoa(port))
 	}
 	return list
-}
-
-// A build has the programs that belong to one source tree of Starling: the sidecar, and the application with its client package.
-type build struct{ sidecar, app string }
-
-func newBuild(l *lab, number int, dir string) (*build, error) {
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return nil, err
-	}
-	name := fmt.Sprintf("starling%d", number)
-	b := &build{sidecar: l.file(name), app: l.file(name + ".app")}
-	// The second go.mod is a copy of ours in which the Starling module is the one in dir.
-	mod := l.file(name + ".mod")
-	text, err := os.ReadFile("go.mod")
-	sums, err2 := os.ReadFile("go.sum")
-	if err := errors.Join(err, err2); err != nil {
-		return nil, fmt.Errorf("run this program in the directory bench: %w", err)
-	}
-	text = []byte(strings.Replace(string(text), "=> ../", "=> "+dir, 1))
-	if err := errors.Join(os.WriteFile(mod, text, 0o600), os.WriteFile(l.file(name+".sum"), sums, 0o600)); err != nil {
-		return nil, err
-	}
-	return b, errors.Join(
-		compile(dir, "-o", b.sidecar, "./cmd/starling"),
-		compile(".", "-modfile="+mod, "-mod=mod", "-o", b.app, "./apps/starling"))
-}
-
-// compile builds a program with the default options, so that it shares the build cache with other commands.
-func compile(dir string, arguments ...string) error {
-	cmd := exec.Command("go", append([]string{"build", "-buildvcs=false"}, arguments...)...) //nolint:noctx // Ctrl-C ends it, too
-	cmd.Dir, cmd.Stderr = dir, os.Stderr
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("build %s: %w", arguments[len(arguments)-1], err)
-	}
-	return nil
 }

@@ -2,88 +2,94 @@ package load
 
 import (
 	"encoding/binary"
-	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// quiet is how long an Inbox waits for the next message before it reports the missing ones as lost.
-const quiet = 5 * time.Second
+// Quiet is how long an application waits for the next message before it reports the missing ones as lost.
+const Quiet = 5 * time.Second
 
-// messages returns the messages of a run. Each contains the run, its number, and how many there are.
-func messages(run, count int) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for i := range count {
-			m := make([]byte, Size)
-			binary.BigEndian.PutUint32(m, uint32(run))
-			binary.BigEndian.PutUint32(m[4:], uint32(i))
-			binary.BigEndian.PutUint32(m[8:], uint32(count))
-			if !yield(m) {
-				return
-			}
-		}
+// A Counter counts the messages of bursts by their first byte, which is the run. It reads no clock, because that would cost as much as
+// the delivery of a small message.
+type Counter struct {
+	runs    [256]atomic.Int64
+	awaited atomic.Pointer[goal]
+}
+
+type goal struct {
+	run     byte
+	count   int64
+	reached chan struct{}
+}
+
+// Add counts a message.
+func (c *Counter) Add(m []byte) {
+	have := c.runs[m[0]].Add(1)
+	if g := c.awaited.Load(); g != nil && g.run == m[0] && g.count == have {
+		close(g.reached)
 	}
 }
 
-// An Inbox counts the messages of the current run.
+// await returns when count messages of the run have arrived, or none for the time Quiet. The number of the run is then free again.
+func (c *Counter) await(run byte, count int) Result {
+	g := &goal{run, int64(count), make(chan struct{})}
+	c.awaited.Store(g)
+	defer c.awaited.Store(nil)
+	have, last := c.runs[run].Load(), time.Now()
+	for have < g.count && time.Since(last) < Quiet {
+		select {
+		case <-g.reached:
+		case <-time.After(50 * time.Millisecond):
+		}
+		if now := c.runs[run].Load(); now > have {
+			have, last = now, time.Now()
+		}
+	}
+	c.runs[run].Store(0)
+	return Result{Count: int(have), Last: last.UnixNano()}
+}
+
+// numbered returns a message or an entry for an Inbox.
+func numbered(run, i, count int) []byte {
+	m := make([]byte, Small)
+	binary.BigEndian.PutUint32(m, uint32(run))
+	binary.BigEndian.PutUint32(m[4:], uint32(i))
+	binary.BigEndian.PutUint32(m[8:], uint32(count))
+	return m
+}
+
+// An Inbox records when each entry or single message of the current run arrives.
 type Inbox struct {
 	mu    sync.Mutex // guards the fields below
 	run   int
-	times []int64 // when each message arrived, in nanoseconds since 1970; 0: it is missing
-	have  int
-	twice int
-	last  time.Time
+	times []int64 // in nanoseconds since 1970; 0: it is missing
 }
 
-// Add counts a message. It ignores messages of earlier runs.
+// Add records a message. It ignores repeated messages, and those of earlier runs.
 func (b *Inbox) Add(m []byte) {
-	if len(m) != Size {
-		return
-	}
-	run, i, count := int(binary.BigEndian.Uint32(m)), int(binary.BigEndian.Uint32(m[4:])), int(binary.BigEndian.Uint32(m[8:]))
+	run, i, count := int(binary.BigEndian.Uint32(m)), binary.BigEndian.Uint32(m[4:]), binary.BigEndian.Uint32(m[8:])
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if run < b.run {
-		return
-	}
 	if run > b.run {
-		b.run, b.times, b.have, b.twice = run, make([]int64, count), 0, 0
+		b.run, b.times = run, make([]int64, count)
 	}
-	if b.times[i] > 0 {
-		b.twice++
-		return
-	}
-	b.last = time.Now()
-	b.times[i] = b.last.UnixNano()
-	b.have++
-}
-
-// await returns when all messages of the run have arrived, or when no message has arrived for some time. times has the time at which
-// each of them arrived.
-func (b *Inbox) await(run int) (r Result, times []int64) {
-	for began := time.Now(); ; time.Sleep(5 * time.Millisecond) {
-		if r, times = b.ended(run, time.Since(began) > quiet); times != nil {
-			return r, times
-		}
+	if run == b.run && b.times[i] == 0 {
+		b.times[i] = time.Now().UnixNano()
 	}
 }
 
-// ended returns times, unless messages of the run can still arrive.
-func (b *Inbox) ended(run int, late bool) (Result, []int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	r := Result{Last: b.last.UnixNano()}
-	if b.run == run {
-		r.Have, r.Twice = b.have, b.twice
-	}
-	if r.Have == 0 || r.Have < len(b.times) {
-		if !late || time.Since(b.last) <= quiet {
-			return r, nil
+// await returns the times when all messages of the run have arrived, or after the time Quiet. They are empty if none has arrived.
+func (b *Inbox) await(run int) (times []int64) {
+	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+		b.mu.Lock()
+		if b.run == run {
+			times = slices.Clone(b.times)
+		}
+		b.mu.Unlock()
+		if len(times) > 0 && !slices.Contains(times, 0) || time.Since(began) >= Quiet {
+			return times
 		}
 	}
-	if b.run != run {
-		return r, []int64{}
-	}
-	return r, slices.Clone(b.times)
 }

@@ -1,61 +1,61 @@
 // Package load is the part of each benchmark application that all systems have in common. It receives orders on standard input,
 // makes calls and publishes messages, counts what arrives, and writes one line of JSON per order to standard output.
 //
-// The Erlang application, apps/erlang/bench.erl, implements the same orders in its own language.
+// The applications in Erlang, Python and Node implement some of these orders in their own language.
 package load
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"os"
-	"slices"
+	"runtime/pprof"
+	"strconv"
 	"strings"
-	"sync"
 	"time"
 )
 
-// Size is the payload size of every call and message, in bytes.
-const Size = 32
+const (
+	// Small is the size of a small payload, in bytes.
+	Small = 32
+	// All is the target of a call to all nodes, and the topic that all applications subscribe to.
+	All = "all"
+	// Timed is the topic whose messages belong into the Inbox. The Counter gets those of other topics, and casts.
+	Timed = "timed"
+	// Guest is the name of a further application on a node. It has no handlers.
+	Guest = "guest"
+)
 
-// grace is how long calls may continue after the end of a measurement. It is much longer than a call takes, so that slow calls
-// appear in the results.
-const grace = 10 * time.Second
-
-// A Call sends Size bytes to all nodes, and returns the number of replies when it has one from each node or when ctx ends.
-type Call func(ctx context.Context, nodes int) (replies int, err error)
-
-// An Application connects the orders to one system. All applications answer calls with the payload, and pass the messages that
-// they receive to an Inbox.
+// An Application connects the orders to one system. A function is nil if no workload of the system needs it.
 type Application struct {
 	// Caller prepares one of several concurrent callers.
 	Caller func() (Call, error)
-	// Publish sends the messages to the applications on all nodes, also the local one. It is nil if this is not measured.
-	Publish func(ctx context.Context, messages iter.Seq[[]byte]) error
-	// Put writes an entry that all nodes share, and returns when the system has acknowledged it. It is nil if this is not measured.
-	// If it is not, a Call reads the entry with Key(0), and Publish writes its messages as entries.
-	Put   func(ctx context.Context, key string, value []byte) error
-	Inbox Inbox
+	// Subscribe passes the messages of a topic to receive.
+	Subscribe func(ctx context.Context, topic string, receive func([]byte)) error
+	// Publish and Cast send a message, and may return before the system has it. Flush waits until it has all.
+	Publish, Cast func(ctx context.Context, to string, payload []byte) error
+	Flush         func(ctx context.Context) error
+	// Put writes an entry that all nodes share, or publishes a single message to the topic Timed.
+	Put func(ctx context.Context, key string, value []byte) error
+
+	Inbox   Inbox
+	Counter Counter
 
 	callers []Call
 }
 
 // A Result is the response to an order.
 type Result struct {
-	Calls    int     `json:"calls,omitempty"`
-	Complete int     `json:"complete,omitempty"` // calls with a reply from each node
+	Count    int     `json:"count,omitempty"`    // calls that were made, or messages that were sent or have arrived
+	Complete int     `json:"complete,omitempty"` // calls with all replies
 	P50      float64 `json:"p50_ms,omitempty"`
-	Seconds  float64 `json:"seconds,omitempty"`
-	Began    int64   `json:"began,omitempty"` // when the first message was published, in nanoseconds since 1970
-	Last     int64   `json:"last,omitempty"`  // when the last message arrived
-	Have     int     `json:"have,omitempty"`  // different messages that arrived
-	Twice    int     `json:"twice,omitempty"` // duplicates among them
-	Times    []int64 `json:"times,omitempty"` // when each entry was written or arrived, in nanoseconds since 1970; 0: it did not arrive
-	Took     []int64 `json:"took,omitempty"`  // nanoseconds until the system acknowledged each entry
+	Seconds  float64 `json:"seconds,omitempty"` // duration of the calls
+	Last     int64   `json:"last,omitempty"`    // when the last message arrived, in nanoseconds since 1970
+	Times    []int64 `json:"times,omitempty"`   // when each entry was written or arrived, in nanoseconds since 1970; 0: it did not arrive
 	Error    string  `json:"error,omitempty"`
 }
 
@@ -63,7 +63,7 @@ type Result struct {
 func (a *Application) Serve(ctx context.Context) error {
 	out := json.NewEncoder(os.Stdout)
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
-		result, err := a.obey(ctx, in.Text())
+		result, err := a.obey(ctx, strings.Fields(in.Text()))
 		if err != nil {
 			result.Error = err.Error()
 		}
@@ -74,115 +74,99 @@ func (a *Application) Serve(ctx context.Context) error {
 	return nil
 }
 
-// obey executes one order:
+// obey executes one order. Times are milliseconds, and a missing number is 0.
 //
-//	ready NODES                      wait until a call reaches this number of nodes
-//	call NODES CALLERS MILLISECONDS  call all nodes again and again from a number of concurrent callers
-//	publish RUN COUNT                publish a number of messages
-//	await RUN                        wait until the messages of the run have arrived, or no more of them arrive
-//	put RUN COUNT MILLISECONDS       write a number of entries, with this time between them
-//	arrived RUN                      like await, for entries: the result has the time at which each of them arrived
-func (a *Application) obey(ctx context.Context, line string) (Result, error) {
-	order, arguments, _ := strings.Cut(line, " ")
-	var first, callers, ms int
-	_, _ = fmt.Sscan(arguments, &first, &callers, &ms) // orders have one to three arguments
-	switch order {
+//	ready NODES                                 wait until a call reaches this number of nodes
+//	call TARGET REPLIES CALLERS SIZE TIME PAUSE call a node or all nodes again and again, at least once
+//	subscribe TOPIC
+//	publish TOPIC RUN SIZE TIME PAUSE           publish messages in which each byte is RUN
+//	cast NODE RUN SIZE TIME PAUSE               send such messages to one node
+//	await RUN COUNT                             wait until this many messages of the run have arrived, or no more arrive
+//	put RUN COUNT PAUSE                         write entries, or publish single messages
+//	arrived RUN                                 wait for those, and return the time at which each arrived
+//	profile FILE                                start a CPU profile; without a file, stop it
+func (a *Application) obey(ctx context.Context, words []string) (Result, error) {
+	words = append(words, make([]string, 7)...)
+	number := func(i int) int {
+		n, _ := strconv.Atoi(words[i])
+		return n
+	}
+	ms := func(i int) time.Duration { return time.Duration(number(i)) * time.Millisecond }
+	switch words[0] {
 	case "ready":
-		return Result{}, a.ready(ctx, first)
+		return Result{}, a.ready(ctx, number(1))
 	case "call":
-		return a.call(ctx, first, callers, time.Duration(ms)*time.Millisecond)
-	case "publish":
-		began := time.Now()
-		return Result{Began: began.UnixNano()}, a.Publish(ctx, messages(first, callers))
+		return a.call(ctx, Request{words[1], number(2), make([]byte, number(4))}, number(3), ms(5), ms(6))
+	case "subscribe":
+		if words[1] == Timed {
+			return Result{}, a.Subscribe(ctx, Timed, a.Inbox.Add)
+		}
+		return Result{}, a.Subscribe(ctx, words[1], a.Counter.Add)
+	case "publish", "cast":
+		send := a.Publish
+		if words[0] == "cast" {
+			send = a.Cast
+		}
+		return a.burst(ctx, send, words[1], bytes.Repeat([]byte{byte(number(2))}, number(3)), ms(4), ms(5))
 	case "await":
-		r, _ := a.Inbox.await(first)
-		return r, nil
+		return a.Counter.await(byte(number(1)), number(2)), nil
 	case "put":
-		return a.put(ctx, first, callers, time.Duration(ms)*time.Millisecond)
+		return a.put(ctx, number(1), number(2), ms(3))
 	case "arrived":
-		r, times := a.Inbox.await(first)
-		r.Times = times
-		return r, nil
+		return Result{Times: a.Inbox.await(number(1))}, nil
+	case "profile":
+		return Result{}, profile(words[1])
 	}
-	return Result{}, fmt.Errorf("unknown order: %s", line)
+	return Result{}, fmt.Errorf("unknown order: %s", words[0])
 }
 
-func (a *Application) ready(ctx context.Context, nodes int) error {
-	for ctx.Err() == nil {
-		attempt, cancel := context.WithTimeout(ctx, time.Second)
-		result, err := a.round(attempt, nodes, 1, 0)
-		cancel()
-		if err == nil && result.Complete > 0 {
-			return nil
-		}
-		time.Sleep(50 * time.Millisecond)
+func (a *Application) burst(ctx context.Context, send func(context.Context, string, []byte) error, to string, payload []byte, during, pause time.Duration) (Result, error) {
+	step := 1 // messages between two readings of the clock, which takes about as long as to send a small one
+	if len(payload) <= Small && pause == 0 {
+		step = 100
 	}
-	return ctx.Err()
-}
-
-func (a *Application) call(ctx context.Context, nodes, callers int, during time.Duration) (Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, during+grace)
-	defer cancel()
-	return a.round(ctx, nodes, callers, during)
-}
-
-// round makes at least one call from each caller.
-func (a *Application) round(ctx context.Context, nodes, callers int, during time.Duration) (Result, error) {
-	for len(a.callers) < callers {
-		call, err := a.Caller()
-		if err != nil {
-			return Result{}, err
-		}
-		a.callers = append(a.callers, call)
-	}
-	took := make([][]time.Duration, callers)
-	complete := make([]int, callers)
-	failed := make([]error, callers)
-	began := time.Now()
-	var wg sync.WaitGroup
-	for i, call := range a.callers[:callers] {
-		wg.Go(func() {
-			for from := began; len(took[i]) == 0 || from.Sub(began) < during; {
-				replies, err := call(ctx, nodes)
-				if err != nil {
-					failed[i] = err
-					return
-				}
-				if replies == nodes {
-					complete[i]++
-				}
-				now := time.Now()
-				took[i], from = append(took[i], now.Sub(from)), now
+	var r Result
+	for began := time.Now(); time.Since(began) < during; r.Count += step {
+		for range step {
+			if err := send(ctx, to, payload); err != nil {
+				return r, err
 			}
-		})
+		}
+		time.Sleep(pause)
 	}
-	wg.Wait()
-	r := Result{Seconds: time.Since(began).Seconds()}
-	for _, n := range complete {
-		r.Complete += n
-	}
-	all := slices.Sorted(slices.Values(slices.Concat(took...)))
-	if r.Calls = len(all); r.Calls > 0 {
-		r.P50 = float64(all[len(all)/2]) / float64(time.Millisecond)
-	}
-	return r, errors.Join(failed...)
+	return r, a.Flush(ctx)
 }
 
 // Key returns the key of an entry.
 func Key(i int) string { return fmt.Sprintf("entry-%06d", i) }
 
-func (a *Application) put(ctx context.Context, run, count int, pause time.Duration) (r Result, err error) {
-	next := time.Now()
-	for m := range messages(run, count) {
+func (a *Application) put(ctx context.Context, run, count int, pause time.Duration) (Result, error) {
+	r := Result{Count: count}
+	var took []time.Duration
+	for i, next := 0, time.Now(); i < count; i, next = i+1, next.Add(pause) {
 		time.Sleep(time.Until(next))
-		next = next.Add(pause)
+		key, value := Key(i), numbered(run, i, count)
 		began := time.Now()
-		if err := a.Put(ctx, Key(len(r.Times)), m); err != nil {
+		if err := a.Put(ctx, key, value); err != nil {
 			return r, err
 		}
-		r.Times, r.Took = append(r.Times, began.UnixNano()), append(r.Took, time.Since(began).Nanoseconds())
+		r.Times, took = append(r.Times, began.UnixNano()), append(took, time.Since(began))
 	}
+	r.P50 = medianMilliseconds(took)
+	time.Sleep(pause) // the next order must not compete with the last entry
 	return r, nil
+}
+
+func profile(path string) error {
+	if path == "" {
+		pprof.StopCPUProfile()
+		return nil
+	}
+	file, err := os.Create(path) // it stays open until the process exits
+	if err != nil {
+		return err
+	}
+	return pprof.StartCPUProfile(file)
 }
 
 // Exit ends an application. It prints the error, if there is one.

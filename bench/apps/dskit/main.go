@@ -7,7 +7,6 @@ package main
 import (
 	"context"
 	"flag"
-	"iter"
 	"os"
 	"time"
 
@@ -38,12 +37,9 @@ func run(ctx context.Context, host string, contacts []string) error {
 	if err != nil {
 		return err
 	}
-	put := func(ctx context.Context, changed bucket) error {
-		return client.CAS(ctx, key, func(any) (any, bool, error) { return changed, true, nil })
-	}
 	app := load.Application{
 		Caller: func() (load.Call, error) {
-			return func(ctx context.Context, _ int) (int, error) {
+			return func(ctx context.Context, _ load.Request) (int, error) {
 				value, err := client.Get(ctx, key)
 				if entries, ok := value.(bucket); err != nil || !ok || entries[load.Key(0)].value == nil {
 					return 0, err
@@ -51,15 +47,8 @@ func run(ctx context.Context, host string, contacts []string) error {
 				return 1, nil
 			}, nil
 		},
-		Put: func(ctx context.Context, key string, value []byte) error {
-			return put(ctx, bucket{key: {value, time.Now().UnixNano()}})
-		},
-		Publish: func(ctx context.Context, messages iter.Seq[[]byte]) error {
-			all := bucket{}
-			for m := range messages {
-				all[load.Key(len(all))] = entry{m, time.Now().UnixNano()}
-			}
-			return put(ctx, all)
+		Put: func(ctx context.Context, name string, value []byte) error {
+			return client.CAS(ctx, key, func(any) (any, bool, error) { return bucket{name: {value, time.Now().UnixNano()}}, true, nil })
 		},
 	}
 	go client.WatchKey(ctx, key, func(value any) bool {

@@ -25,17 +25,22 @@ obey(Nodes) ->
     case io:get_line("") of
         eof -> halt();
         Line ->
-            [Order | Numbers] = string:lexemes(Line, " \n"),
-            io:put_chars(obey(Order, [list_to_integer(N) || N <- Numbers], Nodes)),
+            io:put_chars(obey([word(Word) || Word <- string:lexemes(Line, " \n")], Nodes)),
             obey(Nodes)
     end.
 
-obey("ready", [Count], Nodes) ->
+word(Text) ->
+    case string:to_integer(Text) of
+        {Number, ""} -> Number;
+        _ -> Text
+    end.
+
+obey(["ready", Count], Nodes) ->
     case call(Nodes) of
         Count -> "{}\n";
-        _ -> timer:sleep(50), obey("ready", [Count], Nodes)
+        _ -> timer:sleep(50), obey(["ready", Count], Nodes)
     end;
-obey("call", [Count, Callers, Milliseconds], Nodes) ->
+obey(["call", "all", Count, Callers, ?SIZE, Milliseconds], Nodes) ->
     Self = self(),
     Began = erlang:monotonic_time(nanosecond),
     End = Began + Milliseconds * 1000000,
@@ -44,16 +49,15 @@ obey("call", [Count, Callers, Milliseconds], Nodes) ->
     Seconds = (erlang:monotonic_time(nanosecond) - Began) / 1.0e9,
     Took = lists:sort(lists:append([T || {T, _} <- Results])),
     P50 = lists:nth(length(Took) div 2 + 1, Took) / 1.0e6,
-    io_lib:format("{\"calls\":~b,\"complete\":~b,\"p50_ms\":~f,\"seconds\":~f}~n",
+    io_lib:format("{\"count\":~b,\"complete\":~b,\"p50_ms\":~f,\"seconds\":~f}~n",
                   [length(Took), lists:sum([C || {_, C} <- Results]), P50, Seconds]);
-obey("publish", [Run, Count], Nodes) ->
-    Began = erlang:system_time(nanosecond),
-    Padding = binary:copy(<<0>>, ?SIZE - 12),
-    publish(Nodes, Run, 0, Count, Padding),
-    io_lib:format("{\"began\":~b}~n", [Began]);
-obey("await", [Run], _) ->
-    {Have, Last} = await(Run, erlang:monotonic_time(millisecond)),
-    io_lib:format("{\"have\":~b,\"last\":~b}~n", [Have, Last]).
+obey(["subscribe", "all"], _) ->
+    "{}\n";
+obey(["publish", "all", Run, Size, Milliseconds, 0], Nodes) ->
+    End = erlang:monotonic_time(millisecond) + Milliseconds,
+    io_lib:format("{\"count\":~b}~n", [publish(Nodes, binary:copy(<<Run>>, Size), End, 0)]);
+obey(["await", Run, Count], _) ->
+    io_lib:format("{\"count\":~b,\"last\":~b}~n", await(Run, Count, 0, erlang:system_time(nanosecond))).
 
 calls(Nodes, Count, From, End, Took, Complete) ->
     Replies = call(Nodes),
@@ -67,28 +71,29 @@ call(Nodes) ->
 
 echo(Payload) -> Payload.
 
-publish(_, _, Count, Count, _) -> ok;
-publish(Nodes, Run, I, Count, Padding) ->
-    gen_server:abcast(Nodes, bench, <<Run:32, I:32, Count:32, Padding/binary>>),
-    publish(Nodes, Run, I + 1, Count, Padding).
+publish(Nodes, Message, End, Count) ->
+    [gen_server:abcast(Nodes, bench, Message) || _ <- lists:seq(1, 100)],
+    case erlang:monotonic_time(millisecond) < End of
+        true -> publish(Nodes, Message, End, Count + 100);
+        false -> Count + 100
+    end.
 
-await(Run, Since) ->
-    {Current, Have, Count, Last} = gen_server:call(bench, count),
-    Quiet = erlang:monotonic_time(millisecond) - Since > ?QUIET andalso erlang:system_time(nanosecond) - Last > ?QUIET * 1000000,
+await(Run, Count, Had, Last) ->
+    Have = gen_server:call(bench, {count, Run}, infinity),
+    Now = erlang:system_time(nanosecond),
     if
-        Current =:= Run, Have =:= Count -> {Have, Last};
-        Quiet, Current =:= Run -> {Have, Last};
-        Quiet -> {0, Last};
-        true -> timer:sleep(5), await(Run, Since)
+        Have >= Count -> [Have, Now];
+        Have > Had -> timer:sleep(1), await(Run, Count, Have, Now);
+        Now - Last > ?QUIET * 1000000 -> [Have, Last];
+        true -> timer:sleep(1), await(Run, Count, Have, Last)
     end.
 
 %% The server counts the messages of the current run.
 
-init([]) -> {ok, {0, 0, 0, 0}}.
+init([]) -> {ok, {none, 0}}.
 
-handle_call(count, _, State) -> {reply, State, State}.
+handle_call({count, Run}, _, {Run, Have}) -> {reply, Have, {Run, Have}};
+handle_call({count, _}, _, State) -> {reply, 0, State}.
 
-handle_cast(<<Run:32, _:32, Count:32, _/binary>>, {Run, Have, Count, _}) ->
-    {noreply, {Run, Have + 1, Count, erlang:system_time(nanosecond)}};
-handle_cast(<<Run:32, _:32, Count:32, _/binary>>, _) ->
-    {noreply, {Run, 1, Count, erlang:system_time(nanosecond)}}.
+handle_cast(<<Run, _/binary>>, {Run, Have}) -> {noreply, {Run, Have + 1}};
+handle_cast(<<Run, _/binary>>, _) -> {noreply, {Run, 1}}.

@@ -1,7 +1,7 @@
 // Command nats runs a NATS server, or the benchmark application that is connected to one.
 //
 //	nats server CERTIFICATES CLIENTS SELF ADDRESS...   runs the server with the number SELF; applications connect to CLIENTS
-//	nats app URL                                       runs the application that makes calls and publishes messages
+//	nats app URL NAME                                  runs the application that makes calls and publishes messages
 //	nats store CERTIFICATES CLIENTS SELF ADDRESS...    runs the server with JetStream
 //	nats state URL                                     runs the application that reads and writes entries
 package main
@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
 	"github.com/starlingmesh/starling/bench/load"
 )
@@ -32,8 +33,16 @@ func main() {
 	case "state":
 		load.Exit(serveState(context.Background(), args[0]))
 	default:
-		load.Exit(serveApp(args[0]))
+		load.Exit(serveApp(args[0], args[1]))
 	}
+}
+
+// patience limits each wait for a server.
+const patience = 30 * time.Second
+
+// connect does not wait for the server, which starts at the same time.
+func connect(url string) (*nats.Conn, error) {
+	return nats.Connect(url, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
 }
 
 // serve runs a server with the default options, and with a TLS connection to each other server of the cluster.
@@ -63,7 +72,7 @@ func serve(certificates, clients string, self int, addresses []string, store boo
 		return err
 	}
 	s.Start()
-	if !s.ReadyForConnections(30 * time.Second) {
+	if !s.ReadyForConnections(patience) {
 		return errors.New("the server does not accept connections")
 	}
 	s.WaitForShutdown()

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/starlingmesh/starling/bench/load"
@@ -17,7 +15,7 @@ const bucket = "bench"
 
 // serveState runs the application that reads and writes entries. They are in memory, on three servers.
 func serveState(ctx context.Context, url string) error {
-	conn, err := nats.Connect(url, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1))
+	conn, err := connect(url)
 	if err != nil {
 		return err
 	}
@@ -31,7 +29,7 @@ func serveState(ctx context.Context, url string) error {
 	}
 	app := load.Application{
 		Caller: func() (load.Call, error) {
-			return func(ctx context.Context, _ int) (int, error) {
+			return func(ctx context.Context, _ load.Request) (int, error) {
 				_, err := entries.Get(ctx, load.Key(0))
 				return 1, err
 			}, nil
@@ -39,18 +37,6 @@ func serveState(ctx context.Context, url string) error {
 		Put: func(ctx context.Context, key string, value []byte) error {
 			_, err := entries.Put(ctx, key, value)
 			return err
-		},
-		Publish: func(_ context.Context, messages iter.Seq[[]byte]) error {
-			i := 0
-			for m := range messages {
-				// Put does the same, and waits for each entry.
-				if _, err := js.PublishAsync("$KV."+bucket+"."+load.Key(i), m, jetstream.WithStallWait(time.Minute)); err != nil {
-					return err
-				}
-				i++
-			}
-			<-js.PublishAsyncComplete()
-			return nil
 		},
 	}
 	watcher, err := entries.WatchAll(ctx)
@@ -70,8 +56,7 @@ func serveState(ctx context.Context, url string) error {
 
 // open creates the bucket, unless another node has created it. The servers need some seconds to elect a leader.
 func open(ctx context.Context, js jetstream.JetStream) (jetstream.KeyValue, error) {
-	const limit = time.Minute
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for {
 		attempt, end := context.WithTimeout(ctx, 5*time.Second)
@@ -81,7 +66,7 @@ func open(ctx context.Context, js jetstream.JetStream) (jetstream.KeyValue, erro
 			return entries, nil
 		}
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("create the bucket within %v: %w", limit, err)
+			return nil, fmt.Errorf("create the bucket within %v: %w", patience, err)
 		}
 		time.Sleep(200 * time.Millisecond)
 	}

@@ -47,15 +47,15 @@ func run(name, host, join string) error {
 // query sends a query to all nodes. Serf does not know which nodes received it, so the caller must know when it has all replies.
 // If one is missing, the query takes the whole timeout of Serf.
 func query(node *serf.Serf) load.Call {
-	return func(_ context.Context, nodes int) (int, error) {
-		q, err := node.Query("echo", make([]byte, load.Size), nil)
+	return func(_ context.Context, r load.Request) (int, error) {
+		q, err := node.Query("echo", r.Payload, nil)
 		if err != nil {
 			return 0, err
 		}
 		defer q.Close()
 		have := 0
 		for range q.ResponseCh() {
-			if have++; have == nodes {
+			if have++; have == r.Replies {
 				break
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/starlingmesh/starling/bench/apps/starling/app"
 	"github.com/starlingmesh/starling/bench/load"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -22,7 +23,7 @@ func serveHTTP(ctx context.Context, address string) error {
 		return err
 	}
 	go func() {
-		load.Exit(http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { //nolint:gosec // only the benchmark connects
+		load.Exit(http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body) // the caller checks the response
 			_, _ = w.Write(body)
 		})))
@@ -39,8 +40,7 @@ func forwarded(ctx context.Context, socket, address string) error {
 	if err != nil {
 		return err
 	}
-	app := load.Application{Caller: multicaller(sidecar)}
-	return errors.Join(app.Serve(ctx), sidecar.Close())
+	return app.Serve(ctx, sidecar, load.Guest)
 }
 
 // loop sends a request to all addresses in parallel, on connections that stay open.
@@ -48,9 +48,9 @@ func loop(ctx context.Context, own string, addresses []string) error {
 	if err := serveHTTP(ctx, own); err != nil {
 		return err
 	}
-	app := load.Application{Caller: func() (load.Call, error) {
+	a := load.Application{Caller: func() (load.Call, error) {
 		c := &http.Client{Transport: &http.Transport{}}
-		return func(ctx context.Context, _ int) (int, error) {
+		return func(ctx context.Context, _ load.Request) (int, error) {
 			var replies atomic.Int32
 			var wg sync.WaitGroup
 			for _, address := range addresses {
@@ -64,11 +64,11 @@ func loop(ctx context.Context, own string, addresses []string) error {
 			return int(replies.Load()), nil
 		}, nil
 	}}
-	return app.Serve(ctx)
+	return a.Serve(ctx)
 }
 
 func post(ctx context.Context, c *http.Client, address string) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+"/", bytes.NewReader(make([]byte, load.Size)))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+"/", bytes.NewReader(make([]byte, load.Small)))
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func post(ctx context.Context, c *http.Client, address string) error {
 		return err
 	}
 	n, err := io.Copy(io.Discard, response.Body)
-	if response.StatusCode != http.StatusOK || n != load.Size {
+	if response.StatusCode != http.StatusOK || n != load.Small {
 		err = fmt.Errorf("status %d with %d bytes", response.StatusCode, n)
 	}
 	return errors.Join(err, response.Body.Close())

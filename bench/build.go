@@ -1,0 +1,109 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// A builder builds the binaries into bin/bench, where Go finds them up to date in the next run. It runs each command once.
+type builder struct {
+	dir   string
+	trees []string // absolute paths
+	done  map[string]outcome
+}
+
+type outcome struct {
+	output string
+	err    error
+}
+
+func newBuilder(trees []string) (*builder, error) {
+	if _, err := os.Stat("apps/starling"); err != nil {
+		return nil, fmt.Errorf("run this command in the directory bench: %w", err)
+	}
+	b := &builder{done: map[string]outcome{}}
+	for _, tree := range trees {
+		path, err := filepath.Abs(tree)
+		if err != nil {
+			return nil, err
+		}
+		b.trees = append(b.trees, path)
+	}
+	var err error
+	if b.dir, err = filepath.Abs("../bin/bench"); err != nil {
+		return nil, err
+	}
+	return b, os.MkdirAll(b.dir, 0o755)
+}
+
+// prepare builds what a cluster needs for a workload, and sets its paths and its version.
+func (b *builder) prepare(ctx context.Context, w workload, c *cluster) (err error) {
+	c.tree = b.trees[c.treeIndex]
+	if w.guest != nil && w.guest.install != nil {
+		if _, err := b.run(ctx, c.tree, w.guest.install...); err != nil {
+			return err
+		}
+	}
+	switch c.app = filepath.Join(b.dir, c.program); {
+	case c.program == "erlang":
+		if _, err := b.run(ctx, ".", "erlc", "-o", b.dir, "apps/erlang/bench.erl"); err != nil {
+			return fmt.Errorf("%w; install Debian's erlang-base, or omit erlang in -systems", err)
+		}
+		c.version, err = b.run(ctx, ".", "erl", "-noshell", "-eval", `io:put_chars("Erlang/OTP " ++ erlang:system_info(otp_release)), halt().`)
+		return err
+	case c.module != "":
+		dir := filepath.Join("apps", c.program)
+		if c.version, err = b.run(ctx, dir, "go", "list", "-m", "-f", "{{.Version}}", c.module); err != nil {
+			return err
+		}
+		c.version = strings.Fields(c.system.name)[0] + " " + c.version
+		_, err = b.run(ctx, dir, "go", "build", "-buildvcs=false", "-o", c.app, ".")
+		return err
+	}
+	return b.starling(ctx, c)
+}
+
+// starling builds the sidecar of a source tree, and an application with the client library of that tree.
+func (b *builder) starling(ctx context.Context, c *cluster) error {
+	prefix := filepath.Join(b.dir, fmt.Sprintf("tree%d", c.treeIndex))
+	c.sidecar, c.app, c.version = prefix+"-sidecar", prefix+"-"+c.program, "Starling of an unknown version"
+	if commit, err := b.run(ctx, c.tree, "git", "rev-parse", "--short=7", "HEAD"); err == nil {
+		c.version = "Starling " + commit
+		if _, err := b.run(ctx, c.tree, "git", "diff", "--quiet", "HEAD", "--", ":!docs", ":!*.md"); err != nil {
+			c.version += " with changes"
+		}
+	}
+	if _, err := b.run(ctx, c.tree, "go", "build", "-buildvcs=false", "-o", c.sidecar, "./cmd/starling"); err != nil {
+		return err
+	}
+	// In this copy of our go.mod, the Starling module is that of the tree.
+	text, err := os.ReadFile("go.mod")
+	sums, err2 := os.ReadFile("go.sum")
+	text = []byte(strings.Replace(string(text), "=> ../", fmt.Sprintf("=> %q", c.tree), 1))
+	if err := errors.Join(err, err2, os.WriteFile(prefix+".mod", text, 0o600), os.WriteFile(prefix+".sum", sums, 0o600)); err != nil {
+		return err
+	}
+	_, err = b.run(ctx, ".", "go", "build", "-buildvcs=false", "-modfile="+prefix+".mod", "-mod=mod", "-o", c.app, "./apps/"+c.program)
+	return err
+}
+
+// run returns the standard output of a command.
+func (b *builder) run(ctx context.Context, dir string, command ...string) (string, error) {
+	key := dir + ": " + strings.Join(command, " ")
+	if _, ok := b.done[key]; !ok {
+		var log strings.Builder
+		cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+		cmd.Dir, cmd.Stderr = dir, &log
+		out, err := cmd.Output()
+		if err != nil {
+			err = fmt.Errorf("in %s: %w\n%s%s", key, err, out, &log)
+		}
+		b.done[key] = outcome{strings.TrimSpace(string(out)), err}
+	}
+	return b.done[key].output, b.done[key].err
+}

@@ -1,0 +1,218 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/starlingmesh/starling/bench/load"
+)
+
+// A sample is the result of one measurement.
+type sample struct {
+	figure     float64
+	operations int // calls, messages or writes
+	lost       int // calls without all replies, or deliveries that are missing
+	facts      []Fact
+}
+
+// A target returns the target of a call, and the number of replies.
+type target func(c *cluster) (to string, replies int)
+
+func multicall(c *cluster) (string, int) { return load.All, len(c.nodes) }
+
+// call selects the last node, which is no contact of the others.
+func call(c *cluster) (string, int) { return nodeName(len(c.nodes) - 1), 1 }
+
+func callRate(t target, callers, size int) measurement {
+	return func(c *cluster, during time.Duration) (sample, error) {
+		to, replies := t(c)
+		r, err := c.apps[0].do("call", to, replies, callers, size, during.Milliseconds())
+		return sample{figure: float64(r.Complete) / r.Seconds, operations: r.Count, lost: r.Count - r.Complete}, err
+	}
+}
+
+func callTime(t target) measurement {
+	return func(c *cluster, during time.Duration) (sample, error) {
+		to, replies := t(c)
+		return timeOfCalls(c.apps[0].do("call", to, replies, 1, small, during.Milliseconds()))
+	}
+}
+
+func timeOfCalls(r load.Result, err error) (sample, error) {
+	return sample{figure: r.P50, operations: r.Count, lost: r.Count - r.Complete}, err
+}
+
+// rareCall makes one call. Each round has another caller, so that one silence serves all rounds. A caller's previous call was in the
+// warm-up.
+func rareCall(c *cluster, _ time.Duration) (sample, error) {
+	caller := c.apps[len(c.apps)-1-c.round%len(c.apps)]
+	return timeOfCalls(caller.do("call", load.All, len(c.nodes), 1, small, 0))
+}
+
+// besideBulk makes small calls while another application on the same node keeps two large calls to the same target open.
+func besideBulk(c *cluster, during time.Duration) (sample, error) {
+	const lead = 200 * time.Millisecond // for the large calls to fill the queues
+	to, _ := call(c)
+	var bulk load.Result
+	var bulkErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { bulk, bulkErr = c.guest.do("call", to, 1, 2, mib, (during + lead).Milliseconds()) })
+	time.Sleep(lead)
+	s, err := timeOfCalls(c.apps[0].do("call", to, 1, 1, small, during.Milliseconds(), 1))
+	wg.Wait()
+	s.lost += bulk.Count - bulk.Complete
+	s.facts = []Fact{{"payloads of the large calls, Mbit/s", float64(bulk.Complete) * 2 * mib * 8 / 1e6 / bulk.Seconds}}
+	return s, errors.Join(err, bulkErr)
+}
+
+// A burst is a stream of messages.
+type burst struct {
+	senders, receivers []*application
+	order, to          string
+	size               int
+	pause              time.Duration
+}
+
+// send sends for some time. The measurement lasts until all receivers have all messages.
+func (b burst) send(c *cluster, during time.Duration) (sample, error) {
+	c.runs++
+	run, began := c.runs%256, time.Now()
+	sent, err := doAll(b.senders, b.order, b.to, run, b.size, during.Milliseconds(), b.pause.Milliseconds())
+	if err != nil {
+		return sample{}, err
+	}
+	messages := 0
+	for _, r := range sent {
+		messages += r.Count
+	}
+	received, err := doAll(b.receivers, "await", run, messages)
+	if err != nil {
+		return sample{}, err
+	}
+	return deliveryRate(began, messages, received)
+}
+
+// deliveryRate returns the messages per second that the average receiver got. Lost messages do not count.
+func deliveryRate(began time.Time, messages int, received []load.Result) (sample, error) {
+	s := sample{operations: messages}
+	arrived, last := 0, int64(0)
+	for _, r := range received {
+		if r.Count > messages {
+			return s, fmt.Errorf("an application has received %d of %d messages, so some arrived twice", r.Count, messages)
+		}
+		arrived, last = arrived+r.Count, max(last, r.Last)
+	}
+	s.lost = messages*len(received) - arrived
+	s.figure = float64(arrived) / float64(len(received)) / time.Unix(0, last).Sub(began).Seconds()
+	return s, nil
+}
+
+func toAll(size int) measurement {
+	return func(c *cluster, during time.Duration) (sample, error) {
+		return burst{c.apps[:1], c.apps, "publish", load.All, size, 0}.send(c, during)
+	}
+}
+
+func toSubscriber(c *cluster, during time.Duration) (sample, error) {
+	return burst{c.apps[:1], c.lastApp(), "publish", topicOfOne, small, 0}.send(c, during)
+}
+
+func fromGuest(c *cluster, during time.Duration) (sample, error) {
+	return burst{[]*application{c.guest}, c.lastApp(), "publish", topicOfOne, small, 0}.send(c, during)
+}
+
+func casts(c *cluster, during time.Duration) (sample, error) {
+	to, _ := call(c)
+	return burst{c.apps[:1], c.lastApp(), "cast", to, small, 0}.send(c, during)
+}
+
+func allPublish(c *cluster, during time.Duration) (sample, error) {
+	return burst{c.apps, c.apps, "publish", load.All, small, 0}.send(c, during)
+}
+
+// copies counts how often a message is sent between nodes. The publishers pause, so that a frame has one message and no batch.
+func copies(c *cluster, during time.Duration) (sample, error) {
+	before, err := c.metric(gossipSent)
+	s, err2 := burst{c.apps, c.apps, "publish", load.All, small, 20 * time.Millisecond}.send(c, during)
+	after, err3 := c.metric(gossipSent)
+	s.facts = []Fact{{"copies sent for each message", (after - before) / float64(s.operations)}}
+	return s, errors.Join(err, err2, err3)
+}
+
+func memoryAfterBursts(c *cluster, during time.Duration) (sample, error) {
+	const rest = 10 * time.Second
+	var sum sample
+	for _, m := range []measurement{callRate(call, 1, mib), callRate(multicall, 1, mib), toAll(mib), toAll(kib), casts, allPublish, toAll(small)} {
+		s, err := m(c, during)
+		if err != nil {
+			return sum, err
+		}
+		sum.operations, sum.lost = sum.operations+s.operations, sum.lost+s.lost
+	}
+	after, peak, err := c.memory()
+	time.Sleep(rest)
+	later, _, err2 := c.memory()
+	sum.facts = []Fact{{"largest private memory at the peak, MiB", peak}, {"after the last burst, MiB", after}, {"10 s later, MiB", later}}
+	return sum, errors.Join(err, err2)
+}
+
+func singleMessages(c *cluster, during time.Duration) (sample, error) {
+	s, _, err := c.put(during, 5*time.Millisecond)
+	return s, err
+}
+
+// writes writes entries with pauses, so that the system has no other work, and then reads one of them again and again.
+func writes(c *cluster, during time.Duration) (sample, error) {
+	s, acknowledged, err := c.put(during, 50*time.Millisecond)
+	if err != nil {
+		return s, err
+	}
+	reads, err := c.apps[0].do("call", load.All, 1, 1, 0, 2)
+	s.facts = []Fact{{"a write is acknowledged, µs", 1000 * acknowledged}, {"a read, µs", 1000 * reads.P50}}
+	return s, err
+}
+
+// put writes entries or single messages at the last node. It also returns the median time until the system acknowledged one.
+func (c *cluster) put(during, pause time.Duration) (s sample, acknowledged float64, err error) {
+	c.runs++
+	sent, err := c.lastApp()[0].do("put", c.runs, max(1, int(during/pause)), pause.Milliseconds())
+	if err != nil {
+		return s, 0, err
+	}
+	received, err := doAll(c.apps, "arrived", c.runs)
+	return arrivalTime(sent.Times, received), sent.P50, err
+}
+
+// arrivalTime returns the median time until the last receiver has a message. A missing delivery counts with the time load.Quiet.
+func arrivalTime(sent []int64, received []load.Result) sample {
+	s := sample{operations: len(sent)}
+	var times []float64
+	for i, began := range sent {
+		var took time.Duration
+		for _, r := range received {
+			if i < len(r.Times) && r.Times[i] != 0 {
+				took = max(took, time.Duration(r.Times[i]-began))
+			} else {
+				took = max(took, load.Quiet)
+				s.lost++
+			}
+		}
+		times = append(times, 1000*took.Seconds())
+	}
+	s.figure = quantile(times, 0.5)
+	return s
+}
+
+// doAll sends an order to applications at the same time.
+func doAll(apps []*application, order string, arguments ...any) ([]load.Result, error) {
+	results, failed := make([]load.Result, len(apps)), make([]error, len(apps))
+	var wg sync.WaitGroup
+	for i, a := range apps {
+		wg.Go(func() { results[i], failed[i] = a.do(order, arguments...) })
+	}
+	wg.Wait()
+	return results, cmp.Or(failed...)
+}
