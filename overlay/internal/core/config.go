@@ -23,7 +23,7 @@ type Config struct {
 	// PoolMax is the maximum number of pooled links: links to nodes outside of the active view. Each one
 	// needs about 100 KB on both nodes.
 	PoolMax int
-	// PoolIdle is the time without messages after which a pooled link is closed.
+	// PoolIdle is the time without messages after which a pooled link is closed. Links for calls stay open longer, see keepFactor.
 	PoolIdle time.Duration
 	// PoolQueue is the maximum number of messages that wait until a pooled link is open.
 	PoolQueue int

@@ -194,7 +194,7 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 			return
 		}
 		c.onlyCalls = true
-		c.pool.used(now, l.peer.ID, l.id)
+		c.pool.used(now, l.peer.ID, l.id, true)
 		c.calls.Receive(now, l.id, l.peer, m, out)
 	default:
 		panic("core: unknown message")
@@ -206,7 +206,7 @@ func (c *Core) receiveState(now time.Time, l *link, m protocol.Message) {
 	_, isUpdate := m.(protocol.GroupUpdate)
 	switch ofGroup := isUpdate || protocol.GroupOfMessage(m) != ""; {
 	case ofGroup && l.kind != protocol.LinkProbe:
-		c.pool.used(now, l.peer.ID, l.id)
+		c.pool.used(now, l.peer.ID, l.id, false)
 		c.state.Receive(now, l.id, l.peer.ID, m, &c.inner)
 	case !ofGroup && l.active:
 		c.state.Common.Receive(now, l.id, l.peer.ID, m, &c.inner)

@@ -25,12 +25,21 @@ type pooled struct {
 	queue []protocol.SendTo
 	bytes int // of the updates that were added to the queue; calls have their own limits
 	used  time.Time
+	keep  bool // see keptMax
 }
+
+// Most applications call rarely. So a link for calls stays open for keepFactor times Config.PoolIdle. A node also keeps a link that the other
+// node has opened, because only that node knows its purpose. Each one costs about 60 KB, and two pings per Config.PoolIdle in each direction.
+const (
+	keepFactor = 20
+	keptMax    = 128 // further links close after Config.PoolIdle
+)
 
 // spare is a second link to a node, because both nodes dialed each other. Only the other node may use it.
 type spare struct {
 	link protocol.LinkID
 	used time.Time
+	keep bool
 }
 
 // sendTo sends a message over the link of the active view or over a pooled link. If there is none, it opens one.
@@ -88,7 +97,7 @@ func (p *pool) dial(now time.Time, id peer.ID, addrs []string, queue []protocol.
 	if len(queue) > 0 && queue[0].Owner == protocol.OwnerState {
 		owner = protocol.OwnerState
 	}
-	e := &pooled{tag: protocol.DialTag(owner, p.dials), queue: queue, used: now}
+	e := &pooled{tag: protocol.DialTag(owner, p.dials), queue: queue, used: now, keep: len(queue) == 0}
 	p.entries.Put(id, e)
 	out.Add(protocol.Dial{
 		Tag: e.tag, Owner: owner, Kind: protocol.LinkPool, Addrs: addrs, Expect: id, Timeout: p.cfg.DialTimeout,
@@ -134,13 +143,13 @@ func (p *pool) up(now time.Time, in protocol.LinkUp, delayed func(time.Time, pro
 			out.Add(protocol.Hangup{Link: p.spare[0].link, Why: "too many direct connections", Flush: true})
 			p.spare = p.spare[1:]
 		}
-		p.spare = append(p.spare, spare{in.Link, now})
+		p.spare = append(p.spare, spare{in.Link, now, !in.Dialed})
 		return false
 	case !ok:
 		e = &pooled{}
 		p.entries.Put(in.Peer.ID, e)
 	}
-	e.link, e.used = in.Link, now
+	e.link, e.used, e.keep = in.Link, now, e.keep || !in.Dialed
 	for _, o := range e.queue {
 		out.Add(protocol.Send{Link: in.Link, Msg: delayed(now, o.Msg)})
 	}
@@ -157,13 +166,13 @@ func (p *pool) down(id protocol.LinkID, node peer.ID) {
 }
 
 // used notes that a message was sent or received over a pooled link.
-func (p *pool) used(now time.Time, node peer.ID, id protocol.LinkID) {
+func (p *pool) used(now time.Time, node peer.ID, id protocol.LinkID, forCall bool) {
 	if e, ok := p.entries.Get(node); ok && e.link == id {
-		e.used = now
+		e.used, e.keep = now, e.keep || forCall
 	}
 	for i := range p.spare {
-		if p.spare[i].link == id {
-			p.spare[i].used = now
+		if s := &p.spare[i]; s.link == id {
+			s.used, s.keep = now, s.keep || forCall
 		}
 	}
 }
@@ -180,20 +189,25 @@ func (p *pool) wake(now time.Time, measure func(time.Time, protocol.LinkID, *pro
 		return
 	}
 	p.sweepAt = time.Time{}
-	sweep := func(id protocol.LinkID, used time.Time) {
-		if now.Sub(used) >= p.cfg.PoolIdle {
+	kept := 0
+	sweep := func(id protocol.LinkID, used time.Time, keep bool) {
+		switch idle := now.Sub(used); {
+		case idle < p.cfg.PoolIdle:
+		case keep && kept < keptMax && idle < keepFactor*p.cfg.PoolIdle:
+			kept++
+		default:
 			out.Add(protocol.Hangup{Link: id, Why: "idle", Flush: true})
-		} else {
-			measure(now, id, out)
+			return
 		}
+		measure(now, id, out)
 	}
 	for _, e := range p.entries.All() {
 		if e.link != 0 {
-			sweep(e.link, e.used)
+			sweep(e.link, e.used, e.keep)
 		}
 	}
 	for _, s := range p.spare {
-		sweep(s.link, s.used)
+		sweep(s.link, s.used, s.keep)
 	}
 	if p.entries.Len()+len(p.spare) > 0 {
 		p.sweepLater(now)

@@ -26,7 +26,7 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 	case protocol.Send:
 		l := c.links[o.Link]
 		if call, ok := o.Msg.(protocol.Call); ok && call.Round == 0 && l != nil {
-			c.pool.used(now, l.peer.ID, l.id)
+			c.pool.used(now, l.peer.ID, l.id, true)
 		}
 		return l != nil && l.knows(o.Msg)
 	case protocol.Hangup:

@@ -33,10 +33,32 @@ func TestFrequentCallsGoInOneHop(t *testing.T) {
 	}
 }
 
-func TestOccasionalCallsOpenNoConnections(t *testing.T) {
-	w := newWorld(t, 12, 40)
+func TestAfterOneCallTheNextGoesInOneHop(t *testing.T) {
+	const n = 40
+	w := newWorld(t, 12, n)
 	w.connectRandomly(5)
-	for range 20 {
+	ref := w.ask(0, allNodes, nil, time.Second)
+	w.run(400 * time.Millisecond)
+	w.settled(0, ref)
+	during := w.sent["KeepOpen"]
+	w.run(200 * time.Millisecond)
+	if during != 0 || w.sent["KeepOpen"] != 8 {
+		t.Fatalf("%d links asked for during the call, %d soon after it; want 0 and 8", during, w.sent["KeepOpen"])
+	}
+	w.run(time.Minute)
+	clear(w.sent)
+	ref = w.ask(0, allNodes, nil, time.Second)
+	w.run(time.Second)
+	w.settled(0, ref)
+	if w.sent["Call"] != n-1 || w.sent["KeepOpen"] != 0 {
+		t.Fatalf("messages %v, want %d Call", w.sent, n-1)
+	}
+}
+
+func TestOccasionalCallsToManyNodesOpenNoConnections(t *testing.T) {
+	w := newWorld(t, 12, 70)
+	w.connectRandomly(5)
+	for range 6 {
 		ref := w.ask(0, allNodes, nil, time.Second)
 		w.run(4 * time.Second)
 		w.settled(0, ref)

@@ -59,6 +59,8 @@ type Calls struct {
 	requests   *direct.Requests
 	timers     deadline.Queue[*call]
 	frequent   frequent
+	unlinked   []peer.ID // targets of the last forwarded call to which this node will connect, unless it has a link
+	openAt     time.Time // when it connects to the next ones
 }
 
 // New returns the calls of a node.
@@ -135,13 +137,16 @@ func (c *Calls) MemberChanged(now time.Time, ch protocol.MemberChange, out *prot
 
 // Deadline returns when Wake should be called next, or zero.
 func (c *Calls) Deadline() time.Time {
-	return deadline.Earliest(c.timers.First(), c.requests.Deadline())
+	return deadline.Earliest(c.timers.First(), c.requests.Deadline(), c.openAt)
 }
 
 // Wake does what is due.
 func (c *Calls) Wake(now time.Time, out *protocol.Out) {
 	for t := c.timers.Due(now); t != nil; t = c.timers.Due(now) {
 		c.wake(now, t.Owner, out)
+	}
+	if deadline.Due(now, c.openAt) {
+		c.openSome(now, out)
 	}
 	for _, r := range c.requests.Wake(now, out) {
 		if k, t := c.find(r.Call.ID, r.To.Entry.ID); t != nil && !t.done && !k.mayReturn(t) {

@@ -124,9 +124,7 @@ func (c *Calls) sendForwarded(now time.Time, k *call, out *protocol.Out) {
 		return
 	}
 	c.stats.Forwarded++
-	if toAll {
-		c.openLinks(now, k, out)
-	}
+	c.openLinks(now, k, toAll, out)
 	c.send(now, k, echo.Forwarded, c.links.Neighbors(), out)
 }
 
