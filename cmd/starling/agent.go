@@ -117,6 +117,7 @@ func runNode(ctx context.Context, n *sidecar, hangups <-chan os.Signal) error {
 	defer stop()
 	cli.ReapOrphans(life)
 	go n.memory.follow(life, n.log.Logger)
+	go paceHeap(life)
 	go func() {
 		for {
 			select {

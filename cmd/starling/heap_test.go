@@ -1,0 +1,69 @@
+package main
+
+import (
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+)
+
+const heapMiB = 1 << 20
+
+func busyPacer(use heapUse) *heapPacer {
+	p := &heapPacer{percent: 100}
+	for i := range busyCollections {
+		p.collected(time.UnixMilli(int64(i)), use)
+	}
+	return p
+}
+
+func TestOnlyABusySidecarWithASmallHeapCollectsLessOften(t *testing.T) {
+	idle := heapPacer{percent: 100}
+	for i := range 10 {
+		idle.collected(time.Unix(int64(i), 0), heapUse{live: 2 * heapMiB, resident: 8 * heapMiB})
+	}
+	if idle.percent != 100 || idle.watching {
+		t.Errorf("an idle sidecar has %+v", idle)
+	}
+	p := busyPacer(heapUse{})
+	for live, want := range map[uint64]int{2: 300, 5: 200, 40: 100} {
+		p.percent = percentMax
+		if p.collected(time.Unix(int64(10*live), 0), heapUse{live: live * heapMiB}); p.percent != want {
+			t.Errorf("with %d MiB the percentage is %d, want %d", live, p.percent, want)
+		}
+	}
+}
+
+func TestMemoryIsReturnedWhenTheLoadHasEnded(t *testing.T) {
+	for resident, first := range map[uint64]int{15 * heapMiB: releaseLate, 60 * heapMiB: releaseSoon} {
+		use := heapUse{live: 2 * heapMiB, resident: resident}
+		p := busyPacer(use)
+		for range 2 * releaseUntil {
+			if use.allocated += quietBytes; p.tick(use) || !p.watching {
+				t.Fatalf("under load: %+v", p)
+			}
+		}
+		var released []int
+		for second := 1; p.watching; second++ {
+			if p.tick(use) {
+				released = append(released, second)
+			}
+		}
+		if slices.Index(released, first) != 0 || released[len(released)-1] != releaseUntil || p.percent != 100 {
+			t.Errorf("with %d bytes, memory was returned after %v s; the percentage is %d", resident, released, p.percent)
+		}
+		if p.collected(time.Unix(1000, 0), use); p.watching {
+			t.Errorf("with %d bytes, a collection of the idle sidecar starts this again", resident)
+		}
+	}
+}
+
+func TestACollectionIsNoticed(t *testing.T) {
+	collected := nextCollection()
+	runtime.GC()
+	select {
+	case <-collected:
+	case <-time.After(time.Minute):
+		t.Error("it was not noticed")
+	}
+}
