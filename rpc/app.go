@@ -56,6 +56,7 @@ type App struct {
 	events         []*starlingv1.Event
 	eventBytes     int
 	window         int                 // number of bytes of events that it receives before it confirms them with Credit
+	slack          int                 // number of unconfirmed bytes that never delay an event
 	unacknowledged int                 // bytes of events that it has received and not confirmed
 	missed         map[string]uint32   // dropped messages that were not reported in a gap yet, by topic
 	overflows      []overflow          // the keys of missed, the oldest first
@@ -89,11 +90,15 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 	}
 	// The handlers of a batch would exceed a limit that the application does not know.
 	a.eventBatches, a.requestBatches = hello.GetBatches(), hello.GetBatches() && int(hello.GetRequests()) <= s.cfg.HandlersMax
+	if hello.GetBatches() { // older libraries return all credit at once
+		a.slack = min(a.window/8, slackMax)
+	}
 	a.ctx, a.end = context.WithCancel(api.WithUser(context.Background(), uid))
 	s.apps = append(s.apps, a)
 	a.put(item{size: frameSize, frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Welcome{Welcome: &starlingv1.Welcome{
 		NodeId: roster.Self.String(), Name: nodeName(roster, roster.Self), Version: s.cfg.Version,
 		MessageMax: uint32(s.cfg.MessageMax), CallsMax: uint32(s.cfg.AppCallsMax), Revision: Revision, BatchBytes: uint32(s.batchBytes()),
+		CreditBytes: uint32(a.slack),
 	}}}})
 	return a, nil
 }

@@ -24,7 +24,13 @@ const (
 // messages returns the number of messages of an order.
 func (o *order) messages() int { return batch.Messages(o.call.Request.Count) }
 
-func (s *Service) batchBytes() int { return min(batchBytes, s.cfg.MessageMax) }
+// batchBytes returns the limit for Welcome. With a low limit of casts, a large batch would take so long that its sender sees no progress.
+func (s *Service) batchBytes() int {
+	if share := s.cfg.CastsPerSecond / 10; s.cfg.CastsPerSecond > 0 && share < batchMessages {
+		return share // a message has at least one byte
+	}
+	return min(batchBytes, s.cfg.MessageMax)
+}
 
 // checkBatch checks the count of a StartCall, and adds it to the order.
 func (s *Service) checkBatch(o *order, f *starlingv1.StartCall) *api.Error {

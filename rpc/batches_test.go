@@ -228,3 +228,14 @@ func TestInvalidBatchesAreRefused(t *testing.T) {
 	}
 	s.wantReceived(a, "")
 }
+
+func TestCreditThatAnApplicationMayKeepDelaysNoEvent(t *testing.T) {
+	s := batchService(t, func(c *Config) { c.EventBytes = 1024 })
+	a, small, large := s.batchApp(0), strings.Repeat("x", 127), strings.Repeat("x", 2000)
+	s.receiveBatch("t", small)
+	s.wantReceived(a, "?"+small)
+	s.receiveBatch("t", large)
+	s.wantReceived(a, large)
+	s.receiveBatch("t", "waits")
+	s.wantReceived(a, "")
+}

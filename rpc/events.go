@@ -10,6 +10,10 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
+// slackMax limits the bytes of processed events for which an application needs to send no Credit. A frame for each event would cost as
+// much as the event.
+const slackMax = 1 << 10
+
 // overflow is a topic of which messages did not fit into the queue of an application. Its gap follows the events that were queued then.
 type overflow struct {
 	topic string
@@ -114,7 +118,7 @@ func (a *App) takeEvent() *starlingv1.Event {
 	if unpack {
 		data, _, _ = batch.Cut(data)
 	}
-	if a.unacknowledged > 0 && a.unacknowledged+len(data) > a.window {
+	if a.unacknowledged > a.slack && a.unacknowledged+len(data) > a.window {
 		return nil
 	}
 	e, freed := queued, eventSize(queued)

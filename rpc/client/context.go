@@ -45,6 +45,16 @@ func (c *requestContext) Err() error { return c.use().Err() }
 // Value implements context.Context.
 func (c *requestContext) Value(key any) any { return c.use().Value(key) }
 
+// hasEnded is like Err, but does not create the context behind this one.
+func (c *requestContext) hasEnded() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.inner != nil {
+		return c.inner.Err() != nil
+	}
+	return c.session.Err() != nil || !time.Now().Before(c.deadline)
+}
+
 // cancel ends the context, because the caller no longer waits.
 func (c *requestContext) cancel(cause error) {
 	c.use()

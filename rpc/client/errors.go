@@ -69,6 +69,9 @@ func supported(sidecar *starlingv1.Welcome, start *starlingv1.StartCall) error {
 			return tooOld(sidecar, "entries and roles")
 		}
 	}
+	if start.GetCount() > 0 && sidecar.GetBatchBytes() == 0 { // the sidecar was replaced after the messages were packed
+		return tooOld(sidecar, "batches")
+	}
 	if asksAll := start.GetMulticall().GetTargets().GetApplications() + start.GetMulticallStream().GetTargets().GetApplications(); asksAll != "" && sidecar.GetRevision() < 1 {
 		return tooOld(sidecar, "AllApplications")
 	}

@@ -30,7 +30,7 @@ type subscription struct {
 
 // handleEvent passes an event to all subscriptions to its topic.
 func (c *Client) handleEvent(s *session, e *starlingv1.Event) {
-	d := &delivery{event: event(e), id: e.GetId(), session: s, size: int64(eventSize + len(e.GetTopic()) + len(e.GetPayload().GetData()))}
+	d := &delivery{event: event(e), id: e.GetId(), count: e.GetCount(), session: s, size: int64(eventSize + len(e.GetTopic()) + len(e.GetPayload().GetData()))}
 	for key, value := range e.GetMetadata() {
 		d.size += int64(pairSize + len(key) + len(value))
 	}

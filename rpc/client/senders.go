@@ -15,6 +15,8 @@ const (
 	sendersMax = 128
 	// busyMin and busyMax limit the pause before a message is sent again to a busy sidecar.
 	busyMin, busyMax = 4 * time.Millisecond, 200 * time.Millisecond
+
+	tooSlow = "the sidecar did not accept the earlier messages in time"
 )
 
 // senders slows down goroutines that send faster than the sidecar accepts.
@@ -40,11 +42,11 @@ func (s *senders) enter(ctx context.Context, o *callOptions) error {
 			}
 			return nil
 		case <-ctx.Done():
-			return notSent(ctx, "CASTS_TOO_FAST", "the sidecar did not accept the earlier messages in time")
+			return notSent(ctx, "CASTS_TOO_FAST", tooSlow)
 		case <-timeout.C:
 			now := s.sent.Load()
 			if !o.patient || now == before {
-				return newError("CASTS_TOO_FAST", "the sidecar did not accept the earlier messages in time, nothing was sent")
+				return newError("CASTS_TOO_FAST", tooSlow+", nothing was sent")
 			}
 			before = now
 		}

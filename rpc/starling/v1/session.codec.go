@@ -868,6 +868,9 @@ func (m *Welcome) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.CreditBytes != 0 {
+		e.Number(8, uint64(m.CreditBytes))
+	}
 	if m.BatchBytes != 0 {
 		e.Number(7, uint64(m.BatchBytes))
 	}
@@ -909,6 +912,8 @@ func (m *Welcome) Decode(d *codec.Decoder) {
 			m.Revision = uint32(d.Number())
 		case 7<<3 | 0:
 			m.BatchBytes = uint32(d.Number())
+		case 8<<3 | 0:
+			m.CreditBytes = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -612,9 +612,11 @@ type Welcome struct {
 	// these fields, so a client library must not send them if this number is too low. 0 is a sidecar
 	// from before revision 1.
 	Revision uint32 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The maximum size of the packed payloads of a batch, in bytes. 0 is a sidecar before revision 5,
-	// which must get no batches.
-	BatchBytes    uint32 `protobuf:"varint,7,opt,name=batch_bytes,json=batchBytes,proto3" json:"batch_bytes,omitempty"`
+	// The maximum size of the packed payloads of a batch, in bytes. With 0, the application must
+	// send no batches.
+	BatchBytes uint32 `protobuf:"varint,7,opt,name=batch_bytes,json=batchBytes,proto3" json:"batch_bytes,omitempty"`
+	// The application can keep the Credit for processed events until it is more than this many bytes.
+	CreditBytes   uint32 `protobuf:"varint,8,opt,name=credit_bytes,json=creditBytes,proto3" json:"credit_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -694,6 +696,13 @@ func (x *Welcome) GetRevision() uint32 {
 func (x *Welcome) GetBatchBytes() uint32 {
 	if x != nil {
 		return x.BatchBytes
+	}
+	return 0
+}
+
+func (x *Welcome) GetCreditBytes() uint32 {
+	if x != nil {
+		return x.CreditBytes
 	}
 	return 0
 }
@@ -2157,7 +2166,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"eventBytes\x12\x1f\n" +
 	"\vmessage_max\x18\x04 \x01(\rR\n" +
 	"messageMax\x12\x18\n" +
-	"\abatches\x18\x05 \x01(\bR\abatches\"\xcb\x01\n" +
+	"\abatches\x18\x05 \x01(\bR\abatches\"\xee\x01\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2167,7 +2176,8 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\tcalls_max\x18\x05 \x01(\rR\bcallsMax\x12\x1a\n" +
 	"\brevision\x18\x06 \x01(\rR\brevision\x12\x1f\n" +
 	"\vbatch_bytes\x18\a \x01(\rR\n" +
-	"batchBytes\"\xf3\x01\n" +
+	"batchBytes\x12!\n" +
+	"\fcredit_bytes\x18\b \x01(\rR\vcreditBytes\"\xf3\x01\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\amethods\x18\x02 \x03(\tR\amethods\x12\x16\n" +

@@ -1,0 +1,181 @@
+package client
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/batch"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// workers runs the handlers of a session, in the order of the requests and at most Options.Handlers at a time. Its goroutines remain
+// until the session ends, because growing a new stack costs more CPU time than a small handler.
+//
+// A worker that begins a job calls one more if work is left. So quick handlers need few goroutines, and slow ones soon have all.
+type workers struct {
+	mu      sync.Mutex
+	called  sync.Cond
+	jobs    []*job // with handlers that have not begun, oldest first; the sidecar limits their number
+	idle    int    // workers that wait for called
+	unused  int    // number of workers that can still be created
+	calling bool   // a worker was called and has not begun yet
+	batches int    // jobs of this kind that have not ended
+	ended   bool
+}
+
+// job is a request, or a batch of them.
+type job struct {
+	request *starlingv1.Request
+	handler Handler
+	ctx     requestContext
+	delayed bool // it may have waited for a batch
+
+	requests []Request    // of a batch, from the beginning of its first handler
+	begun    atomic.Int32 // index of the next one
+	ended    atomic.Int32 // number of handlers
+}
+
+// handleRequest runs the handlers of a request in other goroutines.
+func (c *Client) handleRequest(s *session, r *starlingv1.Request) {
+	j := &job{request: r, ctx: requestContext{session: s.ctx, deadline: time.Now().Add(seconds(r.GetRemainingSeconds()))}}
+	c.mu.Lock()
+	j.handler = c.handlers[r.GetMethod()]
+	c.mu.Unlock()
+	s.mu.Lock()
+	s.requests[r.GetId()] = &j.ctx
+	s.mu.Unlock()
+	c.handling.Add(1)
+	w := &s.workers
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if j.delayed = w.batches > 0; r.GetCount() > 0 {
+		w.batches++
+	}
+	w.jobs = append(w.jobs, j)
+	c.callWorkerLocked(s)
+}
+
+func (c *Client) callWorkerLocked(s *session) {
+	switch w := &s.workers; {
+	case w.calling || len(w.jobs) == 0 || w.ended:
+	case w.idle > 0:
+		w.idle, w.calling = w.idle-1, true
+		w.called.Signal()
+	case w.unused > 0:
+		w.unused, w.calling = w.unused-1, true
+		c.running.Go(func() { c.work(s) })
+	}
+}
+
+// end makes the workers exit when no job is left.
+func (w *workers) end() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.ended = true
+	w.called.Broadcast()
+}
+
+func (c *Client) work(s *session) {
+	for j := c.nextJob(s, true); j != nil; j = c.nextJob(s, false) {
+		if j.request.GetCount() > 0 {
+			c.runBatch(s, j)
+		} else {
+			c.runRequest(s, j)
+		}
+	}
+}
+
+// nextJob waits for a job. It returns nil if the session has ended.
+func (c *Client) nextJob(s *session, wasCalled bool) *job {
+	w := &s.workers
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for {
+		if wasCalled {
+			w.calling = false
+		}
+		if j := w.takeLocked(); j != nil || w.ended {
+			c.callWorkerLocked(s)
+			return j
+		}
+		w.idle++
+		w.called.Wait()
+		wasCalled = true
+	}
+}
+
+// takeLocked returns the oldest job, or nil. A batch stays in the queue until all its handlers have begun.
+func (w *workers) takeLocked() *job {
+	for len(w.jobs) > 0 {
+		j := w.jobs[0]
+		isBatch := j.request.GetCount() > 0
+		if isBatch && j.requests == nil {
+			j.requests = unpack(j.request)
+		}
+		if int(j.begun.Load()) < len(j.requests) {
+			return j
+		}
+		if w.jobs[0] = nil; len(w.jobs) == 1 {
+			w.jobs = w.jobs[:0]
+		} else {
+			w.jobs = w.jobs[1:]
+		}
+		if !isBatch {
+			return j
+		}
+	}
+	return nil
+}
+
+// unpack returns the requests of a batch. There is at least one.
+func unpack(r *starlingv1.Request) []Request {
+	list, next, rest := make([]Request, min(r.GetCount(), batch.MaxCount)), request(r), r.GetPayload().GetData()
+	for i := range list {
+		next.Payload.Data, rest, _ = batch.Cut(rest)
+		list[i] = *next
+		if next.Missed = 0; next.Metadata != nil {
+			next.Metadata = maps.Clone(next.Metadata)
+		}
+	}
+	return list
+}
+
+// runBatch runs handlers of a batch until all have begun. The worker that ends the last one replies.
+func (c *Client) runBatch(s *session, j *job) {
+	var n int32
+	for i := int(j.begun.Add(1)); i <= len(j.requests); i = int(j.begun.Add(1)) {
+		if n++; s.ctx.Err() == nil {
+			_, _ = c.callHandler(&j.ctx, j.handler, &j.requests[i-1]) // no caller waits
+		}
+	}
+	if n > 0 && int(j.ended.Add(n)) == len(j.requests) {
+		s.workers.mu.Lock()
+		s.workers.batches--
+		s.workers.mu.Unlock()
+		c.endJob(s, j, &starlingv1.Reply{Id: j.request.GetId()})
+	}
+}
+
+func (c *Client) runRequest(s *session, j *job) {
+	if j.delayed && j.ctx.hasEnded() {
+		c.endJob(s, j, &starlingv1.Reply{Id: j.request.GetId()})
+		return
+	}
+	out, err := c.callHandler(&j.ctx, j.handler, request(j.request))
+	reply := c.reply(j.request.GetId(), out, err)
+	if out.Data == nil && err == nil && j.ctx.hasEnded() {
+		reply.Outcome = nil // the handler gave up when the context ended
+	}
+	c.endJob(s, j, reply)
+}
+
+func (c *Client) endJob(s *session, j *job, reply *starlingv1.Reply) {
+	s.mu.Lock()
+	delete(s.requests, reply.GetId())
+	s.mu.Unlock()
+	_ = s.send(&starlingv1.ClientFrame{Frame: &starlingv1.ClientFrame_Reply{Reply: reply}}) // fails only if the session has ended
+	j.ctx.close()
+	c.handling.Done()
+}
