@@ -33,7 +33,7 @@ type layer struct {
 
 // leaves import nothing of this module, so that every package may import them.
 var leaves = []string{
-	"internal/atomicfile", "internal/blocks", "internal/cgroup", "internal/closest", "internal/deadline", "internal/histogram", "internal/human", "internal/life", "internal/panics",
+	"internal/atomicfile", "internal/batch", "internal/blocks", "internal/cgroup", "internal/closest", "internal/deadline", "internal/histogram", "internal/human", "internal/life", "internal/panics",
 	"internal/rendezvous", "internal/sock", "internal/userfile/...",
 }
 

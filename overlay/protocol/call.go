@@ -76,8 +76,8 @@ type Request struct {
 	ContentType string
 	Payload     []byte
 	Meta        []Tag // for example traceparent
-	// Count is the number of messages that Payload has in the format of package batch. 0: it has one message, which is not packed. Only
-	// broadcasts and requests with ModeCast can be batches, and a request only if its target supports VersionBatches.
+	// Count is the number of messages that Payload has in the format of package batch. 0: it has one message, which is not packed. It is
+	// sent only with broadcasts. In a call, package rpc sends it in Meta, which old nodes forward too.
 	Count uint32
 }
 

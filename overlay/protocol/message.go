@@ -118,6 +118,7 @@ type Range struct {
 	Origin   peer.ID
 	From, To uint64
 	Round    uint16 // only in IHave: the hops that the last message has traveled to the sender, or RoundHistory
+	Size     uint32 // only in IHave: the bytes of the largest message or batch; 0: small or unknown
 }
 
 // RoundHistory is the Round of a range that contains messages from the sender's cache at
@@ -132,10 +133,11 @@ type IHave struct {
 	Ranges []Range
 }
 
-// Graft requests broadcast messages, and makes the link eager for the stream.
+// Graft requests broadcast messages, and makes the link eager: for their origins, or for the stream if it has one tree, see Prune.
 type Graft struct {
 	Stream uint8
 	Ranges []Range
+	Origin peer.ID // another origin for which the link becomes eager; zero: none
 }
 
 // GraftMiss is the response to Graft for messages that the sender cannot provide.
@@ -144,8 +146,12 @@ type GraftMiss struct {
 	Ranges []Range
 }
 
-// Prune makes the link lazy for the stream.
-type Prune struct{ Stream uint8 }
+// Prune makes the link lazy for an origin, in the direction to the sender. In DirStream and before VersionBatches, it has no origin, and makes
+// both directions lazy for the stream.
+type Prune struct {
+	Stream uint8
+	Origin peer.ID
+}
 
 // Last repeats the last sequence number of an origin that has stopped sending, so that
 // nodes notice if they missed its last message. Each node forwards each (ID, Repeat)

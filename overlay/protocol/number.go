@@ -14,5 +14,8 @@ func SeriesOf(seq uint64) uint64 { return seq >> countBits }
 // CountOf returns the position of a sequence number in its series. The first one is 1.
 func CountOf(seq uint64) uint64 { return seq & (1<<countBits - 1) }
 
+// EndOfSeries returns the highest number of the series of a sequence number.
+func EndOfSeries(seq uint64) uint64 { return seq | (1<<countBits - 1) }
+
 // NewSeries returns the number before the first one of a new series. It consists of the nanoseconds of the time, which other nodes do not know.
 func NewSeries(now time.Time) uint64 { return 1<<63 | uint64(now.UnixNano())<<countBits }

@@ -1,6 +1,9 @@
 package wire
 
-import "github.com/starlingmesh/starling/overlay/protocol"
+import (
+	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
 
 // Messages of the broadcasts.
 
@@ -86,6 +89,9 @@ func (c *codec) beaconBody() { c.end(c.begin(bodyBeacon, 0)) }
 func (c *codec) castBody(b *protocol.CastBody) {
 	s := c.begin(bodyCast, len(b.Payload))
 	c.content(1, (*protocol.Request)(b))
+	if number(c, 5, &b.Count); !c.writing && batch.Check(b.Payload, b.Count) != nil {
+		c.fail(BadCount)
+	}
 	c.end(s)
 }
 
@@ -99,11 +105,20 @@ func (c *codec) ranges(stream *uint8, p *[]protocol.Range) {
 		number(c, 2, &one.From)
 		number(c, 3, &one.To)
 		number(c, 4, &one.Round)
+		number(c, 5, &one.Size)
 		c.end(s)
 	}
 }
 
-func (c *codec) prune(m *protocol.Prune) { c.stream(1, &m.Stream) }
+func (c *codec) graft(m *protocol.Graft) {
+	c.ranges(&m.Stream, &m.Ranges)
+	c.id(3, &m.Origin)
+}
+
+func (c *codec) prune(m *protocol.Prune) {
+	c.stream(1, &m.Stream)
+	c.id(2, &m.Origin)
+}
 
 func (c *codec) last(m *protocol.Last) {
 	c.msgID(1, &m.ID)

@@ -270,7 +270,7 @@ func TestHellosAreCappedToo(t *testing.T) {
 }
 
 func TestTheLongestFrameIsAccepted(t *testing.T) {
-	frame := raw(codePrune, bytesOf(2, make([]byte, protocol.MaxFrame-6))) // an unknown field
+	frame := raw(codePrune, bytesOf(3, make([]byte, protocol.MaxFrame-6))) // an unknown field
 	if len(frame) != protocol.MaxFrame {
 		t.Fatal(len(frame))
 	}

@@ -317,3 +317,12 @@ func TestNegativeDurationsAreEncoded(t *testing.T) {
 		}
 	}
 }
+
+func TestAMalformedBatchIsRejected(t *testing.T) {
+	for _, b := range []protocol.CastBody{{Count: 1}, {Payload: []byte("\x01a"), Count: 2}, {Payload: []byte("\x01ab"), Count: 1}, {Payload: make([]byte, 5000), Count: 5000}} {
+		var e *Error
+		if _, err := Parse(Append(nil, protocol.Gossip{ID: cast, Body: b})); !errors.As(err, &e) || e.Why != BadCount {
+			t.Errorf("%d messages in %d bytes: the error is %v", b.Count, len(b.Payload), err)
+		}
+	}
+}

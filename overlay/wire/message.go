@@ -30,7 +30,7 @@ func (c *codec) write(m protocol.Message) { //nolint:funlen // one case for each
 	case protocol.IHave:
 		c.ranges(&m.Stream, &m.Ranges)
 	case protocol.Graft:
-		c.ranges(&m.Stream, &m.Ranges)
+		c.graft(&m)
 	case protocol.GraftMiss:
 		c.ranges(&m.Stream, &m.Ranges)
 	case protocol.Prune:
@@ -132,7 +132,7 @@ func (c *codec) read(code code) protocol.Message {
 		return m
 	case codeGraft:
 		var m protocol.Graft
-		c.ranges(&m.Stream, &m.Ranges)
+		c.graft(&m)
 		return m
 	case codeGraftMiss:
 		var m protocol.GraftMiss

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -237,7 +238,8 @@ func shapes() rapid.MakeConfig {
 				"Proof": rapid.Map(rapid.SampledFrom([]int{0, proofLen}), func(n int) []byte { return orNil(make([]byte, n)) }).AsAny(),
 			},
 			reflect.TypeFor[protocol.SyncRecords]():  {"Buckets": rapid.Map(rapid.SliceOfN(rapid.Byte(), 0, protocol.Buckets), orNil).AsAny()},
-			reflect.TypeFor[protocol.CastBody]():     {"Mode": rapid.Just(protocol.Mode(0)).AsAny()}, // it is not sent
+			reflect.TypeFor[protocol.CastBody]():     {"Mode": rapid.Just(protocol.Mode(0)).AsAny(), "Count": rapid.Just(uint32(0)).AsAny()}, // the mode is not sent
+			reflect.TypeFor[protocol.Request]():      {"Count": rapid.Just(uint32(0)).AsAny()},
 			reflect.TypeFor[protocol.Selector]():     {"IDs": rapid.OneOf(rapid.Just[[]peer.ID](nil), rapid.SliceOfN(node, 0, 5)).AsAny()},
 			reflect.TypeFor[protocol.Call]():         {"Excluded": listOf(node, protocol.MaxExcluded)},
 			reflect.TypeFor[protocol.StateEntry]():   {"Value": rapid.Map(payload, func(b []byte) string { return string(b) }).AsAny()},
@@ -277,6 +279,7 @@ func shapes() rapid.MakeConfig {
 		rapid.Map(rapid.MakeCustom[protocol.DirectoryBody](config), func(b protocol.DirectoryBody) protocol.Body { return b }),
 		rapid.Just[protocol.Body](protocol.BeaconBody{}),
 		rapid.Map(rapid.MakeCustom[protocol.CastBody](config), func(b protocol.CastBody) protocol.Body { return b }),
+		rapid.Map(rapid.IntRange(1, batch.MaxCount), func(n int) protocol.Body { return protocol.CastBody{Payload: make([]byte, n), Count: uint32(n)} }),
 	).AsAny())
 	return config
 }

@@ -233,5 +233,9 @@ func goldens() []struct {
 	add("gossip", Append(nil, protocol.Gossip{ID: protocol.MsgID{Origin: id(0xa1), Stream: protocol.StateStream, Seq: 11}, Round: 1, Body: protocol.StateUpdate{
 		Lanes: []protocol.Lane{{Writer: id(0xa1), Generation: 2, Moves: 3, To: id(0xb2)}}, WantsLane: "visits/all",
 	}}))
+	add("gossip", Append(nil, protocol.Gossip{ID: cast, Round: 1, Body: protocol.CastBody{Method: "news", Payload: []byte("\x02hi\x00"), Count: 2}}))
+	add("ihave", Append(nil, protocol.IHave{Stream: 3, Ranges: []protocol.Range{{Origin: id(0xa1), From: 1, To: 9, Size: 1 << 20}}}))
+	add("graft", Append(nil, protocol.Graft{Stream: 3, Origin: id(0xa1)}))
+	add("prune", Append(nil, protocol.Prune{Stream: 3, Origin: id(0xa1)}))
 	return all
 }

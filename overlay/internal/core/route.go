@@ -88,7 +88,11 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 
 func (c *Core) neighborUp(now time.Time, o protocol.NeighborUp) {
 	out := &c.inner
-	c.tree.NeighborUp(now, o.Link, o.Peer.ID, out)
+	var version uint16
+	if l := c.links[o.Link]; l != nil {
+		version = l.version
+	}
+	c.tree.NeighborUp(now, o.Link, o.Peer.ID, version, out)
 	if c.wasApart(now, o.Peer.ID) {
 		c.tree.Returned(now, o.Link, out)
 	}
@@ -116,6 +120,9 @@ func (c *Core) neighborDown(now time.Time, link protocol.LinkID, id peer.ID, why
 	out := &c.inner
 	if l := c.links[link]; l != nil {
 		l.active = false
+	}
+	if why == protocol.DownStalled || why == protocol.DownReset {
+		c.tree.Trouble(now)
 	}
 	c.tree.NeighborDown(now, link, out)
 	c.dir.NeighborDown(now, link, id, why, out)
@@ -169,6 +176,9 @@ func (c *Core) membersChanged(now time.Time, o protocol.MembersChanged) {
 	for _, ch := range o.Changes {
 		if ch.Kind == protocol.ChangeDown || ch.Kind == protocol.ChangeLeft {
 			c.views.Forget(now, ch.Member.Entry.ID, max(ch.Member.Down, ch.Member.Entry.Incarnation), &c.inner)
+		}
+		if ch.Kind == protocol.ChangeSuspect || ch.Kind == protocol.ChangeDown {
+			c.tree.Trouble(now)
 		}
 		if ch.Kind == protocol.ChangeLeft {
 			c.tree.Left(now, ch.Member.Entry.ID, &c.inner)

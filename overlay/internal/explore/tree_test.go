@@ -3,9 +3,11 @@ package explore
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/internal/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/plumtree"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -22,7 +24,9 @@ type broadcastWorld struct {
 	delivered  []map[protocol.MsgID]bool // by node
 	gaps       []uint64
 	sent       map[sentBody]bool
-	publishers []int // the nodes that publish, in this order
+	publishers []int  // the nodes that publish, in this order
+	old        []int  // the nodes without batches
+	count      uint32 // of each broadcast
 	flaps      int
 	ticks      int
 	atOnce     bool // both ends notice a broken link at once
@@ -42,8 +46,8 @@ var (
 	lastAfter   = publishedAt.Add(plumtree.Default().LastAfter[0])
 )
 
-func newBroadcastWorld(n int, publishers []int, flaps, ticks int) *broadcastWorld {
-	w := &broadcastWorld{now: begin, publishers: publishers, flaps: flaps, ticks: ticks, sent: map[sentBody]bool{}}
+func newBroadcastWorld(n int, publishers, old []int, flaps, ticks int) *broadcastWorld {
+	w := &broadcastWorld{now: begin, publishers: publishers, old: old, flaps: flaps, ticks: ticks, sent: map[sentBody]bool{}}
 	for i := range n {
 		w.nodes = append(w.nodes, plumtree.New(idOf(i), plumtree.Default()))
 		w.delivered = append(w.delivered, map[protocol.MsgID]bool{})
@@ -68,7 +72,11 @@ func (w *broadcastWorld) join(i, j int) {
 }
 
 func (w *broadcastWorld) up(c *conn, e int) {
-	w.step(c.Ends[e], func(t *plumtree.Tree, out *protocol.Out) { t.NeighborUp(w.now, c.ID, idOf(c.Ends[1-e]), out) })
+	version := uint16(protocol.VersionBatches)
+	if slices.Contains(w.old, c.Ends[0]) || slices.Contains(w.old, c.Ends[1]) {
+		version--
+	}
+	w.step(c.Ends[e], func(t *plumtree.Tree, out *protocol.Out) { t.NeighborUp(w.now, c.ID, idOf(c.Ends[1-e]), version, out) })
 }
 
 func (w *broadcastWorld) down(c *conn, e int) {
@@ -95,15 +103,10 @@ func (w *broadcastWorld) step(i int, do func(*plumtree.Tree, *protocol.Out)) {
 			}
 			w.send(i, o.Link, o.Msg)
 		case protocol.DeliverBody:
-			if w.delivered[i][o.ID] {
-				w.fail("P2: n%d delivers %v twice", i, o.ID)
-			}
-			w.delivered[i][o.ID] = true
-			if o.Body.(protocol.CastBody).Method != topicOf(o.ID.Origin, o.ID.Seq) {
-				w.fail("P3: n%d delivers %v with the wrong body %v", i, o.ID, o.Body)
-			}
-			if o.ID.Seq > 1 && !w.delivered[i][protocol.MsgID{Origin: o.ID.Origin, Stream: o.ID.Stream, Seq: o.ID.Seq - 1}] {
-				w.fail("P10: n%d delivers %v without the one before", i, o.ID)
+			body := o.Body.(protocol.CastBody)
+			for payload := range batch.All(body.Payload, body.Count) {
+				w.deliver(i, o.ID, string(payload))
+				o.ID.Seq++
 			}
 		case protocol.Gap:
 			w.gaps[i] += o.Count
@@ -114,8 +117,21 @@ func (w *broadcastWorld) step(i int, do func(*plumtree.Tree, *protocol.Out)) {
 	}
 }
 
-// topicOf returns the topic of a broadcast. It is different for each one.
-func topicOf(origin peer.ID, n uint64) string { return string([]byte{origin[0], byte(n)}) }
+func (w *broadcastWorld) deliver(i int, id protocol.MsgID, payload string) {
+	if w.delivered[i][id] {
+		w.fail("P2: n%d delivers %v twice", i, id)
+	}
+	w.delivered[i][id] = true
+	if payload != string(payloadOf(id.Origin, id.Seq)) {
+		w.fail("P3: n%d delivers %v with the wrong payload %q", i, id, payload)
+	}
+	if id.Seq > 1 && !w.delivered[i][protocol.MsgID{Origin: id.Origin, Stream: id.Stream, Seq: id.Seq - 1}] {
+		w.fail("P10: n%d delivers %v without the one before", i, id)
+	}
+}
+
+// payloadOf returns the payload of a message. It is different for each one.
+func payloadOf(origin peer.ID, n uint64) []byte { return []byte{origin[0], byte(n)} }
 
 func (w *broadcastWorld) fail(format string, args ...any) {
 	if w.broken == nil {
@@ -151,9 +167,14 @@ func (w *broadcastWorld) publish() {
 			n++
 		}
 	}
-	w.step(i, func(t *plumtree.Tree, out *protocol.Out) {
-		t.Publish(w.now, stream, protocol.CastBody{Method: topicOf(idOf(i), uint64(n))}, out)
-	})
+	body := protocol.CastBody{Payload: payloadOf(idOf(i), uint64(n))}
+	if w.count > 0 {
+		body = protocol.CastBody{Count: w.count}
+		for j := range uint64(w.count) {
+			body.Payload = batch.Append(body.Payload, payloadOf(idOf(i), uint64(n)+j))
+		}
+	}
+	w.step(i, func(t *plumtree.Tree, out *protocol.Out) { t.Publish(w.now, stream, body, out) })
 }
 
 // flap replaces a link. The messages in transit are lost.
@@ -251,11 +272,22 @@ func TestEveryBroadcastReachesAllNodesWhenLinksBreak(t *testing.T) {
 	}
 	for _, c := range worlds {
 		visitAll(t, c.what, func() World {
-			w := newBroadcastWorld(3, append(c.at, c.publishers...), c.flaps, c.ticks)
+			w := newBroadcastWorld(3, append(c.at, c.publishers...), nil, c.flaps, c.ticks)
 			w.atOnce = c.atOnce
 			for range c.at {
 				w.publish()
 			}
+			return w
+		})
+	}
+}
+
+// Node 2 receives the batches whole from node 0, and as single messages from the old node 1.
+func TestBatchesReachAllNodesPastAnOldOne(t *testing.T) {
+	for batches, flaps := range map[int]int{1: 1, 2: 0} {
+		visitAll(t, fmt.Sprintf("%d batches, %d links break", batches, flaps), func() World {
+			w := newBroadcastWorld(3, make([]int, batches), []int{1}, flaps, 1)
+			w.atOnce, w.count = true, 2
 			return w
 		})
 	}

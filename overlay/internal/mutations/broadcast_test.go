@@ -9,8 +9,8 @@ var broadcast = []mutation{
 		swarm(1), "",
 	},
 	{
-		"P2", "a broadcast that was handled before counts as new", "overlay/internal/plumtree/receive.go",
-		"case w.has(id.Seq):\n\t\treturn WhyOld\n\t",
+		"P2", "a broadcast that was handled before counts as new", "overlay/internal/plumtree/window.go",
+		"s.from = max(s.from, w.done+1)\n",
 		"",
 		swarm(2), "P2: waiting broadcasts are sorted, and none was handled before",
 	},
@@ -21,7 +21,7 @@ var broadcast = []mutation{
 		swarm(1), "",
 	},
 	{
-		"P4", "a broadcast ends after two hops", "overlay/internal/plumtree/neighbor.go",
+		"P4", "a broadcast ends after two hops", "overlay/internal/plumtree/send.go",
 		"case e.isAt(n.link):\n\t\tcase n.peer",
 		"case e.isAt(n.link), e.hops > 1:\n\t\tcase n.peer",
 		swarm(5), "",
@@ -40,7 +40,7 @@ var broadcast = []mutation{
 	},
 	{
 		"P7", "the cache has no limit for the number of broadcasts", "overlay/internal/plumtree/cache.go",
-		`for len(c.queue) > cfg.CacheCount || c.bytes > cfg.CacheBytes {`,
+		`for c.count > cfg.CacheCount || c.bytes > cfg.CacheBytes {`,
 		`for c.bytes > cfg.CacheBytes {`,
 		test("overlay/internal/sim", "TestAHostilePeerIsIgnoredAndHarmsNobody"), "P7: the number of cached broadcasts has a limit",
 	},
@@ -51,7 +51,7 @@ var broadcast = []mutation{
 		property("overlay/internal/plumtree", "TestRangesJoinsNumbersAndObservesTheLimit"), "",
 	},
 	{
-		"P9", "a broadcast is sent to a peer that has it", "overlay/internal/plumtree/neighbor.go",
+		"P9", "a broadcast is sent to a peer that has it", "overlay/internal/plumtree/send.go",
 		"case e.isAt(n.link):\n\t\tcase n.peer",
 		"case n.peer",
 		swarm(1), "P9: a broadcast is sent once over each link",
@@ -61,5 +61,17 @@ var broadcast = []mutation{
 		"if !w.isOrdered() {\n\t\tw.deliver(",
 		"if true {\n\t\tw.deliver(",
 		swarm(9), "",
+	},
+	{
+		"P3", "the new part of a batch begins with its first message", "overlay/internal/plumtree/receive.go",
+		"skipBatch(rest, s.from-left.from)",
+		"rest",
+		test("overlay/internal/explore", "TestBatchesReachAllNodesPastAnOldOne"), "with the wrong payload",
+	},
+	{
+		"P11", "an old node receives a batch", "overlay/internal/plumtree/neighbor.go",
+		"batches: version >= protocol.VersionBatches",
+		"batches: true",
+		swarm(2), "P11",
 	},
 }

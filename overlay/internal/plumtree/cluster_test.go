@@ -1,11 +1,14 @@
 package plumtree
 
 import (
-	"fmt"
+	"bytes"
+	"encoding/binary"
 	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/sim/eventqueue"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -27,7 +30,8 @@ type cluster struct {
 	links   map[protocol.LinkID]*link
 	last    protocol.LinkID
 	latency func() time.Duration // of one message
-	sent    map[protocol.MsgID]protocol.Body
+	sent    map[protocol.MsgID]bool
+	rate    int  // bytes per second with which a node sends broadcasts, which other messages overtake; 0: no limit
 	findGap bool // compute node.from
 
 	payload, control int // number of received Gossip messages, and of all others
@@ -36,6 +40,8 @@ type cluster struct {
 type node struct {
 	tree    *Tree
 	id      peer.ID
+	old     bool      // it has no batches
+	busy    time.Time // until when it is sending
 	got     map[protocol.MsgID]delivery
 	order   []protocol.MsgID // of the deliveries
 	next    map[key]uint64   // the next expected number of each sequence
@@ -70,7 +76,7 @@ var begin = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 func newCluster(t failer, seed uint64, n int, cfg Config) *cluster {
 	c := &cluster{
 		t: t, rng: rand.New(rand.NewPCG(seed, 7)), now: begin,
-		links: map[protocol.LinkID]*link{}, sent: map[protocol.MsgID]protocol.Body{},
+		links: map[protocol.LinkID]*link{}, sent: map[protocol.MsgID]bool{},
 	}
 	c.latency = func() time.Duration { return 200*time.Microsecond + time.Duration(c.rng.Int64N(600))*time.Microsecond }
 	for range n {
@@ -126,10 +132,20 @@ func (c *cluster) perform(i int, n *node, o protocol.Output) {
 				c.t.Fatalf("P9: node %d sent %v twice over link %d", i, g.ID, o.Link)
 			}
 			n.pushed[p] = true
+			if l := c.links[o.Link]; isBatch(g.Body) && (c.nodes[l.ends[0]].old || c.nodes[l.ends[1]].old) {
+				c.t.Fatalf("P11: node %d sent a batch over the old link %d", i, o.Link)
+			}
 		}
 		c.send(i, o)
 	case protocol.DeliverBody:
-		c.deliver(i, n, o)
+		body := o.Body.(protocol.CastBody)
+		for payload := range batch.All(body.Payload, body.Count) {
+			if !bytes.HasPrefix(payload, payloadOf(o.ID)) {
+				c.t.Fatalf("P3: node %d delivered %v with another payload", i, o.ID)
+			}
+			c.deliver(i, n, o)
+			o.ID.Seq++
+		}
 	case protocol.Gap:
 		k := key{origin: o.Origin, stream: o.Stream}
 		if o.Count == 0 && n.next[k] > 0 || o.Stream == protocol.DirStream { // only the beginning of a sequence can be unknown
@@ -155,9 +171,7 @@ func (c *cluster) deliver(i int, n *node, o protocol.DeliverBody) {
 	if o.Local != (o.ID.Origin == n.id) || o.Local != (o.Hops == 0) {
 		c.t.Fatalf("node %d delivered %v with Local %v after %d hops", i, o.ID, o.Local, o.Hops)
 	}
-	if want, ok := c.sent[o.ID]; ok && want.(protocol.CastBody).Method != o.Body.(protocol.CastBody).Method {
-		c.t.Fatalf("P3: node %d delivered %v with another body", i, o.ID)
-	} else if !ok && !o.Local {
+	if !c.sent[o.ID] && !o.Local {
 		c.t.Fatalf("P3: node %d delivered %v, which was never sent", i, o.ID)
 	}
 	n.got[o.ID] = delivery{c.now, o.Hops}
@@ -210,6 +224,11 @@ func (c *cluster) send(from int, o protocol.Send) {
 		at = l.after[end]
 	}
 	l.after[end] = at
+	if g, ok := o.Msg.(protocol.Gossip); ok && c.rate > 0 {
+		n := c.nodes[from]
+		n.busy = deadline.Later(n.busy, at).Add(time.Duration(sizeOf(g.Body)) * time.Second / time.Duration(c.rate))
+		at = n.busy
+	}
 	c.queue.Add(at, func() {
 		if !l.up {
 			return
@@ -227,9 +246,13 @@ func (c *cluster) connect(a, b int) protocol.LinkID {
 	c.last++
 	l := &link{id: c.last, ends: [2]int{a, b}, up: true, since: c.now}
 	c.links[l.id] = l
+	version := uint16(protocol.VersionBatches)
+	if c.nodes[a].old || c.nodes[b].old {
+		version--
+	}
 	for i, end := range l.ends {
 		other := c.nodes[l.ends[1-i]].id
-		c.step(end, func(tree *Tree, out *protocol.Out) { tree.NeighborUp(c.now, l.id, other, out) })
+		c.step(end, func(tree *Tree, out *protocol.Out) { tree.NeighborUp(c.now, l.id, other, version, out) })
 	}
 	return l.id
 }
@@ -248,16 +271,33 @@ func (c *cluster) breakLink(id protocol.LinkID) {
 // publish sends a broadcast from a node.
 func (c *cluster) publish(i int, stream uint8) protocol.MsgID {
 	c.t.Helper()
-	var id protocol.MsgID
-	body := protocol.CastBody{Method: fmt.Sprint(i, "/", stream, "/", c.nodes[i].tree.streams[stream].seq+1)}
+	return c.publishBatch(i, stream, 0, 0)[0]
+}
+
+// publishBatch sends count messages with size more bytes as a batch, or a single one if count is 0.
+func (c *cluster) publishBatch(i int, stream uint8, count uint32, size int) (ids []protocol.MsgID) {
+	c.t.Helper()
+	body := protocol.CastBody{Count: count}
+	for j := range uint64(batch.Messages(count)) {
+		id := protocol.MsgID{Origin: c.nodes[i].id, Stream: stream, Seq: c.nodes[i].tree.streams[stream].seq + 1 + j}
+		ids, c.sent[id] = append(ids, id), true
+		if payload := append(payloadOf(id), make([]byte, size)...); count == 0 {
+			body.Payload = payload
+		} else {
+			body.Payload = batch.Append(body.Payload, payload)
+		}
+	}
 	c.step(i, func(tree *Tree, out *protocol.Out) {
-		var refused string
-		if id, refused = tree.Publish(c.now, stream, body, out); refused != "" {
-			c.t.Fatalf("node %d refused a broadcast: %s", i, refused)
+		if id, refused := tree.Publish(c.now, stream, body, out); id != ids[0] {
+			c.t.Fatalf("node %d published %v, want %v; refused: %q", i, id, ids[0], refused)
 		}
 	})
-	c.sent[id] = body
-	return id
+	return ids
+}
+
+// payloadOf returns the beginning of the payload of a message.
+func payloadOf(id protocol.MsgID) []byte {
+	return binary.BigEndian.AppendUint64([]byte{id.Origin[0], id.Origin[1], id.Stream}, id.Seq)
 }
 
 func (c *cluster) expectDelivered(ids ...protocol.MsgID) {

@@ -15,6 +15,9 @@ type Config struct {
 	// AnnounceEvery is the time for which announcements for a lazy link are collected. It must be
 	// shorter than GraftAfter.
 	AnnounceEvery time.Duration
+	// AnnouncePause is the minimum time between two announcements of a few small broadcasts. If it is too short, a steady publisher causes
+	// more announcements than broadcasts. If it is too long, the children of a hanging node wait for longer.
+	AnnouncePause time.Duration
 
 	// GraftAfter is the minimum time between an announcement and the request for the broadcast
 	// (T1 in section 3.5 of the paper). T1 is three round trips of the link if that is longer. The
@@ -22,7 +25,10 @@ type Config struct {
 	GraftAfter time.Duration
 	// GraftAfterMax limits T1 on slow links.
 	GraftAfterMax time.Duration
-	// GraftBytes is the rate at which one peer receives requested broadcasts, in bytes per second.
+	// ExpectFor is the maximum time for which a broadcast is not requested because it seems to be on its way. It must leave time for
+	// the request before GiveUpAfter.
+	ExpectFor time.Duration
+	// GraftBytes is the rate at which one peer receives requested or unpacked broadcasts, in bytes per second.
 	// GraftBurst is the number of bytes that are sent at once.
 	GraftBytes, GraftBurst int
 
@@ -41,6 +47,9 @@ type Config struct {
 	CacheFor   time.Duration
 	CacheBytes int
 	CacheCount int
+	// CacheKeep is the memory in bytes to which the cache shrinks after CacheBurstFor, unless a link or a member has failed.
+	CacheKeep     int
+	CacheBurstFor time.Duration
 
 	// WindowFor is the time after the last broadcast of an origin for which its window is kept. It must
 	// be longer than CacheFor.
@@ -60,7 +69,7 @@ type Config struct {
 	OrderCount, OrderBytes, OrderTotal int
 	// GiveUpAfter is the time after which a missing broadcast is given up.
 	GiveUpAfter time.Duration
-	// MissingMax is the maximum number of missing broadcasts that are requested. The messages of one link
+	// MissingMax is the maximum number of spans of missing broadcasts that are requested. The messages of one link
 	// can cause a quarter of them.
 	MissingMax int
 
@@ -73,24 +82,19 @@ type Config struct {
 
 	// BodyMax is the maximum size of the body of a broadcast in bytes.
 	BodyMax int
-	// PublishRate and PublishBurst limit the number of broadcasts of this node's applications per second and
-	// at once. PublishBytes and PublishBytesBurst limit their bytes. The other streams have limits of their own.
-	PublishRate, PublishBurst       int
-	PublishBytes, PublishBytesBurst int
 }
 
 // Default returns the configuration of a released node.
 func Default() Config {
 	return Config{
-		AnnounceEvery: 20 * time.Millisecond,
-		GraftAfter:    50 * time.Millisecond, GraftAfterMax: 3 * time.Second, GraftBytes: 4 << 20, GraftBurst: 8 << 20,
+		AnnounceEvery: 20 * time.Millisecond, AnnouncePause: 200 * time.Millisecond,
+		GraftAfter: 50 * time.Millisecond, GraftAfterMax: 3 * time.Second, ExpectFor: 2 * time.Second, GraftBytes: 256 << 20, GraftBurst: 8 << 20,
 		SwapOne: 3, SwapMany: 7, ManyFor: 10 * time.Second, RecentFor: time.Second,
-		CacheFor: 30 * time.Second, CacheBytes: 16 << 20, CacheCount: 32_768,
-		WindowFor: 60 * time.Second, WindowsMax: 65_536, MarksMax: 65_536, JumpMax: 4 << 20,
+		CacheFor: 30 * time.Second, CacheBytes: 16 << 20, CacheCount: 32_768, CacheKeep: 4 << 20, CacheBurstFor: 2 * time.Second,
+		WindowFor: 60 * time.Second, WindowsMax: 65_536, MarksMax: 65_536, JumpMax: 1 << 31,
 		OrderCount: 32_768, OrderBytes: 8 << 20, OrderTotal: 16 << 20, GiveUpAfter: 5 * time.Second, MissingMax: 65_536,
 		LastAfter: []time.Duration{time.Second, 5 * time.Second}, NewFor: time.Second,
-		BodyMax:     protocol.MaxPayload + 64<<10,
-		PublishRate: 50_000, PublishBurst: 100_000, PublishBytes: 16 << 20, PublishBytesBurst: 32 << 20,
+		BodyMax: protocol.MaxPayload + 64<<10,
 	}
 }
 
@@ -103,6 +107,7 @@ func (c *Config) Validate() error {
 		{"graft after", c.GraftAfter},
 		{"recent for", c.RecentFor},
 		{"cache for", c.CacheFor},
+		{"cache burst for", c.CacheBurstFor / 4},
 		{"give up after", c.GiveUpAfter},
 	} {
 		if d.value <= 0 {
@@ -123,9 +128,6 @@ func (c *Config) Validate() error {
 		{"order count", c.OrderCount},
 		{"order bytes", c.OrderBytes},
 		{"body max", c.BodyMax},
-		{"publish rate", c.PublishRate},
-		{"publish burst", c.PublishBurst},
-		{"publish bytes", c.PublishBytes},
 	} {
 		if n.value <= 0 {
 			return fmt.Errorf("broadcast: %s is %d; it must be greater than 0", n.name, n.value)
@@ -147,12 +149,12 @@ func (c *Config) validateTogether() error {
 		return fmt.Errorf("broadcast: window for is %v; choose more than cache for (%v)", c.WindowFor, c.CacheFor)
 	case c.BodyMax > protocol.MaxFrame-frameSpare:
 		return fmt.Errorf("broadcast: body max is %d bytes; a frame has room for %d", c.BodyMax, protocol.MaxFrame-frameSpare)
-	case c.CacheBytes < c.BodyMax+overhead || c.PublishBytesBurst < c.BodyMax+overhead || c.OrderTotal < c.BodyMax+overhead:
-		return fmt.Errorf("broadcast: cache bytes, publish bytes burst and order total must each hold one body of %d bytes and %d more", c.BodyMax, overhead)
+	case c.CacheBytes < c.BodyMax+overhead || c.OrderTotal < c.BodyMax+overhead:
+		return fmt.Errorf("broadcast: cache bytes and order total must each hold one body of %d bytes and %d more", c.BodyMax, overhead)
 	case c.MissingMax < 4:
 		return fmt.Errorf("broadcast: missing max is %d; choose at least 4", c.MissingMax)
-	case float64(c.JumpMax) < float64(c.PublishRate)*c.WindowFor.Seconds()+float64(c.PublishBurst):
-		return fmt.Errorf("broadcast: jump max is %d; at its publish rate a node sends more broadcasts within window for (%v)", c.JumpMax, c.WindowFor)
+	case c.ExpectFor >= c.GiveUpAfter:
+		return fmt.Errorf("broadcast: expect for is %v; choose less than give up after (%v)", c.ExpectFor, c.GiveUpAfter)
 	case len(c.LastAfter) > 255:
 		return fmt.Errorf("broadcast: last after has %d times; at most 255", len(c.LastAfter))
 	}

@@ -35,15 +35,15 @@ func TestNoMessageBreaksTheInvariants(t *testing.T) {
 			}
 		}
 		o.wait(70 * time.Second)
-		if o.tree.missing != 0 || o.tree.waitingBytes != 0 || len(o.tree.windows) != 0 || len(o.tree.cache.queue) != 0 || o.tree.cache.bytes != 0 {
-			t.Fatalf("after 70 s without messages: %d missing, %d bytes waiting, %d windows, %d cached", o.tree.missing, o.tree.waitingBytes, len(o.tree.windows), len(o.tree.cache.queue))
+		if o.tree.missing != 0 || o.tree.waitingBytes != 0 || len(o.tree.windows) != 0 || o.tree.cache.count != 0 || o.tree.cache.bytes != 0 {
+			t.Fatalf("after 70 s without messages: %d missing, %d bytes waiting, %d windows, %d cached", o.tree.missing, o.tree.waitingBytes, len(o.tree.windows), o.tree.cache.count)
 		}
 	})
 }
 
 func hostile(t *rapid.T) protocol.Message {
 	stream := rapid.SampledFrom([]uint8{0, 0, 3, 3, 3, 15, 16, 255}).Draw(t, "stream")
-	seq := rapid.OneOf(rapid.Uint64Range(0, 40), rapid.Uint64Range(100, 300), rapid.SampledFrom([]uint64{1<<64 - 1, 1<<64 - 2, 1 << 63}))
+	seq := rapid.OneOf(rapid.Uint64Range(0, 40), rapid.Uint64Range(100, 300), rapid.SampledFrom([]uint64{1<<64 - 1, 1<<64 - 2, 1 << 63, 1<<40 - 9, 1<<40 + 1}))
 	origin := rapid.Custom(func(t *rapid.T) peer.ID {
 		return peer.ID{rapid.SampledFrom([]byte("\x00abcdefghij")).Draw(t, "origin")}
 	})
@@ -55,19 +55,22 @@ func hostile(t *rapid.T) protocol.Message {
 	if rapid.IntRange(0, 20).Draw(t, "long") == 0 {
 		list = slices.Repeat(append(list, protocol.Range{Origin: idOf("x"), From: 1, To: 1 << 63}), 300)
 	}
-	switch rapid.IntRange(0, 7).Draw(t, "kind") {
+	switch rapid.IntRange(0, 9).Draw(t, "kind") {
 	case 0:
 		return protocol.IHave{Stream: stream, Ranges: list}
 	case 1:
-		return protocol.Graft{Stream: stream, Ranges: list}
+		return protocol.Graft{Stream: stream, Ranges: list, Origin: id.Origin}
 	case 2:
 		return protocol.GraftMiss{Stream: stream, Ranges: list}
 	case 3:
-		return protocol.Prune{Stream: stream}
+		return protocol.Prune{Stream: stream, Origin: id.Origin}
 	case 4:
 		return protocol.Last{ID: id, Repeat: rapid.Byte().Draw(t, "repeat")}
 	case 5:
 		return protocol.Gossip{ID: id}
+	case 6, 7:
+		count := rapid.Uint32Range(1, 30).Draw(t, "count")
+		return protocol.Gossip{ID: id, Body: protocol.CastBody{Payload: make([]byte, count), Count: count}}
 	default:
 		return protocol.Gossip{ID: id, Round: rapid.Uint16().Draw(t, "round"), Body: protocol.CastBody{Payload: make([]byte, rapid.IntRange(0, 1200).Draw(t, "size"))}}
 	}

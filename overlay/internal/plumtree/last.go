@@ -115,7 +115,7 @@ func (t *Tree) flood(m protocol.Last, except protocol.LinkID, out *protocol.Out)
 	}
 }
 
-// last handles the last sequence number of an origin. Missing broadcasts are requested at once.
+// last handles the last sequence number of an origin. Missing broadcasts are requested at once, unless they are on their way.
 func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.Out) (why string) {
 	id := m.ID
 	if id.Stream >= protocol.Streams || isCompared(id.Stream) || m.Repeat < 1 ||
@@ -155,9 +155,9 @@ func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.O
 	}
 	w.lastSeq, w.lastRepeat = id.Seq, m.Repeat
 	t.flood(m, n.link, out)
-	t.addMissingBelow(now, w, n, id.Seq+1)
+	t.addMissingBelow(now, w, n, id.Seq+1, 0)
 	for i := range w.missing {
-		if m := &w.missing[i]; !m.tried && m.seq <= w.lastSeq {
+		if m := &w.missing[i]; !m.tried && m.from <= w.lastSeq && !now.Before(t.pushedUntil(now, w, m)) {
 			t.askNext(now, w, m)
 		}
 	}

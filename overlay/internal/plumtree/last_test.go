@@ -14,13 +14,13 @@ func TestLastNumbersOfAPeerHideNoBroadcastOnItsWay(t *testing.T) {
 	origin, peerID, self := nodeID(1), nodeID(2), nodeID(3)
 	var out protocol.Out
 	peer, node := New(peerID, Default()), New(self, Default())
-	peer.NeighborUp(begin, 1, origin, &out)
-	node.NeighborUp(begin, 1, origin, &out)
+	peer.NeighborUp(begin, 1, origin, protocol.VersionBatches, &out)
+	node.NeighborUp(begin, 1, origin, protocol.VersionBatches, &out)
 	now := begin.Add(2 * time.Second)
 	broadcast := protocol.Gossip{ID: protocol.MsgID{Origin: origin, Stream: 1, Seq: 1}, Body: protocol.CastBody{Method: "t"}}
 	peer.Receive(now, 1, origin, broadcast, &out)
-	peer.NeighborUp(now, 2, self, &out)
-	node.NeighborUp(now, 2, peerID, &out)
+	peer.NeighborUp(now, 2, self, protocol.VersionBatches, &out)
+	node.NeighborUp(now, 2, peerID, protocol.VersionBatches, &out)
 	out.List = nil
 	peer.Returned(now, 2, &out)
 	for _, o := range out.List {
@@ -64,7 +64,7 @@ func TestAPeerThatConnectsAgainLearnsWhatItMissed(t *testing.T) {
 		}
 		connectFor := func(link protocol.LinkID, d time.Duration) {
 			for i, tree := range trees {
-				tree.NeighborUp(now, link, trees[1-i].self, &outs[i])
+				tree.NeighborUp(now, link, trees[1-i].self, protocol.VersionBatches, &outs[i])
 			}
 			run(link, d)
 			for i, tree := range trees {

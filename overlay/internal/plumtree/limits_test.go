@@ -20,8 +20,8 @@ func smallLimits() Config {
 	c.GraftBytes, c.GraftBurst = 1000, 2000
 	c.WindowsMax, c.MarksMax, c.MissingMax = 4, 6, 16
 	c.OrderCount, c.OrderBytes, c.OrderTotal = 4, 600, 1500
-	c.PublishRate, c.PublishBurst, c.PublishBytes, c.PublishBytesBurst = 2, 4, 1000, 2000
-	c.JumpMax = 2*60 + 4
+	c.CacheKeep = 3000
+	c.JumpMax = 124
 	return c
 }
 
@@ -71,8 +71,11 @@ func (o *single) checkLimits(x protocol.Output) {
 	}
 }
 
+// up adds a link. Every third one, beginning with link 2, has the old protocol version.
 func (o *single) up(link protocol.LinkID, who string) {
-	o.step(func(out *protocol.Out) { o.tree.NeighborUp(o.now, link, idOf(who), out) })
+	o.step(func(out *protocol.Out) {
+		o.tree.NeighborUp(o.now, link, idOf(who), protocol.VersionBatches-uint16(link%3/2), out)
+	})
 }
 
 func (o *single) recv(link protocol.LinkID, m protocol.Message) []protocol.Output {
@@ -137,28 +140,10 @@ func sends[M protocol.Message](list []protocol.Output) (got []M) {
 	return got
 }
 
-func TestPublishHasRateAndSizeLimits(t *testing.T) {
+func TestPublishHasASizeLimit(t *testing.T) {
 	o := newSingle(t, smallLimits())
-	for range 4 {
-		if refused := o.publish(topic, 1); refused != "" {
-			t.Fatalf("refused within the burst: %s", refused)
-		}
-	}
-	if refused := o.publish(topic, 1); refused != RefusedRate {
-		t.Fatalf("above the rate the reason is %q", refused)
-	}
-	if refused := o.publish(protocol.DirStream, 1) + o.publish(protocol.StateStream, 1); refused != "" {
-		t.Fatalf("refused a broadcast of the directory: %s", refused)
-	}
-	o.wait(10 * time.Second)
-	if a, b, c := o.publish(topic, 900), o.publish(topic, 800), o.publish(topic, 800); a != "" || b != "" || c != RefusedBytes {
-		t.Fatalf("above the byte rate the reasons are %q, %q, %q", a, b, c)
-	}
-	if refused := o.publish(topic, 1001); refused != RefusedSize {
-		t.Fatalf("for a large body the reason is %q", refused)
-	}
-	if n := count[protocol.DeliverBody](o.out); n != 8 {
-		t.Fatalf("%d broadcasts delivered, want 8", n)
+	if a, b := o.publish(topic, 1000), o.publish(topic, 1001); a != "" || b != RefusedSize || count[protocol.DeliverBody](o.out) != 1 {
+		t.Fatalf("the reasons are %q and %q, and the outputs %v", a, b, o.out)
 	}
 }
 
@@ -199,13 +184,13 @@ func TestTheCacheDropsTheOldestBroadcastsAtItsLimits(t *testing.T) {
 	for seq := range uint64(20) {
 		o.recv(1, gossip("x", seq+1, 1))
 	}
-	if n := len(o.tree.cache.queue); n != 16 || o.tree.cache.queue[0].id.Seq != 5 {
-		t.Fatalf("%d broadcasts from number %d, want 16 from number 5", n, o.tree.cache.queue[0].id.Seq)
+	if n := o.tree.cache.count; n != 16 || o.tree.cache.oldest.id.Seq != 5 {
+		t.Fatalf("%d broadcasts from number %d, want 16 from number 5", n, o.tree.cache.oldest.id.Seq)
 	}
 	for seq := range uint64(5) {
 		o.recv(1, gossip("x", seq+21, 1000))
 	}
-	if n := len(o.tree.cache.queue); n != 3 || o.tree.cache.bytes != 3*1128 {
+	if n := o.tree.cache.count; n != 3 || o.tree.cache.bytes != 3*1128 {
 		t.Fatalf("%d broadcasts with %d bytes, want 3", n, o.tree.cache.bytes)
 	}
 }
@@ -277,14 +262,21 @@ func TestLargeRangesAreNotProcessedCompletely(t *testing.T) {
 	if list := o.recv(1, protocol.Graft{Stream: topic, Ranges: wide}); len(sends[protocol.GraftMiss](list)) != 1 {
 		t.Fatalf("the outputs for Graft are %v", list)
 	}
-	if got := why(o.recv(1, protocol.IHave{Stream: topic, Ranges: wide})); got != WhyMissingFull {
-		t.Fatalf("IHave was ignored for %q", got)
+	if got := why(o.recv(1, protocol.IHave{Stream: topic, Ranges: wide})); got != "" || o.tree.missing != 1 {
+		t.Fatalf("IHave was ignored for %q, and caused %d spans", got, o.tree.missing)
 	}
-	if o.tree.missing != cfg.MissingMax/4 {
-		t.Fatalf("one link caused %d missing broadcasts", o.tree.missing)
+	for from := uint64(1); from < uint64(cfg.MissingMax); from += 2 * protocol.MaxRanges { // each range divides a span
+		var odd []protocol.Range
+		for i := range uint64(protocol.MaxRanges) {
+			odd = append(odd, protocol.Range{Origin: idOf("x"), From: from + 2*i, To: from + 2*i})
+		}
+		o.recv(1, protocol.IHave{Stream: topic, Ranges: odd})
 	}
-	if got := why(o.recv(1, protocol.IHave{Stream: topic, Ranges: slices.Repeat([]protocol.Range{{Origin: idOf("x"), From: 1, To: uint64(cfg.MissingMax / 4)}}, 5)})); got != WhyTooWide {
-		t.Fatalf("the second IHave was ignored for %q", got)
+	if got := why(o.recv(1, protocol.IHave{Stream: topic, Ranges: []protocol.Range{{Origin: idOf("y"), From: 1, To: 1}}})); got != WhyMissingFull || o.tree.missing != cfg.MissingMax/4 {
+		t.Fatalf("one link caused %d spans, and the next one was ignored for %q", o.tree.missing, got)
+	}
+	if got := why(o.recv(1, protocol.IHave{Stream: topic, Ranges: slices.Repeat([]protocol.Range{{Origin: idOf("x"), From: 1, To: uint64(cfg.MissingMax)}}, 5)})); got != WhyTooWide {
+		t.Fatalf("the last IHave was ignored for %q", got)
 	}
 }
 
@@ -354,19 +346,17 @@ func TestValidate(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, spoil := range map[string]func(c *Config){
-		"graft after":         func(c *Config) { c.GraftAfter = 0 },
-		"announce every":      func(c *Config) { c.AnnounceEvery = c.GraftAfter },
-		"graft after max":     func(c *Config) { c.GraftAfterMax = 1 },
-		"new for":             func(c *Config) { c.NewFor = -1 },
-		"window for":          func(c *Config) { c.WindowFor = c.CacheFor },
-		"body max":            func(c *Config) { c.BodyMax = protocol.MaxFrame },
-		"cache bytes":         func(c *Config) { c.CacheBytes = c.BodyMax },
-		"publish bytes burst": func(c *Config) { c.PublishBytesBurst = 1 },
-		"order total":         func(c *Config) { c.OrderTotal = 1 },
-		"missing max":         func(c *Config) { c.MissingMax = 3 },
-		"jump max":            func(c *Config) { c.JumpMax = 1000 },
-		"last after":          func(c *Config) { c.LastAfter = []time.Duration{2, 1} },
-		"publish rate":        func(c *Config) { c.PublishRate = 0 },
+		"graft after":     func(c *Config) { c.GraftAfter = 0 },
+		"announce every":  func(c *Config) { c.AnnounceEvery = c.GraftAfter },
+		"graft after max": func(c *Config) { c.GraftAfterMax = 1 },
+		"new for":         func(c *Config) { c.NewFor = -1 },
+		"window for":      func(c *Config) { c.WindowFor = c.CacheFor },
+		"body max":        func(c *Config) { c.BodyMax = protocol.MaxFrame },
+		"cache bytes":     func(c *Config) { c.CacheBytes = c.BodyMax },
+		"expect for":      func(c *Config) { c.ExpectFor = c.GiveUpAfter },
+		"order total":     func(c *Config) { c.OrderTotal = 1 },
+		"missing max":     func(c *Config) { c.MissingMax = 3 },
+		"last after":      func(c *Config) { c.LastAfter = []time.Duration{2, 1} },
 	} {
 		c := Default()
 		spoil(&c)

@@ -13,16 +13,22 @@ type neighbor struct {
 	link protocol.LinkID
 	peer peer.ID
 	met  time.Time // when its first link came up, as far as this node remembers
-	lazy uint32    // bit i is set if the link is lazy for stream i; so each link is eager or lazy (P1)
+	lazy uint32    // bit i is set if the link is lazy for stream i, unless it has routes; so each link is eager or lazy (P1)
 
-	announce   []*cached // for the next IHave
-	announceAt time.Time // when it is sent; zero: nothing to announce
+	batches  bool      // the link has protocol.VersionBatches
+	gossipAt time.Time // when the peer last sent a broadcast
 
-	requested []numbered // by the peer, and not sent yet because of its rate limit
+	announce      []*cached // for the next IHave
+	announceBytes int       // their size
+	announceAt    time.Time // when it is sent; zero: nothing to announce
+	announcedAt   time.Time // when the last one was sent
+
+	requested []numbered // by the peer, or to be unpacked for it, and not sent yet because of its rate limit
+	unpacked  unpacking  // is sent before them
 	sendAt    time.Time  // when to continue; zero: nothing is requested
-	sent      bucket     // bytes that were sent on request
+	sent      bucket     // bytes that were sent on request or unpacked
 
-	missing   int                         // missing broadcasts that this node knows because of the peer's messages
+	missing   int                         // spans of missing broadcasts that this node knows because of the peer's messages
 	responded time.Time                   // when the peer last sent a requested broadcast
 	pruned    [protocol.Streams]time.Time // when this node last sent Prune
 	compared  [protocol.Streams]time.Time // when this node last compared the numbers of the peer's own broadcasts
@@ -69,19 +75,20 @@ func (b *bucket) refillAt(now time.Time, rate, burst int) time.Time {
 	return now.Add(max(time.Millisecond, time.Duration(short/float64(rate)*float64(time.Second))))
 }
 
-// NeighborUp is called when a link was added to the active view. The recent broadcasts are announced over it.
-func (t *Tree) NeighborUp(now time.Time, link protocol.LinkID, id peer.ID, out *protocol.Out) {
+// NeighborUp is called when a link was added to the active view. version is its protocol version. The recent broadcasts are
+// announced over it.
+func (t *Tree) NeighborUp(now time.Time, link protocol.LinkID, id peer.ID, version uint16, out *protocol.Out) {
 	mustHold(link != 0 && t.neighbor(link) == nil, "a link comes up once")
 	if t.firstUp.IsZero() {
 		t.firstUp = now
 	}
-	n := &neighbor{link: link, peer: id, met: now}
+	n := &neighbor{link: link, peer: id, met: now, batches: version >= protocol.VersionBatches}
 	t.neighbors = append(t.neighbors, n)
-	t.cache.expire(now.Add(-t.cfg.CacheFor))
+	t.cache.expire(now, &t.cfg)
 	var recent []numbered
-	for _, e := range t.cache.queue {
+	for e := range t.cache.all() {
 		if e.id.Origin != id {
-			recent = append(recent, numbered{e.id, protocol.RoundHistory})
+			recent = append(recent, e.numbered(protocol.RoundHistory))
 		}
 	}
 	ranges(recent, func(stream uint8, list []protocol.Range) {
@@ -99,6 +106,7 @@ func (t *Tree) NeighborDown(now time.Time, link protocol.LinkID, out *protocol.O
 	t.remember(t.neighbor(link))
 	t.neighbors = slices.DeleteFunc(t.neighbors, func(n *neighbor) bool { return n.link == link })
 	t.cache.forgetLink(link)
+	t.reroute(now, link, out)
 	for _, w := range t.sortedWindows(func(w *window) bool { return len(w.missing) > 0 }) {
 		for i := range w.missing {
 			t.sourceFailed(now, w, &w.missing[i], link)
@@ -107,6 +115,9 @@ func (t *Tree) NeighborDown(now time.Time, link protocol.LinkID, out *protocol.O
 	}
 	t.sendRequests(out)
 }
+
+// Trouble is called when a link or a member has failed. A node may soon request much, so the cache keeps all that it can.
+func (t *Tree) Trouble(now time.Time) { t.cache.fullUntil = now.Add(t.cfg.CacheFor) }
 
 // Timing stores a round trip time of a link.
 func (t *Tree) Timing(link protocol.LinkID, rtt time.Duration) {
@@ -117,18 +128,6 @@ func (t *Tree) Timing(link protocol.LinkID, rtt time.Duration) {
 		n.rtts = append(n.rtts, max(rtt, 0))
 		n.rtt = slices.Sorted(slices.Values(n.rtts))[len(n.rtts)/2]
 	}
-}
-
-// Links returns the links of the active view in the order in which they came up, and those of them that are
-// eager in a stream.
-func (t *Tree) Links(stream uint8) (all, eager []protocol.LinkID) {
-	for _, n := range t.neighbors {
-		all = append(all, n.link)
-		if !n.isLazy(stream) {
-			eager = append(eager, n.link)
-		}
-	}
-	return all, eager
 }
 
 // Degree returns the number of links in the active view.
@@ -142,82 +141,4 @@ func (t *Tree) neighbor(link protocol.LinkID) *neighbor {
 		}
 	}
 	return nil
-}
-
-// forward sends a broadcast over the eager links, and announces it over the lazy ones.
-func (t *Tree) forward(now time.Time, e *cached, out *protocol.Out) {
-	for _, n := range t.neighbors {
-		switch {
-		case e.isAt(n.link):
-		case n.peer == e.id.Origin:
-		case n.isLazy(e.id.Stream):
-			if len(n.announce) == 0 {
-				n.announceAt = now.Add(t.cfg.AnnounceEvery)
-			}
-			n.announce = append(n.announce, e)
-		default:
-			t.push(now, e, n, out)
-		}
-	}
-	for _, n := range t.neighbors {
-		if len(n.announce) >= announceMax {
-			n.sendAnnouncements(out)
-		}
-	}
-}
-
-// announceMax is the number of announcements that are sent without waiting for AnnounceEvery.
-const announceMax = protocol.MaxRanges
-
-// sendAnnouncements sends the collected announcements, except for broadcasts that the peer has received since.
-func (n *neighbor) sendAnnouncements(out *protocol.Out) {
-	n.announceAt = time.Time{}
-	announce := make([]numbered, 0, len(n.announce))
-	for _, e := range n.announce {
-		if !e.isAt(n.link) {
-			announce = append(announce, numbered{e.id, e.hops})
-		}
-	}
-	ranges(announce, func(stream uint8, list []protocol.Range) {
-		out.Add(protocol.Send{Link: n.link, Msg: protocol.IHave{Stream: stream, Ranges: list}})
-	})
-	clear(n.announce)
-	n.announce = n.announce[:0]
-}
-
-// requests collects the IDs for the Graft or GraftMiss messages of one step.
-type requests []request
-
-type request struct {
-	link protocol.LinkID
-	id   protocol.MsgID
-}
-
-func (r *requests) add(link protocol.LinkID, id protocol.MsgID) { *r = append(*r, request{link, id}) }
-
-// to returns the IDs for a link.
-func (r requests) to(link protocol.LinkID) []numbered {
-	var list []numbered
-	for _, x := range r {
-		if x.link == link {
-			list = append(list, numbered{id: x.id})
-		}
-	}
-	return list
-}
-
-// sendRequests sends the Graft and GraftMiss messages of this step.
-func (t *Tree) sendRequests(out *protocol.Out) {
-	if len(t.grafts) == 0 && len(t.misses) == 0 {
-		return
-	}
-	for _, n := range t.neighbors {
-		ranges(t.misses.to(n.link), func(stream uint8, list []protocol.Range) {
-			out.Add(protocol.Send{Link: n.link, Msg: protocol.GraftMiss{Stream: stream, Ranges: list}})
-		})
-		ranges(t.grafts.to(n.link), func(stream uint8, list []protocol.Range) {
-			out.Add(protocol.Send{Link: n.link, Msg: protocol.Graft{Stream: stream, Ranges: list}})
-		})
-	}
-	t.misses, t.grafts = nil, nil
 }

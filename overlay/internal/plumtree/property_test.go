@@ -25,7 +25,11 @@ func (c *cluster) randomEvents(t *rapid.T, broken, senders int, ids *[]protocol.
 	for range rapid.IntRange(1, 40).Draw(t, "steps") {
 		switch rapid.IntRange(0, 3).Draw(t, "what") {
 		case 0, 1:
-			*ids = append(*ids, c.publish(rapid.IntRange(0, senders-1).Draw(t, "sender"), rapid.Uint8Range(0, 1).Draw(t, "stream")))
+			i, stream, count := rapid.IntRange(0, senders-1).Draw(t, "sender"), rapid.Uint8Range(0, 1).Draw(t, "stream"), uint32(0)
+			if stream != protocol.DirStream && !c.nodes[i].old {
+				count = rapid.Uint32Range(0, 5).Draw(t, "count")
+			}
+			*ids = append(*ids, c.publishBatch(i, stream, count, 0)...)
 		case 2:
 			c.run(time.Duration(rapid.SampledFrom([]int{1, 3, 20, 100, 400, 2000}).Draw(t, "wait")) * 300 * time.Microsecond)
 		case 3:
@@ -50,6 +54,7 @@ func (c *cluster) randomEvents(t *rapid.T, broken, senders int, ids *[]protocol.
 func TestOneBrokenLinkOfATriangleLosesNoBroadcast(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(t, rapid.Uint64().Draw(t, "seed"), 3, Default())
+		c.mixVersions(t)
 		c.ring()
 		c.run(2 * time.Second)
 		var ids []protocol.MsgID
@@ -66,6 +71,7 @@ func TestBroadcastsArriveOnceAndInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(t, rapid.Uint64().Draw(t, "seed"), 7, Default())
 		c.findGap = true
+		c.mixVersions(t)
 		c.ring()
 		c.connect(0, 3)
 		c.connect(2, 5)
@@ -83,4 +89,11 @@ func TestBroadcastsArriveOnceAndInOrder(t *testing.T) {
 			}
 		}
 	})
+}
+
+// mixVersions gives some nodes the old protocol version.
+func (c *cluster) mixVersions(t *rapid.T) {
+	for _, n := range c.nodes {
+		n.old = rapid.IntRange(0, 3).Draw(t, "old") == 3
+	}
 }

@@ -8,11 +8,26 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// numbered is the ID of a broadcast and its hops.
+// span has the sequence numbers from and to, and those between them.
+type span struct{ from, to uint64 }
+
+func (s span) covers(o span) bool { return s.from <= o.from && o.to <= s.to }
+func (s span) count() uint64      { return s.to - s.from + 1 }
+
+// numbered has the ID of a broadcast and of some that follow it.
 type numbered struct {
 	id    protocol.MsgID
-	round uint16
+	more  uint64 // how many follow
+	round uint16 // hops, only for announcements
+	size  int    // in bytes, only for announcements
 }
+
+func (k key) numbered(s span) numbered {
+	return numbered{id: protocol.MsgID{Origin: k.origin, Stream: k.stream, Seq: s.from}, more: s.to - s.from}
+}
+
+// largeFrom is the size in bytes from which an announcement has the size of a broadcast.
+const largeFrom = 16 << 10
 
 // ranges joins consecutive sequence numbers. It calls emit with lists that fit in one message each. It sorts
 // ids.
@@ -22,13 +37,14 @@ func ranges(ids []numbered, emit func(stream uint8, list []protocol.Range)) {
 	})
 	var list []protocol.Range
 	for i, n := range ids {
-		if i > 0 && ids[i-1].id == n.id {
-			continue
+		r := protocol.Range{Origin: n.id.Origin, From: n.id.Seq, To: n.id.Seq + n.more, Round: n.round}
+		if n.size >= largeFrom {
+			r.Size = uint32(n.size)
 		}
-		if i > 0 && ids[i-1].id.Stream == n.id.Stream && len(list) > 0 {
+		if i > 0 && ids[i-1].id.Stream == n.id.Stream {
 			last := &list[len(list)-1]
-			if last.Origin == n.id.Origin && last.To+1 == n.id.Seq {
-				last.To, last.Round = n.id.Seq, n.round
+			if last.Origin == r.Origin && last.To+1 >= r.From && protocol.SeriesOf(last.To) == protocol.SeriesOf(r.From) {
+				last.To, last.Round, last.Size = max(last.To, r.To), r.Round, max(last.Size, r.Size)
 				continue
 			}
 		}
@@ -36,7 +52,7 @@ func ranges(ids []numbered, emit func(stream uint8, list []protocol.Range)) {
 			emit(ids[i-1].id.Stream, list)
 			list = nil
 		}
-		list = append(list, protocol.Range{Origin: n.id.Origin, From: n.id.Seq, To: n.id.Seq, Round: n.round})
+		list = append(list, r)
 	}
 	if len(list) > 0 {
 		emit(ids[len(ids)-1].id.Stream, list)

@@ -1,10 +1,10 @@
 package plumtree
 
 import (
+	"iter"
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -12,75 +12,93 @@ import (
 
 // gossip handles a broadcast. n is nil if the link is not in the active view.
 func (t *Tree) gossip(now time.Time, link protocol.LinkID, n *neighbor, m protocol.Gossip, out *protocol.Out) (why string) {
-	id := m.ID
-	if id.Stream >= protocol.Streams || !isValid(protocol.Range{Origin: id.Origin, From: id.Seq, To: id.Seq}) || m.Body == nil {
+	id, all := m.ID, span{m.ID.Seq, m.ID.Seq + countOf(m.Body) - 1}
+	if id.Stream >= protocol.Streams || !isValid(protocol.Range{Origin: id.Origin, From: all.from, To: all.to}) || m.Body == nil ||
+		isCompared(id.Stream) && isBatch(m.Body) {
 		return WhyMalformed
 	}
-	t.compare(now, n, id, false, out)
-	if w := t.windows[keyOf(id.Origin, id.Stream, id.Seq)]; w == nil || w.has(id.Seq) { // otherwise it is not in the cache
-		if e := t.cache.get(id); e != nil {
-			t.duplicate(now, n, e, out)
+	if n != nil {
+		n.gossipAt = now
+	}
+	t.compare(now, n, protocol.MsgID{Origin: id.Origin, Stream: id.Stream, Seq: all.to}, false, out)
+	k := keyOf(id.Origin, id.Stream, id.Seq)
+	if w := t.windows[k]; w == nil || w.has(id.Seq) { // otherwise it is not in the cache
+		if e := t.cache.get(id); e != nil && e.to >= all.to {
+			if n != nil && all.covers(e.span()) {
+				e.setAt(link)
+			}
+			t.duplicate(now, n, &m, e, out)
 			return WhyDuplicate
 		}
 	}
 	if id.Origin == t.self {
-		if t.neverSent(now, id.Stream, id.Seq) {
+		if t.neverSent(now, id.Stream, all.to) {
 			return WhyOwn
 		}
 		return WhyOld
 	}
-	size := sizeOf(m.Body)
-	if size > t.cfg.BodyMax+overhead {
+	if sizeOf(m.Body) > t.cfg.BodyMax+overhead {
 		return WhyTooBig
 	}
-	w, isNew := t.openWindow(now, keyOf(id.Origin, id.Stream, id.Seq), id.Seq, out)
+	w, isNew := t.openWindow(now, k, id.Seq, out)
 	if w == nil {
 		return WhyWindowsFull
 	}
 	age := t.ageOf(now, n, &m)
 	w.hear(id.Seq, isCompared(id.Stream) || age.exact && !t.isBeforeFirstLink(now, age))
-	switch {
-	case w.has(id.Seq):
-		return WhyOld
-	case !isNew && t.isTooHigh(w, id.Seq):
+	if !isNew && t.isTooHigh(w, id.Seq) {
 		return WhyJump
 	}
+	why = WhyOld
+	for seq, body := range w.newParts(all, m.Body) {
+		e := newCached(now, protocol.MsgID{Origin: id.Origin, Stream: id.Stream, Seq: seq}, body, m.Round)
+		e.parent, e.age, why = link, age, ""
+		t.accept(now, w, n, e, out)
+	}
+	if why != "" {
+		t.duplicate(now, n, &m, t.cache.get(id), out)
+	}
+	return why
+}
+
+// newParts returns the parts of a broadcast that the window lacks, each with its first number. A part of a batch can have arrived before,
+// because an old node forwards single messages.
+func (w *window) newParts(all span, body protocol.Body) iter.Seq2[uint64, protocol.Body] {
+	return func(yield func(uint64, protocol.Body) bool) {
+		rest, _ := body.(protocol.CastBody)
+		for left := all; left.from <= left.to; {
+			s, ok := w.lacks(left, new(int))
+			if !ok {
+				return
+			}
+			part := body
+			if s != all {
+				part, rest = cutBatch(skipBatch(rest, s.from-left.from), s.count())
+			}
+			if left.from = s.to + 1; !yield(s.from, part) {
+				return
+			}
+		}
+	}
+}
+
+// accept stores, forwards and delivers a new broadcast.
+func (t *Tree) accept(now time.Time, w *window, n *neighbor, e *cached, out *protocol.Out) {
 	w.heardAt = now
-	e := newCached(now, id, m.Body, size, m.Round)
-	e.parent, e.age = link, age
-	e.setAt(link)
+	e.setAt(e.parent)
 	t.cache.add(e, &t.cfg)
-	t.arrived(now, w, e)
-	t.noteSender(now, id)
-	t.forward(now, e, out)
+	t.arrived(now, w, n, e)
+	t.noteSender(now, e.id)
+	r := t.routeOf(e.id)
+	r.noteArrival(n, e)
+	t.forward(now, e, r, out)
 	t.receive(now, w, e, out)
-	t.addMissingBelow(now, w, n, id.Seq)
+	t.addMissingBelow(now, w, n, e.id.Seq, e.size)
 	t.reschedule(w)
-	return ""
 }
 
-// arrived removes a broadcast from the missing ones.
-func (t *Tree) arrived(now time.Time, w *window, e *cached) {
-	i, found := w.findMissing(e.id.Seq)
-	if !found {
-		return
-	}
-	m := &w.missing[i]
-	for _, s := range m.sources {
-		if !s.guess {
-			e.setAt(s.link)
-		}
-	}
-	if i := m.findSource(e.parent); i >= 0 && i < m.turn {
-		if n := t.neighbor(e.parent); n != nil {
-			n.responded = now
-		}
-	}
-	t.removeMissing(w, i)
-}
-
-// gapMax is the maximum number of broadcasts below a received one that are requested. A node that misses more of them has
-// a new link, and receives announcements for them.
+// gapMax is the maximum number of broadcasts below a received one that are requested from an old node, which looks up each number. A node
+// that misses more of them has a new link, and receives announcements for them.
 const gapMax = 4096
 
 // asked has the number up to which a peer counts as a source of missing broadcasts, because it sent a later one.
@@ -89,8 +107,9 @@ type asked struct {
 	upTo uint64
 }
 
-// addMissingBelow requests the missing broadcasts before one that has arrived. Its sender probably has them.
-func (t *Tree) addMissingBelow(now time.Time, w *window, n *neighbor, seq uint64) {
+// addMissingBelow requests the missing broadcasts before one that has arrived. Its sender probably has them. size is
+// their probable size.
+func (t *Tree) addMissingBelow(now time.Time, w *window, n *neighbor, seq uint64, size int) {
 	if n == nil || w.done+1 >= seq {
 		return
 	}
@@ -102,44 +121,13 @@ func (t *Tree) addMissingBelow(now time.Time, w *window, n *neighbor, seq uint64
 		w.asked = append(w.asked, asked{link: n.link})
 		i = len(w.asked) - 1
 	}
-	next := max(w.done+1, w.asked[i].upTo, seq-min(seq, gapMax))
-	at := now.Add(n.timeout(&t.cfg))
-	for ; next < seq; next++ {
-		if !w.has(next) && !t.addMissing(now, w, next, n, true, at) {
-			break
-		}
+	s, left := span{w.asked[i].upTo, seq - 1}, t.cfg.CacheCount
+	if !n.batches {
+		s.from = max(s.from, seq-min(seq, gapMax))
 	}
-	w.asked[i].upTo = max(w.asked[i].upTo, next)
-}
-
-// duplicate handles a copy of a broadcast in the cache. It makes one of the two links lazy, if the broadcast is recent and
-// its parent is still an eager link. Otherwise a node could lose all its eager links when several nodes send.
-func (t *Tree) duplicate(now time.Time, n *neighbor, e *cached, out *protocol.Out) {
-	if n == nil {
-		return
+	if t.addLacking(now, w, s, hint{n, true, size}, &left) == "" {
+		w.asked[i].upTo = max(w.asked[i].upTo, seq)
 	}
-	e.setAt(n.link)
-	if now.Sub(e.at) > t.cfg.RecentFor {
-		return
-	}
-	stream := e.id.Stream
-	if e.parent != 0 {
-		parent := t.neighbor(e.parent)
-		if parent == nil || parent == n || parent.isLazy(stream) {
-			return
-		}
-	}
-	t.prune(now, n, stream, out)
-}
-
-// prune makes a link lazy on both nodes. It sends at most one Prune within T1, because other copies can be on their way.
-func (t *Tree) prune(now time.Time, n *neighbor, stream uint8, out *protocol.Out) {
-	if last := n.pruned[stream]; !last.IsZero() && now.Sub(last) < n.timeout(&t.cfg) {
-		return
-	}
-	n.setLazy(stream)
-	n.pruned[stream] = now
-	out.Add(protocol.Send{Link: n.link, Msg: protocol.Prune{Stream: stream}})
 }
 
 // iHave handles announcements.
@@ -162,8 +150,7 @@ func (t *Tree) iHave(now time.Time, n *neighbor, m protocol.IHave, out *protocol
 	return ""
 }
 
-// announced adds the missing broadcasts of an announced range. left is the number of broadcasts that this message may still
-// announce.
+// announced adds the missing broadcasts of an announced range. left limits the work for this message.
 func (t *Tree) announced(now time.Time, n *neighbor, k key, r protocol.Range, left *int, out *protocol.Out) (why string) {
 	if t.windows[k] == nil {
 		old, known := t.marks.seqs[k]
@@ -184,103 +171,24 @@ func (t *Tree) announced(now time.Time, n *neighbor, k key, r protocol.Range, le
 		return WhyJump
 	}
 	defer t.reschedule(w)
-	at := now.Add(n.timeout(&t.cfg))
-	for s := max(r.From, w.done+1); s <= r.To; s++ {
-		if *left--; *left < 0 {
-			return WhyTooWide
-		}
-		if !w.has(s) && !t.addMissing(now, w, s, n, false, at) {
-			return WhyMissingFull
-		}
-	}
-	return ""
+	return t.addLacking(now, w, span{r.From, r.To}, hint{n, false, int(min(r.Size, protocol.MaxFrame))}, left)
 }
 
 // announcedMax is the number of broadcasts of a range, from its end, that notePeerHas looks up.
 const announcedMax = 64
 
-// notePeerHas notes that a peer has the announced broadcasts. If the last one would have arrived over a much shorter path from
-// this peer, the peer becomes the parent (section 3.8 of the paper).
+// notePeerHas notes that a peer has the announced broadcasts.
 func (t *Tree) notePeerHas(now time.Time, n *neighbor, stream uint8, r protocol.Range, out *protocol.Out) {
-	var e *cached // the last one
-	for s := max(r.From, r.To-min(r.To, announcedMax-1)); s <= r.To; s++ {
-		if e = t.cache.get(protocol.MsgID{Origin: r.Origin, Stream: stream, Seq: s}); e != nil {
+	s := span{r.From, r.To}
+	list := t.cache.within(keyOf(r.Origin, stream, r.From), s)
+	for _, e := range list[max(0, len(list)-announcedMax):] {
+		if s.covers(e.span()) {
 			e.setAt(n.link)
 		}
 	}
-	if e == nil || e.parent == 0 || e.parent == n.link || now.Sub(e.at) > t.cfg.RecentFor {
-		return
+	if i := len(list) - 1; i >= 0 && list[i].to >= r.To {
+		t.shorten(now, n, list[i], r.Round, out)
 	}
-	parent := t.neighbor(e.parent)
-	if parent == nil || parent.isLazy(stream) || int(e.best)-int(r.Round) < t.swapHops(now, stream) {
-		return
-	}
-	e.parent, e.best = n.link, nextRound(r.Round)
-	n.setEager(stream)
-	out.Add(protocol.Send{Link: n.link, Msg: protocol.Graft{Stream: stream}})
-	t.prune(now, parent, stream, out)
-}
-
-// graft handles a request for broadcasts. The response to broadcasts that this node neither has nor expects is GraftMiss.
-func (t *Tree) graft(now time.Time, n *neighbor, m protocol.Graft, out *protocol.Out) (why string) {
-	if !areValid(m.Stream, m.Ranges) {
-		return WhyMalformed
-	}
-	n.setEager(m.Stream)
-	left := t.cfg.CacheCount
-	var misses []protocol.Range
-	for _, r := range m.Ranges {
-		for s := r.From; s <= r.To; s++ {
-			if left--; left < 0 {
-				misses = append(misses, protocol.Range{Origin: r.Origin, From: s, To: r.To})
-				break
-			}
-			id := protocol.MsgID{Origin: r.Origin, Stream: m.Stream, Seq: s}
-			e := t.cache.get(id)
-			switch {
-			case e == nil && t.sendLater(now, n, id), e != nil && e.isAt(n.link):
-			case e == nil || len(n.requested) >= t.cfg.MissingMax/4:
-				misses = addMiss(misses, r.Origin, s)
-			default:
-				n.requested = append(n.requested, numbered{id: id})
-			}
-		}
-	}
-	t.sendRequested(now, n, out)
-	for part := range slices.Chunk(misses, protocol.MaxRanges) {
-		out.Add(protocol.Send{Link: n.link, Msg: protocol.GraftMiss{Stream: m.Stream, Ranges: part}})
-	}
-	return ""
-}
-
-// sendRequested sends requested broadcasts within the rate limit of the link.
-func (t *Tree) sendRequested(now time.Time, n *neighbor, out *protocol.Out) {
-	left := n.sent.left(now, t.cfg.GraftBytes, t.cfg.GraftBurst)
-	for len(n.requested) > 0 && left > 0 {
-		switch e := t.cache.get(n.requested[0].id); {
-		case e == nil:
-			t.misses.add(n.link, n.requested[0].id)
-		case !e.isAt(n.link):
-			t.push(now, e, n, out)
-			n.sent.take(e.size)
-			left -= float64(e.size)
-		}
-		n.requested = n.requested[1:]
-	}
-	n.sendAt = time.Time{}
-	if len(n.requested) > 0 {
-		n.sendAt = n.sent.refillAt(now, t.cfg.GraftBytes, t.cfg.GraftBurst)
-	} else {
-		n.requested = nil
-	}
-}
-
-func addMiss(list []protocol.Range, origin peer.ID, seq uint64) []protocol.Range {
-	if i := len(list) - 1; i >= 0 && list[i].Origin == origin && list[i].To+1 == seq {
-		list[i].To = seq
-		return list
-	}
-	return append(list, protocol.Range{Origin: origin, From: seq, To: seq})
 }
 
 // graftMiss requests the broadcasts that a peer does not have from the next source.
@@ -293,9 +201,9 @@ func (t *Tree) graftMiss(now time.Time, n *neighbor, m protocol.GraftMiss) (why 
 		if w == nil || len(w.missing) == 0 {
 			continue
 		}
-		i, _ := w.findMissing(r.From)
-		for ; i < len(w.missing) && w.missing[i].seq <= r.To; i++ {
-			m := &w.missing[i]
+		list := t.missingWithin(w, span{r.From, r.To}, n)
+		for i := range list {
+			m := &list[i]
 			if len(m.refused) < sourcesMax && !slices.Contains(m.refused, n.link) {
 				m.refused = append(m.refused, n.link)
 			}

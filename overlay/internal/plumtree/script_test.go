@@ -15,7 +15,8 @@ import (
 )
 
 // TestScripts runs the scripts in testdata/scripts with the tree of node a, and compares its outputs. "new"
-// begins with a new tree, and "continue" with the same one. A broadcast is written as origin:number, and a range as
+// begins with a new tree, and "continue" with the same one. The links have the old protocol version, except after
+// "new routes". A broadcast is written as origin:number, and a range as
 // origin:from-to@round. Use -rewrite to update the outputs, and check the difference.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
@@ -24,7 +25,10 @@ func TestScripts(t *testing.T) {
 			if td.Cmd == "new" {
 				cfg := Default()
 				cfg.AnnounceEvery = 5 * time.Millisecond
-				s = &script{t: t, now: begin, tree: New(idOf("a"), cfg)}
+				s = &script{t: t, now: begin, tree: New(idOf("a"), cfg), version: protocol.VersionBatches - 1}
+				if td.HasArg("routes") {
+					s.version = protocol.VersionBatches
+				}
 			}
 			for line := range strings.Lines(td.Input) {
 				s.do(strings.Fields(line))
@@ -37,10 +41,11 @@ func TestScripts(t *testing.T) {
 }
 
 type script struct {
-	t    *testing.T
-	now  time.Time
-	tree *Tree
-	got  strings.Builder
+	t       *testing.T
+	now     time.Time
+	tree    *Tree
+	version uint16 // of the links
+	got     strings.Builder
 }
 
 func idOf(letter string) peer.ID { return peer.ID{letter[0]} }
@@ -50,7 +55,7 @@ func (s *script) do(words []string) {
 	var out protocol.Out
 	switch words[0] {
 	case "up": // up LINK PEER
-		s.tree.NeighborUp(s.now, s.link(words[1]), idOf(words[2]), &out)
+		s.tree.NeighborUp(s.now, s.link(words[1]), idOf(words[2]), s.version, &out)
 	case "down": // down LINK
 		s.tree.NeighborDown(s.now, s.link(words[1]), &out)
 	case "rtt": // rtt LINK TIME
@@ -93,7 +98,14 @@ func (s *script) message(kind string, stream uint8, words []string) protocol.Mes
 	switch kind {
 	case "gossip":
 		r := list[0]
-		return protocol.Gossip{ID: protocol.MsgID{Origin: r.Origin, Stream: stream, Seq: r.From}, Round: r.Round, Body: protocol.CastBody{Method: "t"}}
+		body := protocol.CastBody{Method: "t"}
+		if r.To > r.From {
+			body.Payload, body.Count = make([]byte, r.To-r.From+1), uint32(r.To-r.From+1)
+		}
+		return protocol.Gossip{ID: protocol.MsgID{Origin: r.Origin, Stream: stream, Seq: r.From}, Round: r.Round, Body: body}
+	case "large": // an announcement of 1 MiB
+		list[0].Size = 1 << 20
+		return protocol.IHave{Stream: stream, Ranges: list}
 	case "ihave":
 		return protocol.IHave{Stream: stream, Ranges: list}
 	case "graft":
@@ -101,7 +113,7 @@ func (s *script) message(kind string, stream uint8, words []string) protocol.Mes
 	case "miss":
 		return protocol.GraftMiss{Stream: stream, Ranges: list}
 	case "prune":
-		return protocol.Prune{Stream: stream}
+		return protocol.Prune{Stream: stream, Origin: idOf("x")}
 	case "last": // the round is Repeat
 		r := list[0]
 		return protocol.Last{ID: protocol.MsgID{Origin: r.Origin, Stream: stream, Seq: r.From}, Repeat: uint8(r.Round)}
@@ -160,7 +172,7 @@ func (s *script) print(list []protocol.Output) {
 		case protocol.Send:
 			fmt.Fprintf(&s.got, "link %d: %s\n", o.Link, formatMessage(o.Msg))
 		case protocol.DeliverBody:
-			fmt.Fprintf(&s.got, "deliver %s, hops %d\n", formatID(o.ID), o.Hops)
+			fmt.Fprintf(&s.got, "deliver %s%s, hops %d\n", formatID(o.ID), formatCount(o.Body), o.Hops)
 		case protocol.Gap:
 			fmt.Fprintf(&s.got, "gap of %d, %c stream %d\n", o.Count, o.Origin[0], o.Stream)
 		case protocol.Ignored:
@@ -178,15 +190,15 @@ func formatID(id protocol.MsgID) string {
 func formatMessage(m protocol.Message) string {
 	switch m := m.(type) {
 	case protocol.Gossip:
-		return fmt.Sprintf("gossip %s, round %d", formatID(m.ID), m.Round)
+		return fmt.Sprintf("gossip %s%s, round %d", formatID(m.ID), formatCount(m.Body), m.Round)
 	case protocol.IHave:
 		return fmt.Sprintf("ihave stream %d%s", m.Stream, formatRanges(m.Ranges, true))
 	case protocol.Graft:
-		return fmt.Sprintf("graft stream %d%s", m.Stream, formatRanges(m.Ranges, false))
+		return fmt.Sprintf("graft stream %d%s%s", m.Stream, formatOrigin(m.Origin), formatRanges(m.Ranges, false))
 	case protocol.GraftMiss:
 		return fmt.Sprintf("miss stream %d%s", m.Stream, formatRanges(m.Ranges, false))
 	case protocol.Prune:
-		return fmt.Sprintf("prune stream %d", m.Stream)
+		return fmt.Sprintf("prune stream %d%s", m.Stream, formatOrigin(m.Origin))
 	case protocol.Last:
 		return fmt.Sprintf("last %s, repeat %d", formatID(m.ID), m.Repeat)
 	default:
@@ -205,4 +217,18 @@ func formatRanges(list []protocol.Range, round bool) string {
 		}
 	}
 	return b.String()
+}
+
+func formatCount(b protocol.Body) string {
+	if !isBatch(b) {
+		return ""
+	}
+	return fmt.Sprintf(", batch of %d", countOf(b))
+}
+
+func formatOrigin(id peer.ID) string {
+	if id.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf(" of %c", id[0])
 }

@@ -58,3 +58,33 @@ func (t *Tree) neverSent(now time.Time, streamNo uint8, seq uint64) bool {
 	s.forged = now.Sub(s.begunAt) >= seriesFor
 	return true
 }
+
+// take returns the first one of the next count numbers of this node.
+func (s *stream) take(now time.Time, count uint64) uint64 {
+	if s.forged {
+		s.seq, s.begunAt, s.forged = protocol.NewSeries(now), now, false
+	}
+	if end := protocol.EndOfSeries(s.seq); end-s.seq <= count {
+		s.seq, s.begunAt = end+1, now
+	}
+	s.seq += count
+	s.sentAt, s.repeats = now, 0
+	return s.seq - count + 1
+}
+
+// endPrevious is called when a sequence begins. A busy origin uses up a series within days, and continues with the next one. Then
+// no broadcast of the previous series may follow, and its last ones may be lost.
+func (t *Tree) endPrevious(k key, seq uint64, out *protocol.Out) {
+	end := seq - protocol.CountOf(seq) - 1
+	w := t.windows[keyOf(k.origin, k.stream, end)]
+	if w == nil || w.done >= end-1 || end-w.done > t.cfg.JumpMax {
+		return
+	}
+	for len(w.waiting) > 0 {
+		t.skipMissing(w, out)
+	}
+	w.reportUnknown(out)
+	w.done, w.heard, w.startUnknown = end-1, true, time.Time{}
+	t.deliverNext(w, out)
+	t.reschedule(w)
+}

@@ -83,7 +83,7 @@ func TestAfterAForgedNumberANodeBeginsANewSeries(t *testing.T) {
 // A node that does not know the first number of a sequence accepts any number. If a hostile node has sent a number that is far too high, this must
 // not silence the origin. Seed 202 of TestLiars found this.
 func TestAForgedFirstNumberSilencesNobody(t *testing.T) {
-	const high = 5 << 20
+	const high = 5 << 30
 	for name, forged := range map[string]protocol.Message{
 		"a broadcast": gossip("x", high, 1), "the last number": protocol.Last{ID: protocol.MsgID{Origin: idOf("x"), Stream: topic, Seq: high}, Repeat: 1},
 	} {

@@ -18,16 +18,12 @@ const (
 	WhyJump        = "broadcast_sequence_too_high"    // the sequence number is more than JumpMax ahead
 	WhyWindowsFull = "broadcast_too_many_senders"     // WindowsMax is reached
 	WhyMissingFull = "broadcast_too_many_missing"     // MissingMax is reached
-	WhyTooWide     = "broadcast_range_too_large"      // the ranges have more numbers than a cache can hold
+	WhyTooWide     = "broadcast_range_too_large"      // the ranges have more parts than a cache can hold
 	WhyNoNeighbor  = "broadcast_control_not_neighbor" // the link is not in the active view
 )
 
-// Reasons for which Publish refuses a broadcast, for the application.
-const (
-	RefusedSize  = "the message is larger than this node accepts"
-	RefusedRate  = "this node sends too many broadcast messages per second; retry later"
-	RefusedBytes = "this node sends too many broadcast bytes per second; retry later"
-)
+// RefusedSize is the reason for which Publish refuses a broadcast, for the application.
+const RefusedSize = "the message is larger than this node accepts"
 
 // Tree sends and receives the broadcasts of one node. It is not safe for concurrent use. The times that
 // its methods receive must never decrease.
@@ -38,6 +34,8 @@ type Tree struct {
 	former    []formerPeer // the last ones, the oldest first
 	firstUp   time.Time    // when the first link came up
 	streams   [protocol.Streams]stream
+	routes    map[peer.ID]*route
+	patience  patience
 	cache     cache
 	leavers   []leaver // the oldest first
 	left      bool     // this node has sent its farewell
@@ -45,13 +43,11 @@ type Tree struct {
 	windows      map[key]*window
 	queue        deadline.Queue[*window] // all windows
 	marks        marks
-	missing      int // number of missing broadcasts in all windows
+	missing      int // number of spans of missing broadcasts in all windows
 	waitingBytes int // of all broadcasts that wait for a missing one
 
 	grafts requests // to send at the end of this step
 	misses requests
-
-	published, publishedBytes bucket
 }
 
 type stream struct {
@@ -70,42 +66,30 @@ func New(self peer.ID, cfg Config) *Tree {
 	if err := cfg.Validate(); err != nil {
 		panic(err.Error())
 	}
-	return &Tree{self: self, cfg: cfg, cache: cache{byID: map[protocol.MsgID]*cached{}}, windows: map[key]*window{}, marks: marks{seqs: map[key]mark{}}}
+	return &Tree{
+		self: self, cfg: cfg, routes: map[peer.ID]*route{}, cache: cache{runs: map[key]*run{}},
+		windows: map[key]*window{}, marks: marks{seqs: map[key]mark{}},
+	}
 }
 
 // Held returns the size of all broadcasts in memory, in bytes.
 func (t *Tree) Held() int { return t.cache.bytes + t.waitingBytes }
 
 // Publish broadcasts a body, and delivers it to this node at once. It returns the ID of the broadcast, or
-// the reason of a refusal. The body must not change afterwards.
+// the reason of a refusal. The body must not change afterwards. Publish has no rate limit: the caller must not be
+// further ahead of the other nodes than their caches and queues allow.
 func (t *Tree) Publish(now time.Time, streamNo uint8, body protocol.Body, out *protocol.Out) (id protocol.MsgID, refused string) {
 	mustHold(streamNo < protocol.Streams && body != nil, "a broadcast has a stream and a body")
-	size := sizeOf(body)
-	if size > t.cfg.BodyMax+overhead {
+	if sizeOf(body) > t.cfg.BodyMax+overhead {
 		return id, RefusedSize
 	}
-	if !isCompared(streamNo) { // the others have limits of their own
-		if t.published.left(now, t.cfg.PublishRate, t.cfg.PublishBurst) < 1 {
-			return id, RefusedRate
-		}
-		if t.publishedBytes.left(now, t.cfg.PublishBytes, t.cfg.PublishBytesBurst) < float64(size) {
-			return id, RefusedBytes
-		}
-		t.published.take(1)
-		t.publishedBytes.take(size)
-	}
-	s := &t.streams[streamNo]
-	if s.forged {
-		s.seq, s.begunAt, s.forged = protocol.NewSeries(now), now, false
-	}
-	s.seq++
-	s.sentAt, s.repeats = now, 0
-	id = protocol.MsgID{Origin: t.self, Stream: streamNo, Seq: s.seq}
-	e := newCached(now, id, body, size, 0)
+	id = protocol.MsgID{Origin: t.self, Stream: streamNo, Seq: t.streams[streamNo].take(now, countOf(body))}
+	e := newCached(now, id, body, 0)
 	e.age.exact = true
 	t.cache.add(e, &t.cfg)
 	t.noteSender(now, id)
-	t.forward(now, e, out)
+	t.forward(now, e, t.routeOf(id), out)
+	t.sendRequests(out)
 	out.Add(protocol.DeliverBody{ID: id, Body: body, Local: true})
 	return id, ""
 }
@@ -117,14 +101,6 @@ func (t *Tree) noteSender(now time.Time, id protocol.MsgID) {
 		s.mixedAt = now
 	}
 	s.sender = id.Origin
-}
-
-// swapHops returns the number of hops by which an announcement must be shorter to replace the parent.
-func (t *Tree) swapHops(now time.Time, streamNo uint8) int {
-	if at := t.streams[streamNo].mixedAt; !at.IsZero() && now.Sub(at) < t.cfg.ManyFor {
-		return t.cfg.SwapMany
-	}
-	return t.cfg.SwapOne
 }
 
 // Receive handles a Gossip, IHave, Graft, GraftMiss, Prune or Last. A Gossip can also arrive over a link that
@@ -163,7 +139,7 @@ func (t *Tree) control(now time.Time, n *neighbor, msg protocol.Message, out *pr
 		if m.Stream >= protocol.Streams {
 			return WhyMalformed
 		}
-		n.setLazy(m.Stream)
+		t.receivedPrune(n, m)
 	}
 	return ""
 }
@@ -172,7 +148,7 @@ func (t *Tree) control(now time.Time, n *neighbor, msg protocol.Message, out *pr
 func (t *Tree) Wake(now time.Time, out *protocol.Out) {
 	for _, n := range t.neighbors {
 		if deadline.Due(now, n.announceAt) {
-			n.sendAnnouncements(out)
+			n.sendAnnouncements(now, out)
 		}
 		if deadline.Due(now, n.sendAt) {
 			t.sendRequested(now, n, out)
@@ -183,7 +159,7 @@ func (t *Tree) Wake(now time.Time, out *protocol.Out) {
 	}
 	t.repeatLast(now, out)
 	t.expireLeavers(now, out)
-	t.cache.expire(now.Add(-t.cfg.CacheFor))
+	t.cache.expire(now, &t.cfg)
 	t.sendRequests(out)
 }
 
@@ -201,10 +177,7 @@ func (t *Tree) Deadline() time.Time {
 	if len(t.leavers) > 0 {
 		next = deadline.Earliest(next, t.leavers[0].until)
 	}
-	if len(t.cache.queue) > 0 {
-		next = deadline.Earliest(next, t.cache.queue[0].at.Add(t.cfg.CacheFor))
-	}
-	return next
+	return deadline.Earliest(next, t.cache.deadline(&t.cfg))
 }
 
 func mustHold(ok bool, condition string) {

@@ -40,6 +40,9 @@ func TestTheTreeHasFewCopiesAndShortPaths(t *testing.T) {
 	for _, many := range []bool{false, true} {
 		for seed := range quick.Seeds(4) {
 			c := newCluster(t, seed, 200, Default())
+			for _, n := range c.nodes {
+				n.old = many // so all senders share one tree
+			}
 			c.regular(5)
 			c.run(2 * time.Second)
 			from := func(i int) int {
@@ -100,6 +103,9 @@ func TestSlowLinksAndBurstsStayWithinTheLimits(t *testing.T) {
 			c := newCluster(t, seed, 100, Default())
 			c.latency = func() time.Duration {
 				return 10*time.Millisecond + time.Duration(c.rng.Int64N(int64(40*time.Millisecond)))
+			}
+			for _, n := range c.nodes {
+				n.old = !limit.one // each node sends too seldom for a tree of its own
 			}
 			c.regular(5)
 			for _, n := range c.nodes {

@@ -66,7 +66,7 @@ type window struct {
 // waiting is a received broadcast that waits for a missing one. In the directory's stream it is delivered already,
 // and body is nil.
 type waiting struct {
-	seq   uint64
+	span
 	body  protocol.Body
 	size  int
 	hops  uint16
@@ -74,23 +74,37 @@ type waiting struct {
 	since time.Time // never earlier than that of a lower number
 }
 
-func (w *window) findWaiting(seq uint64) (int, bool) {
-	return slices.BinarySearchFunc(w.waiting, seq, func(a waiting, seq uint64) int { return cmp.Compare(a.seq, seq) })
+// findWaiting returns the index of the first waiting broadcast that has this number or a higher one.
+func (w *window) findWaiting(seq uint64) int {
+	i, _ := slices.BinarySearchFunc(w.waiting, seq, func(a waiting, seq uint64) int { return cmp.Compare(a.to, seq) })
+	return i
 }
 
-// has reports whether a broadcast was handled or received.
-func (w *window) has(seq uint64) bool {
-	if seq <= w.done {
-		return true
+// lacks returns the first consecutive numbers of a span that were neither handled nor received, and whether there are any. Each
+// waiting broadcast that it passes is subtracted from left.
+func (w *window) lacks(s span, left *int) (span, bool) {
+	s.from = max(s.from, w.done+1)
+	for _, a := range w.waiting[w.findWaiting(s.from):] {
+		if a.from > s.from || s.from > s.to {
+			s.to = min(s.to, a.from-1)
+			break
+		}
+		s.from = a.to + 1
+		*left--
 	}
-	_, found := w.findWaiting(seq)
-	return found
+	return s, s.from <= s.to
+}
+
+// has reports whether a number was handled or received.
+func (w *window) has(seq uint64) bool {
+	i := w.findWaiting(seq)
+	return seq <= w.done || i < len(w.waiting) && w.waiting[i].from <= seq
 }
 
 // highest returns the highest number that was handled or received.
 func (w *window) highest() uint64 {
 	if i := len(w.waiting); i > 0 {
-		return w.waiting[i-1].seq
+		return w.waiting[i-1].to
 	}
 	return w.done
 }
@@ -119,6 +133,7 @@ func (t *Tree) openWindow(now time.Time, k key, seq uint64, out *protocol.Out) (
 		}
 		t.closeWindow(oldest)
 	}
+	t.endPrevious(k, seq, out)
 	w = &window{key: k, heardAt: now, done: seq - protocol.CountOf(seq)}
 	w.timer.Owner = w
 	old, known := t.marks.seqs[k]
@@ -162,7 +177,7 @@ func (t *Tree) isTooHigh(w *window, seq uint64) bool {
 // waitsUntil returns the end of the waiting for missing broadcasts that began at the given time. It is GiveUpAfter
 // while any peer may still send the first one, and otherwise T1 + T1/2 of the slowest link.
 func (t *Tree) waitsUntil(w *window, since time.Time) time.Time {
-	requested := len(w.missing) > 0 && (len(w.waiting) == 0 || w.missing[0].seq < w.waiting[0].seq)
+	requested := len(w.missing) > 0 && (len(w.waiting) == 0 || w.missing[0].from < w.waiting[0].from)
 	if requested || !w.isOrdered() {
 		return since.Add(t.cfg.GiveUpAfter)
 	}
@@ -175,9 +190,9 @@ func (t *Tree) waitsUntil(w *window, since time.Time) time.Time {
 
 // receive adds a new broadcast to its window, and delivers all broadcasts that do not wait for a missing one.
 func (t *Tree) receive(now time.Time, w *window, e *cached, out *protocol.Out) {
-	a := waiting{seq: e.id.Seq, body: e.body, size: e.size, hops: e.hops, since: now, early: t.isBeforeFirstLink(now, e.age)}
-	if len(w.waiting) == 0 && a.seq == w.done+1 && w.startUnknown.IsZero() { // the usual case
-		w.done = a.seq
+	a := waiting{span: e.span(), body: e.body, size: e.size, hops: e.hops, since: now, early: t.isBeforeFirstLink(now, e.age)}
+	if len(w.waiting) == 0 && a.from == w.done+1 && w.startUnknown.IsZero() { // the usual case
+		w.done = a.to
 		w.deliver(a, out)
 		t.deliverNext(w, out)
 		return
@@ -186,7 +201,7 @@ func (t *Tree) receive(now time.Time, w *window, e *cached, out *protocol.Out) {
 		w.deliver(a, out)
 		a.body, a.size = nil, 0
 	}
-	i, _ := w.findWaiting(a.seq)
+	i := w.findWaiting(a.from)
 	if i < len(w.waiting) {
 		a.since = w.waiting[i].since // the same broadcasts are missing
 	}
@@ -201,7 +216,7 @@ func (t *Tree) receive(now time.Time, w *window, e *cached, out *protocol.Out) {
 
 // deliverNext delivers the broadcasts that directly follow done.
 func (t *Tree) deliverNext(w *window, out *protocol.Out) {
-	for len(w.waiting) > 0 && w.waiting[0].seq == w.done+1 {
+	for len(w.waiting) > 0 && w.waiting[0].from == w.done+1 {
 		if !w.startUnknown.IsZero() {
 			t.startAt(w, w.done+1)
 		}
@@ -210,7 +225,7 @@ func (t *Tree) deliverNext(w *window, out *protocol.Out) {
 		w.waiting = w.waiting[1:]
 		w.waitingBytes -= a.size
 		t.waitingBytes -= a.size
-		w.done = a.seq
+		w.done = a.to
 		if a.body != nil {
 			w.deliver(a, out)
 		}
@@ -230,7 +245,7 @@ func (w *window) deliver(a waiting, out *protocol.Out) {
 		return
 	}
 	w.begun = true
-	out.Add(protocol.DeliverBody{ID: protocol.MsgID{Origin: w.origin, Stream: w.stream, Seq: a.seq}, Body: a.body, Hops: a.hops})
+	out.Add(protocol.DeliverBody{ID: protocol.MsgID{Origin: w.origin, Stream: w.stream, Seq: a.from}, Body: a.body, Hops: a.hops})
 }
 
 // skipMissing gives up the missing broadcasts before the first one that waits.
@@ -238,7 +253,7 @@ func (t *Tree) skipMissing(w *window, out *protocol.Out) {
 	mustHold(len(w.waiting) > 0, "a broadcast waits for the missing ones")
 	t.startAtFirst(w, out)
 	if len(w.waiting) > 0 {
-		t.giveUp(w, w.waiting[0].seq-1, out)
+		t.giveUp(w, w.waiting[0].from-1, out)
 	}
 	t.deliverNext(w, out)
 }
@@ -261,7 +276,7 @@ func (t *Tree) startAt(w *window, first uint64) {
 	if t.isTooHigh(w, w.lastSeq) {
 		w.lastSeq, w.lastRepeat, w.giveUpAt = 0, 0, time.Time{}
 	}
-	for i := len(w.waiting) - 1; i >= 0 && t.isTooHigh(w, w.waiting[i].seq); i-- {
+	for i := len(w.waiting) - 1; i >= 0 && t.isTooHigh(w, w.waiting[i].from); i-- {
 		w.waitingBytes -= w.waiting[i].size
 		t.waitingBytes -= w.waiting[i].size
 		w.waiting = w.waiting[:i]

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -227,17 +228,31 @@ type broadcast struct {
 	id        protocol.MsgID // zero: not accepted
 	at        time.Duration
 	delivered map[*Node]bool
-	hops      int // the maximum number of hops to a node
+	hops      int  // the maximum number of hops to a node
+	follows   bool // it is in one batch with the previous one
 }
 
 // Publish broadcasts to a topic.
-func (n *Node) Publish(topic string, size int) {
+func (n *Node) Publish(topic string, size int) { n.PublishBatch(topic, size, 0) }
+
+// PublishBatch broadcasts a batch of count messages, or a single one if count is 0 or the node has an old version.
+func (n *Node) PublishBatch(topic string, size int, count uint32) {
 	a := &n.world.apps
-	ref := uint64(len(a.broadcasts) + 1)
-	b := &broadcast{by: n, at: n.world.now, delivered: map[*Node]bool{}}
-	b.body = protocol.CastBody{Method: topic, ContentType: "x", Payload: payload(ref, n.Index, size)}
-	a.broadcasts = append(a.broadcasts, b)
-	n.give(protocol.Publish{Ref: ref, Body: b.body})
+	if n.host.version() < protocol.VersionBatches {
+		count = 0
+	}
+	p := protocol.Publish{Ref: uint64(len(a.broadcasts) + 1), Body: protocol.CastBody{Method: topic, ContentType: "x", Count: count}}
+	for i := range uint64(batch.Messages(count)) {
+		b := &broadcast{by: n, at: n.world.now, delivered: map[*Node]bool{}, follows: i > 0}
+		b.body = protocol.CastBody{Method: topic, ContentType: "x", Payload: payload(p.Ref+i, n.Index, size)}
+		a.broadcasts = append(a.broadcasts, b)
+		if count == 0 {
+			p.Body = b.body
+		} else {
+			p.Body.Payload = batch.Append(p.Body.Payload, b.body.Payload)
+		}
+	}
+	n.give(p)
 }
 
 // Broadcasts returns the number of broadcasts so far.

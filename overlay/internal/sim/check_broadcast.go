@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -65,19 +66,51 @@ func (c *broadcastChecks) published(n *Node, o protocol.Published) {
 		c.world.Report.Faults["broadcast refused"]++
 		return
 	}
-	b := c.world.apps.broadcasts[o.Ref-1]
-	if c.byID[o.ID] != nil || o.ID.Origin != n.ID {
-		c.world.Fail("P3: %v publishes with the ID %v, which is used or belongs to another node", n, o.ID)
+	id := o.ID
+	for i, b := range c.world.apps.broadcasts[o.Ref-1:] {
+		if i > 0 && !b.follows {
+			break
+		}
+		if c.byID[id] != nil || id.Origin != n.ID {
+			c.world.Fail("P3: %v publishes with the ID %v, which is used or belongs to another node", n, id)
+		}
+		b.id, c.byID[id] = id, b
+		c.world.Report.Casts++
+		c.world.After(deliveryTime, func() { c.mustHaveArrived(b) })
+		id.Seq++
 	}
-	b.id = o.ID
-	c.byID[o.ID] = b
-	c.world.Report.Casts++
-	c.world.After(deliveryTime, func() { c.mustHaveArrived(b) })
 }
 
-// deliver checks that a broadcast is delivered once (P2), unchanged (P3) and in order (P10). Broadcasts are not signed, so a liar can change
-// and invent them.
+// needsBatches reports whether a message needs protocol.VersionBatches.
+func needsBatches(m protocol.Message) bool {
+	switch m := m.(type) {
+	case protocol.Gossip:
+		b, _ := m.Body.(protocol.CastBody)
+		return b.Count > 0
+	case protocol.Prune:
+		return !m.Origin.IsZero()
+	case protocol.Graft:
+		return !m.Origin.IsZero()
+	default:
+		return false
+	}
+}
+
+// deliver checks each message of a broadcast.
 func (c *broadcastChecks) deliver(n *Node, o protocol.Deliver) {
+	if err := batch.Check(o.Body.Payload, o.Body.Count); err != nil {
+		c.world.Fail("P3: %v delivers %v: %v", n, o.ID, err)
+	}
+	for payload := range batch.All(o.Body.Payload, o.Body.Count) {
+		o.Body.Payload = payload
+		c.deliverOne(n, o)
+		o.ID.Seq++
+	}
+}
+
+// deliverOne checks that a message is delivered once (P2), unchanged (P3) and in order (P10). Broadcasts are not signed, so a liar can change
+// and invent them.
+func (c *broadcastChecks) deliverOne(n *Node, o protocol.Deliver) {
 	w := c.world
 	w.Report.Delivered++
 	if !w.lied && !c.unchanged(n, o) {

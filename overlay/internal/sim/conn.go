@@ -117,6 +117,8 @@ func (w *World) arrive(c *conn, side int, f frame) {
 		w.Report.Lost++
 	case to.node.powerOff:
 		w.awaitAck(c, 1-side)
+	case to.node.host.version() < protocol.VersionBatches && needsBatches(f.msg) && !w.lied:
+		w.Fail("P11: %v, which has an old version, receives %+v", to.node, f.msg)
 	case to.node.host.Old && protocol.GroupOfMessage(f.msg) != "":
 		w.Fail("%v has an old version and receives a %T", to.node, f.msg)
 	case to.state == endOpen || to.state == endClosing:

@@ -15,8 +15,8 @@ type Host struct {
 	zone  string
 	node  *Node // nil: no process
 	off   bool  // without power: connections time out instead of being refused
-	// Old means that its node has the previous protocol version, which has no state groups.
-	Old bool
+	// Old means that its node has a protocol version without state groups, and Unbatched one without batches.
+	Old, Unbatched bool
 	// Groups are the state groups of the node that starts next, sorted.
 	Groups []string
 
@@ -37,7 +37,10 @@ func (h *Host) version() uint16 {
 	if h.Old {
 		return protocol.VersionGroups - 1
 	}
-	return protocol.VersionGroups
+	if h.Unbatched {
+		return protocol.VersionBatches - 1
+	}
+	return protocol.VersionBatches
 }
 
 // OverlappingGroups puts every second host into the state group a, and every third one into b.
@@ -55,6 +58,7 @@ func OverlappingGroups(host int) (groups []string) {
 func (w *World) AddHost(name string) *Host {
 	i := len(w.hosts)
 	h := &Host{index: i, name: fmt.Sprintf("n%d", i), addr: fmt.Sprintf("10.0.%d.%d:7946", i/250, 1+i%250), zone: string(rune('a' + i%3))}
+	h.Unbatched = w.cfg.UnbatchedEvery > 0 && i%w.cfg.UnbatchedEvery == 1
 	if w.cfg.Groups != nil {
 		h.Groups = w.cfg.Groups(i)
 	}

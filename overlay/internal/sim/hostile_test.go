@@ -61,10 +61,10 @@ var attacks = map[string]func(w *World, e *Hostile, v *Node){
 	},
 	"broadcast_range_too_large": func(_ *World, e *Hostile, v *Node) {
 		e.SaysSlowly(v, protocol.LinkOverlay, 100*time.Millisecond, protocol.Join{Self: e.Self()}, e.beacon(1),
-			e.has(1, 60_000))
+			e.hasEveryOther(10, 12))
 	},
 	"broadcast_too_many_missing": func(_ *World, e *Hostile, v *Node) {
-		e.joined(v, e.has(1, 7), e.has(8, 14), e.has(15, 21), e.has(22, 28))
+		e.joined(v, e.hasEveryOther(10, 6), e.hasEveryOther(30, 6), e.hasEveryOther(50, 6))
 	},
 	"broadcast_too_many_senders": func(_ *World, e *Hostile, v *Node) {
 		var all []protocol.Message
@@ -352,4 +352,13 @@ func attackAll(t *testing.T, total *Report) {
 func TestAHostilePeerIsIgnoredAndHarmsNobody(t *testing.T) {
 	total := NewReport()
 	attackAll(t, &total)
+}
+
+// hasEveryOther announces count broadcasts, none of which follows another.
+func (e *Hostile) hasEveryOther(from, count uint64) protocol.IHave {
+	m := e.has(from, from)
+	for i := uint64(1); i < count; i++ {
+		m.Ranges = append(m.Ranges, e.has(from+2*i, from+2*i).Ranges...)
+	}
+	return m
 }

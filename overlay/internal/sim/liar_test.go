@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,7 +29,10 @@ func TestALiarLiesInEveryField(t *testing.T) {
 		for tries := 0; tries < 10_000 && len(constant) > 0; tries++ {
 			if lie := l.invented(m); lie != nil {
 				seen.add(name, reflect.ValueOf(lie))
-				constant = slices.DeleteFunc(constant, func(field string) bool { return len(seen[field]) > 1 || field == "Gossip.Body(CastBody).Mode" })
+				constant = slices.DeleteFunc(constant, func(field string) bool {
+					notSent := field == "Gossip.Body(CastBody).Mode" || strings.HasSuffix(field, "Request.Count")
+					return len(seen[field]) > 1 || notSent
+				})
 			}
 		}
 		if len(constant) > 0 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
@@ -124,6 +125,12 @@ func (l *liar) sign(m protocol.Message) protocol.Message {
 	l.signRecords(protocol.RecordsOf(m))
 	switch m := m.(type) {
 	case protocol.Gossip:
+		if b, ok := m.Body.(protocol.CastBody); ok && b.Count > 0 { // nearly all random batches are malformed
+			b.Count %= 8
+			b.Payload = bytes.Repeat(batch.Append(nil, b.Payload), int(b.Count))
+			m.Body = b
+			return m
+		}
 		if u, ok := m.Body.(protocol.StateUpdate); ok {
 			head := u.Head()
 			l.signBy(m.ID.Origin, head)

@@ -29,6 +29,8 @@ type Config struct {
 	Signed bool
 	// Groups returns the state groups of the host with an index; nil: there are none.
 	Groups func(host int) []string
+	// UnbatchedEvery is the distance between hosts with a protocol version without batches; 0: there are none.
+	UnbatchedEvery int
 	// Log receives a line for each important event; nil: no log.
 	Log func(line string)
 }

@@ -129,7 +129,7 @@ var kinds = []kind{
 		for i := range 50 {
 			s.world.After(time.Duration(i)*2*time.Millisecond, func() {
 				if n.Living() {
-					n.Publish("many", 100)
+					n.PublishBatch("many", 100, uint32(i%3))
 				}
 			})
 		}

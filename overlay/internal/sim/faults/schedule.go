@@ -105,6 +105,9 @@ func (s *Schedule) config(log func(string)) sim.Config {
 	if c.Seed%3 == 0 {
 		c.Groups = sim.OverlappingGroups
 	}
+	if c.Seed%2 == 0 {
+		c.UnbatchedEvery = 3
+	}
 	return c
 }
 
@@ -189,7 +192,8 @@ func (s *Schedule) publish() {
 	s.rng = s.callRng
 	s.world.After(s.between(0, 4*s.callEvery), s.publish)
 	if n := s.randomNode(); n != nil {
-		n.Publish(fmt.Sprint("topic", s.rng.IntN(4)), 16+s.rng.IntN(200))
+		topic, size := fmt.Sprint("topic", s.rng.IntN(4)), 16+s.rng.IntN(200)
+		n.PublishBatch(topic, size, uint32(max(0, size%8-3)))
 	}
 }
 

@@ -1,0 +1,73 @@
+package plumtree
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// emptyBatch returns a batch of empty messages.
+func emptyBatch(count uint32) protocol.CastBody {
+	return protocol.CastBody{Payload: make([]byte, count), Count: count}
+}
+
+// Each single message repeats the metadata, so a small batch must not fill the queue of the link at once.
+func TestABatchIsUnpackedWithinTheRateOfTheLink(t *testing.T) {
+	cfg := Default()
+	o := newSingle(t, cfg)
+	o.up(2, "b")
+	body := emptyBatch(batch.MaxCount)
+	body.Meta = []protocol.Tag{{Value: strings.Repeat("x", 40<<10)}}
+	o.step(func(out *protocol.Out) { o.tree.Publish(o.now, topic, body, out) })
+	o.publish(topic, 1)
+	if n := len(sends[protocol.Gossip](o.out)); n == 0 || n*40<<10 > cfg.GraftBurst {
+		t.Fatalf("%d messages were sent at once", n)
+	}
+	o.wait(time.Second)
+	all := sends[protocol.Gossip](o.out)
+	for i, m := range all {
+		if m.ID.Seq != uint64(i+1) || isBatch(m.Body) {
+			t.Fatalf("message %d has the number %d; a batch: %v", i+1, m.ID.Seq, isBatch(m.Body))
+		}
+	}
+	if len(all) != batch.MaxCount+1 {
+		t.Fatalf("%d messages were sent, want %d", len(all), batch.MaxCount+1)
+	}
+}
+
+func TestMillionsOfMissedMessagesAreOneRequest(t *testing.T) {
+	o := newSingle(t, Default())
+	o.up(1, "b")
+	o.wait(2 * time.Second)
+	o.recv(1, gossip("x", 1, 1))
+	o.recv(1, gossip("x", 50_000_000, 1))
+	o.wait(100 * time.Millisecond)
+	if got := sends[protocol.Graft](o.out); len(got) != 1 || formatRanges(got[0].Ranges, false) != " x:2-49999999" {
+		t.Fatalf("the requests are %v", got)
+	}
+}
+
+func TestABatchStaysWithinOneSeries(t *testing.T) {
+	o, receiver := newSingle(t, Default()), newSingle(t, Default())
+	o.up(1, "b")
+	receiver.tree.self = idOf("b")
+	receiver.up(1, "a")
+	o.tree.streams[topic].seq = protocol.EndOfSeries(0) - 25
+	for range 3 {
+		o.step(func(out *protocol.Out) { o.tree.Publish(o.now, topic, emptyBatch(10), out) })
+	}
+	sent := sends[protocol.Gossip](o.out)
+	if seq := sent[2].ID.Seq; protocol.SeriesOf(seq) != 1 || protocol.CountOf(seq) != 1 {
+		t.Fatalf("the third batch begins with %x", seq)
+	}
+	receiver.recv(1, sent[0])
+	if list := receiver.recv(1, sent[2]); count[protocol.Gap](list) != 1 || count[protocol.DeliverBody](list) != 1 {
+		t.Fatalf("the outputs for the new series are %v", list)
+	}
+	if got := why(receiver.recv(1, sent[1])); got != WhyOld {
+		t.Fatalf("a late batch of the previous series was ignored for %q", got)
+	}
+}

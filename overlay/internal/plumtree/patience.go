@@ -1,0 +1,72 @@
+package plumtree
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/internal/deadline"
+)
+
+// An announcement is small and overtakes a broadcast that is large or waits in a queue. A request would then cause a second copy, and more
+// load. So a node waits longer than T1 if there is a sign that the broadcast is on its way. It does not if the parent's link has ended, or if
+// the broadcast is small and the parent silent.
+
+const (
+	// slowBytes is the rate in bytes per second at which a broadcast is expected to travel at least.
+	slowBytes = 4 << 20
+	// patientFor is the time after the last needless request at which the patience ends.
+	patientFor = 10 * time.Second
+)
+
+// patience is the time that a node waits longer because its requests were needless: the broadcasts arrived twice.
+type patience struct {
+	extra    time.Duration
+	raisedAt time.Time
+}
+
+func (p *patience) left(now time.Time) time.Duration {
+	if now.Sub(p.raisedAt) >= patientFor {
+		return 0
+	}
+	return p.extra
+}
+
+// raise doubles the patience, once for all broadcasts that had arrived until now.
+func (p *patience) raise(now, arrived time.Time, cfg *Config) {
+	if arrived.After(p.raisedAt) {
+		p.extra, p.raisedAt = min(max(2*p.left(now), cfg.GraftAfter), cfg.ExpectFor/2), now
+	}
+}
+
+// expectedUntil returns until when a missing broadcast is probably on its way from a peer, which has owed it since a time. n can be nil.
+func (t *Tree) expectedUntil(now time.Time, w *window, m *missing, n *neighbor, since time.Time, wait time.Duration) time.Time {
+	if n == nil || !n.hasRoutes(w.stream) {
+		return time.Time{}
+	}
+	wait += t.patience.left(now) + time.Duration(m.size)*time.Second/slowBytes
+	return deadline.Earliest(m.since.Add(t.cfg.ExpectFor), deadline.Later(since, n.gossipAt).Add(wait))
+}
+
+// pushedUntil returns until when a broadcast that was not requested yet is probably on its way from the parent.
+func (t *Tree) pushedUntil(now time.Time, w *window, m *missing) time.Time {
+	r := t.routes[w.origin]
+	if r == nil {
+		return time.Time{}
+	}
+	n := t.neighbor(r.parent)
+	if n == nil || m.from <= w.highest() && r.latest == r.parent { // the parent has skipped it
+		return time.Time{}
+	}
+	return t.expectedUntil(now, w, m, n, m.since, n.timeout(&t.cfg))
+}
+
+// recheckAt is called when the deadline of a missing broadcast has passed. If it is probably on its way, the result is a later time. That is
+// soon, because the link can end.
+func (t *Tree) recheckAt(now time.Time, w *window, m *missing) time.Time {
+	var until time.Time
+	if n := t.neighbor(m.asked); n != nil {
+		until = t.expectedUntil(now, w, m, n, m.askedAt, n.timeout(&t.cfg)/2)
+	} else if !m.tried {
+		until = t.pushedUntil(now, w, m)
+	}
+	return deadline.Earliest(deadline.Later(now, until), now.Add(t.cfg.GraftAfter))
+}

@@ -1,0 +1,206 @@
+package plumtree
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// forward sends a broadcast over the eager links, and announces it over the lazy ones.
+func (t *Tree) forward(now time.Time, e *cached, r *route, out *protocol.Out) {
+	var msg protocol.Message // the same for all links
+	for _, n := range t.neighbors {
+		switch {
+		case e.isAt(n.link):
+		case n.peer == e.id.Origin:
+		case n.getsAnnouncements(e.id.Stream, r):
+			t.announce(now, n, e, out)
+		case !n.batches && (isBatch(e.body) || n.unpacked.Count > 0 && !isCompared(e.id.Stream)):
+			if len(n.requested) < t.cfg.MissingMax/4 {
+				n.requested = append(n.requested, e.numbered(0))
+				t.sendRequested(now, n, out)
+			} else {
+				t.announce(now, n, e, out)
+			}
+		default:
+			if msg == nil {
+				msg = t.gossipOf(now, e)
+			}
+			e.push(n, msg, out)
+		}
+	}
+}
+
+func (t *Tree) gossipOf(now time.Time, e *cached) protocol.Gossip {
+	m := protocol.Gossip{ID: e.id, Round: nextRound(e.hops), Body: e.body}
+	t.stamp(now, e, &m)
+	return m
+}
+
+// push sends the Gossip of a broadcast over a link.
+func (e *cached) push(n *neighbor, msg protocol.Message, out *protocol.Out) {
+	mustHold(!e.isAt(n.link), "P9: a broadcast is sent once over each link")
+	e.setAt(n.link)
+	out.Add(protocol.Send{Link: n.link, Msg: msg})
+}
+
+const (
+	// announceMax is the number of announcements that are sent without waiting for AnnounceEvery.
+	announceMax = protocol.MaxRanges
+	// busyFrom is the size in bytes of the broadcasts whose announcement does not wait for AnnouncePause. The cache keeps those of a busy
+	// origin only for a short time.
+	busyFrom = 64 << 10
+)
+
+// announce collects the announcement of a broadcast.
+func (t *Tree) announce(now time.Time, n *neighbor, e *cached, out *protocol.Out) {
+	n.announce, n.announceBytes = append(n.announce, e), n.announceBytes+e.size
+	at := now.Add(t.cfg.AnnounceEvery)
+	if n.hasRoutes(e.id.Stream) && n.announceBytes < busyFrom {
+		at = deadline.Later(at, n.announcedAt.Add(t.cfg.AnnouncePause))
+	}
+	if n.announceAt = deadline.Earliest(n.announceAt, at); len(n.announce) >= announceMax {
+		n.sendAnnouncements(now, out)
+	}
+}
+
+// sendAnnouncements sends the collected announcements, except for broadcasts that the peer has received since.
+func (n *neighbor) sendAnnouncements(now time.Time, out *protocol.Out) {
+	var announce []numbered
+	for _, e := range n.announce {
+		if !e.isAt(n.link) {
+			announce = append(announce, e.numbered(e.hops))
+		}
+	}
+	ranges(announce, func(stream uint8, list []protocol.Range) {
+		out.Add(protocol.Send{Link: n.link, Msg: protocol.IHave{Stream: stream, Ranges: list}})
+	})
+	clear(n.announce)
+	n.announce, n.announceBytes, n.announceAt, n.announcedAt = n.announce[:0], 0, time.Time{}, now
+}
+
+// graft handles a request for broadcasts. The response to broadcasts that this node neither has nor expects is GraftMiss.
+func (t *Tree) graft(now time.Time, n *neighbor, m protocol.Graft, out *protocol.Out) (why string) {
+	if !areValid(m.Stream, m.Ranges) {
+		return WhyMalformed
+	}
+	if t.receivedGraft(n, m.Stream, m.Origin); !m.Origin.IsZero() {
+		n.sendAnnouncements(now, out) // the peer may have lost these broadcasts with its parent
+	}
+	left := t.cfg.CacheCount
+	for _, r := range m.Ranges {
+		t.receivedGraft(n, m.Stream, r.Origin)
+		k, rest := keyOf(r.Origin, m.Stream, r.From), span{r.From, r.To}
+		for _, e := range t.cache.within(k, rest) {
+			if left--; left < 0 {
+				break
+			}
+			t.sendLater(now, n, k, span{rest.from, e.id.Seq - 1}, &left)
+			switch {
+			case e.isAt(n.link):
+			case len(n.requested) >= t.cfg.MissingMax/4:
+				t.misses.add(n.link, k, e.span())
+			default:
+				n.requested = append(n.requested, e.numbered(0))
+			}
+			rest.from = e.to + 1
+		}
+		t.sendLater(now, n, k, rest, &left)
+	}
+	t.sendRequested(now, n, out)
+	return ""
+}
+
+// unpacking is the rest of a batch that is being sent as single messages.
+type unpacking struct {
+	protocol.CastBody                 // Count is 0 if there is none
+	next              protocol.Gossip // without its body
+}
+
+// unpackCost is what a message of a batch counts for GraftBytes in addition to its size. It limits the work that a small batch can cause
+// here and in the old node.
+const unpackCost = 1 << 10
+
+// sendRequested sends requested broadcasts, and batches for a peer that needs single messages, within the rate limit of the link.
+func (t *Tree) sendRequested(now time.Time, n *neighbor, out *protocol.Out) {
+	for n.hasRequested() && n.sent.left(now, t.cfg.GraftBytes, t.cfg.GraftBurst) > 0 {
+		if n.unpacked.Count > 0 {
+			n.sendUnpacked(out)
+			continue
+		}
+		next := n.requested[0]
+		n.requested = n.requested[1:]
+		switch e := t.cache.get(next.id); {
+		case e == nil:
+			t.misses = append(t.misses, request{n.link, numbered{id: next.id, more: next.more}})
+		case e.isAt(n.link):
+		case !n.batches && isBatch(e.body):
+			e.setAt(n.link)
+			n.unpacked.CastBody, _ = e.body.(protocol.CastBody)
+			n.unpacked.next = t.gossipOf(now, e)
+		default:
+			e.push(n, t.gossipOf(now, e), out)
+			n.sent.take(e.size)
+		}
+	}
+	if n.hasRequested() {
+		n.sendAt = n.sent.refillAt(now, t.cfg.GraftBytes, t.cfg.GraftBurst)
+	} else {
+		n.sendAt, n.requested, n.unpacked = time.Time{}, nil, unpacking{}
+	}
+}
+
+func (n *neighbor) hasRequested() bool { return len(n.requested) > 0 || n.unpacked.Count > 0 }
+
+// sendUnpacked sends the next message of a batch.
+func (n *neighbor) sendUnpacked(out *protocol.Out) {
+	u := &n.unpacked
+	single, m := u.CastBody, u.next
+	single.Payload, u.Payload, _ = batch.Cut(u.Payload)
+	single.Count, u.Count = 0, u.Count-1
+	u.next.ID.Seq++
+	m.Body = single
+	out.Add(protocol.Send{Link: n.link, Msg: m})
+	n.sent.take(sizeOf(m.Body) + unpackCost)
+}
+
+// requests collects the numbers for the Graft or GraftMiss messages of one step.
+type requests []request
+
+type request struct {
+	link protocol.LinkID
+	numbered
+}
+
+func (r *requests) add(link protocol.LinkID, k key, s span) {
+	*r = append(*r, request{link, k.numbered(s)})
+}
+
+// to returns the numbers for a link.
+func (r requests) to(link protocol.LinkID) []numbered {
+	var list []numbered
+	for _, x := range r {
+		if x.link == link {
+			list = append(list, x.numbered)
+		}
+	}
+	return list
+}
+
+// sendRequests sends the Graft and GraftMiss messages of this step.
+func (t *Tree) sendRequests(out *protocol.Out) {
+	if len(t.grafts) == 0 && len(t.misses) == 0 {
+		return
+	}
+	for _, n := range t.neighbors {
+		ranges(t.misses.to(n.link), func(stream uint8, list []protocol.Range) {
+			out.Add(protocol.Send{Link: n.link, Msg: protocol.GraftMiss{Stream: stream, Ranges: list}})
+		})
+		ranges(t.grafts.to(n.link), func(stream uint8, list []protocol.Range) {
+			out.Add(protocol.Send{Link: n.link, Msg: protocol.Graft{Stream: stream, Ranges: list}})
+		})
+	}
+	t.misses, t.grafts = nil, nil
+}
