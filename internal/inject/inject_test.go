@@ -82,7 +82,11 @@ func without(v any) any {
 // stay in their order, and a second time changes nothing.
 func TestOnlyTheSidecarIsAdded(t *testing.T) {
 	comment := regexp.MustCompile(`# comment \d+`)
-	for seed := range uint64(500) {
+	manifests := uint64(500)
+	if testing.Short() {
+		manifests = 50
+	}
+	for seed := range manifests {
 		before := injecttest.Manifests(seed)
 		after, changes := injected(t, before)
 		was, is := values(t, before), values(t, after)

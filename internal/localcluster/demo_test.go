@@ -94,6 +94,9 @@ func TestTwoDemosAtOnceForAnyUserInAnyDirectory(t *testing.T) {
 }
 
 func TestMakeDemoFromAnotherDirectory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it links the binary once more; make race runs it")
+	}
 	if _, err := exec.LookPath("make"); err != nil {
 		t.Skip("there is no make")
 	}

@@ -65,7 +65,11 @@ func (c *cluster) invent(first, count int, silent bool) {
 func TestOnlyAFewInventedMembersAreCalled(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		t.Run(fmt.Sprintf("silent address: %v", silent), func(t *testing.T) {
-			c := newCluster(t, 1, 16, regular(1, 16, 5), nil)
+			nodes := 16
+			if testing.Short() {
+				nodes = 6
+			}
+			c := newCluster(t, 1, nodes, regular(1, nodes, 5), nil)
 			c.settle(5 * time.Second)
 			c.run(2 * testedFor)
 			all := slices.Clone(c.nodes)
