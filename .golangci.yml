@@ -128,6 +128,10 @@ linters:
         linters: [dupword, durationcheck, errcheck, forcetypeassert, funlen, gochecksumtype, gosec, noctx, unparam]
       - path: ^e2e/ # made for tests: what it runs and writes is what they say; its modules lie beside the product's
         linters: [gomoddirectives, gosec, noctx]
+      - path: ^bench/ # its modules are separate, and it stops its processes itself
+        linters: [gomoddirectives, gosec, noctx]
+      - path: ^bench/ # it measures in real time
+        text: time\.Sleep
       - path: internal/inject/injecttest/ # generates manifests for tests
         linters: [forcetypeassert, modernize]
       - path: internal/health/health\.go$ # a table in its package comment has equal columns

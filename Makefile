@@ -83,8 +83,8 @@ test-busy: ## run the quick tests three times while other processes use all core
 soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name for one part)
 	.ci/soak $(PART)
 
-# BENCHFLAGS="-starling ..,/tmp/changed -systems floor" compares two source trees. BENCHFLAGS=-help prints all options.
-bench: ## compare Starling with Distributed Erlang, NATS, Serf and dskit (10 minutes; N=10 for one size; needs Debian's erlang-base)
+# BENCHFLAGS="-workloads publish -starling ..,../../other" compares two source trees in one workload. BENCHFLAGS=-help prints all options.
+bench: ## compare Starling with NATS, Erlang, Serf and dskit (12 minutes; N=10 for one size; as root; needs erlang-base, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
 vulnerabilities: ## search for known vulnerabilities in the code and its libraries (1 minute; needs vuln.go.dev)
@@ -122,8 +122,10 @@ spec: ## check the TLA+ models in spec/ and their mutations (7 minutes; needs Ja
 chart-test: ## render the Helm chart and validate it against the Kubernetes types (1 minute)
 	cd charts/test && go vet . && $(GOTEST) .
 
-vet-modules: ## compile and vet the modules of the end-to-end tests and of the benchmark
-	for module in e2e e2e/kube bench; do go vet -C $$module ./... || exit; done
+vet-modules: $(LINT) ## vet the modules of the end-to-end tests; lint and test those of the benchmark
+	for module in e2e e2e/kube; do go vet -C $$module ./... || exit; done
+	for module in bench bench/apps/dskit; do (cd $$module && $(LINT) run --allow-serial-runners ./...) || exit; done
+	cd bench && $(GOTEST) .
 
 kubernetes: ## install the chart, inject sidecars and make a rolling restart on a real Kubernetes cluster (as root; installs what is missing)
 	@for test in $(ON_KUBERNETES); do grep -q "^func $$test(" e2e/kube/cluster/*_test.go || { echo "there is no test $$test"; exit 1; }; done

@@ -94,8 +94,12 @@ func (p page) Comparison(unit string) string {
 		w, _ := findWorkload(r.Workload)
 		for _, other := range r.Series[1:] {
 			if s := r.Series[0]; w.unit == unit {
-				fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | **%s** | %s / %s | %d / %d |\n", w.about, r.Nodes, other.System,
-					figure(s.median()), figure(other.median()), figure(s.to(other).median), figure(s.cpu()), figure(other.cpu()), s.Lost, other.Lost)
+				cpu := figure(s.cpu()) + " / " + figure(other.cpu())
+				if w.shaped {
+					cpu = "-" // most of it belongs to the bulk transfer
+				}
+				fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | **%s** | %s | %d / %d |\n", w.about, r.Nodes, other.System,
+					figure(s.median()), figure(other.median()), figure(s.to(other).median), cpu, s.Lost, other.Lost)
 			}
 		}
 	}

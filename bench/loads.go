@@ -73,14 +73,14 @@ type burst struct {
 	senders, receivers []*application
 	order, to          string
 	size               int
-	pause              time.Duration
+	limits             []any // the arguments PAUSE and MOST, which only the applications in Go accept
 }
 
 // send sends for some time. The measurement lasts until all receivers have all messages.
 func (b burst) send(c *cluster, during time.Duration) (sample, error) {
 	c.runs++
 	run, began := c.runs%256, time.Now()
-	sent, err := doAll(b.senders, b.order, b.to, run, b.size, during.Milliseconds(), b.pause.Milliseconds())
+	sent, err := doAll(b.senders, b.order, append([]any{b.to, run, b.size, during.Milliseconds()}, b.limits...)...)
 	if err != nil {
 		return sample{}, err
 	}
@@ -112,31 +112,33 @@ func deliveryRate(began time.Time, messages int, received []load.Result) (sample
 
 func toAll(size int) measurement {
 	return func(c *cluster, during time.Duration) (sample, error) {
-		return burst{c.apps[:1], c.apps, "publish", load.All, size, 0}.send(c, during)
+		return burst{c.apps[:1], c.apps, "publish", load.All, size, nil}.send(c, during)
 	}
 }
 
 func toSubscriber(c *cluster, during time.Duration) (sample, error) {
-	return burst{c.apps[:1], c.lastApp(), "publish", topicOfOne, small, 0}.send(c, during)
+	return burst{c.apps[:1], c.lastApp(), "publish", topicOfOne, small, nil}.send(c, during)
 }
 
 func fromGuest(c *cluster, during time.Duration) (sample, error) {
-	return burst{[]*application{c.guest}, c.lastApp(), "publish", topicOfOne, small, 0}.send(c, during)
+	return burst{[]*application{c.guest}, c.lastApp(), "publish", topicOfOne, small, nil}.send(c, during)
 }
 
 func casts(c *cluster, during time.Duration) (sample, error) {
 	to, _ := call(c)
-	return burst{c.apps[:1], c.lastApp(), "cast", to, small, 0}.send(c, during)
+	return burst{c.apps[:1], c.lastApp(), "cast", to, small, nil}.send(c, during)
 }
 
+// allPublish limits the number of messages. Otherwise the buffers of all publishers accept in a moment what takes many seconds to deliver.
 func allPublish(c *cluster, during time.Duration) (sample, error) {
-	return burst{c.apps, c.apps, "publish", load.All, small, 0}.send(c, during)
+	most := int(600_000*during.Seconds()) / len(c.apps)
+	return burst{c.apps, c.apps, "publish", load.All, small, []any{0, most}}.send(c, during)
 }
 
 // copies counts how often a message is sent between nodes. The publishers pause, so that a frame has one message and no batch.
 func copies(c *cluster, during time.Duration) (sample, error) {
 	before, err := c.metric(gossipSent)
-	s, err2 := burst{c.apps, c.apps, "publish", load.All, small, 20 * time.Millisecond}.send(c, during)
+	s, err2 := burst{c.apps, c.apps, "publish", load.All, small, []any{20}}.send(c, during)
 	after, err3 := c.metric(gossipSent)
 	s.facts = []Fact{{"copies sent for each message", (after - before) / float64(s.operations)}}
 	return s, errors.Join(err, err2, err3)

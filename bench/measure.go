@@ -42,11 +42,12 @@ func measure(ctx context.Context, o options, b *builder, w workload, size int) (
 	defer context.AfterFunc(ctx, l.killAll)() // this also ends pending orders
 	clusters := o.clusters(w, size)
 	step := func(c *cluster, do func() error) {
-		if c.failed == nil {
-			if err := cmp.Or(ctx.Err(), do()); err != nil {
-				c.failed = fmt.Errorf("%s: %w", c.label, cmp.Or(c.ended(), err))
-				c.stop()
-			}
+		if c.failed = cmp.Or(c.failed, ctx.Err()); c.failed != nil {
+			return
+		}
+		if err := do(); err != nil {
+			c.failed = fmt.Errorf("%s: %w", c.label, cmp.Or(c.ended(), err))
+			c.stop()
 		}
 	}
 	for _, c := range clusters {
@@ -65,7 +66,7 @@ func measure(ctx context.Context, o options, b *builder, w workload, size int) (
 			r.Series = append(r.Series, &c.series)
 		}
 	}
-	return r, errors.Join(append(failed, ctx.Err(), l.close(o.keep))...)
+	return r, errors.Join(append(failed, l.close(o.keep))...)
 }
 
 // alternate runs the warm-up and the rounds. In each round, the clusters have a new random order.

@@ -7,11 +7,13 @@ package load
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"runtime/pprof"
 	"strconv"
@@ -79,8 +81,8 @@ func (a *Application) Serve(ctx context.Context) error {
 //	ready NODES                                 wait until a call reaches this number of nodes
 //	call TARGET REPLIES CALLERS SIZE TIME PAUSE call a node or all nodes again and again, at least once
 //	subscribe TOPIC
-//	publish TOPIC RUN SIZE TIME PAUSE           publish messages in which each byte is RUN
-//	cast NODE RUN SIZE TIME PAUSE               send such messages to one node
+//	publish TOPIC RUN SIZE TIME PAUSE MOST      publish messages in which each byte is RUN; MOST 0 is no limit
+//	cast NODE RUN SIZE TIME PAUSE MOST          send such messages to one node
 //	await RUN COUNT                             wait until this many messages of the run have arrived, or no more arrive
 //	put RUN COUNT PAUSE                         write entries, or publish single messages
 //	arrived RUN                                 wait for those, and return the time at which each arrived
@@ -107,7 +109,9 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 		if words[0] == "cast" {
 			send = a.Cast
 		}
-		return a.burst(ctx, send, words[1], bytes.Repeat([]byte{byte(number(2))}, number(3)), ms(4), ms(5))
+		payload := bytes.Repeat([]byte{byte(number(2))}, number(3))
+		count, err := burst(func() error { return send(ctx, words[1], payload) }, len(payload), ms(4), ms(5), cmp.Or(number(6), math.MaxInt))
+		return Result{Count: count}, errors.Join(err, a.Flush(ctx))
 	case "await":
 		return a.Counter.await(byte(number(1)), number(2)), nil
 	case "put":
@@ -120,21 +124,20 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 	return Result{}, fmt.Errorf("unknown order: %s", words[0])
 }
 
-func (a *Application) burst(ctx context.Context, send func(context.Context, string, []byte) error, to string, payload []byte, during, pause time.Duration) (Result, error) {
+func burst(send func() error, size int, during, pause time.Duration, most int) (count int, err error) {
 	step := 1 // messages between two readings of the clock, which takes about as long as to send a small one
-	if len(payload) <= Small && pause == 0 {
+	if size <= Small && pause == 0 {
 		step = 100
 	}
-	var r Result
-	for began := time.Now(); time.Since(began) < during; r.Count += step {
+	for began := time.Now(); time.Since(began) < during && count < most; count += step {
 		for range step {
-			if err := send(ctx, to, payload); err != nil {
-				return r, err
+			if err := send(); err != nil {
+				return count, err
 			}
 		}
 		time.Sleep(pause)
 	}
-	return r, a.Flush(ctx)
+	return count, nil
 }
 
 // Key returns the key of an entry.

@@ -53,7 +53,7 @@ obey(["call", "all", Count, Callers, ?SIZE, Milliseconds], Nodes) ->
                   [length(Took), lists:sum([C || {_, C} <- Results]), P50, Seconds]);
 obey(["subscribe", "all"], _) ->
     "{}\n";
-obey(["publish", "all", Run, Size, Milliseconds, 0], Nodes) ->
+obey(["publish", "all", Run, Size, Milliseconds], Nodes) ->
     End = erlang:monotonic_time(millisecond) + Milliseconds,
     io_lib:format("{\"count\":~b}~n", [publish(Nodes, binary:copy(<<Run>>, Size), End, 0)]);
 obey(["await", Run, Count], _) ->
