@@ -86,6 +86,7 @@ type Link struct {
 	pipes   []*pipe     // the first one is the main connection
 	ended   int         // connections that the peer has closed with CloseWrite
 	bulk    *pipe       // the connection for large frames, which can still be opening; nil until needed
+	early   int         // bytes, see startsEarly
 	timer   *time.Timer // ends the link after a timeout
 }
 
@@ -185,6 +186,9 @@ func (l *Link) queue(msg protocol.Message, frame Frame) {
 		return // the core will get a LinkDown
 	}
 	p := l.pipeFor(c)
+	if c == bulk && l.startsEarly(frame.size()) {
+		p = l.pipes[0]
+	}
 	p.mu.Lock()
 	ok := p.q.push(c, call, frame...)
 	p.mu.Unlock()
@@ -209,6 +213,18 @@ func (l *Link) pipeFor(c class) *pipe {
 		l.Panics.Go(&l.running, func() { l.openLane(lane) })
 	}
 	return l.bulk
+}
+
+// startsEarly reports whether a frame for the lane uses the main connection instead, because the lane is still being opened. Otherwise the
+// first broadcast would wait for a handshake at each hop. This is only for a few short frames, and only while none waits for the lane.
+// A later frame can overtake them, and the receiver of a broadcast restores the order. The caller holds mu.
+func (l *Link) startsEarly(size int) bool {
+	if l.early+size >= bulkFrom || slices.Contains(l.pipes, l.bulk) {
+		l.early = bulkFrom
+		return false
+	}
+	l.early += size
+	return true
 }
 
 // openLane opens an additional connection. If that fails, its frames and all further large frames use the main

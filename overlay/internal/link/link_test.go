@@ -211,6 +211,29 @@ func TestLargeMessagesDoNotDelayControlMessages(t *testing.T) {
 	})
 }
 
+func TestTheFirstShortFramesDoNotWaitForTheLane(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newLink(1000)
+		laneA, laneB := pair(1000)
+		dialed := make(chan struct{})
+		a.lane = func() (Conn, *Frames, error) { <-dialed; return laneA, opened(laneA), nil }
+		a.send(body(1, 10), body(2, 20_000), body(3, 20_000), body(4, 10))
+		synctest.Wait()
+		if got := order(b.received()); got != "b1 b2" {
+			t.Errorf("before the lane is open came %q", got)
+		}
+		close(dialed)
+		b.AddLane(laneB, opened(laneB))
+		synctest.Wait()
+		if got := order(b.received()); got != "b1 b2 b3 b4" {
+			t.Errorf("received %q", got)
+		}
+		a.Hangup(true)
+		<-a.over
+		<-b.over
+	})
+}
+
 // A new member of a large cluster checks thousands of signatures. It must reply to pings meanwhile, or else its peers accuse
 // it.
 func TestTheCheckOfALargeMessageDelaysNoControlMessage(t *testing.T) {

@@ -25,7 +25,7 @@ func (c class) String() string { return [classes]string{"control", "echo", "bulk
 const bulkFrom = 32 << 10
 
 // classOf returns the class of a frame and, for results, the call that it belongs to. All messages of a topic have the
-// same class, because their order must not change.
+// same class, so that their order rarely changes.
 func classOf(msg protocol.Message, size int) (class, protocol.CallID) {
 	switch m := msg.(type) {
 	case protocol.Gossip:
