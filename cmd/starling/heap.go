@@ -13,19 +13,22 @@ import (
 // its heap may therefore grow further. When the load has ended, the sidecar returns the memory to the system, which the runtime would do
 // only after minutes.
 const (
-	busyCollections = 4         // in one second make the sidecar busy
-	headroom        = 10 << 20  // bytes of garbage between two collections of a busy sidecar
-	percentMax      = 300       // the runtime also multiplies its smallest heap, 4 MiB, by the percentage
-	quietBytes      = 512 << 10 // a second is quiet if the sidecar allocates less
-	residentMax     = 20 << 20  // bytes above which memory is returned after releaseSoon
-	releaseSoon     = 2         // quiet seconds
-	releaseLate     = 16        // quiet seconds after which memory is returned in any case
-	releaseUntil    = 128       // quiet seconds; kept replies and broadcasts have expired by then
+	busyCollections  = 4         // in one second make the sidecar busy
+	headroomMin      = 10 << 20  // bytes of garbage between two collections of a busy sidecar
+	headroomMax      = 40 << 20  // the same for large payloads
+	hastyCollections = 12        // in one second double the headroom
+	liveMin          = 3 << 20   // a smaller heap counts as this one, because the runtime also multiplies its smallest heap, 4 MiB, by the percentage
+	quietBytes       = 512 << 10 // a second is quiet if the sidecar allocates less
+	residentMax      = 20 << 20  // bytes above which memory is returned after releaseSoon
+	releaseSoon      = 2         // quiet seconds
+	releaseLate      = 16        // quiet seconds after which memory is returned in any case
+	releaseUntil     = 128       // quiet seconds; kept replies and broadcasts have expired by then
 )
 
 // heapPacer decides when the garbage collector runs.
 type heapPacer struct {
-	percent     int       // as GOGC
+	live        uint64    // after the last collection
+	headroom    uint64    // 0 unless the sidecar is busy
 	since       time.Time // the start of the second in which collections are counted
 	collections int
 	watching    bool   // the sidecar is busy, or has not been quiet for releaseUntil
@@ -39,17 +42,27 @@ type heapUse struct{ live, allocated, resident uint64 }
 // collected is called after each collection.
 func (p *heapPacer) collected(now time.Time, use heapUse) {
 	if now.Sub(p.since) > time.Second {
+		if p.collections < busyCollections && p.headroom > headroomMin {
+			p.headroom /= 2
+		}
 		p.since, p.collections = now, 0
 	}
 	p.collections++
 	busy := p.collections >= busyCollections
-	if busy || p.percent > 100 {
-		p.percent = int(min(max(100*headroom/max(use.live, 1)/50*50, 100), percentMax)) // in steps, because each change stops the process
+	if p.collections == hastyCollections {
+		p.headroom, p.since, p.collections = min(2*p.headroom, headroomMax), now, 0
 	}
+	if busy {
+		p.headroom = max(p.headroom, headroomMin)
+	}
+	p.live = use.live
 	if !p.watching && (busy || use.resident > residentMax && p.quiet < releaseUntil) {
 		p.watching, p.quiet, p.allocated = true, 0, use.allocated
 	}
 }
+
+// percent returns the value for GOGC. It has steps, because each change stops the process for a moment.
+func (p *heapPacer) percent() int { return max(int(2*p.headroom/max(p.live, liveMin))*50, 100) }
 
 // tick is called once per second while watching is true. It reports whether to return memory now.
 func (p *heapPacer) tick(use heapUse) (release bool) {
@@ -58,7 +71,9 @@ func (p *heapPacer) tick(use heapUse) (release bool) {
 	}
 	p.allocated, p.watching = use.allocated, p.quiet < releaseUntil
 	if p.quiet >= releaseLate {
-		p.percent = 100
+		p.headroom = 0
+	} else if p.quiet >= releaseSoon {
+		p.headroom = min(p.headroom, headroomMin)
 	}
 	if use.resident > residentMax {
 		return p.quiet > 0 && p.quiet%releaseSoon == 0 && (p.quiet <= releaseLate || p.quiet%(2*releaseSoon) == 0)
@@ -69,7 +84,7 @@ func (p *heapPacer) tick(use heapUse) (release bool) {
 // paceHeap controls the garbage collector until ctx ends. It leaves the percentage alone if GOGC is set.
 func paceHeap(ctx context.Context) {
 	_, fixed := os.LookupEnv("GOGC")
-	p := heapPacer{percent: 100}
+	var p heapPacer
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
 	}
@@ -79,7 +94,7 @@ func paceHeap(ctx context.Context) {
 	}
 	var tick <-chan time.Time
 	for collected := nextCollection(); ; {
-		before := p.percent
+		before := p.percent()
 		select {
 		case <-ctx.Done():
 			return
@@ -95,8 +110,8 @@ func paceHeap(ctx context.Context) {
 		if p.watching && tick == nil {
 			tick = time.After(time.Second)
 		}
-		if p.percent != before && !fixed {
-			debug.SetGCPercent(p.percent)
+		if p.percent() != before && !fixed {
+			debug.SetGCPercent(p.percent())
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 const heapMiB = 1 << 20
 
 func busyPacer(use heapUse) *heapPacer {
-	p := &heapPacer{percent: 100}
+	p := &heapPacer{}
 	for i := range busyCollections {
 		p.collected(time.UnixMilli(int64(i)), use)
 	}
@@ -18,18 +18,34 @@ func busyPacer(use heapUse) *heapPacer {
 }
 
 func TestOnlyABusySidecarWithASmallHeapCollectsLessOften(t *testing.T) {
-	idle := heapPacer{percent: 100}
+	var idle heapPacer
 	for i := range 10 {
 		idle.collected(time.Unix(int64(i), 0), heapUse{live: 2 * heapMiB, resident: 8 * heapMiB})
 	}
-	if idle.percent != 100 || idle.watching {
+	if idle.percent() != 100 || idle.watching {
 		t.Errorf("an idle sidecar has %+v", idle)
 	}
 	p := busyPacer(heapUse{})
 	for live, want := range map[uint64]int{2: 300, 5: 200, 40: 100} {
-		p.percent = percentMax
-		if p.collected(time.Unix(int64(10*live), 0), heapUse{live: live * heapMiB}); p.percent != want {
-			t.Errorf("with %d MiB the percentage is %d, want %d", live, p.percent, want)
+		if p.collected(time.Unix(int64(10*live), 0), heapUse{live: live * heapMiB}); p.percent() != want {
+			t.Errorf("with %d MiB the percentage is %d, want %d", live, p.percent(), want)
+		}
+	}
+}
+
+func TestTheHeadroomFollowsTheLoad(t *testing.T) {
+	var p heapPacer
+	now := time.Unix(1, 0)
+	for _, load := range []struct {
+		every time.Duration
+		want  uint64
+	}{{200 * time.Millisecond, headroomMin}, {10 * time.Millisecond, headroomMax}, {time.Second, headroomMin}} {
+		for range 100 {
+			now = now.Add(load.every)
+			p.collected(now, heapUse{})
+		}
+		if p.headroom != load.want {
+			t.Errorf("with a collection every %v, the headroom is %d, want %d", load.every, p.headroom, load.want)
 		}
 	}
 }
@@ -49,8 +65,8 @@ func TestMemoryIsReturnedWhenTheLoadHasEnded(t *testing.T) {
 				released = append(released, second)
 			}
 		}
-		if slices.Index(released, first) != 0 || released[len(released)-1] != releaseUntil || p.percent != 100 {
-			t.Errorf("with %d bytes, memory was returned after %v s; the percentage is %d", resident, released, p.percent)
+		if slices.Index(released, first) != 0 || released[len(released)-1] != releaseUntil || p.percent() != 100 {
+			t.Errorf("with %d bytes, memory was returned after %v s; the percentage is %d", resident, released, p.percent())
 		}
 		if p.collected(time.Unix(1000, 0), use); p.watching {
 			t.Errorf("with %d bytes, a collection of the idle sidecar starts this again", resident)
