@@ -39,7 +39,7 @@ export function block(milliseconds: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds);
 }
 
-/** One real sidecar with the name node-1, whose limits a test chooses. */
+/** One real sidecar whose name and limits a test chooses. */
 export class Agent {
   readonly socket: string;
   #process: ChildProcess | undefined;
@@ -48,15 +48,15 @@ export class Agent {
     this.socket = join(directory, 'api.sock');
   }
 
-  static async start(api: object = {}, sources: object[] = []): Promise<Agent> {
+  static async start(api: object = {}, sources: object[] = [], name?: string): Promise<Agent> {
     const agent = new Agent(await mkdtemp(join(tmpdir(), 'starlingmesh-')));
-    await agent.start(api, sources);
+    await agent.start(api, sources, name);
     return agent;
   }
 
-  async start(api: object = {}, sources: object[] = []): Promise<void> {
+  async start(api: object = {}, sources: object[] = [], name = 'node-1'): Promise<void> {
     const file = join(this.directory, 'config.yaml');
-    const config = { cluster: 'test', name: 'node-1', listen: '127.0.0.1:0', security: { insecure: true } };
+    const config = { cluster: 'test', name, listen: '127.0.0.1:0', security: { insecure: true } };
     await writeFile(file, JSON.stringify({ ...config, discovery: { sources }, api: { socket: this.socket, ...api } }));
     this.#process = spawn('starling', ['agent', '--config', file], { stdio: 'ignore' });
     await once(this.#process, 'spawn');
@@ -88,10 +88,10 @@ export class Agent {
     this.#process?.kill(name);
   }
 
-  async kill(): Promise<void> {
+  async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const process = this.#process;
     this.#process = undefined;
-    if (process?.kill('SIGKILL')) await once(process, 'exit');
+    if (process?.kill(signal)) await once(process, 'exit');
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

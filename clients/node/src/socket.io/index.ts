@@ -34,7 +34,7 @@ const OPTIONS = ['onGap', 'key', 'requestsTimeout', 'parser', 'socket', 'logger'
  *
  * The server connects to its sidecar in the background, and reconnects until `io.close()`. Messages wait meanwhile.
  */
-export function createAdapter(options: AdapterOptions = {}): new (namespace: any) => StarlingAdapter {
+export function createAdapter(options: AdapterOptions = {}): (namespace: any) => StarlingAdapter {
   const unknown = Object.keys(options).find(name => !OPTIONS.includes(name));
   if (unknown) {
     throw new TypeError(`unknown option ${unknown}; createAdapter takes no Redis client, only ${OPTIONS.join(', ')}`);
@@ -50,15 +50,11 @@ export function createAdapter(options: AdapterOptions = {}): new (namespace: any
   }
   const name = key === 'socket.io' ? key : `socket.io.${encodeURIComponent(key)}`;
   const hubs = new WeakMap<object, Hub>();
-  const hubOf = (server: object): Hub => {
-    let hub = hubs.get(server);
+  // Socket.IO calls it with new, which an arrow function does not allow.
+  return function adapterOf(namespace) {
+    let hub = hubs.get(namespace.server);
     if (!hub?.adapters.size) hub = new Hub({ name, socket, timeout, parser, logger }, onGap);
-    hubs.set(server, hub);
-    return hub;
-  };
-  return class extends StarlingAdapter {
-    constructor(namespace: any) {
-      super(namespace, hubOf(namespace.server));
-    }
+    hubs.set(namespace.server, hub);
+    return new StarlingAdapter(namespace, hub);
   };
 }

@@ -1,0 +1,261 @@
+/** What the Socket.IO adapter does better than the Redis adapter: crashes, gaps, busy rooms and restarts. */
+
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { after, before, test } from 'node:test';
+import { App } from '../src/index.js';
+import { createAdapter, NoReplyError } from '../src/socket.io/index.js';
+import { Sidecars } from '../src/testing/index.js';
+import { Agent, Log, PATIENCE, Program, until } from './helpers.js';
+import { Child, Client, Instance, meet } from './socket.io/helpers.js';
+
+const SERVER = new URL('socket.io/server.js', import.meta.url);
+const NEVER = 2 ** 30; // a request that waits for this timeout fails the test
+
+let cluster: Sidecars;
+before(async () => {
+  cluster = await Sidecars.start({ nodes: 3 });
+});
+after(() => cluster.close());
+
+const socket = (node: number) => cluster.sockets[`node-${node}`] as string;
+const newKey = () => randomBytes(4).toString('hex');
+
+test('a request does not wait for a server that has crashed, and the application is told', async () => {
+  const key = newKey();
+  await using first = await Instance.starling(socket(1), { key, requestsTimeout: NEVER });
+  await using second = await Instance.starling(socket(2), { key });
+  await using crashing = await Child.start(SERVER, socket(3), key);
+  await meet([first], 3);
+  const [client] = await second.connect();
+  client.socket.on('ask', ack => ack('client'));
+  second.io.on('crash', (ack: (value: string) => void) => ack('server'));
+  first.gaps.length = 0;
+
+  const [error, sockets, acks] = await Promise.all([
+    first.io.serverSideEmitWithAck('crash').catch(error => error),
+    first.io.fetchSockets(),
+    first.io.timeout(NEVER).emitWithAck('ask'),
+  ]);
+  const name = `node-3 (pid ${crashing.process.pid})`;
+  assert.equal(error.message, `only 1 responses received out of 2: ${name} has crashed or is unreachable`);
+  assert.deepEqual([error.servers, error.responses, sockets.length, acks], [[name], ['server'], 1, ['client']]);
+  await until(() => first.gaps.includes('/'));
+  assert.equal(await first.io.of('/').adapter.serverCount(), 2);
+});
+
+test('an error names the server that did not reply', async () => {
+  const key = newKey();
+  await using first = await Instance.starling(socket(1), { key });
+  await using hanging = await Child.start(SERVER, socket(2), key);
+  await meet([first], 2);
+  hanging.process.kill('SIGSTOP');
+  const name = `node-2 (pid ${hanging.process.pid})`;
+  Object.assign(first.io.of('/').adapter, { requestsTimeout: 20 });
+  const message = `timeout reached while waiting for fetchSockets response: ${name} did not reply in time`;
+  await assert.rejects(first.io.fetchSockets(), new NoReplyError(message, [name]));
+  await assert.rejects(first.io.serverSideEmitWithAck('ask'), { servers: [name] });
+  await assert.rejects(first.io.timeout(20).emitWithAck('ask'));
+  await until(() => first.log.text.includes(`acknowledgments are missing: ${name} did not reply in time`));
+});
+
+test('data that cannot be encoded and a listener that throws cause an error, and later messages arrive', async () => {
+  const key = newKey();
+  await using first = await Instance.starling(socket(1), { key });
+  await using second = await Instance.starling(socket(2), { key });
+  await meet([first, second]);
+  const [client, remote] = await second.connect();
+  remote.data = { id: 1n };
+  second.io.on('ask', () => assert.fail('a bug'));
+  await assert.rejects(first.io.fetchSockets(), /node-2 \(pid \d+\) has failed: TypeError.*BigInt/);
+  await assert.rejects(first.io.serverSideEmitWithAck('ask'), /node-2 \(pid \d+\) has failed: .*a bug/);
+  assert.throws(() => first.io.emit('number', 1n), TypeError);
+  first.io.emit('end');
+  assert.deepEqual(await client.untilEnd(), []);
+});
+
+test('a busy room reaches only the servers with members, in order, and a join is in effect when it resolves', async () => {
+  const key = newKey();
+  const start = (node: number, seen = (_: string) => {}) => {
+    const decode = (data: Buffer) => {
+      seen(data.toString());
+      return JSON.parse(data.toString());
+    };
+    return Instance.starling(socket(node), { key, parser: { encode: JSON.stringify, decode } });
+  };
+  let seen = 0;
+  await using first = await start(1);
+  await using second = await start(2);
+  await using third = await start(3, text => {
+    seen += Number(text.includes('busy'));
+  });
+  await meet([first, second, third]);
+  const [member, memberSocket] = await second.connect();
+  const [late, lateSocket] = await third.connect();
+  await memberSocket.join('room');
+  const expected: unknown[] = [];
+  const emit = (name: string) => {
+    expected.push([name, expected.length]);
+    (name === 'busy' ? first.io.to('room') : first.io).emit(name, expected.length - 1);
+  };
+  const lateGets = async () => {
+    first.io.to(lateSocket.id).emit('end');
+    return (await late.untilEnd()).filter(([name]) => name === 'busy');
+  };
+  const untilThirdIsLeftOut = () =>
+    until(async () => {
+      seen = 0;
+      for (let i = 0; i < 100; i++) emit(i % 10 ? 'busy' : 'all');
+      await lateGets();
+      return seen === 0;
+    });
+
+  await untilThirdIsLeftOut();
+  void lateSocket.join('room');
+  await lateSocket.join('room'); // the room exists now, but the first server does not know that yet
+  emit('busy');
+  assert.deepEqual(await lateGets(), expected.slice(-1));
+
+  await lateSocket.leave('room');
+  await untilThirdIsLeftOut();
+  first.io.in(lateSocket.id).socketsJoin('room');
+  emit('busy');
+  assert.deepEqual(await lateGets(), expected.slice(-1));
+
+  await lateSocket.leave('room');
+  await untilThirdIsLeftOut();
+  member.socket.on('ask', ack => ack('yes'));
+  assert.deepEqual(await first.io.to('room').timeout(PATIENCE).emitWithAck('ask'), ['yes']);
+  await using fourth = await start(3);
+  const [newcomer, newSocket] = await fourth.connect();
+  await newSocket.join('room');
+  emit('busy');
+  first.io.emit('end');
+  assert.deepEqual(await newcomer.untilEnd(), expected.slice(-1));
+  assert.deepEqual(
+    (await member.untilEnd()).filter(([name]) => name !== 'ask'),
+    expected,
+  );
+});
+
+test('a server that closes at once delivers its messages first', async () => {
+  const key = newKey();
+  await using first = await Instance.starling(socket(1), { key });
+  const [client] = await first.connect();
+  const path = JSON.stringify(new URL('../src/socket.io/index.js', import.meta.url).pathname);
+  const text = `
+    const io = new (require('socket.io').Server)(require('node:http').createServer());
+    io.adapter(require(${path}).createAdapter({ key: '${key}', requestsTimeout: ${PATIENCE} }));
+    io.emit('end');
+    io.close();`;
+  using program = new Program(['-e', text], { STARLING_SOCKET: socket(2) }, new URL('.', import.meta.url).pathname);
+  assert.deepEqual(await program.ended, [0, null], program.output);
+  assert.deepEqual(await client.untilEnd(), []);
+});
+
+test('while the sidecar is away, local clients get messages, and afterwards the application is told', async () => {
+  await using agent = await Agent.start({ message_max: '1KiB' });
+  await using first = await Instance.starling(agent.socket);
+  await using second = await Instance.starling(agent.socket);
+  const [client] = await first.connect();
+  await agent.kill();
+  first.gaps.length = second.gaps.length = 0;
+  first.io.emit('local', 'x'.repeat(5000));
+  await until(() => client.events.length);
+  await agent.start({ message_max: '1KiB' });
+  await until(() => first.gaps.length && second.gaps.length);
+  second.io.emit('end', 'x'.repeat(5000));
+  assert.equal((await client.untilEnd()).length, 1);
+});
+
+test('wrong options are refused', () => {
+  assert.throws(() => createAdapter({ host: 'redis' } as object), /unknown option host; .* no Redis client/);
+  assert.throws(() => createAdapter({ requestsTimeout: Infinity }), /requestsTimeout must be/);
+  assert.throws(() => createAdapter({ key: 'x'.repeat(201) }), /key must be/);
+  assert.throws(() => createAdapter({ onGap: 'log' as never }), /onGap must be/);
+});
+
+/** Returns whether a client has the numbers of a sequence, or a gap after the last message before each missing one. */
+function isCompleteOrTold(events: any[][], name: string, from: number, to: number): boolean {
+  const gap = events.findLastIndex(([event]) => event === 'gap');
+  let [last, at, told] = [0, -1, true];
+  for (const [i, [, sequence, number]] of events.entries()) {
+    if (sequence !== name) continue;
+    assert.ok(number > last, `${name}: ${number} has arrived after ${last}`);
+    if (number > Math.max(last, from) + 1 && last < to) told &&= gap > at;
+    [last, at] = [number, i];
+  }
+  return told && (Math.max(last, from) >= to || gap > at);
+}
+
+test('during a rolling restart of all servers and sidecars, a client misses no message without a gap', async t => {
+  interface Pod {
+    agent: Agent;
+    address: string;
+    server: Child;
+    client: Client;
+    /** The client needs the numbers of each server after `from`, until `to`. */
+    from: Map<Child, number>;
+    to: Map<Child, number>;
+  }
+  const all: Pod[] = [];
+  const running: Pod[] = [];
+  /** Lets all servers send, and returns their last numbers. */
+  const counts = async () => {
+    const servers = running.map(pod => pod.server);
+    return new Map(await Promise.all(servers.map(async s => [s, (await s.ask({ command: 'emit' })).count as number] as const)));
+  };
+  const inRoom = (pod: Pod) => all.indexOf(pod) % 2 === 0; // the room is busy, and some servers have no member
+  const numbers = (pod: Pod, name: string) => pod.client.events.filter(event => event[1] === name).map(e => e[2]);
+  const start = async (name: string) => {
+    const addresses = running.map(pod => pod.address);
+    const agent = await Agent.start({}, addresses.length ? [{ kind: 'static', contacts: addresses }] : [], name);
+    t.after(() => agent[Symbol.asyncDispose]());
+    await using app = new App('test', { socket: agent.socket, logger: new Log() });
+    await app.start();
+    const address = (await app.status()).node.addresses[0] as string;
+    const server = await Child.start(SERVER, agent.socket, 'rolling');
+    t.after(() => server[Symbol.asyncDispose]());
+    const client = await Client.connect(server.greeting.url, { rooms: all.length % 2 ? [] : ['room'] });
+    t.after(() => client.socket.close());
+    const pod = { agent, address, server, client, from: new Map(), to: new Map() };
+    all.push(pod);
+    running.push(pod);
+    pod.from = await counts();
+  };
+  /** Waits until each client has a further number of each server, and a gap for each that it has missed. */
+  const flowing = async () => {
+    for (const [server, count] of await counts()) {
+      for (const pod of running) {
+        await until(() => (numbers(pod, `${server.process.pid} all`).at(-1) ?? 0) > count);
+        pod.to.set(server, count);
+      }
+    }
+    for (const pod of running) {
+      for (const [server, to] of pod.to) {
+        for (const kind of inRoom(pod) ? ['all', 'room'] : ['all']) {
+          const name = `${server.process.pid} ${kind}`;
+          await until(() => isCompleteOrTold(pod.client.events, name, pod.from.get(server) ?? 0, to));
+        }
+      }
+    }
+  };
+
+  for (const name of ['a', 'b', 'c']) await start(name);
+  for (const [i, name] of ['a', 'b', 'c'].entries()) {
+    await flowing();
+    const { server, agent } = running.shift() as Pod;
+    // The sidecar stops after the server, or crashes while the server runs, or restarts first.
+    if (i === 1) await agent.kill();
+    if (i === 2) {
+      await agent.kill('SIGTERM');
+      await agent.start({}, [{ kind: 'static', contacts: running.map(pod => pod.address) }], name);
+    }
+    const { count } = await server.ask({ command: i === 1 ? 'pause' : 'close' });
+    await server[Symbol.asyncDispose]();
+    for (const pod of running) pod.to.set(server, count);
+    await agent.kill('SIGTERM');
+    await start(name);
+  }
+  await flowing();
+});
