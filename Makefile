@@ -16,7 +16,7 @@ GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
 any = $(subst $() ,|,$(1))
 
 .PHONY: compat recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
-.PHONY: vulnerabilities vet-modules simulator kubernetes
+.PHONY: chat chat-test bench-socketio node-build vulnerabilities vet-modules simulator kubernetes
 
 help: ## print this list
 	@awk -F ':.*## ' '/^##@ /{ print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-15s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -26,6 +26,10 @@ help: ## print this list
 demo: ## start five sidecars, kill one, pause one, and show the results of a call (20 seconds)
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && trap 'exit 130' INT TERM HUP && \
 	go build -buildvcs=false -o "$$dir/starling" ./cmd/starling && "$$dir/starling" demo
+
+chat: ## start a chat on three instances with Socket.IO, and print their addresses (needs Node 20)
+chat: node-build examples/chat/node_modules/.package-lock.json
+	@cd examples/chat && PATH=$(CURDIR)/bin:$$PATH node start.js
 
 # -short selects the quick part of every test; without it, go test runs everything.
 # RAPID_SEED makes the property tests repeat the same random cases, so that a failure belongs to the change.
@@ -87,6 +91,10 @@ soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name 
 bench: ## compare Starling with NATS, Erlang, Serf and dskit (12 minutes; N=10 for one size; as root; needs erlang-base, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
+bench-socketio: ## compare the Socket.IO adapter with the Redis adapter (1 minute; ROUNDS=9; needs Node 20 and redis-server)
+bench-socketio: node-build
+	PATH=$(CURDIR)/bin:$$PATH node clients/node/dist/bench/socket.io.js
+
 vulnerabilities: ## search for known vulnerabilities in the code and its libraries (1 minute; needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
 
@@ -145,7 +153,7 @@ release-test: ## build a release, install it in each documented way, and publish
 	release/test
 
 recipes: ## test the client libraries for Python and Node, and run the pages that use them (1 minute)
-recipes: python node
+recipes: python node chat-test
 	$(GOTEST) -count=1 -v ./cmd/starling -run '$(call any,$(addprefix TestDocs/,$(RECIPES)))'
 RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
 
@@ -176,11 +184,19 @@ clients/python/.venv/installed: clients/python/pyproject.toml $(PYTHON_TOOLS)/in
 	$(@D)/bin/python -m pip install --quiet --no-deps --no-build-isolation --editable clients/python
 	touch $@
 
-node: ## lint and test the Node library, and install it in an empty directory (1 minute; needs Node 20)
-node: clients/node/node_modules/.package-lock.json
-	go build -buildvcs=false -o bin/starling ./cmd/starling
-	cd clients/node && npm run lint && npm run build && PATH=$(CURDIR)/bin:$$PATH $(if $(JUNIT),$(NODE_REPORTS)) npm test
+node: ## lint and test the Node library, and install it in an empty directory (1 minute; needs Node 20 and redis-server)
+node: node-build
+	cd clients/node && npm run lint && PATH=$(CURDIR)/bin:$$PATH $(if $(JUNIT),$(NODE_REPORTS)) npm test
 NODE_REPORTS = NODE_OPTIONS='--test-reporter=spec --test-reporter-destination=stdout --test-reporter=junit --test-reporter-destination=$(JUNIT).node.xml'
 
-clients/node/node_modules/.package-lock.json: clients/node/package-lock.json
-	cd clients/node && npm ci --prefer-offline --ignore-scripts --no-fund --no-audit
+chat-test: ## lint the chat example, and drive it in a browser (15 seconds; needs Node 20 and chromium)
+chat-test: node-build examples/chat/node_modules/.package-lock.json
+	cd examples/chat && export PATH=$(CURDIR)/bin:$(CURDIR)/clients/node/node_modules/.bin:$$PATH && \
+	biome check --error-on-warnings && tsc && $(if $(JUNIT),$(subst .node.xml,.chat.xml,$(NODE_REPORTS))) npm test
+
+node-build: clients/node/node_modules/.package-lock.json
+	go build -buildvcs=false -o bin/starling ./cmd/starling
+	cd clients/node && npm run --silent build
+
+%/node_modules/.package-lock.json: %/package-lock.json
+	cd $* && npm ci --prefer-offline --ignore-scripts --no-fund --no-audit

@@ -203,7 +203,9 @@ test('during a rolling restart of all servers and sidecars, a client misses no m
   /** Lets all servers send, and returns their last numbers. */
   const counts = async () => {
     const servers = running.map(pod => pod.server);
-    return new Map(await Promise.all(servers.map(async s => [s, (await s.ask({ command: 'emit' })).count as number] as const)));
+    return new Map(
+      await Promise.all(servers.map(async s => [s, (await s.ask({ command: 'emit' })).count as number] as const)),
+    );
   };
   const inRoom = (pod: Pod) => all.indexOf(pod) % 2 === 0; // the room is busy, and some servers have no member
   const numbers = (pod: Pod, name: string) => pod.client.events.filter(event => event[1] === name).map(e => e[2]);
