@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from starlingmesh import AppError, Error, Event, Payload, Request
+from starlingmesh import AppError, Error, Payload, Request
 from starlingmesh._calls import Ask, multicall_stream
 from starlingmesh._frames import Call
 from starlingmesh._schema import SessionRequest, SessionResponse, message
-from starlingmesh._session import UPGRADE, Canceled, Session, read_event
+from starlingmesh._session import UPGRADE, Canceled, Session
 
 UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"
 PING = Ask("call", message("CallRequest")(node="node-1", method="starling.ping"), 5)
@@ -61,7 +61,7 @@ def test_messages_can_arrive_in_any_pieces() -> None:
         session = Session()
         items = [item for i in range(0, len(data), size) for item in session.receive(data[i : i + size])]
         assert session.node.name == "node-1"
-        assert read_event(items[1]).payload.data == b"x" * 300
+        assert items[1].payload.data == b"x" * 300
 
 
 def test_a_server_that_rejects_the_upgrade_is_an_error() -> None:
@@ -162,11 +162,12 @@ def test_a_request_is_canceled_at_the_deadline_of_the_caller() -> None:
 
 def test_processed_events_are_confirmed() -> None:
     session = connected()
-    session.processed(Event("t"))
-    session.processed(Event("t", b"12345", id=7))
+    session.processed(0, 0)
+    session.processed(7, 5)
+    session.return_credit()
     reply, credit = written(session)
     assert (reply.reply.id, reply.reply.WhichOneof("outcome"), credit.credit.event_bytes) == (7, "payload", 5)
-    session.processed(Event("t", id=7), ValueError())
+    session.processed(7, 0, ValueError())
     assert written(session)[0].reply.error.code == "error"
 
 

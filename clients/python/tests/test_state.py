@@ -3,11 +3,13 @@
 import asyncio
 import threading
 from collections.abc import Iterator, Sequence
+from typing import Any
 
 import pytest
 from support import PATIENCE, until
 
-from starlingmesh import App, Entry, Error, _exchange, aio
+from starlingmesh import App, Entry, Error, _exchange, _following, aio
+from starlingmesh._schema import message
 from starlingmesh.testing import Mesh, Sidecars
 
 Cluster = Mesh | Sidecars
@@ -236,3 +238,18 @@ def test_a_watch_that_is_not_read_begins_again(cluster: Cluster, monkeypatch: py
             if "m19" in change.member.methods:
                 break
         assert updates <= 4
+
+
+def test_a_block_does_not_begin_after_its_role_was_given_back(app: App, monkeypatch: pytest.MonkeyPatch) -> None:
+    update = _following.Role._update
+
+    def lose_at_once(role: _following.Role, response: Any) -> None:
+        update(role, response)
+        if response.lead.leading:
+            monkeypatch.undo()
+            update(role, message("CallUpdate")(lead={"leading": False}))
+
+    monkeypatch.setattr(_following.Role, "_update", lose_at_once)
+    with app, app.lead("role") as role:
+        assert not role._error
+        assert [entry.key for entry in app.bucket("starling.leader").entries()] == ["role"]

@@ -12,7 +12,7 @@ from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
 from ._read import if_complete, read_member, read_result, read_results
 from ._schema import message
-from ._types import Error, IncompleteError, Member, Payload, Result, Results, Status
+from ._types import Error, IncompleteError, Member, Payload, Result, Results, Status, encode_value
 
 T = TypeVar("T")
 
@@ -24,6 +24,9 @@ FOREVER = 24 * 3600
 
 AWAIT_MAX = 3600
 """The longest time for which the sidecar waits for members, in seconds."""
+
+MESSAGE_OVERHEAD = 100
+"""The bytes that Python needs for a message that waits, in addition to its content."""
 
 Retry = Literal["if_not_executed"]
 
@@ -98,6 +101,11 @@ class CallOptions(CastOptions, total=False):
 def duration(seconds: float) -> str:
     """Return a duration as text, at least one millisecond."""
     return f"{round(min(max(seconds, 0.001), 9e9) * 1000)}ms"  # the sidecar cannot parse more than 292 years
+
+
+def limit(seconds: float) -> str:
+    """Return the timeout of a request."""
+    return duration(CALL_MAX if seconds > FOREVER - CALL_MAX else seconds)
 
 
 def delays(first: float = 0.02, most: float = 1) -> Iterator[float]:
@@ -199,10 +207,40 @@ def multicall_stream(
     return Ask("multicall_stream", request, timeout, max(total_timeout, 0.001))
 
 
-def cast(method: str, value: object = None, metadata: Mapping[str, str] | None = None, **target: str) -> Plan[None]:
+class Route:
+    """All fields of a cast or an abcast without confirmation, except the data. The messages of a batch share one."""
+
+    __slots__ = ("content_type", "head", "kind", "kind_of_name", "options", "shares", "timeout", "weight")
+
+    def __init__(self, kind_of_name: str, name: str, content_type: str, options: Mapping[str, Any]) -> None:
+        """kind_of_name is "cast" or "abcast" for a method, and "publish" for a topic."""
+        self.kind_of_name, self.content_type = kind_of_name, content_type
+        self.options = {key: _copy(value) for key, value in options.items()} if options else {}
+        empty = Payload(b"", content_type)
+        if kind_of_name == "cast":
+            ask = cast(name, empty, **self.options)
+        else:
+            method, topic = ("", name) if kind_of_name == "publish" else (name, "")
+            ask = abcast(method, topic, empty, **self.options)
+            ask.message.timeout = limit(ask.timeout)
+        self.kind, self.timeout = ask.kind, ask.timeout
+        self.head: bytes = ask.message.SerializeToString()
+        self.weight = MESSAGE_OVERHEAD + len(self.head)  # the bytes that a message counts besides its payload
+        # Whether the sidecar accepts a batch.
+        self.shares = ask.kind == "cast" or self.options.keys() <= {"metadata", "timeout", "confirm", "exclude_self"}
+
+
+def _copy(option: Any) -> Any:
+    """The caller can change a list or a mapping between two messages."""
+    if isinstance(option, (str, int, float, tuple)) or option is None:
+        return option
+    return dict(option) if isinstance(option, Mapping) else list(option)
+
+
+def cast(method: str, value: object = None, metadata: Mapping[str, str] | None = None, **target: str) -> Ask:
     request = _request("CastRequest", method, value, metadata)
     _set_target(request, **target)
-    yield Ask("cast", request, 5)
+    return Ask("cast", request, 5)
 
 
 def abcast(
@@ -213,12 +251,12 @@ def abcast(
     timeout: float = 5,
     metadata: Mapping[str, str] | None = None,
     **targets: Any,
-) -> Plan[Results]:
+) -> Ask:
     request = _request("AbcastRequest", method, value, metadata)
     request.topic, request.confirm = topic, confirm
-    request.targets.CopyFrom(_selector(**targets))
-    done = yield Ask("abcast", request, timeout)
-    return read_results(done.abcast)
+    if targets:
+        request.targets.CopyFrom(_selector(**targets))
+    return Ask("abcast", request, timeout)
 
 
 def members(include_gone: bool = False, **targets: Any) -> Plan[list[Member]]:
@@ -279,9 +317,9 @@ WATCH = Ask("watch_members", message("WatchMembersRequest")(), math.inf)
 
 def _request(name: str, method: str, value: object, metadata: Mapping[str, str] | None) -> Any:
     """Return a message with the fields that all requests with a method have."""
-    request, sent = message(name)(), Payload.of(value)
+    request = message(name)()
     request.method, content = method, request.payload
-    content.data, content.content_type = sent.data, sent.content_type
+    content.data, content.content_type = encode_value(value)
     if metadata:
         request.metadata.update(metadata)
     return request

@@ -10,13 +10,14 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Protocol
 
-from ._calls import Ask, delays
+from ._calls import Ask, Route, delays
 from ._connection import Connection
 from ._frames import Call
+from ._outbox import PASSED, Outbox, Queued, Ticket
 from ._registry import Item, Registration, Registry
 from ._session import Canceled
 from ._socket import connect
-from ._topics import Topics
+from ._topics import Delivery, Topics
 from ._types import AppError, Error, Event, Node, Payload, Request
 from ._wait import Bell, Wait, Waiting
 
@@ -27,6 +28,9 @@ FORKED = Error(
     "NOT_RUNNING", "this process was forked from one with a running app; call app.start() in the new process"
 )
 NOT_SUBSCRIBED = AppError("no_handler", "the application has ended its subscription")
+
+EXIT_TIMEOUT = 5
+"""How many seconds a process or an event loop that ends without close() waits for handlers and messages."""
 
 READS_MAX = 256
 """How often catch_up() reads. It returns even if the sidecar sends without a pause."""
@@ -60,10 +64,12 @@ class Engine(ABC):
         self.following: dict[Follower, None] = {}
         self.busy: dict[Request, Any] = {}  # the thread or task of each handler
         self.news = False  # call changed() once, after the received frames
+        self.outbox = Outbox(self._push_later)
+        self.routes: dict[str, Route] = {}  # the last one of each topic or method
         self._topics = Topics()
         self._bells: dict[Bell, None] = {}  # of those that wait in until()
         self._pauses = delays()
-        self._restoring = self._closing = False
+        self._restoring = self._closing = self._starting = False
 
     def start(self, timeout: float) -> Waiting[None]:
         try:
@@ -80,10 +86,16 @@ class Engine(ABC):
     def close(self, timeout: float) -> Waiting[None]:
         self.check()
         deadline, caller = time.monotonic() + timeout, self._worker()
+
+        def idle() -> bool:
+            with self.lock:  # between two requests of a batch, no handler runs
+                return all(worker == caller for worker in self.busy.values())
+
         try:
             self._closing = True
             yield from self._remove_handlers(deadline)
-            yield from self.until(lambda: all(worker == caller for worker in list(self.busy.values())), deadline)
+            yield from self.until(idle, deadline)
+            yield from self.drain(lambda: deadline)
             yield from self._remove_handlers(deadline)  # the sidecar responds after it has read the replies
         finally:
             self.stop(NOT_RUNNING)
@@ -95,7 +107,8 @@ class Engine(ABC):
                 return
             self.running = False
             self._disconnect(why)
-            self._topics = Topics()
+            self.outbox.end(why)
+            self._topics.clear()
             for follower in list(self.following):
                 follower._end(why)
             self._halt()
@@ -103,13 +116,19 @@ class Engine(ABC):
     def check(self) -> None:
         """Notice a fork. A hook is not enough, because uWSGI runs none. The parent process keeps the connection."""
         if self.pid != os.getpid():
-            self.pid, self.lock = os.getpid(), threading.RLock()
+            self.pid, self.lock, self.outbox = os.getpid(), threading.RLock(), Outbox(self._push_later)
             if self.running:
                 self.running, self.why, self.node = False, FORKED, Node("", "", "", 0)
                 self._abandon()
             self.opened = self.link = self.registration = None
             for follower in list(self.following):
                 follower._forked()
+
+    def check_caller(self) -> None:
+        """Raise an Error if the calling thread or task cannot use the app."""
+        self.check()
+        if not self.running:
+            raise Error(*self.why.args)
 
     def until(self, condition: Callable[[], object], deadline: float) -> Waiting[bool]:
         """Wait for a condition, and return whether it is true. It is checked after each changed()."""
@@ -143,6 +162,55 @@ class Engine(ABC):
                 with self.lock:
                     self._flush_later(link)
 
+    @property
+    def sending(self) -> bool:
+        """Whether the sidecar has not accepted all messages."""
+        with self.lock:
+            return bool(self.outbox.queue or (self.opened and self.opened.session.messages))
+
+    def push(self) -> None:
+        """Send the messages of the outbox that can be sent now."""
+        try:
+            with self.lock:
+                if link := self.link:
+                    self.outbox.send(link.session)
+                elif not self.running:
+                    self.outbox.end(self.why)
+            if link:
+                self.flush(link)
+        except BaseException:  # after an interrupt, later messages would wait for the response to an unwritten frame
+            if link := self.link:
+                self.flush(link)
+            raise
+
+    def withdraw(self, queued: Queued) -> bool:
+        """Give up a place in the outbox. Return whether the sidecar may have received the message."""
+        self.check()
+        with self.lock:
+            sent = self.outbox.withdraw(queued, self.opened.session if self.opened else None)
+        self.push()
+        return sent
+
+    def drain(self, deadline: Callable[[], float]) -> Waiting[bool]:
+        """Wait until the sidecar has responded to all earlier messages, and return whether it has."""
+        if not self.sending:
+            return True
+        ticket = Ticket(self.changed)
+
+        def passed() -> bool:
+            with self.lock:  # without a connection, no message is open, and the outbox passes no mark
+                return ticket.outcome is PASSED or (not self.opened and self.outbox.queue[:1] == [mark])
+
+        mark = ticket, None, b""
+        try:
+            self.outbox.queue.append(mark)
+            self.push()
+            while not (yield from self.until(passed, deadline())) and self.running and time.monotonic() < deadline():
+                pass
+            return passed()
+        finally:
+            self.withdraw(mark)
+
     def add(self, item: Item) -> None:
         """Begin to serve a method or a topic."""
         self.check()
@@ -157,6 +225,8 @@ class Engine(ABC):
             self.registry.refused.pop(topic, None)
             if item := self.registry.topics.pop(topic, None):
                 self._topics.discard(topic, NOT_SUBSCRIBED)
+                if self.opened:
+                    self.opened.session.return_credit()
                 self._register(item)
 
     def is_decided(self, item: Item) -> bool:
@@ -169,6 +239,13 @@ class Engine(ABC):
         for _ in range(READS_MAX):
             if not self.opened or not self._read(self.opened):
                 return
+
+    def _push_later(self, seconds: float) -> None:
+        def resume() -> None:
+            self.outbox.paused = False
+            self.push()
+
+        self.call_later(seconds, resume)
 
     def _register(self, item: Item | None = None) -> None:
         if self.registration and (link := self.opened):
@@ -211,6 +288,10 @@ class Engine(ABC):
                         self._welcomed(link)
                     elif self._topics.put(link, item):
                         self._consume(item.topic)
+                if link.session.backlog:
+                    self._serve_backlog(link)
+                if self.outbox.queue and link is self.link:
+                    self.outbox.send(link.session)
                 if link.session.outbox:
                     self.flush(link)
                 if self.news:
@@ -280,9 +361,34 @@ class Engine(ABC):
             self._cancel(request)
         self.changed()
 
-    def _take(self, topic: str) -> tuple[Connection, Event] | None:
+    def _serve_backlog(self, link: Connection) -> None:
+        if self._starting:  # an eager task has already finished
+            return
+        try:
+            self._starting = True
+            while request := link.session.next_request():
+                self._serve(link, request)
+        finally:
+            self._starting = False
+
+    def _take(self, topic: str) -> Delivery | None:
         with self.lock:
-            return self._topics.take(topic) if self.running else None
+            if delivery := self._topics.take(topic) if self.running else None:
+                return delivery
+            if link := self.opened:
+                link.session.return_credit()
+        if link and link.session.outbox:
+            self.flush(link)
+        return None
+
+    def _processed(self, delivery: Delivery, outcome: object) -> None:
+        """Confirm a delivery with what the function of the subscription has last returned or raised."""
+        self.check()  # the function may have forked
+        link = delivery.link
+        with self.lock:
+            link.session.processed(delivery.id, len(delivery.data), outcome)
+        if link is self.opened and link.session.outbox:
+            self.flush(link)
 
     def _invoke(self, item: Request | Event) -> Any:
         """Call the function of the application for a request or an event."""
@@ -294,21 +400,20 @@ class Engine(ABC):
             return served.on_gap() if item.gap else served.function(item)
         raise AppError(*NOT_SUBSCRIBED.args)
 
-    def _respond(self, link: Connection, item: Request | Event, outcome: object) -> None:
-        """Send what the function of the application has returned or raised."""
-        if isinstance(item, Request) and outcome is not None and not isinstance(outcome, BaseException):
+    def _respond(self, link: Connection, request: Request, outcome: object) -> None:
+        """Send what a handler has returned or raised."""
+        if outcome is not None and not isinstance(outcome, BaseException):
             try:
                 outcome = Payload.of(outcome)
             except Exception as error:
-                outcome = failure(item, error)
+                outcome = failure(request, error)
         self.check()  # the function may have forked
         with self.lock:
-            if isinstance(item, Request):
-                link.session.reply(item, outcome)
-                self.busy.pop(item, None)
-            else:
-                link.session.processed(item, outcome)
-        if link is self.opened:
+            link.session.reply(request, outcome)
+            self.busy.pop(request, None)
+            if link.session.backlog and link is self.opened:
+                self._serve_backlog(link)
+        if link is self.opened and link.session.outbox:
             self.flush(link)
         if self._closing:
             self.changed()

@@ -1,15 +1,17 @@
 """The engine for asyncio. It uses only what every event loop has: readers, writers, timers and tasks."""
 
 import asyncio
+import atexit
 import inspect
 import threading
-from collections.abc import AsyncGenerator, Callable, Coroutine
+import time
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from contextlib import closing, suppress
 from functools import partial
 from typing import Any
 
 from ._connection import Connection
-from ._engine import Engine, failure
+from ._engine import EXIT_TIMEOUT, Engine, engines, failure
 from ._registry import Registry
 from ._types import Error, Event, Request
 from ._wait import WAIT_MAX, Stream, T, Wait, Waiting
@@ -26,7 +28,7 @@ LOOP_STOPPED = Error(
 CLEANUP = 0.5
 """How many seconds close() waits for the `finally` blocks of canceled handlers."""
 
-EVENTS_AT_ONCE = 64
+EVENTS_AT_ONCE = 256
 """After how many events a subscription lets other tasks run."""
 
 
@@ -95,6 +97,11 @@ class LoopEngine(Engine):
         if self.running and self.loop.is_closed():
             self.stop(LOOP_ENDED)
 
+    def check_caller(self) -> None:
+        super().check_caller()
+        if not self.loop.is_running():
+            raise Error(*LOOP_STOPPED.args)
+
     def bell(self) -> _Bell:
         loop = asyncio.get_running_loop()
         if self.running and loop is not self.loop and not self.loop.is_running():
@@ -135,9 +142,19 @@ class LoopEngine(Engine):
         return task
 
     def _launch(self) -> None:
-        # asyncio.run() cancels all tasks before it closes the loop. This one notices it.
-        self._spawn(asyncio.Event().wait()).add_done_callback(self._loop_ended)
+        self._spawn(self._outlive()).add_done_callback(self._loop_ended)
         self._connect()
+
+    async def _outlive(self) -> None:
+        """asyncio.run() cancels all tasks and waits for them before it closes the loop. This one notices it."""
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            await asyncio.sleep(0)  # the other canceled tasks may send a last message
+            if self.running:
+                deadline = time.monotonic() + EXIT_TIMEOUT
+                await carry_out(self.drain(lambda: deadline))
+            raise
 
     def _loop_ended(self, _: object) -> None:
         self.check()
@@ -202,28 +219,54 @@ class LoopEngine(Engine):
             self.soon(task.cancel)
 
     def _consume(self, topic: str) -> None:
+        self._start_consumer(self._events(topic, outcome := [None]), outcome)
+
+    def _start_consumer(self, events: Iterator[Event], outcome: list[Any]) -> None:
         def ended(task: "asyncio.Task[None]") -> None:
             if self.running and (task.cancelled() or task.exception()):  # the later events still need a consumer
-                self._consume(topic)
+                self._start_consumer(events, outcome)
 
-        self._spawn(self._work_on(topic)).add_done_callback(ended)
+        self._spawn(self._work_on(events, outcome)).add_done_callback(ended)
 
-    async def _work_on(self, topic: str) -> None:
-        count = 0
-        while taken := self._take(topic):
-            await self._work(*taken)
-            count += 1
+    def _events(self, topic: str, outcome: list[Any]) -> Iterator[Event]:
+        """Yield the events of a topic. The consumer stores the outcome of each one before it takes the next."""
+        while delivery := self._take(topic):
+            yield from delivery.events()
+            self._processed(delivery, outcome[0])
+
+    async def _work_on(self, events: Iterator[Event], outcome: list[Any]) -> None:
+        for count, event in enumerate(events, 1):
+            try:
+                outcome[0] = None
+                if (result := self._invoke(event)) is not None and inspect.isawaitable(result):
+                    await result
+            except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit) as error:
+                outcome[0] = error
+                raise
+            except BaseException as error:
+                outcome[0] = failure(event, error)
             if count % EVENTS_AT_ONCE == 0:
                 await asyncio.sleep(0)
 
-    async def _work(self, link: Connection, item: Request | Event) -> None:
+    async def _work(self, link: Connection, request: Request) -> None:
         try:
-            outcome = self._invoke(item)
+            outcome = self._invoke(request)
             if inspect.isawaitable(outcome):
                 outcome = await outcome
         except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit) as error:
-            self._respond(link, item, None if getattr(item, "gave_up", False) else error)
+            self._respond(link, request, None if request.gave_up else error)
             raise
         except BaseException as error:
-            outcome = failure(item, error)
-        self._respond(link, item, outcome)
+            outcome = failure(request, error)
+        self._respond(link, request, outcome)
+
+
+@atexit.register
+def _finish() -> None:
+    """Send the messages of apps whose loop was not closed."""
+    deadline = time.monotonic() + EXIT_TIMEOUT
+    for engine in engines():
+        if isinstance(engine, LoopEngine) and engine.running and engine.sending:
+            run = asyncio.run if engine.loop.is_running() else engine.loop.run_until_complete  # in a daemon thread
+            run(carry_out(engine.drain(lambda: deadline)))
+            engine.stop(LOOP_ENDED)

@@ -11,15 +11,17 @@ import itertools
 import logging
 import os
 import select
+import sys
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
-from functools import partial
+from functools import cache, partial
+from typing import Any
 
 from ._connection import Connection
-from ._engine import Engine, engines, failure
+from ._engine import EXIT_TIMEOUT, Engine, engines, failure
 from ._registry import Registry
 from ._types import Event, Request
 from ._wait import WAIT_MAX, Stream, T, Wait, Waiting
@@ -31,9 +33,6 @@ IDLE = 5
 
 TOPICS_MAX = 1024
 """How many subscriptions run at the same time. Further ones wait for a thread."""
-
-EXIT_TIMEOUT = 5
-"""How many seconds a process that exits without close() waits for running handlers."""
 
 
 def carry_out(steps: Waiting[T]) -> T:
@@ -164,6 +163,8 @@ class ThreadEngine(Engine):
         reader = threading.Thread(target=self._run, name="starlingmesh", daemon=True)
         reader.start()
         self._reader = reader
+        if util := sys.modules.get("multiprocessing.util"):  # its processes do not run the functions of atexit
+            _finish_in_child(util, self.pid)
 
     def _run(self) -> None:
         pid = self.pid
@@ -245,27 +246,44 @@ class ThreadEngine(Engine):
 
     def _consume(self, topic: str) -> None:
         def consume() -> None:
-            while taken := self._take(topic):
-                self._work(*taken)
+            while delivery := self._take(topic):
+                outcome = None
+                for event in delivery.events():
+                    outcome = self._call(event)
+                    if pid != os.getpid():  # the function has forked
+                        break
+                self._processed(delivery, outcome)
 
+        pid = self.pid
         self._consumers.submit(consume)
 
-    def _work(self, link: Connection, item: Request | Event) -> None:
-        if isinstance(item, Request):
-            self.busy[item] = threading.get_ident()
+    def _work(self, link: Connection, request: Request) -> None:
+        self.busy[request] = threading.get_ident()
+        self._respond(link, request, self._call(request))
+
+    def _call(self, item: Request | Event) -> object:
+        """Return what the function of the application returns or raises."""
         try:
             outcome = self._invoke(item)
-            if inspect.iscoroutine(outcome):
+            if outcome is not None and inspect.iscoroutine(outcome):
                 outcome.close()
                 raise TypeError("starlingmesh.App cannot run a coroutine; use starlingmesh.aio.App")
         except BaseException as error:  # also SystemExit
-            outcome = failure(item, error)
-        self._respond(link, item, outcome)
+            return failure(item, error)
+        return outcome
 
 
 @atexit.register
-def _finish_handlers() -> None:
+def _finish() -> None:
+    """Wait for the handlers and messages of apps that were not closed."""
     deadline = time.monotonic() + EXIT_TIMEOUT
     for engine in engines():
-        if isinstance(engine, ThreadEngine) and engine.running and engine.busy:
+        if isinstance(engine, ThreadEngine) and engine.running and (engine.busy or engine.sending):
             carry_out(engine.close(deadline - time.monotonic()))
+
+
+@cache
+def _finish_in_child(util: Any, pid: int) -> None:
+    """Arrange a call of _finish() at the end of a process of multiprocessing, once for each process."""
+    if util.process.parent_process():
+        util.Finalize(None, _finish, exitpriority=0)

@@ -3,6 +3,7 @@
 import math
 import time
 from collections import deque
+from collections.abc import Callable
 from typing import Any
 
 from . import _calls
@@ -11,7 +12,7 @@ from ._connection import Connection
 from ._engine import NOT_RUNNING, Engine
 from ._frames import Call
 from ._read import Roster, read_result
-from ._session import WRITES
+from ._session import BUSY, WRITES
 from ._types import Error, IncompleteError, MemberChange, Result
 from ._wait import Stream, T, Wait, Waiting
 
@@ -27,9 +28,6 @@ UPDATES_MAX = 1024
 MIRROR_TIMEOUT = 5
 """How many seconds a write waits until the copies of its bucket show it."""
 
-BUSY = {"TOO_MANY_CALLS", "CASTS_TOO_FAST", "WRITES_TOO_FAST", "NO_SIDECAR"}
-"""The errors of a call that was not sent, and that can succeed a moment later."""
-
 NO_RESPONSE = Error("NO_RESPONSE", "the sidecar did not respond in time", "maybe")
 NOT_SENT = Error("NO_RESPONSE", "nothing was sent, because the sidecar did not finish the earlier calls in time")
 
@@ -44,8 +42,8 @@ class Exchange:
         self._responses: deque[Any] = deque()
         self.call = Call(ask, deadline, self._put)
 
-    def next(self) -> Waiting[Any]:
-        """Return the next response. The first use starts the call."""
+    def next(self, started: Callable[[], object] | None = None) -> Waiting[Any]:
+        """Return the next response. The first use starts the call, and then calls `started`."""
         engine, call = self.engine, self.call
         while not (link := self.link):
             with engine.lock:
@@ -54,6 +52,8 @@ class Exchange:
                     link.session.start(call)
             if link:
                 engine.flush(link)
+                if started:
+                    started()
             else:
                 yield from engine.wait_for_link(call.deadline)
         late = False
@@ -101,7 +101,7 @@ def perform(engine: Engine, plan: Plan[T]) -> Waiting[T]:
         while True:
             if isinstance(step, Ask):
                 try:
-                    response = yield from _ask(engine, step)
+                    response = yield from make_call(engine, step)
                 except Error as error:
                     step = plan.throw(error)
                 else:
@@ -114,13 +114,13 @@ def perform(engine: Engine, plan: Plan[T]) -> Waiting[T]:
         return result
 
 
-def _ask(engine: Engine, ask: Ask) -> Waiting[Any]:
+def make_call(engine: Engine, ask: Ask, started: Callable[[], object] | None = None) -> Waiting[Any]:
     """Make a call and return its response. While the sidecar is busy, try again until the deadline."""
     deadline, pauses = time.monotonic() + ask.timeout, None
     while True:
         exchange = Exchange(engine, ask, deadline)
         try:
-            response = yield from exchange.next()
+            response = yield from exchange.next(started)
             if ask.kind in WRITES:
                 yield from _await_mirrors(exchange, ask.message.bucket, getattr(response, ask.kind).sequence)
             return response

@@ -270,12 +270,17 @@ class Role(Following):
         self._resigned = False  # the role is lost, and is given back at the end of the block
         self._valid_until = math.inf  # without another response by then, the sidecar hangs
 
-    def _reset(self, engine: Engine) -> None:
-        """Prepare to apply for the role, also after an earlier block."""
+    def _apply(self, engine: Engine) -> Waiting[None]:
+        """Wait for the role, also after an earlier block."""
         engine.check()
-        self._engine, self._started, self._begun, self._error, self._valid_until = engine, None, False, None, math.inf
-        self._resigned = False
-        self._lost.clear()
+        while True:
+            self._engine, self._started, self._begun, self._error = engine, None, False, None
+            self._resigned, self._valid_until = False, math.inf
+            self._lost.clear()
+            yield from self._begin(math.inf)
+            with engine.lock:  # before the caller woke up, the role may have been lost and given back
+                if not (self._error and self._lost.is_set()):
+                    return
 
     def _update(self, response: Any) -> None:
         if self._resigned:

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from ._calls import CALL_MAX, FOREVER, Ask, duration
+from ._calls import Ask, limit
 from ._schema import SessionRequest
 
 LIMITED = {"call", "multicall", "multicall_stream", "abcast", "await_peers"}
@@ -33,13 +33,23 @@ _NO_FRAME = Frame(b"")
 
 
 class Call:
-    """A call, or a registration if ask is None. The callback is removed when the call has ended or was canceled."""
+    """A call. A registration or a batch has no ask. The callback is removed when it has ended or was canceled."""
 
-    __slots__ = ("ask", "callback", "deadline", "frame", "id", "one_way", "sent_at")
+    __slots__ = ("ask", "callback", "deadline", "frame", "id", "sent_at")
 
     def __init__(self, ask: Ask | None, deadline: float, callback: Callback | None = None) -> None:
         self.ask, self.deadline, self.callback = ask, deadline, callback
-        self.frame, self.id, self.one_way, self.sent_at = _NO_FRAME, 0, False, 0.0
+        self.frame, self.id, self.sent_at = _NO_FRAME, 0, 0.0
+
+
+class Batch(Call):
+    """The casts or abcasts of one open call."""
+
+    __slots__ = ("messages", "size")
+
+    def __init__(self, messages: list[Any], size: int) -> None:
+        super().__init__(None, 0)
+        self.messages, self.size = messages, size
 
 
 def finish(call: Call, response: Any) -> None:
@@ -55,7 +65,7 @@ def encode_start(call: Call, ask: Ask) -> Frame:
     message.CopyFrom(ask.message)
     if ask.kind in LIMITED:
         left = ask.timeout if ask.total else call.deadline - time.monotonic()
-        message.timeout = duration(CALL_MAX if left > FOREVER - CALL_MAX else left)
+        message.timeout = limit(left)
     return encode(request)
 
 

@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from ._frames import Call, Frame, encode, encode_start, finish
-from ._read import payload
+from ._frames import Batch, Call, Frame, encode, encode_start, finish
+from ._packing import unpack
 from ._schema import SessionRequest, SessionResponse
-from ._types import AppError, Error, Event, Node, Payload, Request
+from ._types import AppError, Error, Node, Payload, Request
 
 UPGRADE = b"""\
 GET /starling.v1.RpcService/Session HTTP/1.1\r
@@ -38,8 +38,11 @@ STATE = {
 WRITES = {"put_entry", "add_to_entry", "hold_entry", "delete_entry"}
 """The calls that change an entry."""
 
-MESSAGES = {"cast", "abcast", *WRITES}
+MESSAGES = {"abcast", *WRITES}
 """The calls that a program makes in a loop. They wait for their turn for as long as the sidecar makes progress."""
+
+BUSY = {"TOO_MANY_CALLS", "CASTS_TOO_FAST", "WRITES_TOO_FAST", "NO_SIDECAR"}
+"""The errors of a call that was not sent, and that can succeed a moment later."""
 
 OVERHEAD = 1 << 20
 """How many bytes a message can have in addition to the largest payload."""
@@ -47,8 +50,8 @@ OVERHEAD = 1 << 20
 NAME_MAX = 256
 """A longer name is cut. The sidecar still refuses it, but a huge one would end the session."""
 
-WINDOW = 1 << 20
-"""How many bytes of casts and abcasts without confirmation can be open. With more, the sidecar refuses some."""
+CREDIT_AT_ONCE = 16 << 10
+"""While a subscription has more events, credit is returned for this many bytes at a time."""
 
 EVENT_BYTES = 8 << 20
 """How many payload bytes of unprocessed events the sidecar sends. Further events wait in the sidecar."""
@@ -71,21 +74,28 @@ class Session:
         self.node = Node("", "", "", 0)
         self.outbox: deque[Frame] = deque()
         self.ended = False
+        self.calls_max = 512
+        self.batch_bytes = 0  # the limit of the sidecar
+        self.messages: dict[int, Batch] = {}  # like _calls; the outbox adds them
+        self.backlog: deque[Iterator[Request]] = deque()  # waits for handlers, because a batch has many requests
         self._received = bytearray()
         self._upgraded = False
         self._calls: dict[int, Call] = {}  # until the sidecar has ended them, also after a cancellation
-        self._calls_max = 512
-        self._one_way: dict[int, int] = {}  # the sizes of the open calls without confirmation
-        self._one_way_bytes = 0  # their sum
-        self._waiting: tuple[OrderedDict[int, Call], ...] = (OrderedDict(), OrderedDict())  # by one_way
+        self._waiting: OrderedDict[int, Call] = OrderedDict()
         self._progress = 0.0  # when the sidecar last ended a call
-        self._requests: dict[int, Request] = {}
+        self._requests: dict[int, Request] = {}  # the single ones without a reply
+        self._credit = 0  # bytes of processed events that the sidecar does not know yet
+        self._credit_kept = 0  # the sidecar does not need so little
+        self._handlers = 64
+        self._running: set[Request] = set()
+        self._unfinished: dict[int, int] = {}  # how many requests of each batch have no reply
         self._last_id = 0
 
     def open(self, application: str, handlers: int) -> None:
         request = SessionRequest()
         hello = request.frames.add().hello
         hello.application, hello.requests, hello.event_bytes = _text(application), handlers, EVENT_BYTES
+        hello.batches, self._handlers = True, handlers or self._handlers
         self.outbox.append(Frame(UPGRADE + encode(request).data))
 
     def register(
@@ -100,13 +110,13 @@ class Session:
             field.extend(name[:NAME_MAX] for name in names)
         register.keep_topics = topics is None
         register.tags.update(tags)
-        register.id = call.id = self._new_id()
+        register.id = call.id = self.new_id()
         call.frame = encode(request)
         self._send(call)
 
     def subscribe(self, call: Call, topics: list[str], resume: bool) -> None:
         """Add topics. With resume, each begins with a gap. The callback gets one message."""
-        call.id = self._new_id()
+        call.id = self.new_id()
         names = [topic[:NAME_MAX] for topic in topics]
         call.frame = encode(SessionRequest(frames=[{"subscribe": {"id": call.id, "add": names, "resume": resume}}]))
         self._send(call)
@@ -123,13 +133,12 @@ class Session:
             self._need(1, "applications='all'")
         if ask.total:
             self._need(4, "the option batch")
-        call.id = self._new_id()
-        call.one_way = ask.kind == "cast" or (ask.kind == "abcast" and ask.message.confirm == "none")
+        call.id = self.new_id()
         call.frame = encode_start(call, ask)
         if len(call.frame.data) > self.node.message_max + OVERHEAD:  # the sidecar would end the session
-            raise Error("PAYLOAD_TOO_LARGE", self._too_large("request", call.frame.data))
-        if self._waiting[call.one_way] or not self._has_room(call):
-            self._waiting[call.one_way][call.id] = call
+            raise Error("PAYLOAD_TOO_LARGE", self.too_large("request", call.frame.data))
+        if self._waiting or not self._has_room():
+            self._waiting[call.id] = call
         else:
             self._send(call)
 
@@ -156,7 +165,7 @@ class Session:
         """Forget a call if the writer has not begun its frame, and return whether it was so."""
         if call.frame.claim(write=False):
             return False
-        if not self._waiting[call.one_way].pop(call.id, None):
+        if not self._waiting.pop(call.id, None):
             with suppress(ValueError):  # the writer has removed it
                 self.outbox.remove(call.frame)
             self._forget(call.id)
@@ -164,6 +173,13 @@ class Session:
 
     def reply(self, request: Request, outcome: object) -> None:
         """Send what a handler returned or raised. Each request needs a reply, also after it was canceled."""
+        self._running.discard(request)
+        if request.id in self._unfinished:
+            self._unfinished[request.id] -= 1
+            if self._unfinished[request.id]:
+                return
+            del self._unfinished[request.id]
+            outcome = None
         self._requests.pop(request.id, None)
         message = SessionRequest()
         reply = message.frames.add().reply
@@ -172,16 +188,35 @@ class Session:
             self._fill(reply, outcome)
         self._put(message)
 
-    def processed(self, event: Event, outcome: object = None) -> None:
-        """Confirm that a subscription has processed an event, so that the sidecar can send more."""
-        message = SessionRequest()
-        if event.id:
+    def next_request(self) -> Request | None:
+        """Return the oldest request of the backlog, if a handler is free."""
+        while self.backlog and len(self._running) < self._handlers:
+            if not (request := next(self.backlog[0], None)):
+                self.backlog.popleft()
+            elif request.gave_up:
+                self.reply(request, None)
+            else:
+                self._running.add(request)
+                return request
+        return None
+
+    def processed(self, number: int, size: int, outcome: object = None) -> None:
+        """Confirm that a subscription has processed an event. The owner must call return_credit() soon."""
+        if number:
+            message = SessionRequest()
             reply = message.frames.add().reply
-            reply.id = event.id
+            reply.id = number
             self._fill(reply, outcome if isinstance(outcome, BaseException) else None)
-        if event.payload.data:
-            message.frames.add().credit.event_bytes = len(event.payload.data)
-        if message.frames:
+            self._put(message)
+        self._credit += size
+        if self._credit >= CREDIT_AT_ONCE:
+            self.return_credit()
+
+    def return_credit(self) -> None:
+        """Allow the sidecar to send more events."""
+        if self._credit > self._credit_kept:
+            message = SessionRequest()
+            message.frames.add().credit.event_bytes, self._credit = self._credit, 0
             self._put(message)
 
     def receive(self, data: bytes) -> Iterator[Any]:
@@ -207,9 +242,11 @@ class Session:
     def end(self, why: Error) -> None:
         """End all calls, because the connection is lost."""
         self.ended = True
-        calls = [*self._calls.values(), *self._waiting[0].values(), *self._waiting[1].values()]
-        self._calls, self._waiting, self.outbox = {}, (OrderedDict(), OrderedDict()), deque()
-        for request in self._requests.values():
+        # The outbox puts each batch that was not written before the others again.
+        calls = [*self._calls.values(), *self._waiting.values(), *reversed(self.messages.values())]
+        self._calls, self._waiting, self.messages, self.outbox = {}, OrderedDict(), {}, deque()
+        self.backlog.clear()
+        for request in self._running:
             request.gave_up = True
         cause = f"the connection to the sidecar was lost during the call: {why.message}"
         lost, not_sent = Error("CONNECTION_LOST", cause, "maybe"), Error("NO_SIDECAR", cause)
@@ -220,33 +257,23 @@ class Session:
         if not self.ended:
             self.outbox.append(encode(message))
 
-    def _has_room(self, call: Call) -> bool:
-        if call.one_way and self._one_way:  # they leave half of the limit to calls with results
-            size = self._one_way_bytes + len(call.frame.data)
-            if size > WINDOW or 2 * len(self._one_way) >= self._calls_max:
-                return False
-        return len(self._calls) < self._calls_max
+    def _has_room(self) -> bool:
+        return len(self._calls) + len(self.messages) < self.calls_max
 
     def _send(self, call: Call) -> None:
         self._calls[call.id], call.sent_at = call, time.monotonic()
-        if call.one_way:
-            self._one_way[call.id] = size = len(call.frame.data)
-            self._one_way_bytes += size
         self.outbox.append(call.frame)
 
     def _forget(self, number: int) -> Call | None:
         """Remove an open call, and send the waiting ones that have room now."""
-        size = self._one_way.pop(number, 0)
-        self._one_way_bytes = self._one_way_bytes - size if self._one_way else 0  # an interrupt can skip a subtraction
-        ended = self._calls.pop(number, None)
-        for waiting in filter(None, reversed(self._waiting)):
-            while waiting and self._has_room(next(iter(waiting.values()))):
-                call = waiting.popitem(last=False)[1]
-                assert call.ask
-                if call.ask.kind in MESSAGES:
-                    call.deadline = time.monotonic() + call.ask.timeout
-                call.frame = encode_start(call, call.ask)  # with the time that is left
-                self._send(call)
+        ended = self._calls.pop(number, None) or self.messages.pop(number, None)
+        while self._waiting and self._has_room():
+            call = self._waiting.popitem(last=False)[1]
+            assert call.ask
+            if call.ask.kind in MESSAGES:
+                call.deadline = time.monotonic() + call.ask.timeout
+            call.frame = encode_start(call, call.ask)  # with the time that is left
+            self._send(call)
         return ended
 
     def _need(self, revision: int, what: str) -> None:
@@ -257,11 +284,11 @@ class Session:
                 f"the sidecar does not support {what}; it has version {self.node.version or 'unknown'}: update it",
             )
 
-    def _new_id(self) -> int:
+    def new_id(self) -> int:
         """Return an ID that no open call uses."""
         while True:
             self._last_id = number = self._last_id % 0xFFFFFFFF + 1
-            if number not in self._calls:
+            if number not in self._calls and number not in self.messages:
                 return number
 
     def _read_upgrade(self) -> bool:
@@ -297,25 +324,25 @@ class Session:
             return frame
         elif kind == "welcome":
             self.node = Node(frame.name, frame.node_id, frame.version, frame.message_max, frame.revision)
-            self._calls_max = frame.calls_max or self._calls_max
+            self.calls_max, self.batch_bytes = frame.calls_max or self.calls_max, frame.batch_bytes
+            self._credit_kept = frame.credit_bytes
             return self.node
         elif kind == "goodbye":
             raise _error(frame.failure)
         return None
 
-    def _request(self, r: Any) -> Request:
-        request = Request(
-            r.method,
-            payload(r.payload),
-            caller=r.caller,
-            caller_id=r.caller_id,
-            metadata=dict(r.metadata) if r.metadata else None,
-            one_way=r.one_way,
-            missed=r.missed,
-            timeout=r.remaining_seconds,
-            id=r.id,
-        )
-        self._requests[r.id] = request
+    def _request(self, r: Any) -> Request | None:
+        """Return a request if it can start now. Otherwise it joins the backlog."""
+        requests = _read_requests(r)
+        if r.count:
+            self._unfinished[r.id] = r.count
+            self.backlog.append(requests)
+            return None
+        request = self._requests[r.id] = next(requests)
+        if self.backlog or len(self._running) >= self._handlers:
+            self.backlog.append(iter((request,)))
+            return None
+        self._running.add(request)
         return request
 
     def _fill(self, reply: Any, outcome: object) -> None:
@@ -325,7 +352,7 @@ class Session:
         sent = outcome.payload if isinstance(outcome, AppError) else Payload.of(outcome)
         try:
             if len(sent.data) > self.node.message_max:
-                return self._fill(reply, AppError("reply_too_large", self._too_large("reply", sent.data)))
+                return self._fill(reply, AppError("reply_too_large", self.too_large("reply", sent.data)))
             content = reply.payload
             if isinstance(outcome, AppError):
                 reply.error.code, reply.error.message = _text(outcome.code), _text(outcome.message)
@@ -334,14 +361,28 @@ class Session:
         except (TypeError, ValueError) as error:  # a Payload with fields of other types
             self._fill(reply, error)
 
-    def _too_large(self, what: str, data: bytes) -> str:
+    def too_large(self, what: str, data: bytes) -> str:
         return f"the {what} has {len(data)} bytes; a payload can have {self.node.message_max} (api.message_max)"
 
 
-def read_event(e: Any) -> Event:
-    metadata = dict(e.metadata)
-    return Event(
-        e.topic, payload(e.payload), origin=e.origin, origin_id=e.origin_id, metadata=metadata, gap=e.gap, id=e.id
+def _read_requests(r: Any) -> Iterator[Request]:
+    """Return the requests of a frame. Each is created when it is needed."""
+    method, content_type, caller, caller_id = r.method, r.payload.content_type, r.caller, r.caller_id
+    one_way, missed, timeout, number = r.one_way, r.missed, r.remaining_seconds, r.id
+    metadata = dict(r.metadata) if r.metadata else {}
+    return (
+        Request(
+            method,
+            Payload(data, content_type),
+            caller=caller,
+            caller_id=caller_id,
+            metadata=metadata.copy(),
+            one_way=one_way,
+            missed=0 if i else missed,
+            timeout=timeout,
+            id=number,
+        )
+        for i, data in enumerate(unpack(r.payload.data, r.count))
     )
 
 

@@ -1,11 +1,10 @@
 """Buckets and roles for asyncio. The functions are the same as for threads, and are awaited."""
 
 import asyncio
-import math
 import sys
 from collections.abc import AsyncIterator
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from . import _following, _state
 from ._base import Base
@@ -119,10 +118,11 @@ class Role(_following.Role):
         return self._lost
 
     async def __aenter__(self) -> "Self":
-        self._reset(self._app._engine)
-        if self._engine.running and self._engine.loop is not asyncio.get_running_loop():
+        engine = cast(LoopEngine, self._app._engine)
+        engine.check()
+        if engine.running and engine.loop is not asyncio.get_running_loop():
             raise Error("WRONG_LOOP", "a role can be used only in the event loop in which the app was started")
-        await carry_out(self._begin(math.inf))
+        await carry_out(self._apply(engine))
         self._task, self._canceled = asyncio.current_task(), False
         if self._lost.is_set():
             self._lose()

@@ -1,6 +1,5 @@
 """Buckets and roles for programs with threads."""
 
-import math
 import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -108,8 +107,7 @@ class Role(_following.Role):
         return self._lost
 
     def __enter__(self) -> "Self":
-        self._reset(self._app._engine)
-        carry_out(self._begin(math.inf))
+        carry_out(self._apply(self._app._engine))
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -12,8 +12,10 @@ from ._base import Base
 from ._calls import Plan
 from ._engine_threads import ThreadEngine, carry_out, iterate
 from ._registry import Item, Registry
+from ._sending import NO_RESULTS, flush, post, send
 from ._state_threads import Bucket, Role
 from ._types import Conflict, Member, MemberChange, Result, Results, Status
+from ._wait import Waiting
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -40,7 +42,7 @@ class App(Base):
         carry_out(self._start(timeout))
 
     def close(self, timeout: float = 5) -> None:
-        """Accept no more requests, wait up to `timeout` seconds for running handlers, and disconnect."""
+        """Accept no more requests, wait up to `timeout` seconds for handlers and messages, and disconnect."""
         engine = self._engine
         carry_out(engine.close(timeout))
         engine.join()
@@ -86,19 +88,46 @@ class App(Base):
         """
         yield from iterate(_exchange.results(self._engine, _calls.multicall_stream(method, value, **options)))
 
-    def cast(self, method: str, value: object = None, **options: "Unpack[_calls.CastOptions]") -> None:
-        """Send a message to a method on one node, and do not wait for the node. The message can be lost."""
-        return self._carry_out(_calls.cast(method, value, **options))
+    def cast(
+        self, method: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.CastOptions]"
+    ) -> None:
+        """Send a message to a method on one node, and do not wait for the node. The message can be lost.
 
-    def abcast(self, method: str, value: object = None, **options: "Unpack[_calls.AbcastOptions]") -> Results:
-        """Send a message to a method on all nodes, or on selected ones. There are results only with the option
-        confirm.
+        publish() explains no_wait.
         """
-        return self._carry_out(_calls.abcast(method, "", value, **options))
+        step = (post if no_wait else send)(self._engine, "cast", method, value, options)
+        if step:
+            _complete(step)
 
-    def publish(self, topic: str, value: object = None, **options: "Unpack[_calls.AbcastOptions]") -> Results:
-        """Send a message to all subscriptions to a topic. There are results only with the option confirm."""
-        return self._carry_out(_calls.abcast("", topic, value, **options))
+    def abcast(
+        self, method: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.AbcastOptions]"
+    ) -> Results:
+        """Send a message to a method on all nodes, or on selected ones. There are results only with the option
+        confirm. publish() explains no_wait.
+        """
+        step = (post if no_wait else send)(self._engine, "abcast", method, value, options)
+        return _complete(step) if step else NO_RESULTS
+
+    def publish(
+        self, topic: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.AbcastOptions]"
+    ) -> Results:
+        """Send a message to all subscriptions to a topic. There are results only with the option confirm.
+
+        With no_wait, it returns before the local sidecar has accepted the message, unless about 1 MiB of messages
+        waits. Call flush() after the last one. If the sidecar did not accept a message, the next call with no_wait
+        raises the error and sends nothing, or flush() raises it. no_wait has no effect together with confirm.
+        """
+        step = (post if no_wait else send)(self._engine, "publish", topic, value, options)
+        return _complete(step) if step else NO_RESULTS
+
+    def flush(self, timeout: float | None = None) -> None:
+        """Wait until the local sidecar has accepted all earlier messages.
+
+        It raises an Error if the sidecar has refused messages that were sent with no_wait, or if the connection was
+        lost before the sidecar had accepted them. After the timeout it raises an Error, and the messages still wait.
+        By default, it waits until the sidecar has accepted nothing for 10 seconds.
+        """
+        carry_out(flush(self._engine, timeout))
 
     def members(self, *, include_gone: bool = False, **targets: "Unpack[_calls.Targets]") -> list[Member]:
         """Return the alive and suspect members, sorted by name. include_gone adds those that are down or left."""
@@ -172,3 +201,11 @@ class App(Base):
             if not engine.is_decided(item):
                 item.missed = engine.running
         self._report(item)
+
+
+def _complete(step: Waiting[Results] | bool) -> Results:
+    """Wait for the sidecar, or only let the reader of the socket run."""
+    if not isinstance(step, bool):
+        return carry_out(step)
+    time.sleep(0)
+    return NO_RESULTS

@@ -1,12 +1,13 @@
 """The events that wait for the functions of subscriptions."""
 
 from collections import deque
+from collections.abc import Iterator
 from typing import Any
 
 from ._connection import Connection
+from ._packing import unpack
 from ._schema import message
-from ._session import read_event
-from ._types import Event
+from ._types import Event, Payload
 
 QUEUED_MAX = 32 << 20
 """How many bytes of events wait in the application. A topic can use as much as it leaves free for the others.
@@ -14,17 +15,53 @@ QUEUED_MAX = 32 << 20
 The sidecar limits only the payloads that it has sent, so that this limit is reached by many small messages.
 """
 
-EVENT_OVERHEAD = 100
-"""The bytes that Python needs for a waiting event, in addition to its encoding."""
+EVENT_OVERHEAD, PAIR_OVERHEAD = 250, 150
+"""The bytes that Python needs for a waiting event and for a pair of its metadata, in addition to their content."""
 
 _Event = message("Event")
+_new = object.__new__
+
+
+class Delivery:
+    """A message, a batch or a gap. A batch stays packed, because its events are many times larger."""
+
+    __slots__ = ("count", "data", "discarded", "gap", "header", "id", "link", "metadata", "size")
+
+    def __init__(self, link: Connection, frame: Any, before: "Delivery | None") -> None:
+        payload = frame.payload
+        self.link, self.id, self.gap, self.count, self.data = link, frame.id, frame.gap, frame.count, payload.data
+        self.header: tuple[str, str, str, str] = frame.topic, frame.origin, frame.origin_id, payload.content_type
+        self.metadata: dict[str, str] | None = None
+        self.discarded = False  # the subscription has ended
+        self.size = len(self.data) + EVENT_OVERHEAD
+        if before and before.header == self.header:
+            self.header = before.header
+        else:
+            self.size += 2 * EVENT_OVERHEAD
+        if frame.metadata:
+            self.metadata = dict(frame.metadata)
+            self.size += sum(len(key) + len(value) + PAIR_OVERHEAD for key, value in self.metadata.items())
+
+    def events(self) -> Iterator[Event]:
+        """Yield the events, until the delivery is discarded. The constructors would need three times as long."""
+        (topic, origin, origin_id, content_type), metadata = self.header, self.metadata or {}
+        for data in unpack(self.data, self.count):
+            payload = _new(Payload)
+            fields = payload.__dict__
+            fields["data"], fields["content_type"] = data, content_type
+            event = _new(Event)
+            event.payload, event.metadata, event.id = payload, metadata.copy(), self.id
+            event.topic, event.origin, event.origin_id, event.gap = topic, origin, origin_id, self.gap
+            yield event
+            if self.discarded:
+                return
 
 
 class _Queue:
     def __init__(self) -> None:
-        self.events: deque[tuple[Connection, bytes]] = deque()  # encoded, because objects are ten times larger
+        self.waiting: deque[Delivery] = deque()
         self.size = 0
-        self.ends_with_gap = False
+        self.taken: Delivery | None = None  # the consumer works on it
 
 
 class Topics:
@@ -42,33 +79,42 @@ class Topics:
             queue = self._queues[frame.topic] = _Queue()
         # An event with an ID stays, because its sender waits for the result. The sidecar limits their number.
         if queue.size > max(QUEUED_MAX - self._size, 0) and not frame.id:
-            link.session.processed(read_event(frame))
+            link.session.processed(0, len(frame.payload.data))
+            link.session.return_credit()
             frame = _Event(topic=frame.topic, gap=1)
-        if not (frame.gap and queue.ends_with_gap and queue.events):
-            data = frame.SerializeToString()
-            queue.events.append((link, data))
-            queue.ends_with_gap = bool(frame.gap)
-            self._count(queue, len(data) + EVENT_OVERHEAD)
+        last = queue.waiting[-1] if queue.waiting else None
+        if not (last and last.gap and frame.gap):
+            queue.waiting.append(delivery := Delivery(link, frame, last))
+            self._count(queue, delivery.size)
         return new
 
     def put_gap(self, link: Connection, topic: str) -> bool:
         return self.put(link, _Event(topic=topic, gap=1))
 
-    def take(self, topic: str) -> tuple[Connection, Event] | None:
-        """Return the next event for the consumer of a topic. After None, the consumer must stop."""
+    def take(self, topic: str) -> Delivery | None:
+        """Return the next delivery for the consumer of a topic. After None, the consumer must stop."""
         queue = self._queues.get(topic)
-        if not queue or not queue.events:
+        if not queue or not queue.waiting:
             self._queues.pop(topic, None)
             return None
-        link, data = queue.events.popleft()
-        self._count(queue, -len(data) - EVENT_OVERHEAD)
-        return link, read_event(_Event.FromString(data))
+        queue.taken = delivery = queue.waiting.popleft()
+        self._count(queue, -delivery.size)
+        return delivery
 
     def discard(self, topic: str, outcome: Exception) -> None:
         """Confirm the waiting events of a topic with an error."""
-        queue = self._queues.get(topic)
-        while queue and queue.events and (taken := self.take(topic)):
-            taken[0].session.processed(taken[1], outcome)
+        if not (queue := self._queues.get(topic)):
+            return
+        if queue.taken:
+            queue.taken.discarded = True
+        while queue.waiting and (delivery := self.take(topic)):
+            delivery.link.session.processed(delivery.id, len(delivery.data), outcome)
+
+    def clear(self) -> None:
+        for queue in self._queues.values():
+            if queue.taken:
+                queue.taken.discarded = True
+        self._queues, self._size = {}, 0
 
     def _count(self, queue: _Queue, size: int) -> None:
         queue.size += size

@@ -4,12 +4,13 @@ import json
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from typing import Any, Literal, NamedTuple, overload
 
 from . import _json
 
 Executed = Literal["yes", "no", "maybe"]
+
+BYTES = "application/octet-stream"
 
 
 class Error(Exception):
@@ -69,28 +70,43 @@ class Payload:
     @staticmethod
     def of(value: object) -> "Payload":
         """Return the payload for a value. A str is sent as text, bytes are sent unchanged, and all else as JSON."""
-        if isinstance(value, Payload):
-            return value
-        if value is None:
-            return Payload()
-        if isinstance(value, str):
-            return Payload(value.encode(), "text/plain; charset=utf-8")
-        if isinstance(value, (bytes, bytearray, memoryview)):
-            return Payload(bytes(value), "application/octet-stream")
-        return Payload(_json.encode(value), "application/json")
+        return value if isinstance(value, Payload) else Payload(*encode_value(value))
 
-    @cached_property
+    @property
     def value(self) -> Any:
         """A str for text, the decoded value for JSON, None if there is no data, and otherwise bytes.
 
         Text that is not UTF-8, and invalid JSON, raise a ValueError. `data` has their bytes.
         """
+        if self.content_type == BYTES:
+            return self.data
+        fields = self.__dict__  # cached_property has a lock, which takes longer than the decoding
+        if "value" not in fields:
+            fields.setdefault("value", self._decode())
+        return fields["value"]
+
+    def _decode(self) -> Any:
         kind = self.content_type.partition(";")[0].strip().lower()
         if kind.startswith("text/"):
             return self.data.decode()
         if kind == "application/json" or kind.endswith("+json"):
             return json.loads(self.data)
         return self.data if self.data or kind else None
+
+
+def encode_value(value: object) -> tuple[bytes, str]:
+    """Return the data and the content type of a value. The data does not change with the value."""
+    if type(value) is bytes:
+        return value, BYTES
+    if isinstance(value, str):
+        return value.encode(), "text/plain; charset=utf-8"
+    if value is None:
+        return b"", ""
+    if isinstance(value, Payload):
+        return value.data if type(value.data) is bytes else bytes(memoryview(value.data)), value.content_type
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return bytes(value), BYTES
+    return _json.encode(value), "application/json"
 
 
 def _describe(item: object, payload: Payload | None = None, **fields: object) -> str:

@@ -11,8 +11,10 @@ from ._base import Base
 from ._calls import Plan
 from ._engine_aio import LoopEngine, carry_out, iterate
 from ._registry import Registry
+from ._sending import NO_RESULTS, flush, post, send
 from ._state_aio import Bucket, Role
 from ._types import Conflict, Error, Member, MemberChange, Result, Results, Status
+from ._wait import Waiting
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -37,7 +39,7 @@ class App(Base):
         await carry_out(self._start(timeout))
 
     async def close(self, timeout: float = 5) -> None:
-        """Accept no more requests, wait up to `timeout` seconds for running handlers, and disconnect."""
+        """Accept no more requests, wait up to `timeout` seconds for handlers and messages, and disconnect."""
         engine = self._engine
         with suppress(Error):  # the loop of the app is not running, so its handlers cannot finish
             await carry_out(engine.close(timeout))
@@ -101,19 +103,46 @@ class App(Base):
             async for result in results:
                 yield result
 
-    async def cast(self, method: str, value: object = None, **options: "Unpack[_calls.CastOptions]") -> None:
-        """Send a message to a method on one node, and do not wait for the node. The message can be lost."""
-        return await self._carry_out(_calls.cast(method, value, **options))
+    async def cast(
+        self, method: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.CastOptions]"
+    ) -> None:
+        """Send a message to a method on one node, and do not wait for the node. The message can be lost.
 
-    async def abcast(self, method: str, value: object = None, **options: "Unpack[_calls.AbcastOptions]") -> Results:
-        """Send a message to a method on all nodes, or on selected ones. There are results only with the option
-        confirm.
+        publish() explains no_wait.
         """
-        return await self._carry_out(_calls.abcast(method, "", value, **options))
+        step = (post if no_wait else send)(self._engine, "cast", method, value, options)
+        if step:
+            await _complete(step)
 
-    async def publish(self, topic: str, value: object = None, **options: "Unpack[_calls.AbcastOptions]") -> Results:
-        """Send a message to all subscriptions to a topic. There are results only with the option confirm."""
-        return await self._carry_out(_calls.abcast("", topic, value, **options))
+    async def abcast(
+        self, method: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.AbcastOptions]"
+    ) -> Results:
+        """Send a message to a method on all nodes, or on selected ones. There are results only with the option
+        confirm. publish() explains no_wait.
+        """
+        step = (post if no_wait else send)(self._engine, "abcast", method, value, options)
+        return await _complete(step) if step else NO_RESULTS
+
+    async def publish(
+        self, topic: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.AbcastOptions]"
+    ) -> Results:
+        """Send a message to all subscriptions to a topic. There are results only with the option confirm.
+
+        With no_wait, it returns before the local sidecar has accepted the message, unless about 1 MiB of messages
+        waits. Call flush() after the last one. If the sidecar did not accept a message, the next call with no_wait
+        raises the error and sends nothing, or flush() raises it. no_wait has no effect together with confirm.
+        """
+        step = (post if no_wait else send)(self._engine, "publish", topic, value, options)
+        return await _complete(step) if step else NO_RESULTS
+
+    async def flush(self, timeout: float | None = None) -> None:
+        """Wait until the local sidecar has accepted all earlier messages.
+
+        It raises an Error if the sidecar has refused messages that were sent with no_wait, or if the connection was
+        lost before the sidecar had accepted them. After the timeout it raises an Error, and the messages still wait.
+        By default, it waits until the sidecar has accepted nothing for 10 seconds.
+        """
+        await carry_out(flush(self._engine, timeout))
 
     async def members(self, *, include_gone: bool = False, **targets: "Unpack[_calls.Targets]") -> list[Member]:
         """Return the alive and suspect members, sorted by name. include_gone adds those that are down or left."""
@@ -180,3 +209,11 @@ class App(Base):
 
     def _new_engine(self, registry: Registry) -> LoopEngine:
         return LoopEngine(registry)
+
+
+async def _complete(step: Waiting[Results] | bool) -> Results:
+    """Wait for the sidecar, or only let the reader of the socket run."""
+    if not isinstance(step, bool):
+        return await carry_out(step)
+    await asyncio.sleep(0)
+    return NO_RESULTS

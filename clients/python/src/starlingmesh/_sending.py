@@ -1,0 +1,156 @@
+"""Sends casts and abcasts through the outbox, with or without waiting for the sidecar."""
+
+from collections.abc import Mapping
+from os import getpid
+from time import monotonic
+from typing import Any
+
+from . import _calls, _exchange
+from ._calls import Route
+from ._engine import Engine
+from ._outbox import Queued, Ticket
+from ._read import read_results
+from ._types import Error, Results, encode_value
+from ._wait import Bell, Wait, Waiting
+
+QUEUED_MAX = 1 << 20
+"""While this many bytes wait in the outbox, no_wait has no effect. That slows the sender down."""
+
+GATHER = 0.001
+"""Messages are written when the sidecar responds to earlier ones. After this many seconds, the next sender writes them,
+because it may keep the reader from running."""
+
+PATIENCE = 10
+"""For how many seconds without progress flush() waits by default."""
+
+ROUTES_MAX = 1024
+"""How many routes are kept. Others are encoded again."""
+
+NO_RESULTS = Results(())
+
+
+def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[str, Any]) -> Waiting[Results] | bool:
+    """Queue a message for no_wait. Return an operation if the caller must wait after all.
+
+    Otherwise return whether the caller should let the reader run. This function is the cost of a message in a loop.
+    """
+    if options and options.get("confirm", "none") != "none":
+        return send(engine, kind, name, value, options)
+    data, content_type = encode_value(value)
+    route = engine.routes.get(name)
+    if not route or route.content_type != content_type or route.kind_of_name != kind or route.options != options:
+        route = _new_route(engine, kind, name, content_type, options)
+    outbox, link, size = engine.outbox, engine.link, len(data)
+    if outbox.failure or engine.pid != getpid():
+        engine.check()
+        with engine.lock:
+            if failure := engine.outbox.take_failure():
+                raise Error(failure.code, f"nothing was sent, because {failure.message}")
+        return _send(engine, route, data)
+    if not link or outbox.size > QUEUED_MAX or size > link.session.node.message_max:
+        return _send(engine, route, data)
+    busy = bool(link.session.messages)
+    if due := not busy or monotonic() > outbox.sent_at + GATHER:
+        engine.check_caller()
+    outbox.queue.append((None, route, data))
+    outbox.size += size + route.weight
+    if due or not link.session.messages:  # the last response may have arrived meanwhile
+        engine.push()
+    return due and busy
+
+
+def send(engine: Engine, kind: str, name: str, value: object, options: Mapping[str, Any]) -> Waiting[Results]:
+    """Send a message, and wait for the sidecar. The kind is "cast", "abcast" or "publish"."""
+    if kind != "cast" and options.get("confirm", "none") != "none":
+        method, topic = ("", name) if kind == "publish" else (name, "")
+        return _send_confirmed(engine, _calls.abcast(method, topic, value, **options))
+    data, content_type = encode_value(value)
+    route = engine.routes.get(name)
+    if not route or route.content_type != content_type or route.kind_of_name != kind or route.options != options:
+        route = _new_route(engine, kind, name, content_type, options)
+    return _send(engine, route, data)
+
+
+def flush(engine: Engine, timeout: float | None) -> Waiting[None]:
+    """Wait for all earlier messages, and raise the error of those with no_wait."""
+    engine.check()
+    began = monotonic()
+
+    def deadline() -> float:
+        return max(began, engine.outbox.progress) + PATIENCE if timeout is None else began + timeout
+
+    in_time = yield from engine.drain(deadline)
+    with engine.lock:
+        if failure := engine.outbox.take_failure():
+            raise failure
+    if not in_time:
+        why = _exchange.NO_RESPONSE if engine.link else engine.why
+        raise Error(why.code, why.message, "maybe")
+
+
+def _new_route(engine: Engine, kind: str, name: str, content_type: str, options: Mapping[str, Any]) -> Route:
+    if len(engine.routes) >= ROUTES_MAX:
+        engine.routes.clear()
+    route = engine.routes[name] = Route(kind, name, content_type, options)
+    return route
+
+
+def _send(engine: Engine, route: Route, data: bytes) -> Waiting[Results]:
+    engine.check()
+    bell, outbox = engine.bell(), engine.outbox
+    queued = Ticket(bell.ring), route, data
+    try:
+        outbox.queue.append(queued)
+        outbox.size += len(data) + route.weight
+        if not (link := engine.link) or not link.session.messages or monotonic() > outbox.sent_at + GATHER:
+            engine.push()
+        done = yield from _await(engine, queued, bell, route.timeout)
+    except Error:
+        raise
+    except BaseException:
+        engine.withdraw(queued)
+        raise
+    return read_results(done.abcast) if route.kind == "abcast" else NO_RESULTS
+
+
+def _send_confirmed(engine: Engine, ask: _calls.Ask) -> Waiting[Results]:
+    """Start an abcast after the earlier messages, and before the later ones."""
+    engine.check()
+    if not engine.sending:
+        return read_results((yield from _exchange.make_call(engine, ask)).abcast)
+    bell, began = engine.bell(), monotonic()
+    mark = Ticket(bell.ring, holds=True), None, b""
+    try:
+        engine.outbox.queue.append(mark)
+        engine.push()
+        yield from _await(engine, mark, bell, ask.timeout)
+        left = ask.timeout - (monotonic() - max(began, engine.outbox.progress))
+        done = yield from _exchange.make_call(engine, ask._replace(timeout=left), lambda: engine.withdraw(mark))
+    finally:
+        engine.withdraw(mark)
+    return read_results(done.abcast)
+
+
+def _await(engine: Engine, queued: Queued, bell: Bell, timeout: float) -> Waiting[Any]:
+    """Return the outcome of a ticket. It waits for as long as the sidecar makes progress with the earlier messages."""
+    ticket, outbox, began, late = queued[0], engine.outbox, monotonic(), False
+    assert ticket
+    while ticket.outcome is None:
+        grace = _exchange.GRACE if engine.link and not outbox.refusal else 0
+        left = max(began, outbox.progress) + timeout + grace - monotonic()
+        if left <= 0 and late:
+            with engine.lock:
+                if ticket.outcome is not None:
+                    break
+                if engine.withdraw(queued):
+                    raise Error(*_exchange.NO_RESPONSE.args)
+            raise Error(*((outbox.refusal or _exchange.NOT_SENT) if engine.link else engine.why).args)
+        late = left <= 0
+        yield Wait(bell, max(left, _exchange.LAST_LOOK))
+        if ticket.outcome is None:
+            engine.check()
+            if outbox is not engine.outbox:  # the process was forked
+                raise Error(engine.why.code, engine.why.message, "maybe")
+    if isinstance(ticket.outcome, Error):
+        raise Error(*ticket.outcome.args)
+    return ticket.outcome
