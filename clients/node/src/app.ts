@@ -9,6 +9,7 @@ import {
   content,
   DEFAULT_TIMEOUT,
   duration,
+  type FlushOptions,
   type MulticallOptions,
   multicallRequest,
   type OwnerOptions,
@@ -65,6 +66,8 @@ interface MembersOptions extends Targets, Cancelable {
   /** Also return members that are down or left. */
   includeGone?: boolean;
 }
+
+const NO_OPTIONS = {};
 
 /** An application that calls methods on other nodes and serves methods. */
 export class App {
@@ -295,23 +298,33 @@ export class App {
   }
 
   /** Sends a message to a method on one node, and does not wait for the node. The message can be lost. */
-  async cast(method: string, value: unknown, options: CastOptions): Promise<void> {
-    options = checked('cast', options);
-    const request = { method, target: target(options), ...content(value, options.metadata) };
-    await this.#connection.ask('cast', request, undefined, options.signal);
+  cast(method: string, value: unknown, options: CastOptions): Promise<void> {
+    return this.#connection.sender.send('cast', method, value, options ?? NO_OPTIONS);
   }
 
   /** Sends a message to a method on all nodes, or on selected ones. There are results only with the option confirm. */
-  abcast(method: string, value?: unknown, options: AbcastOptions = {}): Promise<Results> {
-    return this.#abcast({ method }, value, options);
+  abcast(method: string, value?: unknown, options?: AbcastOptions): Promise<Results> {
+    if (options?.confirm) return this.#confirmed({ method }, value, options);
+    return this.#connection.sender.send('abcast', method, value, options ?? NO_OPTIONS);
   }
 
   /** Sends a message to all subscriptions to a topic. There are results only with the option confirm. */
-  publish(topic: string, value?: unknown, options: AbcastOptions = {}): Promise<Results> {
-    return this.#abcast({ topic }, value, options);
+  publish(topic: string, value?: unknown, options?: AbcastOptions): Promise<Results> {
+    if (options?.confirm) return this.#confirmed({ topic }, value, options);
+    return this.#connection.sender.send('publish', topic, value, options ?? NO_OPTIONS);
   }
 
-  async #abcast(to: { method: string } | { topic: string }, value: unknown, options: AbcastOptions): Promise<Results> {
+  /**
+   * Waits until the local sidecar has accepted all earlier messages.
+   *
+   * It throws an error if the sidecar has refused messages that were sent with noWait, or if the connection was lost before
+   * the sidecar had accepted them. After the timeout it throws an error, and the messages still wait.
+   */
+  flush(options: FlushOptions = {}): Promise<void> {
+    return this.#connection.sender.flush(options);
+  }
+
+  async #confirmed(to: { method: string } | { topic: string }, value: unknown, options: AbcastOptions) {
     const { confirm, timeout, signal, metadata } = checked('abcast', options);
     const request = { ...to, confirm, targets: selector(options), ...content(value, metadata) };
     return toResults(await this.#connection.ask('abcast', request, timeout, signal));

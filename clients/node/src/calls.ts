@@ -6,6 +6,7 @@ import type { Member as MemberMessage, NodeVerdict, Snapshot as SnapshotMessage 
 import { fromPayload, toPayload } from './session.js';
 import {
   AppError,
+  BYTES,
   type Executed,
   type Member,
   type MemberChange,
@@ -57,7 +58,23 @@ interface Retry {
 export type Target = { node: string } | { key: string /** The owner must be in this group. */; group?: string };
 
 export type CallOptions = Target & Common & Retry;
-export type CastOptions = Target & Omit<Common, 'timeout'>;
+export type CastOptions = Target & Omit<Common, 'timeout'> & NoWait;
+
+interface NoWait {
+  /**
+   * Do not wait until the local sidecar has accepted the message. The promise waits only while 2 MiB of messages wait. If
+   * it is not awaited, further messages are refused from 64 MiB. Call flush() after the last one.
+   *
+   * If the sidecar did not accept a message, the next call with noWait throws the error and sends nothing, or flush()
+   * throws it. It has no effect together with confirm.
+   */
+  noWait?: boolean;
+}
+
+export interface FlushOptions extends Cancelable {
+  /** Milliseconds. By default, it waits until the sidecar has accepted nothing for 10 seconds. */
+  timeout?: number;
+}
 
 export interface RollingOptions {
   /** How many nodes are called at a time: a number, or a share of the targets such as '25%'. */
@@ -80,7 +97,7 @@ export interface StreamOptions extends Targets, Common {
 }
 export interface MulticallOptions extends StreamOptions, Retry {}
 
-export interface AbcastOptions extends Targets, Common {
+export interface AbcastOptions extends Targets, Common, NoWait {
   /** Wait until the sidecar, or the handler, of each node has received the message. */
   confirm?: 'node' | 'handler';
 }
@@ -120,10 +137,11 @@ const TARGETS: Names<Targets> = {
 const STREAM: Names<StreamOptions> = { ...TARGETS, ...COMMON, minReplies: true, applications: true, rolling: true };
 const OPTIONS = {
   call: { ...COMMON, node: true, key: true, group: true, retry: true },
-  cast: { ...CANCELABLE, metadata: true, node: true, key: true, group: true },
+  cast: { ...CANCELABLE, metadata: true, node: true, key: true, group: true, noWait: true },
+  flush: { ...CANCELABLE, timeout: true } satisfies Names<FlushOptions>,
   multicall: { ...STREAM, retry: true } satisfies Names<MulticallOptions>,
   multicallStream: STREAM,
-  abcast: { ...TARGETS, ...COMMON, confirm: true } satisfies Names<AbcastOptions>,
+  abcast: { ...TARGETS, ...COMMON, confirm: true, noWait: true } satisfies Names<AbcastOptions>,
   members: { ...TARGETS, ...CANCELABLE, includeGone: true },
   owner: { ...CANCELABLE, group: true, method: true } satisfies Names<OwnerOptions>,
   rolling: { batch: true, pause: true, maxFailures: true, totalTimeout: true } satisfies Names<RollingOptions>,
@@ -159,7 +177,7 @@ export function duration(milliseconds: number): string {
 /** Returns the message for a value. It has a copy of bytes, because the caller can change them before they are sent. */
 export function encoded(value: unknown) {
   const payload = Payload.of(value);
-  const shared = payload === value || payload.contentType === 'application/octet-stream';
+  const shared = payload === value || payload.contentType === BYTES;
   return fromPayload(shared ? new Payload(Buffer.from(payload.data), payload.contentType) : payload);
 }
 

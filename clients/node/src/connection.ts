@@ -8,6 +8,7 @@ import type { CallDone } from './gen/starling/v1/session_pb.js';
 import type { HoldEntryRequestSchema } from './gen/starling/v1/state_pb.js';
 import { type Line, Outbox } from './outbox.js';
 import { Registry } from './registry.js';
+import { Sender } from './sender.js';
 import type { Server } from './server.js';
 import { type Call, failure, NO_NODE, type Response, Session } from './session.js';
 import { connect } from './socket.js';
@@ -37,6 +38,7 @@ export class Connection implements Line {
   /** The entries of this application, by bucket and key. They are written again after a reconnection. */
   readonly held = new Map<string, MessageInitShape<typeof HoldEntryRequestSchema>>();
   readonly changes: Registry;
+  readonly sender: Sender;
   readonly started = new Occasion();
   readonly closed = new Occasion();
   readonly #outbox: Outbox = new Outbox(this);
@@ -51,6 +53,7 @@ export class Connection implements Line {
     private readonly server: Server,
   ) {
     this.changes = new Registry(server.log, () => this.#outbox.send());
+    this.sender = new Sender(this, this.#outbox, server.log, () => this.running || notRunning());
   }
 
   get running(): boolean {
@@ -195,8 +198,16 @@ export class Connection implements Line {
         reject(error);
       };
       const write = (data: Uint8Array) => socket.write(data);
+      const together = (writes: () => void) => {
+        socket.cork();
+        try {
+          writes();
+        } finally {
+          socket.uncork();
+        }
+      };
       const session = new Session(
-        { write, close, congested: () => socket.writableLength > UNWRITTEN_MAX },
+        { write, close, congested: () => socket.writableLength > UNWRITTEN_MAX, together },
         this.server,
       );
       socket.on('data', data => {

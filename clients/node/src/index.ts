@@ -9,6 +9,7 @@ export type {
   AbcastOptions,
   CallOptions,
   CastOptions,
+  FlushOptions,
   MulticallOptions,
   OwnerOptions,
   RegistrationOptions,

@@ -1,11 +1,12 @@
 /**
- * A message of a topic that waits for its subscription.
+ * A message of a topic, or a batch of them, that waits for its subscription.
  *
  * It keeps no object of the frame. If many of those stay alive, V8 allocates all further ones in its old generation, where
  * also the frames of dropped messages stay for long.
  */
 
 import type { Event as EventFrame } from './gen/starling/v1/calls_pb.js';
+import { Unpacker } from './packing.js';
 import { Event, Payload } from './types.js';
 import type { Outcome } from './waiting.js';
 
@@ -38,7 +39,11 @@ export class Source {
 export class Message {
   /** The bytes of memory that it counts. */
   readonly size: number;
+  /** How often event() can be called. */
+  readonly count: number;
   readonly #id: number;
+  #unpacker: Unpacker | undefined;
+  readonly #packed: boolean;
   readonly #source: Source;
   readonly #header: Header;
   readonly #data: Buffer | string;
@@ -52,6 +57,8 @@ export class Message {
     for (const key in frame.metadata) pairs += PAIR_SIZE + key.length + (frame.metadata[key]?.length ?? 0);
     this.size =
       MESSAGE_SIZE + data.length + pairs + header.topic.length + header.origin.length + header.contentType.length;
+    this.count = frame.count || 1;
+    this.#packed = frame.count > 0;
     this.#id = frame.id;
     this.#source = source;
     this.#header = header;
@@ -65,10 +72,16 @@ export class Message {
     return this.#id !== 0;
   }
 
+  /** Returns the next event. */
   event(): Event {
     const { topic, origin, originId, contentType } = this.#header;
-    const data = typeof this.#data === 'string' ? Buffer.from(this.#data, 'latin1') : this.#data;
-    return new Event(topic, new Payload(data, contentType), { origin, originId, metadata: this.#metadata ?? {} });
+    if (this.#packed) this.#unpacker ??= new Unpacker(this.#bytes());
+    const payload = new Payload(this.#unpacker ? this.#unpacker.next() : this.#bytes(), contentType);
+    return new Event(topic, payload, { origin, originId, metadata: this.#metadata ? { ...this.#metadata } : {} });
+  }
+
+  #bytes(): Buffer {
+    return typeof this.#data === 'string' ? Buffer.from(this.#data, 'latin1') : this.#data;
   }
 
   /** It must be called exactly once. */

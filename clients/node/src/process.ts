@@ -21,6 +21,21 @@ export function onStop(then: () => void): Stop {
   };
 }
 
+const exiting = new Set<() => void>();
+let listening = false;
+
+/** Calls a function when the process exits. All functions share one listener, because Node warns about more than ten. */
+export function onExit(then: () => void): Stop {
+  if (!listening) {
+    process.on('exit', () => {
+      for (const then of exiting) then();
+    });
+  }
+  listening = true;
+  exiting.add(then);
+  return () => exiting.delete(then);
+}
+
 /** Exits if a function of the application ignores its signal and keeps the process alive. */
 export function exitIfStuck(stuck: () => boolean, log: Logger): void {
   const check = () => {

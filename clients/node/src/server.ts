@@ -5,7 +5,7 @@ import { inspect } from 'node:util';
 import type { Message } from './message.js';
 import type { Receiver } from './session.js';
 import { AppError, type Event, type Logger, Payload, type Request } from './types.js';
-import { Occasion, type Outcome, Queue } from './waiting.js';
+import { nothing, Occasion, type Outcome, Queue } from './waiting.js';
 
 export type Handler<T = any> = (request: Request<T>) => unknown;
 
@@ -27,6 +27,7 @@ export class Subscription<T = any> {
   overflowed = false;
   /** The connection was lost. The gap is reported when the subscription is in effect again. */
   interrupted = false;
+  ended = false;
 
   constructor(
     readonly topic: string,
@@ -94,6 +95,7 @@ export class Server implements Receiver {
   /** Removes a subscription and the messages that wait for it. */
   unsubscribe(subscription: Subscription): void {
     this.subscriptions.delete(subscription.topic);
+    subscription.ended = true;
     for (let next = this.#take(subscription); next; next = this.#take(subscription)) {
       if (next !== GAP) next.processed(notSubscribed);
     }
@@ -124,14 +126,26 @@ export class Server implements Receiver {
     const { topic, received, onGap } = subscription;
     this.#working.add(subscription);
     await undefined; // the session first processes the rest of its data
-    for (let began = performance.now(); ; ) {
-      const item = this.#take(subscription);
-      if (!item) break;
-      if (item === GAP) await this.#run(`onGap function for ${topic}`, onGap);
-      else item.processed(await this.#run(`function for ${topic}`, () => received(item.event())));
-      if (performance.now() - began < TURN) continue;
-      await nextTurn();
-      began = performance.now();
+    const name = `function for ${topic}`;
+    let began = performance.now();
+    for (let item = this.#take(subscription); item; item = this.#take(subscription)) {
+      if (item === GAP) {
+        await this.#run(`onGap ${name}`, onGap);
+        continue;
+      }
+      let outcome: Outcome = nothing;
+      for (let i = 0; i < item.count && !subscription.ended; i++) {
+        try {
+          const result = received(item.event());
+          if (typeof result === 'object') await result;
+        } catch (error) {
+          outcome = this.#failed(name, error);
+        }
+        if (performance.now() - began < TURN) continue;
+        await nextTurn();
+        began = performance.now();
+      }
+      item.processed(outcome);
     }
     this.#working.delete(subscription);
   }
@@ -142,12 +156,15 @@ export class Server implements Receiver {
       const value = await call();
       return () => value;
     } catch (error) {
-      const gaveUp = signal?.aborted && (error as Error)?.name === 'AbortError';
-      if (!gaveUp && !(error instanceof AppError)) this.log.error(`starling: the ${name} failed: ${inspect(error)}`);
-      return () => {
-        if (!gaveUp) throw error;
-      };
+      return signal?.aborted && (error as Error)?.name === 'AbortError' ? nothing : this.#failed(name, error);
     }
+  }
+
+  #failed(name: string, error: unknown): Outcome {
+    if (!(error instanceof AppError)) this.log.error(`starling: the ${name} failed: ${inspect(error)}`);
+    return () => {
+      throw error;
+    };
   }
 }
 

@@ -5,6 +5,7 @@
  * before it.
  */
 
+import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import type { Event as EventFrame, ReplySchema, Request as RequestFrame } from './gen/starling/v1/calls_pb.js';
@@ -23,8 +24,9 @@ import {
   type StartCallSchema,
 } from './gen/starling/v1/session_pb.js';
 import { Message, Source } from './message.js';
+import { Unpacker } from './packing.js';
 import { AppError, type Executed, type Node, Payload, Request, StarlingError } from './types.js';
-import type { Outcome } from './waiting.js';
+import { type Outcome, Queue } from './waiting.js';
 
 export const UPGRADE = `GET /starling.v1.RpcService/Session HTTP/1.1\r
 Host: localhost\r
@@ -72,9 +74,9 @@ export type Callback = (response: Outcome<Response>, end?: string) => void;
 
 /** Reacts to what the sidecar sends without being asked. */
 export interface Receiver {
-  /** Serves a request. It must call reply exactly once, also after the caller gave up. */
+  /** Serves a request. It must call reply exactly once after it has returned, also after the caller gave up. */
   request(request: Request, reply: (outcome: Outcome) => void): void;
-  /** Processes a message, or a gap if there is none. */
+  /** Processes a message or a batch, or a gap if there is none. */
   event(topic: string, message: Message | undefined): void;
 }
 
@@ -83,6 +85,8 @@ export interface Transport {
   write(data: Uint8Array): void;
   /** Returns whether many bytes have not been written yet. */
   congested(): boolean;
+  /** Calls a function, and writes its bytes at once. */
+  together(writes: () => void): void;
   close(cause: unknown): void;
 }
 
@@ -91,14 +95,20 @@ export class Session {
   node: Node = NO_NODE;
   /** How many calls can be open. */
   callsMax = Infinity;
+  /** How many bytes a batch can have. */
+  batchBytes = 0;
   #chunks: Buffer[] = [];
   #size = 0; // of all chunks
   #needed = 0; // no message is complete before this size
   #upgraded = false;
   #calls = new Map<number, Callback>();
   #requests = new Map<number, AbortController>();
+  #free = 64; // handlers
+  /** Each call of a function starts a request, and returns whether there is another one. A batch has many. */
+  readonly #backlog = new Queue<() => boolean>();
   #lastId = 0;
   #credit = 0; // bytes of processed events that the sidecar does not know yet
+  #creditKept = 0; // so much credit can wait
   #ended: Outcome<never> | undefined;
   readonly #messages = new Source((id, bytes, outcome) => this.#processed(id, bytes, outcome));
   #welcomed = (_: boolean) => {};
@@ -122,11 +132,17 @@ export class Session {
 
   /** Resolves to true when the sidecar has described itself, and to false if the session ends before that. */
   open(application: string, handlers: number): Promise<boolean> {
-    const hello = encode({ case: 'hello', value: { application, requests: handlers, eventBytes: EVENT_BYTES } });
+    const value = { application, requests: handlers, eventBytes: EVENT_BYTES, batches: true };
+    const hello = encode({ case: 'hello', value });
+    this.#free = handlers || this.#free;
     this.transport.write(Buffer.concat([Buffer.from(UPGRADE), hello]));
     return new Promise(resolve => {
       this.#welcomed = resolve;
     });
+  }
+
+  together(writes: () => void): void {
+    this.transport.together(writes);
   }
 
   close(cause: unknown): void {
@@ -152,13 +168,16 @@ export class Session {
     return new Map((response() as Registered).refused.map(({ topic, failure }) => [topic, toError(failure)]));
   }
 
-  /** Starts a call. It returns the ID for cancel(), and the number of bytes. */
-  start(call: Call, callback: Callback): { id: number; size: number } {
+  /** Starts a call, or a batch of messages. It returns the ID for cancel(), and the number of bytes. */
+  start(call: Call, callback: Callback, messages = 1): { id: number; size: number } {
     const targets = call.value && 'targets' in call.value ? call.value.targets : undefined;
     if (targets?.applications === 'all') this.need(1, "{ applications: 'all' }");
     if (call.value && 'rolling' in call.value && call.value.rolling) this.need(4, 'rolling calls');
     if (STATE.has(call.case)) this.need(3, 'entries and roles');
-    return this.#begin(id => ({ case: 'start', value: { id, what: call } }), callback);
+    return this.#begin(
+      id => ({ case: 'start', value: { id, what: call, count: messages > 1 ? messages : 0 } }),
+      callback,
+    );
   }
 
   /** Cancels a call. Its callback still receives the end. A call that has already ended is ignored. */
@@ -240,6 +259,8 @@ export class Session {
         const { name, nodeId, version, messageMax, revision } = frame.value;
         this.node = { name, id: nodeId, version, messageMax, revision };
         this.callsMax = frame.value.callsMax || Infinity;
+        this.batchBytes = frame.value.batchBytes;
+        this.#creditKept = frame.value.creditBytes;
         this.#welcomed(true);
         return;
       }
@@ -277,12 +298,38 @@ export class Session {
 
   #request(r: RequestFrame): void {
     const canceled = new AbortController();
-    this.#requests.set(r.id, canceled);
-    const request = new Request(r.method, toPayload(r.payload), { ...r, signal: canceled.signal });
-    this.receiver.request(request, outcome => {
-      this.#requests.delete(r.id);
-      this.#send({ case: 'reply', value: this.#reply(r.id, outcome) });
+    const { signal } = canceled;
+    const { id, method, count, caller, callerId, oneWay } = r;
+    const whole = toPayload(r.payload);
+    const { buffer, byteOffset, length } = whole.data;
+    const parts = count ? new Unpacker(Buffer.from(buffer, byteOffset, length)) : undefined;
+    if (parts) setMaxListeners(0, signal); // the requests share it
+    let unstarted = count || 1;
+    let unfinished = unstarted;
+    const reply = (outcome: Outcome) => {
+      this.#free++;
+      if (!--unfinished) {
+        this.#requests.delete(id);
+        this.#send({ case: 'reply', value: parts ? { id } : this.#reply(id, outcome) });
+      }
+      this.#startRequests();
+    };
+    this.#requests.set(id, canceled);
+    this.#backlog.add(() => {
+      const payload = parts ? new Payload(parts.next(), whole.contentType) : whole;
+      const more = { caller, callerId, oneWay, signal, metadata: parts ? { ...r.metadata } : r.metadata };
+      if (signal.aborted && !parts) queueMicrotask(() => reply(() => undefined));
+      else this.receiver.request(new Request(method, payload, more), reply);
+      return --unstarted > 0;
     });
+    this.#startRequests();
+  }
+
+  #startRequests(): void {
+    while (this.#free > 0 && this.#backlog.first && !this.#ended) {
+      this.#free--;
+      if (!this.#backlog.first.item()) this.#backlog.shift();
+    }
   }
 
   #abort(id: number): void {
@@ -296,7 +343,7 @@ export class Session {
   #processed(id: number, bytes: number, outcome: Outcome): void {
     // The sender does not get the value of a subscription, which can be anything.
     if (id) this.#send({ case: 'reply', value: this.#reply(id, () => void outcome()) });
-    if (bytes && !this.#credit) {
+    if (this.#credit <= this.#creditKept && this.#credit + bytes > this.#creditKept) {
       setImmediate(() => {
         this.#send({ case: 'credit', value: { eventBytes: this.#credit } });
         this.#credit = 0;

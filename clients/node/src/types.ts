@@ -73,6 +73,8 @@ export function ifComplete<T>(value: T, incomplete: string): T {
   return value;
 }
 
+export const BYTES = 'application/octet-stream';
+
 /** Data with its content type. Use it only if a string, bytes or a JSON value is not enough. */
 export class Payload {
   #value: unknown;
@@ -95,7 +97,7 @@ export class Payload {
     }
     if (types.isAnyArrayBuffer(value)) value = Buffer.from(value);
     if (ArrayBuffer.isView(value)) {
-      return new Payload(Buffer.from(value.buffer, value.byteOffset, value.byteLength), 'application/octet-stream');
+      return new Payload(Buffer.from(value.buffer, value.byteOffset, value.byteLength), BYTES);
     }
     return new Payload(Buffer.from(stringify(value)), 'application/json');
   }
@@ -107,12 +109,24 @@ export class Payload {
   }
 
   #decode(): unknown {
-    const data = Buffer.from(this.data.buffer, this.data.byteOffset, this.data.byteLength);
-    const kind = this.contentType.split(';', 1)[0]?.trim().toLowerCase() ?? '';
+    if (this.contentType === BYTES) return Buffer.from(this.data);
+    const { data: bytes } = this;
+    const data = bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    const kind = kindOf(this.contentType);
     if (kind.startsWith('text/')) return data.toString();
     if (kind === 'application/json' || kind.endsWith('+json')) return parse(data.toString());
     return data.length || kind ? Buffer.from(data) : undefined; // a copy, because data is a part of something larger
   }
+}
+
+let last = { contentType: '', kind: '' };
+
+/** Returns a content type without its parameters. Consecutive payloads mostly have the same one. */
+function kindOf(contentType: string): string {
+  if (last.contentType !== contentType) {
+    last = { contentType, kind: contentType.split(';', 1)[0]?.trim().toLowerCase() ?? '' };
+  }
+  return last.kind;
 }
 
 /** The result of a call on one node. */

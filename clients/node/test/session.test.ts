@@ -31,7 +31,12 @@ class Peer {
   requests: [Request, (outcome: Outcome) => void][] = [];
   events: [string, Message | undefined][] = [];
   session = new Session(
-    { write: data => this.#decode(Buffer.from(data)), congested: () => false, close: () => {} },
+    {
+      write: data => this.#decode(Buffer.from(data)),
+      congested: () => false,
+      together: writes => writes(),
+      close: () => {},
+    },
     {
       request: (...request) => this.requests.push(request),
       event: (...event) => this.events.push(event),

@@ -1,0 +1,162 @@
+/** Casts or abcasts without confirmation that differ only in their data. They are one call of the session. */
+
+import { type AbcastOptions, type CastOptions, checked, selector, target } from './calls.js';
+import { LENGTH_MAX, pack, Unpacker } from './packing.js';
+import type { Call, Response } from './session.js';
+import type { Outcome } from './waiting.js';
+
+/** A batch grows to this many bytes. If the sidecar accepts fewer, it is split when it is sent. */
+const BATCH_BYTES = 24 << 10;
+
+/** How many messages the sidecar accepts in one batch. */
+const BATCH_MAX = 1024;
+
+/** The options with which the sidecar accepts a batch of abcasts. */
+const SHARED = new Set(['metadata', 'timeout', 'signal', 'confirm', 'excludeSelf', 'noWait']);
+
+const EMPTY = Buffer.alloc(0);
+
+export type Kind = 'cast' | 'abcast' | 'publish';
+export type Options = AbcastOptions | CastOptions;
+export type Receive = (response: Outcome<Response>) => void;
+
+/** All that the messages of a batch have in common. */
+export class Route {
+  /** Whether the sidecar accepts a batch. */
+  readonly shares: boolean;
+  readonly metadataSize: number = 0;
+  readonly #options: Record<string, unknown> = {};
+
+  /** It throws an error if an option is invalid. */
+  constructor(
+    private readonly kind: Kind,
+    private readonly name: string,
+    private readonly contentType: string,
+    options: Options,
+  ) {
+    checked(kind === 'cast' ? kind : 'abcast', options);
+    let shares = true;
+    for (const key in options) {
+      const value = options[key as keyof Options] as unknown;
+      // The caller can change its objects before the message is sent.
+      this.#options[key] = Array.isArray(value) ? [...value] : isData(key, value) ? { ...value } : value;
+      shares &&= kind === 'cast' || value === undefined || SHARED.has(key);
+    }
+    for (const key in options.metadata) this.metadataSize += key.length + (options.metadata[key]?.length ?? 0);
+    this.shares = shares;
+    this.call(EMPTY);
+  }
+
+  is(kind: Kind, name: string, contentType: string, options: Options): boolean {
+    return this.name === name && this.kind === kind && this.contentType === contentType && same(this.#options, options);
+  }
+
+  call(data: Uint8Array): Call {
+    const { kind, name, contentType } = this;
+    const options = this.#options as unknown as AbcastOptions & CastOptions;
+    const payload = { body: { case: 'data', value: data }, contentType } as const;
+    const { metadata = {}, confirm } = options;
+    if (kind === 'cast') return { case: 'cast', value: { method: name, target: target(options), payload, metadata } };
+    const [method, topic] = kind === 'publish' ? ['', name] : [name, ''];
+    const targets = this.shares && !options.excludeSelf ? undefined : selector(options);
+    return { case: 'abcast', value: { method, topic, targets, confirm, payload, metadata } };
+  }
+}
+
+function isData(key: string, value: unknown): value is object {
+  return typeof value === 'object' && value !== null && key !== 'signal';
+}
+
+function same(known: any, other: any): boolean {
+  let keys = 0;
+  for (const key in other) {
+    const a = known[key];
+    const b = other[key];
+    if (a !== b && !(isData(key, a) && isData(key, b) && same(a, b))) return false;
+    if (a === undefined && !(key in known)) return false;
+    keys++;
+  }
+  for (const _ in known) keys--;
+  return keys === 0;
+}
+
+/** What is told about the end of a batch. */
+export interface Owner {
+  /** A part of a batch has become a batch of its own. */
+  split(part: Batch): void;
+  ended(batch: Batch, response: Outcome<Response>): void;
+}
+
+export class Batch {
+  count = 0;
+  /** One for each message, or none if they were sent with noWait. */
+  receivers: Receive[] = [];
+  #packed: Buffer = EMPTY;
+  #start = 0;
+  #end = 0;
+  #sealed = false;
+
+  constructor(
+    readonly route: Route,
+    /** It increases with each new batch. The parts of a batch have its number. */
+    readonly number: number,
+    private readonly owner: Owner,
+    /** The bytes to allocate at first. */
+    private readonly expected = 0,
+  ) {}
+
+  /** The bytes of the packed payloads. */
+  get size(): number {
+    return this.#end - this.#start;
+  }
+
+  fits(data: Uint8Array): boolean {
+    const { count, route } = this;
+    return !this.#sealed && route.shares && count < BATCH_MAX && this.#end + LENGTH_MAX + data.length <= BATCH_BYTES;
+  }
+
+  /** Copies a payload into the batch. The first one can have any size. Returns the bytes that it has added. */
+  add(data: Uint8Array): number {
+    const end = this.#end;
+    const needed = end + LENGTH_MAX + data.length;
+    if (needed > this.#packed.length) {
+      const larger = Buffer.allocUnsafe(Math.max(needed, Math.min(Math.max(4 * end, this.expected), BATCH_BYTES)));
+      if (end) larger.set(this.#packed.subarray(0, end));
+      this.#packed = larger;
+    }
+    this.#end = pack(this.#packed, end, data);
+    this.count++;
+    return this.#end - end;
+  }
+
+  /** If the batch has several messages and more bytes than a limit, this removes and returns its first ones. */
+  split(limit: number): Batch | undefined {
+    if (this.count === 1 || this.size <= limit) return undefined;
+    const part = new Batch(this.route, this.number, this.owner);
+    const payloads = new Unpacker(this.#packed, this.#start);
+    part.#packed = this.#packed;
+    part.#start = this.#start;
+    part.#sealed = true;
+    for (payloads.next(); !part.count || payloads.at - part.#start <= limit; payloads.next()) {
+      this.#start = part.#end = payloads.at;
+      part.count++;
+    }
+    this.count -= part.count;
+    part.receivers = this.receivers.splice(0, part.count);
+    this.owner.split(part);
+    return part;
+  }
+
+  /** Returns the call for the messages. No further one can join them. */
+  seal(): Call {
+    this.#sealed = true;
+    const packed = this.#packed.subarray(this.#start, this.#end);
+    return this.route.call(this.count === 1 ? new Unpacker(packed).next() : packed);
+  }
+
+  readonly receive: Receive = response => {
+    this.#sealed = true;
+    for (const receive of this.receivers) receive(response);
+    this.owner.ended(this, response);
+  };
+}

@@ -1,0 +1,198 @@
+/** Sends casts and abcasts without confirmation, with or without waiting for the sidecar. */
+
+import { Batch, type Kind, type Options, type Owner, Route } from './batch.js';
+import { type AbcastOptions, checked, type FlushOptions, toResults } from './calls.js';
+import type { CallDone } from './gen/starling/v1/session_pb.js';
+import type { Line, Outbox } from './outbox.js';
+import { onExit } from './process.js';
+import type { Response } from './session.js';
+import { BYTES, type Logger, Payload, Results, StarlingError } from './types.js';
+import { nothing, Occasion, type Outcome, type Stop, within } from './waiting.js';
+
+/**
+ * Limits of the messages with noWait that the sidecar has not accepted, in bytes. Above `full`, the promise of a further
+ * one waits until they have `resume`. Above `most`, it is refused. A batch counts `batch` in addition to its content.
+ */
+const WAITING = { resume: 1 << 20, full: 2 << 20, most: 64 << 20, batch: 1024 };
+
+/** Without a timeout, a wait ends when the sidecar has ended no batch for this many milliseconds. */
+const PATIENCE = 10_000;
+
+const NO_RESULTS = Object.freeze(new Results([])) as Results;
+const AT_ONCE = { cast: Promise.resolve(), abcast: Promise.resolve(NO_RESULTS) };
+
+export class Sender implements Owner {
+  readonly #open = new Set<Batch>(); // that the sidecar has not accepted yet
+  readonly #progress = new Occasion();
+  #last: Batch | undefined;
+  #lastNumber = 0;
+  #route: Route | undefined;
+  // The rest is about messages with noWait.
+  #size = 0;
+  #room: Promise<unknown> | undefined; // shared by the callers that wait without options
+  #failure: StarlingError | undefined; // the first one since it was last thrown
+  #failed = 0;
+  #unlogged = 0;
+  #stopWatchingExit: Stop = nothing;
+
+  constructor(
+    private readonly line: Line,
+    private readonly outbox: Outbox,
+    private readonly log: Logger,
+    private readonly checkRunning: () => void,
+  ) {}
+
+  /** Returns Results, or nothing for a cast. This is the cost of a message in a loop, so it is not an async function. */
+  send(kind: Kind, name: string, value: unknown, options: Options): Promise<any> {
+    try {
+      let data = value as Uint8Array;
+      let contentType = BYTES;
+      if (!(value instanceof Uint8Array)) ({ data, contentType } = Payload.of(value));
+      if (typeof data === 'string') data = Buffer.from(data); // from a Payload of JavaScript code
+      if (!this.#route?.is(kind, name, contentType, options)) this.#route = new Route(kind, name, contentType, options);
+      this.checkRunning();
+      options.signal?.throwIfAborted();
+      return options.noWait ? this.#post(kind, this.#route, data, options) : this.#ask(this.#route, data, options);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** Waits for all earlier messages, and throws the error of those with noWait. */
+  async flush(options: FlushOptions): Promise<void> {
+    const { timeout, signal } = checked('flush', options);
+    signal?.throwIfAborted();
+    const last = this.#lastNumber;
+    const accepted = () => {
+      for (const { number } of this.#open) if (number <= last) return false;
+      return true;
+    };
+    await this.#until(accepted, timeout, signal);
+    if (this.#failure) throw this.#takeFailure(this.#failure, '', this.#failure.executed);
+  }
+
+  split(part: Batch): void {
+    this.#open.add(part);
+    if (!part.receivers.length) this.#size += weight(part.route);
+  }
+
+  ended(batch: Batch, response: Outcome<Response>): void {
+    this.#open.delete(batch);
+    if (batch === this.#last) this.#last = undefined;
+    this.#progress.happen();
+    if (batch.receivers.length) return;
+    this.#size -= batch.size + weight(batch.route);
+    if (!this.#size) this.#stopWatchingExit();
+    try {
+      response();
+    } catch (error) {
+      this.#fail(batch.count, error instanceof StarlingError ? error : new StarlingError('BAD_REQUEST', `${error}`));
+    }
+  }
+
+  async #ask(route: Route, data: Uint8Array, options: AbcastOptions): Promise<Results | undefined> {
+    const response = await new Promise<Outcome<Response>>(resolve => this.#add(route, data, options, resolve));
+    const { result } = response() as CallDone;
+    return result.case === 'abcast' ? toResults(result.value) : undefined;
+  }
+
+  #post(kind: Kind, route: Route, data: Uint8Array, options: AbcastOptions): Promise<unknown> {
+    if (this.#failure) throw this.#takeFailure(this.#failure, 'nothing was sent, because ', 'no');
+    const most = this.line.session?.node.messageMax ?? Infinity;
+    if (data.length > most) {
+      const message = `the payload has ${data.length} bytes; the maximum is ${most} (api.message_max)`;
+      throw new StarlingError('PAYLOAD_TOO_LARGE', message);
+    }
+    if (this.#size > WAITING.most) {
+      const message = `nothing was sent, because ${WAITING.most >> 20} MiB of messages wait; await each call with noWait`;
+      throw new StarlingError('CASTS_TOO_FAST', message);
+    }
+    if (!this.#size) this.#stopWatchingExit = onExit(this.#exiting);
+    this.#add(route, data, options);
+    const result = kind === 'cast' ? AT_ONCE.cast : AT_ONCE.abcast;
+    return this.#size > WAITING.full ? this.#waitForRoom(result, options) : result;
+  }
+
+  /** Adds a message to the last batch if that still waits, and otherwise to a new one. */
+  #add(route: Route, data: Uint8Array, options: AbcastOptions, receive?: Batch['receive']): void {
+    const last = this.#last?.route === route ? this.#last : undefined;
+    const fits = last?.fits(data);
+    const joins = last && fits && this.outbox.join(last);
+    const batch = joins
+      ? last
+      : new Batch(route, ++this.#lastNumber, this, last && !fits && last.count > 1 ? 2 * last.size : 0);
+    const size = batch.add(data);
+    if (receive) batch.receivers.push(receive);
+    else this.#size += joins ? size : size + weight(route);
+    if (joins) return;
+    this.#open.add(batch);
+    this.#last = batch;
+    if (receive) this.outbox.submitBatch(batch, options.timeout, options.signal);
+    else this.outbox.submitBatch(batch, Infinity, undefined);
+  }
+
+  /** The message is sent also after a timeout. So a caller that ignores the promise misses no error. */
+  #waitForRoom(result: Promise<unknown>, { timeout, signal }: AbcastOptions): Promise<unknown> {
+    const wait = () => {
+      const room = this.#until(() => this.#size <= WAITING.resume, timeout, signal).then(() => result);
+      room.catch(nothing);
+      return room;
+    };
+    if (timeout !== undefined || signal) return wait();
+    if (!this.#room) {
+      const forget = () => {
+        this.#room = undefined;
+      };
+      this.#room = wait();
+      this.#room.then(forget, forget);
+    }
+    return this.#room;
+  }
+
+  async #until(condition: () => boolean, timeout: number | undefined, signal: AbortSignal | undefined): Promise<void> {
+    const deadline = timeout === undefined ? undefined : performance.now() + timeout;
+    while (!condition()) {
+      const left = deadline === undefined ? PATIENCE : deadline - performance.now();
+      if (left > 0 && (await within(this.#progress.next, left, signal))) continue;
+      const { session, why } = this.line;
+      const { code, message } = session ? { code: 'NO_RESPONSE', message: 'the sidecar does not accept them' } : why;
+      throw new StarlingError(code, `the messages still wait: ${message}`, 'maybe');
+    }
+  }
+
+  #fail(count: number, error: StarlingError): void {
+    this.#failure ??= error;
+    this.#failed += count;
+    if (!this.#unlogged) {
+      queueMicrotask(() => {
+        const count = this.#unlogged;
+        this.#unlogged = 0;
+        this.log.error(`starling: ${describe(count, error)}`);
+      });
+    }
+    this.#unlogged += count;
+  }
+
+  #takeFailure(first: StarlingError, prefix: string, executed: StarlingError['executed']): StarlingError {
+    const error = new StarlingError(first.code, prefix + describe(this.#failed, first), executed);
+    this.#failure = undefined;
+    this.#failed = 0;
+    return error;
+  }
+
+  /** After process.exit(), only what the socket takes at once can be sent. */
+  readonly #exiting = () => {
+    this.outbox.send();
+    this.log.error(
+      'starling: messages that were sent with noWait may be lost; await app.close() before process.exit()',
+    );
+  };
+}
+
+function weight(route: Route): number {
+  return WAITING.batch + route.metadataSize;
+}
+
+function describe(failed: number, first: Error): string {
+  return `the sidecar did not accept ${failed} of the messages that were sent with noWait: ${first.message}`;
+}
