@@ -61,7 +61,7 @@ func (b *builder) prepare(ctx context.Context, w workload, c *cluster) (err erro
 		if c.version, err = b.run(ctx, dir, "go", "list", "-m", "-f", "{{.Version}}", c.module); err != nil {
 			return err
 		}
-		c.version = strings.Fields(c.system.name)[0] + " " + c.version
+		c.version = strings.Fields(c.name)[0] + " " + c.version
 		_, err = b.run(ctx, dir, "go", "build", "-buildvcs=false", "-o", c.app, ".")
 		return err
 	}

@@ -166,7 +166,7 @@ func singleMessages(c *cluster, during time.Duration) (sample, error) {
 	return s, err
 }
 
-// writes writes entries with pauses, so that the system has no other work, and then reads one of them again and again.
+// writes puts entries with pauses, so that the system has no other work, and then reads one of them again and again.
 func writes(c *cluster, during time.Duration) (sample, error) {
 	s, acknowledged, err := c.put(during, 50*time.Millisecond)
 	if err != nil {

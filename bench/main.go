@@ -42,11 +42,11 @@ func main() {
 func parse(args []string) (options, error) {
 	var o options
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	about := "what to measure (default: all; none with -report only writes the page again)"
+	about := []string{"what to measure (default: all; none with -report only writes the page again)"}
 	for _, w := range workloads {
-		about += fmt.Sprintf("\n  %-15s %s; nodes: %v", w.name, w.about, w.sizes)
+		about = append(about, fmt.Sprintf("  %-15s %s; nodes: %v", w.name, w.about, w.sizes))
 	}
-	names := f.String("workloads", "", about)
+	names := f.String("workloads", "", strings.Join(about, "\n"))
 	sizes := f.String("n", "", "numbers of nodes, instead of those of each workload")
 	trees := f.String("starling", "..", "source `directories` of Starling; the first is compared with the others, for example ..,/tmp/release")
 	systems := f.String("systems", strings.Join(products, ","), "systems to compare with Starling")
@@ -132,8 +132,8 @@ func run(ctx context.Context, args []string) error {
 			if r.Setting = setting; len(r.Series) > 0 {
 				r.print(os.Stdout, w)
 			}
-			if o.report && err == nil {
-				err = publish(docs, r)
+			if o.report && (err == nil || len(r.Series) > 1 && r.Series[0].System == starling.name) { // also if only a third system has failed
+				err = errors.Join(err, publish(docs, r))
 			}
 			if err != nil {
 				say("FAILED: %v", err)
