@@ -25,6 +25,7 @@ func (a *App) addEvent(e *starlingv1.Event) bool {
 	s, size := a.svc, eventSize(e)
 	if e.GetGap() == 0 {
 		a.covered = 0
+		s.rates.add(e.GetTopic(), rateReceived, batch.Messages(e.GetCount()))
 	}
 	full := a.eventBytes > 0 && a.eventBytes+size > s.cfg.EventBytes
 	if a.missed[e.GetTopic()] > 0 || full || !s.makeRoom(a, size) || !a.memory.Take(size) {
@@ -43,6 +44,9 @@ func eventSize(e *starlingv1.Event) int { return len(e.GetPayload().GetData()) +
 // miss counts a dropped event for the next gap of its topic.
 func (a *App) miss(e *starlingv1.Event) {
 	a.svc.countMany("dropped", "event_queue_full", batch.Messages(e.GetCount()))
+	if e.GetGap() == 0 {
+		a.svc.rates.add(e.GetTopic(), rateDropped, batch.Messages(e.GetCount()))
+	}
 	if a.missed[e.GetTopic()] == 0 {
 		a.overflows = append(a.overflows, overflow{e.GetTopic(), a.taken + uint64(len(a.events))})
 		a.inbox.wake()

@@ -35,7 +35,7 @@ type Service struct {
 	started time.Time
 	links   atomic.Pointer[linkSet]
 	lists   memberCache
-	waiting sync.WaitGroup // calls of AwaitPeers in sessions
+	waiting sync.WaitGroup // calls of AwaitPeers in sessions, and answerTopics
 	// unlisted is the number of other living members that discovery has withdrawn. ForgetWithdrawn updates it.
 	unlisted atomic.Int64
 	// Entries is the replicated state. It has its own lock.
@@ -69,6 +69,8 @@ type Service struct {
 	ordering
 
 	counts       map[Counter]uint64
+	rates        rates
+	listings     int // see answerTopics
 	overdue      Overdue
 	callTimes    histogram.Table
 	handlerTimes histogram.Table
@@ -94,7 +96,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		calls: map[uint64]*call{}, casts: quota.NewPace(cfg.CastsPerSecond, castBytesPerSecond),
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax), watchesOf: quota.New(watchersMax),
 		methods: map[string][]*App{}, topics: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
-		counts: map[Counter]uint64{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{}, ordering: newOrdering(),
+		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{}, ordering: newOrdering(),
 	}
 	s.Entries = buckets.New(mesh, buckets.Config{
 		Life: cfg.Life, Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: func() bool { return s.Status().GetMajority() },

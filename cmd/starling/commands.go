@@ -50,7 +50,7 @@ An application can call a method on every node and gets exactly one result per n
 	}
 	add(groupRun, newAgent(), cli.Demo(newKey), cli.Dev(newKey), newRun(), cli.Lead(), cli.Handle())
 	root.AddCommand(cli.App())
-	add(groupLook, cli.Members(), cli.Status(), cli.Top(), cli.Page(), cli.Events(), cli.Check(version(), checkSources), cli.Ping(), cli.Await(), newDiscover())
+	add(groupLook, cli.Members(), cli.Status(), cli.Top(), cli.Topics(), cli.Page(), cli.Events(), cli.Check(version(), checkSources), cli.Ping(), cli.Await(), newDiscover())
 	add(groupAsk, cli.Call(), cli.Multicall(), cli.Cast(), cli.Abcast(), cli.State())
 	add(groupSetUp, newConfig(), newKeygen(), cli.Inject(), cli.Errors(), cli.Drain(), cli.Forget(), cli.Fault(), cli.Debug(version(), redactedConfig), newVersion())
 	addDeprecatedFlags(root)

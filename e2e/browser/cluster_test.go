@@ -28,6 +28,17 @@ func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {
 	b.shows("#members", "node-9")
 	b.eval(`document.querySelector("#connections").scrollIntoView()`)
 	b.wait(`document.querySelectorAll("#graph line.other").length > 0`) // connections of other nodes, from their statistics
+	if _, err := nodes[1].Client().Listen(t.Context(), "prices"); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"abcast --topic prices 7", "state put flags dark-mode on"} {
+		if said, code := w.Run(append(strings.Fields(command), "--socket", nodes[0].Socket())...); code != 0 {
+			t.Fatalf("starling %s: exit code %d: %s", command, code, said)
+		}
+	}
+	b.shows("#call-list", "sent without confirmation")
+	b.shows("#topics tbody", "node-2")
+	b.shows("#buckets tbody", "flags")
 	b.picture("well")
 
 	w.Meet(nodes[0], nodes[3])

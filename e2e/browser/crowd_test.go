@@ -64,6 +64,21 @@ func stats(i int) []byte {
 	return text
 }
 
+func (c *crowd) List(context.Context) *page.Lists {
+	l := &page.Lists{Topics: &starlingv1.ListTopicsResponse{Subscriptions: 100_000, Truncated: true, Incomplete: "topics are missing from " + hostile}}
+	for i := range 50 {
+		rate := 5000 / float64(1+i*i)
+		l.Topics.Topics = append(l.Topics.Topics, &starlingv1.Topic{
+			Name: c.name(i), Subscribers: 9, NodeCount: 7, Nodes: []string{"cart-1", "cart-2", "cart-4"},
+			PublishedPerSecond: rate, ReceivedPerSecond: 9 * rate, DroppedPerSecond: float64(max(0, 12-12*i)),
+		})
+	}
+	for i := range 200 {
+		l.Buckets = append(l.Buckets, &starlingv1.Bucket{Name: c.name(i), Policy: "lww", Entries: uint32(20_000 / (i + 1)), Bytes: uint64(3 << 20 / (i + 1))})
+	}
+	return l
+}
+
 func (c *crowd) Look(context.Context, *starlingv1.MulticallResponse) (*page.View, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,7 +142,14 @@ func TestThePageIsSmoothWith500MembersAndShowsHostileTextAsText(t *testing.T) {
 		c.call(p, i+1)
 		b.wait(fmt.Sprintf("document.querySelectorAll('.call').length === %d", i+1))
 	}
+	b.shows("#topics table", hostile)
+	b.shows("#topics-missing", hostile)
+	b.shows("#topics-text", "100,000 subscriptions; these are the 50 busiest")
+	b.shows("#buckets table", hostile)
+	b.shows("#buckets-text", "200 buckets on this node; these are the 50 largest")
 	b.picture("crowd")
+	b.press("#topics button", "Show 50 topics")
+	b.wait("document.querySelectorAll('#topics tbody').length === 50")
 	b.press(".call", "cache.clear")
 	b.shows(".results", hostile)
 	b.press("#more-members", "Show 100 more of 500 members")

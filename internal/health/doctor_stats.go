@@ -89,7 +89,7 @@ func (d *Doctor) stats() Stats {
 }
 
 var (
-	monitoring = []string{StatsMethod, rpc.PingMethod, rpc.TurnMethod}
+	monitoring = []string{StatsMethod, rpc.PingMethod, rpc.TurnMethod, rpc.TopicsMethod}
 	succeeded  = []string{protocol.Replied.String(), "delivered"}
 	// notErrors are the outcomes of requests for which no application of this node is responsible.
 	notErrors = []string{protocol.Replied.String(), protocol.NoHandler.String(), protocol.Rejected.String()}

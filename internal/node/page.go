@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/health"
 	"github.com/starlingmesh/starling/internal/page"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -16,6 +17,21 @@ type pageNode struct{ *Node }
 // Ask requests the statistics of all members, as `starling top` does.
 func (n pageNode) Ask(ctx context.Context) (*starlingv1.MulticallResponse, error) {
 	return n.calls.Multicall(ctx, &starlingv1.MulticallRequest{Method: health.StatsMethod, Timeout: "3s"})
+}
+
+// List returns the topics as `starling topics` does, and the buckets of the applications.
+func (n pageNode) List(ctx context.Context) *page.Lists {
+	topics, err := n.calls.ListTopics(ctx, &starlingv1.ListTopicsRequest{Timeout: "4s"})
+	if err != nil {
+		topics = &starlingv1.ListTopicsResponse{Incomplete: err.Error()}
+	}
+	l := &page.Lists{Topics: topics}
+	for _, b := range n.calls.Entries.Buckets() {
+		if !api.BuiltIn(b.Name) {
+			l.Buckets = append(l.Buckets, &starlingv1.Bucket{Name: b.Name, Policy: string(b.Policy), Entries: uint32(b.Entries), Bytes: uint64(b.Bytes)})
+		}
+	}
+	return l
 }
 
 // Look returns the state of the cluster.

@@ -38,15 +38,17 @@ type Recorder struct {
 
 // call is a call and its results.
 type call struct {
-	Method  string   `json:"method"`
-	Kind    string   `json:"kind"`
-	ID      string   `json:"id,omitempty"`
-	Trace   string   `json:"trace,omitempty"` // the trace ID, if there is one
-	Start   int64    `json:"start"`           // in milliseconds since 1970
-	Millis  float64  `json:"ms"`
-	Targets int      `json:"targets"`
-	Error   string   `json:"error,omitempty"`
-	Results []result `json:"results,omitempty"`
+	Method    string   `json:"method"`
+	Kind      string   `json:"kind"`
+	ID        string   `json:"id,omitempty"`
+	Broadcast bool     `json:"broadcast,omitempty"` // it has neither targets nor results
+	Trace     string   `json:"trace,omitempty"`     // the trace ID, if there is one
+	Start     int64    `json:"start"`               // in milliseconds since 1970
+	Millis    float64  `json:"ms"`
+	Targets   int      `json:"targets"`
+	Count     int      `json:"count,omitempty"` // the number of messages of a batch
+	Error     string   `json:"error,omitempty"`
+	Results   []result `json:"results,omitempty"`
 
 	key     string
 	end     time.Time
@@ -91,7 +93,7 @@ func (r *Recorder) Observe(s *rpc.Step) {
 	}
 	if s.Type == rpc.CallRequested {
 		if !strings.HasPrefix(s.Method, "starling.") { // the page itself pings all members
-			c := &call{Method: strings.Clone(s.Method), Kind: s.Kind, Start: s.Start.UnixMilli(), key: "call/" + strconv.FormatUint(s.Ref, 10)}
+			c := &call{Method: strings.Clone(s.Method), Kind: s.Kind, Count: s.Count, Start: s.Start.UnixMilli(), key: "call/" + strconv.FormatUint(s.Ref, 10)}
 			r.running[s.Ref] = c
 			r.grow(c, resultSize+len(c.Method))
 		}
@@ -118,6 +120,7 @@ func (r *Recorder) Observe(s *rpc.Step) {
 	case rpc.CallEnded:
 		c.end, c.Error = time.Now(), s.Reason
 		c.Millis, c.failed = millis(c.end.Sub(s.Start)), c.failed || s.Reason != ""
+		c.Broadcast = c.Kind == "abcast" && c.ID == "" && s.Reason == "" // only CallStarted sets the ID
 		delete(r.running, s.Ref)
 		r.keep(c)
 	default:

@@ -80,3 +80,18 @@ func TestCallsHaveAMemoryLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestABroadcastIsNotACallWithoutTargets(t *testing.T) {
+	for _, selects := range []bool{false, true} {
+		r := &Recorder{}
+		r.start()
+		r.Observe(&rpc.Step{Type: rpc.CallRequested, Ref: 1, Kind: "abcast", Method: "prices", Count: 7})
+		if selects {
+			r.Observe(&rpc.Step{Type: rpc.CallStarted, Ref: 1})
+		}
+		r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 1})
+		if c := r.ended[0][0]; c.Broadcast == selects || c.Count != 7 {
+			t.Errorf("with a selection: %v; the page shows %+v", selects, c)
+		}
+	}
+}

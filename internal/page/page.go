@@ -32,6 +32,8 @@ import (
 type Node interface {
 	// Ask requests the statistics of all members, with top.Method.
 	Ask(context.Context) (*starlingv1.MulticallResponse, error)
+	// List returns the topics and buckets.
+	List(context.Context) *Lists
 	// Look returns the present state. replies is the response to the last Ask, or nil.
 	Look(ctx context.Context, replies *starlingv1.MulticallResponse) (*View, error)
 }
@@ -90,6 +92,7 @@ type opening struct {
 	replies *starlingv1.MulticallResponse
 	view    health.View
 	nodes   map[string]*health.NodeSample // from the replies, by ID
+	lists   state                         // from the last List
 	state   state
 	stateAt time.Time
 }
@@ -177,14 +180,31 @@ func (p *Page) askUntilUnused(ctx context.Context, o *opening) {
 		} else if viewers == 0 {
 			continue
 		}
-		replies, err := p.node.Ask(ctx)
-		if err != nil {
-			p.log.Debug("the page cannot call the members", "err", err)
-		}
-		o.mu.Lock()
-		o.replies, o.nodes = replies, nil // nil after an error
-		o.mu.Unlock()
+		var asking sync.WaitGroup // a member that hangs delays both
+		asking.Go(func() { p.ask(ctx, o) })
+		p.list(ctx, o)
+		asking.Wait()
 	}
+}
+
+func (p *Page) ask(ctx context.Context, o *opening) {
+	replies, err := p.node.Ask(ctx)
+	if err != nil {
+		p.log.Debug("the page cannot call the members", "err", err)
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.replies, o.nodes = replies, nil // nil after an error
+}
+
+func (p *Page) list(ctx context.Context, o *opening) {
+	lists, err := p.node.List(ctx).describe()
+	if err != nil {
+		p.log.Debug("the page cannot show topics or buckets", "err", err)
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.lists = lists
 }
 
 // use returns the number of browsers that show the page, and whether the page has been unused for its whole time, so that it is to be closed.

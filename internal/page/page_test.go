@@ -31,6 +31,8 @@ func (n *fakeNode) Ask(context.Context) (*starlingv1.MulticallResponse, error) {
 	return nil, errors.New("the members do not matter")
 }
 
+func (n *fakeNode) List(context.Context) *Lists { return &Lists{} }
+
 func (n *fakeNode) Look(context.Context, *starlingv1.MulticallResponse) (*View, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -3,6 +3,7 @@ package page
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"time"
 )
@@ -73,6 +74,7 @@ func (p *Page) look(ctx context.Context, o *opening) (state, error) {
 	if err := p.Calls.describe(next); err != nil {
 		return nil, err
 	}
+	maps.Copy(next, o.lists)
 	o.state, o.stateAt = next, time.Now()
 	return next, nil
 }

@@ -43,6 +43,9 @@ func (s *Store) Buckets() []Bucket {
 	return all
 }
 
+// Buckets returns all buckets of this node, whatever the rules for users are.
+func (s *Service) Buckets() []Bucket { return s.store.Buckets() }
+
 // ApplyDeleted notes the memory of deleted and expired keys.
 func (s *Store) ApplyDeleted(changed []protocol.SharedDeleted) {
 	s.mu.Lock()

@@ -50,6 +50,9 @@ function outcome(c, results) {
   if (c.error) {
     return c.error;
   }
+  if (c.broadcast) {
+    return `${c.count > 1 ? `${c.count} messages ` : ''}sent without confirmation`;
+  }
   const count = new Map();
   results.forEach((r) => count.set(verdictOf(r), (count.get(verdictOf(r)) ?? 0) + 1));
   return [...count].sort((a, b) => b[1] - a[1]).map(([verdict, n]) => `${n} ${verdict}`).join(', ') || 'no target';
@@ -81,7 +84,7 @@ function details(c, results, verdicts) {
   const list = element('ul', {}, ...sorted.slice(0, resultsMax).map((r) => result(r, slowest)));
   const failed = new Set(sorted.filter((r) => kind(r) !== 'good').map(verdictOf));
   return element('div', { class: 'results' },
-    element('p', { class: 'quiet' }, `${c.kind} ${c.id ?? ''}${c.trace ? `, trace ${c.trace}` : ''}`),
+    element('p', { class: 'quiet' }, `${c.kind} ${c.id ?? ''}${c.count > 1 ? `, a batch of ${c.count} messages` : ''}${c.trace ? `, trace ${c.trace}` : ''}`),
     ...[...failed].filter((v) => verdicts[v]).map((v) => explanation(v, verdicts[v].join(' '))),
     list,
     sorted.length > resultsMax ? element('p', { class: 'quiet' }, `${sorted.length - resultsMax} more nodes were faster.`) : '');

@@ -107,6 +107,8 @@ export function duration(ms) {
   return `${ms >= 10 ? ms.toFixed(0) : ms.toPrecision(2)} ms`;
 }
 
+export const count = (n, one, many = `${one}s`) => `${n.toLocaleString('en')} ${n === 1 ? one : many}`;
+
 export const clock = (ms) => new Date(ms).toLocaleTimeString('en-GB');
 
 // sortable returns a text whose order is that of the names, with numbers in the order of their values. Comparing such texts is much faster

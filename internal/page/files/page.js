@@ -1,7 +1,8 @@
 // Receives the state of the cluster and passes changes to the parts of the page.
-import { clock, element, setClass, setRich, setText, span, time, updateList } from './dom.js';
+import { clock, count, element, setClass, setRich, setText, span, time, updateList } from './dom.js';
 import { updateMembers } from './members.js';
 import { updateCalls } from './calls.js';
+import { updateBuckets, updateTopics } from './lists.js';
 import { updateGraph } from './graph.js';
 
 const find = (id) => document.getElementById(id);
@@ -57,6 +58,12 @@ function update() {
   if (any('call', 'skipped', 'verdicts')) {
     updateCalls(facts);
   }
+  if (any('topics') && facts.topics) {
+    updateTopics(facts.topics);
+  }
+  if (any('buckets') && facts.buckets) {
+    updateBuckets(facts.buckets);
+  }
   updateSources(now);
   if (any('faults')) {
     updateFaults();
@@ -85,8 +92,6 @@ new IntersectionObserver(([graph]) => {
   visible = graph.isIntersecting;
   drawGraph();
 }).observe(find('connections'));
-
-const count = (n, one, many = `${one}s`) => `${n.toLocaleString('en')} ${n === 1 ? one : many}`;
 
 function updateHealth() {
   const { cluster, name, version, alive, suspect = 0 } = facts.node;

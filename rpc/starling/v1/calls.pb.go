@@ -1606,6 +1606,262 @@ func (x *RespondResponse) GetLate() bool {
 	return false
 }
 
+// ListTopicsRequest selects topics and nodes.
+type ListTopicsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Return only topics that begin with this text.
+	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// If not empty, return only these topics, at most 1,000.
+	Topics []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The maximum number of topics. The default is 50 and the maximum is 1,000.
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The nodes to ask. If unset, all members are asked.
+	Targets *Selector `protobuf:"bytes,4,opt,name=targets,proto3" json:"targets,omitempty"`
+	// The maximum time until the response, as in MulticallRequest.
+	Timeout       string `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTopicsRequest) Reset() {
+	*x = ListTopicsRequest{}
+	mi := &file_starling_v1_calls_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTopicsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTopicsRequest) ProtoMessage() {}
+
+func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_calls_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
+func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ListTopicsRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListTopicsRequest) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *ListTopicsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListTopicsRequest) GetTargets() *Selector {
+	if x != nil {
+		return x.Targets
+	}
+	return nil
+}
+
+func (x *ListTopicsRequest) GetTimeout() string {
+	if x != nil {
+		return x.Timeout
+	}
+	return ""
+}
+
+// ListTopicsResponse has the topics with a subscriber or a recent message.
+type ListTopicsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topics: those with the most messages first, then those with the most subscribers.
+	Topics []*Topic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// More topics match than the limit allows.
+	Truncated bool `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// The number of subscribers of all matching topics, also of those beyond the limit.
+	Subscriptions uint32 `protobuf:"varint,3,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	// If not empty, the numbers lack some nodes. The text has the reason, for people.
+	Incomplete    string `protobuf:"bytes,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTopicsResponse) Reset() {
+	*x = ListTopicsResponse{}
+	mi := &file_starling_v1_calls_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTopicsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTopicsResponse) ProtoMessage() {}
+
+func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_calls_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
+func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ListTopicsResponse) GetTopics() []*Topic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *ListTopicsResponse) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+func (x *ListTopicsResponse) GetSubscriptions() uint32 {
+	if x != nil {
+		return x.Subscriptions
+	}
+	return 0
+}
+
+func (x *ListTopicsResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
+}
+
+// Topic describes a topic on the nodes that were asked. Rates are means of the last 5 to 10 seconds.
+// A node measures them for its 1,024 busiest topics at least.
+type Topic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The number of applications that subscribe to it.
+	Subscribers uint32 `protobuf:"varint,2,opt,name=subscribers,proto3" json:"subscribers,omitempty"`
+	// The names of up to 8 of their nodes, sorted.
+	Nodes []string `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// The number of their nodes.
+	NodeCount uint32 `protobuf:"varint,4,opt,name=node_count,json=nodeCount,proto3" json:"node_count,omitempty"`
+	// The messages that applications publish.
+	PublishedPerSecond float64 `protobuf:"fixed64,5,opt,name=published_per_second,json=publishedPerSecond,proto3" json:"published_per_second,omitempty"`
+	// The messages that arrive for subscribers. A message counts once for each subscriber.
+	ReceivedPerSecond float64 `protobuf:"fixed64,6,opt,name=received_per_second,json=receivedPerSecond,proto3" json:"received_per_second,omitempty"`
+	// Those of them that became a gap because the subscriber was too slow.
+	DroppedPerSecond float64 `protobuf:"fixed64,7,opt,name=dropped_per_second,json=droppedPerSecond,proto3" json:"dropped_per_second,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Topic) Reset() {
+	*x = Topic{}
+	mi := &file_starling_v1_calls_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Topic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Topic) ProtoMessage() {}
+
+func (x *Topic) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_calls_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Topic.ProtoReflect.Descriptor instead.
+func (*Topic) Descriptor() ([]byte, []int) {
+	return file_starling_v1_calls_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Topic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Topic) GetSubscribers() uint32 {
+	if x != nil {
+		return x.Subscribers
+	}
+	return 0
+}
+
+func (x *Topic) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Topic) GetNodeCount() uint32 {
+	if x != nil {
+		return x.NodeCount
+	}
+	return 0
+}
+
+func (x *Topic) GetPublishedPerSecond() float64 {
+	if x != nil {
+		return x.PublishedPerSecond
+	}
+	return 0
+}
+
+func (x *Topic) GetReceivedPerSecond() float64 {
+	if x != nil {
+		return x.ReceivedPerSecond
+	}
+	return 0
+}
+
+func (x *Topic) GetDroppedPerSecond() float64 {
+	if x != nil {
+		return x.DroppedPerSecond
+	}
+	return 0
+}
+
 var File_starling_v1_calls_proto protoreflect.FileDescriptor
 
 const file_starling_v1_calls_proto_rawDesc = "" +
@@ -1739,7 +1995,29 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\x12(\n" +
 	"\x05reply\x18\x02 \x01(\v2\x12.starling.v1.ReplyR\x05reply\"%\n" +
 	"\x0fRespondResponse\x12\x12\n" +
-	"\x04late\x18\x01 \x01(\bR\x04lateBS\n" +
+	"\x04late\x18\x01 \x01(\bR\x04late\"\xa4\x01\n" +
+	"\x11ListTopicsRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x16\n" +
+	"\x06topics\x18\x02 \x03(\tR\x06topics\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12/\n" +
+	"\atargets\x18\x04 \x01(\v2\x15.starling.v1.SelectorR\atargets\x12\x18\n" +
+	"\atimeout\x18\x05 \x01(\tR\atimeout\"\xa4\x01\n" +
+	"\x12ListTopicsResponse\x12*\n" +
+	"\x06topics\x18\x01 \x03(\v2\x12.starling.v1.TopicR\x06topics\x12\x1c\n" +
+	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12$\n" +
+	"\rsubscriptions\x18\x03 \x01(\rR\rsubscriptions\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\tR\n" +
+	"incomplete\"\x82\x02\n" +
+	"\x05Topic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
+	"\vsubscribers\x18\x02 \x01(\rR\vsubscribers\x12\x14\n" +
+	"\x05nodes\x18\x03 \x03(\tR\x05nodes\x12\x1d\n" +
+	"\n" +
+	"node_count\x18\x04 \x01(\rR\tnodeCount\x120\n" +
+	"\x14published_per_second\x18\x05 \x01(\x01R\x12publishedPerSecond\x12.\n" +
+	"\x13received_per_second\x18\x06 \x01(\x01R\x11receivedPerSecond\x12,\n" +
+	"\x12dropped_per_second\x18\a \x01(\x01R\x10droppedPerSecondBS\n" +
 	"\x12io.starlingmesh.v1P\x01Z;github.com/starlingmesh/starling/rpc/starling/v1;starlingv1b\x06proto3"
 
 var (
@@ -1754,7 +2032,7 @@ func file_starling_v1_calls_proto_rawDescGZIP() []byte {
 	return file_starling_v1_calls_proto_rawDescData
 }
 
-var file_starling_v1_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_starling_v1_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_starling_v1_calls_proto_goTypes = []any{
 	(*MulticallRequest)(nil),        // 0: starling.v1.MulticallRequest
 	(*Rolling)(nil),                 // 1: starling.v1.Rolling
@@ -1774,62 +2052,67 @@ var file_starling_v1_calls_proto_goTypes = []any{
 	(*PollResponse)(nil),            // 15: starling.v1.PollResponse
 	(*RespondRequest)(nil),          // 16: starling.v1.RespondRequest
 	(*RespondResponse)(nil),         // 17: starling.v1.RespondResponse
-	nil,                             // 18: starling.v1.MulticallRequest.MetadataEntry
-	nil,                             // 19: starling.v1.CallRequest.MetadataEntry
-	nil,                             // 20: starling.v1.CastRequest.MetadataEntry
-	nil,                             // 21: starling.v1.AbcastRequest.MetadataEntry
-	nil,                             // 22: starling.v1.Request.MetadataEntry
-	nil,                             // 23: starling.v1.Event.MetadataEntry
-	nil,                             // 24: starling.v1.PollRequest.TagsEntry
-	(*Payload)(nil),                 // 25: starling.v1.Payload
-	(*Selector)(nil),                // 26: starling.v1.Selector
-	(*NodeVerdict)(nil),             // 27: starling.v1.NodeVerdict
-	(*Snapshot)(nil),                // 28: starling.v1.Snapshot
-	(*Summary)(nil),                 // 29: starling.v1.Summary
-	(*Key)(nil),                     // 30: starling.v1.Key
-	(*AppError)(nil),                // 31: starling.v1.AppError
+	(*ListTopicsRequest)(nil),       // 18: starling.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),      // 19: starling.v1.ListTopicsResponse
+	(*Topic)(nil),                   // 20: starling.v1.Topic
+	nil,                             // 21: starling.v1.MulticallRequest.MetadataEntry
+	nil,                             // 22: starling.v1.CallRequest.MetadataEntry
+	nil,                             // 23: starling.v1.CastRequest.MetadataEntry
+	nil,                             // 24: starling.v1.AbcastRequest.MetadataEntry
+	nil,                             // 25: starling.v1.Request.MetadataEntry
+	nil,                             // 26: starling.v1.Event.MetadataEntry
+	nil,                             // 27: starling.v1.PollRequest.TagsEntry
+	(*Payload)(nil),                 // 28: starling.v1.Payload
+	(*Selector)(nil),                // 29: starling.v1.Selector
+	(*NodeVerdict)(nil),             // 30: starling.v1.NodeVerdict
+	(*Snapshot)(nil),                // 31: starling.v1.Snapshot
+	(*Summary)(nil),                 // 32: starling.v1.Summary
+	(*Key)(nil),                     // 33: starling.v1.Key
+	(*AppError)(nil),                // 34: starling.v1.AppError
 }
 var file_starling_v1_calls_proto_depIdxs = []int32{
-	25, // 0: starling.v1.MulticallRequest.payload:type_name -> starling.v1.Payload
-	26, // 1: starling.v1.MulticallRequest.targets:type_name -> starling.v1.Selector
-	18, // 2: starling.v1.MulticallRequest.metadata:type_name -> starling.v1.MulticallRequest.MetadataEntry
+	28, // 0: starling.v1.MulticallRequest.payload:type_name -> starling.v1.Payload
+	29, // 1: starling.v1.MulticallRequest.targets:type_name -> starling.v1.Selector
+	21, // 2: starling.v1.MulticallRequest.metadata:type_name -> starling.v1.MulticallRequest.MetadataEntry
 	1,  // 3: starling.v1.MulticallRequest.rolling:type_name -> starling.v1.Rolling
-	27, // 4: starling.v1.MulticallResponse.verdicts:type_name -> starling.v1.NodeVerdict
-	27, // 5: starling.v1.MulticallResponse.extra:type_name -> starling.v1.NodeVerdict
-	28, // 6: starling.v1.MulticallResponse.snapshot:type_name -> starling.v1.Snapshot
-	29, // 7: starling.v1.MulticallResponse.summary:type_name -> starling.v1.Summary
-	27, // 8: starling.v1.MulticallStreamResponse.verdict:type_name -> starling.v1.NodeVerdict
+	30, // 4: starling.v1.MulticallResponse.verdicts:type_name -> starling.v1.NodeVerdict
+	30, // 5: starling.v1.MulticallResponse.extra:type_name -> starling.v1.NodeVerdict
+	31, // 6: starling.v1.MulticallResponse.snapshot:type_name -> starling.v1.Snapshot
+	32, // 7: starling.v1.MulticallResponse.summary:type_name -> starling.v1.Summary
+	30, // 8: starling.v1.MulticallStreamResponse.verdict:type_name -> starling.v1.NodeVerdict
 	4,  // 9: starling.v1.MulticallStreamResponse.end:type_name -> starling.v1.MulticallEnd
-	28, // 10: starling.v1.MulticallEnd.snapshot:type_name -> starling.v1.Snapshot
-	29, // 11: starling.v1.MulticallEnd.summary:type_name -> starling.v1.Summary
-	30, // 12: starling.v1.CallRequest.key:type_name -> starling.v1.Key
-	25, // 13: starling.v1.CallRequest.payload:type_name -> starling.v1.Payload
-	19, // 14: starling.v1.CallRequest.metadata:type_name -> starling.v1.CallRequest.MetadataEntry
-	27, // 15: starling.v1.CallResponse.verdict:type_name -> starling.v1.NodeVerdict
-	30, // 16: starling.v1.CastRequest.key:type_name -> starling.v1.Key
-	25, // 17: starling.v1.CastRequest.payload:type_name -> starling.v1.Payload
-	20, // 18: starling.v1.CastRequest.metadata:type_name -> starling.v1.CastRequest.MetadataEntry
-	25, // 19: starling.v1.AbcastRequest.payload:type_name -> starling.v1.Payload
-	26, // 20: starling.v1.AbcastRequest.targets:type_name -> starling.v1.Selector
-	21, // 21: starling.v1.AbcastRequest.metadata:type_name -> starling.v1.AbcastRequest.MetadataEntry
-	27, // 22: starling.v1.AbcastResponse.verdicts:type_name -> starling.v1.NodeVerdict
-	28, // 23: starling.v1.AbcastResponse.snapshot:type_name -> starling.v1.Snapshot
-	29, // 24: starling.v1.AbcastResponse.summary:type_name -> starling.v1.Summary
-	25, // 25: starling.v1.Request.payload:type_name -> starling.v1.Payload
-	22, // 26: starling.v1.Request.metadata:type_name -> starling.v1.Request.MetadataEntry
-	25, // 27: starling.v1.Event.payload:type_name -> starling.v1.Payload
-	23, // 28: starling.v1.Event.metadata:type_name -> starling.v1.Event.MetadataEntry
-	25, // 29: starling.v1.Reply.payload:type_name -> starling.v1.Payload
-	31, // 30: starling.v1.Reply.error:type_name -> starling.v1.AppError
-	24, // 31: starling.v1.PollRequest.tags:type_name -> starling.v1.PollRequest.TagsEntry
+	31, // 10: starling.v1.MulticallEnd.snapshot:type_name -> starling.v1.Snapshot
+	32, // 11: starling.v1.MulticallEnd.summary:type_name -> starling.v1.Summary
+	33, // 12: starling.v1.CallRequest.key:type_name -> starling.v1.Key
+	28, // 13: starling.v1.CallRequest.payload:type_name -> starling.v1.Payload
+	22, // 14: starling.v1.CallRequest.metadata:type_name -> starling.v1.CallRequest.MetadataEntry
+	30, // 15: starling.v1.CallResponse.verdict:type_name -> starling.v1.NodeVerdict
+	33, // 16: starling.v1.CastRequest.key:type_name -> starling.v1.Key
+	28, // 17: starling.v1.CastRequest.payload:type_name -> starling.v1.Payload
+	23, // 18: starling.v1.CastRequest.metadata:type_name -> starling.v1.CastRequest.MetadataEntry
+	28, // 19: starling.v1.AbcastRequest.payload:type_name -> starling.v1.Payload
+	29, // 20: starling.v1.AbcastRequest.targets:type_name -> starling.v1.Selector
+	24, // 21: starling.v1.AbcastRequest.metadata:type_name -> starling.v1.AbcastRequest.MetadataEntry
+	30, // 22: starling.v1.AbcastResponse.verdicts:type_name -> starling.v1.NodeVerdict
+	31, // 23: starling.v1.AbcastResponse.snapshot:type_name -> starling.v1.Snapshot
+	32, // 24: starling.v1.AbcastResponse.summary:type_name -> starling.v1.Summary
+	28, // 25: starling.v1.Request.payload:type_name -> starling.v1.Payload
+	25, // 26: starling.v1.Request.metadata:type_name -> starling.v1.Request.MetadataEntry
+	28, // 27: starling.v1.Event.payload:type_name -> starling.v1.Payload
+	26, // 28: starling.v1.Event.metadata:type_name -> starling.v1.Event.MetadataEntry
+	28, // 29: starling.v1.Reply.payload:type_name -> starling.v1.Payload
+	34, // 30: starling.v1.Reply.error:type_name -> starling.v1.AppError
+	27, // 31: starling.v1.PollRequest.tags:type_name -> starling.v1.PollRequest.TagsEntry
 	11, // 32: starling.v1.PollResponse.request:type_name -> starling.v1.Request
 	12, // 33: starling.v1.PollResponse.event:type_name -> starling.v1.Event
 	13, // 34: starling.v1.RespondRequest.reply:type_name -> starling.v1.Reply
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	29, // 35: starling.v1.ListTopicsRequest.targets:type_name -> starling.v1.Selector
+	20, // 36: starling.v1.ListTopicsResponse.topics:type_name -> starling.v1.Topic
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_calls_proto_init() }
@@ -1864,7 +2147,7 @@ func file_starling_v1_calls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_calls_proto_rawDesc), len(file_starling_v1_calls_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

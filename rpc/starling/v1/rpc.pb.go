@@ -27,7 +27,7 @@ var File_starling_v1_rpc_proto protoreflect.FileDescriptor
 
 const file_starling_v1_rpc_proto_rawDesc = "" +
 	"\n" +
-	"\x15starling/v1/rpc.proto\x12\vstarling.v1\x1a\x17starling/v1/calls.proto\x1a\x19starling/v1/session.proto2\xbc\x04\n" +
+	"\x15starling/v1/rpc.proto\x12\vstarling.v1\x1a\x17starling/v1/calls.proto\x1a\x19starling/v1/session.proto2\x8b\x05\n" +
 	"\n" +
 	"RpcService\x12J\n" +
 	"\tMulticall\x12\x1d.starling.v1.MulticallRequest\x1a\x1e.starling.v1.MulticallResponse\x12X\n" +
@@ -37,7 +37,9 @@ const file_starling_v1_rpc_proto_rawDesc = "" +
 	"\x06Abcast\x12\x1a.starling.v1.AbcastRequest\x1a\x1b.starling.v1.AbcastResponse\x12H\n" +
 	"\aSession\x12\x1b.starling.v1.SessionRequest\x1a\x1c.starling.v1.SessionResponse(\x010\x01\x12;\n" +
 	"\x04Poll\x12\x18.starling.v1.PollRequest\x1a\x19.starling.v1.PollResponse\x12D\n" +
-	"\aRespond\x12\x1b.starling.v1.RespondRequest\x1a\x1c.starling.v1.RespondResponseBS\n" +
+	"\aRespond\x12\x1b.starling.v1.RespondRequest\x1a\x1c.starling.v1.RespondResponse\x12M\n" +
+	"\n" +
+	"ListTopics\x12\x1e.starling.v1.ListTopicsRequest\x1a\x1f.starling.v1.ListTopicsResponseBS\n" +
 	"\x12io.starlingmesh.v1P\x01Z;github.com/starlingmesh/starling/rpc/starling/v1;starlingv1b\x06proto3"
 
 var file_starling_v1_rpc_proto_goTypes = []any{
@@ -48,14 +50,16 @@ var file_starling_v1_rpc_proto_goTypes = []any{
 	(*SessionRequest)(nil),          // 4: starling.v1.SessionRequest
 	(*PollRequest)(nil),             // 5: starling.v1.PollRequest
 	(*RespondRequest)(nil),          // 6: starling.v1.RespondRequest
-	(*MulticallResponse)(nil),       // 7: starling.v1.MulticallResponse
-	(*MulticallStreamResponse)(nil), // 8: starling.v1.MulticallStreamResponse
-	(*CallResponse)(nil),            // 9: starling.v1.CallResponse
-	(*CastResponse)(nil),            // 10: starling.v1.CastResponse
-	(*AbcastResponse)(nil),          // 11: starling.v1.AbcastResponse
-	(*SessionResponse)(nil),         // 12: starling.v1.SessionResponse
-	(*PollResponse)(nil),            // 13: starling.v1.PollResponse
-	(*RespondResponse)(nil),         // 14: starling.v1.RespondResponse
+	(*ListTopicsRequest)(nil),       // 7: starling.v1.ListTopicsRequest
+	(*MulticallResponse)(nil),       // 8: starling.v1.MulticallResponse
+	(*MulticallStreamResponse)(nil), // 9: starling.v1.MulticallStreamResponse
+	(*CallResponse)(nil),            // 10: starling.v1.CallResponse
+	(*CastResponse)(nil),            // 11: starling.v1.CastResponse
+	(*AbcastResponse)(nil),          // 12: starling.v1.AbcastResponse
+	(*SessionResponse)(nil),         // 13: starling.v1.SessionResponse
+	(*PollResponse)(nil),            // 14: starling.v1.PollResponse
+	(*RespondResponse)(nil),         // 15: starling.v1.RespondResponse
+	(*ListTopicsResponse)(nil),      // 16: starling.v1.ListTopicsResponse
 }
 var file_starling_v1_rpc_proto_depIdxs = []int32{
 	0,  // 0: starling.v1.RpcService.Multicall:input_type -> starling.v1.MulticallRequest
@@ -66,16 +70,18 @@ var file_starling_v1_rpc_proto_depIdxs = []int32{
 	4,  // 5: starling.v1.RpcService.Session:input_type -> starling.v1.SessionRequest
 	5,  // 6: starling.v1.RpcService.Poll:input_type -> starling.v1.PollRequest
 	6,  // 7: starling.v1.RpcService.Respond:input_type -> starling.v1.RespondRequest
-	7,  // 8: starling.v1.RpcService.Multicall:output_type -> starling.v1.MulticallResponse
-	8,  // 9: starling.v1.RpcService.MulticallStream:output_type -> starling.v1.MulticallStreamResponse
-	9,  // 10: starling.v1.RpcService.Call:output_type -> starling.v1.CallResponse
-	10, // 11: starling.v1.RpcService.Cast:output_type -> starling.v1.CastResponse
-	11, // 12: starling.v1.RpcService.Abcast:output_type -> starling.v1.AbcastResponse
-	12, // 13: starling.v1.RpcService.Session:output_type -> starling.v1.SessionResponse
-	13, // 14: starling.v1.RpcService.Poll:output_type -> starling.v1.PollResponse
-	14, // 15: starling.v1.RpcService.Respond:output_type -> starling.v1.RespondResponse
-	8,  // [8:16] is the sub-list for method output_type
-	0,  // [0:8] is the sub-list for method input_type
+	7,  // 8: starling.v1.RpcService.ListTopics:input_type -> starling.v1.ListTopicsRequest
+	8,  // 9: starling.v1.RpcService.Multicall:output_type -> starling.v1.MulticallResponse
+	9,  // 10: starling.v1.RpcService.MulticallStream:output_type -> starling.v1.MulticallStreamResponse
+	10, // 11: starling.v1.RpcService.Call:output_type -> starling.v1.CallResponse
+	11, // 12: starling.v1.RpcService.Cast:output_type -> starling.v1.CastResponse
+	12, // 13: starling.v1.RpcService.Abcast:output_type -> starling.v1.AbcastResponse
+	13, // 14: starling.v1.RpcService.Session:output_type -> starling.v1.SessionResponse
+	14, // 15: starling.v1.RpcService.Poll:output_type -> starling.v1.PollResponse
+	15, // 16: starling.v1.RpcService.Respond:output_type -> starling.v1.RespondResponse
+	16, // 17: starling.v1.RpcService.ListTopics:output_type -> starling.v1.ListTopicsResponse
+	9,  // [9:18] is the sub-list for method output_type
+	0,  // [0:9] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

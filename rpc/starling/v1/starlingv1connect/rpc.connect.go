@@ -53,6 +53,8 @@ const (
 	RpcServicePollProcedure = "/starling.v1.RpcService/Poll"
 	// RpcServiceRespondProcedure is the fully-qualified name of the RpcService's Respond RPC.
 	RpcServiceRespondProcedure = "/starling.v1.RpcService/Respond"
+	// RpcServiceListTopicsProcedure is the fully-qualified name of the RpcService's ListTopics RPC.
+	RpcServiceListTopicsProcedure = "/starling.v1.RpcService/ListTopics"
 )
 
 // RpcServiceClient is a client for the starling.v1.RpcService service.
@@ -84,6 +86,8 @@ type RpcServiceClient interface {
 	Poll(context.Context, *v1.PollRequest) (*v1.PollResponse, error)
 	// Respond returns the reply to a request that the application received from Poll.
 	Respond(context.Context, *v1.RespondRequest) (*v1.RespondResponse, error)
+	// ListTopics returns the busiest topics of the cluster, with their subscribers and rates.
+	ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error)
 }
 
 // NewRpcServiceClient constructs a client for the starling.v1.RpcService service. By default, it
@@ -145,6 +149,12 @@ func NewRpcServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...
 			connect.WithSchema(rpcServiceMethods.ByName("Respond")),
 			connect.WithClientOptions(opts...),
 		),
+		listTopics: connect.NewClient[v1.ListTopicsRequest, v1.ListTopicsResponse](
+			httpClient,
+			baseURL+RpcServiceListTopicsProcedure,
+			connect.WithSchema(rpcServiceMethods.ByName("ListTopics")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
@@ -158,6 +168,7 @@ type rpcServiceClient struct {
 	session         *connect.Client[v1.SessionRequest, v1.SessionResponse]
 	poll            *connect.Client[v1.PollRequest, v1.PollResponse]
 	respond         *connect.Client[v1.RespondRequest, v1.RespondResponse]
+	listTopics      *connect.Client[v1.ListTopicsRequest, v1.ListTopicsResponse]
 }
 
 // Multicall calls starling.v1.RpcService.Multicall.
@@ -224,6 +235,15 @@ func (c *rpcServiceClient) Respond(ctx context.Context, req *v1.RespondRequest) 
 	return nil, err
 }
 
+// ListTopics calls starling.v1.RpcService.ListTopics.
+func (c *rpcServiceClient) ListTopics(ctx context.Context, req *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error) {
+	response, err := c.listTopics.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // RpcServiceHandler is an implementation of the starling.v1.RpcService service.
 type RpcServiceHandler interface {
 	// Multicall calls a method on every target and returns one result for each. It returns when every
@@ -253,6 +273,8 @@ type RpcServiceHandler interface {
 	Poll(context.Context, *v1.PollRequest) (*v1.PollResponse, error)
 	// Respond returns the reply to a request that the application received from Poll.
 	Respond(context.Context, *v1.RespondRequest) (*v1.RespondResponse, error)
+	// ListTopics returns the busiest topics of the cluster, with their subscribers and rates.
+	ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error)
 }
 
 // NewRpcServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -310,6 +332,12 @@ func NewRpcServiceHandler(svc RpcServiceHandler, opts ...connect.HandlerOption) 
 		connect.WithSchema(rpcServiceMethods.ByName("Respond")),
 		connect.WithHandlerOptions(opts...),
 	)
+	rpcServiceListTopicsHandler := connect.NewUnaryHandlerSimple(
+		RpcServiceListTopicsProcedure,
+		svc.ListTopics,
+		connect.WithSchema(rpcServiceMethods.ByName("ListTopics")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/starling.v1.RpcService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case RpcServiceMulticallProcedure:
@@ -328,6 +356,8 @@ func NewRpcServiceHandler(svc RpcServiceHandler, opts ...connect.HandlerOption) 
 			rpcServicePollHandler.ServeHTTP(w, r)
 		case RpcServiceRespondProcedure:
 			rpcServiceRespondHandler.ServeHTTP(w, r)
+		case RpcServiceListTopicsProcedure:
+			rpcServiceListTopicsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -367,4 +397,8 @@ func (UnimplementedRpcServiceHandler) Poll(context.Context, *v1.PollRequest) (*v
 
 func (UnimplementedRpcServiceHandler) Respond(context.Context, *v1.RespondRequest) (*v1.RespondResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.Respond is not implemented"))
+}
+
+func (UnimplementedRpcServiceHandler) ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.ListTopics is not implemented"))
 }

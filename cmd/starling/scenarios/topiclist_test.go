@@ -1,0 +1,51 @@
+package scenarios
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+func TestTopicsShowsTheSubscribersAndRatesOfAllNodes(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		want := func(command string, wantCode int, lines ...string) {
+			t.Helper()
+			said, code := w.run(w.Node(1), command)
+			if code != wantCode {
+				t.Errorf("%s: exit code %d: %s", command, code, said)
+			}
+			wantWords(t, command, strings.Join(strings.Fields(said), " "), lines...)
+		}
+		want("topics", 0, "no topic has a subscriber")
+		// With a limit of 2, node-3 names room.b only when it is asked for it.
+		for node, topics := range []string{"room.b", "prices room.b", "prices room.a room.b"} {
+			for topic := range strings.FieldsSeq(topics) {
+				if _, err := w.Node(node+1).Connect(client.Options{}).Listen(t.Context(), topic); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		w.Sleep(2 * spread)
+		for range 40 {
+			for range 5 {
+				if _, err := w.Node(1).Client().Publish(t.Context(), "prices", client.Text("7"), client.NoWait()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			w.Sleep(100 * time.Millisecond)
+		}
+		want("topics", 0, "prices 2 50 100 0 node-2, node-3 room.b 3 0 0 0 node-1, node-2, node-3 room.a 1 0 0 0 node-3 3 topics, 6 subscriptions")
+		want("topics --limit 2", 0, "room.b 3 0 0 0 node-1, node-2, node-3 the first 2 topics; all have 6 subscriptions")
+		want("topics room.", 0, "2 topics, 4 subscriptions")
+		want("topics --local", 0, "prices 0 50 0 0 room.b 1 0 0 0 node-1 2 topics")
+		want("topics room.a -o json", 0, `"name": "room.a", "subscribers": 1`)
+		want("topics --limit 1001", term.Usage, "the maximum is 1000")
+		w.Node(3).Pause()
+		want("topics", term.Partial, "room.b 2 0 0 0 node-1, node-2", "topics are missing from node-3")
+		w.Node(3).Resume()
+	})
+}

@@ -1,0 +1,231 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// TopicsMethod is the built-in method with which ListTopics asks a node. Its payloads are the messages of ListTopics.
+const TopicsMethod = api.BuiltInPrefix + "topics"
+
+const (
+	listDefault = 50   // topics in a list
+	listMax     = 1000 // the same
+	listNodes   = 8    // names of nodes for each topic
+	// listingsMax limits the lists that this node is working on.
+	listingsMax = 16
+	// listStep is the number of topics after which the search releases the lock, so that it delays no message.
+	listStep = 512
+)
+
+// ListTopics returns the busiest topics of some nodes. A topic can be among the first of one node and not of another. So nodes with more
+// topics than the limit are asked again, for the topics of the result.
+func (s *Service) ListTopics(ctx context.Context, r *starlingv1.ListTopicsRequest) (*starlingv1.ListTopicsResponse, error) {
+	timeout, invalid := api.Duration("timeout", r.GetTimeout(), DefaultTimeout, MaxTimeout)
+	if invalid != nil {
+		return nil, invalid
+	}
+	if n := max(int(r.GetLimit()), len(r.GetTopics())); n > listMax {
+		return nil, api.Errorf(api.BadRequest, "%d topics are requested; the maximum is %d: select them with a prefix", n, listMax)
+	}
+	limit, survey := limitOf(r), &survey{lists: map[string]nodeTopics{}}
+	question := &starlingv1.ListTopicsRequest{Prefix: r.GetPrefix(), Topics: r.GetTopics(), Limit: uint32(limit)}
+	if err := s.askForTopics(ctx, survey, question, r.GetTargets(), timeout/2); err != nil {
+		return nil, err
+	}
+	out, again := &starlingv1.ListTopicsResponse{}, &starlingv1.Selector{}
+	for id, list := range survey.lists {
+		if out.Subscriptions += list.GetSubscriptions(); list.GetTruncated() {
+			again.Nodes = append(again.Nodes, id)
+		}
+	}
+	all := survey.merge()
+	out.Topics, out.Truncated = all[:min(len(all), limit)], len(all) > limit || len(again.GetNodes()) > 0
+	if len(again.GetNodes()) > 0 && len(survey.lists) > 1 {
+		chosen := map[string]bool{}
+		for _, t := range out.GetTopics() {
+			chosen[t.GetName()] = true
+		}
+		question.Topics = sortedKeys(chosen)
+		if err := s.askForTopics(ctx, survey, question, again, timeout/2); err != nil {
+			return nil, err
+		}
+		out.Topics = slices.DeleteFunc(survey.merge(), func(t *starlingv1.Topic) bool { return !chosen[t.GetName()] })
+	}
+	out.Incomplete = survey.incomplete()
+	return out, nil
+}
+
+func limitOf(r *starlingv1.ListTopicsRequest) int {
+	return int(min(cmp.Or(r.GetLimit(), listDefault), listMax))
+}
+
+// survey has the replies of the nodes.
+type survey struct {
+	lists   map[string]nodeTopics // by node ID
+	silent  []string              // each node without a list, and the reason
+	unknown string                // why members may be missing
+}
+
+type nodeTopics struct {
+	*starlingv1.ListTopicsResponse
+	node string
+}
+
+// askForTopics adds the replies of some nodes to a survey, or replaces them.
+func (s *Service) askForTopics(ctx context.Context, c *survey, question *starlingv1.ListTopicsRequest, targets *starlingv1.Selector, timeout time.Duration) error {
+	data, err := codec.MarshalAppend(nil, question)
+	if err != nil {
+		return api.Errorf(api.BadRequest, "%v", err)
+	}
+	r, err := s.Multicall(ctx, &starlingv1.MulticallRequest{
+		Method: TopicsMethod, Payload: withData(nil, data), Targets: targets, Timeout: max(timeout, time.Millisecond).String(),
+	})
+	c.unknown = r.GetSnapshot().GetIncomplete()
+	for _, v := range r.GetVerdicts() {
+		list, why := &starlingv1.ListTopicsResponse{}, v.GetVerdict()
+		switch {
+		case why == protocol.NoHandler.String():
+			why = "its sidecar is too old"
+		case why != protocol.Replied.String():
+		case codec.Unmarshal(v.GetPayload().GetData(), list) != nil || slices.ContainsFunc(list.GetTopics(), isImpossible):
+			why = "invalid reply"
+		default:
+			c.lists[v.GetNodeId()] = nodeTopics{list, v.GetName()}
+			continue
+		}
+		c.silent = append(c.silent, fmt.Sprintf("%s (%s)", v.GetName(), why))
+	}
+	return err
+}
+
+func isImpossible(t *starlingv1.Topic) bool {
+	return api.CheckName(t.GetName()) != "" || slices.ContainsFunc([]float64{t.GetPublishedPerSecond(), t.GetReceivedPerSecond(), t.GetDroppedPerSecond()},
+		func(rate float64) bool { return math.IsNaN(rate) || rate < 0 || rate > math.MaxUint64 })
+}
+
+// merge returns the sums of all nodes, the busiest topic first.
+func (c *survey) merge() []*starlingv1.Topic {
+	sums := map[string]*starlingv1.Topic{}
+	for _, list := range slices.SortedFunc(maps.Values(c.lists), func(a, b nodeTopics) int { return cmp.Compare(a.node, b.node) }) {
+		for _, t := range list.GetTopics() {
+			sum := sums[t.GetName()]
+			if sum == nil {
+				sum = &starlingv1.Topic{Name: t.GetName()}
+				sums[t.GetName()] = sum
+			}
+			sum.PublishedPerSecond += t.GetPublishedPerSecond()
+			sum.ReceivedPerSecond += t.GetReceivedPerSecond()
+			sum.DroppedPerSecond += t.GetDroppedPerSecond()
+			if sum.Subscribers += t.GetSubscribers(); t.GetSubscribers() == 0 {
+				continue
+			}
+			if sum.NodeCount++; len(sum.GetNodes()) < listNodes {
+				sum.Nodes = append(sum.Nodes, list.node)
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(sums), busierFirst)
+}
+
+func (c *survey) incomplete() string {
+	if len(c.silent) == 0 {
+		return c.unknown
+	}
+	text := "topics are missing from " + strings.Join(c.silent[:min(len(c.silent), listNodes)], ", ")
+	if more := len(c.silent) - listNodes; more > 0 {
+		text += fmt.Sprintf(" and %d more nodes", more)
+	}
+	return text
+}
+
+func busierFirst(a, b *starlingv1.Topic) int {
+	return cmp.Or(cmp.Compare(b.GetPublishedPerSecond()+b.GetReceivedPerSecond(), a.GetPublishedPerSecond()+a.GetReceivedPerSecond()),
+		cmp.Compare(b.GetSubscribers(), a.GetSubscribers()), cmp.Compare(a.GetName(), b.GetName()))
+}
+
+// answerTopics serves TopicsMethod in another goroutine, also while the node drains. It returns false for other requests. The request is
+// not counted, because it is for no application.
+func (s *Service) answerTopics(d *protocol.Dispatch) bool {
+	if d.Request.Method != TopicsMethod || d.Request.Mode != protocol.ModeCall {
+		return false
+	}
+	id, question := d.ID, &starlingv1.ListTopicsRequest{}
+	switch {
+	case codec.Unmarshal(d.Request.Payload, question) != nil:
+		s.mesh.Submit(protocol.LocalResult{ID: id, Result: notExecuted(protocol.Rejected, "the payload is no ListTopicsRequest; run `starling topics`")})
+	case s.closed || s.listings >= listingsMax:
+		s.mesh.Submit(protocol.LocalResult{ID: id, Result: notExecuted(protocol.Overloaded, "too many requests for topics")})
+	default:
+		s.listings++
+		s.cfg.Panics.Go(&s.waiting, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			data, _ := codec.MarshalAppend(nil, s.ownTopics(question)) // the names were checked
+			s.listings--
+			s.mesh.Submit(protocol.LocalResult{ID: id, Result: protocol.Result{
+				Outcome: protocol.Replied, Executed: protocol.ExecutedYes, Stage: protocol.StageFinished, Payload: data, Size: uint32(len(data)),
+			}})
+		})
+	}
+	return true
+}
+
+// ownTopics returns the busiest topics of this node. Its memory depends only on the limit. The caller holds s.mu, which is released in
+// between.
+func (s *Service) ownTopics(r *starlingv1.ListTopicsRequest) *starlingv1.ListTopicsResponse {
+	out, limit, now := &starlingv1.ListTopicsResponse{}, limitOf(r), time.Now()
+	next := &starlingv1.Topic{}
+	consider := func(name string, subscribers int, m *meter) {
+		rate := m.perSecond(now)
+		if !strings.HasPrefix(name, r.GetPrefix()) || subscribers == 0 && rate == [rateKinds]float64{} {
+			return
+		}
+		next.Name, next.Subscribers = name, uint32(subscribers)
+		next.PublishedPerSecond, next.ReceivedPerSecond, next.DroppedPerSecond = rate[ratePublished], rate[rateReceived], rate[rateDropped]
+		out.Subscriptions += uint32(subscribers)
+		if len(out.GetTopics()) == limit {
+			if out.Truncated = true; busierFirst(next, out.GetTopics()[limit-1]) >= 0 {
+				return
+			}
+			out.Topics = out.Topics[:limit-1]
+		}
+		i, _ := slices.BinarySearchFunc(out.GetTopics(), next, busierFirst)
+		out.Topics, next = slices.Insert(out.Topics, i, next), &starlingv1.Topic{}
+	}
+	if names := r.GetTopics(); len(names) > 0 {
+		for _, name := range unique(names[:min(len(names), listMax)]) {
+			consider(name, len(s.topics[name]), s.rates[name])
+		}
+		return out
+	}
+	measured := make(map[string]bool, len(s.rates))
+	for name, m := range s.rates {
+		measured[name] = true
+		consider(name, len(s.topics[name]), m)
+	}
+	n := 0
+	for name, subscribers := range s.topics {
+		if !measured[name] {
+			consider(name, len(subscribers), nil)
+		}
+		if n++; n%listStep == 0 {
+			s.mu.Unlock()
+			runtime.Gosched()
+			s.mu.Lock()
+		}
+	}
+	return out
+}
