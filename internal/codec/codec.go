@@ -106,14 +106,16 @@ func (s *Splitter) Split(m proto.Message) (rest []byte, payloads []Apart, err er
 }
 
 // Unmarshal decodes a message into m, which must be empty. It does not keep b.
-func Unmarshal(b []byte, m proto.Message) error { return UnmarshalKeeping(b, m, 0) }
+func Unmarshal(b []byte, m proto.Message) error { return new(Decoder).Unmarshal(b, m, 0) }
 
-// UnmarshalKeeping is Unmarshal, but payloads of keepFrom bytes or more are parts of b and not copies. Such a payload keeps all of b in
-// memory. If keepFrom is 0, all payloads are copies.
-func UnmarshalKeeping(b []byte, m proto.Message, keepFrom int) error {
+// Unmarshal is like the function, but payloads of keepFrom bytes or more are parts of b and not copies. Such a payload keeps all of b in
+// memory. If keepFrom is 0, all payloads are copies. A Decoder that is used for many messages allocates less.
+func (d *Decoder) Unmarshal(b []byte, m proto.Message, keepFrom int) error {
 	if m, ok := m.(Message); ok {
-		d := Decoder{in: b, end: len(b), keepFrom: keepFrom}
-		if m.Decode(&d); !d.failed {
+		d.in, d.at, d.end, d.failed, d.keepFrom = b, 0, len(b), false, keepFrom
+		m.Decode(d)
+		d.texts.Reset()
+		if d.in = nil; !d.failed {
 			return nil
 		}
 	}

@@ -23,7 +23,7 @@ type Decoder struct {
 	texts  strings.Builder // see Text
 	failed bool            // package proto has to decode the message, or to return the error
 
-	keepFrom int // see UnmarshalKeeping
+	keepFrom int // see Unmarshal
 }
 
 // Next reads the next tag. It returns false at the end of the message.

@@ -157,7 +157,17 @@ func (c *Conn) SetDeadline(t time.Time) error { return c.set(func() { c.readBy, 
 func (c *Conn) SetReadDeadline(t time.Time) error { return c.set(func() { c.readBy = t }) }
 
 // SetWriteDeadline sets the deadline of Write.
-func (c *Conn) SetWriteDeadline(t time.Time) error { return c.set(func() { c.writeBy = t }) }
+func (c *Conn) SetWriteDeadline(t time.Time) error {
+	c.changed.L.Lock()
+	defer c.changed.L.Unlock()
+	if c.closed {
+		return opError("set", c.peer.addr, net.ErrClosed)
+	}
+	if c.writeBy = t; c.writing { // an embedded node sets it for each message, which must not wake Read
+		c.changed.Broadcast()
+	}
+	return nil
+}
 
 // SetLinger with 0 makes Close reset the connection.
 func (c *Conn) SetLinger(sec int) error { return c.set(func() { c.noLinger = sec == 0 }) }

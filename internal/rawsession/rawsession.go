@@ -56,8 +56,9 @@ type Conn struct {
 	// keep them.
 	Prepare func(encoded []byte, m proto.Message)
 
-	buf    []byte // received bytes
-	unread []byte // the part of buf that was not decoded yet
+	decoder codec.Decoder
+	buf     []byte // received bytes
+	unread  []byte // the part of buf that was not decoded yet
 
 	batch outbox // is being written; owned by the call or goroutine that has set writing
 
@@ -210,7 +211,7 @@ func (c *Conn) Recv(m proto.Message) error {
 	if c.Prepare != nil {
 		c.Prepare(encoded, m)
 	}
-	if err := codec.UnmarshalKeeping(encoded, m, keepFrom); err != nil {
+	if err := c.decoder.Unmarshal(encoded, m, keepFrom); err != nil {
 		return fmt.Errorf("%w: %w", ErrBadMessage, err)
 	}
 	return nil

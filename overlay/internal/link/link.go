@@ -336,6 +336,9 @@ func (l *Link) SetFaults(in, out Fault) {
 	l.out.set(out)
 }
 
+// Delays reports whether an injected fault holds back frames, which are queued later.
+func (l *Link) Delays() bool { return l.out.delays() }
+
 // Break ends the link like a broken network connection.
 func (l *Link) Break() { l.end(protocol.DownReset) }
 
