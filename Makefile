@@ -16,7 +16,7 @@ GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
 any = $(subst $() ,|,$(1))
 
 .PHONY: compat recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
-.PHONY: chat chat-test bench-socketio node-build vulnerabilities vet-modules simulator kubernetes
+.PHONY: chat chat-test bench-socketio bench-channels channels-redis node-build vulnerabilities vet-modules simulator kubernetes
 
 help: ## print this list
 	@awk -F ':.*## ' '/^##@ /{ print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-15s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -95,6 +95,11 @@ bench-socketio: ## compare the Socket.IO adapter with the Redis adapter (1 minut
 bench-socketio: node-build
 	PATH=$(CURDIR)/bin:$$PATH node clients/node/dist/bench/socket.io.js
 
+bench-channels: ## compare the layer for Django Channels with both layers of channels_redis (2 minutes; BENCHFLAGS=--help; needs redis-server)
+bench-channels: clients/python/.venv/installed
+	go build -buildvcs=false -o bin/starling ./cmd/starling
+	PATH=$(CURDIR)/bin:$$PATH clients/python/.venv/bin/python clients/python/bench/layers.py $(BENCHFLAGS)
+
 vulnerabilities: ## search for known vulnerabilities in the code and its libraries (1 minute; needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
 
@@ -166,7 +171,11 @@ python: clients/python/.venv/installed
 	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml release internal/compat
 	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir bin/mypy release/package.py release/registries.py internal/compat/testdata/surface.py
 	go build -buildvcs=false -o bin/starling ./cmd/starling
-	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
+	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -k 'not with_redis' $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
+
+channels-redis: ## run the tests of the layer for Django Channels with channels_redis, to show that they are fair (20 seconds; needs redis-server)
+channels-redis: clients/python/.venv/installed
+	cd clients/python && .venv/bin/python -m pytest -q -n 2 -k with_redis $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
 # The libraries and tools are installed once for each Python and pyproject.toml. The environment of a clone adds only the package.
 PYTHON_TOOLS := $(CACHE)/python-$(firstword $(shell (python3 -VV; cat clients/python/pyproject.toml) 2>/dev/null | cksum))

@@ -1,0 +1,54 @@
+import tempfile
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from starlingmesh.testing import Sidecars
+
+from .backends import Backend, Redis, Starling, redis_server
+
+
+@pytest.fixture(scope="session")
+def shared_cluster() -> Iterator[Sidecars]:
+    with Sidecars(nodes=3) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="session")
+def redis() -> Iterator[str]:
+    with tempfile.TemporaryDirectory() as directory, redis_server(Path(directory)) as url:
+        yield url
+
+
+@pytest.fixture
+def starling(shared_cluster: Sidecars, directory: Path) -> Iterator[Starling]:
+    with Starling(shared_cluster, directory, uuid.uuid4().hex) as backend:
+        yield backend
+
+
+@pytest.fixture
+def alone(sidecar: Sidecars, directory: Path) -> Iterator[Starling]:
+    """One node, on which only the test causes gaps."""
+    with Starling(sidecar, directory, "test") as backend:
+        yield backend
+
+
+@pytest.fixture
+def failing(directory: Path) -> Iterator[Starling]:
+    """A cluster that the test can damage."""
+    with Sidecars(nodes=3) as cluster, Starling(cluster, directory, "test") as backend:
+        yield backend
+
+
+@pytest.fixture
+def with_redis(redis: str, directory: Path) -> Iterator[Redis]:
+    with Redis(redis, directory, uuid.uuid4().hex) as backend:
+        yield backend
+
+
+@pytest.fixture(params=["starling", "with_redis"])
+def backend(request: pytest.FixtureRequest) -> Backend:
+    backend: Backend = request.getfixturevalue(request.param)
+    return backend

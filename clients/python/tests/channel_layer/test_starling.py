@@ -1,0 +1,310 @@
+"""What only this layer promises: the ends of processes, failures of sidecars, gaps, and limits."""
+
+import asyncio
+import gc
+import os
+import subprocess
+import threading
+import time
+from pathlib import Path
+
+import pytest
+from channels.exceptions import MessageTooLarge
+from support import PATIENCE, Program, Proxy, until
+
+from starlingmesh import Error
+from starlingmesh.channels import StarlingChannelLayer, _mailboxes, _outbox
+from starlingmesh.channels._mailboxes import Mailboxes
+
+from .backends import Starling, in_loop, numbered, take
+
+SENDER = """
+from asgiref.sync import async_to_sync
+from channels.layers import get_channel_layer
+layer = get_channel_layer()
+async def send(numbers):
+    for number in numbers:
+        await layer.group_send("room", {"type": "test", "number": number})
+"""
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "for n in range(0, 300, 5): async_to_sync(send)(range(n, n + 5))\nos._exit(0)",
+        "asyncio.run(send(range(300)))\nos._exit(0)",
+        "asyncio.new_event_loop().run_until_complete(send(range(300)))",
+    ],
+    ids=["async_to_sync", "asyncio.run", "loop that stays open"],
+)
+@in_loop
+async def test_a_process_can_exit_right_after_it_has_sent(starling: Starling, code: str) -> None:
+    layer = starling.layer(1, capacity=300)
+    channel = await layer.new_channel()
+    await layer.group_add("room", channel)
+    sender = starling.code(2, SENDER + code)
+    assert sender.wait() == 0, sender.output
+    assert await take(layer, channel, 300) == list(range(300))
+
+
+def test_a_forked_process_has_its_own_channels(starling: Starling) -> None:
+    code = """
+channel = async_to_sync(layer.new_channel)()
+async_to_sync(layer.group_add)("room", channel)
+if not (child := os.fork()):
+    assert async_to_sync(layer.new_channel)().split("!")[0] != channel.split("!")[0]
+    async_to_sync(send)(["child"])
+    sys.exit()
+assert os.waitpid(child, 0)[1] == 0
+print("received", async_to_sync(layer.receive)(channel)["number"])
+"""
+    assert starling.code(1, SENDER + code).expect("received") == "received child"
+
+
+def test_the_layer_works_with_gevent(starling: Starling) -> None:
+    code = """
+channel = async_to_sync(layer.new_channel)()
+async_to_sync(layer.group_add)("room", channel)
+async_to_sync(layer.send)("jobs", {"type": "test"})
+async_to_sync(send)(range(100))
+print("received", async_to_sync(layer.receive)(channel)["number"], async_to_sync(layer.receive)("jobs"))
+"""
+    program = starling.code(1, "import gevent.monkey; gevent.monkey.patch_all()" + SENDER + code)
+    assert program.expect("received") == "received 0 {'type': 'test'}"
+    assert program.wait() == 0
+
+
+@pytest.mark.parametrize("normal", [False, True])
+@in_loop
+async def test_a_canceled_receive_loses_no_message(starling: Starling, normal: bool) -> None:
+    layer = starling.layer(1)
+    channel = await layer.new_channel()
+    channel = "jobs" if normal else channel
+    for steps in range(6):
+        canceled, other = asyncio.create_task(take(layer, channel, 1)), asyncio.create_task(take(layer, channel, 1))
+        await asyncio.sleep(0)
+        await layer.send(channel, numbered(steps))
+        for _ in range(steps):
+            await asyncio.sleep(0)
+        if canceled.cancel():
+            assert await other == [steps]
+        else:
+            assert canceled.result() == [steps]
+            other.cancel()
+
+
+@in_loop
+async def test_threads_share_a_layer(starling: Starling) -> None:
+    sender, receiver = starling.layer(1), starling.layer(2, capacity=1000)
+    channel = await receiver.new_channel()
+    await receiver.group_add("room", channel)
+
+    async def send(name: int) -> None:
+        for number in range(100):
+            await sender.group_send("room", numbered([name, number]))
+
+    await asyncio.gather(*(asyncio.to_thread(asyncio.run, send(name)) for name in range(4)))
+    received = await take(receiver, channel, 400)
+    assert sorted(received, key=lambda pair: pair[0]) == [[name, number] for name in range(4) for number in range(100)]
+
+
+@in_loop
+async def test_messages_of_a_normal_channel_outlive_the_process_that_has_them(
+    starling: Starling, caplog: pytest.LogCaptureFixture
+) -> None:
+    first, second, worker = starling.layer(1), starling.layer(2), starling.layer(1)
+    for number in range(3):
+        await first.send("jobs", numbered(number))
+    await second.new_channel()
+    until(lambda: first._process().link.directory.get("*"))
+    await first.close()
+    assert await take(worker, "jobs", 3) == [0, 1, 2]
+
+    alone = starling.layer(1, prefix="alone" + starling.prefix)
+    await alone.send("jobs", numbered(0))
+    await alone.close()
+    assert "1 messages of the channel jobs are lost" in caplog.text
+
+
+@in_loop
+async def test_the_channel_of_a_process_that_has_exited_accepts_everything(starling: Starling) -> None:
+    gone, sender = starling.layer(1), starling.layer(2, capacity=1)
+    channel = await gone.new_channel()
+    await gone.close()
+    for name in (channel, channel, "made.up!name"):
+        await sender.send(name, numbered(0))
+        await sender.group_add("room", name)
+        await sender.group_discard("room", name)
+    assert (await gone.new_channel()).split("!")[0] != channel.split("!")[0]
+
+
+@in_loop
+async def test_a_gap_stands_where_messages_were_dropped_or_have_expired(alone: Starling) -> None:
+    layer, brief = alone.layer(1, capacity=2, gap_type="gap"), alone.layer(1, expiry=0.001)
+    channel = await layer.new_channel()
+    await layer.group_add("room", channel)
+    for number in range(4):
+        await layer.group_send("room", numbered(number))
+    assert await take(layer, channel, 1) == [0]
+    await layer.group_send("room", numbered(4))
+    assert [await layer.receive(channel) for _ in range(3)] == [numbered(1), {"type": "gap"}, numbered(4)]
+    await brief.send(channel, numbered("expired"))
+    await asyncio.sleep(0.002)
+    assert await layer.receive(channel) == {"type": "gap"}
+
+
+@in_loop
+async def test_members_get_a_gap_if_it_is_unknown_whether_a_message_was_sent(
+    starling: Starling, directory: Path
+) -> None:
+    proxy = Proxy(str(directory / "proxy"), starling.cluster.sockets["node-1"])
+    sender, receiver = starling.layer(1, socket=proxy.path), starling.layer(2, gap_type="gap")
+    channel = await receiver.new_channel()
+    await receiver.group_add("room", channel)
+    for send, to in ((sender.group_send, "room"), (sender.send, channel)):
+        await send(to, numbered("before"))
+        while await take(receiver, channel, 1) != ["before"]:
+            pass
+        proxy.break_after = 5000
+        await send(to, numbered("x" * 10_000))
+        await send(to, numbered("after"))
+        assert await take(receiver, channel, 1) == [None]
+        while (number := (await take(receiver, channel, 1))[0]) != "after":
+            assert number is None
+    await sender.close()
+    proxy.close()
+
+
+@in_loop
+async def test_groups_and_workers_continue_after_the_sidecar_has_crashed(
+    alone: Starling, caplog: pytest.LogCaptureFixture
+) -> None:
+    told, silent, sender = alone.layer(1, gap_type="gap"), alone.layer(1), alone.layer(1)
+    first, second = await told.new_channel(), await silent.new_channel()
+    for channel in (first, second):
+        await sender.group_add("room", channel)
+    job = asyncio.create_task(take(silent, "jobs", 1))
+    alone.cluster.kill("node-1")
+    alone.cluster.start("node-1")
+    assert await told.receive(first) == {"type": "gap"}
+    for layer in (told, silent, sender):
+        await layer.group_add("other", await layer.new_channel())  # this waits for the connection
+    await sender.group_send("room", numbered(1))
+    await sender.send("jobs", numbered("job"))
+    assert await take(silent, second, 1) == [1]
+    assert await job == ["job"]
+    assert "may have missed messages" in caplog.text
+
+
+@in_loop
+async def test_a_node_that_is_draining_still_gets_the_messages_of_its_channels(alone: Starling) -> None:
+    sender, receiver = alone.layer(1), alone.layer(1)
+    channel = await receiver.new_channel()
+    subprocess.run(["starling", "drain", "--socket", alone.cluster.sockets["node-1"]], check=True)
+    await sender.send(channel, numbered(1))
+    assert await take(receiver, channel, 1) == [1]
+
+
+@in_loop
+async def test_members_on_the_other_side_of_a_partition_get_a_gap(failing: Starling) -> None:
+    sender, near, far = failing.layer(1), failing.layer(2), failing.layer(3, gap_type="gap")
+    members = [(layer, await layer.new_channel()) for layer in (near, far)]
+    for layer, channel in members:
+        await layer.group_add("room", channel)
+    failing.cluster.cut("1,2", "3")
+    await sender.group_send("room", numbered(1))
+    assert await take(*members[0], 1) == [1]
+    assert await take(*members[1], 1) == [None]
+    failing.cluster.heal()
+
+
+@in_loop
+async def test_a_missing_sidecar_is_an_error_until_it_is_there(starling: Starling, directory: Path) -> None:
+    layer = starling.layer(1, socket=str(directory / "late"), timeout=0.1)
+    for call in (layer.new_channel(), layer.group_send("room", {}), layer.send("jobs", {}), layer.receive("jobs")):
+        with pytest.raises(Error, match=r"cannot connect to a sidecar.*late"):
+            await call
+    layer._process().link.timeout = PATIENCE
+    os.symlink(starling.cluster.sockets["node-1"], directory / "late")
+    await layer.send("jobs", numbered(1))
+    assert await take(layer, "jobs", 1) == [1]
+
+
+@in_loop
+async def test_a_task_learns_that_messages_of_its_loop_were_not_sent(
+    alone: Starling, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(_outbox, "LOOP_PAUSE", 3600)
+    layer = alone.layer(1)
+    for number in range(20):
+        await layer.group_send("room", numbered(number))
+    await layer.close_pools()
+    layer._process().link.timeout = 0.1
+    alone.cluster.kill("node-1")
+    with pytest.raises(Error):  # noqa: PT012
+        for number in range(257):
+            await layer.group_send("room", numbered(number))
+    assert "messages to the group room were not sent" in caplog.text
+
+
+@in_loop
+async def test_bad_messages_and_settings_get_clear_errors(starling: Starling) -> None:
+    layer = starling.layer(1, hosts=[("redis", 6379)])
+    channel = await layer.new_channel()
+    for send, to in ((layer.send, channel), (layer.send, "jobs"), (layer.group_send, "room")):
+        with pytest.raises(MessageTooLarge, match=r"api\.message_max"):
+            await send(to, numbered(bytes(4 << 20)))
+        with pytest.raises(TypeError, match="must be a dict"):
+            await send(to, [1])
+        with pytest.raises(TypeError, match="set"):
+            await send(to, numbered({1}))
+    for key, value in {"prefix": "a@b", "capacity": 0, "expiry": "60", "channel_capacity": {"a": None}}.items():
+        with pytest.raises(ValueError, match=key):
+            starling.layer(1, **{key: value})
+
+
+def test_a_layer_that_is_not_used_any_more_ends_its_thread(starling: Starling) -> None:
+    before = set(threading.enumerate())
+    layer = StarlingChannelLayer(**starling.settings(1)["CONFIG"])
+    asyncio.run(layer.new_channel())
+    (thread,) = (t for t in set(threading.enumerate()) - before if t.name == "starlingmesh-channels")
+    del layer
+    gc.collect()
+    until(lambda: not thread.is_alive())
+
+
+@in_loop
+async def test_a_batch_exceeds_the_capacity_only_while_the_channel_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_mailboxes, "READING", 3600)
+    topics: set[str] = set()
+    boxes = Mailboxes(False, topics.add, topics.remove)
+    for channel, capacity in {"read!": 100, "unread!": 100, "exact!": 99}.items():
+        boxes.join("room", channel, 3600, capacity)
+    for channel in ("read!", "exact!"):
+        boxes.put(channel, (time.monotonic() + 3600, b""), 1)
+        await boxes.receive(channel)
+    assert not boxes.put_group("room", [b""] * 1000, 3600)
+    assert [boxes.count(channel) for channel in ("read!", "unread!", "exact!")] == [1000, 100, 99]
+    pauses = [boxes.put_group("room", [bytes(1 << 20)], 3600) for _ in range(70)]
+    assert [pause > 0 for pause in pauses[:3]] == [False, True, True]
+    assert boxes.count("read!") == 1063
+
+
+def test_what_has_expired_needs_no_memory() -> None:
+    topics: set[str] = set()
+    boxes = Mailboxes(True, topics.add, topics.remove)
+    boxes.join("old", "a!", -1, 1)
+    boxes.join("new", "b!", 3600, 1)
+    boxes.put("a!", (0, b"expired"), 1)
+    boxes.put_group("new", [b"waits"], 3600)
+    boxes.sweep(-1, -1)
+    assert (topics, list(boxes._boxes)) == ({"new"}, ["b!"])
+
+
+def test_the_library_needs_channels_only_for_the_layer(directory: Path) -> None:
+    code = "import sys; sys.modules.update(channels=None, msgpack=None, django=None)\n"
+    code += "import starlingmesh, starlingmesh.aio, starlingmesh.testing; print('imported')\n"
+    program = Program(directory, "", "-c", code + "import starlingmesh.channels")
+    program.expect("imported")
+    assert program.expect("install starlingmesh[channels]")
+    program.kill()
