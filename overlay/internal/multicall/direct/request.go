@@ -13,7 +13,8 @@ import (
 
 // Config limits what is sent at the same time.
 type Config struct {
-	// Unconfirmed is the number of requests without a confirmation. Others wait.
+	// Unconfirmed is the number of nodes that can have requests without a confirmation, and the number of such requests for each. Others
+	// wait. So a few nodes that hang do not delay the requests to others.
 	Unconfirmed int
 	// Fetches and FetchBytes limit the large replies that are fetched. A reply larger than FetchBytes is fetched alone.
 	Fetches, FetchBytes int
@@ -98,6 +99,7 @@ type Requests struct {
 	rng         *rand.Rand
 	open        []*Request // sent or confirmed
 	unconfirmed int
+	waitsFor    map[peer.ID]int // unconfirmed requests by target
 	queue       []*Request
 	timers      deadline.Queue[*Request]
 	unreachable peer.Map[attempt]
@@ -118,7 +120,7 @@ type attempt struct {
 
 // New returns the requests of a node.
 func New(cfg Config, table *links.Table, rng *rand.Rand) *Requests {
-	return &Requests{cfg: cfg, links: table, rng: rng}
+	return &Requests{cfg: cfg, links: table, rng: rng, waitsFor: map[peer.ID]int{}}
 }
 
 // Unconfirmed returns the number of requests without a confirmation.
@@ -126,7 +128,7 @@ func (q *Requests) Unconfirmed() int { return q.unconfirmed }
 
 // Start sends a request, or queues it if there are too many unconfirmed ones.
 func (q *Requests) Start(now time.Time, r *Request, out *protocol.Out) {
-	if r.state != sent && q.unconfirmed >= q.cfg.Unconfirmed {
+	if r.state != sent && !q.hasRoom(r) {
 		if r.state != queued {
 			q.set(now, r, queued)
 			q.queue = append(q.queue, r)
@@ -137,17 +139,26 @@ func (q *Requests) Start(now time.Time, r *Request, out *protocol.Out) {
 	q.try(now, r, out)
 }
 
+func (q *Requests) hasRoom(r *Request) bool {
+	n := q.waitsFor[r.To.Entry.ID]
+	return n < q.cfg.Unconfirmed && (n > 0 || len(q.waitsFor) < q.cfg.Unconfirmed)
+}
+
 // set changes the state of a request.
 func (q *Requests) set(now time.Time, r *Request, to state) {
 	from := r.state
 	r.state = to
 	if from == sent && to != sent {
+		if q.waitsFor[r.To.Entry.ID]--; q.waitsFor[r.To.Entry.ID] == 0 {
+			delete(q.waitsFor, r.To.Entry.ID)
+		}
 		if q.unconfirmed--; len(q.queue) > 0 {
 			q.wakeAt = now
 		}
 	}
 	if to == sent && from != sent {
 		q.unconfirmed++
+		q.waitsFor[r.To.Entry.ID]++
 	}
 	wasOpen, isOpen := from == sent || from == confirmed, to == sent || to == confirmed
 	if wasOpen && !isOpen {
@@ -336,12 +347,12 @@ func (q *Requests) Wake(now time.Time, out *protocol.Out) (gaveUp []*Request) {
 			q.Start(now, t.Owner, out)
 		}
 	}
-	for len(q.queue) > 0 && q.unconfirmed < q.cfg.Unconfirmed {
-		r := q.queue[0]
-		if q.queue = q.queue[1:]; r.state == queued {
+	q.queue = slices.DeleteFunc(q.queue, func(r *Request) bool {
+		if r.state == queued && q.hasRoom(r) {
 			q.Start(now, r, out)
 		}
-	}
+		return r.state != queued
+	})
 	q.fetchNext(now, out)
 	gaveUp, q.failed = q.failed, nil
 	return gaveUp
