@@ -44,6 +44,9 @@ type App struct {
 
 	delays delays
 
+	eventLoad, taskLoad appLoad
+	registering         int // calls of Register that wait for routes
+
 	idle      bool // the application does not wait for requests
 	credit    int  // number of requests that it handles at the same time
 	open      int  // requests that it has received and not replied to
@@ -58,6 +61,7 @@ type App struct {
 	window         int                 // number of bytes of events that it receives before it confirms them with Credit
 	slack          int                 // number of unconfirmed bytes that never delay an event
 	unacknowledged int                 // bytes of events that it has received and not confirmed
+	unprocessed    int                 // about how many events these are
 	missed         map[string]uint32   // dropped messages that were not reported in a gap yet, by topic
 	overflows      []overflow          // the keys of missed, the oldest first
 	taken          uint64              // number of events that have left the queue
@@ -105,6 +109,14 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 
 // Register replaces the methods, topics, groups and tags of the application.
 func (a *App) Register(r *starlingv1.Register) *api.Error {
+	if err := a.register(r); err != nil || len(r.GetTopics()) == 0 || r.GetKeepTopics() {
+		return err
+	}
+	a.awaitRoutes(r.GetTopics())
+	return nil
+}
+
+func (a *App) register(r *starlingv1.Register) *api.Error {
 	s := a.svc
 	for _, l := range []struct {
 		field string
@@ -162,6 +174,7 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 	}
 	if !r.GetKeepTopics() {
 		a.setTopics(r.GetTopics())
+		a.registering += min(len(r.GetTopics()), 1)
 	}
 	s.announce()
 	s.takeOver(a, a.credit)

@@ -60,8 +60,8 @@ func (s *Service) travelsWhole(o *order) bool {
 	} else if s.cfg.Permit.ConcernsNodes(o.call.Request.Method) { // each message needs its own header
 		return false
 	}
-	m := roster.Get(reader)
-	return m != nil && m.Entry.HasBatches() && o.messages() <= s.cfg.CastsPerSecond/10 // a low limit would allow it only in bursts
+	m, limit := roster.Get(reader), s.cfg.CastsPerSecond
+	return m != nil && m.Entry.HasBatches() && (limit == 0 || o.messages() <= limit/10) // a low limit would allow it only in bursts
 }
 
 // split belongs to a batch whose messages are sent one by one. The batch waits among the delayed messages until only its last message is
@@ -139,7 +139,7 @@ func (s *Service) placeSingly(t *task) (placed bool) {
 			s.count("dropped", "cast_rejected")
 			continue
 		}
-		placed = s.place(&task{method: t.method, oneWay: true, messages: 1, size: len(data) + frameSize, deadline: t.deadline, request: &starlingv1.Request{
+		placed = s.place(&task{method: t.method, origin: t.origin, oneWay: true, messages: 1, size: len(data) + frameSize, deadline: t.deadline, request: &starlingv1.Request{
 			Method: t.method, OneWay: true, CallerId: r.GetCallerId(), Caller: r.GetCaller(), Metadata: r.GetMetadata(), Payload: withData(r.GetPayload(), data),
 		}}) || placed
 	}

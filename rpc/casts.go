@@ -54,6 +54,9 @@ func (s *Service) orderCast(d *protocol.Dispatch) bool {
 		return false
 	}
 	from := s.casterOf(d)
+	if n := numberAttribute(&d.Request, droppedKey); n > 0 {
+		s.miss(d.Request.Method, uint64(gapOf(n)))
+	}
 	if c.number <= from.last {
 		n := batch.Messages(d.Request.Count)
 		s.miss(d.Request.Method, uint64(n))

@@ -26,8 +26,8 @@ type Config struct {
 	// CallsMax is the maximum number of open calls of one user, and AppCallsMax that of one session. Each call needs memory for every
 	// target. Package quota describes what other users can have.
 	CallsMax, AppCallsMax int
-	// CastsPerSecond limits casts and abcasts without confirmation. Applications that are faster are slowed down, see pace. If it is too
-	// high, one application can flood the cluster.
+	// CastsPerSecond limits casts and abcasts without confirmation. Applications that are faster are slowed down. With 0, only flow
+	// control limits them, see package flow.
 	CastsPerSecond int
 	// AppsMax is the maximum number of connected applications of one user.
 	AppsMax int
@@ -66,7 +66,7 @@ type Config struct {
 // Defaults returns the limits for an ordinary node.
 func Defaults() Config {
 	return Config{
-		MessageMax: protocol.MaxPayload, CallsMax: 1024, AppCallsMax: 512, CastsPerSecond: 50_000, AppsMax: 256,
+		MessageMax: protocol.MaxPayload, CallsMax: 1024, AppCallsMax: 512, AppsMax: 256,
 		HandlersMax: 1024, QueueBytes: 32 << 20, EventBytes: 8 << 20, ReplyBytes: 64 << 20,
 	}
 }
@@ -79,7 +79,7 @@ func (c *Config) Check() error {
 		v, least int
 	}{
 		{"message_max", c.MessageMax, 1024}, {"calls_max", c.CallsMax, 1}, {"app_calls_max", c.AppCallsMax, 1},
-		{"casts_per_second", c.CastsPerSecond, 1}, {"applications_max", c.AppsMax, 1}, {"handlers_max", c.HandlersMax, 1},
+		{"casts_per_second", c.CastsPerSecond, 0}, {"applications_max", c.AppsMax, 1}, {"handlers_max", c.HandlersMax, 1},
 		{"queue_bytes", c.QueueBytes, c.MessageMax}, {"event_bytes", c.EventBytes, 1024}, {"reply_bytes", c.ReplyBytes, c.MessageMax},
 	} {
 		if f.v < f.least {
@@ -103,9 +103,6 @@ const (
 	DefaultTimeout = 5 * time.Second
 	// MaxTimeout is the maximum timeout of a call.
 	MaxTimeout = 10 * time.Minute
-
-	// castBytesPerSecond limits the payloads of casts. The overlay accepts a little more.
-	castBytesPerSecond = 12 << 20
 
 	awaitTimeout     = 30 * time.Second
 	awaitTimeoutMax  = time.Hour

@@ -9,7 +9,8 @@ import (
 )
 
 // A session sends casts and abcasts without waiting for the earlier ones. If one were refused because a limit is reached, the next one could
-// overtake it. So they wait in their order until they can start, and the sessions take turns.
+// overtake it. So they wait in their order until they can start, and the sessions take turns. A message that waits for its receivers lets
+// messages for others pass.
 
 const (
 	// delayedMax limits the bytes of the delayed messages of a session; the last one can exceed it. Then the session is not read until
@@ -19,6 +20,8 @@ const (
 	delayedSize = 1024
 	// pairSize is the same for a pair of its metadata.
 	pairSize = 16
+	// lanesMax is the number of waiting topics, methods and nodes that a message of the same session can pass.
+	lanesMax = 8
 )
 
 // delays has the messages of a session that wait for a limit. Service.mu guards it.
@@ -32,6 +35,7 @@ type delays struct {
 type delayed struct {
 	*order
 	id    uint32
+	lane  castTarget // messages keep their order within it: a node for casts, and an address for abcasts
 	since time.Time
 	bytes int
 	timer *time.Timer // for its timeout
@@ -57,7 +61,7 @@ func (a *App) obstacle(o *order) (lasts time.Duration, exists bool) {
 	if a.openCalls() >= s.cfg.AppCallsMax || s.callsOf.Full(a.uid) {
 		return 0, true
 	}
-	if o.oneWay {
+	if o.oneWay && s.casts != nil {
 		lasts = s.casts.Ahead(time.Now(), a.uid)
 	}
 	return lasts, lasts > 0
@@ -69,7 +73,7 @@ func (a *App) mustWait(o *order) bool {
 		return false
 	}
 	_, exists := a.obstacle(o)
-	return exists || o.split != nil || len(a.svc.turns) > 0
+	return exists || o.split != nil || len(a.svc.turns) > 0 || a.svc.flowWait(o, a) > 0
 }
 
 // delay adds a message to the waiting ones. The caller holds Service.mu.
@@ -81,8 +85,13 @@ func (a *App) delay(o *order, id uint32) *api.Error {
 	if !a.memory.Begin(d.bytes) {
 		return api.Errorf(api.Overloaded, "no memory for a message of %s: %v", sizeText(o.size()), a.memory)
 	}
-	if len(a.delays.messages) == 0 {
+	if d.lane.method = o.address(); o.kind == kindCast {
+		d.lane = castTarget{node: o.call.Select.IDs[0]}
+	}
+	if n := len(a.delays.messages); n == 0 {
 		s.turns = append(s.turns, a)
+		s.resumeIn(0)
+	} else if a.delays.messages[n-1].lane != d.lane {
 		s.resumeIn(0)
 	}
 	a.delays.messages, a.delays.bytes = append(a.delays.messages, d), a.delays.bytes+d.bytes
@@ -93,7 +102,7 @@ func (a *App) delay(o *order, id uint32) *api.Error {
 			d.timer.Reset(left)
 			return
 		}
-		a.giveUp(d, "other calls used up api.calls_max, api.app_calls_max or api.casts_per_second until the timeout")
+		a.giveUp(d, "slow receivers, api.calls_max, api.app_calls_max or api.casts_per_second delayed the message until its timeout")
 	})
 	return nil
 }
@@ -147,13 +156,36 @@ func (s *Service) resumeIn(wait time.Duration) {
 	}
 }
 
+// nextDelayed returns the first message that can start, or else how long that lasts. Zero means until a call has ended.
+func (a *App) nextDelayed() (_ *delayed, soonest time.Duration) {
+	waiting := make([]castTarget, 0, lanesMax)
+	for _, d := range a.delays.messages {
+		if slices.Contains(waiting, d.lane) {
+			continue
+		}
+		lasts, limited := a.obstacle(d.order)
+		if !limited {
+			if lasts = a.svc.flowWait(d.order, a); lasts == 0 {
+				return d, 0
+			}
+		}
+		if lasts > 0 && (soonest == 0 || lasts < soonest) {
+			soonest = lasts
+		}
+		if waiting = append(waiting, d.lane); limited || len(waiting) == lanesMax {
+			break
+		}
+	}
+	return nil, soonest
+}
+
 // startDelayed starts delayed messages, one of each session in turn, until none can start.
 func (s *Service) startDelayed() {
 	var soonest time.Duration
 	for i := 0; i < len(s.turns); {
 		a := s.turns[i]
-		d := a.delays.messages[0]
-		if lasts, exists := a.obstacle(d.order); exists {
+		d, lasts := a.nextDelayed()
+		if d == nil {
 			if i++; lasts > 0 && (soonest == 0 || lasts < soonest) {
 				soonest = lasts
 			}

@@ -92,6 +92,9 @@ func gapOf(n uint64) uint32 { return uint32(min(n, math.MaxUint32)) }
 
 // nextEvent returns the oldest event if the application has confirmed enough of the earlier ones, and otherwise nil.
 func (a *App) nextEvent() *starlingv1.Event {
+	if a.registering > 0 {
+		return nil
+	}
 	e := a.takeEvent()
 	if e == nil {
 		return nil
@@ -142,6 +145,7 @@ func (a *App) takeEvent() *starlingv1.Event {
 	a.svc.eventBytes -= freed
 	a.handed += freed
 	a.unacknowledged += len(data)
+	a.unprocessed += min(len(data), 1) // there is no credit for an empty one
 	return e
 }
 
@@ -149,7 +153,9 @@ func (a *App) takeEvent() *starlingv1.Event {
 func (a *App) Acknowledge(bytes int) {
 	a.svc.mu.Lock()
 	defer a.svc.mu.Unlock()
-	a.unacknowledged = max(0, a.unacknowledged-max(bytes, 0))
+	before, left := a.eventBacklog(), max(0, a.unacknowledged-max(bytes, 0))
+	a.unprocessed, a.unacknowledged = int(int64(a.unprocessed)*int64(left)/int64(max(a.unacknowledged, 1))), left
+	a.notify(&a.eventLoad, a.eventLoad.Processed(before-a.eventBacklog(), a.eventBacklog()))
 	if len(a.events) > 0 || len(a.missed) > 0 {
 		a.inbox.wake()
 	}

@@ -1,16 +1,34 @@
 package rpc
 
 import (
+	"cmp"
+	"math"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// broadcastsPerSecond is what the overlay accepts, whatever Config.CastsPerSecond allows.
-const broadcastsPerSecond = 50_000
+// Old nodes have no flow control. While one is a member, one-way messages keep to the rates that they are built for.
+const (
+	broadcastsPerSecond = 50_000
+	castBytesPerSecond  = 12 << 20
+)
 
-// weight returns the bytes that a message counts for castBytesPerSecond. The overlay must not refuse an abcast that has passed that limit.
+// setPace sets the fixed limits of one-way messages.
+func (s *Service) setPace() {
+	switch limit := s.cfg.CastsPerSecond; {
+	case s.hasOld:
+		s.casts = quota.NewPace(cmp.Or(limit, broadcastsPerSecond), castBytesPerSecond)
+	case limit > 0:
+		s.casts = quota.NewPace(limit, math.MaxInt)
+	default:
+		s.casts = nil
+	}
+}
+
+// weight returns the bytes that a message counts for castBytesPerSecond. For abcasts, that includes broadcastsPerSecond.
 func (o *order) weight() int {
 	if o.kind == kindAbcast {
 		return max(o.size()+frameSize, o.messages()*(castBytesPerSecond/broadcastsPerSecond+1))

@@ -36,6 +36,9 @@ type order struct {
 	rolling  *rolling // nil unless the targets are called in batches
 	split    *split   // nil unless it belongs to a batch of messages that are sent one by one
 	isPart   bool     // it is one of them, and not the last
+
+	congested bool // its application has a backlog, see flow.Message
+	slowed    bool // flow control has made it wait
 }
 
 // order checks a request and translates it.
@@ -176,6 +179,8 @@ const (
 	afterKey = api.BuiltInPrefix + "after"
 	// afterCountKey has the number of messages of that cast, if it is a batch.
 	afterCountKey = api.BuiltInPrefix + "after_count"
+	// droppedKey has the number of earlier casts to the method that the sender has dropped.
+	droppedKey = api.BuiltInPrefix + "dropped"
 	// countKey has Request.Count of a call.
 	countKey = api.BuiltInPrefix + "count"
 )

@@ -49,9 +49,9 @@ type Service struct {
 	lastRef uint64
 	calls   map[uint64]*call
 	callsOf *quota.Users // open calls
-	casts   *quota.Pace
-	turns   []*App      // the applications with delayed messages; the first one is next
-	resume  *time.Timer // starts delayed messages
+	casts   *quota.Pace  // nil: no limit
+	turns   []*App       // the applications with delayed messages; the first one is next
+	resume  *time.Timer  // starts delayed messages
 
 	apps    []*App // in the order in which they connected
 	appsOf  *quota.Users
@@ -67,6 +67,8 @@ type Service struct {
 	expires    time.Time // when expiry fires; zero if it is not set
 
 	ordering
+	backpressure
+	routing
 
 	counts       map[Counter]uint64
 	rates        rates
@@ -93,7 +95,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	now := time.Now()
 	s := &Service{
 		cfg: cfg, mesh: mesh, started: now, changed: now, stable: now,
-		calls: map[uint64]*call{}, casts: quota.NewPace(cfg.CastsPerSecond, castBytesPerSecond),
+		calls: map[uint64]*call{}, backpressure: newBackpressure(mesh.Roster().Self), routing: newRouting(),
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax), watchesOf: quota.New(watchersMax),
 		methods: map[string][]*App{}, topics: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
 		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{}, ordering: newOrdering(),
@@ -103,6 +105,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		Pauses: cfg.Pauses, AskAll: s.askForTurns, Panics: cfg.Panics,
 	})
 	s.links.Store(&linkSet{})
+	s.flowMembersChanged(nil)
 	return s, nil
 }
 
@@ -112,6 +115,9 @@ func (s *Service) Handle(out protocol.Output) {
 	s.Entries.Handle(out)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.followFlight(out) {
+		return
+	}
 	switch out := out.(type) {
 	case protocol.CallStarted:
 		s.callStarted(out)
@@ -129,11 +135,15 @@ func (s *Service) Handle(out protocol.Output) {
 		s.cancelDispatch(out)
 	case protocol.Deliver:
 		s.receive(&out)
+		s.received(out.ID, out.Body.Count)
 	case protocol.Gap:
 		s.gap(out)
+		s.suspendFeeds(out)
+		s.skipped(out)
 	case protocol.MembersChanged:
 		s.membersChanged(out)
 		s.sendersChanged(out.Changes)
+		s.flowMembersChanged(out.Changes)
 	case protocol.NeighborUp:
 		s.neighborUp(out)
 	case protocol.NeighborDown:
@@ -174,6 +184,7 @@ func (s *Service) Close() {
 	for _, a := range slices.Clone(s.apps) {
 		s.detach(a, err)
 	}
+	s.moved()
 	for w := range s.watchers {
 		w.wake()
 	}

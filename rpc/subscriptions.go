@@ -159,9 +159,11 @@ func (a *App) changeTopics(f *starlingv1.Subscribe) {
 			s.announce()
 		}
 	}
-	if f.GetId() != 0 {
-		a.put(item{frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: r}}, size: 4*frameSize + codec.Size(r)})
-	}
+	s.afterJoining(f.GetAdd(), f.GetResume(), func() {
+		if r.GetId() != 0 {
+			a.put(item{frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: r}}, size: 4*frameSize + codec.Size(r)})
+		}
+	})
 }
 
 func (a *App) addTopic(topic string, resume bool) *api.Error {

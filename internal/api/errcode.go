@@ -74,7 +74,7 @@ var explanations = []Explanation{
 	{NoOwner, codeNotFound, "No member can own the key: no alive member of the group serves the method.", "Check the names of the group and the method, or wait until an application serves the method."},
 	{TooManyCalls, codeExhausted, "The sidecar or the connection has reached its limit of open calls. Nothing was sent.", "Wait for open calls to finish and retry, or raise api.calls_max."},
 	{Overloaded, codeExhausted, "The sidecar has no memory left for the request. Nothing was sent. The message has the limit.", "Retry later, send less data at once, or raise the memory limit of the sidecar."},
-	{CastsTooFast, codeExhausted, "The applications on this node send casts or abcasts faster than the sidecar accepts them. Nothing was sent.", "Wait until the sidecar has accepted a message before you send many more, or raise api.casts_per_second."},
+	{CastsTooFast, codeExhausted, "The applications on this node send casts or abcasts faster than the sidecar or the receivers accept them. Nothing was sent.", "Wait until the sidecar has accepted a message before you send many more, or raise api.casts_per_second."},
 	{CallRefused, codeExhausted, "The sidecar could not start the call. Nothing was sent. The message has the cause.", "Retry. This cannot run a handler twice."},
 	{TooManyApplications, codeExhausted, "The sidecar has reached its limit of connected applications.", "Close unused connections, or raise api.applications_max."},
 	{TooManyWatchers, codeExhausted, "The applications of this user have too many open watches of members or entries.", "Share one watch within a process."},

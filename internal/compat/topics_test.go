@@ -1,8 +1,11 @@
 package compat
 
 import (
+	"errors"
+	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -46,4 +49,46 @@ func TestMessagesReachOnlyTheirTargetsInOneClusterOfOldAndNew(t *testing.T) {
 			t.Errorf("%s received %q, want %q", name, got, want[name])
 		}
 	}
+}
+
+func TestAnOldNodeThatJoinsGetsABusyTopicThatHadARoute(t *testing.T) {
+	begin(t)
+	publisher, late := current.start(t, "new", nil), old.start(t, "old", nil)
+	current.start(t, "other", publisher.joining()).do(t, "await 2 --timeout 1m")
+	printed, _ := late.background(t, "events", "--topic", "files")
+	eventually(t, func() error { // the subscription starts at an unknown time
+		late.do(t, "abcast --topic files hello")
+		return contains(printed(), "hello")
+	})
+	sent := 0
+	publish := func() {
+		sent++
+		publisher.do(t, fmt.Sprintf("abcast --topic files file-%d-%s", sent, strings.Repeat("x", 40<<10)))
+	}
+	eventually(t, func() error {
+		publish()
+		if strings.Contains(publisher.get(t, "/metrics").stdout, "starling_rpc_routed_total 0") {
+			return errors.New("the topic has no route")
+		}
+		return nil
+	})
+	both := []settings{{"kind": "static", "contacts": []string{publisher.address, late.address}}}
+	current.start(t, "bridge", settings{"discovery": settings{"sources": both}})
+	eventually(t, func() error {
+		publish()
+		return contains(printed(), "file-")
+	})
+	first := sent + 1
+	for range 5 {
+		publish()
+	}
+	eventually(t, func() error { return contains(printed(), fmt.Sprintf("file-%d-", sent)) })
+	var want []string
+	for n := first; n <= sent; n++ {
+		want = append(want, fmt.Sprintf("file-%d-", n))
+	}
+	if got := regexp.MustCompile(`file-\d+-`).FindAllString(printed(), -1); !slices.Equal(got[max(0, len(got)-len(want)):], want) {
+		t.Errorf("the old node received %q, want %q at the end", got, want)
+	}
+	t.Log(strings.ReplaceAll(printed(), "x", ""))
 }

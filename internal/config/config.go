@@ -187,9 +187,9 @@ type API struct {
 	// Maximum number of calls that one application can have in progress. Further calls fail before anything is sent.
 	AppCallsMax int `yaml:"app_calls_max" range:"1..100000"`
 	// Maximum number of casts and unconfirmed abcasts per second on this node, for all applications together. An application
-	// that sends faster is slowed down. Users who send at the same time have equal shares. The limit protects the cluster from
-	// an application that sends too much.
-	CastsPerSecond int `yaml:"casts_per_second" range:"1..1000000"`
+	// that sends faster is slowed down. Users who send at the same time have equal shares. With 0, applications can send as fast
+	// as the receivers take the messages.
+	CastsPerSecond int `yaml:"casts_per_second" range:"0..1000000"`
 	// Maximum number of applications of one user that can be connected to this node at the same time. If one user has all of
 	// them, others can connect some in addition, together about a third.
 	ApplicationsMax int `yaml:"applications_max" range:"1..10000"`

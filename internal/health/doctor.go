@@ -147,7 +147,7 @@ func (d *Doctor) facts(now time.Time) Facts {
 	d.addRecent(&f)
 	f.CacheFile, f.CacheError = found.Cache.Path, found.Cache.Degraded
 	f.CertificateFrom, f.CertificateEnds = d.Mesh.Certificate()
-	f.Nodes = nodesOf(roster)
+	f.Nodes, f.Slowdowns = nodesOf(roster), d.Calls.Slowdowns()
 	for _, m := range roster.Members {
 		if m.Status == protocol.StatusDown && !m.Superseded {
 			f.Down = append(f.Down, Down{Name: m.Entry.Name, Since: m.Since})

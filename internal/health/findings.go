@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc"
 )
 
 // The names of the checks.
@@ -80,7 +81,8 @@ type Facts struct {
 	Saved                            Saved
 	Groups                           []Group
 	Deleted                          []protocol.SharedDeleted // the buckets with deleted or expired keys
-	StateFull                        bool                     // entries of other nodes were ignored in the last minute, because there are too many
+	Slowdowns                        []rpc.Slowdown
+	StateFull                        bool // entries of other nodes were ignored in the last minute, because there are too many
 
 	// These numbers are of the last minute.
 	Delays    uint64 // how often the event loop was delayed for a long time
@@ -135,7 +137,7 @@ func Check(f Facts) (Status, []Finding) {
 			findings[i].Fix = ""
 		}
 	}
-	return status, slices.Concat(findings, f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), []Finding{f.versions()}, f.strangers()) // their notes have a Fix
+	return status, slices.Concat(findings, f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(), []Finding{f.versions()}, f.strangers()) // their notes have a Fix
 }
 
 // violationFor is the time for which a violation is a problem. It is longer than the delay of the alert, which is ten minutes.

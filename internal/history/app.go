@@ -85,6 +85,8 @@ func (a *app) start(ctx context.Context) {
 		a.running.Go(func() { must(a.subscribe(ctx, topic)) })
 		a.repeat(ctx, func(ctx context.Context, random *rand.Rand, n int) { a.publish(ctx, random, topic, n) })
 	}
+	a.running.Go(func() { must(a.visit(ctx)) })
+	a.repeat(ctx, a.burst)
 	a.running.Go(func() {
 		for _, bucket := range buckets {
 			m, err := a.Bucket(bucket).Mirror(ctx)
@@ -225,7 +227,7 @@ func (a *app) subscribe(ctx context.Context, topic string) error {
 
 func (a *app) publish(ctx context.Context, random *rand.Rand, topic string, n int) {
 	e, opts := Event{Kind: Published, Subject: topic, N: n}, []client.CallOption{client.Timeout(time.Second)}
-	if topic == mixedTopic {
+	if topic != plainTopic {
 		switch e.Value = pick(random, "unconfirmed", "node confirms", "handler confirms"); e.Value {
 		case "node confirms":
 			opts = append(opts, client.ConfirmNode())

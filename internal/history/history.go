@@ -32,18 +32,19 @@ const (
 
 // What applications did and saw.
 const (
-	Called     Kind = "called"     // Key is the ID of the call, Value its form
-	Ran        Kind = "ran"        // a handler, for the call in Key
-	Subscribed Kind = "subscribed" // to the topic in Subject
-	Published  Kind = "published"  // message N, to the nodes in To or to all
-	Received   Kind = "received"   // message N of the node in Key
-	Gap        Kind = "gap"        // for the node in Key, or for all
-	Put        Kind = "put"        // Value
-	Added      Kind = "added"      // 1, with the sum N
-	Deleted    Kind = "deleted"    // Key
-	Saw        Kind = "saw"        // a change in a mirror; Value is empty if the key is gone
-	Final      Kind = "final"      // the Entries of a bucket after the last fault, in the place that Key names
-	Led        Kind = "led"        // the work for the role in Subject
+	Called       Kind = "called"       // Key is the ID of the call, Value its form
+	Ran          Kind = "ran"          // a handler, for the call in Key
+	Subscribed   Kind = "subscribed"   // to the topic in Subject
+	Unsubscribed Kind = "unsubscribed" // from it
+	Published    Kind = "published"    // message N, to the nodes in To or to all
+	Received     Kind = "received"     // message N of the node in Key
+	Gap          Kind = "gap"          // for the node in Key, or for all
+	Put          Kind = "put"          // Value
+	Added        Kind = "added"        // 1, with the sum N
+	Deleted      Kind = "deleted"      // Key
+	Saw          Kind = "saw"          // a change in a mirror; Value is empty if the key is gone
+	Final        Kind = "final"        // the Entries of a bucket after the last fault, in the place that Key names
+	Led          Kind = "led"          // the work for the role in Subject
 )
 
 // An Outcome is how a request ended.

@@ -9,7 +9,7 @@ import (
 const gapTime = 10 * time.Second
 
 func (c *checker) checkTopics() {
-	published, streams := c.Of(Published), map[[2]string][]Event{}
+	published, ends, streams := c.Of(Published), c.Of(Unsubscribed), map[[2]string][]Event{}
 	for _, e := range c.Of(Received, Gap) {
 		streams[[2]string{e.Node, e.Subject}] = append(streams[[2]string{e.Node, e.Subject}], e)
 	}
@@ -18,6 +18,10 @@ func (c *checker) checkTopics() {
 		got, end := c.checkOrder(stream), never
 		if i := slices.IndexFunc(c.faults, func(f Event) bool { return f.Kind == Removed && f.Node == sub.Node }); i >= 0 {
 			end = c.faults[i].End
+		}
+		until := never
+		if i := slices.IndexFunc(ends, func(e Event) bool { return e.Node == sub.Node && e.Subject == sub.Subject && e.End >= sub.End }); i >= 0 {
+			until = ends[i].End
 		}
 		for _, p := range published {
 			if p.Subject != sub.Subject {
@@ -29,8 +33,8 @@ func (c *checker) checkTopics() {
 				c.violate("a refused message arrived", p, e)
 			case arrived && !selected:
 				c.violate("a message arrived at a node that was not selected", p, e)
-			case !arrived && selected && p.Outcome == OK && p.Begin > sub.End && p.Begin < end:
-				c.checkMissed(p, sub, stream)
+			case !arrived && selected && p.Outcome == OK && p.Begin > sub.End && p.Begin < min(end, until):
+				c.checkMissed(p, sub, until, stream)
 			}
 		}
 	}
@@ -59,8 +63,8 @@ func (c *checker) checkOrder(stream []Event) map[message]Event {
 	return got
 }
 
-// checkMissed looks for the gap in the place of a message.
-func (c *checker) checkMissed(p, sub Event, stream []Event) {
+// checkMissed looks for the gap in the place of a message. The subscription lasted until some time.
+func (c *checker) checkMissed(p, sub Event, until time.Duration, stream []Event) {
 	due := c.connectedFor(gapTime, p.End)
 	for _, s := range c.faults { // a sidecar that does not run reports nothing
 		if s.Kind == Started && s.Node == sub.Node && s.End > p.Begin && c.had(sub.Node, p.Begin-gapTime, due, Killed, Stopped) {
@@ -72,7 +76,7 @@ func (c *checker) checkMissed(p, sub Event, stream []Event) {
 	}
 	for _, e := range stream {
 		switch {
-		case e.End < p.Begin || e.End > due:
+		case e.End < p.Begin || e.End > min(due, until):
 		case e.Kind == Gap && (e.Key == "" || e.Key == p.Node):
 			return
 		case e.Kind == Received && e.Key == p.Node && e.N > p.N:
@@ -80,7 +84,7 @@ func (c *checker) checkMissed(p, sub Event, stream []Event) {
 			return
 		}
 	}
-	if due < c.end && !c.had(sub.Node, 0, due, Removed) {
+	if due < min(c.end, until) && !c.had(sub.Node, 0, due, Removed) {
 		c.violate("a message was missed without a gap", p, sub)
 	}
 }

@@ -67,6 +67,22 @@ func rpcMetrics() []metric {
 			read:   counted("refused"),
 		},
 		{
+			name: "rpc_slowed_total", kind: counter, help: "Messages of local applications that had to wait for their receivers, by cause.",
+			watch: "`starling check` names the nodes and applications.",
+			labels: []label{{name: "by", values: []value{
+				{"node", "a sidecar or the network"}, {"application", "a subscriber or a handler with a backlog"},
+			}}},
+			read: counted("slowed"),
+		},
+		{
+			name: "rpc_routed_total", kind: counter, help: "Messages of busy topics that this node sent only to nodes with subscribers.",
+			read: func(s *sample, set setter) {
+				var n float64
+				counted("routed")(s, func(v float64, _ ...string) { n = v })
+				set(n)
+			},
+		},
+		{
 			name: "rpc_dropped_total", kind: counter, help: "Messages and replies that this node discarded, by reason.",
 			watch: "`event_queue_full` and `cast_overloaded` mean that a local application reads too slowly and loses messages.",
 			labels: []label{{name: "reason", values: []value{
@@ -75,6 +91,7 @@ func rpcMetrics() []metric {
 				{"abcast_while_draining", "broadcasts to handlers that arrived while the node was draining"},
 				{"cast_expired", "messages to handlers that arrived after their deadline"},
 				{"cast_overloaded", "messages to handlers for which the application's queue or the sidecar had no room"},
+				{"cast_node_silent", "casts that were not sent, because their node did not respond to many earlier ones"},
 				{"cast_no_handler", "messages to methods that no application on this node serves"},
 				{"late_reply", "replies of local handlers after the deadline of the call"},
 				{"reply_without_request", "replies of local applications to unknown requests"},

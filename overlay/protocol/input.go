@@ -99,6 +99,7 @@ type Contact struct {
 type Publish struct {
 	Ref  uint64 // chosen by the layer above, and returned in Published
 	Body CastBody
+	Skip bool // leave out a sequence number before it, so that all other nodes report a gap
 }
 
 // StartCall starts a call of an application.

@@ -66,7 +66,7 @@ func TestCallsKeepTheirDeadlineWhileTheSidecarHangs(t *testing.T) {
 		n.Pause()
 		sent := map[string]bool{"last": true}
 		for i := range 40 { // the small ones fill the socket within a message
-			size := 60_000
+			size := 20_000 // together they need no backpressure, under which a canceled message is not sent
 			if i >= 38 {
 				size = 4 << 20
 			}

@@ -31,6 +31,9 @@ func (c *Core) input(now time.Time, in protocol.Input) {
 		c.views.Contacts(now, in.Contacts, out)
 		c.heal.Contacts(in.Contacts)
 	case protocol.Publish:
+		if in.Skip {
+			c.tree.Skip(protocol.TopicStream(in.Body.Method))
+		}
 		id, refused := c.tree.Publish(now, protocol.TopicStream(in.Body.Method), in.Body, out)
 		out.Add(protocol.Published{Ref: in.Ref, ID: id, Err: refused})
 	case protocol.WriteState:

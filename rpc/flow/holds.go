@@ -1,0 +1,121 @@
+package flow
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+)
+
+// Holds has the notices that this node has received as a source. A hold expires after Patience unless it is renewed. The zero value is
+// ready for use.
+type Holds struct {
+	byAddress map[string][]*hold
+	count     int
+}
+
+// Holder is a queue of an application on a node.
+type Holder struct {
+	Node        peer.ID
+	Queue       uint64 // unique on the node
+	Application string
+}
+
+type hold struct {
+	Holder
+	allowed  int // bytes; negative after a large message
+	until    time.Time
+	passedAt time.Time // of the last message
+}
+
+const (
+	// holdsMax limits the holds of all nodes. Further ones are ignored.
+	holdsMax = 4096
+	// allowedMax limits the bytes that a source can save up.
+	allowedMax = windowMin
+	// trickleEvery is the time after which one message passes any hold, so that senders do not time out.
+	trickleEvery = 2 * time.Second
+	// A sender that has a backlog itself may publish from its handler, and so wait for itself, or for an application that waits for it.
+	// It can send cycleBytes every cycleEvery, so that it does not count as one that hangs.
+	cycleEvery, cycleBytes = Patience / 10, 64 << 10
+)
+
+// Notice handles a notice of a holder.
+func (h *Holds) Notice(now time.Time, by Holder, n Notice) {
+	list := h.byAddress[n.Address]
+	i := slices.IndexFunc(list, func(o *hold) bool { return o.Holder == by })
+	switch {
+	case i >= 0 && n.Release:
+		list[i].until = now
+	case i >= 0 && now.Before(list[i].until):
+		list[i].allowed, list[i].until = min(list[i].allowed+n.Allow, allowedMax), now.Add(Patience)
+	case n.Release:
+	case i >= 0:
+		*list[i] = hold{by, n.Allow, now.Add(Patience), now}
+	case h.count < holdsMax:
+		if h.byAddress == nil {
+			h.byAddress = map[string][]*hold{}
+		}
+		h.byAddress[n.Address] = append(list, &hold{by, n.Allow, now.Add(Patience), now})
+		h.count++
+	}
+}
+
+// Expire forgets the holds that have ended. It reports whether some are left.
+func (h *Holds) Expire(now time.Time) bool {
+	h.count = 0
+	for address, list := range h.byAddress { // any order: each entry is independent
+		h.byAddress[address] = slices.DeleteFunc(list, func(o *hold) bool { return !now.Before(o.until) })
+		h.count += len(h.byAddress[address])
+	}
+	maps.DeleteFunc(h.byAddress, func(_ string, list []*hold) bool { return len(list) == 0 })
+	return h.count > 0
+}
+
+// Message describes a message for Holds.
+type Message struct {
+	Address   string
+	To        []peer.ID // nil: any node
+	Congested bool      // the sending application has a backlog itself
+}
+
+// each calls f with the holds that concern a message.
+func (h *Holds) each(now time.Time, m Message, f func(*hold)) {
+	if h.count == 0 {
+		return
+	}
+	for _, address := range [...]string{m.Address, ""} {
+		for _, o := range h.byAddress[address] {
+			if now.Before(o.until) && (m.To == nil || slices.Contains(m.To, o.Node)) {
+				f(o)
+			}
+		}
+	}
+}
+
+// Wait returns how long a message must wait at most unless a notice arrives, and for which holder.
+func (h *Holds) Wait(now time.Time, m Message) (wait time.Duration, by Holder) {
+	every := trickleEvery
+	if m.Congested {
+		every = cycleEvery
+	}
+	h.each(now, m, func(o *hold) {
+		if left := min(o.until.Sub(now), o.passedAt.Add(every).Sub(now)); o.allowed <= 0 && left > wait {
+			wait, by = left, o.Holder
+		}
+	})
+	return wait, by
+}
+
+// Send counts a message that did not have to wait.
+func (h *Holds) Send(now time.Time, m Message, bytes int) {
+	h.each(now, m, func(o *hold) {
+		if o.allowed <= 0 {
+			if o.allowed = 0; m.Congested {
+				o.allowed = cycleBytes
+			}
+		}
+		o.allowed, o.passedAt = o.allowed-bytes, now
+	})
+}
