@@ -24,7 +24,7 @@ const (
 // messages returns the number of messages of an order.
 func (o *order) messages() int { return batch.Messages(o.call.Request.Count) }
 
-// batchBytes returns the limit for Welcome. With a low limit of casts, a large batch would take so long that its sender sees no progress.
+// batchBytes returns the limit for Welcome. With a low limit of casts, the sender of a large batch would see no progress for seconds.
 func (s *Service) batchBytes() int {
 	if share := s.cfg.CastsPerSecond / 10; s.cfg.CastsPerSecond > 0 && share < batchMessages {
 		return share // a message has at least one byte

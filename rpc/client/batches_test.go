@@ -21,7 +21,7 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// script is a sidecar in virtual time that responds to calls only when the test says so.
+// script is a sidecar in virtual time that leaves the responses to calls to the test.
 type script struct {
 	*client.Client
 	t    *testing.T

@@ -60,7 +60,7 @@ func (c *Client) sendMessage(ctx context.Context, o *callOptions, m *message, st
 	h.mu.Unlock()
 	done, err := c.send(ctx, o, start)
 	if h.hasMore(&to) {
-		go c.sendShared(to, s.batchBytes()) // it ends with the last waiter, and those end with the client
+		go c.sendShared(to, s.batchBytes()) //nolint:gosec // it sends for other callers, and ends with the last one
 	}
 	return done, err
 }
