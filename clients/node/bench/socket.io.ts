@@ -11,7 +11,9 @@ import { Sidecars } from '../src/testing/index.js';
 import { Child, dial, Instance, startRedis } from '../test/socket.io/helpers.js';
 
 const ROUNDS = Number(process.env.ROUNDS || 9);
-const [BURST, SINGLES, JOINS] = [20_000, 500, 20_000];
+/** These rounds do not count. V8 compiles a function only after some thousand calls. */
+const WARM_UP = 5;
+const [BURST, SINGLES, JOINS] = [20_000, 1000, 20_000];
 const TEXT = 'x'.repeat(100);
 
 /** Microseconds of a clock that all processes share. */
@@ -109,10 +111,10 @@ async function compare(stops: (() => unknown)[]): Promise<void> {
   console.log('| | Starling | Redis | ratio |\n|---|---|---|---|');
   for (const name of Object.keys(starling) as (keyof typeof starling)[]) {
     const results: [number[], number[]] = [[], []];
-    for (let round = 0; round <= ROUNDS; round++) {
+    for (let round = -WARM_UP; round < ROUNDS; round++) {
       for (const i of round % 2 ? ([0, 1] as const) : ([1, 0] as const)) {
         const result = await systems[i][name]();
-        if (round) results[i].push(result); // the first round warms up
+        if (round >= 0) results[i].push(result);
       }
     }
     const ratio = median(results[0].map((result, i) => result / (results[1][i] as number)));

@@ -138,7 +138,20 @@ test('a busy room reaches only the servers with members, in order, and a join is
   );
 });
 
-test('a server that closes at once delivers its messages first', async () => {
+test('a server that closes causes no gap', async () => {
+  const key = newKey();
+  await using first = await Instance.starling(socket(1), { key });
+  await using second = await Instance.starling(socket(2), { key });
+  await meet([first, second]);
+  await second.io.close();
+  await using third = await Instance.starling(socket(2), { key });
+  await meet([first, third]);
+  assert.deepEqual([await first.io.fetchSockets(), first.gaps, first.log.text, second.log.text], [[], [], '', '']);
+  second.io.emit('late');
+  assert.match(second.log.text, /emit reaches no other Socket.IO server after io.close/);
+});
+
+test('a program in CommonJS that closes at once delivers its messages first', async () => {
   const key = newKey();
   await using first = await Instance.starling(socket(1), { key });
   const [client] = await first.connect();

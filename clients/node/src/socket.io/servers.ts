@@ -11,6 +11,9 @@ import { App, type Mirror } from '../index.js';
 import { encode, type Parser } from './encoding.js';
 import { type Logger, Streams } from './streams.js';
 
+/** How many milliseconds a message of a server is remembered, because it can overtake the server's entry. */
+const MEMORY = 60_000;
+
 /** What a server sends. A request has an ID. */
 export interface Message {
   kind: string;
@@ -73,7 +76,7 @@ export class Servers {
   readonly #app: App;
   readonly #streams: Streams;
   readonly #requests = new Map<number, Request>();
-  readonly #left = new Set<string>(); // they have closed, but still have their entry
+  readonly #left = new Set<string>(); // they have closed, but their entry can still exist or arrive
   readonly #greetings = new Map<string, () => void>(); // replies to servers whose entry has not arrived yet
   readonly #stop = new AbortController();
   readonly #timer: NodeJS.Timeout;
@@ -106,17 +109,20 @@ export class Servers {
 
   /** Throws an error if the message cannot be encoded. */
   send(message: Message, to?: Iterable<string>): void {
-    if (this.#stop.signal.aborted) return;
-    const { parser } = this.settings;
+    const { parser, logger } = this.settings;
+    if (this.#stop.signal.aborted) {
+      if (message.nsp) logger.warn(`starling: ${message.kind} reaches no other Socket.IO server after io.close()`);
+      return;
+    }
     const value = parser ? parser.encode(message) : message;
     this.#streams.send(encode(typeof value === 'string' ? Buffer.from(value) : value), to);
   }
 
   /** Sends a request, and waits until each server has completed it or has failed. The promise is never rejected. */
   request(message: Message, { to, timeout = this.settings.timeout, onReply }: RequestOptions): Promise<Failure[]> {
-    if (this.#stop.signal.aborted) return Promise.resolve([]);
     const id = ++this.#lastId;
     this.send({ ...message, id }, to);
+    if (this.#stop.signal.aborted) return Promise.resolve([]);
     return new Promise(resolve => {
       const end = () => {
         if (!this.#requests.delete(id)) return;
@@ -192,7 +198,6 @@ export class Servers {
   async #update(id: string): Promise<void> {
     const entry = this.#entries?.get(id)?.[0];
     if (!entry) {
-      this.#left.delete(id);
       if (this.others.has(id)) this.#remove(id, false);
       return;
     }
@@ -253,7 +258,8 @@ export class Servers {
       if (!message.more) this.#complete(request, from);
       request.onReply?.(message.value, from);
     } else if (message.kind === 'bye') {
-      if (this.#entries?.has(from)) this.#left.add(from);
+      this.#left.add(from);
+      setTimeout(() => this.#left.delete(from), MEMORY).unref();
       this.#greetings.delete(from);
       this.#remove(from, true);
       reply();
@@ -264,7 +270,7 @@ export class Servers {
       const greet = () => reply(this.listener.selective());
       if (this.others.has(from)) return greet();
       this.#greetings.set(from, greet);
-      setTimeout(() => this.#greetings.get(from) === greet && this.#greetings.delete(from), 60_000).unref();
+      setTimeout(() => this.#greetings.get(from) === greet && this.#greetings.delete(from), MEMORY).unref();
     } else {
       this.listener.receive(message, from, reply);
     }
