@@ -2,7 +2,7 @@
 // repairs the tree when a link breaks. It is a state machine without I/O, clock and locks.
 //
 // It implements Plumtree (Leitão, Pereira, Rodrigues: "Epidemic Broadcast Trees", SRDS 2007,
-// and technical report TR-07-14). For each stream, a link is eager or lazy. A node pushes a
+// and technical report TR-07-14). For each origin, a link is eager or lazy. A node pushes a
 // broadcast over its eager links (Gossip), and only announces it over its lazy links (IHave).
 // A node that receives a second copy makes that link lazy (Prune). A node that received an
 // announcement but no broadcast makes the link eager again and requests the broadcast (Graft).
@@ -14,8 +14,10 @@
 //     restore the order and detect missing broadcasts, and need no table of message IDs.
 //   - When a link comes up, each node announces its recent broadcasts. Otherwise two links that
 //     fail in turn can lose a broadcast.
-//   - If several nodes publish, the eager links are not a tree any more. The delivery does not
-//     depend on the tree: the announcements alone are enough.
+//   - A batch takes one number for each of its messages. An old node receives single messages.
+//   - Each origin has its own tree; see route.go. The delivery does not depend on the tree: the
+//     announcements alone are enough.
+//   - A broadcast is not requested while it seems to be on its way; see patience.go.
 //   - Broadcasts of one origin are delivered in order. A later broadcast waits for a missing one
 //     for at most 5 s, or until every peer has reported that it does not have it. Then the
 //     application receives a gap with the number of missing broadcasts, and later copies of them

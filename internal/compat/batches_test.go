@@ -1,0 +1,70 @@
+package compat
+
+import (
+	"context"
+	"iter"
+	"strconv"
+	"sync"
+	"testing"
+
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// An old sidecar would forward a batch as one message. First, the far node receives each batch twice: whole, and as single messages
+// from the old one. Then the old one is its only path.
+func TestBatchesPassAnOldRelayWholeAndInOrder(t *testing.T) {
+	begin(t)
+	relay := old.start(t, "relay", nil)
+	nodes := []*sidecar{current.start(t, "near", relay.joining()), relay, current.start(t, "far", relay.joining())}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	defer cancel()
+	var apps []*client.Client
+	for _, s := range nodes {
+		s.do(t, "await 3 --timeout 1m")
+		app := must(client.Dial(ctx, client.Options{Socket: s.socket()}))(t)
+		defer app.Close()
+		apps = append(apps, app)
+	}
+	publishFromAll(ctx, t, apps, "triangle")
+	nodes[0].do(t, "fault cut far --for 10m")
+	publishFromAll(ctx, t, apps, "line")
+}
+
+// publishFromAll lets each application publish numbers without waiting, and checks that each one receives all of them in order.
+func publishFromAll(ctx context.Context, t *testing.T, apps []*client.Client, topic string) {
+	t.Helper()
+	const count = 2000
+	var subscriptions []iter.Seq2[client.Event, error]
+	for _, app := range apps {
+		subscriptions = append(subscriptions, must(app.Listen(ctx, topic))(t))
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for i, app := range apps {
+		wg.Go(func() {
+			next, received := map[string]int{}, 0
+			for e, err := range subscriptions[i] {
+				if err == nil && e.Gap > 0 {
+					continue // the next message shows whether one is lost
+				}
+				if want := strconv.Itoa(next[e.Origin]); err != nil || string(e.Payload.Data) != want {
+					t.Errorf("%s: %s received %.40q from %s, want %s; error: %v", topic, app.Node().Name, e.Payload.Data, e.Origin, want, err)
+					return
+				}
+				next[e.Origin]++
+				if received++; received == count*len(apps) {
+					return
+				}
+			}
+			t.Errorf("%s: %s received only %v", topic, app.Node().Name, next)
+		})
+	}
+	for _, app := range apps {
+		for n := range count {
+			must(app.Publish(ctx, topic, client.Text(strconv.Itoa(n)), client.NoWait()))(t)
+		}
+	}
+	for _, app := range apps {
+		check(t, app.Flush(ctx))
+	}
+}
