@@ -284,7 +284,7 @@ func TestEveryBroadcastReachesAllNodesWhenLinksBreak(t *testing.T) {
 
 // Node 2 receives the batches whole from node 0, and as single messages from the old node 1.
 func TestBatchesReachAllNodesPastAnOldOne(t *testing.T) {
-	for batches, flaps := range map[int]int{1: 1, 2: 0} {
+	for flaps, batches := range []int{2, 1} {
 		visitAll(t, fmt.Sprintf("%d batches, %d links break", batches, flaps), func() World {
 			w := newBroadcastWorld(3, make([]int, batches), []int{1}, flaps, 1)
 			w.atOnce, w.count = true, 2

@@ -34,7 +34,7 @@ type cluster struct {
 	rate    int  // bytes per second with which a node sends broadcasts, which other messages overtake; 0: no limit
 	findGap bool // compute node.from
 
-	payload, control int // number of received Gossip messages, and of all others
+	payload, control int // number of received broadcasts of applications, and of all others
 }
 
 type node struct {
@@ -138,7 +138,10 @@ func (c *cluster) perform(i int, n *node, o protocol.Output) {
 		}
 		c.send(i, o)
 	case protocol.DeliverBody:
-		body := o.Body.(protocol.CastBody)
+		body, ok := o.Body.(protocol.CastBody)
+		if !ok {
+			return
+		}
 		for payload := range batch.All(body.Payload, body.Count) {
 			if !bytes.HasPrefix(payload, payloadOf(o.ID)) {
 				c.t.Fatalf("P3: node %d delivered %v with another payload", i, o.ID)
@@ -224,7 +227,7 @@ func (c *cluster) send(from int, o protocol.Send) {
 		at = l.after[end]
 	}
 	l.after[end] = at
-	if g, ok := o.Msg.(protocol.Gossip); ok && c.rate > 0 {
+	if g, ok := o.Msg.(protocol.Gossip); ok && isCast(g) && c.rate > 0 {
 		n := c.nodes[from]
 		n.busy = deadline.Later(n.busy, at).Add(time.Duration(sizeOf(g.Body)) * time.Second / time.Duration(c.rate))
 		at = n.busy
@@ -233,7 +236,7 @@ func (c *cluster) send(from int, o protocol.Send) {
 		if !l.up {
 			return
 		}
-		if _, ok := o.Msg.(protocol.Gossip); ok {
+		if isCast(o.Msg) {
 			c.payload++
 		} else {
 			c.control++
@@ -331,4 +334,10 @@ func (t *Tree) checkWindows() {
 	for _, w := range t.windows {
 		t.checkWindow(w, max(len(w.waiting), len(w.missing)))
 	}
+}
+
+func isCast(m protocol.Message) bool {
+	g, _ := m.(protocol.Gossip)
+	_, is := g.Body.(protocol.CastBody)
+	return is
 }

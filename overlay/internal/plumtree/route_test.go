@@ -47,6 +47,18 @@ func TestEachNodeReceivesOneCopyUnderLoad(t *testing.T) {
 	}
 }
 
+func TestTheFirstLargeBroadcastDoesNotCrossEveryLink(t *testing.T) {
+	c := newCluster(t, 1, 10, Default())
+	c.rate = 200 << 20
+	c.regular(5)
+	c.run(2 * time.Second)
+	ids := c.publishBatch(0, topic, 0, 1<<20)
+	c.run(2 * time.Second)
+	if c.expectDelivered(ids...); c.payload != 9 {
+		t.Errorf("it was sent %d times to 9 nodes", c.payload)
+	}
+}
+
 func TestASteadyPublisherCausesFewerAnnouncementsThanCopies(t *testing.T) {
 	c := newCluster(t, 1, 10, Default())
 	c.regular(5)

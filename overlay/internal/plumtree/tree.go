@@ -80,8 +80,13 @@ func (t *Tree) Held() int { return t.cache.bytes + t.waitingBytes }
 // further ahead of the other nodes than their caches and queues allow.
 func (t *Tree) Publish(now time.Time, streamNo uint8, body protocol.Body, out *protocol.Out) (id protocol.MsgID, refused string) {
 	mustHold(streamNo < protocol.Streams && body != nil, "a broadcast has a stream and a body")
-	if sizeOf(body) > t.cfg.BodyMax+overhead {
+	size := sizeOf(body)
+	if size > t.cfg.BodyMax+overhead {
 		return id, RefusedSize
+	}
+	if size >= busyFrom && !isCompared(streamNo) && t.routes[t.self] == nil {
+		// The first broadcast crosses every link. An empty update is faster and builds the tree.
+		t.Publish(now, protocol.StateStream, protocol.StateUpdate{}, out)
 	}
 	id = protocol.MsgID{Origin: t.self, Stream: streamNo, Seq: t.streams[streamNo].take(now, countOf(body))}
 	e := newCached(now, id, body, 0)
