@@ -214,12 +214,16 @@ const orderLimit = 45 * time.Second
 
 // do sends an order and waits for the result.
 func (a *application) do(order string, arguments ...any) (load.Result, error) {
-	late := time.AfterFunc(orderLimit, a.kill)
+	limit := orderLimit
+	if order == "ready" {
+		limit *= 3 // 32 NATS servers make thousands of TLS handshakes
+	}
+	late := time.AfterFunc(limit, a.kill)
 	defer late.Stop()
 	var r load.Result
 	if _, err := fmt.Fprintln(a.orders, append([]any{order}, arguments...)...); err != nil || !a.results.Scan() {
 		if !late.Stop() {
-			return r, fmt.Errorf("%s: no result after %v", order, orderLimit)
+			return r, fmt.Errorf("%s: no result after %v", order, limit)
 		}
 		a.kill()
 		return r, a.died()
