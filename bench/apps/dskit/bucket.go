@@ -80,7 +80,7 @@ func (format) Decode(in []byte) (any, error) {
 			if n <= 0 || uint64(len(in)-n) < length {
 				return nil, errors.New("an incomplete entry")
 			}
-			fields[i], in = in[n:n+int(length)], in[n+int(length):] //nolint:gosec // checked above
+			fields[i], in = in[n:n+int(length)], in[n+int(length):]
 		}
 		entries[string(fields[0])] = entry{fields[1], at}
 	}
