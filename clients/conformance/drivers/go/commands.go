@@ -34,7 +34,14 @@ func (d *driver) do(ctx context.Context, c *command) (object, error) {
 		return d.membership(ctx, c)
 	case "hold", "put", "add", "delete", "entries", "conflicts", "mirror", "lead":
 		return d.state(ctx, c)
+	case "flush":
+		return nil, d.client.Flush(ctx)
 	default:
+		for range c.Times - 1 {
+			if _, err := d.call(ctx, c); err != nil {
+				return nil, err
+			}
+		}
 		return d.call(ctx, c)
 	}
 }
@@ -121,6 +128,7 @@ func (c *command) options() []client.CallOption {
 		}
 	}
 	add(c.ExcludeSelf, client.ExceptSelf)
+	add(c.NoWait, client.NoWait)
 	add(c.IncludeGone, client.IncludeGone)
 	add(c.Applications == "all", client.AllApplications)
 	add(c.Retry == "if_not_executed", client.RetryIfNotExecuted)

@@ -43,6 +43,8 @@ type command struct {
 	Keep        float64
 	Merge       bool
 	Number      int64
+	Times       int
+	NoWait      bool `json:"no_wait"`
 	IncludeGone bool `json:"include_gone"`
 
 	// Targets

@@ -40,6 +40,7 @@ const commands = {
   cast: ({ method, ...options }, value) => app.cast(method, value, options),
   abcast: async ({ method, ...options }, value) => results(await app.abcast(method, value, options)),
   publish: async ({ topic, ...options }, value) => results(await app.publish(topic, value, options)),
+  flush: options => app.flush(options),
   members: async options => ({ members: await app.members(options) }),
   watch() {
     void (async () => {
@@ -83,7 +84,7 @@ const commands = {
   cancel: ({ call }) => open.get(call).abort(),
 };
 
-async function respond({ id, do: name, value, ...fields }) {
+async function respond({ id, do: name, value, times = 1, ...fields }) {
   const canceled = new AbortController();
   open.set(id, canceled);
   const options = { signal: canceled.signal };
@@ -91,6 +92,7 @@ async function respond({ id, do: name, value, ...fields }) {
     options[key.replace(/_./g, found => found[1].toUpperCase())] = ['timeout', 'keep'].includes(key) ? field * 1000 : field;
   }
   try {
+    for (let i = 1; i < times; i++) await commands[name](options, decode(value));
     show({ id, ...(await commands[name](options, decode(value))) });
   } catch (error) {
     if (!(error instanceof StarlingError) && !canceled.signal.aborted) throw error;

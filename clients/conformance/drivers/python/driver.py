@@ -53,7 +53,9 @@ class Driver:
         if command["do"] not in ("call", "multicall", "multicall_stream", "cast", "abcast", "publish", "hold", "put"):
             del command["value"]
         try:
-            response = await getattr(self, command.pop("do"))(**command)
+            do = getattr(self, command.pop("do"))
+            for _ in range(command.pop("times", 1)):
+                response = await do(**command)
         except starlingmesh.Error as error:
             response = {"failure": {"code": error.code, "message": error.message, "executed": error.executed}}
         except asyncio.CancelledError:
@@ -105,6 +107,9 @@ class Driver:
 
     async def publish(self, topic: str, value: object, **options: Any) -> Any:
         return results(await self.app.publish(topic, value, **options))
+
+    async def flush(self) -> None:
+        await self.app.flush()
 
     async def members(self, **options: Any) -> Any:
         members = await self.app.members(**options)
