@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { App, type Entry, type StarlingError } from '../src/index.js';
+import { lead } from '../src/lead.js';
 import { Mesh, Sidecars } from '../src/testing/index.js';
 import { until } from './helpers.js';
 
@@ -185,4 +187,22 @@ test('a watch that is not read begins again, and reports the difference', async 
     changes++;
   }
   assert.equal(changes, 1024);
+});
+
+test('no term begins after the role was given back', async () => {
+  const update = (leading: boolean) => ({ update: { value: { leading } } });
+  let applications = 0;
+  const connection = {
+    running: true,
+    async *call() {
+      applications++;
+      yield update(true);
+      if (applications > 1) return await nextTurn();
+      yield* [update(false), update(true)]; // they have arrived while the work was stopping
+    },
+  };
+  const terms: number[] = [];
+  const work = async (lost: AbortSignal) => terms.push(applications) === 1 && (await once(lost, 'abort'));
+  await lead(connection as any, 'role', work, {});
+  assert.deepEqual(terms, [1, 2]);
 });
