@@ -8,6 +8,7 @@
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import { encodeMessage } from './encoding.js';
 import type { Event as EventFrame, ReplySchema, Request as RequestFrame } from './gen/starling/v1/calls_pb.js';
 import {
   type CallDone,
@@ -174,10 +175,10 @@ export class Session {
     if (targets?.applications === 'all') this.need(1, "{ applications: 'all' }");
     if (call.value && 'rolling' in call.value && call.value.rolling) this.need(4, 'rolling calls');
     if (STATE.has(call.case)) this.need(3, 'entries and roles');
-    return this.#begin(
-      id => ({ case: 'start', value: { id, what: call, count: messages > 1 ? messages : 0 } }),
-      callback,
-    );
+    if (call.case === 'cast' || call.case === 'abcast') {
+      return this.#begin(id => encodeMessage(id, call.case, call.value, messages > 1 ? messages : 0), callback);
+    }
+    return this.#begin(id => ({ case: 'start', value: { id, what: call } }), callback);
   }
 
   /** Cancels a call. Its callback still receives the end. A call that has already ended is ignored. */
@@ -220,12 +221,13 @@ export class Session {
   }
 
   /** Sends a frame with an ID that no open call uses. If it throws an error, it has sent nothing. */
-  #begin(frame: (id: number) => Frame, callback: Callback): { id: number; size: number } {
+  #begin(frame: (id: number) => Frame | Buffer, callback: Callback): { id: number; size: number } {
     this.#ended?.();
     do this.#lastId = (this.#lastId % 0xffffffff) + 1;
     while (this.#calls.has(this.#lastId));
     const id = this.#lastId;
-    const data = encode(frame(id));
+    const made = frame(id);
+    const data = made instanceof Uint8Array ? made : encode(made);
     if (data.length > this.node.messageMax + OVERHEAD) {
       throw new StarlingError('PAYLOAD_TOO_LARGE', this.#tooLarge('request', data)); // the sidecar would end the session
     }

@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import { create, equals, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { Roster } from '../src/calls.js';
+import { encodeMessage } from '../src/encoding.js';
 import {
   type ClientFrame,
   MembersUpdateSchema,
@@ -72,6 +73,27 @@ test('messages can arrive in any pieces', () => {
       peer.events.map(([, e]) => e?.event().value.toString()),
       ['x'.repeat(300), 'x'.repeat(300)],
     );
+  }
+});
+
+test('casts and abcasts are encoded as the library for protobuf reads them', () => {
+  for (const size of [0, 127, 128, 20_000]) {
+    const payload = { body: { case: 'data', value: Buffer.alloc(size, 200) }, contentType: 'a/ü' } as const;
+    const common = { method: 'm', payload, metadata: { '': '', long: 'ä'.repeat(size) } };
+    const calls: Call[] = [
+      { case: 'cast', value: { ...common, target: { case: 'node', value: 'n' } } },
+      { case: 'cast', value: { ...common, target: { case: 'key', value: { key: 'k', group: 'g' } } } },
+      { case: 'abcast', value: { ...common, topic: 't', confirm: 'node', timeout: '1s', targets: { sample: 2 } } },
+    ];
+    for (const what of calls) {
+      const [id, count] = [size ? size : 0xffffffff, size % 1024];
+      const data = encodeMessage(id, what.case as 'cast', what.value, count);
+      const expected = create(SessionRequestSchema, {
+        frames: [{ frame: { case: 'start', value: { id, what, count } } }],
+      });
+      assert.equal(data.readUInt32BE(), data.length - 4);
+      assert.ok(equals(SessionRequestSchema, fromBinary(SessionRequestSchema, data.subarray(4)), expected));
+    }
   }
 });
 

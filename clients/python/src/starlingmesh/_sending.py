@@ -10,13 +10,13 @@ from ._calls import Route
 from ._engine import Engine
 from ._outbox import Queued, Ticket
 from ._read import read_results
-from ._types import Error, Results, encode_value
+from ._types import BYTES, Error, Results, encode_value
 from ._wait import Bell, Wait, Waiting
 
 QUEUED_MAX = 1 << 20
 """While this many bytes wait in the outbox, no_wait has no effect. That slows the sender down."""
 
-GATHER = 0.001
+GATHER = 0.003
 """Messages are written when the sidecar responds to earlier ones. After this many seconds, the next sender writes them,
 because it may keep the reader from running."""
 
@@ -36,7 +36,7 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
     """
     if options and options.get("confirm", "none") != "none":
         return send(engine, kind, name, value, options)
-    data, content_type = encode_value(value)
+    data, content_type = (value, BYTES) if type(value) is bytes else encode_value(value)
     route = engine.routes.get(name)
     if not route or route.content_type != content_type or route.kind_of_name != kind or route.options != options:
         route = _new_route(engine, kind, name, content_type, options)
@@ -49,14 +49,14 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
         return _send(engine, route, data)
     if not link or outbox.size > QUEUED_MAX or size > link.session.node.message_max:
         return _send(engine, route, data)
-    busy = bool(link.session.messages)
-    if due := not busy or monotonic() > outbox.sent_at + GATHER:
+    idle = not link.session.messages
+    if due := idle or monotonic() > outbox.sent_at + GATHER:
         engine.check_caller()
     outbox.queue.append((None, route, data))
     outbox.size += size + route.weight
     if due or not link.session.messages:  # the last response may have arrived meanwhile
         engine.push()
-    return due and busy
+    return due and not idle
 
 
 def send(engine: Engine, kind: str, name: str, value: object, options: Mapping[str, Any]) -> Waiting[Results]:
