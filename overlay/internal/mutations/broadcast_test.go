@@ -9,9 +9,9 @@ var broadcast = []mutation{
 		swarm(1), "",
 	},
 	{
-		"P2", "a broadcast that was handled before counts as new", "overlay/internal/plumtree/window.go",
-		"s.from = max(s.from, w.done+1)\n",
-		"",
+		"P2", "a broadcast that was handled before counts as new", "overlay/internal/plumtree/receive.go",
+		"s, ok := w.lacks(left, new(int))",
+		"s, ok := left, true",
 		swarm(2), "P2: waiting broadcasts are sorted, and none was handled before",
 	},
 	{
