@@ -1,5 +1,5 @@
 // Package batch packs several payloads into one byte string, and reads them again. Each payload is preceded by its length as an
-// unsigned varint. The number of payloads travels beside the byte string, and the number 0 means a single payload that is not packed.
+// unsigned varint. The number of payloads travels with the byte string, and the number 0 means a single payload that is not packed.
 //
 // The package does not decide which messages form a batch.
 package batch
