@@ -39,7 +39,6 @@ const (
 type spare struct {
 	link protocol.LinkID
 	used time.Time
-	keep bool
 }
 
 // sendTo sends a message over the link of the active view or over a pooled link. If there is none, it opens one.
@@ -143,7 +142,7 @@ func (p *pool) up(now time.Time, in protocol.LinkUp, delayed func(time.Time, pro
 			out.Add(protocol.Hangup{Link: p.spare[0].link, Why: "too many direct connections", Flush: true})
 			p.spare = p.spare[1:]
 		}
-		p.spare = append(p.spare, spare{in.Link, now, !in.Dialed})
+		p.spare = append(p.spare, spare{in.Link, now})
 		return false
 	case !ok:
 		e = &pooled{}
@@ -171,8 +170,8 @@ func (p *pool) used(now time.Time, node peer.ID, id protocol.LinkID, forCall boo
 		e.used, e.keep = now, e.keep || forCall
 	}
 	for i := range p.spare {
-		if s := &p.spare[i]; s.link == id {
-			s.used, s.keep = now, s.keep || forCall
+		if p.spare[i].link == id {
+			p.spare[i].used = now
 		}
 	}
 }
@@ -207,7 +206,7 @@ func (p *pool) wake(now time.Time, measure func(time.Time, protocol.LinkID, *pro
 		}
 	}
 	for _, s := range p.spare {
-		sweep(s.link, s.used, s.keep)
+		sweep(s.link, s.used, true) // the other node may keep it for its calls
 	}
 	if p.entries.Len()+len(p.spare) > 0 {
 		p.sweepLater(now)

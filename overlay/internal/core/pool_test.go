@@ -26,8 +26,9 @@ func TestIdleLinksForCallsStayOpenLonger(t *testing.T) {
 	open(1, true, false)
 	open(2, true, true)
 	open(3, false, false)
-	wantOpen(20*time.Second, 3)
-	wantOpen(time.Minute, 2)
+	p.up(began, protocol.LinkUp{Link: 300, Peer: protocol.PeerInfo{ID: peer.ID{3}}, Dialed: true}, nil, out) // both have dialed
+	wantOpen(20*time.Second, 4)
+	wantOpen(time.Minute, 3)
 	for id := 4; id < 200; id++ {
 		open(id, true, true)
 	}

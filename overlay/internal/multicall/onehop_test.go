@@ -1,10 +1,13 @@
 package multicall
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/internal/quick"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -52,6 +55,24 @@ func TestAfterOneCallTheNextGoesInOneHop(t *testing.T) {
 	w.settled(0, ref)
 	if w.sent["Call"] != n-1 || w.sent["KeepOpen"] != 0 {
 		t.Fatalf("messages %v, want %d Call", w.sent, n-1)
+	}
+}
+
+func TestARareCallerReplacesALostLinkOnce(t *testing.T) {
+	w := newWorld(t, 12, 12)
+	w.connectRandomly(4)
+	w.ask(0, allNodes, nil, time.Second)
+	w.run(5 * time.Second)
+	w.ask(0, allNodes, nil, time.Second)
+	w.run(time.Minute)
+	lost := slices.MinFunc(slices.Collect(maps.Keys(w.nodes[0].pools)), peer.ID.Compare)
+	for _, want := range []int{1, 0} {
+		clear(w.sent)
+		w.cut(w.nodes[0].pools[lost])
+		w.run(5 * time.Second)
+		if w.sent["KeepOpen"] != want {
+			t.Errorf("%d links asked for, want %d", w.sent["KeepOpen"], want)
+		}
 	}
 }
 

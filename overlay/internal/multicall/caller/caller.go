@@ -59,8 +59,7 @@ type Calls struct {
 	requests   *direct.Requests
 	timers     deadline.Queue[*call]
 	frequent   frequent
-	unlinked   []peer.ID // targets of the last forwarded call to which this node will connect, unless it has a link
-	openAt     time.Time // when it connects to the next ones
+	wanted     wanted
 }
 
 // New returns the calls of a node.
@@ -119,6 +118,7 @@ func (c *Calls) LinkDown(now time.Time, id protocol.LinkID, node peer.ID, out *p
 		c.update(now, k, out)
 	}
 	c.requests.LinkDown(now, node, out)
+	c.openLater(now)
 }
 
 // MemberChanged handles a change of a member. A target that is down or has left gets its verdict.
@@ -137,7 +137,7 @@ func (c *Calls) MemberChanged(now time.Time, ch protocol.MemberChange, out *prot
 
 // Deadline returns when Wake should be called next, or zero.
 func (c *Calls) Deadline() time.Time {
-	return deadline.Earliest(c.timers.First(), c.requests.Deadline(), c.openAt)
+	return deadline.Earliest(c.timers.First(), c.requests.Deadline(), c.wanted.openAt)
 }
 
 // Wake does what is due.
@@ -145,7 +145,7 @@ func (c *Calls) Wake(now time.Time, out *protocol.Out) {
 	for t := c.timers.Due(now); t != nil; t = c.timers.Due(now) {
 		c.wake(now, t.Owner, out)
 	}
-	if deadline.Due(now, c.openAt) {
+	if deadline.Due(now, c.wanted.openAt) {
 		c.openSome(now, out)
 	}
 	for _, r := range c.requests.Wake(now, out) {

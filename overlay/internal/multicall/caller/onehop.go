@@ -1,10 +1,12 @@
 package caller
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -22,6 +24,8 @@ const (
 	openMax = 8
 	// openEvery is the time between such groups after a rare call, and before the first one, which would delay the call.
 	openEvery = 500 * time.Millisecond
+	// wantFor is how long after a call the caller replaces a link to one of its targets that the other side has closed.
+	wantFor = 5 * time.Minute
 	// oneHopMax is the number of other nodes up to which calls are sent in one hop. Each connection costs both nodes about
 	// 60 KB.
 	oneHopMax = 128
@@ -53,6 +57,24 @@ func (c *Calls) linksToAll(k *call) []links.Link {
 	return all
 }
 
+// wanted are the targets of the last call to which this node connects if it has no link. It dials each at most once for a call.
+type wanted struct {
+	nodes  []peer.ID
+	until  time.Time
+	openAt time.Time // it looks for missing links then
+}
+
+// remember makes the targets of a call the wanted nodes.
+func (c *Calls) remember(now time.Time, k *call) {
+	w := &c.wanted
+	w.nodes, w.until = w.nodes[:0], now.Add(wantFor)
+	for i := range k.targets {
+		if t := &k.targets[i]; !t.done && t.member.Entry.ID != c.self {
+			w.nodes = append(w.nodes, t.member.Entry.ID)
+		}
+	}
+}
+
 // openLinks opens connections to some of the targets without a link if this node calls all nodes frequently. Otherwise it
 // may plan them.
 func (c *Calls) openLinks(now time.Time, k *call, toAll bool, out *protocol.Out) {
@@ -62,37 +84,38 @@ func (c *Calls) openLinks(now time.Time, k *call, toAll bool, out *protocol.Out)
 	if toAll {
 		c.frequent.calls++
 	}
-	often := toAll && c.frequent.calls > frequentCalls
-	if len(k.targets) > oneHopMax+1 || !often && (len(k.targets) > rareMax+1 || k.Size > echo.InlineOneHop) {
-		return
-	}
-	c.unlinked = c.unlinked[:0]
-	for i := range k.targets {
-		if t := &k.targets[i]; !t.done && t.member.Entry.ID != c.self {
-			c.unlinked = append(c.unlinked, t.member.Entry.ID)
-		}
-	}
-	if often {
+	switch {
+	case toAll && c.frequent.calls > frequentCalls && len(k.targets) <= oneHopMax+1:
+		c.remember(now, k)
 		c.openSome(now, out)
-	} else if c.openAt.IsZero() {
-		c.openAt = now.Add(openEvery)
+	case len(k.targets) <= rareMax+1 && k.Size <= echo.InlineOneHop:
+		c.remember(now, k)
+		c.openLater(now)
 	}
 }
 
-// openSome opens the next planned connections.
+// openLater plans to look for missing links.
+func (c *Calls) openLater(now time.Time) {
+	if w := &c.wanted; w.openAt.IsZero() && len(w.nodes) > 0 && now.Before(w.until) {
+		w.openAt = now.Add(openEvery)
+	}
+}
+
+// openSome opens connections to the next wanted nodes without a link.
 func (c *Calls) openSome(now time.Time, out *protocol.Out) {
 	var missing protocol.KeepOpen
-	for ; len(c.unlinked) > 0 && len(missing.Peers) < openMax && !c.leaving; c.unlinked = c.unlinked[1:] {
-		if _, ok := c.links.To(c.unlinked[0]); ok {
-			continue
+	c.wanted.nodes = slices.DeleteFunc(c.wanted.nodes, func(id peer.ID) bool {
+		if _, linked := c.links.To(id); linked || len(missing.Peers) == openMax {
+			return false
 		}
-		if m := c.members.Roster().Get(c.unlinked[0]); m != nil && m.Status == protocol.StatusAlive {
+		if m := c.members.Roster().Get(id); m != nil && m.Status == protocol.StatusAlive && !c.leaving {
 			missing.Peers = append(missing.Peers, m.Entry.Info())
 		}
-	}
-	c.openAt = time.Time{}
+		return true
+	})
+	c.wanted.openAt = time.Time{}
 	if len(missing.Peers) > 0 {
 		out.Add(missing)
-		c.openAt = now.Add(openEvery)
+		c.openLater(now)
 	}
 }

@@ -120,6 +120,7 @@ func (c *Calls) sendForwarded(now time.Time, k *call, out *protocol.Out) {
 	c.pin(k)
 	if all := c.linksToAll(k); all != nil && k.Size <= echo.InlineOneHop {
 		c.stats.OneHop++
+		c.remember(now, k)
 		c.send(now, k, echo.OneHop, all, out)
 		return
 	}
