@@ -68,7 +68,9 @@ func (c *Core) sendTo(now time.Time, o protocol.SendTo) {
 func (c *Core) keepOpen(now time.Time, o protocol.KeepOpen) {
 	for _, who := range o.Peers {
 		_, isPeer := c.views.Link(who.ID)
-		if !isPeer && !c.pool.entries.Has(who.ID) && len(who.Addrs) > 0 && c.pool.entries.Len() < c.cfg.PoolMax {
+		if e, ok := c.pool.entries.Get(who.ID); ok {
+			e.keep = true
+		} else if !isPeer && len(who.Addrs) > 0 && c.pool.entries.Len() < c.cfg.PoolMax {
 			c.pool.dial(now, who.ID, who.Addrs, nil, &c.inner)
 		}
 	}

@@ -127,7 +127,7 @@ func TestCancelGoesToAllNodesThatMayStillWork(t *testing.T) {
 	s.do(func(out *protocol.Out) { s.calls.Cancel(s.now, 1, out) })
 	s.want("abandoned/maybe abandoned/maybe abandoned/maybe abandoned/maybe Cancel=>5 abandoned/maybe Cancel=>7 CallDone Cancel>2 Cancel>3 Cancel=>4")
 	s.pass(time.Minute)
-	s.want("")
+	s.want("KeepOpen") // for the next call
 	if s.calls.Stats().Caller.Kept != 0 || s.calls.Stats().Receiver.Known != 0 {
 		t.Error("the call is not forgotten")
 	}

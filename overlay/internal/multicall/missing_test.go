@@ -43,7 +43,7 @@ func TestTheCallerWaitsForOrphansAfterABrokenLink(t *testing.T) {
 	s.down(1002, 2)
 	s.on(s.pooled(2), 2, protocol.OrphanResults{Echo: protocol.Echo{ID: id, Round: 1, Receipts: receipts([2]int{2, 1})}})
 	s.pass(orphanWait)
-	s.want("") // 2 has reported again
+	s.want("KeepOpen") // for the next call; no Ask, because 2 has reported again
 	s.down(1002, 2)
 	s.want("")
 	s.pass(orphanWait)
@@ -61,7 +61,7 @@ func TestTheCallerDoesNotWaitForAnOrphanWhoseLinkBroke(t *testing.T) {
 	s.down(1002, 2)
 	s.want("")
 	s.pass(orphanWait)
-	s.want("Ask=>2 Ask=>3")
+	s.want("KeepOpen Ask=>2 Ask=>3")
 }
 
 func TestDirectRequestsContainThePayload(t *testing.T) {
