@@ -91,7 +91,7 @@ soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name 
 bench: ## compare Starling with NATS, Erlang, Serf and dskit (12 minutes; N=10 for one size; as root; needs erlang-base, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
-bench-socketio: ## compare the Socket.IO adapter with the Redis adapter (1 minute; ROUNDS=9; needs Node 20 and redis-server)
+bench-socketio: ## compare the Socket.IO adapter with the Redis adapter (2 minutes; ROUNDS=9; needs Node 20 and redis-server)
 bench-socketio: node-build
 	PATH=$(CURDIR)/bin:$$PATH node clients/node/dist/bench/socket.io.js
 

@@ -11,9 +11,7 @@ import { Sidecars } from '../src/testing/index.js';
 import { Child, dial, Instance, startRedis } from '../test/socket.io/helpers.js';
 
 const ROUNDS = Number(process.env.ROUNDS || 9);
-/** These rounds do not count. V8 compiles a function only after some thousand calls. */
-const WARM_UP = 5;
-const [BURST, SINGLES, JOINS] = [20_000, 1000, 20_000];
+const [BURST, SINGLES, FETCHES, JOINS] = [20_000, 1000, 200, 20_000];
 const TEXT = 'x'.repeat(100);
 
 /** Microseconds of a clock that all processes share. */
@@ -92,7 +90,7 @@ async function start(system: string, addresses: string[], stops: (() => unknown)
       while (times.length < SINGLES) times.push(await emit(1));
       return median(times);
     },
-    'median time of `fetchSockets`, µs': () => ask('fetch', SINGLES),
+    'median time of `fetchSockets`, µs': () => ask('fetch', FETCHES),
     'join and leave with 10 rooms, µs': () => ask('join', 10),
     'join and leave with 10,000 rooms, µs': () => ask('join', 10_000),
   };
@@ -111,7 +109,8 @@ async function compare(stops: (() => unknown)[]): Promise<void> {
   console.log('| | Starling | Redis | ratio |\n|---|---|---|---|');
   for (const name of Object.keys(starling) as (keyof typeof starling)[]) {
     const results: [number[], number[]] = [[], []];
-    for (let round = -WARM_UP; round < ROUNDS; round++) {
+    // The first rounds do not count. V8 compiles a function only after some thousand calls.
+    for (let round = name.includes('latency') ? -4 : -1; round < ROUNDS; round++) {
       for (const i of round % 2 ? ([0, 1] as const) : ([1, 0] as const)) {
         const result = await systems[i][name]();
         if (round >= 0) results[i].push(result);
