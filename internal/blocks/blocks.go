@@ -12,7 +12,7 @@ var free = sync.Pool{New: func() any { return new([Size]byte) }}
 
 // Get returns an empty block. Its capacity can have the data of an earlier user.
 func Get() []byte {
-	return free.Get().(*[Size]byte)[:0] //nolint:forcetypeassert,errcheck // the pool has no other type
+	return free.Get().(*[Size]byte)[:0] //nolint:forcetypeassert // the pool has no other type
 }
 
 // Put takes back a block that Get has returned. The caller must not use it any more. Put ignores a buffer of another capacity.
