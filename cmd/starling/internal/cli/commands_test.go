@@ -264,7 +264,8 @@ func TestAnEventKeepsItsFields(t *testing.T) {
 	gap := eventMessage(e)
 	fields := (&starlingv1.Event{}).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
-		if f := fields.Get(i); f.Name() != "id" && !m.ProtoReflect().Has(f) && !gap.ProtoReflect().Has(f) {
+		// The library consumes id and count: it confirms events, and unpacks batches.
+		if f := fields.Get(i); f.Name() != "id" && f.Name() != "count" && !m.ProtoReflect().Has(f) && !gap.ProtoReflect().Has(f) {
 			t.Errorf("the field %s is missing", f.Name())
 		}
 	}
