@@ -61,6 +61,14 @@ const (
 // load returns the bytes that a message counts in windows. They include the memory that its receivers need for it.
 func (o *order) load() int { return o.size() + 256 + 32*int(o.call.Request.Count) }
 
+// broadcastLoad returns the load of what an abcast broadcasts: the message, or its header.
+func (o *order) broadcastLoad() int {
+	if o.isBroadcast() {
+		return o.load()
+	}
+	return 512
+}
+
 // address returns the topic of a message, or that of its method.
 func (o *order) address() string { return addressOf(&o.call.Request) }
 
@@ -134,16 +142,15 @@ func (s *Service) flowWait(o *order, from *App) time.Duration {
 		s.noteSlowdown(now, o, slowdown{by.Node, by.Application, o.address()})
 		return wait
 	}
-	if o.isBroadcast() && r == nil {
-		id, waits := s.window.WaitsFor()
-		if !waits {
-			return 0
-		}
+	if id, waits := s.window.WaitsFor(); waits && o.kind == kindAbcast && r == nil {
 		s.noteSlowdown(now, o, slowdown{node: id})
 		return flow.Patience
 	}
+	if o.isBroadcast() && r == nil {
+		return 0
+	}
 	for _, id := range s.directTargets(now, o, r) {
-		if wait := s.direct.SilentIn(now, id); wait > 0 && s.direct.Full(id) {
+		if wait := s.direct.Wait(now, id); wait > 0 {
 			s.noteSlowdown(now, o, slowdown{node: id})
 			return wait
 		}

@@ -114,7 +114,7 @@ func (o *order) topic() string {
 func (s *Service) routeOf(now time.Time, o *order) (_ *route, wait time.Duration) {
 	topic := o.topic()
 	r := s.routes[topic]
-	if topic != "" && o.isBroadcast() && !s.hasOld && !s.leaving {
+	if topic != "" && o.isBroadcast() && !s.hasOld && !s.leaving && len(s.flights) < flightsMax {
 		if r == nil && s.meter[topic]+max(o.size(), loadMin) >= busyLoad && len(s.routes) < routesMax && s.others() > 0 {
 			r = &route{topic: topic, busyAt: now, first: now.Sub(s.stuckAt) > censusEvery}
 			s.routes[topic] = r
@@ -356,7 +356,7 @@ func (s *Service) tickRoutes() {
 	s.tickRoutesLater()
 }
 
-// routeMembersChanged tells new members about the routes, and removes members that are gone.
+// routeMembersChanged announces the routes to new members, and removes members that are gone.
 func (s *Service) routeMembersChanged(changes []protocol.MemberChange) {
 	joined := false
 	for _, c := range changes {

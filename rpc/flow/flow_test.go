@@ -154,6 +154,21 @@ func TestATargetWithoutResultsBecomesSilentAndRecovers(t *testing.T) {
 	}
 }
 
+func TestASenderThatStoodStillDoesNotBlameItsTarget(t *testing.T) {
+	var targets Targets
+	now := time.Unix(1000, 0)
+	targets.Send(now, slow, windowMax)
+	targets.Wait(now, slow)
+	now = now.Add(time.Minute)
+	began := now
+	for wait := targets.Wait(now, slow); wait > 0; wait = targets.Wait(now, slow) {
+		now = now.Add(wait)
+	}
+	if waited := now.Sub(began); waited != Patience+windowMax/slowBytes*time.Second {
+		t.Errorf("it waited %v after its pause", waited)
+	}
+}
+
 func wantNotices(t *testing.T, when string, got []Notice, want ...Notice) {
 	t.Helper()
 	if !slices.Equal(got, want) {

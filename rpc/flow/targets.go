@@ -16,6 +16,7 @@ type Targets struct {
 type target struct {
 	calls, bytes int
 	movedAt      time.Time // of the last result, or of the first call
+	retryAt      time.Time // when the sender was to call Wait again; zero after a result
 	silent       bool      // it has not responded since it stalled
 }
 
@@ -32,10 +33,29 @@ func (t *Targets) SetMembers(n int) {
 	maps.DeleteFunc(t.open, func(_ peer.ID, o target) bool { return o.calls == 0 })
 }
 
-// Full reports whether a node has no room for another message. The sender must then wait until the node is silent, and omit it after that.
+// Full reports whether a node has no room for another message.
 func (t *Targets) Full(id peer.ID) bool {
 	o := t.open[id]
 	return o.calls >= CallsMax || o.bytes >= share(t.members)
+}
+
+// Wait returns how long a message to a node must wait until Wait is called again. It is 0 if the node has room, or if it is silent. Then
+// the sender omits a node that is full.
+func (t *Targets) Wait(now time.Time, id peer.ID) time.Duration {
+	if !t.Full(id) {
+		return 0
+	}
+	o := t.open[id]
+	if !o.retryAt.IsZero() && now.Sub(o.retryAt) > TickEvery { // the sender itself stood still, and may not have read the results yet
+		o.movedAt = now
+		t.open[id] = o
+	}
+	wait := min(t.SilentIn(now, id), TickEvery)
+	if o.retryAt = (time.Time{}); wait > 0 {
+		o.retryAt = now.Add(wait)
+	}
+	t.open[id] = o
+	return wait
 }
 
 // SilentIn returns how long the sender still waits for the next result of a node that has open calls. It is 0 if the node is silent.
@@ -66,7 +86,7 @@ func (t *Targets) Done(now time.Time, id peer.ID, bytes int, responded bool) {
 	o := t.open[id]
 	o.calls--
 	o.bytes -= bytes
-	o.silent, o.movedAt = !responded, now
+	o.silent, o.movedAt, o.retryAt = !responded, now, time.Time{}
 	if t.open[id] = o; o.calls == 0 && responded {
 		delete(t.open, id)
 	}

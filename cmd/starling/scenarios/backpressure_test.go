@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// So many large messages are twice what a subscriber and its sidecar can hold with smallQueues.
+	// Together, many large messages are twice what a subscriber and its sidecar can hold with smallQueues.
 	large, many = 64 << 10, 256
 	smallQueues  = "api: {event_bytes: 4MiB, queue_bytes: 8MiB}"
 	// stall is the longest time for which a receiver that hangs may delay a sender.
