@@ -251,10 +251,12 @@ func (s *Service) askMembers(questions []flow.Question) {
 	for _, q := range questions {
 		s.ask(q.To, newSignal("", signalQuestion, q.Positions[:]...), flow.Patience, func(v *protocol.CallVerdict) {
 			answer, now := flow.Silent, time.Now()
-			if v.Verdict == signalYes.Outcome {
+			switch v.Verdict {
+			case signalYes.Outcome:
 				answer = flow.Reached
-			} else if v.Verdict == signalNo.Outcome {
+			case signalNo.Outcome:
 				answer = flow.Behind
+			default:
 			}
 			s.window.SetSenders(s.senders(now))
 			s.askMembers(s.window.Answer(now, q.To, answer))

@@ -90,5 +90,4 @@ func TestAnOldNodeThatJoinsGetsABusyTopicThatHadARoute(t *testing.T) {
 	if got := regexp.MustCompile(`file-\d+-`).FindAllString(printed(), -1); !slices.Equal(got[max(0, len(got)-len(want)):], want) {
 		t.Errorf("the old node received %q, want %q at the end", got, want)
 	}
-	t.Log(strings.ReplaceAll(printed(), "x", ""))
 }

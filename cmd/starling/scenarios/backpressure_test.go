@@ -17,7 +17,7 @@ import (
 const (
 	// Together, many large messages are twice what a subscriber and its sidecar can hold with smallQueues.
 	large, many = 64 << 10, 256
-	smallQueues  = "api: {event_bytes: 4MiB, queue_bytes: 8MiB}"
+	smallQueues = "api: {event_bytes: 4MiB, queue_bytes: 8MiB}"
 	// stall is the longest time for which a receiver that hangs may delay a sender.
 	stall = 1500 * time.Millisecond
 )
@@ -85,7 +85,7 @@ func (w world) count(app *nodetest.App, topic string, pause time.Duration) *coun
 func (w world) handle(n *nodetest.Node, method string, pause time.Duration) *counter {
 	r := &counter{pause: pause}
 	n.Connect(client.Options{Handlers: 1}).Serve(method, func(_ context.Context, req *client.Request) (client.Payload, error) {
-		r.add(req.Payload, int(req.Missed))
+		r.add(req.Payload, req.Missed)
 		return client.Payload{}, nil
 	})
 	w.Sleep(spread)
