@@ -76,10 +76,19 @@ func (s *Service) connected() {
 func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 	roster, reason := s.mesh.Roster(), ""
 	for _, c := range changes {
-		switch e := c.Member.Entry; {
+		e := c.Member.Entry
+		wasSuspect := s.suspects[e.ID]
+		if delete(s.suspects, e.ID); c.Member.Status == protocol.StatusSuspect {
+			s.suspects[e.ID] = true
+		}
+		switch {
 		case e.ID == roster.Self:
 		case c.Kind == protocol.ChangeLeft:
 			s.flushLines(e.ID, allStreams)
+			// The overlay needs seconds to report its last messages, and those of its next process must not overtake that gap.
+			if _, met := s.met[e.ID]; wasSuspect || met && time.Since(c.Member.Since) > leftLate {
+				reason = "the node " + e.Name + " has left while it was not reachable; its last messages may have been missed"
+			}
 		case c.Kind == protocol.ChangeDown:
 			s.flushLines(e.ID, allStreams)
 			s.watchDown(e.ID)
@@ -97,7 +106,11 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 		}
 	}
 	maps.DeleteFunc(s.met, func(id peer.ID, _ uint64) bool { return roster.Get(id) == nil })
+	maps.DeleteFunc(s.suspects, func(id peer.ID, _ bool) bool { return roster.Get(id) == nil })
 }
+
+// leftLate is the delay from which the news that a member has left shows that it was behind a partition.
+const leftLate = 500 * time.Millisecond
 
 // meet reports the gap for the absence of a member, once for each incarnation. Its first message can arrive before it is reported as up, and
 // must not overtake that gap.

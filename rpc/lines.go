@@ -17,9 +17,10 @@ type ordering struct {
 	bodies    map[protocol.CallID]*place
 	lineBytes int // of all lines and unknown origins; at most Config.EventBytes and one message
 
-	unknown map[peer.ID]*unknownOrigin
-	met     map[peer.ID]uint64 // for each member, the incarnation whose absence was reported
-	down    map[peer.ID]bool   // see watchDown
+	unknown  map[peer.ID]*unknownOrigin
+	met      map[peer.ID]uint64 // for each member, the incarnation whose absence was reported
+	down     map[peer.ID]bool   // see watchDown
+	suspects map[peer.ID]bool
 
 	lastCasts  map[peer.ID]uint64 // the number of the last cast to a node, while it is open
 	casters    map[peer.ID]*caster
@@ -30,7 +31,7 @@ type ordering struct {
 func newOrdering() ordering {
 	return ordering{
 		lines: map[lineKey]*line{}, places: map[placeID]*place{}, bodies: map[protocol.CallID]*place{},
-		unknown: map[peer.ID]*unknownOrigin{}, down: map[peer.ID]bool{}, met: map[peer.ID]uint64{},
+		unknown: map[peer.ID]*unknownOrigin{}, down: map[peer.ID]bool{}, suspects: map[peer.ID]bool{}, met: map[peer.ID]uint64{},
 		lastCasts: map[peer.ID]uint64{}, casters: map[peer.ID]*caster{}, earlyCasts: map[protocol.CallID]*earlyCast{},
 	}
 }

@@ -126,3 +126,23 @@ func TestANewNodeJoinsTheRoutesOfOthers(t *testing.T) {
 		w.awaitAll(stop(), false, r)
 	})
 }
+
+func TestTheGapOfAPublisherThatLeftBehindAPartitionPrecedesItsNextProcess(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 4, NoApps: true}, func(_ *testing.T, w world) {
+		r := w.count(w.Node(2).Client(), "t", 0)
+		w.publishAll("t", 0, 1, 4)
+		w.awaitAll(1, false, r)
+		w.Partition(w.Node(2), w.Node(3))
+		w.publishAll("t", 1, 2, 4)
+		w.Sleep(6 * time.Second)
+		w.Node(1).Stop()
+		w.Node(1).Start()
+		w.Sleep(spread)
+		w.Heal()
+		for n := 2; n < 30; n++ {
+			w.publishAll("t", n, n+1, 4)
+			w.Sleep(time.Second / 2)
+		}
+		w.awaitAll(30, true, r)
+	})
+}
