@@ -168,7 +168,9 @@ func (s *Service) mayHaveRunUnseen(roster *protocol.Roster, up *protocol.Entry) 
 		}
 	}
 	// A member that was down here has left behind a partition, however new that information is.
-	return previous != nil && (previous.Status != protocol.StatusLeft || s.down[previous.Entry.ID] || time.Since(previous.Since) > restartMax)
+	// So has a suspect one. The member list can have that news before sendersChanged gets it.
+	return previous != nil && (previous.Status != protocol.StatusLeft || s.down[previous.Entry.ID] || s.suspects[previous.Entry.ID] ||
+		time.Since(previous.Since) > restartMax)
 }
 
 func nodeName(roster *protocol.Roster, id peer.ID) string {
