@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { readdirSync, readFileSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -84,8 +85,14 @@ export class Agent {
     return new Program([...flags, file], { STARLING_SOCKET: this.socket });
   }
 
+  /** After SIGSTOP, it waits until the sidecar stands still. On a busy machine, its threads can work for a while. */
   signal(name: 'SIGSTOP' | 'SIGCONT'): void {
-    this.#process?.kill(name);
+    if (!this.#process?.kill(name) || name !== 'SIGSTOP' || process.platform !== 'linux') return;
+    const threads = `/proc/${this.#process.pid}/task`;
+    const stopped = (thread: string) => readFileSync(join(threads, thread, 'stat'), 'utf8').includes(') T ');
+    for (const end = Date.now() + PATIENCE; !readdirSync(threads).every(stopped); block(1)) {
+      assert.ok(Date.now() < end, 'the sidecar does not stop');
+    }
   }
 
   async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
