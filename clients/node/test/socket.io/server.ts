@@ -12,7 +12,11 @@ const http = createServer();
 const io = new Server(http, { pingTimeout: 2 * PATIENCE });
 const options = { socket, key, logger: new Log(), requestsTimeout: PATIENCE };
 io.adapter(createAdapter({ ...options, onGap: namespace => namespace.local.emit('gap') }));
-io.on('connection', socket => socket.join(socket.handshake.auth.rooms ?? []));
+// Joining a busy room takes a round trip. A client that is connected must already get the messages of its rooms.
+io.use(async (socket, next) => {
+  await socket.join(socket.handshake.auth.rooms ?? []);
+  next();
+});
 io.on('crash', () => process.kill(process.pid, 'SIGKILL'));
 
 // Each target gets the next number of its own sequence.
