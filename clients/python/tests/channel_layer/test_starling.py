@@ -7,6 +7,7 @@ import subprocess
 import threading
 import time
 from pathlib import Path
+from typing import Any
 
 import pytest
 from channels.exceptions import MessageTooLarge
@@ -28,6 +29,18 @@ async def send(numbers):
 """
 
 
+async def members_around(starling: Starling, sender: int) -> list[tuple[Any, str]]:
+    """Return a member of the room on each other node.
+
+    So a burst is broadcast. If it went only to some nodes, one that stalls for a second would miss a part of it.
+    """
+    layers = [starling.layer(node, capacity=1000) for node in (1, 2, 3) if node != sender]
+    members = [(layer, await layer.new_channel()) for layer in layers]
+    for layer, channel in members:
+        await layer.group_add("room", channel)
+    return members
+
+
 @pytest.mark.parametrize(
     "code",
     [
@@ -39,12 +52,11 @@ async def send(numbers):
 )
 @in_loop
 async def test_a_process_can_exit_right_after_it_has_sent(starling: Starling, code: str) -> None:
-    layer = starling.layer(1, capacity=300)
-    channel = await layer.new_channel()
-    await layer.group_add("room", channel)
+    members = await members_around(starling, 2)
     sender = starling.code(2, SENDER + code)
     assert sender.wait() == 0, sender.output
-    assert await take(layer, channel, 300) == list(range(300))
+    for layer, channel in members:
+        assert await take(layer, channel, 300) == list(range(300))
 
 
 def test_a_forked_process_has_its_own_channels(starling: Starling) -> None:
@@ -95,17 +107,16 @@ async def test_a_canceled_receive_loses_no_message(starling: Starling, normal: b
 
 @in_loop
 async def test_threads_share_a_layer(starling: Starling) -> None:
-    sender, receiver = starling.layer(1), starling.layer(2, capacity=1000)
-    channel = await receiver.new_channel()
-    await receiver.group_add("room", channel)
+    sender, members = starling.layer(1), await members_around(starling, 1)
 
     async def send(name: int) -> None:
         for number in range(100):
             await sender.group_send("room", numbered([name, number]))
 
     await asyncio.gather(*(asyncio.to_thread(asyncio.run, send(name)) for name in range(4)))
-    received = await take(receiver, channel, 400)
-    assert sorted(received, key=lambda pair: pair[0]) == [[name, number] for name in range(4) for number in range(100)]
+    sent = [[name, number] for name in range(4) for number in range(100)]
+    for layer, channel in members:
+        assert sorted(await take(layer, channel, 400), key=lambda pair: pair[0]) == sent
 
 
 @in_loop
