@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -28,6 +29,12 @@ func TestNodesThatApplyForAVacantRoleTogetherHaveOneLeader(t *testing.T) {
 					})
 					time.Sleep(apart)
 				}
+				w.Await("a term has begun", 5*time.Second, func() error {
+					if terms.Load() == 0 {
+						return errors.New("no node leads")
+					}
+					return nil
+				})
 				w.Sleep(time.Second)
 				if terms.Load() != 1 {
 					t.Errorf("with a delay of %v and applications %v apart, %d terms began", delay, apart, terms.Load())
