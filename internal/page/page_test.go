@@ -111,8 +111,12 @@ func TestABrowserGetsOnlyWhatHasChanged(t *testing.T) {
 			}
 		}
 	}
-	if first := next(); !first.All || first.Set["member/cart-1"] == nil || first.Set["member/cart-2"] == nil {
+	first := next()
+	if !first.All || first.Set["member/cart-1"] == nil || first.Set["member/cart-2"] == nil {
 		t.Errorf("the first event lacks a member: %v", first)
+	}
+	for first.Set["buckets"] == nil { // the lists are collected in the background
+		first = next()
 	}
 	if second := next(); second.All || len(second.Set) > 0 {
 		t.Errorf("without a change, an event has %s", second.Set)

@@ -140,7 +140,7 @@ func (w *callWorld) step(i int, do func(*multicall.Calls, *protocol.Out)) {
 			if len(w.nodes[0].verdict) != len(w.nodes) {
 				w.fail("M1: the call is done with %d verdicts of %d", len(w.nodes[0].verdict), len(w.nodes))
 			}
-		case protocol.CallStarted, protocol.CancelDispatch, protocol.Ignored:
+		case protocol.CallStarted, protocol.CancelDispatch, protocol.KeepOpen, protocol.Ignored:
 		default:
 			panic(fmt.Sprintf("unexpected output %T", o))
 		}

@@ -105,7 +105,7 @@ var calls = []mutation{
 		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "deadlock",
 	},
 	{
-		"S4", "a reply of another application is accepted", "rpc/app.go",
+		"S4", "a reply of another application is accepted", "rpc/replies.go",
 		"t := a.tasks[r.GetId()]\n\tif t == nil || t.taken.IsZero() {",
 		"t := a.tasks[r.GetId()]\n\tfor _, other := range s.apps {\n\t\tif t == nil {\n\t\t\tt = other.tasks[r.GetId()]\n\t\t}\n\t}\n\tif t == nil || t.taken.IsZero() {",
 		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "S4:",
