@@ -59,3 +59,22 @@ func TestCallsLeaveNothingBehind(t *testing.T) {
 		}
 	}
 }
+
+// A receiver keeps the calls above the oldest open one, and ignores those that are far above it.
+func TestALongCallDoesNotKeepLaterMessagesOpen(t *testing.T) {
+	s := newSingle(t, 4)
+	s.linked(1, 2, 3)
+	ask := func(mode protocol.Mode) protocol.Call {
+		s.did()
+		s.ask(protocol.StartCall{Select: protocol.Selector{IDs: []peer.ID{nodeID(3)}}, Request: protocol.Request{Mode: mode}})
+		return outputs[protocol.Ask](s)[0].Call
+	}
+	long := ask(protocol.ModeCall)
+	for _, mode := range []protocol.Mode{protocol.ModeDeliver, protocol.ModeCast, protocol.ModeDeliver} {
+		m := ask(mode)
+		if m.Oldest != m.ID.Seq || protocol.SeriesOf(m.ID.Seq) == protocol.SeriesOf(long.ID.Seq) {
+			t.Errorf("%v: number %d has the oldest number %d, and the open call has %d", mode, m.ID.Seq, m.Oldest, long.ID.Seq)
+		}
+		s.from(3, protocol.Answer{ID: m.ID, Node: nodeID(3), Result: &protocol.NodeResult{Node: nodeID(3), Result: protocol.Result{Outcome: protocol.Replied}}})
+	}
+}

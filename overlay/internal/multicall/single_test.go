@@ -109,7 +109,7 @@ func (s *single) ask(in protocol.StartCall) uint64 {
 	if in.Budget == 0 {
 		in.Budget = 10 * time.Second
 	}
-	in.Request.Mode, in.Request.Method = protocol.ModeCall, "m"
+	in.Request.Mode, in.Request.Method = max(in.Request.Mode, protocol.ModeCall), "m"
 	s.do(func(out *protocol.Out) { s.calls.Start(s.now, in, out) })
 	return in.Ref
 }

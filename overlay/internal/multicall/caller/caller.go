@@ -56,6 +56,7 @@ type Calls struct {
 	numbers    once.Sequence             // of forwarded calls
 	renewed    time.Time                 // when they got a new series
 	individual *once.Sequences
+	messages   *once.Sequences // see numbersOf
 	requests   *direct.Requests
 	timers     deadline.Queue[*call]
 	frequent   frequent
@@ -66,7 +67,7 @@ type Calls struct {
 func New(cfg Config, self peer.ID, members Members, table *links.Table, rng *rand.Rand) *Calls {
 	return &Calls{
 		cfg: cfg, self: self, members: members, links: table, byID: map[protocol.CallID]*call{},
-		individual: once.NewSequences(cfg.TargetsMax), requests: direct.New(cfg.Requests, table, rng),
+		individual: once.NewSequences(cfg.TargetsMax), messages: once.NewSequences(cfg.TargetsMax).InSeries(1), requests: direct.New(cfg.Requests, table, rng),
 	}
 }
 

@@ -136,6 +136,7 @@ func (c *Calls) renew(now time.Time, id protocol.CallID) {
 	switch {
 	case !id.Target.IsZero():
 		c.individual.To(id.Target).Renew(now, id.Seq)
+		c.messages.To(id.Target).Renew(now.Add(1), id.Seq) // the two must not get the same series
 	case now.Sub(c.renewed) >= renewEvery:
 		c.renewed = now
 		c.numbers.Renew(now, id.Seq)

@@ -155,7 +155,7 @@ func (c *Calls) sendIndividually(now time.Time, k *call, out *protocol.Out) {
 			continue
 		}
 		id := t.member.Entry.ID
-		numbers, one := c.individual.To(id), k.Call
+		numbers, one := c.numbersOf(k, id), k.Call
 		one.ID, one.Oldest = protocol.CallID{Caller: c.self, Target: id, Seq: numbers.Next()}, numbers.Oldest()
 		c.byID[one.ID], t.request.Call = k, &one
 		if id != c.self {
@@ -167,6 +167,15 @@ func (c *Calls) sendIndividually(now time.Time, k *call, out *protocol.Out) {
 	if k.open == 0 {
 		c.finish(now, k, out)
 	}
+}
+
+// numbersOf returns the sequence of an individual call. Requests that wait for no handler have their own, because they can be very frequent:
+// a target keeps all calls above the oldest open one, and ignores those that are far above it.
+func (c *Calls) numbersOf(k *call, target peer.ID) *once.Sequence {
+	if mode := k.Request.Mode; mode == protocol.ModeCast || mode == protocol.ModeDeliver {
+		return c.messages.To(target)
+	}
+	return c.individual.To(target)
 }
 
 // runHere passes the request to the applications on this node, if it is a target.

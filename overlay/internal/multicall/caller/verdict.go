@@ -110,7 +110,7 @@ func (c *Calls) give(now time.Time, k *call, t *target, v protocol.CallVerdict, 
 	c.requests.End(now, &t.request, own, out)
 	if one := t.request.Call; one != nil && !k.forwarded {
 		delete(c.byID, one.ID)
-		c.individual.To(v.Node).Close(one.ID.Seq)
+		c.numbersOf(k, v.Node).Close(one.ID.Seq)
 	}
 	if k.open--; k.open == 0 {
 		c.finish(now, k, out)

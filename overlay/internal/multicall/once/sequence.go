@@ -58,6 +58,12 @@ type Sequences struct {
 // that is needed again begins above all dropped numbers, so no number is used twice.
 func NewSequences(max int) *Sequences { return &Sequences{max: max, to: map[peer.ID]*Sequence{}} }
 
+// InSeries makes the sequences begin in another series than 0, and returns s.
+func (s *Sequences) InSeries(series uint64) *Sequences {
+	s.min = series * (protocol.EndOfSeries(0) + 1)
+	return s
+}
+
 // To returns the sequence of a target.
 func (s *Sequences) To(id peer.ID) *Sequence {
 	if one := s.to[id]; one != nil {

@@ -21,7 +21,7 @@ type Config struct {
 	Room func(bytes int) bool
 	// CallsMax is the number of calls in the table, including finished ones.
 	CallsMax int
-	// CallersMax is the number of callers whose calls the node remembers, two for each caller. If it is too low, the node
+	// CallersMax is the number of callers whose calls the node remembers, three for each caller. If it is too low, the node
 	// does not run calls of callers that were silent for long.
 	CallersMax int
 	// KeptBytes limits the replies that are kept. If one is dropped before the caller has it, its result is "result_lost".
