@@ -72,6 +72,7 @@ type route struct {
 	open   []sentBody
 	epoch  uint64
 	paused bool   // a broadcast of the topic has followed the last mark
+	yields bool   // a header waits for the open bodies, and so do new bodies; otherwise it could wait forever
 	marked uint64 // the settled number of the last mark
 }
 
@@ -133,9 +134,17 @@ func (s *Service) routeOf(now time.Time, o *order) (_ *route, wait time.Duration
 		}
 		return nil, 0
 	case r.state == routeOpen && o.isBroadcast():
+		if r.yields {
+			if wait = s.settle(now, r); wait > 0 {
+				return nil, wait
+			}
+			r.yields = false
+		}
 		return r, 0
 	default:
-		return nil, s.settle(now, r)
+		wait = s.settle(now, r)
+		r.yields = wait > 0
+		return nil, wait
 	}
 }
 

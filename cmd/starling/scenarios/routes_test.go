@@ -146,3 +146,21 @@ func TestTheGapOfAPublisherThatLeftBehindAPartitionPrecedesItsNextProcess(t *tes
 		w.awaitAll(30, true, r)
 	})
 }
+
+// Some message of the busy publisher is always on its way.
+func TestAnotherApplicationGetsConfirmationsOnABusyTopic(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
+		w.Delay(w.Node(1), w.Node(2), 20*time.Millisecond)
+		r, other := w.count(w.Node(2).Client(), "room", 0), w.Node(1).Connect(client.Options{})
+		_, stop := w.chat(nil)
+		w.Sleep(spread)
+		began := time.Now()
+		_, err := other.Publish(t.Context(), "room", client.Payload{}, client.ConfirmNode())
+		if took := time.Since(began); err != nil || took > spread/2 {
+			t.Errorf("the confirmed message ended after %v: %v", took, err)
+		}
+		if w.awaitAll(stop(), false, r); w.metric(w.Node(1), "rpc_routed_total") == 0 {
+			t.Error("no message took a route")
+		}
+	})
+}
