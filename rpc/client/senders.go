@@ -1,10 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -13,6 +16,9 @@ const (
 	// sendersMax is the number of goroutines that wait for the sidecar to accept a message or a write. If it is too large, they exceed the
 	// sidecar's limit of open calls.
 	sendersMax = 128
+	// largeBytes limits their payloads of more than largeFrom bytes; a single one can be larger. If it is too large, the sidecar stops reading
+	// the session while they wait, and so gets no replies and no credit.
+	largeBytes, largeFrom = 2560 << 10, 4 << 10
 	// busyMin and busyMax limit the pause before a message is sent again to a busy sidecar.
 	busyMin, busyMax = 4 * time.Millisecond, 200 * time.Millisecond
 
@@ -21,7 +27,8 @@ const (
 
 // senders slows down goroutines that send faster than the sidecar accepts.
 type senders struct {
-	slots chan struct{} // has a value for each message that is being sent
+	slots chan struct{}       // has a value for each message that is being sent
+	large *semaphore.Weighted // largeBytes
 	sent  atomic.Uint64
 }
 
@@ -62,6 +69,13 @@ func busy(err error) bool {
 // send is like call, for a message or a write. While the sidecar is busy, it repeats the call until the timeout.
 func (c *Client) send(ctx context.Context, o *callOptions, start *starlingv1.StartCall) (*starlingv1.CallDone, error) {
 	if start.GetAbcast().GetConfirm() == "" { // a confirmation can depend on further messages
+		if size := len(cmp.Or(start.GetCast().GetPayload(), start.GetAbcast().GetPayload()).GetData()); size > largeFrom {
+			weight := int64(min(size, largeBytes*4/5)) // one message leaves room for other topics
+			if err := c.awaitRoom(ctx, o, c.senders.large, weight); err != nil {
+				return nil, err
+			}
+			defer c.senders.large.Release(weight)
+		}
 		if err := c.senders.enter(ctx, o); err != nil {
 			return nil, err
 		}

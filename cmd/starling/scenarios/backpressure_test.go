@@ -299,3 +299,31 @@ func TestManyPublishersDoNotOverflowOneSlowSubscriber(t *testing.T) {
 		w.awaitAll(many/2, false, readers...)
 	})
 }
+
+// The sidecar does not read a session with too many waiting messages, and so not its credit either.
+func TestASubscriberThatPublishesFromManyGoroutinesLosesNothing(t *testing.T) {
+	skipIfShort(t)
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: smallQueues}, func(t *testing.T, w world) {
+		const goroutines, each = 32, 4
+		w.count(w.Node(2).Client(), "out", 200*time.Millisecond)
+		app := w.Node(1).Client()
+		r := w.count(app, "in", 10*time.Millisecond)
+		var all sync.WaitGroup
+		for range goroutines {
+			all.Go(func() {
+				for range each {
+					if _, err := app.Publish(t.Context(), "out", numbered(0, 4*large)); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		w.Sleep(spread)
+		for n := range many {
+			_, err := w.Node(2).Client().Publish(t.Context(), "in", numbered(n, large))
+			check(t, err)
+		}
+		all.Wait()
+		w.awaitAll(many, false, r)
+	})
+}
