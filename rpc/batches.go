@@ -19,6 +19,9 @@ const (
 	batchBytes = 24 << 10
 	// batchMessages limits the messages of a batch.
 	batchMessages = 1024
+	// unpackedMax is the number of requests of an application from which batches stay whole in its queue. More messages can be on their
+	// way to it than tasksMax.
+	unpackedMax = 2048
 )
 
 // messages returns the number of messages of an order.
@@ -139,14 +142,36 @@ func (s *Service) placeSingly(t *task) (placed bool) {
 			s.count("dropped", "cast_rejected")
 			continue
 		}
-		placed = s.place(&task{method: t.method, origin: t.origin, oneWay: true, messages: 1, size: len(data) + frameSize, deadline: t.deadline, request: &starlingv1.Request{
-			Method: t.method, OneWay: true, CallerId: r.GetCallerId(), Caller: r.GetCaller(), Metadata: r.GetMetadata(), Payload: withData(r.GetPayload(), data),
-		}}) || placed
+		placed = s.place(t.single(data)) || placed
 	}
 	if !placed && t.app == nil && t.call != (protocol.CallID{}) {
 		s.submitResults(t.call, notExecuted(protocol.Overloaded, "no application that serves "+t.method+" could take a message of the batch"), t.messages)
 	}
 	return placed
+}
+
+// single returns a task for one message of a batch.
+func (t *task) single(data []byte) *task {
+	r := t.request
+	return &task{method: t.method, origin: t.origin, oneWay: true, messages: 1, size: len(data) + frameSize, deadline: t.deadline, request: &starlingv1.Request{
+		Method: t.method, OneWay: true, CallerId: r.GetCallerId(), Caller: r.GetCaller(), Metadata: r.GetMetadata(), Payload: withData(r.GetPayload(), data),
+	}}
+}
+
+// cutTask removes the first message from a batch in the queue, and returns its task. For the last message, that is the batch itself.
+func (a *App) cutTask(t *task) *task {
+	r := t.request
+	data, rest, _ := batch.Cut(r.GetPayload().GetData())
+	if t.messages == 1 {
+		r.Payload, r.Count = withData(r.GetPayload(), data), 0
+		return t
+	}
+	first := t.single(data)
+	first.app, first.id, first.size = a, a.newID(), t.size/t.messages
+	first.request.Id, a.tasks[first.id] = first.id, first
+	r.Payload, r.Count = withData(r.GetPayload(), rest), r.GetCount()-1
+	t.messages, t.size = t.messages-1, t.size-first.size
+	return first
 }
 
 // cutEvent removes the first message from an event that is a batch, and returns it.

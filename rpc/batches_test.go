@@ -239,3 +239,35 @@ func TestCreditThatAnApplicationMayKeepDelaysNoEvent(t *testing.T) {
 	s.receiveBatch("t", "waits")
 	s.wantReceived(a, "")
 }
+
+// Flow control lets more small messages be on their way than a queue can have tasks.
+func TestALongQueueKeepsBatchesWhole(t *testing.T) {
+	texts := make([]string, batchMessages)
+	for i := range texts {
+		texts[i] = fmt.Sprint(i)
+	}
+	for name, apps := range map[string]int{"an old library": 1, "two applications": 2} {
+		s := batchService(t)
+		var all []*App
+		for range apps {
+			a := s.batchApp(1)
+			a.requestBatches, all = apps > 1, append(all, a)
+		}
+		sent := apps*tasksMax + 2*batchMessages
+		for range sent / batchMessages {
+			s.receiveBatch("/m", texts...)
+		}
+		if dropped := s.counter("dropped", "cast_overloaded"); dropped > 0 {
+			t.Fatalf("%s: %d messages were dropped", name, dropped)
+		}
+		for n := 0; apps == 1 && n < unpackedMax+2*batchMessages; n++ {
+			r := s.take(all[0])[0].GetRequest()
+			if got := string(r.GetPayload().GetData()); got != texts[n%batchMessages] || r.GetCount() > 0 {
+				t.Fatalf("%s: message %d is %q with the count %d", name, n, got, r.GetCount())
+			}
+			if late, err := all[0].Reply(&starlingv1.Reply{Id: r.GetId()}); late || err != nil {
+				t.Fatalf("%s: reply %d: late: %t, %v", name, n, late, err)
+			}
+		}
+	}
+}
