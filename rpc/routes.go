@@ -103,14 +103,6 @@ const (
 
 var markTopics = topicsOfStreams(markPrefix)
 
-// topic returns the topic of an abcast, or an empty string.
-func (o *order) topic() string {
-	if r := &o.call.Request; o.kind == kindAbcast && (r.Mode == protocol.ModeDeliver || r.Mode == protocol.ModeDeliverHandler) {
-		return r.Method
-	}
-	return ""
-}
-
 // routeOf returns the open route that a message takes, or how long the message must wait at most. It begins a census if one is due.
 func (s *Service) routeOf(now time.Time, o *order) (_ *route, wait time.Duration) {
 	topic := o.topic()
