@@ -13,16 +13,18 @@ import (
 // its heap may therefore grow further. When the load has ended, the sidecar returns the memory to the system, which the runtime would do
 // only after minutes.
 const (
-	busyCollections  = 4         // in one second make the sidecar busy
-	headroomMin      = 10 << 20  // bytes of garbage between two collections of a busy sidecar
-	headroomMax      = 40 << 20  // the same for large payloads
-	hastyCollections = 12        // in one second double the headroom
-	liveMin          = 3 << 20   // a smaller heap counts as this one, because the runtime also multiplies its smallest heap, 4 MiB, by the percentage
-	quietBytes       = 512 << 10 // a second is quiet if the sidecar allocates less
-	residentMax      = 20 << 20  // bytes above which memory is returned after releaseSoon
-	releaseSoon      = 2         // quiet seconds
-	releaseLate      = 16        // quiet seconds after which memory is returned in any case
-	releaseUntil     = 128       // quiet seconds; kept replies and broadcasts have expired by then
+	busyCollections  = 4        // in one second make the sidecar busy
+	headroomMin      = 10 << 20 // bytes of garbage between two collections of a busy sidecar
+	headroomMax      = 40 << 20 // the same for large payloads
+	hastyCollections = 12       // in one second double the headroom
+	liveMin          = 3 << 20  // a smaller heap counts as this one, because the runtime also multiplies its smallest heap, 4 MiB, by the percentage
+	ticksPerSecond   = 2
+	quietBytes       = 256 << 10            // a tick is quiet if the sidecar allocates less
+	residentMax      = 20 << 20             // bytes above which memory is returned after releaseSoon
+	releaseSoon      = 3                    // quiet ticks; with fewer, a sidecar would need new pages for each of several bursts
+	releaseOften     = 8                    // quiet ticks until which this is repeated at each tick, because the cache of broadcasts shrinks in this time
+	releaseLate      = 16 * ticksPerSecond  // quiet ticks after which memory is returned in any case
+	releaseUntil     = 128 * ticksPerSecond // quiet ticks; kept replies and broadcasts have expired by then
 )
 
 // heapPacer decides when the garbage collector runs.
@@ -32,7 +34,7 @@ type heapPacer struct {
 	since       time.Time // the start of the second in which collections are counted
 	collections int
 	watching    bool   // the sidecar is busy, or has not been quiet for releaseUntil
-	quiet       int    // seconds
+	quiet       int    // ticks
 	allocated   uint64 // at the last tick
 }
 
@@ -64,7 +66,7 @@ func (p *heapPacer) collected(now time.Time, use heapUse) {
 // percent returns the value for GOGC. It has steps, because each change stops the process for a moment.
 func (p *heapPacer) percent() int { return max(int(2*p.headroom/max(p.live, liveMin))*50, 100) }
 
-// tick is called once per second while watching is true. It reports whether to return memory now.
+// tick is called ticksPerSecond times in a second while watching is true. It reports whether to return memory now.
 func (p *heapPacer) tick(use heapUse) (release bool) {
 	if p.quiet++; use.allocated-p.allocated >= quietBytes {
 		p.quiet = 0
@@ -76,7 +78,7 @@ func (p *heapPacer) tick(use heapUse) (release bool) {
 		p.headroom = min(p.headroom, headroomMin)
 	}
 	if use.resident > residentMax {
-		return p.quiet > 0 && p.quiet%releaseSoon == 0 && (p.quiet <= releaseLate || p.quiet%(2*releaseSoon) == 0)
+		return p.quiet >= releaseSoon && (p.quiet <= releaseOften || p.quiet%releaseOften == 0)
 	}
 	return p.quiet > 0 && p.quiet%releaseLate == 0
 }
@@ -108,7 +110,7 @@ func paceHeap(ctx context.Context) {
 			}
 		}
 		if p.watching && tick == nil {
-			tick = time.After(time.Second)
+			tick = time.After(time.Second / ticksPerSecond)
 		}
 		if p.percent() != before && !fixed {
 			debug.SetGCPercent(p.percent())

@@ -60,13 +60,16 @@ func TestMemoryIsReturnedWhenTheLoadHasEnded(t *testing.T) {
 			}
 		}
 		var released []int
-		for second := 1; p.watching; second++ {
+		for tick := 1; p.watching; tick++ {
 			if p.tick(use) {
-				released = append(released, second)
+				released = append(released, tick)
 			}
 		}
 		if slices.Index(released, first) != 0 || released[len(released)-1] != releaseUntil || p.percent() != 100 {
-			t.Errorf("with %d bytes, memory was returned after %v s; the percentage is %d", resident, released, p.percent())
+			t.Errorf("with %d bytes, memory was returned after %v ticks; the percentage is %d", resident, released, p.percent())
+		}
+		if first == releaseSoon && !slices.Contains(released, 3*ticksPerSecond) {
+			t.Errorf("memory was returned after %v ticks, and not when the cache of broadcasts had shrunk", released)
 		}
 		if p.collected(time.Unix(1000, 0), use); p.watching {
 			t.Errorf("with %d bytes, a collection of the idle sidecar starts this again", resident)
