@@ -2,8 +2,10 @@ package wire
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
@@ -186,5 +188,38 @@ func TestALongFrameReturnsTheBuffersThatItBorrowed(t *testing.T) {
 	}
 	if !bytes.Equal(got, want) || borrowed != 0 || most != 10 {
 		t.Errorf("the frame has %d bytes; %d of %d buffers were not returned", len(got), borrowed, most)
+	}
+}
+
+// announcing returns a frame whose second field announces a size, followed by some bytes.
+func announcing(size, follow int) []byte {
+	frame := binary.AppendUvarint([]byte{1, 1<<2 | kindNumber, 5, 2<<2 | kindBytes}, uint64(size))
+	for i := range follow {
+		frame = append(frame, byte(i%251))
+	}
+	return frame
+}
+
+func TestAnAnnouncedSizeIsAllocatedWhenHalfOfItHasArrived(t *testing.T) {
+	const size = 8 * ChunkMax
+	for _, c := range []struct{ announced, follow, blocks int }{
+		{size, size, 4}, {size, size + 100, 4}, {size, size + 3*ChunkMax, 4}, {size, size * 3 / 4, 4}, {size, size / 4, 2},
+		{protocol.MaxPayload, size, 8}, {math.MaxInt, size, 8},
+	} {
+		a, borrowed, most := opened(), 0, 0
+		a.Borrow = func() []byte { borrowed++; most = max(most, borrowed); return make([]byte, 0, ChunkMax) }
+		a.Return = func(b []byte) { borrowed--; clear(b) }
+		want := announcing(c.announced, c.follow)
+		var got []byte
+		arrived := 0
+		for piece := range slices.Chunk(slices.Concat(chunks(1, want)...), keepSpace) {
+			got, _, _ = a.Next(piece)
+			if arrived += len(piece); a.Held() > 2*arrived || a.held() > a.Held()+ChunkMax+2*keepSpace {
+				t.Fatalf("%+v: %d bytes arrived, %d are held, and %d are reported", c, arrived, a.held(), a.Held())
+			}
+		}
+		if !bytes.Equal(got, want) || borrowed != 0 || most != c.blocks {
+			t.Errorf("%+v: the frame has %d bytes; %d of %d buffers were not returned", c, len(got), borrowed, most)
+		}
 	}
 }

@@ -3,8 +3,8 @@
 //
 // The package checks the form of received data: every count, length, number and name. It
 // does not check its meaning. It never panics because of received data, and allocates
-// memory only for data that has arrived, not for an announced length. It does not read or
-// write connections.
+// memory in proportion to the data that has arrived, not for an announced length alone. It
+// does not read or write connections.
 package wire
 
 import (

@@ -24,7 +24,7 @@ const partMin = 256 << 10
 // NewFrames returns a reader for a new connection. Until Open is called, it accepts only frames that are not larger
 // than a Hello.
 func NewFrames(from io.Reader) *Frames {
-	return &Frames{from: from, asm: wire.Assembler{Borrow: blocks.Get, Return: blocks.Put}, buf: make([]byte, wire.HelloMax)}
+	return &Frames{from: from, asm: wire.Assembler{Borrow: blocks.Get, Return: blocks.Put, Allocate: blocks.Raw}, buf: make([]byte, wire.HelloMax)}
 }
 
 // Next returns the next frame, which is valid until the next call.
