@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/starlingmesh/starling/internal/blocks"
+	"github.com/starlingmesh/starling/internal/sock"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -31,9 +33,11 @@ func replies(sizes ...int) *starlingv1.SessionRequest {
 }
 
 func TestPayloadsOfAllSizesArriveUnchanged(t *testing.T) {
-	sizes := [][]int{{1}, {3000, 0, 3000}, {ownMax}, {ownFrom + 1}, {blocks.Size}, {blocks.Size + 1, 5, 300_000, 70_000}, {7}, {900_000}, {7}}
+	sizes := [][]int{{1}, {3000, 0, 3000}, {ownMax}, {OwnFrom + 1}, {blocks.Size}, {blocks.Size + 1, 5, 300_000, 70_000}, {7}, {900_000}, {7}}
+	sizes = append(sizes, slices.Repeat([]int{OwnFrom + 1}, sock.PartsMax), []int{OwnFrom + 1, 400, 400, OwnFrom + 1, 3000, OwnFrom + 1})
 	for _, immutable := range []bool{false, true} {
 		app, sidecar := pair(t)
+		app.Conn = sock.New(app.Conn)
 		app.Immutable, app.WaitMax = immutable, time.Nanosecond // it expires, so that writes are continued
 		for _, s := range sizes {
 			m := replies(s...)
@@ -93,9 +97,11 @@ func TestSendLeavesALargeMessageToAGoroutineIfTheOtherSideDoesNotRead(t *testing
 		app, sidecar := New(here, messageMax), New(there, messageMax)
 		app.WaitMax = time.Second
 		began := time.Now()
-		if err := app.Send(replies(500_000)); err != nil || time.Since(began) != app.WaitMax {
+		m := replies(500_000)
+		if err := app.Send(m); err != nil || time.Since(began) != app.WaitMax {
 			t.Errorf("Send returned %v after %v", err, time.Since(began))
 		}
+		clear(m.GetFrames()[0].GetReply().GetPayload().GetData())
 		var got starlingv1.SessionRequest
 		if err := sidecar.Recv(&got); err != nil || !proto.Equal(&got, replies(500_000)) {
 			t.Errorf("the message has changed; error %v", err)

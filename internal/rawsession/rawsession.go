@@ -23,6 +23,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/blocks"
 	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/internal/sock"
 )
 
 const (
@@ -30,10 +31,13 @@ const (
 	bufferMin  = 4 << 10   // initial size of the buffer for reading
 	bufferMax  = 128 << 10 // a buffer for reading that has become larger is not kept
 	largeFrom  = 64 << 10  // see Conn.Large
-	ownFrom    = 16 << 10  // a larger message is read into memory of its own, so that its payload needs no copy
-	trustShare = 16        // this memory is allocated when 1/trustShare of the message has arrived
+	trustShare = 32        // the memory of a large message is allocated when 1/trustShare of the message has arrived
 	batchesMax = 16        // writes for other calls before a call of Flush returns
 )
+
+// OwnFrom is the size in bytes above which a message is read into memory of its own, so that its payload needs no copy, if it has only one.
+// Such a payload is also written without a copy.
+const OwnFrom = 16 << 10
 
 // ErrBadMessage is returned for a message that cannot be encoded or decoded, or that is too large.
 var ErrBadMessage = errors.New("invalid session message")
@@ -47,7 +51,7 @@ type Conn struct {
 	SendTimeout time.Duration
 	// WaitMax, if not 0, is how long Send and Flush wait for the other side to read. A goroutine then continues the write.
 	WaitMax time.Duration
-	// Immutable means that the payloads of sent messages never change, so that large ones are written without a copy.
+	// Immutable means that the payloads of sent messages never change, so that large ones can wait without a copy.
 	Immutable bool
 	// Large, if not nil, is called when a message of more than 64 KiB begins to arrive. It may wait. The function that it
 	// returns is called after the message was received.
@@ -60,7 +64,8 @@ type Conn struct {
 	buf     []byte // received bytes
 	unread  []byte // the part of buf that was not decoded yet
 
-	batch outbox // is being written; owned by the call or goroutine that has set writing
+	batch outbox   // is being written; owned by the call or goroutine that has set writing
+	parts [][]byte // the part of batch for one write
 
 	mu      sync.Mutex // guards the rest
 	encoder codec.Splitter
@@ -76,17 +81,33 @@ func New(c net.Conn, messageMax int) *Conn {
 // Send writes a message. Several goroutines can call it at the same time. If another call is writing, that call also writes
 // this message, and Send returns immediately. After an error the connection is closed, because the other side may have received a part of a
 // message. So Recv returns an error as well.
-func (c *Conn) Send(m proto.Message) error {
-	if err := c.Queue(m); err != nil {
+func (c *Conn) Send(m proto.Message) error { return c.SendWithOthers(m, false) }
+
+// SendWithOthers is like Send. For gather, see Flush.
+func (c *Conn) SendWithOthers(m proto.Message, gather bool) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	borrows := !c.Immutable && !c.writing // this call writes the payloads, and copies only those that it cannot finish
+	if err := c.queue(m, c.Immutable || borrows); err != nil {
 		return err
 	}
-	return c.Flush(false)
+	err := c.flush(gather)
+	if borrows {
+		c.batch.keep()
+		c.out.keep()
+	}
+	return err
 }
 
 // Queue encodes a message, which the next call of Flush or Send writes.
 func (c *Conn) Queue(m proto.Message) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.queue(m, c.Immutable)
+}
+
+// queue encodes a message. If lend is true, it does not copy large payloads. The caller holds mu.
+func (c *Conn) queue(m proto.Message, lend bool) error {
 	rest, payloads, err := c.encoder.Split(m)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadMessage, err)
@@ -101,7 +122,7 @@ func (c *Conn) Queue(m proto.Message) error {
 	at := 0
 	for _, p := range payloads {
 		c.out.add(rest[at:p.At])
-		if at = p.At; c.Immutable && len(p.Data) > blocks.Size {
+		if at = p.At; lend && len(p.Data) > OwnFrom {
 			c.out.lend(p.Data)
 		} else {
 			c.out.add(p.Data)
@@ -116,6 +137,11 @@ func (c *Conn) Queue(m proto.Message) error {
 func (c *Conn) Flush(gather bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.flush(gather)
+}
+
+// flush is Flush for a caller that holds mu.
+func (c *Conn) flush(gather bool) error {
 	if c.writing {
 		return nil
 	}
@@ -172,7 +198,9 @@ func (c *Conn) writeBatch(timeout time.Duration) error {
 		_ = c.SetWriteDeadline(time.Time{})
 	}
 	for !c.batch.empty() {
-		n, err := c.Write(c.batch.next())
+		c.parts = c.batch.next(c.parts[:0])
+		n, err := sock.WriteParts(c.Conn, c.parts)
+		clear(c.parts)
 		if c.batch.discard(n); err != nil {
 			return err
 		}
@@ -196,7 +224,7 @@ func (c *Conn) Recv(m proto.Message) error {
 	}
 	var encoded []byte
 	keepFrom := 0
-	if size > ownFrom {
+	if size > OwnFrom {
 		encoded, err = c.nextOwned(int(size))
 		keepFrom = len(encoded) / 4 * 3 // a payload must not keep much more memory than its own
 	} else {
@@ -223,13 +251,15 @@ func (c *Conn) nextOwned(n int) ([]byte, error) {
 	if err := c.await(n / trustShare); err != nil {
 		return nil, err
 	}
-	owned := make([]byte, n)
+	owned := blocks.Raw(n)[:n]
 	got := copy(owned, c.unread)
 	if c.unread = c.unread[got:]; len(c.unread) == 0 && len(c.buf) > bufferMax {
 		c.buf, c.unread = nil, nil
 	}
-	_, err := io.ReadFull(c.Conn, owned[got:])
-	return owned, err
+	if _, err := io.ReadFull(c.Conn, owned[got:]); err != nil {
+		return nil, err
+	}
+	return owned, nil
 }
 
 // next waits for n bytes and returns them. They are valid until the next call.
@@ -246,7 +276,7 @@ func (c *Conn) next(n int) ([]byte, error) {
 func (c *Conn) await(n int) error {
 	for len(c.unread) < n {
 		if full := len(c.unread); full == len(c.buf) {
-			c.buf = make([]byte, max(min(2*full, n), bufferMin))
+			c.buf = make([]byte, max(2*full, bufferMin))
 		}
 		kept := copy(c.buf, c.unread)
 		got, err := c.Read(c.buf[kept:])

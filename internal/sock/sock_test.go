@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -189,6 +190,27 @@ func TestTransfersAllocateNothing(t *testing.T) {
 			_, _ = io.ReadFull(wrapped, p)
 		}); n > 0 {
 			t.Errorf("%v allocations for a round trip; want none", n)
+		}
+	})
+}
+
+func TestPartsArriveCompletelyAndInOrder(t *testing.T) {
+	both(t, func(t *testing.T, wrapped, plain net.Conn) {
+		sent := bytes.Repeat([]byte("0123456789abcdefg"), 1<<19) // more than the kernel holds
+		done := make(chan error, 1)
+		go func() {
+			var err error
+			for rest, n := sent, 0; len(rest) > 0 && err == nil; rest = rest[n:] {
+				n, err = sock.WriteParts(wrapped, slices.Collect(slices.Chunk(rest, 50_000)))
+			}
+			done <- errors.Join(err, wrapped.Close())
+		}()
+		got, err := io.ReadAll(plain)
+		if err := errors.Join(err, <-done); err != nil || !bytes.Equal(got, sent) {
+			t.Fatalf("%d of %d bytes arrived, err %v", len(got), len(sent), err)
+		}
+		if n, err := sock.WriteParts(wrapped, [][]byte{{1}, {2}}); n != 0 || !errors.Is(err, net.ErrClosed) {
+			t.Errorf("a closed connection took %d bytes, err %v", n, err)
 		}
 	})
 }

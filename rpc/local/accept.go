@@ -34,6 +34,11 @@ type conn struct {
 	open   *connections
 }
 
+// WriteParts passes sock.WriteParts on.
+func (c *conn) WriteParts(parts [][]byte) (int, error) {
+	return sock.WriteParts(c.Conn, parts) //nolint:wrapcheck // a net.Conn returns its own errors
+}
+
 // Close closes the connection.
 func (c *conn) Close() error {
 	c.open.remove(c)
