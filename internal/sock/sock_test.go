@@ -200,7 +200,8 @@ func TestPartsArriveCompletelyAndInOrder(t *testing.T) {
 		done := make(chan error, 1)
 		go func() {
 			var err error
-			for rest, n := sent, 0; len(rest) > 0 && err == nil; rest = rest[n:] {
+			var n int
+			for rest := sent; len(rest) > 0 && err == nil; rest = rest[n:] {
 				n, err = sock.WriteParts(wrapped, slices.Collect(slices.Chunk(rest, 50_000)))
 			}
 			done <- errors.Join(err, wrapped.Close())
