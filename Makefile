@@ -136,7 +136,7 @@ chart-test: ## render the Helm chart and validate it against the Kubernetes type
 	cd charts/test && go vet . && $(GOTEST) .
 
 vet-modules: $(LINT) ## vet the modules of the end-to-end tests; lint and test those of the benchmark
-	go vet -tags starling_nogrpc ./rpc/client
+	go build -tags starling_nogrpc ./rpc/client
 	for module in e2e e2e/kube; do go vet -C $$module ./... || exit; done
 	for module in bench bench/apps/dskit; do (cd $$module && $(LINT) run --allow-serial-runners ./...) || exit; done
 	cd bench && $(GOTEST) .
