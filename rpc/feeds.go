@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"cmp"
-	"encoding/binary"
 	"math"
 	"slices"
 	"strconv"
@@ -24,6 +23,8 @@ type feed struct {
 	next    uint64 // the number of the next message
 	settled uint64
 	early   []*body // ascending; the overlay limits them, because their calls are open
+
+	postponed bool // a repeated mark waits
 
 	owes    bool // a subscription is confirmed: each message from next on is delivered, or reported in a gap
 	joined  bool // the origin sends the bodies
@@ -223,45 +224,6 @@ func (s *Service) cancelBody(f *feed, id protocol.CallID) {
 	f.early = slices.DeleteFunc(f.early, func(b *body) bool { return b.ID == id })
 	delete(s.earlyBodies, id)
 	s.reply(id, bodyLost)
-}
-
-// receiveMarks handles a broadcast of Service.mark.
-func (s *Service) receiveMarks(d *protocol.Deliver) {
-	for rest := d.Body.Payload; len(rest) > 0; {
-		var n [4]uint64
-		for i := range n {
-			var size int
-			if n[i], size = binary.Uvarint(rest); size <= 0 {
-				return
-			}
-			rest = rest[size:]
-		}
-		topic, after, ok := batch.Cut(rest)
-		if rest = after; !ok || len(topic) > protocol.MaxName {
-			return
-		}
-		if f := s.feedOf(routeID{d.ID.Origin, n[0]}, string(topic)); f != nil {
-			s.receiveMark(f, n[1], n[2], n[3] != 0)
-		} else {
-			s.feedGap(d.ID.Origin, string(topic), 1)
-		}
-	}
-}
-
-func (s *Service) receiveMark(f *feed, epoch, settled uint64, ended bool) {
-	starved := settled > f.next && !f.fed
-	f.heardAt, f.opened, f.fed, f.epoch, f.settled = time.Now(), true, false, epoch, max(f.settled, settled)
-	if s.advanceFeed(f); !f.owes {
-		f.next = max(f.next, settled)
-		n, _ := slices.BinarySearchFunc(f.early, settled, func(e *body, n uint64) int { return cmp.Compare(e.number, n) })
-		s.endBodies(f, n, signalYes)
-	}
-	switch {
-	case ended:
-		s.endFeed(f)
-	case f.owes && (!f.joined || starved) && s.subscribes(f.topic):
-		s.joinRoute(f)
-	}
 }
 
 func (s *Service) endFeed(f *feed) {

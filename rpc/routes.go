@@ -2,12 +2,10 @@ package rpc
 
 import (
 	"context"
-	"encoding/binary"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/batch"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/flow"
@@ -73,7 +71,7 @@ type route struct {
 	epoch  uint64
 	paused bool   // a broadcast of the topic has followed the last mark
 	yields bool   // a header waits for the open bodies, and so do new bodies; otherwise it could wait forever
-	marked uint64 // the settled number of the last mark
+	marked uint64 // the settled number of the last mark that was not repeated
 }
 
 type sentBody struct {
@@ -294,42 +292,6 @@ func (s *Service) pauseRoute(topic string) {
 		}
 		r.paused = true
 	}
-}
-
-// mark broadcasts the state of routes. For each one, the payload has its number, the epoch, the settled number, 1 if it has ended, and
-// the topic.
-func (s *Service) mark(routes ...*route) {
-	var payloads [protocol.Streams][]byte
-	now := time.Now()
-	for _, r := range routes {
-		if r.paused {
-			r.epoch, r.paused = r.epoch+1, false
-		}
-		r.marked, _ = s.settled(now, r)
-		p, ended := &payloads[protocol.TopicStream(r.topic)], uint64(0)
-		if r.state == routeUnused {
-			ended = 1
-		}
-		for _, n := range [...]uint64{r.id, r.epoch, r.marked, ended} {
-			*p = binary.AppendUvarint(*p, n)
-		}
-		*p = batch.Append(*p, []byte(r.topic))
-	}
-	for stream, payload := range payloads {
-		if payload != nil {
-			s.mesh.Submit(protocol.Publish{Body: protocol.CastBody{Method: markTopics[stream], Payload: payload}})
-		}
-	}
-}
-
-func (s *Service) markAll() {
-	var open []*route
-	for _, r := range s.routes {
-		if r.state == routeOpen || r.state == routeClosing {
-			open = append(open, r)
-		}
-	}
-	s.mark(open...)
 }
 
 func (s *Service) tickRoutesLater() {

@@ -164,3 +164,23 @@ func TestAnotherApplicationGetsConfirmationsOnABusyTopic(t *testing.T) {
 		}
 	})
 }
+
+// After a pause, a node reads its connections in any order. So a mark of the route can overtake messages.
+func TestASubscriberOfABusyTopicMissesNothingAfterAShortPause(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
+		r := w.count(w.Node(2).Client(), "t", 0)
+		for n := 0; n < 120; n += 40 {
+			w.publishAll("t", n, n+1, large)
+			w.awaitAll(n+1, false, r)
+			w.Node(2).Pause()
+			w.publishAll("t", n+1, n+40, 2000)
+			w.Sleep(2900 * time.Millisecond)
+			w.Node(2).Resume()
+			w.awaitAll(n+40, false, r)
+			w.Sleep(time.Second)
+		}
+		if w.metric(w.Node(1), "rpc_routed_total") < 60 {
+			t.Error("the messages took no route")
+		}
+	})
+}
