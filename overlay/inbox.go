@@ -18,7 +18,7 @@ const frameCost = 256
 
 // inbox is the queue of inputs for the event loop.
 type inbox struct {
-	Wake chan struct{} // has an element while items is not empty
+	Wake chan struct{} // has an element while items is not empty, and after poke
 
 	mu      sync.Mutex // guards the rest
 	room    sync.Cond  // signaled when bytes has fallen below max, and by Close
@@ -71,11 +71,16 @@ func (b *inbox) put(link protocol.LinkID, items []protocol.Input, size int) bool
 		}
 	}
 	b.mu.Unlock()
+	b.poke()
+	return true
+}
+
+// poke wakes the event loop.
+func (b *inbox) poke() {
 	select {
 	case b.Wake <- struct{}{}:
 	default:
 	}
-	return true
 }
 
 // Take returns all items, and when the first one was added. It reuses the slice old, which an earlier call has
