@@ -69,9 +69,10 @@ func (s *Service) receiveQuestion(d *protocol.Dispatch, wanted flow.Positions) {
 		s.reply(d.ID, signalYes)
 		return
 	}
-	in.question, in.wanted = d.ID, wanted
+	id := d.ID
+	in.question, in.wanted = id, wanted
 	in.timer = s.after(answerWithin, func() {
-		if in.question == d.ID {
+		if in.question == id {
 			s.answer(in, signalNo)
 		}
 	})

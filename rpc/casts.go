@@ -46,10 +46,11 @@ func (s *Service) numberCast(c *call) {
 
 // orderCast executes a cast when it has its turn. It returns false for other requests.
 func (s *Service) orderCast(d *protocol.Dispatch) bool {
-	c := earlyCast{d, numberAttribute(&d.Request, castKey), numberAttribute(&d.Request, afterKey)}
-	if c.number == 0 || d.Request.Mode != protocol.ModeCast {
+	number := numberAttribute(&d.Request, castKey)
+	if number == 0 || d.Request.Mode != protocol.ModeCast {
 		return false
 	}
+	c := earlyCast{new(*d), number, numberAttribute(&d.Request, afterKey)}
 	if s.cfg.Permit.CallFrom(d.From.Name, d.Direct, d.Request.Method) != nil && !d.Direct { // it must not use up the numbers of the named node
 		return false
 	}

@@ -155,7 +155,7 @@ func (s *Service) orderAbcast(d *protocol.Dispatch) bool {
 		s.submitResult(d.ID, notExecuted(protocol.Rejected, "the message arrived too late for its place among the sender's messages"))
 		return true
 	}
-	p.body, p.deadline, s.bodies[d.ID] = d, now.Add(d.Budget), p
+	p.body, p.deadline, s.bodies[d.ID] = new(*d), now.Add(d.Budget), p
 	if l := p.line; l != nil && l.places[0] == p {
 		l.progress = now
 		s.advance(l)

@@ -29,13 +29,13 @@ type order struct {
 	memory   *memory.Budget     // of the user
 	call     protocol.StartCall // without Ref and Budget
 	timeout  time.Duration
-	oneWay   bool // the caller does not wait for the targets
-	all      bool // of all applications on each target
-	snapshot *starlingv1.Snapshot
-	doubt    string   // why the target may not be the owner of the key
-	rolling  *rolling // nil unless the targets are called in batches
-	split    *split   // nil unless it belongs to a batch of messages that are sent one by one
-	isPart   bool     // it is one of them, and not the last
+	oneWay   bool                 // the caller does not wait for the targets
+	all      bool                 // of all applications on each target
+	snapshot *starlingv1.Snapshot // nil for a call or cast to one node
+	doubt    string               // why the target may not be the owner of the key
+	rolling  *rolling             // nil unless the targets are called in batches
+	split    *split               // nil unless it belongs to a batch of messages that are sent one by one
+	isPart   bool                 // it is one of them, and not the last
 
 	congested bool // its application has a backlog, see flow.Message
 	slowed    bool // flow control has made it wait
@@ -274,6 +274,5 @@ func (s *Service) target(o *order, r interface {
 		return err
 	}
 	o.call.Select.IDs = []peer.ID{list.Roster.Members[i].Entry.ID}
-	o.snapshot = s.snapshot(list)
 	return nil
 }

@@ -97,7 +97,7 @@ func (s *Service) receiveSignal(d *protocol.Dispatch) bool {
 	case signalJoin:
 		s.receiveJoin(d, n[1])
 	case signalBody:
-		s.receiveBody(route, &body{d, n[2], n[3], n[4]})
+		s.receiveBody(route, &body{new(*d), n[2], n[3], n[4]})
 	default:
 		s.reply(d.ID, notExecuted(protocol.Rejected, "the target node's version does not know this signal"))
 	}
