@@ -23,6 +23,7 @@ import (
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/page"
 	"github.com/starlingmesh/starling/internal/panics"
+	"github.com/starlingmesh/starling/internal/rawsession"
 	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/internal/tracing"
 	"github.com/starlingmesh/starling/overlay"
@@ -198,7 +199,7 @@ func (n *Node) Close() {
 // Client returns a client that is connected in memory. It waits until Run is called.
 func (n *Node) Client(ctx context.Context, o client.Options) (*client.Client, error) {
 	o.Dial = func(ctx context.Context) (net.Conn, error) {
-		ours, theirs := memnet.Pipe()
+		ours, theirs := rawsession.WithShortcut(memnet.Pipe())
 		return theirs, n.ServeApplication(ctx, ours)
 	}
 	return client.Dial(ctx, o)
