@@ -211,7 +211,9 @@ export class Streams {
       } catch (error) {
         if (batch.some(item => item.message !== ENCODED_MARK)) {
           outgoing.dropped = true;
-          this.log.error(`starling: Socket.IO messages were not sent to other servers: ${(error as Error).message}`);
+          const { code, message } = error as Error & { code?: string };
+          const why = code === 'NOT_RUNNING' ? 'the adapter was closed, or has never reached its sidecar' : message;
+          this.log.error(`starling: Socket.IO messages were not sent to other servers: ${why}`);
         }
       }
       this.#unsent -= size;
