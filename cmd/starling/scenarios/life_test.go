@@ -441,3 +441,19 @@ func TestANewcomerDoesNotDisplaceTheLeader(t *testing.T) {
 		}
 	})
 }
+
+// The peer can be lost at any step, also after it has sent the entries and before it has sent the members.
+func TestANewNodeJoinsAlthoughItLosesItsFirstPeer(t *testing.T) {
+	const delay = 20 * time.Millisecond
+	for after := delay; after <= 12*delay; after += delay {
+		inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, ConfigOf: only("new", seed("10.0.0.1:7827"))}, func(_ *testing.T, w world) {
+			n := w.Add("new")
+			w.Delay(n, w.Node(1), delay)
+			w.Delay(w.Node(2), n, 5*delay)
+			n.Start()
+			w.Sleep(after)
+			w.Node(1).Kill()
+			w.awaitPhase(n, 10*time.Second, life.Joined)
+		})
+	}
+}

@@ -37,8 +37,11 @@ func (s *State) IsSyncing() bool { return s.progress.syncing }
 // HasCopied reports whether a peer that is not syncing has sent all its entries.
 func (s *State) HasCopied() bool { return s.progress.copied }
 
-// needsCopy reports whether the node pulls from peers even if they have sent no digest.
-func (s *State) needsCopy() bool { return s.progress.syncing && !s.progress.copied }
+// needsCopy reports whether the node pulls from peers even if they have sent no digest. A node that has a copy can still lack the members.
+// If it has lost its Source meanwhile, only the response to another pull shows it the next one.
+func (s *State) needsCopy() bool {
+	return s.progress.syncing && (!s.progress.copied || s.Source() == 0)
+}
 
 // Source returns the link to a peer that has responded and is not syncing, or 0.
 func (s *State) Source() protocol.LinkID {
