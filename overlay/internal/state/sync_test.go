@@ -77,3 +77,27 @@ func TestANewNodeDoesNotTrustAnotherNewNode(t *testing.T) {
 		}
 	}
 }
+
+// A node that has the entries still needs a complete peer, from which it gets the members.
+func TestANewNodeThatLosesItsSourceFindsAnother(t *testing.T) {
+	now, out := time.Unix(1_700_000_000, 0), &protocol.Out{}
+	old, fresh := New(Default(), peer.ID{1}, 1, noMembers{}, now), New(Default(), peer.ID{2}, 1, noMembers{}, now)
+	fresh.progress.syncing = true
+	for id := protocol.LinkID(1); id <= 3; id++ {
+		fresh.NeighborUp(id, out)
+		fresh.PullFromAll(now, out)
+		for ; len(out.List) > 0; out.List = out.List[1:] {
+			switch send, _ := out.List[0].(protocol.Send); m := send.Msg.(type) {
+			case protocol.StatePull:
+				old.Receive(now, id, fresh.self, m, out)
+			case protocol.StateReplicas:
+				fresh.Receive(now, id, old.self, m, out)
+			default:
+			}
+		}
+		if !fresh.HasCopied() || fresh.Source() != id {
+			t.Fatalf("with the peer at link %d: copied: %t; the source is link %d", id, fresh.HasCopied(), fresh.Source())
+		}
+		fresh.NeighborDown(now, id, out)
+	}
+}
