@@ -37,6 +37,7 @@ var (
 	embedded      = &system{name: "Starling", program: "embedded", start: startEmbedded, ready: answers}
 
 	httpLoop = &system{name: "parallel HTTP requests", product: "http", program: "starling", start: startLoop, ready: answers}
+	plain    = &system{name: "Starling without HTTP", product: "http", program: "starling", start: sidecars("app"), ready: answers}
 	nats     = &system{name: "NATS", product: "nats", program: "nats", module: natsServer, start: servers("server", "app", 0), ready: answers}
 	natsKV   = &system{name: "NATS KV", product: "nats", program: "nats", module: natsServer, start: servers("store", "state", 3), ready: replicates}
 	erlang   = &system{name: "Erlang", product: "erlang", program: "erlang", start: startErlang, ready: answers}
