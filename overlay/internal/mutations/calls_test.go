@@ -82,8 +82,8 @@ var calls = []mutation{
 	},
 	{
 		"M10", "an application gets the latest request first", "rpc/dispatch.go",
-		"t := a.waiting[0]\n\ta.waiting[0] = nil\n\tif a.waiting = a.waiting[1:]; len(a.waiting) == 0 {",
-		"t := a.waiting[len(a.waiting)-1]\n\tif a.waiting = a.waiting[:len(a.waiting)-1]; len(a.waiting) == 0 {",
+		"t := a.waiting[0]\n",
+		"a.waiting[0], a.waiting[len(a.waiting)-1] = a.waiting[len(a.waiting)-1], a.waiting[0]\n\tt := a.waiting[0]\n",
 		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "M10:",
 	},
 	{
