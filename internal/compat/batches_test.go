@@ -5,7 +5,9 @@ import (
 	"iter"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -38,6 +40,7 @@ func publishFromAll(ctx context.Context, t *testing.T, apps []*client.Client, to
 	for _, app := range apps {
 		subscriptions = append(subscriptions, must(app.Listen(ctx, topic))(t))
 	}
+	var greeted atomic.Int32 // pairs of a receiver and an origin
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for i, app := range apps {
@@ -46,6 +49,13 @@ func publishFromAll(ctx context.Context, t *testing.T, apps []*client.Client, to
 			for e, err := range subscriptions[i] {
 				if err == nil && e.Gap > 0 {
 					continue // the next message shows whether one is lost
+				}
+				if err == nil && e.Payload.String() == "hello" {
+					if _, known := next[e.Origin]; !known {
+						next[e.Origin] = 0
+						greeted.Add(1)
+					}
+					continue
 				}
 				if want := strconv.Itoa(next[e.Origin]); err != nil || string(e.Payload.Data) != want {
 					t.Errorf("%s: %s received %.40q from %s, want %s; error: %v", topic, app.Node().Name, e.Payload.Data, e.Origin, want, err)
@@ -58,6 +68,12 @@ func publishFromAll(ctx context.Context, t *testing.T, apps []*client.Client, to
 			}
 			t.Errorf("%s: %s received only %v", topic, app.Node().Name, next)
 		})
+	}
+	// Messages of an old node have no age. So a new node skips those before the first one that it receives, and reports a gap.
+	for tick := time.Tick(50 * time.Millisecond); int(greeted.Load()) < len(apps)*len(apps); <-tick {
+		for _, app := range apps {
+			must(app.Publish(ctx, topic, client.Text("hello")))(t)
+		}
 	}
 	for _, app := range apps {
 		for n := range count {
