@@ -131,6 +131,8 @@ func TestAFullQueueEndsTheLinkAndIsLoggedOnce(t *testing.T) {
 		a := newSide(2, x, slog.New(slog.NewTextHandler(&said, nil)))
 		synctest.Wait()
 		start := time.Now()
+		a.send(ping(1))
+		synctest.Wait() // until the write blocks; a writer that still runs can take enough from the queue to make room for all
 		for range 20_000 {
 			a.send(ping(1))
 		}
