@@ -442,17 +442,20 @@ func TestANewcomerDoesNotDisplaceTheLeader(t *testing.T) {
 	})
 }
 
-// The peer can be lost at any step, also after it has sent the entries and before it has sent the members.
+// The peer can be lost at any step, also after it has sent the entries and before it has sent the members. The other node is
+// not reachable until then, so that it cannot take over earlier.
 func TestANewNodeJoinsAlthoughItLosesItsFirstPeer(t *testing.T) {
 	const delay = 20 * time.Millisecond
-	for after := delay; after <= 12*delay; after += delay {
-		inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, ConfigOf: only("new", seed("10.0.0.1:7827"))}, func(_ *testing.T, w world) {
+	for after := time.Duration(0); after <= 5*delay; after += delay {
+		inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(_ *testing.T, w world) {
 			n := w.Add("new")
 			w.Delay(n, w.Node(1), delay)
-			w.Delay(w.Node(2), n, 5*delay)
+			w.Cut(n, w.Node(2))
 			n.Start()
+			w.Await("the new node has a peer", 10*time.Second, func() error { return hasWords(n.Log(), "peer connected") })
 			w.Sleep(after)
 			w.Node(1).Kill()
+			w.Heal()
 			w.awaitPhase(n, 10*time.Second, life.Joined)
 		})
 	}
