@@ -89,7 +89,7 @@ func (s *Service) flowMembersChanged(changes []protocol.MemberChange) {
 	s.window.SetMembers(time.Now(), ids)
 	s.living = len(ids)
 	s.direct.SetMembers(len(ids))
-	if s.hasOld != hadOld || changes == nil {
+	if s.hasOld != hadOld {
 		s.setPace()
 	}
 	gone := func(id peer.ID) bool {

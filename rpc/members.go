@@ -43,8 +43,8 @@ func setSize(snap *starlingv1.Snapshot, revision uint64, alive int) {
 }
 
 func (s *Service) membersChanged(out protocol.MembersChanged) {
-	s.changed = time.Now()
 	for _, c := range out.Changes {
+		s.changed = time.Now()
 		s.count("member_changes", c.Kind.String())
 		if c.Kind == protocol.ChangeDown && !c.Member.Heard.IsZero() {
 			s.detection.Observe(s.changed.Sub(c.Member.Heard))

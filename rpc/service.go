@@ -105,6 +105,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		Pauses: cfg.Pauses, AskAll: s.askForTurns, Panics: cfg.Panics,
 	})
 	s.links.Store(&linkSet{})
+	s.setPace()
 	s.flowMembersChanged(nil)
 	return s, nil
 }

@@ -201,7 +201,8 @@ type MemberChange struct {
 	Member *Member
 }
 
-// MembersChanged has the changes of the member list since the last MembersChanged.
+// MembersChanged has the changes of the member list since the last MembersChanged. One follows each change of a member in the roster.
+// It is empty if nothing is left to report, for example if a member has come and left since the last one.
 type MembersChanged struct{ Changes []MemberChange }
 
 // NeighborUp reports that a node is in the active view now.

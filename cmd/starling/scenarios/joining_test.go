@@ -116,7 +116,6 @@ func TestARestartedNodeIsNeitherDownNorAgainstTheMajority(t *testing.T) {
 
 func TestANodeThatStopsGracefullyHasLeftAndIsNotSuspected(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 5}, func(t *testing.T, w world) {
-		w.Sleep(spread) // until the overlay has reported all members; it does not report one that comes and leaves in one batch
 		leaver := w.Node(4)
 		others := w.Watch(w.Except(leaver)...)
 		began := time.Now()

@@ -80,7 +80,9 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 	case protocol.NeighborDown:
 		c.neighborDown(now, o.Link, o.Peer, o.Down)
 	case protocol.MembersChanged:
-		c.membersChanged(now, o)
+		if len(o.Changes) > 0 {
+			c.membersChanged(now, o)
+		}
 	default:
 	}
 	return true

@@ -73,7 +73,8 @@ func (d *Directory) Self() *protocol.Entry { return d.self.entry }
 func (d *Directory) Synced() bool { return d.synced || !d.unpublished }
 
 // notifyDue reports all changes since the last report to applications. Members that went down or
-// left come first, so that a name is never up twice.
+// left come first, so that a name is never up twice. If the changes cancel each other, the report is empty: the
+// caller can have read the roster between them.
 func (d *Directory) notifyDue(now time.Time, out *protocol.Out) {
 	if !deadline.Due(now, d.notifyAt) {
 		return
@@ -96,9 +97,7 @@ func (d *Directory) notifyDue(now time.Time, out *protocol.Out) {
 			changes = d.reportUp(changes, r)
 		}
 	}
-	if len(changes) > 0 {
-		out.Add(protocol.MembersChanged{Changes: changes})
-	}
+	out.Add(protocol.MembersChanged{Changes: changes})
 }
 
 // isNameUp reports whether applications know another process with the same name as up.

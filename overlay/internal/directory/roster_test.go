@@ -85,6 +85,25 @@ func TestMembersThatGoDownTogetherAreReportedTogether(t *testing.T) {
 	}
 }
 
+// The caller can have read the roster in between, and must learn that it is outdated.
+func TestAMemberThatComesAndLeavesBetweenTwoReportsCausesAnEmptyOne(t *testing.T) {
+	d := newDirectory(idOf(0), nil)
+	now, _ := wait(d, noon, time.Second)
+	came := entryOf(1, "brief", 1000)
+	left := *came
+	left.Left, left.Version = true, came.Version+1
+	for _, e := range []*protocol.Entry{came, &left} {
+		d.Delivered(now, e.ID, protocol.DirectoryBody{Records: []protocol.Record{{Entry: e}}}, &protocol.Out{})
+	}
+	_, out := wait(d, now, 100*time.Millisecond)
+	for _, o := range out.List {
+		if report, ok := o.(protocol.MembersChanged); ok && len(report.Changes) == 0 {
+			return
+		}
+	}
+	t.Errorf("no empty report in %+v", out.List)
+}
+
 func TestMemberHasTheTimeOfTheLastDirectMessage(t *testing.T) {
 	c := newChecker(t, 4, nil)
 	c.link(1)
