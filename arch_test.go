@@ -255,8 +255,14 @@ func TestNothingNamesAPathOutsideTheProject(t *testing.T) {
 	})
 }
 
+// allSources has the result of sources. The tests that use it do not run in parallel, and do not change it.
+var allSources []source
+
 func sources(t *testing.T) []source {
 	t.Helper()
+	if allSources != nil {
+		return allSources
+	}
 	var all []source
 	walk(t, func(name string, text []byte) {
 		if !strings.HasSuffix(name, ".go") {
@@ -275,6 +281,7 @@ func sources(t *testing.T) []source {
 	if len(all) < 2 {
 		t.Fatal("found no source: is the test run in the module's root?")
 	}
+	allSources = all
 	return all
 }
 
