@@ -187,13 +187,18 @@ func (n *node) heard(from *node) int {
 func (c *cluster) unharmed() {
 	c.t.Helper()
 	end := time.Now().Add(eventually)
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
 	for _, n := range c.nodes {
-		for got := 0; got != len(c.nodes); {
-			got = n.calls(protocol.Selector{}, len(c.nodes))
+		for ; ; <-tick.C {
+			got := n.calls(protocol.Selector{}, len(c.nodes))
 			select {
 			case <-n.ended:
 				c.t.Fatalf("%s has ended: %v", n.name, n.err)
 			default:
+			}
+			if got == len(c.nodes) {
+				break
 			}
 			if time.Now().After(end) {
 				c.t.Fatalf("%s reaches %d of %d nodes", n.name, got, len(c.nodes))
