@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/starlingmesh/starling/discovery"
 )
@@ -42,8 +43,20 @@ func (m *message) encode() []byte {
 	return b.Bytes()
 }
 
+// A decompressor has tables and a window of 40 KiB, which is far more than most messages.
+type decompressor interface {
+	io.Reader
+	flate.Resetter
+}
+
+var decompressors = sync.Pool{New: func() any { return flate.NewReader(bytes.NewReader(nil)) }}
+
 func decode(data []byte) (m message, err error) {
-	z := flate.NewReader(bytes.NewReader(data))
+	z, _ := decompressors.Get().(decompressor) // flate.NewReader promises both methods
+	defer decompressors.Put(z)
+	if err := z.Reset(bytes.NewReader(data), nil); err != nil {
+		return message{}, fmt.Errorf("decode a message: %w", err)
+	}
 	if err := json.NewDecoder(io.LimitReader(z, messageMax)).Decode(&m); err != nil {
 		return message{}, fmt.Errorf("decode a message: %w", err)
 	}

@@ -60,11 +60,16 @@ func (t table) update(now time.Time, u *Update) (changed []discovery.Candidate, 
 
 // candidates returns the candidates, sorted by key.
 func (t table) candidates() []discovery.Candidate {
-	var all []discovery.Candidate
-	for _, key := range slices.Sorted(maps.Keys(t)) {
-		if t[key].hash != 0 {
-			all = append(all, t[key].candidate)
+	keys := make([]string, 0, len(t))
+	for key, e := range t {
+		if e.hash != 0 {
+			keys = append(keys, key)
 		}
+	}
+	slices.Sort(keys)
+	all := slices.Grow([]discovery.Candidate(nil), len(keys))
+	for _, key := range keys {
+		all = append(all, t[key].candidate)
 	}
 	return all
 }
