@@ -141,8 +141,8 @@ func (d *Dump) record(v reflect.Value) {
 		d.time(v)
 		return
 	}
-	for _, field := range v.Fields() {
-		d.value(field)
+	for i := range v.NumField() { //nolint:modernize // Fields also builds a description of each field, which doubles the time of a search
+		d.value(v.Field(i))
 	}
 }
 
