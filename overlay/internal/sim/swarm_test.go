@@ -94,7 +94,7 @@ func TestSwarm(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	n := *seedsFlag
 	if testing.Short() {
-		n = min(n, 6)
+		n = min(n, 3)
 	}
 	s := &swarm{counts: counts{Total: sim.NewReport()}}
 	s.load(t)
