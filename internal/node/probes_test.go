@@ -13,12 +13,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// probeServer serves /livez, and a /metrics that is larger than the kernel buffers for a client that does not read.
-func probeServer(t *testing.T, timeout time.Duration) (addr string, collections *atomic.Int64) {
+// beyondBuffers is more bytes than the kernel buffers for a client that does not read.
+const beyondBuffers = 8 << 20
+
+// probeServer serves /livez, and a /metrics of at least size bytes.
+func probeServer(t *testing.T, timeout time.Duration, size int) (addr string, collections *atomic.Int64) {
 	t.Helper()
 	collections = new(atomic.Int64)
 	r := prometheus.NewRegistry()
-	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "large", Help: strings.Repeat("x", 8<<20)}, func() float64 {
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "large", Help: strings.Repeat("x", size)}, func() float64 {
 		return float64(collections.Add(1))
 	}))
 	mux := http.NewServeMux()
@@ -73,7 +76,7 @@ func get(t *testing.T, url string) string {
 }
 
 func TestLivezAnswersWhileMetricsAreNeverRead(t *testing.T) {
-	addr, collections := probeServer(t, time.Hour) // so that only the limit of connections helps
+	addr, collections := probeServer(t, time.Hour, beyondBuffers) // so that only the limit of connections helps
 	var conns []net.Conn
 	for range 4 * probeConnections {
 		conns = append(conns, deaf(t, addr))
@@ -95,7 +98,7 @@ func TestLivezAnswersWhileMetricsAreNeverRead(t *testing.T) {
 }
 
 func TestAClientThatDoesNotReadIsDisconnected(t *testing.T) {
-	addr, _ := probeServer(t, 100*time.Millisecond)
+	addr, _ := probeServer(t, 100*time.Millisecond, beyondBuffers)
 	c := deaf(t, addr)
 	// Nothing is read until the server has given up: a write fails then.
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
@@ -107,7 +110,7 @@ func TestAClientThatDoesNotReadIsDisconnected(t *testing.T) {
 }
 
 func TestMetricsAreNotOlderThanTheirRequest(t *testing.T) {
-	addr, _ := probeServer(t, time.Minute)
+	addr, _ := probeServer(t, time.Minute, 64<<10)
 	last := ""
 	for range 5 {
 		body := get(t, "http://"+addr+"/metrics")
