@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -19,6 +20,7 @@ var (
 // TestLinksOfPages follows every link from a Markdown page to a file of the repository. The file must exist, and so must the
 // heading after a "#". A link with the name of a test must lead to that test.
 func TestLinksOfPages(t *testing.T) {
+	sectionsOf := map[string]map[string]string{}
 	eachPage(t, func(path, page string) {
 		for _, found := range link.FindAllStringSubmatch(fenced.ReplaceAllString(page, ""), -1) {
 			text, target := strings.Trim(found[1], "`"), found[2]
@@ -26,15 +28,16 @@ func TestLinksOfPages(t *testing.T) {
 				continue
 			}
 			file, anchor, _ := strings.Cut(target, "#")
-			if why := broken(filepath.Join(filepath.Dir(path), file), path, text, anchor); why != "" {
+			if why := broken(filepath.Join(filepath.Dir(path), file), path, text, anchor, sectionsOf); why != "" {
 				t.Errorf("%s: link to %s: %s", path, target, why)
 			}
 		}
 	})
 }
 
-// broken returns what is wrong with a link, or nothing. A link without a file leads to the page itself.
-func broken(file, page, text, anchor string) string {
+// broken returns what is wrong with a link, or nothing. A link without a file leads to the page itself. sectionsOf keeps the sections
+// of each file for the next link.
+func broken(file, page, text, anchor string, sectionsOf map[string]map[string]string) string {
 	if info, err := os.Stat(file); err != nil {
 		return "there is no such file"
 	} else if info.IsDir() && anchor == "" {
@@ -51,27 +54,25 @@ func broken(file, page, text, anchor string) string {
 	case anchor == "" || filepath.Ext(file) != ".md":
 		return ""
 	}
-	if section(string(content), anchor) == "" {
+	if sectionsOf[file] == nil {
+		sectionsOf[file] = sections(string(content))
+	}
+	if sectionsOf[file][anchor] == "" {
 		return "there is no such heading"
 	}
 	return ""
 }
 
-// section returns the text from the heading with an anchor up to the next heading, without fenced blocks, or nothing.
-func section(page, anchor string) string {
+// sections returns, by anchor, the text from each heading up to the next one, without fenced blocks. Of equal headings, the first counts.
+func sections(page string) map[string]string {
 	page = fenced.ReplaceAllString(page, "")
-	all := heading.FindAllStringSubmatchIndex(page, -1)
-	for i, h := range all {
+	all, end := map[string]string{}, len(page)
+	for _, h := range slices.Backward(heading.FindAllStringSubmatchIndex(page, -1)) {
 		title := link.ReplaceAllString(page[h[2]:h[3]], "$1")
-		if strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(title), ""), " ", "-") != anchor {
-			continue
-		}
-		if i+1 < len(all) {
-			return page[h[0]:all[i+1][0]]
-		}
-		return page[h[0]:]
+		anchor := strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(title), ""), " ", "-")
+		all[anchor], end = page[h[0]:end], h[0]
 	}
-	return ""
+	return all
 }
 
 const runbooks = "docs/troubleshooting.md"
@@ -90,9 +91,10 @@ func TestEveryAlertHasARunbook(t *testing.T) {
 	if len(list) != strings.Count(string(alerts), "alert: ") || len(list) == 0 {
 		t.Errorf("found %d alerts; separate them by empty lines", len(list))
 	}
+	byAnchor := sections(string(page))
 	for _, alert := range list {
 		_, anchor, _ := strings.Cut(alert[2], "runbook_url: https://github.com/starlingmesh/starling/blob/main/"+runbooks+"#")
-		if !strings.Contains(section(string(page), strings.TrimSpace(anchor)), "**Alert:** `"+alert[1]+"`") {
+		if !strings.Contains(byAnchor[strings.TrimSpace(anchor)], "**Alert:** `"+alert[1]+"`") {
 			t.Errorf("the runbook_url of %s does not lead to its section in %s", alert[1], runbooks)
 		}
 	}
