@@ -33,16 +33,32 @@ chat: node-build examples/chat/node_modules/.package-lock.json
 
 # -short selects the quick part of every test; without it, go test runs everything.
 # RAPID_SEED makes the property tests repeat the same random cases, so that a failure belongs to the change.
-QUICK = $(GOTEST) -short -p 4 $(QUICKFLAGS)
 test check all simulator race: export RAPID_SEED ?= 1
+# Tests have small heaps and much garbage. Sidecar processes do not inherit this setting.
+test check all simulator race: export GOGC ?= 400
+
+# With -o, Go keeps the test binaries, and links one again only after a change. The binaries in one directory need different
+# names, so TWINS, whose names occur twice, get a command of their own.
+keep = -ldflags='-s -w' -o bin/tests/$(1)/
+TWINS := . ./clients/conformance/drivers/http
+PACKAGES = $(filter-out $(TWINS),$(patsubst github.com/starlingmesh/starling%,.%,$(shell go list -e -find ./...)))
+# Packages start in the given order. These take longest, by waiting or by computing, and would leave a core idle at the end.
+SLOW := ./strategies/kubernetes ./cmd/starling/scenarios ./cmd/starling ./internal/localcluster ./overlay/overlaytest ./strategies/gossip \
+	./strategies/exec ./strategies/announce ./strategies/static ./strategies/file ./strategies/http ./strategies/dns ./rpc/client ./rpc/local \
+	./overlay ./internal/history ./overlay/internal/sim ./overlay/internal/directory ./strategies/kubernetes/delegate
+slowFirst = $(filter $(1),$(SLOW)) $(filter-out $(SLOW),$(1))
+
+QUICK = failed=0; \
+	$(GOTEST) -short -p 6 $(QUICKFLAGS) $(call keep,quick) $(call slowFirst,$(PACKAGES)) || failed=1; \
+	$(GOTEST) -short $(QUICKFLAGS) $(call keep,twins) $(TWINS) && exit $$failed
 
 test: ## run the quick tests of every package (2 to 3 minutes)
-	$(QUICK) ./...
+	@$(QUICK)
 
 check: ## before a commit: lint, check the generated files, and run the quick tests (a minute more than test)
 check: lint
 	cd charts/test && go test -run IsCurrent .
-	$(QUICK) ./...
+	@$(QUICK)
 	@echo ok
 
 lint: ## run golangci-lint for code and Vale for text, which are built once into ~/.cache (20 seconds)
@@ -107,21 +123,31 @@ vulnerabilities: ## search for known vulnerabilities in the code and its librari
 
 # These run in virtual time or without time. The race detector would find nothing in them: one goroutine runs each world. .ci/run
 # gives them almost no processor time for minutes, so a package whose nodes use real sockets belongs into the target race.
-SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/overlaytest) ./internal/history ./strategies/announce ./strategies/kubernetes/delegate
+SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/overlaytest) ./internal/history ./internal/inject ./strategies/announce ./strategies/kubernetes/delegate
 # These tests of strategies/announce use the real clock. The targets test and race run them.
 REAL_TIME := ^(TestContract|TestSidecarsOnOneMachineShareThePort|TestTheErrorNamesAMissingInterface)$$
 
 all: ## run the simulator, the state explorer, the figures and the property tests in full (12 minutes)
 	$(GOTEST) -skip '$(REAL_TIME)' $(SIMULATED)
 
-simulator: ## run only the simulator in full: random clusters with faults, and members that lie
-	$(GOTEST) ./overlay/internal/sim
+simulator: ## run in full only the simulator (random clusters with faults, members that lie) and the injection into random manifests
+	$(GOTEST) ./overlay/internal/sim ./internal/inject
 
-# By default, each process that was built with -race sleeps for a second before it exits.
-race: export GORACE := atexit_sleep_ms=0
+# By default, each process that was built with -race sleeps for a second before it exits, and maps new pages for each large buffer.
+race: export GORACE := atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824
+# The arithmetic of handshakes and signatures shares no memory, and is not instrumented. clustertest builds sidecars with the same flags.
+race: export RACE_FLAGS := $(patsubst %,-gcflags=crypto/%=-race=false,ecdh $(addprefix internal/fips140/,edwards25519/... mlkem nistec/...))
+# These packages and tests have no goroutines, and are slow with the race detector. The targets test and simulator run them in full.
+SEQUENTIAL       := ./internal/config ./internal/inject
+SEQUENTIAL_TESTS := TestAWatcherHasAllEntriesAfterEachRead TestFaultsOfSourcesLoseNoLiveMember TestLinksOfPages TestCommandsInTheTextExist
+RACE_QUICK := . ./internal/history ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
+RACE_FULL = $(filter-out ./overlay/% ./internal/localcluster/loadtest $(RACE_QUICK) $(SEQUENTIAL),$(PACKAGES)) ./overlay/overlaytest ./overlay/keys ./overlay/internal/link
+RACE = $(GOTEST) -race $(RACE_FLAGS) -p 4 -parallel 4 -skip '^($(call any,$(SEQUENTIAL_TESTS)))$$'
+
 race: ## run everything that has goroutines with the race detector (7 minutes)
-	$(GOTEST) -race -p 4 -parallel 4 $$(go list ./... | grep -v -e /overlay/ -e /internal/history -e /strategies/announce -e /delegate -e /localcluster/loadtest) ./overlay/overlaytest ./overlay/keys ./overlay/internal/link
-	$(GOTEST) -race -short ./internal/history ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
+	@failed=0; \
+	$(RACE) $(call keep,race) $(call slowFirst,$(RACE_FULL)) || failed=1; \
+	$(RACE) -short $(call keep,race-quick) $(RACE_QUICK) && exit $$failed
 
 compat: ## check that programs, files and sidecars of the release work with the working tree (1 minute; needs the git history, Python and Node)
 	$(GOTEST) -count=1 -parallel 8 ./internal/compat -compat

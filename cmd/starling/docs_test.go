@@ -238,7 +238,8 @@ func (p *document) run(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bash.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir, "REPOSITORY="+repository)
+	bash.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "GOGC=") }) // the Makefile sets it for tests
+	bash.Env = append(bash.Env, "HOME="+dir, "TMPDIR="+dir, "REPOSITORY="+repository)
 	bash.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	bash.Cancel = func() error { return syscall.Kill(-bash.Process.Pid, syscall.SIGKILL) }
 	out := &transcript{timer: time.AfterFunc(stepTimeout, cancel)}

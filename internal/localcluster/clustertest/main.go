@@ -36,9 +36,9 @@ func build(then func() int) (code int, err error) {
 		return 0, fmt.Errorf("open the program's directory: %w", err)
 	}
 	binary = filepath.Join(dir, "starling")
-	args := []string{"build", "-buildvcs=false", "-o", binary}
+	args := []string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary} // the tables for debuggers double the time of the linker
 	if race {
-		args = append(args, "-race")
+		args = append(append(args, "-race"), strings.Fields(os.Getenv("RACE_FLAGS"))...) // as in `make race`, so that both share compiled packages
 	}
 	where, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/starlingmesh/starling").Output() //nolint:noctx // go test has a timeout
 	if err != nil {
@@ -49,6 +49,9 @@ func build(then func() int) (code int, err error) {
 	out, err := c.CombinedOutput()
 	if err != nil {
 		return 0, fmt.Errorf("build starling: %w\n%s", err, out)
+	}
+	if err := os.Unsetenv("GOGC"); err != nil { // the Makefile sets it for tests, but sidecars must run as they do for users
+		return 0, fmt.Errorf("unset GOGC: %w", err)
 	}
 	return then(), nil
 }
