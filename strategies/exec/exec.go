@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"regexp"
@@ -133,13 +134,13 @@ func (e *Exec) run(ctx context.Context) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, name, e.cfg.Command[1:]...) // the purpose of this source
 	stdout := &limitedBuffer{limit: outputMax, exceeded: func() { killGroup(cmd) }}
 	stderr := &limitedBuffer{limit: errorMax, exceeded: func() {}}
-	cmd.Stdout, cmd.Stderr = stdout, stderr
+	cmd.Stderr = stderr
 	cmd.Env = e.environment()
 	// The process group allows to kill the processes that the program starts.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { killGroup(cmd); return nil }
 	cmd.WaitDelay = pipeDelay
-	err := cmd.Run()
+	err := runInto(cmd, stdout)
 	killGroup(cmd)
 	switch {
 	case stdout.full:
@@ -157,6 +158,55 @@ func (e *Exec) run(ctx context.Context) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return stdout.data, nil
+}
+
+// runInto runs a command and collects its standard output. Package exec would close the pipe after WaitDelay although it has not read it,
+// if this process gets no CPU time for so long. A part of the list would then look like the whole.
+func runInto(cmd *exec.Cmd, stdout *limitedBuffer) error {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = r.Close() }() // it was only read
+	cmd.Stdout = w
+	err = cmd.Start()
+	_ = w.Close() // the program has its own copy
+	if err != nil {
+		return err
+	}
+	copied := make(chan struct{})
+	go func() { // runs until the pipe is closed, or until its deadline
+		defer close(copied)
+		copyPipe(stdout, r)
+	}()
+	err = cmd.Wait()
+	end := time.Now()
+	if !errors.Is(err, exec.ErrWaitDelay) { // otherwise Wait has already waited, for the standard error
+		end = end.Add(pipeDelay)
+	}
+	_ = r.SetReadDeadline(end) // all pipes support it
+	<-copied
+	return err
+}
+
+// copyPipe reads a pipe until it is closed. After its deadline, it still reads what the pipe contains.
+func copyPipe(to *limitedBuffer, pipe *os.File) {
+	if _, err := io.Copy(to, pipe); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return
+	}
+	raw, err := pipe.SyscallConn()
+	if err != nil {
+		return
+	}
+	_ = raw.Control(func(fd uintptr) { // fails only for a closed file
+		for p := make([]byte, 64<<10); !to.full; {
+			n, _ := syscall.Read(int(fd), p) // does not block
+			if n <= 0 {
+				return
+			}
+			_, _ = to.Write(p[:n]) // never fails
+		}
+	})
 }
 
 // secretWord matches a part of an argument that can be a secret. Flags, paths and addresses are not.

@@ -133,6 +133,26 @@ func TestClassesOfErrors(t *testing.T) {
 	}
 }
 
+func TestOutputThatIsReadLateIsComplete(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close() // like a process in the background
+	const want = "10.0.0.1\n"
+	if _, err := w.WriteString(want); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.SetReadDeadline(time.Unix(1, 0)); err != nil {
+		t.Fatal(err)
+	}
+	out := &limitedBuffer{limit: outputMax}
+	if copyPipe(out, r); string(out.data) != want {
+		t.Errorf("got %q, want %q", out.data, want)
+	}
+}
+
 // alive reports whether the process whose ID is in a file runs. A zombie does not run.
 func alive(t *testing.T, pidFile string) bool {
 	t.Helper()
