@@ -39,7 +39,10 @@ func forward(ctx context.Context, signals <-chan os.Signal, p *os.Process, done 
 			}
 		case <-canceled:
 			canceled = nil
-			if !received && len(signals) == 0 { // a signal that ends ctx is in the channel before ctx ends
+			// Package signal passes a signal to one channel after the other, and holds a lock meanwhile. Stop waits for this lock, so
+			// afterwards a signal that has ended ctx is in the channel.
+			signal.Stop(make(chan os.Signal))
+			if !received && len(signals) == 0 {
 				_ = p.Signal(syscall.SIGTERM)
 			}
 		case <-done:
