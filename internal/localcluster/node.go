@@ -85,10 +85,14 @@ func (b *Node) Kill() { b.sidecar.signal(syscall.SIGKILL); <-b.sidecar.gone.Done
 func (b *Node) Pause() {
 	b.sidecar.signal(syscall.SIGSTOP)
 	b.sidecar.awaitStopped()
+	b.sidecar.paused = true
 }
 
 // Resume continues a paused sidecar.
-func (b *Node) Resume() { b.sidecar.signal(syscall.SIGCONT) }
+func (b *Node) Resume() { b.sidecar.signal(syscall.SIGCONT); b.sidecar.paused = false }
+
+// Paused reports whether Pause has stopped the sidecar.
+func (b *Node) Paused() bool { return b.sidecar.paused }
 
 // Stop ends the sidecar with SIGTERM. It returns when the sidecar has left the cluster and ended.
 func (b *Node) Stop() { b.sidecar.signal(syscall.SIGTERM); <-b.sidecar.gone.Done() }

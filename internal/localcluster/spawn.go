@@ -35,8 +35,9 @@ func (s *spawner) close() { close(s.jobs) }
 
 // A process is a started process.
 type process struct {
-	pid  int
-	gone context.Context // canceled when the process has ended
+	pid    int
+	gone   context.Context // canceled when the process has ended
+	paused bool
 }
 
 // start runs a program in its own process group, so that only this process receives Ctrl-C from the terminal.

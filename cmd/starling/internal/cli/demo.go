@@ -107,7 +107,11 @@ func (d *demo) run(ctx context.Context) error {
 
 // multicall calls all nodes, prints the results and checks them.
 func (d *demo) multicall(ctx context.Context, caller *localcluster.Node, silent []*localcluster.Node) error {
-	results, err := echo(ctx, caller, "hello")
+	timeout := demoTimeout // all nodes reply, however slow the machine is
+	if len(silent) > 0 {
+		timeout = demoBudget
+	}
+	results, err := echo(ctx, caller, "hello", timeout)
 	if err != nil {
 		return err
 	}
@@ -117,9 +121,9 @@ func (d *demo) multicall(ctx context.Context, caller *localcluster.Node, silent 
 }
 
 // echo calls the echo method of all nodes through one node.
-func echo(ctx context.Context, b *localcluster.Node, text string) (*starlingv1.MulticallResponse, error) {
+func echo(ctx context.Context, b *localcluster.Node, text string, timeout time.Duration) (*starlingv1.MulticallResponse, error) {
 	return Connect(b.Socket()).Multicall(ctx, &starlingv1.MulticallRequest{
-		Method: localcluster.EchoMethod, Payload: &starlingv1.Payload{Body: &starlingv1.Payload_Text{Text: text}}, Timeout: demoBudget.String(),
+		Method: localcluster.EchoMethod, Payload: &starlingv1.Payload{Body: &starlingv1.Payload_Text{Text: text}}, Timeout: timeout.String(),
 	})
 }
 

@@ -269,7 +269,7 @@ func (d *dev) nodes(args []string, i int) (list []*localcluster.Node, err error)
 }
 
 func (d *dev) ask(ctx context.Context, b *localcluster.Node, text []string) error {
-	results, err := echo(ctx, b, strings.Join(text, " "))
+	results, err := echo(ctx, b, strings.Join(text, " "), demoBudget)
 	if err == nil {
 		PrintTable(d.w, results)
 	}
@@ -311,11 +311,11 @@ func (d *dev) heal(ctx context.Context) error {
 		if !b.Running() {
 			continue // a killed node has no faults
 		}
-		ctx, cancel := context.WithTimeout(ctx, time.Second) // a paused sidecar does not respond
-		if _, err := ConnectAdmin(b.AdminSocket()).ClearFaults(ctx, &starlingv1.ClearFaultsRequest{}); err != nil {
-			failed = append(failed, fmt.Errorf("%s does not respond; if it is paused, resume it first", b.Name))
+		if b.Paused() {
+			failed = append(failed, fmt.Errorf("%s is paused; resume it first", b.Name))
+		} else if _, err := ConnectAdmin(b.AdminSocket()).ClearFaults(ctx, &starlingv1.ClearFaultsRequest{}); err != nil {
+			failed = append(failed, fmt.Errorf("%s: %w", b.Name, err))
 		}
-		cancel()
 	}
 	return errors.Join(failed...)
 }
