@@ -15,6 +15,7 @@ import (
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
 	"github.com/starlingmesh/starling/discovery/keyring"
+	"github.com/starlingmesh/starling/internal/freeport"
 )
 
 func ring(t *testing.T, keys ...byte) *keyring.Ring {
@@ -274,7 +275,7 @@ func TestSidecarsOnOneMachineShareThePort(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := config()
-			cfg.Interfaces, cfg.Family, cfg.Port = []string{loopback(t)}, ipv4, freePort(t)
+			cfg.Interfaces, cfg.Family, cfg.Port = []string{loopback(t)}, ipv4, freeport.Reserve(t)
 			edit(&cfg)
 			ctx, cancel := context.WithCancel(t.Context())
 			var done sync.WaitGroup
@@ -320,19 +321,9 @@ func loopback(t *testing.T) string {
 	return ""
 }
 
-func freePort(t *testing.T) int {
-	t.Helper()
-	c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	return c.LocalAddr().(*net.UDPAddr).Port
-}
-
 func TestTheErrorNamesAMissingInterface(t *testing.T) {
 	cfg := config()
-	cfg.Interfaces, cfg.Port = []string{"nowhere0"}, freePort(t)
+	cfg.Interfaces, cfg.Port = []string{"nowhere0"}, freeport.Reserve(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	_, err := discovery.Look(ctx, build(t, cfg, "10.0.0.1:1", 1))

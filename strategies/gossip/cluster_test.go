@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/keyring"
+	"github.com/starlingmesh/starling/internal/freeport"
 )
 
 // fast makes the timers of the library much shorter.
@@ -26,6 +26,13 @@ func fast(c *serf.Config) {
 	c.BroadcastTimeout, c.LeavePropagateDelay = 300*time.Millisecond, 50*time.Millisecond
 	c.ReconnectInterval = time.Hour // the tests are about the joins of this package
 	c.ReapInterval = 100 * time.Millisecond
+}
+
+// trusting is like fast for a node that sends no probes. Otherwise a slow machine makes the hub look failed, and a node that is alone
+// ends without a message.
+func trusting(c *serf.Config) {
+	fast(c)
+	c.MemberlistConfig.ProbeInterval = time.Hour
 }
 
 // cluster is a group of members on this machine. The first one listens on hub, which the others join.
@@ -47,16 +54,7 @@ type member struct {
 
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
-	tr, err := listen(t.Context(), netip.MustParseAddrPort("127.0.0.1:0"), func(port uint16) (netip.AddrPort, error) {
-		return netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), port), nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := &cluster{t: t, hub: tr.advertised.String(), name: "shop", key: 1, members: map[string]*member{}}
-	if err := tr.Shutdown(); err != nil {
-		t.Fatal(err)
-	}
+	w := &cluster{t: t, hub: freeport.Address(t), name: "shop", key: 1, members: map[string]*member{}}
 	t.Cleanup(w.killAll)
 	return w
 }
@@ -106,6 +104,9 @@ func (w *cluster) start(addr string, edit func(*Config)) *member {
 			edit(c)
 		}
 	})
+	if !isHub {
+		m.g.tune = trusting
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m.cancel = cancel
 	var err error

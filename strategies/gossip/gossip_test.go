@@ -59,6 +59,7 @@ func TestANodeThatLeavesIsWithdrawnAndAFailedOneIsNot(t *testing.T) {
 	w := newCluster(t)
 	w.set(three...)
 	await(t, "all three", w.candidates(three[0]), is(strings.Join(three, " ")))
+	await(t, "that the node that will leave knows the hub", w.candidates(three[2]), contains(three[0]))
 	w.kill(three[1])
 	await(t, "a failure", w.candidates(three[0]), is(three[0]+" "+three[1]+"! "+three[2]))
 	w.leave(three[2])
@@ -98,10 +99,7 @@ func TestLeaveAfterStopsTheGossipAndKeepsTheCandidates(t *testing.T) {
 	settle := func(c *Config) { c.LeaveAfter = time.Second }
 	hub := w.start(three[0], settle)
 	g := w.build(three[1], settle)
-	g.tune = func(c *serf.Config) { // otherwise a slow machine makes the hub look failed, and the node does not leave
-		fast(c)
-		c.MemberlistConfig.ProbeInterval = time.Hour
-	}
+	g.tune = trusting
 	sink := &recorder{}
 	ctx, cancel := context.WithCancel(t.Context())
 	var done sync.WaitGroup
@@ -136,12 +134,13 @@ func TestANodeThatExchangesItsStateWhileItLeavesIsWithdrawn(t *testing.T) {
 	hub, stop := run(three[0], func(c *serf.Config) { c.MemberlistConfig.PushPullInterval = 10 * time.Millisecond }, func(c *Config) { c.Bind = w.hub })
 	defer stop()
 	for range 10 {
-		_, leave := run(three[1], func(c *serf.Config) {
+		node, leave := run(three[1], func(c *serf.Config) {
 			c.LeavePropagateDelay, c.BroadcastTimeout = 0, time.Minute
 			c.MemberlistConfig.ProbeInterval = time.Hour              // a node that considers the hub failed does not leave
 			c.MemberlistConfig.GossipInterval = 50 * time.Millisecond // time for a slow machine to receive a message before the next one
 		}, nil)
 		await(t, "the node", hub.keys, is(three[0]+" "+three[1]))
+		await(t, "that the node knows the hub", node.keys, contains(three[0]))
 		leave()
 		await(t, "that the node leaves", hub.keys, is(three[0]))
 	}
