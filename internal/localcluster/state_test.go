@@ -122,6 +122,9 @@ func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
 		})
 	}
 	want("leads\n")
+	for _, b := range w.Except(w.Node(1)) {
+		w.Meet(w.Node(1), b)
+	}
 	w.Node(2).Kill()
 	w.Node(3).Kill()
 	want("leads\nstops\n")

@@ -68,20 +68,24 @@ func TestATraceConnectsTheCallerWithTheHandlers(t *testing.T) {
 	await(ignored, parent+"\n  handler on node-1\n  handler on node-2\n  handler on node-3\n")
 
 	post(t, w.Node(1), "Call", `{"method": "shop.price", "node": "node-3", "timeout": "1m"}`, "00-"+single+"-"+parent+"-01")
-	logged := map[string]int{} // the lines of this call in all logs, by call ID
-	for _, b := range w.Nodes() {
-		text, err := os.ReadFile(b.LogFile())
-		if err != nil {
-			t.Fatal(err)
+	w.Await("the call is in the logs", 100*time.Millisecond, func() error {
+		logged := map[string]int{} // the lines of this call in all logs, by call ID
+		for _, b := range w.Nodes() {
+			text, err := os.ReadFile(b.LogFile())
+			if err != nil {
+				return err
+			}
+			for _, line := range regexp.MustCompile(`call=(\S+) .*trace=`+single).FindAllStringSubmatch(string(text), -1) {
+				logged[line[1]]++
+			}
 		}
-		for _, line := range regexp.MustCompile(`call=(\S+) .*trace=`+single).FindAllStringSubmatch(string(text), -1) {
-			logged[line[1]]++
+		if len(logged) != 1 || slices.Collect(maps.Values(logged))[0] != 5 {
+			return fmt.Errorf("lines by call ID: %v, want 3 lines of the caller and 2 of the target with the same ID", logged)
 		}
-	}
-	if len(logged) != 1 || slices.Collect(maps.Values(logged))[0] != 5 {
-		t.Errorf("lines by call ID: %v, want 3 lines of the caller and 2 of the target with the same ID", logged)
-	}
+		return nil
+	})
 
+	w.Meet(w.Node(2), w.Node(3))
 	w.Node(3).Kill()
 	r, err := w.Node(2).Client().Multicall(t.Context(), "shop.price", client.Payload{}, client.Timeout(time.Minute), client.Metadata("traceparent", "00-"+withSDK+"-"+parent+"-01"))
 	if err != nil {

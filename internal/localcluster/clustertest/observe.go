@@ -176,13 +176,16 @@ var probesAddr = regexp.MustCompile(`msg="serving probes and metrics over HTTP" 
 // Metrics reads /metrics. It returns the values by name and labels, e.g. starling_members{status="alive"}.
 func (w *Cluster) Metrics(b *localcluster.Node) map[string]float64 {
 	w.t.Helper()
-	log, err := os.ReadFile(b.LogFile())
-	if err != nil {
-		w.t.Fatal(err)
+	var at [][][]byte
+	find := func() error {
+		log, err := os.ReadFile(b.LogFile())
+		if at = probesAddr.FindAllSubmatch(log, -1); err == nil && at == nil {
+			err = fmt.Errorf("it contains:\n%s", log)
+		}
+		return err
 	}
-	at := probesAddr.FindAllSubmatch(log, -1)
-	if at == nil {
-		w.t.Fatalf("the log of %s does not contain the address of its metrics:\n%s", b.Name, log)
+	if find() != nil { // the socket of a new sidecar can respond before this line is written
+		w.Await("the log of "+b.Name+" has the address of its metrics", time.Second, find)
 	}
 	r, err := http.NewRequestWithContext(w.t.Context(), http.MethodGet, "http://"+string(at[len(at)-1][1])+"/metrics", nil)
 	if err != nil {
