@@ -3,7 +3,6 @@ package overlay
 import (
 	"bytes"
 	"log/slog"
-	"net"
 	"strings"
 	"testing"
 
@@ -18,11 +17,6 @@ func TestAFailedDialIsAWarningIfAnOperatorMustAct(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = closed.Close()
 	b := newNode(t, "b")
 	for name, test := range map[string]struct {
 		change func(*Config)
@@ -32,8 +26,8 @@ func TestAFailedDialIsAWarningIfAnOperatorMustAct(t *testing.T) {
 	}{
 		"a wrong key":                 {change: func(c *Config) { c.Keys = otherKey }, addr: b.Addr().String(), want: "security.key"},
 		"another cluster":             {change: func(c *Config) { c.Cluster = "other" }, addr: b.Addr().String(), want: "cluster"},
-		"a contact that is not there": {addr: closed.Addr().String()},
-		"a member that is not there":  {expect: peer.ID{1}, addr: closed.Addr().String()},
+		"a contact that is not there": {addr: closedPort},
+		"a member that is not there":  {expect: peer.ID{1}, addr: closedPort},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log bytes.Buffer

@@ -113,6 +113,9 @@ func testConfig(t testing.TB, name string) Config {
 	return cfg
 }
 
+// slowFlush gives the frames before a hangup as much time as a slow machine needs.
+func slowFlush(c *Config) { c.Limits.Link.Flush = patience }
+
 func newNode(t *testing.T, name string, change ...func(*Config)) *node {
 	t.Helper()
 	return newLoggedNode(t, name, slog.New(slog.DiscardHandler), change...)

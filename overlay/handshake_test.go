@@ -17,7 +17,7 @@ import (
 )
 
 func TestTwoNodesMakeALinkAndKnowEachOther(t *testing.T) {
-	a, b := newNode(t, "a"), newNode(t, "b")
+	a, b := newNode(t, "a", slowFlush), newNode(t, "b")
 	ours, theirs := a.linkTo(b)
 	if ours.Peer.ID != b.me.ID || ours.Peer.Name != "b" || !ours.Dialed || ours.Kind != protocol.LinkOverlay {
 		t.Errorf("a sees %+v", ours)

@@ -89,7 +89,7 @@ func TestLeaveReturnsWhenTheCoreIsGone(t *testing.T) {
 
 // Unfinished handshakes and dials do not delay the end of a node.
 func TestUnfinishedConnectionsDoNotDelayTheEndOfANode(t *testing.T) {
-	a, b := newNode(t, "a"), newNode(t, "b")
+	a, b := newNode(t, "a"), newNode(t, "b", slowFlush)
 	ours, _ := a.linkTo(b)
 	raw(t, b)
 	talking := raw(t, b)
@@ -144,6 +144,7 @@ func TestLargeMessagesUseTheMainConnectionIfNoOtherCanBeOpened(t *testing.T) {
 // inUse returns the memory of heap and stacks in bytes. Unlike the resident memory, it does not depend on how the test
 // was built.
 func inUse() int {
+	runtime.GC() // how much garbage there can be depends on earlier tests
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int(m.HeapInuse + m.StackInuse)
