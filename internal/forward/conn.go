@@ -23,34 +23,42 @@ type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 // conn is an HTTP/1.1 connection. The client of net/http is not used, because it repeats requests when a reused connection breaks.
 type conn struct {
 	net.Conn
-	raw     net.Conn // below Conn
-	to      *endpoint
-	limited io.LimitedReader // of the connection
-	in      *bufio.Reader    // of limited
-	expiry  *time.Timer      // closes it while it is idle
+	to          *endpoint
+	isQuiet     func() bool      // reports whether it is open and has no unread data
+	abort       func()           // closes it
+	limited     io.LimitedReader // of the connection
+	in          *bufio.Reader    // of limited
+	contentType string           // of the last short response
+	idleUntil   time.Time
 }
 
 // pool keeps the idle connections of a route. They are at most as many as the route has requests at the same time.
 type pool struct {
 	dial Dialer
 
-	mu   sync.Mutex // guards idle
-	idle []*conn    // the newest last
+	mu     sync.Mutex // guards the rest
+	idle   []*conn    // the newest last
+	expiry alarm
 }
 
-// get returns an idle connection that the server has not closed, or a new one.
-func (p *pool) get(ctx context.Context, e *endpoint) (*conn, error) {
+// reuse returns an idle connection that the server has not closed, or nil.
+func (p *pool) reuse(e *endpoint) *conn {
 	for c := p.pop(); c != nil; c = p.pop() {
-		if c.to == e && isQuiet(c.raw) {
-			return c, nil
+		if c.to == e && c.isQuiet() {
+			return c
 		}
-		_ = c.Close() // it has no request
+		c.abort()
 	}
+	return nil
+}
+
+// open returns a new connection.
+func (p *pool) open(ctx context.Context, e *endpoint) (*conn, error) {
 	raw, err := e.connect(ctx, p.dial)
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: sock.New(raw), raw: raw, to: e}
+	c := &conn{Conn: sock.New(raw), to: e, isQuiet: quietCheck(raw), abort: func() { _ = raw.Close() }}
 	c.limited.R = c.Conn
 	c.in = bufio.NewReader(&c.limited)
 	return c, nil
@@ -88,24 +96,30 @@ func (p *pool) pop() *conn {
 func (p *pool) put(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	c.idleUntil = time.Now().Add(idleFor)
 	p.idle = append(p.idle, c)
-	if c.expiry != nil {
-		c.expiry.Reset(idleFor)
-		return
+	if p.expiry.isLater(c.idleUntil) {
+		p.expiry.set(c.idleUntil, p.expire)
 	}
-	c.expiry = time.AfterFunc(idleFor, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if i := slices.Index(p.idle, c); i >= 0 {
-			p.idle = slices.Delete(p.idle, i, i+1)
-			_ = c.Close() // it has no request
+}
+
+// expire closes the connections that were idle for too long.
+func (p *pool) expire() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.expiry.stop()
+	for now := time.Now(); len(p.idle) > 0; p.idle = slices.Delete(p.idle, 0, 1) {
+		if now.Before(p.idle[0].idleUntil) {
+			p.expiry.set(p.idle[0].idleUntil, p.expire)
+			return
 		}
-	})
+		p.idle[0].abort()
+	}
 }
 
 func (p *pool) close() {
 	for c := p.pop(); c != nil; c = p.pop() {
-		c.expiry.Stop()
-		_ = c.Close() // it has no request
+		c.abort()
 	}
+	p.expire() // stops the alarm
 }

@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -57,58 +58,129 @@ func ReadBody(r io.Reader, size int64, limit int, take func(int) bool) (data []b
 }
 
 // exchange sends a request to the application once, and gives its result to the caller.
-func (s *server) exchange(ctx context.Context, r *starlingv1.Request) {
+func (s *server) exchange(w *worker, r *starlingv1.Request) {
 	e, body := s.endpoint.Load(), r.GetPayload().GetData()
 	notSent := func(outcome protocol.Verdict, reason string) {
 		s.app.Fail(r.GetId(), protocol.Result{Outcome: outcome, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived, Reason: reason})
 	}
-	verb, head, err := e.head(r)
+	verb, head, err := e.appendHead(w.buffer[:0], r)
 	if err != nil {
+		s.release(w)
 		notSent(protocol.Rejected, err.Error())
 		return
 	}
-	c, err := s.pool.get(ctx, e)
-	switch {
-	case err != nil && ctx.Err() != nil:
-		notSent(protocol.TimedOut, "the application did not accept a connection at "+e.addresses[0]+" in time")
-		return
-	case err != nil:
-		notSent(protocol.NoHandler, fmt.Sprintf("the application accepts no connections at %s: %v", e.addresses[0], err))
-		return
-	}
-	keep := context.AfterFunc(ctx, func() { _ = c.Close() }) // interrupts reading and writing
-	if len(body) <= joinMax {
-		head, body = append(head, body...), nil
-	}
-	sent, writeErr := (&net.Buffers{head, body}).WriteTo(c.Conn)
-	var reply *starlingv1.Reply
-	var response *http.Response
-	var held int
-	if sent > 0 { // after an error, too: a server can respond before it has read the body
-		if response, err = c.response(verb); err == nil { //nolint:bodyclose // the connection is closed unless the body was read
-			reply, held, err = s.read(response)
+	c, err := s.connect(w, e)
+	if err != nil {
+		if s.release(w) {
+			notSent(protocol.TimedOut, "the application did not accept a connection at "+e.addresses[0]+" in time")
+		} else {
+			notSent(protocol.NoHandler, fmt.Sprintf("the application accepts no connections at %s: %v", e.addresses[0], err))
 		}
+		return
 	}
-	defer s.memory.Give(held)
-	if keep() && writeErr == nil && response != nil && err == nil && !response.Close && response.StatusCode >= http.StatusOK && c.in.Buffered() == 0 {
+	sent, writeErr := c.send(head, body)
+	var a answer
+	if sent > 0 { // after an error, too: a server can respond before it has read the body
+		a = s.receive(w, c, verb)
+	}
+	canceled := s.release(w)
+	if !canceled && writeErr == nil && a.reusable {
 		s.pool.put(c)
 	} else {
-		_ = c.Close() // the result is known
+		c.abort()
 	}
 	switch {
 	case sent == 0:
 		notSent(protocol.NoHandler, "the connection to the application at "+e.addresses[0]+" was closed before the request was sent")
-	case reply != nil:
-		reply.Id = r.GetId()
-		_, _ = s.app.Reply(reply) // it fails only for JSON values
+	case a.reply != nil:
+		a.reply.Id = r.GetId()
+		_, _ = s.app.Reply(a.reply) // it fails only for JSON values
 	default:
-		s.app.Fail(r.GetId(), s.failure(ctx, response, err))
+		s.app.Fail(r.GetId(), s.failure(a, canceled))
 	}
+	w.success.data.Data = nil
+	s.memory.Give(a.held)
+}
+
+// connect returns a connection that is closed if the request of the worker is canceled.
+func (s *server) connect(w *worker, e *endpoint) (c *conn, err error) {
+	if c = s.pool.reuse(e); c == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		if !s.onCancel(w, cancel) {
+			return nil, context.Canceled
+		}
+		if c, err = s.pool.open(ctx, e); err != nil {
+			return nil, err
+		}
+	}
+	if !s.onCancel(w, c.abort) {
+		c.abort()
+		return nil, context.Canceled
+	}
+	return c, nil
+}
+
+// send writes a request, and returns how many bytes were written. It can append to head.
+func (c *conn) send(head, body []byte) (int, error) {
+	if len(body) <= joinMax {
+		return c.Write(append(head, body...))
+	}
+	n, err := (&net.Buffers{head, body}).WriteTo(c.Conn)
+	return int(n), err
+}
+
+// answer is what was read after a request.
+type answer struct {
+	reply    *starlingv1.Reply // if it is nil, err is the reason
+	err      error
+	status   int  // 0 if none has arrived
+	held     int  // bytes that were taken from the budget
+	reusable bool // the connection can take another request
+}
+
+// success is a reply with a payload. It is reused, because package rpc keeps only the bytes.
+type success struct {
+	reply   starlingv1.Reply
+	outcome starlingv1.Reply_Payload
+	payload starlingv1.Payload
+	data    starlingv1.Payload_Data
+}
+
+func (s *success) with(contentType string, body []byte) *starlingv1.Reply {
+	s.reply.Outcome, s.outcome.Payload, s.payload.Body = &s.outcome, &s.payload, &s.data
+	s.payload.ContentType, s.data.Data = contentType, body
+	return &s.reply
+}
+
+// receive reads the response to a request.
+func (s *server) receive(w *worker, c *conn, verb string) (a answer) {
+	c.limited.N = headMax
+	if _, err := c.in.Peek(1); errors.Is(err, io.EOF) {
+		return answer{err: io.ErrUnexpectedEOF}
+	} else if err != nil {
+		return answer{err: err}
+	}
+	arrived, _ := c.in.Peek(c.in.Buffered()) // does not read
+	if contentType, body, ok := parseShort(arrived); ok && verb != http.MethodHead && len(body) <= s.bodyMax {
+		if string(contentType) != c.contentType {
+			c.contentType = string(contentType)
+		}
+		a.reply, a.reusable = w.success.with(c.contentType, bytes.Clone(body)), true
+		_, _ = c.in.Discard(len(arrived)) // does not read
+		return a
+	}
+	r, err := c.response(verb) //nolint:bodyclose // the connection is closed unless the body was read
+	if err != nil {
+		return answer{err: err}
+	}
+	a.reply, a.held, a.err = s.read(r)
+	a.status, a.reusable = r.StatusCode, a.err == nil && !r.Close && r.StatusCode >= http.StatusOK && c.in.Buffered() == 0
+	return a
 }
 
 // response reads the status and the headers of the final response.
 func (c *conn) response(verb string) (*http.Response, error) {
-	c.limited.N = headMax
 	for {
 		r, err := http.ReadResponse(c.in, &http.Request{Method: verb})
 		switch {
@@ -131,10 +203,10 @@ func (s *server) read(r *http.Response) (_ *starlingv1.Reply, held int, err erro
 		data, held, err = ReadBody(r.Body, r.ContentLength, s.bodyMax, s.memory.Take)
 	}
 	payload := &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: data}, ContentType: strings.ToValidUTF8(r.Header.Get("Content-Type"), "")}
-	switch success := r.StatusCode/100 == 2; {
-	case success && err == nil:
+	switch ok := r.StatusCode/100 == 2; {
+	case ok && err == nil:
 		return &starlingv1.Reply{Outcome: &starlingv1.Reply_Payload{Payload: payload}}, held, nil
-	case success || err != nil && !isLimit(err):
+	case ok || err != nil && !isLimit(err):
 		return nil, held, err
 	}
 	message := strings.TrimSpace(strings.ToValidUTF8(string(data[:min(len(data), protocol.MaxValue)]), "?"))
@@ -149,17 +221,17 @@ func (s *server) read(r *http.Response) (_ *starlingv1.Reply, held int, err erro
 
 func isLimit(err error) bool { return errors.Is(err, ErrTooLarge) || errors.Is(err, ErrNoMemory) }
 
-// failure returns the result of a request that was sent and has no reply. r is nil if no status has arrived.
-func (s *server) failure(ctx context.Context, r *http.Response, err error) protocol.Result {
+// failure returns the result of a request that was sent and has no reply.
+func (s *server) failure(a answer, canceled bool) protocol.Result {
 	result := protocol.Result{Outcome: protocol.HandlerGone, Executed: protocol.ExecutedMaybe, Stage: protocol.StageStarted}
 	switch {
-	case isLimit(err):
+	case isLimit(a.err):
 		result.Outcome, result.Executed, result.Stage = protocol.ResultLost, protocol.ExecutedYes, protocol.StageFinished
-		result.Reason = fmt.Sprintf("the application responded with status %d, but %v; the maximum is %d bytes (api.message_max)", r.StatusCode, err, s.bodyMax)
-	case ctx.Err() != nil:
+		result.Reason = fmt.Sprintf("the application responded with status %d, but %v; the maximum is %d bytes (api.message_max)", a.status, a.err, s.bodyMax)
+	case canceled:
 		result.Outcome, result.Reason = protocol.TimedOut, "the application did not respond in time"
 	default:
-		result.Reason = "the request was sent, but the application returned no complete response: " + strings.ToValidUTF8(err.Error(), "?")
+		result.Reason = "the request was sent, but the application returned no complete response: " + strings.ToValidUTF8(a.err.Error(), "?")
 	}
 	return result
 }

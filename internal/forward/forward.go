@@ -9,12 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/memory"
-	"github.com/starlingmesh/starling/internal/panics"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -54,7 +50,7 @@ func (f *Forwarder) Set(routes []Route) error {
 	for method, s := range f.servers {
 		if !slices.ContainsFunc(routes, func(r Route) bool { return r.Method == method }) {
 			s.app.Retire()
-			close(s.removed)
+			s.panics.Go(&f.running, s.detachWhenIdle)
 			delete(f.servers, method)
 		}
 	}
@@ -79,10 +75,7 @@ func (f *Forwarder) setLocked(r Route) error {
 			return refused
 		}
 		limits := f.calls.Limits()
-		s = &server{
-			app: app, pool: pool{dial: f.dial}, memory: limits.Memory.User(f.uid), bodyMax: limits.MessageMax, panics: limits.Panics,
-			removed: make(chan struct{}), idle: make(chan func()), cancels: map[uint32]context.CancelFunc{},
-		}
+		s = &server{app: app, pool: pool{dial: f.dial}, memory: limits.Memory.User(f.uid), bodyMax: limits.MessageMax, panics: limits.Panics}
 		f.servers[r.Method] = s
 		s.panics.Go(&f.running, s.run)
 	}
@@ -136,100 +129,4 @@ func (f *Forwarder) Findings(apps []*starlingv1.Application) (findings []*starli
 	}
 	probes.Wait()
 	return findings
-}
-
-// server serves one route. Each has its own queue, so that an endpoint that hangs does not delay the others.
-type server struct {
-	app      *rpc.App
-	endpoint atomic.Pointer[endpoint]
-	pool     pool
-	memory   *memory.Budget
-	bodyMax  int
-	panics   panics.Handler
-	removed  chan struct{} // closed when the configuration no longer has the route
-	idle     chan func()   // to the goroutines that have finished a request
-
-	mu      sync.Mutex                    // guards cancels
-	cancels map[uint32]context.CancelFunc // of the open requests
-}
-
-// run starts the requests until the route is removed or the sidecar stops.
-func (s *server) run() {
-	ctx, stop := context.WithCancel(context.Background())
-	var requests sync.WaitGroup
-	defer s.pool.close()
-	defer requests.Wait()
-	defer stop()
-	var frames []*starlingv1.ServerFrame
-	for removed := s.removed; ; {
-		select {
-		case <-s.app.Ready():
-		case <-removed:
-			removed = nil
-			s.panics.Go(&requests, func() { s.detachWhenIdle(ctx) })
-		}
-		var gone *api.Error
-		if frames, gone = s.app.Take(frames[:0], requestsMax); gone != nil {
-			return
-		}
-		for _, f := range frames {
-			if r := f.GetRequest(); r != nil {
-				s.start(ctx, &requests, r)
-			} else if f.GetCancel() != nil {
-				s.cancel(f.GetCancel().GetId())
-			}
-		}
-		clear(frames)
-	}
-}
-
-// start sends a request in another goroutine. That one stays for further requests, because a new one must grow its stack first.
-func (s *server) start(route context.Context, requests *sync.WaitGroup, r *starlingv1.Request) {
-	ctx, cancel := context.WithTimeout(route, time.Duration(r.GetRemainingSeconds()*float64(time.Second)))
-	s.mu.Lock()
-	s.cancels[r.GetId()] = cancel
-	s.mu.Unlock()
-	size := len(r.GetPayload().GetData())
-	s.memory.Add(size) // the next Take releases it
-	work := func() {
-		defer s.memory.Give(size)
-		defer s.cancel(r.GetId())
-		s.exchange(ctx, r)
-	}
-	select {
-	case s.idle <- work:
-	default:
-		s.panics.Go(requests, func() {
-			for work(); ; work() {
-				select {
-				case work = <-s.idle:
-				case <-route.Done():
-					return
-				}
-			}
-		})
-	}
-}
-
-func (s *server) cancel(id uint32) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if cancel := s.cancels[id]; cancel != nil {
-		cancel()
-		delete(s.cancels, id)
-	}
-}
-
-// detachWhenIdle ends a removed route when it has no open request.
-func (s *server) detachWhenIdle(ctx context.Context) {
-	tick := time.NewTicker(idleFor / 10)
-	defer tick.Stop()
-	for !s.app.BusyUntil().IsZero() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-	s.app.Detach(api.ErrShuttingDown())
 }

@@ -4,5 +4,5 @@ package forward
 
 import "net"
 
-// isQuiet cannot examine a connection on this system, so none is used twice.
-func isQuiet(net.Conn) bool { return false }
+// quietCheck cannot examine a connection on this system, so none is used twice.
+func quietCheck(net.Conn) func() bool { return func() bool { return false } }

@@ -3,20 +3,22 @@
 package forward
 
 import (
-	"errors"
 	"net"
 	"syscall"
 )
 
-// isQuiet reports whether a connection is open and has no unread data. It does not wait.
-func isQuiet(c net.Conn) (quiet bool) {
+// quietCheck returns a function that reports whether a connection is open and has no unread data. That function does not wait.
+func quietCheck(c net.Conn) func() bool {
+	never := func() bool { return false }
 	socket, ok := c.(syscall.Conn)
 	if !ok {
-		return false
+		return never
 	}
 	raw, err := socket.SyscallConn()
-	return err == nil && raw.Control(func(fd uintptr) {
-		var one [1]byte
-		quiet = errors.Is(readNow(fd, &one), syscall.EAGAIN)
-	}) == nil && quiet
+	if err != nil {
+		return never
+	}
+	var quiet bool
+	read := func(fd uintptr) { quiet = wouldBlock(fd) }
+	return func() bool { return raw.Control(read) == nil && quiet }
 }

@@ -2,10 +2,14 @@
 
 package forward
 
-import "syscall"
+import (
+	"errors"
+	"syscall"
+)
 
-// readNow reads from a socket that does not block.
-func readNow(fd uintptr, one *[1]byte) error {
+// wouldBlock reads from a socket, and reports whether it had neither data nor an error.
+func wouldBlock(fd uintptr) bool {
+	var one [1]byte
 	_, err := syscall.Read(int(fd), one[:])
-	return err
+	return errors.Is(err, syscall.EAGAIN)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -21,8 +22,42 @@ const (
 	HeaderKey = "http.header." // followed by the name of a header in lower case
 )
 
-// head returns the verb, and the request up to its body. The error is for the caller.
-func (e *endpoint) head(r *starlingv1.Request) (verb string, head []byte, err error) {
+// header is a header that the requests of a route can have. It is omitted if it has no value, unless it is configured.
+type header struct {
+	name, value string
+	configured  bool
+	keys        []string // of the metadata; the last one with a value replaces value
+}
+
+const contentType = "Content-Type"
+
+// headersOf returns the headers of a route, except Content-Length. host is that of its URL.
+func headersOf(r Route, host string) []header {
+	list := []header{
+		{name: "Host", value: host}, {name: "User-Agent", value: "starling"}, {name: contentType},
+		{name: "Traceparent", keys: []string{"traceparent"}}, {name: "Tracestate", keys: []string{"tracestate"}},
+	}
+	find := func(name string) *header {
+		name = http.CanonicalHeaderKey(name)
+		i := slices.IndexFunc(list, func(h header) bool { return h.name == name })
+		if i < 0 {
+			i, list = len(list), append(list, header{name: name})
+		}
+		return &list[i]
+	}
+	for _, name := range r.PassHeaders {
+		h := find(name)
+		h.keys = append(h.keys, HeaderKey+strings.ToLower(name))
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
+		h := find(name)
+		h.value, h.configured, h.keys = r.Headers[name], true, nil
+	}
+	return list
+}
+
+// appendHead appends the request up to its body, and returns its verb. The error is for the caller.
+func (e *endpoint) appendHead(head []byte, r *starlingv1.Request) (verb string, _ []byte, _ error) {
 	metadata := r.GetMetadata()
 	verb = cmp.Or(metadata[VerbKey], e.Verbs[0])
 	if !slices.Contains(e.Verbs, verb) {
@@ -32,31 +67,27 @@ func (e *endpoint) head(r *starlingv1.Request) (verb string, head []byte, err er
 	if err != nil {
 		return "", nil, err
 	}
-	headers := e.headers.Clone()
-	pass := func(name, value string) {
+	head = append(append(append(append(head, verb...), ' '), target...), " HTTP/1.1\r\n"...)
+	for i := range e.headers {
+		h := &e.headers[i]
+		value := h.value
+		if h.name == contentType && !h.configured {
+			value = r.GetPayload().GetContentType()
+		}
+		for _, key := range h.keys {
+			value = cmp.Or(metadata[key], value)
+		}
 		if !isFieldValue(value) {
-			err = fmt.Errorf("the header %s contains a line break or another control character", name)
-		} else if value != "" {
-			headers.Set(name, value)
+			return "", nil, fmt.Errorf("the header %s contains a line break or another control character", h.name)
+		}
+		if value != "" || h.configured {
+			head = append(append(append(append(head, h.name...), ": "...), value...), "\r\n"...)
 		}
 	}
-	pass("Content-Type", r.GetPayload().GetContentType())
-	pass("Traceparent", metadata["traceparent"])
-	pass("Tracestate", metadata["tracestate"])
-	for _, name := range e.PassHeaders {
-		pass(name, metadata[HeaderKey+strings.ToLower(name)])
-	}
-	for name, value := range e.Headers {
-		headers.Set(name, value)
-	}
 	if size := len(r.GetPayload().GetData()); size > 0 || verb != http.MethodGet && verb != http.MethodHead {
-		headers.Set("Content-Length", strconv.Itoa(size))
+		head = append(strconv.AppendInt(append(head, "Content-Length: "...), int64(size), 10), "\r\n"...)
 	}
-	head = fmt.Appendf(make([]byte, 0, 256), "%s %s HTTP/1.1\r\n", verb, target)
-	for name, values := range headers {
-		head = append(append(append(append(head, name...), ": "...), values[0]...), "\r\n"...)
-	}
-	return verb, append(head, "\r\n"...), err
+	return verb, append(head, "\r\n"...), nil
 }
 
 // join appends the path and the query of a caller to those of the route.

@@ -119,7 +119,7 @@ type endpoint struct {
 	network   string
 	addresses []string // tried in this order
 	target    string   // path and query of the URL
-	headers   http.Header
+	headers   []header
 }
 
 // newEndpoint prepares a route that has passed Check.
@@ -128,7 +128,7 @@ func newEndpoint(r Route) (*endpoint, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the route %s has an invalid url", r.Method)
 	}
-	e := &endpoint{Route: r, network: "tcp", target: u.RequestURI(), headers: http.Header{"Host": {u.Host}, "User-Agent": {"starling"}}}
+	e := &endpoint{Route: r, network: "tcp", target: u.RequestURI(), headers: headersOf(r, u.Host)}
 	switch port := cmp.Or(u.Port(), "80"); {
 	case r.Socket != "":
 		e.network, e.addresses = "unix", []string{r.Socket}
@@ -153,5 +153,10 @@ func isVisible(text string) bool {
 }
 
 func isFieldValue(text string) bool {
-	return !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f })
+	for i := range len(text) {
+		if c := text[i]; c < ' ' && c != '\t' || c == 0x7f {
+			return false
+		}
+	}
+	return true
 }
