@@ -115,6 +115,36 @@ func TestForwardedCallsHaveTrueResults(t *testing.T) {
 	})
 }
 
+func TestARouteServesMoreRequestsThanItHasWorkers(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 1, Config: hasRoutes}, func(t *testing.T, w world) {
+		_, requests := serveSites(w)
+		c, failures := w.Node(1).Client(), make(chan string)
+		const calls = 200
+		for i := range calls {
+			w.Go(func() {
+				text, want, timeout := fmt.Sprint("call ", i, "."), client.Replied, time.Minute
+				if i%4 == 0 {
+					text, want, timeout = "hang node-1", client.TimedOut, time.Duration(1+i%3)*time.Second
+				}
+				v, err := c.Call(t.Context(), "node-1", "clear", client.Text(text), client.Timeout(timeout))
+				if err != nil || v.Verdict != want || v.OK() && !strings.HasSuffix(v.Payload.String(), text) {
+					failures <- fmt.Sprintf("%s: %+v, %v", text, v, err)
+				} else {
+					failures <- ""
+				}
+			})
+		}
+		for range calls {
+			if failure := <-failures; failure != "" {
+				t.Error(failure)
+			}
+		}
+		if n := requests.Load(); n != calls {
+			t.Errorf("%d requests for %d calls", n, calls)
+		}
+	})
+}
+
 func TestRoutesAndTokensChangeWithoutARestart(t *testing.T) {
 	config := hasRoutes + hasGateway
 	inCluster(t, nodetest.Options{Nodes: 1, ConfigOf: func(*nodetest.Node) string { return config }}, func(t *testing.T, w world) {
