@@ -12,10 +12,19 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 )
 
-// newRoot returns the root command with all other commands. ran is set to true when a command begins, after its arguments were
-// parsed.
-func newRoot(ran *bool) *cobra.Command {
-	root := &cobra.Command{
+// rootFor returns the root command for a command line. A sidecar gets no other commands, because their flags would stay in its memory.
+func rootFor(args []string, ran *bool) *cobra.Command {
+	if len(args) == 0 || args[0] != "agent" && args[0] != "run" {
+		return newRoot(ran)
+	}
+	root := emptyRoot(ran)
+	root.AddCommand(newAgent(), newRun())
+	return root
+}
+
+// emptyRoot returns the root command. ran is set to true when a command begins, after its arguments were parsed.
+func emptyRoot(ran *bool) *cobra.Command {
+	return &cobra.Command{
 		Use:   "starling",
 		Short: "Cluster membership and calls to every node, as a sidecar",
 		Long: `Starling is a sidecar that runs next to each process of your application. The sidecars discover
@@ -36,6 +45,11 @@ An application can call a method on every node and gets exactly one result per n
 			}
 		},
 	}
+}
+
+// newRoot returns the root command with all other commands.
+func newRoot(ran *bool) *cobra.Command {
+	root := emptyRoot(ran)
 	root.AddGroup(
 		&cobra.Group{ID: groupRun, Title: "Run a sidecar, an application or a test cluster:"},
 		&cobra.Group{ID: groupLook, Title: "Inspect a cluster:"},

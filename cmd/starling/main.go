@@ -28,7 +28,7 @@ func main() {
 // run executes a command line and returns the exit code.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ran := false
-	root := newRoot(&ran)
+	root := rootFor(args, &ran)
 	root.SetArgs(args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -50,7 +51,8 @@ func (n *Node) Probes() http.Handler {
 	mux.HandleFunc("GET /livez", respond(n.probes.live))
 	mux.HandleFunc("GET /readyz", respond(n.Ready))
 	mux.HandleFunc("GET /startupz", respond(n.probes.started))
-	mux.Handle("GET /metrics", serveMetrics(newRegistry(n)))
+	metrics := sync.OnceValue(func() http.Handler { return serveMetrics(newRegistry(n)) }) // no memory until the first request
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) { metrics().ServeHTTP(w, r) })
 	return mux
 }
 

@@ -1,11 +1,16 @@
 package node
 
-import "runtime/debug"
+import (
+	"runtime/debug"
+	"sync"
+)
 
 const module = "github.com/starlingmesh/starling"
 
 // Version returns the version of this module in the running binary, or "devel" if it was built without one.
-func Version() string {
+func Version() string { return builtVersion() }
+
+var builtVersion = sync.OnceValue(func() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
 			if m.Path == module && m.Replace == nil && m.Version != "" && m.Version != "(devel)" {
@@ -14,4 +19,4 @@ func Version() string {
 		}
 	}
 	return "devel"
-}
+})

@@ -80,9 +80,15 @@ func newAPI(ln net.Listener, addr string, svc *rpc.Service, log *slog.Logger) *S
 	limits := svc.Limits()
 	s := newServer(ln, addr, limits.MessageMax, limits.Memory, log)
 	s.svc, s.leases = svc, newLeases(svc)
-	s.handle(starlingv1connect.NewRpcServiceHandler(&calls{svc, s}, s.options()...))
-	s.handle(starlingv1connect.NewMembershipServiceHandler(members{svc}, s.options()...))
-	s.handle(starlingv1connect.NewStateServiceHandler(state{svc.Entries}, s.options()...))
+	s.handle(starlingv1connect.RpcServiceName, func() (string, http.Handler) {
+		return starlingv1connect.NewRpcServiceHandler(&calls{svc, s}, s.options()...)
+	})
+	s.handle(starlingv1connect.MembershipServiceName, func() (string, http.Handler) {
+		return starlingv1connect.NewMembershipServiceHandler(members{svc}, s.options()...)
+	})
+	s.handle(starlingv1connect.StateServiceName, func() (string, http.Handler) {
+		return starlingv1connect.NewStateServiceHandler(state{svc.Entries}, s.options()...)
+	})
 	s.handleStandardServices()
 	return s
 }
@@ -104,7 +110,9 @@ func AdminWithoutSocket(admin starlingv1connect.AdminServiceHandler, log *slog.L
 func newAdmin(ln net.Listener, path string, admin starlingv1connect.AdminServiceHandler, log *slog.Logger) *Server {
 	const messageMax = 1 << 20
 	s := newServer(ln, path, messageMax, nil, log)
-	s.handle(starlingv1connect.NewAdminServiceHandler(admin, s.options()...))
+	s.handle(starlingv1connect.AdminServiceName, func() (string, http.Handler) {
+		return starlingv1connect.NewAdminServiceHandler(admin, s.options()...)
+	})
 	s.handleStandardServices()
 	return s
 }
@@ -145,10 +153,14 @@ func receiveBuffer(b *memory.Budget) int {
 	return min(max(int(b.Max()/4/(connectionsMax*4/3)), least), most)
 }
 
-// handle adds a service.
-func (s *Server) handle(path string, h http.Handler) {
-	s.mux.Handle(path, h)
-	s.services = append(s.services, strings.Trim(path, "/"))
+// handle adds a service. Its handler is created for the first request, because it needs about 100 KB and sessions do not use it.
+func (s *Server) handle(service string, create func() (path string, _ http.Handler)) {
+	handler := sync.OnceValues(create)
+	s.mux.HandleFunc("/"+service+"/", func(w http.ResponseWriter, r *http.Request) {
+		_, h := handler()
+		h.ServeHTTP(w, r)
+	})
+	s.services = append(s.services, service)
 }
 
 // options returns the options for the handlers of all services. Messages are never compressed, because both ends are on the same node.

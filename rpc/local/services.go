@@ -73,30 +73,36 @@ func (s state) Lead(ctx context.Context, r *starlingv1.LeadRequest, out *connect
 
 // handleStandardServices adds the health check and the reflection of gRPC. Their streams end when the server stops.
 func (s *Server) handleStandardServices() {
-	options := s.options()
 	reflector := grpcreflect.NewStaticReflector(append(slices.Clone(s.services), grpchealth.HealthV1ServiceName)...)
-	add := func(path string, h http.Handler) {
-		s.handle(path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if name := strings.TrimPrefix(r.URL.Path, path); !slices.Contains([]string{"Check", "List", "Watch", "ServerReflectionInfo"}, name) {
-				s.fail(w, r, api.Errorf(api.APIMethodUnknown, "%s has no method %.80q", strings.Trim(path, "/"), name))
-				return
-			}
-			ctx, cancel := context.WithCancel(r.Context())
-			defer cancel()
-			defer context.AfterFunc(s.stopping, cancel)()
-			h.ServeHTTP(w, r.WithContext(ctx))
-		}))
+	add := func(service string, create func(options ...connect.HandlerOption) (string, http.Handler)) {
+		s.handle(service, func() (string, http.Handler) {
+			path, h := create(s.options()...)
+			return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if name := strings.TrimPrefix(r.URL.Path, path); !slices.Contains([]string{"Check", "List", "Watch", "ServerReflectionInfo"}, name) {
+					s.fail(w, r, api.Errorf(api.APIMethodUnknown, "%s has no method %.80q", service, name))
+					return
+				}
+				ctx, cancel := context.WithCancel(r.Context())
+				defer cancel()
+				defer context.AfterFunc(s.stopping, cancel)()
+				h.ServeHTTP(w, r.WithContext(ctx))
+			})
+		})
 	}
-	add(health{s}.handler(options))
-	add(grpcreflect.NewHandlerV1(reflector, options...))
-	add(grpcreflect.NewHandlerV1Alpha(reflector, options...))
+	add(grpchealth.HealthV1ServiceName, health{s}.handler)
+	add(grpcreflect.ReflectV1ServiceName, func(o ...connect.HandlerOption) (string, http.Handler) {
+		return grpcreflect.NewHandlerV1(reflector, o...)
+	})
+	add(grpcreflect.ReflectV1AlphaServiceName, func(o ...connect.HandlerOption) (string, http.Handler) {
+		return grpcreflect.NewHandlerV1Alpha(reflector, o...)
+	})
 }
 
 // health reports that the server and its services are available. GetStatus reports whether the node is ready.
 type health struct{ *Server }
 
 // handler serves the health service. Package grpchealth has no List, and its Watch fails for an unknown service.
-func (h health) handler(options []connect.HandlerOption) (string, http.Handler) {
+func (h health) handler(options ...connect.HandlerOption) (string, http.Handler) {
 	path, check := grpchealth.NewHandler(h, options...)
 	mux := http.NewServeMux()
 	mux.Handle(path, check)

@@ -236,7 +236,9 @@ func TestARequestHasMemoryBeforeItsHandlerBegins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		srv := newServer(nil, "", 4<<20, nil, slog.New(slog.DiscardHandler))
 		begun := false
-		srv.handle("/test/", http.HandlerFunc(func(http.ResponseWriter, *http.Request) { begun = true }))
+		srv.handle("test", func() (string, http.Handler) {
+			return "/test/", http.HandlerFunc(func(http.ResponseWriter, *http.Request) { begun = true })
+		})
 		others, err := srv.arrivals.Begin(t.Context(), "", 1<<30, func() {}) // uses more than the limit
 		if err != nil {
 			t.Fatal(err)
