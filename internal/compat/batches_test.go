@@ -69,7 +69,8 @@ func publishFromAll(ctx context.Context, t *testing.T, apps []*client.Client, to
 			t.Errorf("%s: %s received only %v", topic, app.Node().Name, next)
 		})
 	}
-	// Messages of an old node have no age. So a new node skips those before the first one that it receives, and reports a gap.
+	// In its first second, a node skips the messages of a sender below the first one that arrives, and reports a gap. Where the path changes,
+	// a later message can arrive first. From then on, a node waits five seconds for a message that a peer has.
 	for tick := time.Tick(50 * time.Millisecond); int(greeted.Load()) < len(apps)*len(apps); <-tick {
 		for _, app := range apps {
 			must(app.Publish(ctx, topic, client.Text("hello")))(t)

@@ -38,3 +38,22 @@ func TestABroadcastFromBeforeTheFirstLinkIsOnlyForwarded(t *testing.T) { // T1
 		}
 	}
 }
+
+// A later broadcast can overtake the first ones, for example while a link of an old node becomes eager.
+func TestANewNodeReportsAGapForBroadcastsThatWereOvertaken(t *testing.T) {
+	o := newSingle(t, Default())
+	o.up(1, "b")
+	var got []protocol.Output
+	for _, seq := range []uint64{257, 1, 256} {
+		for _, out := range o.recv(1, gossip("x", seq, 1)) {
+			switch out.(type) {
+			case protocol.Gap, protocol.DeliverBody:
+				got = append(got, out)
+			default:
+			}
+		}
+	}
+	if len(got) != 2 || count[protocol.Gap](got[:1]) != 1 || count[protocol.DeliverBody](got[1:]) != 1 {
+		t.Errorf("the outputs are %v, want a gap and then one delivery", got)
+	}
+}
