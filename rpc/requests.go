@@ -36,6 +36,7 @@ type order struct {
 	rolling  *rolling             // nil unless the targets are called in batches
 	split    *split               // nil unless it belongs to a batch of messages that are sent one by one
 	isPart   bool                 // it is one of them, and not the last
+	listing  bool                 // listTopics has made it
 
 	congested bool // its application has a backlog, see flow.Message
 	slowed    bool // flow control has made it wait

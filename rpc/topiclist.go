@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
@@ -13,11 +14,13 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// TopicsMethod is the built-in method with which ListTopics asks a node. Its payloads are the messages of ListTopics.
+// TopicsMethod is the built-in method with which ListTopics asks a node. The request is a topicsQuestion in JSON, and the
+// reply a ListTopicsResponse.
 const TopicsMethod = api.BuiltInPrefix + "topics"
 
 const (
@@ -28,11 +31,44 @@ const (
 	listingsMax = 16
 	// listStep is the number of topics after which the search releases the lock, so that it delays no message.
 	listStep = 512
+	// patternsMax limits the patterns of a question. It is the number of rules that a configuration can have.
+	patternsMax = 2048
+	// questionMax limits a question, in bytes, because the event loop decodes it.
+	questionMax = 512 << 10
 )
 
-// ListTopics returns the busiest topics of some nodes. A topic can be among the first of one node and not of another. So nodes with more
-// topics than the limit are asked again, for the topics of the result.
+// topicsQuestion selects the topics of a node. The node applies the view, so that hidden topics count in no limit and no sum.
+type topicsQuestion struct {
+	Prefix string
+	Topics []string
+	Limit  uint32
+	View   permit.View
+}
+
+// listingKey marks the context of the calls that listTopics makes.
+type listingKey struct{}
+
+// checkListing refuses TopicsMethod to a user with hidden topics, whose own question would have no view.
+func (s *Service) checkListing(o *order) *api.Error {
+	if o.call.Request.Method != TopicsMethod || o.listing || len(s.cfg.Permit.ViewOf(o.uid)) == 0 {
+		return nil
+	}
+	return api.Errorf(api.NotAllowed, "uid %d may not call %s, because api.rules hides some topics from it; run `starling topics`", o.uid, TopicsMethod)
+}
+
+// ListTopics returns the busiest topics of some nodes, among those to which the user may subscribe on this node.
 func (s *Service) ListTopics(ctx context.Context, r *starlingv1.ListTopicsRequest) (*starlingv1.ListTopicsResponse, error) {
+	return s.listTopics(ctx, r, s.cfg.Permit.ViewOf(api.UserOf(ctx)))
+}
+
+// ListAllTopics is ListTopics without the rules, for the web UI.
+func (s *Service) ListAllTopics(ctx context.Context, r *starlingv1.ListTopicsRequest) (*starlingv1.ListTopicsResponse, error) {
+	return s.listTopics(ctx, r, nil)
+}
+
+// listTopics asks the nodes. A topic can be among the first of one node and not of another. So nodes with more topics than the limit are
+// asked again, for the topics of the result.
+func (s *Service) listTopics(ctx context.Context, r *starlingv1.ListTopicsRequest, view permit.View) (*starlingv1.ListTopicsResponse, error) {
 	timeout, invalid := api.Duration("timeout", r.GetTimeout(), DefaultTimeout, MaxTimeout)
 	if invalid != nil {
 		return nil, invalid
@@ -40,8 +76,8 @@ func (s *Service) ListTopics(ctx context.Context, r *starlingv1.ListTopicsReques
 	if n := max(int(r.GetLimit()), len(r.GetTopics())); n > listMax {
 		return nil, api.Errorf(api.BadRequest, "%d topics are requested; the maximum is %d: select them with a prefix", n, listMax)
 	}
-	limit, survey := limitOf(r), &survey{lists: map[string]nodeTopics{}}
-	question := &starlingv1.ListTopicsRequest{Prefix: r.GetPrefix(), Topics: r.GetTopics(), Limit: uint32(limit)}
+	limit, survey := limitOf(r.GetLimit()), &survey{lists: map[string]nodeTopics{}}
+	question := &topicsQuestion{Prefix: r.GetPrefix(), Topics: r.GetTopics(), Limit: uint32(limit), View: view}
 	if err := s.askForTopics(ctx, survey, question, r.GetTargets(), timeout/2); err != nil {
 		return nil, err
 	}
@@ -68,9 +104,7 @@ func (s *Service) ListTopics(ctx context.Context, r *starlingv1.ListTopicsReques
 	return out, nil
 }
 
-func limitOf(r *starlingv1.ListTopicsRequest) int {
-	return int(min(cmp.Or(r.GetLimit(), listDefault), listMax))
-}
+func limitOf(requested uint32) int { return int(min(cmp.Or(requested, listDefault), listMax)) }
 
 // survey has the replies of the nodes.
 type survey struct {
@@ -85,12 +119,12 @@ type nodeTopics struct {
 }
 
 // askForTopics adds the replies of some nodes to a survey, or replaces them.
-func (s *Service) askForTopics(ctx context.Context, c *survey, question *starlingv1.ListTopicsRequest, targets *starlingv1.Selector, timeout time.Duration) error {
-	data, err := codec.MarshalAppend(nil, question)
+func (s *Service) askForTopics(ctx context.Context, c *survey, question *topicsQuestion, targets *starlingv1.Selector, timeout time.Duration) error {
+	data, err := json.Marshal(question)
 	if err != nil {
 		return api.Errorf(api.BadRequest, "%v", err)
 	}
-	r, err := s.Multicall(ctx, &starlingv1.MulticallRequest{
+	r, err := s.Multicall(context.WithValue(ctx, listingKey{}, true), &starlingv1.MulticallRequest{
 		Method: TopicsMethod, Payload: withData(nil, data), Targets: targets, Timeout: max(timeout, time.Millisecond).String(),
 	})
 	c.unknown = r.GetSnapshot().GetIncomplete()
@@ -162,10 +196,10 @@ func (s *Service) answerTopics(d *protocol.Dispatch) bool {
 	if d.Request.Method != TopicsMethod || d.Request.Mode != protocol.ModeCall {
 		return false
 	}
-	id, question := d.ID, &starlingv1.ListTopicsRequest{}
+	id, question := d.ID, &topicsQuestion{}
 	switch {
-	case codec.Unmarshal(d.Request.Payload, question) != nil:
-		s.mesh.Submit(protocol.LocalResult{ID: id, Result: notExecuted(protocol.Rejected, "the payload is no ListTopicsRequest; run `starling topics`")})
+	case len(d.Request.Payload) > questionMax || json.Unmarshal(d.Request.Payload, question) != nil || len(question.View) > patternsMax:
+		s.mesh.Submit(protocol.LocalResult{ID: id, Result: notExecuted(protocol.Rejected, "the payload is too large, or no request for topics; run `starling topics`")})
 	case s.closed || s.listings >= listingsMax:
 		s.mesh.Submit(protocol.LocalResult{ID: id, Result: notExecuted(protocol.Overloaded, "too many requests for topics")})
 	default:
@@ -185,12 +219,12 @@ func (s *Service) answerTopics(d *protocol.Dispatch) bool {
 
 // ownTopics returns the busiest topics of this node. Its memory depends only on the limit. The caller holds s.mu, which is released in
 // between.
-func (s *Service) ownTopics(r *starlingv1.ListTopicsRequest) *starlingv1.ListTopicsResponse {
-	out, limit, now := &starlingv1.ListTopicsResponse{}, limitOf(r), time.Now()
+func (s *Service) ownTopics(r *topicsQuestion) *starlingv1.ListTopicsResponse {
+	out, limit, now := &starlingv1.ListTopicsResponse{}, limitOf(r.Limit), time.Now()
 	next := &starlingv1.Topic{}
 	consider := func(name string, subscribers int, m *meter) {
 		rate := m.perSecond(now)
-		if !strings.HasPrefix(name, r.GetPrefix()) || subscribers == 0 && rate == [rateKinds]float64{} {
+		if !strings.HasPrefix(name, r.Prefix) || subscribers == 0 && rate == [rateKinds]float64{} || !r.View.Shows(name) {
 			return
 		}
 		next.Name, next.Subscribers = name, uint32(subscribers)
@@ -205,7 +239,7 @@ func (s *Service) ownTopics(r *starlingv1.ListTopicsRequest) *starlingv1.ListTop
 		i, _ := slices.BinarySearchFunc(out.GetTopics(), next, busierFirst)
 		out.Topics, next = slices.Insert(out.Topics, i, next), &starlingv1.Topic{}
 	}
-	if names := r.GetTopics(); len(names) > 0 {
+	if names := r.Topics; len(names) > 0 {
 		for _, name := range unique(names[:min(len(names), listMax)]) {
 			consider(name, len(s.topics[name]), s.rates[name])
 		}

@@ -42,7 +42,7 @@ func TestABusyTopicIsFoundAmongManyQuietOnes(t *testing.T) {
 		s.receiveBatch("t", "4", "5")
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		list := s.ownTopics(&starlingv1.ListTopicsRequest{Limit: 3})
+		list := s.ownTopics(&topicsQuestion{Limit: 3})
 		first := list.GetTopics()[0]
 		if len(s.rates) > ratesMax || len(list.GetTopics()) != 3 || !list.GetTruncated() || list.GetSubscriptions() != rooms+1 ||
 			first.GetName() != "t" || first.GetReceivedPerSecond() != 5 || first.GetDroppedPerSecond() != 2 {

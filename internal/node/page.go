@@ -21,7 +21,7 @@ func (n pageNode) Ask(ctx context.Context) (*starlingv1.MulticallResponse, error
 
 // List returns the topics as `starling topics` does, and the buckets of the applications.
 func (n pageNode) List(ctx context.Context) *page.Lists {
-	topics, err := n.calls.ListTopics(ctx, &starlingv1.ListTopicsRequest{Timeout: "4s"})
+	topics, err := n.calls.ListAllTopics(ctx, &starlingv1.ListTopicsRequest{Timeout: "4s"})
 	if err != nil {
 		topics = &starlingv1.ListTopicsResponse{Incomplete: err.Error()}
 	}

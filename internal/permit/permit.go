@@ -65,6 +65,39 @@ func (p *Policy) Serve(uid uint32, name string) *Denied {
 	return p.deny(i, fmt.Sprintf("uid %d", uid), "serve", name, "use another name, or add the user to its serve_uids")
 }
 
+// A View selects the topics to which a user may subscribe. Other nodes can apply it without having the rules.
+type View []Pattern
+
+// Pattern is a part of a View. The first one that matches a name counts.
+type Pattern struct {
+	Name   string // as in Rule
+	Hidden bool
+}
+
+// ViewOf returns the View of a user. It is empty if no rule hides a topic.
+func (p *Policy) ViewOf(uid uint32) (v View) {
+	if p == nil {
+		return nil
+	}
+	needed := 0
+	for _, r := range p.rules {
+		if !r.hasServe() {
+			continue
+		}
+		hidden := !slices.Contains(r.ServeUIDs, int(uid))
+		if v = append(v, Pattern{r.Name, hidden}); hidden {
+			needed = len(v)
+		}
+	}
+	return v[:needed]
+}
+
+// Shows reports whether a View includes a topic.
+func (v View) Shows(topic string) bool {
+	i := slices.IndexFunc(v, func(p Pattern) bool { return matches(p.Name, topic) })
+	return i < 0 || !v[i].Hidden
+}
+
 // Call returns an error if a user of this node may not call a method or send messages to a topic, and otherwise nil.
 func (p *Policy) Call(uid uint32, name string) *Denied {
 	i := p.find(name, Rule.hasCall)

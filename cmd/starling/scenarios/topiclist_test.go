@@ -1,6 +1,8 @@
 package scenarios
 
 import (
+	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -47,5 +49,25 @@ func TestTopicsShowsTheSubscribersAndRatesOfAllNodes(t *testing.T) {
 		w.Node(3).Pause()
 		want("topics", term.Partial, "room.b 2 0 0 0 node-1, node-2", "topics are missing from node-3")
 		w.Node(3).Resume()
+	})
+}
+
+func TestTopicsListsOnlyTopicsToWhichTheUserMaySubscribe(t *testing.T) {
+	rules := fmt.Sprintf("api: {rules: [{name: pay.open, serve_uids: [%d]}, {name: pay.*, serve_uids: []}, {name: news, call_uids: []}]}", os.Getuid())
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, ConfigOf: only("node-1", rules)}, func(t *testing.T, w world) {
+		for _, topic := range []string{"news", "pay.ada", "pay.open"} {
+			_, err := w.Node(2).Client().Listen(t.Context(), topic)
+			check(t, err)
+		}
+		for command, want := range map[string]string{
+			"topics": "2 topics, 2 subscriptions", "topics pay. --limit 1": "pay.open", "topics pay.a": "no topic",
+		} {
+			if said := w.must(w.Node(1), command); !strings.Contains(said, want) || strings.Contains(said, "pay.ada") {
+				t.Errorf("%s: want %q, and no pay.ada: %s", command, want, said)
+			}
+		}
+		wantWords(t, "on a node without rules", w.must(w.Node(2), "topics"), "pay.ada")
+		_, err := w.Node(1).Client().Multicall(t.Context(), "starling.topics", client.Text("{}"))
+		wantCode(t, "a call of the built-in method", err, "NOT_ALLOWED")
 	})
 }
