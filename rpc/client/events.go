@@ -41,6 +41,9 @@ func (c *Client) handleEvent(s *session, e *starlingv1.Event) {
 		sub.addLocked(d)
 	}
 	c.mu.Unlock()
+	if d.unread.Load() > 1 {
+		c.account(d)
+	}
 	d.processed(false)
 }
 

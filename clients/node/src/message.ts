@@ -6,6 +6,7 @@
  */
 
 import type { Event as EventFrame } from './gen/starling/v1/calls_pb.js';
+import type { Account, Ledger } from './ledger.js';
 import { Unpacker } from './packing.js';
 import { Event, Payload } from './types.js';
 import type { Outcome } from './waiting.js';
@@ -22,7 +23,10 @@ type Header = Pick<EventFrame, 'topic' | 'origin' | 'originId'> & { contentType:
 export class Source {
   #last: Header | undefined;
 
-  constructor(readonly processed: (id: number, bytes: number, outcome: Outcome) => void) {}
+  constructor(
+    readonly processed: (id: number, bytes: number, outcome: Outcome) => void,
+    readonly ledger: Ledger,
+  ) {}
 
   /** Returns the header of a message. Consecutive messages mostly have the same one. */
   header({ topic, origin, originId, payload }: EventFrame): Header {
@@ -43,6 +47,7 @@ export class Message {
   readonly count: number;
   readonly #id: number;
   #unpacker: Unpacker | undefined;
+  #account: Account | undefined;
   readonly #packed: boolean;
   readonly #source: Source;
   readonly #header: Header;
@@ -84,8 +89,15 @@ export class Message {
     return typeof this.#data === 'string' ? Buffer.from(this.#data, 'latin1') : this.#data;
   }
 
+  /** Counts it in the ledger, unless its sender waits: such a message cannot be dropped. */
+  queued(): void {
+    const bytes = this.#data.length;
+    if (bytes && !this.awaited) this.#account = this.#source.ledger.queued(this.#header.topic, bytes);
+  }
+
   /** It must be called exactly once. */
   processed(outcome: Outcome): void {
-    this.#source.processed(this.#id, this.#data.length, outcome);
+    const bytes = this.#data.length;
+    this.#source.processed(this.#id, this.#account?.processed(bytes) ?? bytes, outcome);
   }
 }

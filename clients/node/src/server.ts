@@ -104,6 +104,7 @@ export class Server implements Receiver {
   #add(subscription: Subscription, item: Message | typeof GAP): void {
     if (item === GAP && subscription.waiting.last?.item === GAP) return;
     subscription.waiting.add(item);
+    if (item !== GAP) item.queued();
     this.#count(subscription, item, 1);
     if (!this.#working.has(subscription)) void this.#work(subscription);
   }

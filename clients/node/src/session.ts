@@ -24,6 +24,7 @@ import {
   SessionResponseSchema,
   type StartCallSchema,
 } from './gen/starling/v1/session_pb.js';
+import { Ledger } from './ledger.js';
 import { Message, Source } from './message.js';
 import { Unpacker } from './packing.js';
 import { AppError, type Executed, type Node, Payload, Request, StarlingError } from './types.js';
@@ -75,6 +76,7 @@ export type Callback = (response: Outcome<Response>, end?: string) => void;
 
 /** Reacts to what the sidecar sends without being asked. */
 export interface Receiver {
+  readonly subscriptions?: ReadonlyMap<string, unknown>;
   /** Serves a request. It must call reply exactly once after it has returned, also after the caller gave up. */
   request(request: Request, reply: (outcome: Outcome) => void): void;
   /** Processes a message or a batch, or a gap if there is none. */
@@ -111,7 +113,11 @@ export class Session {
   #credit = 0; // bytes of processed events that the sidecar does not know yet
   #creditKept = 0; // so much credit can wait
   #ended: Outcome<never> | undefined;
-  readonly #messages = new Source((id, bytes, outcome) => this.#processed(id, bytes, outcome));
+  readonly #ledger = new Ledger(
+    () => this.receiver.subscriptions?.size ?? 0,
+    bytes => this.#returnCredit(bytes),
+  );
+  readonly #messages = new Source((id, bytes, outcome) => this.#processed(id, bytes, outcome), this.#ledger);
   #welcomed = (_: boolean) => {};
 
   constructor(
@@ -213,6 +219,7 @@ export class Session {
 
   /** Ends all open calls with an error, because the connection is lost. */
   end(failure: Outcome<never>): void {
+    this.#ledger.stop();
     this.#ended = failure;
     this.#welcomed(false);
     for (const callback of this.#calls.values()) callback(failure, 'CONNECTION_LOST');
@@ -345,6 +352,10 @@ export class Session {
   #processed(id: number, bytes: number, outcome: Outcome): void {
     // The sender does not get the value of a subscription, which can be anything.
     if (id) this.#send({ case: 'reply', value: this.#reply(id, () => void outcome()) });
+    this.#returnCredit(bytes);
+  }
+
+  #returnCredit(bytes: number): void {
     if (this.#credit <= this.#creditKept && this.#credit + bytes > this.#creditKept) {
       setImmediate(() => {
         this.#send({ case: 'credit', value: { eventBytes: this.#credit } });

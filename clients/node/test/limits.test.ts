@@ -83,6 +83,22 @@ test('a stuck subscription needs bounded memory, gets a gap, and does not stop o
   assert.ok(grown < 48 << 20 && verdict === 'delivered' && messages > 100, program.output);
 });
 
+test('a subscription that hangs does not keep the credit of the others', async () => {
+  await using agent = await Agent.start({ event_bytes: 65536 });
+  await using app = await agent.started();
+  let release = () => {};
+  const stuck = new Promise<void>(resolve => {
+    release = resolve;
+  });
+  await app.subscribe('stuck', () => stuck, { onGap });
+  await app.subscribe('other', () => {}, { onGap });
+  // The second one waits in the sidecar for credit.
+  for (const _ of numbers(2)) await app.publish('stuck', Buffer.alloc(33_000), { timeout: PATIENCE });
+  const results = await app.publish('other', 1, { confirm: 'handler', timeout: PATIENCE });
+  release();
+  assert.equal(results[0]?.verdict, 'delivered');
+});
+
 test('a tiny message that waits needs little memory', async () => {
   await using agent = await Agent.start();
   using program = await agent.run(

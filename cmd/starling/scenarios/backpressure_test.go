@@ -198,6 +198,34 @@ func TestAReceiverThatHangsGetsGapsAndTakesPartAgain(t *testing.T) {
 	}
 }
 
+func TestASubscriptionThatIsNotReadDoesNotDelayTheOthersOfItsApplication(t *testing.T) {
+	skipIfShort(t)
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: smallQueues}, func(t *testing.T, w world) {
+		app := w.Node(2).Client()
+		events, err := app.Listen(t.Context(), "unread")
+		check(t, err)
+		healthy := w.count(app, "t", time.Millisecond)
+		w.publishAll("unread", 0, many/8, large) // 2 MiB, which is a backlog
+		w.Sleep(stall)
+		for _, from := range []int{0, many / 2} {
+			if took := w.publishAll("t", from, from+many/2, large); took > stall/2 {
+				t.Errorf("the messages of another topic took %v", took)
+			}
+			w.awaitAll(from+many/2, false, healthy)
+			if from == 0 {
+				w.publishAll("unread", many/8, many/2, large) // more than the sidecar sends without credit
+			}
+		}
+		late := &counter{}
+		w.Go(func() {
+			for e := range events {
+				late.add(e.Payload, e.Gap)
+			}
+		})
+		w.awaitAll(many/2, false, late)
+	})
+}
+
 func TestANodeBehindASlowNetworkLosesNothing(t *testing.T) {
 	skipIfShort(t)
 	onEachPath(t, func(_ *testing.T, w world, opts ...client.CallOption) {

@@ -13,6 +13,7 @@ from typing import Any, Protocol
 from ._calls import Ask, Route, delays
 from ._connection import Connection
 from ._frames import Call
+from ._ledger import HANG_EVERY
 from ._outbox import PASSED, Outbox, Queued, Ticket
 from ._registry import Item, Registration, Registry
 from ._session import Canceled
@@ -288,6 +289,7 @@ class Engine(ABC):
                         self._welcomed(link)
                     elif self._topics.put(link, item):
                         self._consume(item.topic)
+                self._look_later(link)
                 if link.session.backlog:
                     self._serve_backlog(link)
                 if self.outbox.queue and link is self.link:
@@ -303,6 +305,25 @@ class Engine(ABC):
                 if link is self.opened:
                     self._broken(error)
             return False
+
+    def _look_later(self, link: Connection) -> None:
+        """Arrange the next look for subscriptions that hang."""
+        ledger = link.session.ledger
+        if ledger.accounts and not ledger.watched:
+            ledger.watched = True
+            self.call_later(HANG_EVERY, partial(self._look, link))
+
+    def _look(self, link: Connection) -> None:
+        with self.lock:
+            if link is not self.opened:
+                return
+            session = link.session
+            session.ledger.watched = False
+            if credit := session.ledger.look(len(self.registry.topics)):
+                session.processed(0, credit)
+                session.return_credit()
+                self.flush(link)
+            self._look_later(link)
 
     def _welcomed(self, link: Connection) -> None:
         first, self._restoring = not self.node.name, False
@@ -386,7 +407,7 @@ class Engine(ABC):
         self.check()  # the function may have forked
         link = delivery.link
         with self.lock:
-            link.session.processed(delivery.id, len(delivery.data), outcome)
+            delivery.processed(outcome)
         if link is self.opened and link.session.outbox:
             self.flush(link)
 

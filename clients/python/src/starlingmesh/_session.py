@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from ._frames import Batch, Call, Frame, encode, encode_start, finish
+from ._ledger import Ledger
 from ._packing import unpack
 from ._schema import SessionRequest, SessionResponse
 from ._types import AppError, Error, Node, Payload, Request
@@ -78,6 +79,7 @@ class Session:
         self.batch_bytes = 0  # the limit of the sidecar
         self.messages: dict[int, Batch] = {}  # like _calls; the outbox adds them
         self.backlog: deque[Iterator[Request]] = deque()  # waits for handlers, because a batch has many requests
+        self.ledger = Ledger()
         self._received = bytearray()
         self._upgraded = False
         self._calls: dict[int, Call] = {}  # until the sidecar has ended them, also after a cancellation

@@ -42,6 +42,19 @@ class Delivery:
             self.metadata = dict(frame.metadata)
             self.size += sum(len(key) + len(value) + PAIR_OVERHEAD for key, value in self.metadata.items())
 
+    def queued(self) -> None:
+        """Count it in the ledger, unless its sender waits: such an event cannot be dropped."""
+        session = self.link.session
+        if self.data and not self.id and (credit := session.ledger.queued(self.header[0], len(self.data))):
+            session.processed(0, credit)
+
+    def processed(self, outcome: object) -> None:
+        """Confirm it, once."""
+        session, credit = self.link.session, len(self.data)
+        if credit and not self.id:
+            credit = session.ledger.processed(self.header[0], credit)
+        session.processed(self.id, credit, outcome)
+
     def events(self) -> Iterator[Event]:
         """Yield the events, until the delivery is discarded. The constructors would need three times as long."""
         (topic, origin, origin_id, content_type), metadata = self.header, self.metadata or {}
@@ -86,6 +99,7 @@ class Topics:
         if not (last and last.gap and frame.gap):
             queue.waiting.append(delivery := Delivery(link, frame, last))
             self._count(queue, delivery.size)
+            delivery.queued()
         return new
 
     def put_gap(self, link: Connection, topic: str) -> bool:
@@ -108,7 +122,7 @@ class Topics:
         if queue.taken:
             queue.taken.discarded = True
         while queue.waiting and (delivery := self.take(topic)):
-            delivery.link.session.processed(delivery.id, len(delivery.data), outcome)
+            delivery.processed(outcome)
 
     def clear(self) -> None:
         for queue in self._queues.values():
