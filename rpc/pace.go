@@ -49,7 +49,7 @@ func (s *Service) accepted(c *call) {
 	}
 	done := &starlingv1.CallDone{Id: c.id}
 	if c.kind == kindCast {
-		done.Result = &starlingv1.CallDone_Cast{Cast: &starlingv1.CastResponse{NodeId: c.call.Select.IDs[0].String()}}
+		done.Result = &starlingv1.CallDone_Cast{Cast: &starlingv1.CastResponse{NodeId: c.call.Select.IDs[0].String(), Incomplete: c.doubt}}
 	} else {
 		done.Result = &starlingv1.CallDone_Abcast{Abcast: &starlingv1.AbcastResponse{Snapshot: c.snapshot}}
 	}

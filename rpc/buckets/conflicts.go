@@ -13,12 +13,13 @@ import (
 
 // ListConflicts returns the keys with different values that were written at the same time.
 func (s *Service) ListConflicts(ctx context.Context, r *starlingv1.ListConflictsRequest) (*starlingv1.ListConflictsResponse, error) {
-	if r.GetBucket() == "" {
-		if _, err := s.awaitEntries(ctx); err != nil {
-			return nil, err
-		}
-	} else if _, err := s.beginRead(ctx, r.GetBucket()); err != nil {
-		return nil, err
+	begin := s.awaitEntries
+	if r.GetBucket() != "" {
+		begin = func(ctx context.Context) (string, error) { return s.beginRead(ctx, r.GetBucket()) }
+	}
+	incomplete, failed := begin(ctx)
+	if failed != nil {
+		return nil, failed
 	}
 	all, last := s.store.Conflicts()
 	mayRead := map[string]bool{r.GetBucket(): true}
@@ -39,7 +40,7 @@ func (s *Service) ListConflicts(ctx context.Context, r *starlingv1.ListConflicts
 		return nil, err
 	}
 	memory.HandOver(ctx, b, taken)
-	out := &starlingv1.ListConflictsResponse{Total: uint32(len(all))}
+	out := &starlingv1.ListConflictsResponse{Total: uint32(len(all)), Incomplete: incomplete}
 	for i := range all[:fit] {
 		out.Conflicts = append(out.Conflicts, s.newConflict(&all[i]))
 	}

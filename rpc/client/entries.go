@@ -133,14 +133,14 @@ func (b *Bucket) Entries(ctx context.Context, opts ...CallOption) ([]Entry, erro
 }
 
 // Conflicts returns the keys of a bucket, or of all buckets if the name is empty, with different values that were written at the same time.
-// Most conflicts are from a partition. The type is the message of the API.
+// Most conflicts are from a partition. The type is the message of the API. With ErrIncomplete, it returns those that the local node has.
 func (c *Client) Conflicts(ctx context.Context, bucket string) (*starlingv1.ListConflictsResponse, error) {
 	r := &starlingv1.ListConflictsRequest{Bucket: valid(bucket)}
 	done, err := c.callAgain(ctx, &starlingv1.StartCall{What: &starlingv1.StartCall_ListConflicts{ListConflicts: r}})
 	if err != nil {
 		return nil, fmt.Errorf("list conflicts: %w", err)
 	}
-	return done.GetListConflicts(), nil
+	return done.GetListConflicts(), incomplete(done.GetListConflicts().GetIncomplete())
 }
 
 // callAgain makes a call that can run twice. It repeats the call if the connection is lost or the sidecar is busy.

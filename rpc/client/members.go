@@ -50,15 +50,22 @@ func member(m *starlingv1.Member) Member {
 	}
 }
 
-// Members returns the alive and suspect members, sorted by name. With IncludeGone it also returns members that are down or left.
+// Members returns the alive and suspect members, sorted by name. With IncludeGone it also returns members that are down or left. It
+// does not wait until the node has joined; ListMembers also reports whether members can be missing.
 func (c *Client) Members(ctx context.Context, opts ...CallOption) ([]Member, error) {
+	members, _, err := c.ListMembers(ctx, opts...)
+	return members, err
+}
+
+// ListMembers is like Members, and also describes the list. Snapshot.Incomplete is set if members can be missing.
+func (c *Client) ListMembers(ctx context.Context, opts ...CallOption) ([]Member, Snapshot, error) {
 	o := collect(ctx, callTimeout, callTimeoutMax, opts)
 	o.list.Select = o.targets
 	done, err := c.call(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_ListMembers{ListMembers: &o.list}})
 	if err != nil {
-		return nil, fmt.Errorf("list members: %w", err)
+		return nil, Snapshot{}, fmt.Errorf("list members: %w", err)
 	}
-	return convertAll(done.GetListMembers().GetMembers(), member), nil
+	return convertAll(done.GetListMembers().GetMembers(), member), snapshot(done.GetListMembers().GetSnapshot()), nil
 }
 
 // Watch yields an "up" for each member, and then every change. If the connection to the sidecar is lost, or the loop is much too slow,

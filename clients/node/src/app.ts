@@ -330,8 +330,11 @@ export class App {
     return toResults(await this.#connection.ask('abcast', request, timeout, signal));
   }
 
-  /** Returns the alive and suspect members, sorted by name. includeGone adds those that are down or left. */
-  async members(options: MembersOptions = {}): Promise<Member[]> {
+  /**
+   * Returns the alive and suspect members, sorted by name. includeGone adds those that are down or left.
+   * The property `incomplete` is as in Results.
+   */
+  async members(options: MembersOptions = {}): Promise<Member[] & { readonly incomplete?: string }> {
     const { includeGone, signal, ...targets } = checked('members', options);
     const done = await this.#connection.ask(
       'listMembers',
@@ -339,7 +342,8 @@ export class App {
       undefined,
       signal,
     );
-    return done.members.map(toMember);
+    // The property is not enumerable, so that the list still equals a plain array.
+    return Object.defineProperty(done.members.map(toMember), 'incomplete', { value: done.snapshot?.incomplete ?? '' });
   }
 
   /** Yields the change "up" for each member, and then every change, until the app is closed. */

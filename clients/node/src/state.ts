@@ -176,10 +176,11 @@ export interface Conflict<T = any> {
 /** Returns the conflicts of a bucket. App.conflicts() explains it. */
 export async function conflicts(connection: Connection, bucket: string): Promise<Conflict[]> {
   const response = await connection.askAgain('listConflicts', { bucket });
-  return response.conflicts.map(({ bucket, key, policy, values, bothSides }) => {
+  const found = response.conflicts.map(({ bucket, key, policy, values, bothSides }) => {
     const entries = values.map(v => new Entry(key, v.node, toPayload(v.value), v.nodeId));
     return { bucket, key, policy, entries, bothSides };
   });
+  return ifComplete(found, response.incomplete);
 }
 
 /**

@@ -75,6 +75,8 @@ test('no result looks complete while discovery names a node that does not respon
   assert.ok((await app.call('m', 0, { key: 'k', ...options })).incomplete);
   assert.ok((await app.bucket('b').mirror()).incomplete);
   await assert.rejects(app.bucket('b').entries(), { name: 'IncompleteError', value: [] });
+  await assert.rejects(app.conflicts(), { name: 'IncompleteError', value: [] });
+  assert.ok((await app.members()).incomplete);
   await assert.rejects(app.owns('k'), IncompleteError);
   const stream = app.multicallStream('m');
   assert.equal((await stream.next()).value?.value, 1);

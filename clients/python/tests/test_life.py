@@ -1,13 +1,14 @@
-"""A sidecar that cannot reach its cluster, and one that leaves."""
+"""A sidecar that cannot reach its cluster, one with small queues, and one that leaves."""
 
 import json
 import socket
 import subprocess
+import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support import PATIENCE
+from support import PATIENCE, ignore
 
 from starlingmesh import App, IncompleteError
 
@@ -42,16 +43,31 @@ def test_no_result_of_an_isolated_node_looks_complete(agent: Agent, directory: P
             assert app.status().phase == "isolated"
             assert app.call("m", key="k").incomplete
             assert app.bucket("b").mirror(PATIENCE).incomplete
+            assert app.members().incomplete
             reads: list[Callable[[], object]] = [
                 app.bucket("b").entries,
+                app.conflicts,
                 lambda: app.owns("k"),
                 lambda: list(app.multicall_stream("m")),
             ]
-            values: list[object] = [[], True, None]
+            values: list[object] = [[], [], True, None]
             for read, value in zip(reads, values, strict=True):
                 with pytest.raises(IncompleteError) as raised:
                     read()
                 assert raised.value.value == value
+
+
+def test_a_subscription_that_hangs_does_not_keep_the_credit_of_the_others(agent: Agent, directory: Path) -> None:
+    path, release = str(directory / "api.sock"), threading.Event()
+    agent(api={"socket": path, "event_bytes": 65536})
+    with App(socket=path) as app:
+        app.subscribe("stuck", on_gap=ignore)(lambda event: release.wait(2 * PATIENCE))
+        app.subscribe("other", on_gap=ignore)(ignore)
+        for _ in range(2):  # the second one waits in the sidecar for credit
+            app.publish("stuck", bytes(33_000), timeout=PATIENCE)
+        results = app.publish("other", confirm="handler", timeout=PATIENCE)
+        release.set()
+        assert results[0].ok
 
 
 def test_a_leaving_sidecar_keeps_the_role_until_the_block_has_ended(agent: Agent, directory: Path) -> None:

@@ -10,10 +10,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // These tests check "Life cycle of a node" in docs/concepts.md.
@@ -213,13 +215,23 @@ func TestNewNodesThatCannotReachTheOldOneNeverLookComplete(t *testing.T) {
 		members.Want("down", old.Name, 0)
 
 		w.awaitPhase(n, life.SilentFor, life.Isolated)
-		for _, command := range []string{"multicall demo.echo", "call --key k demo.echo", "state get flags a", "state list flags", "state list"} {
+		for _, command := range []string{"multicall demo.echo", "call --key k demo.echo", "state get flags a", "state list flags", "state list", "state conflicts"} {
 			w.awaitOutput(n, 2*time.Second, command, term.Partial, "incomplete", old.Address())
 		}
 		w.awaitOutput(n, spread, "check", term.Findings, "has not reached", old.Address())
 		wantWords(t, "status", oneLine(w.must(n, "status")), "phase isolated", "majority no")
 		if _, err := app.Bucket("flags").Entries(t.Context()); !errors.Is(err, client.ErrIncomplete) {
 			t.Errorf("entries: %v", err)
+		}
+		if _, err := app.Conflicts(t.Context(), "flags"); !errors.Is(err, client.ErrIncomplete) {
+			t.Errorf("conflicts: %v", err)
+		}
+		if _, list, err := app.ListMembers(t.Context()); list.Incomplete == "" {
+			t.Errorf("the member list looks complete: %+v, %v", list, err)
+		}
+		byKey := &starlingv1.CastRequest{Method: nodetest.EchoMethod, Target: &starlingv1.CastRequest_Key{Key: &starlingv1.Key{Key: "k"}}}
+		if r, err := cli.Connect(n.Socket()).Cast(w.Context(), byKey); r.GetIncomplete() == "" {
+			t.Errorf("a cast by key looks complete: %v, %v", r, err)
 		}
 		wantCode(t, "delete", app.Bucket("flags").Delete(t.Context(), "a"), "NOT_JOINED")
 		w.put(n, "b")

@@ -2498,6 +2498,9 @@ func (m *CastResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Incomplete != "" {
+		e.Text(2, m.Incomplete)
+	}
 	if m.NodeId != "" {
 		e.Text(1, m.NodeId)
 	}
@@ -2509,6 +2512,8 @@ func (m *CastResponse) Decode(d *codec.Decoder) {
 		switch d.Tag {
 		case 1<<3 | 2:
 			m.NodeId = d.Text()
+		case 2<<3 | 2:
+			m.Incomplete = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2845,6 +2850,9 @@ func (m *ListConflictsResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Incomplete != "" {
+		e.Text(4, m.Incomplete)
+	}
 	if m.Partition != nil {
 		e.Message(3, m.Partition)
 	}
@@ -2877,6 +2885,8 @@ func (m *ListConflictsResponse) Decode(d *codec.Decoder) {
 				m.Partition = &Partition{}
 			}
 			d.Message(m.Partition)
+		case 4<<3 | 2:
+			m.Incomplete = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -559,7 +559,9 @@ type ListConflictsResponse struct {
 	// The number of all selected conflicts, also of those that did not fit into the list.
 	Total uint32 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	// The last partition that the local node has noticed. Missing if there was none since its start.
-	Partition     *Partition `protobuf:"bytes,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition *Partition `protobuf:"bytes,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	// As in ListEntriesResponse.
+	Incomplete    string `protobuf:"bytes,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -613,6 +615,13 @@ func (x *ListConflictsResponse) GetPartition() *Partition {
 		return x.Partition
 	}
 	return nil
+}
+
+func (x *ListConflictsResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
 }
 
 // Conflict is a key with different values. It ends when an application writes the key again. With the
@@ -1811,11 +1820,14 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"incomplete\x18\x04 \x01(\tR\n" +
 	"incomplete\".\n" +
 	"\x14ListConflictsRequest\x12\x16\n" +
-	"\x06bucket\x18\x01 \x01(\tR\x06bucket\"\x98\x01\n" +
+	"\x06bucket\x18\x01 \x01(\tR\x06bucket\"\xb8\x01\n" +
 	"\x15ListConflictsResponse\x123\n" +
 	"\tconflicts\x18\x01 \x03(\v2\x15.starling.v1.ConflictR\tconflicts\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\rR\x05total\x124\n" +
-	"\tpartition\x18\x03 \x01(\v2\x16.starling.v1.PartitionR\tpartition\"\x9f\x01\n" +
+	"\tpartition\x18\x03 \x01(\v2\x16.starling.v1.PartitionR\tpartition\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\tR\n" +
+	"incomplete\"\x9f\x01\n" +
 	"\bConflict\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +

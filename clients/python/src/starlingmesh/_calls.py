@@ -12,7 +12,7 @@ from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
 from ._read import if_complete, read_member, read_result, read_results
 from ._schema import message
-from ._types import Error, IncompleteError, Member, Payload, Result, Results, Status, encode_value
+from ._types import Error, IncompleteError, Member, Members, Payload, Result, Results, Status, encode_value
 
 T = TypeVar("T")
 
@@ -259,10 +259,12 @@ def abcast(
     return Ask("abcast", request, timeout)
 
 
-def members(include_gone: bool = False, **targets: Any) -> Plan[list[Member]]:
+def members(include_gone: bool = False, **targets: Any) -> Plan[Members]:
     request = message("ListMembersRequest")(select=_selector(**targets), include_gone=include_gone)
     done = yield Ask("list_members", request, 5)
-    return [read_member(m) for m in done.list_members.members]
+    found = Members(read_member(m) for m in done.list_members.members)
+    found.incomplete = done.list_members.snapshot.incomplete
+    return found
 
 
 def owner(key: str, group: str = "", method: str = "") -> Plan[Member]:

@@ -63,7 +63,7 @@ def entries(bucket: str, prefix: str) -> Plan[list[Entry]]:
 
 def conflicts(bucket: str) -> Plan[list[Conflict]]:
     done = yield from _repeated("list_conflicts", message("ListConflictsRequest")(bucket=bucket))
-    return [
+    found = [
         Conflict(
             c.bucket,
             c.key,
@@ -73,6 +73,7 @@ def conflicts(bucket: str) -> Plan[list[Conflict]]:
         )
         for c in done.list_conflicts.conflicts
     ]
+    return if_complete(found, done.list_conflicts.incomplete)
 
 
 def _repeated(kind: str, request: Any) -> Plan[Any]:

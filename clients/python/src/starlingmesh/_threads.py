@@ -14,7 +14,7 @@ from ._engine_threads import ThreadEngine, carry_out, iterate
 from ._registry import Item, Registry
 from ._sending import NO_RESULTS, flush, post, send
 from ._state_threads import Bucket, Role
-from ._types import Conflict, Member, MemberChange, Result, Results, Status
+from ._types import Conflict, Member, MemberChange, Members, Result, Results, Status
 from ._wait import Waiting
 
 if TYPE_CHECKING:
@@ -129,7 +129,7 @@ class App(Base):
         """
         carry_out(flush(self._engine, timeout))
 
-    def members(self, *, include_gone: bool = False, **targets: "Unpack[_calls.Targets]") -> list[Member]:
+    def members(self, *, include_gone: bool = False, **targets: "Unpack[_calls.Targets]") -> Members:
         """Return the alive and suspect members, sorted by name. include_gone adds those that are down or left."""
         return self._carry_out(_calls.members(include_gone, **targets))
 

@@ -186,6 +186,13 @@ class Snapshot(NamedTuple):
     """The share of the targets that acknowledged the request, from 0 to 1."""
 
 
+class Members(list["Member"]):
+    """A list of members."""
+
+    incomplete = ""
+    """Why members can be missing: the local node has not reached those that discovery names. It is usually empty."""
+
+
 class Results(Sequence[Result]):
     """One result for each node, sorted by the name of the node. With applications="all", there is one for each
     application.

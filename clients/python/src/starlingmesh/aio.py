@@ -13,7 +13,7 @@ from ._engine_aio import LoopEngine, carry_out, iterate
 from ._registry import Registry
 from ._sending import NO_RESULTS, flush, post, send
 from ._state_aio import Bucket, Role
-from ._types import Conflict, Error, Member, MemberChange, Result, Results, Status
+from ._types import Conflict, Error, Member, MemberChange, Members, Result, Results, Status
 from ._wait import Waiting
 
 if TYPE_CHECKING:
@@ -144,7 +144,7 @@ class App(Base):
         """
         await carry_out(flush(self._engine, timeout))
 
-    async def members(self, *, include_gone: bool = False, **targets: "Unpack[_calls.Targets]") -> list[Member]:
+    async def members(self, *, include_gone: bool = False, **targets: "Unpack[_calls.Targets]") -> Members:
         """Return the alive and suspect members, sorted by name. include_gone adds those that are down or left."""
         return await self._carry_out(_calls.members(include_gone, **targets))
 
