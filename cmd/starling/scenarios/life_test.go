@@ -282,6 +282,7 @@ func TestAMirrorSurvivesTheRestartOfANodeWithoutDiscovery(t *testing.T) {
 }
 
 func TestTheOthersFindARestartedNodeWithoutDiscovery(t *testing.T) {
+	const nextProbe = 1200 * time.Millisecond // the others probe the address only after the earlier process is down
 	seed := func(n *nodetest.Node) string { return map[string]string{"node-1": "discovery: {sources: []}"}[n.Name] }
 	for how, end := range map[string]func(*nodetest.Node){"stop": (*nodetest.Node).Stop, "kill": (*nodetest.Node).Kill} {
 		for _, away := range []time.Duration{0, 5 * time.Second, 3 * time.Minute} {
@@ -295,7 +296,7 @@ func TestTheOthersFindARestartedNodeWithoutDiscovery(t *testing.T) {
 					end(n)
 					w.Sleep(away)
 					n.Start()
-					w.awaitOutput(n, 2*time.Second, "state get flags a", 0, "on")
+					w.awaitOutput(n, crashIsDown+nextProbe+joinTime, "state get flags a", 0, "on")
 					w.must(w.Node(2), "state put flags b on")
 					for range 150 {
 						if w.Sleep(100 * time.Millisecond); m.Get("a") == nil {
