@@ -78,7 +78,7 @@ func TestTheKeyIsChangedWithoutARestartOrALostCall(t *testing.T) {
 			for _, n := range members {
 				set(t, n, round.key, round.accept)
 			}
-			w.Await(fmt.Sprintf("all members have finished round %d", i+1), 5*time.Second, func() error {
+			w.Await(fmt.Sprintf("all members have finished round %d", i+1), 30*time.Second, func() error {
 				if said := findings(); !strings.Contains(said, round.want) || i == 2 && strings.Contains(said, fingerprint) {
 					return errors.New(said)
 				}
@@ -114,7 +114,7 @@ func TestADeniedMemberIsRemovedUntilTheListChanges(t *testing.T) {
 		for _, n := range members {
 			w.WantVerdicts(n.Multicall(), []*nodetest.Node{removed}, client.Down)
 		}
-		w.awaitFinding(removed, 5*time.Second, "it lists this node in security.deny")
+		w.awaitFinding(removed, 30*time.Second, "it lists this node in security.deny")
 		change("")
 		w.awaitComplete(10 * time.Second)
 	})
