@@ -53,7 +53,10 @@ func TestAStreamedMulticallSendsResultsImmediately(t *testing.T) {
 	}
 }
 
-func TestAbcastUsesTheModeForItsConfirmation(t *testing.T) {
+// On the real clock, the timer that announces the end of a call could add an input at any point.
+func TestAbcastUsesTheModeForItsConfirmation(t *testing.T) { synctest.Test(t, checkModesOfAbcasts) }
+
+func checkModesOfAbcasts(t *testing.T) {
 	s := newTestService(t)
 	a := s.app("app")
 	for _, c := range []struct {
