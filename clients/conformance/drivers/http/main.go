@@ -57,6 +57,7 @@ func main() {
 			d.show(response)
 		}()
 	}
+	d.server.release(context.Background())
 }
 
 func (d *driver) show(message object) {

@@ -18,7 +18,7 @@ type server struct {
 	methods, topics, groups object // the values of methods are the `handle` commands
 	tags                    any
 
-	mu    sync.Mutex // guards lease
+	mu    sync.Mutex // guards lease, also while a new one is requested
 	lease string
 }
 
@@ -40,22 +40,33 @@ func (s *server) start(ctx context.Context) (object, error) {
 // retryInterval is the pause between two attempts to reach the sidecar.
 const retryInterval = 50 * time.Millisecond
 
+// leaseKeep is how long the sidecar keeps the methods and topics of a driver that was killed between two polls. The default is as long
+// as a scenario waits.
+const leaseKeep = 20 * time.Second
+
 // register sends the first Poll, and repeats it until there is a sidecar.
 func (s *server) register(ctx context.Context) (object, error) {
 	for {
+		s.mu.Lock()
 		response, err := s.api.post(ctx, "RpcService/Poll", object{
 			"methods": slices.Collect(maps.Keys(s.methods)), "topics": slices.Collect(maps.Keys(s.topics)), "groups": slices.Collect(maps.Keys(s.groups)),
-			"tags": s.tags, "wait": "1ms",
+			"tags": s.tags, "wait": "1ms", "keep": leaseKeep.String(),
 		})
+		s.lease, _ = response["lease"].(string)
+		s.mu.Unlock()
 		var rejected *apiError
 		if err == nil || errors.As(err, &rejected) && rejected.code != "SHUTTING_DOWN" {
-			lease, _ := response["lease"].(string)
-			s.mu.Lock()
-			s.lease = lease
-			s.mu.Unlock()
 			return response, err
 		}
 		<-time.After(retryInterval)
+	}
+}
+
+// release gives the lease back, so that the node stops serving at once. The program must exit afterwards.
+func (s *server) release(ctx context.Context) {
+	s.mu.Lock() // for good, so that serve does not register again
+	if s.lease != "" {
+		_, _ = s.api.post(ctx, "RpcService/Poll", object{"lease": s.lease, "release": true}) // the scenario may have killed the sidecar
 	}
 }
 

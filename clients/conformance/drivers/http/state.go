@@ -10,7 +10,7 @@ import (
 )
 
 // keep is how long an entry exists after the program has ended. A program without a client library writes its entries again before that.
-const keep = 3 * time.Second
+const keep = 6 * time.Second
 
 // state has the entries of the driver.
 type state struct {
@@ -89,7 +89,7 @@ func (s *state) do(ctx context.Context, name string, c object) (object, error) {
 
 // keepEntries writes all entries again, without end.
 func (s *state) keepEntries(ctx context.Context) {
-	for ; ; <-time.After(keep / 4) {
+	for ; ; <-time.After(keep / 8) {
 		s.mu.Lock()
 		for id, entry := range s.entries {
 			if _, err := s.api.post(ctx, "StateService/PutEntry", entry); err != nil {
