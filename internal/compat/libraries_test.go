@@ -190,18 +190,39 @@ const scenarios = `payload|does_not_exist|members_are_listed|owner_of_a_key|wait
 	`without_a_handler|caller_cancels|one_result_for_each|Targets_select|streamed_multicall|without_a_reply|deletes_its_entry|` +
 	`leads_at_a_time|outlive|merges_values|state_group|in_order|publisher_can_wait|registered_again`
 
+// copyRepaired copies the scenarios and the HTTP driver of the release, without the two races that make them fail by chance.
+func copyRepaired(t *testing.T, dir string) {
+	t.Helper()
+	for _, part := range []string{"scenarios", "drivers/http"} {
+		check(t, os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(old.tree, "clients/conformance", part))))
+	}
+	for _, r := range []struct{ file, after, add string }{
+		// The server must have the request before it is killed.
+		{"scenarios/results.txt", `fast sees {"saw": "result", "node": "node-1", "verdict": "replied"}` + "\n", `server sees {"saw": "request"}` + "\n"},
+		// A driver that exits between two polls leaves its methods for a minute, which is as long as the next scenario waits.
+		{"drivers/http/serve.go", `"wait": "1ms",`, ` "keep": "20s",`},
+	} {
+		before, rest, found := strings.Cut(version{tree: dir}.read(t, r.file), r.after)
+		if !found {
+			t.Fatalf("%s of the release lacks %q", r.file, r.after)
+		}
+		write(t, dir, r.file, before+r.after+r.add+rest)
+	}
+}
+
 func TestClientLibrariesOfTheReleaseWorkWithTheNewSidecar(t *testing.T) {
 	begin(t)
 	built := must(cached(release[:7]+"-drivers", `cd "$1/clients/conformance" && go test -c -vet=off -buildvcs=false -trimpath -o "$OLDPWD/suite" . &&
-		go build -buildvcs=false -trimpath -o "$OLDPWD/" ./drivers/go ./drivers/http`, old.tree))(t)
+		go build -buildvcs=false -trimpath -o "$OLDPWD/" ./drivers/go`, old.tree))(t)
 	suite := filepath.Join(old.tree, "clients/conformance")
 	python := fmt.Sprintf("env PYTHONPATH=%q %q %q", filepath.Join(old.tree, "clients/python/src"), old.python(t), filepath.Join(suite, "drivers/python/driver.py"))
 	dir := t.TempDir()
-	check(t, os.Symlink(filepath.Join(suite, "scenarios"), filepath.Join(dir, "scenarios")))
+	copyRepaired(t, dir)
+	check(t, shell(suite, `go build -buildvcs=false -trimpath -o "$1/driver" "$1"/drivers/http/*.go`, dir))
 	write(t, dir, "drivers/node/driver.mjs",
 		strings.Replace(old.read(t, "clients/conformance/drivers/node/driver.mjs"), "../../../node", must(oldNode())(t), 1))
 	drivers := map[string]string{
-		"go": fmt.Sprintf("%q", filepath.Join(built, "go")), "http": fmt.Sprintf("%q", filepath.Join(built, "http")),
+		"go": fmt.Sprintf("%q", filepath.Join(built, "go")), "http": fmt.Sprintf("%q", filepath.Join(dir, "driver")),
 		"node": "node driver.mjs", "python": python, "python-asyncio": python + " --asyncio",
 	}
 	for name, command := range drivers {
