@@ -1,6 +1,7 @@
 """aio.App with two sidecars. What it shares with App is tested there."""
 
 import asyncio
+from collections import defaultdict
 from typing import Any
 
 import pytest
@@ -33,30 +34,31 @@ def test_coroutines_and_functions_can_be_handlers(run: Run, cluster: Sidecars) -
 
 def test_a_handler_is_canceled_when_the_caller_gives_up(run: Run, cluster: Sidecars) -> None:
     async def test() -> None:
-        started, canceled = asyncio.Event(), asyncio.Event()
+        started, canceled = (defaultdict[object, asyncio.Event](asyncio.Event) for _ in range(2))  # by value
         server, caller = App(socket=cluster.sockets["node-2"]), App(socket=cluster.sockets["node-1"])
 
         @server.handle("slow")
         async def slow(request: Request) -> None:
-            started.set()
+            started[request.value].set()
             try:
                 await asyncio.sleep(PATIENCE)
             except asyncio.CancelledError:
-                canceled.set()
+                canceled[request.value].set()
                 raise
 
         async with server, caller:
             timeout = 0.1
-            while not started.is_set():  # on a busy machine, the call can end before the handler starts
-                assert (await caller.call("slow", node="node-2", timeout=timeout)).verdict == "timed_out"
+            while True:  # on a busy machine, the call can end before the node confirms it or the handler starts
+                result = await caller.call("slow", timeout, node="node-2", timeout=timeout)
+                assert not result.ok
+                if result.verdict == "timed_out" and started[timeout].is_set():
+                    break
                 timeout *= 2
-            await canceled.wait()
-            canceled.clear()
-            started.clear()
-            call = asyncio.create_task(caller.call("slow", node="node-2", timeout=PATIENCE))
-            await started.wait()
+            await canceled[timeout].wait()
+            call = asyncio.create_task(caller.call("slow", "patient", node="node-2", timeout=10 * PATIENCE))
+            await started["patient"].wait()
             call.cancel()
-            await canceled.wait()
+            await canceled["patient"].wait()
             assert (await caller.call("starling.ping", "still connected", node="node-2")).ok
 
     run(test())
@@ -80,6 +82,8 @@ def test_open_calls_and_watches_end_with_the_app(run: Run, cluster: Sidecars) ->
         watching = asyncio.create_task(watch())
         call = asyncio.create_task(app.call("slow", node="node-1", timeout=PATIENCE))
         await started.wait()
+        while not changes:
+            await asyncio.sleep(0.01)
         await app.close(timeout=0.1)
         with pytest.raises(Error, match="CONNECTION_LOST"):
             await call

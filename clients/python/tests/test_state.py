@@ -119,7 +119,7 @@ def test_the_block_of_a_coroutine_is_canceled_when_the_role_is_lost(cluster: Clu
                 pytest.fail("the block was not canceled")
             assert role.lost.is_set()
             await asyncio.to_thread(cluster.start, "node-1")
-            online = await app.bucket("online").mirror()
+            online = await app.bucket("online").mirror(PATIENCE)  # it waits until the node has joined
             await app.bucket("online").hold("ada", "web")
             async for key in online.changes():
                 assert values(online[key]) == [("ada", "node-1", "web")]
