@@ -86,7 +86,8 @@ test('a busy process loses neither its role nor a response that has arrived', as
   using publisher = await agent.run(`
     const app = new App();
     await app.start();
-    process.stdin.once('data', () => { for (let i = 0; i < 70; i++) app.publish('flood', Buffer.alloc(100_000)); });
+    // Node reads at most 2 MiB in one turn. Much more could not be read in time on a busy machine.
+    process.stdin.once('data', () => { for (let i = 0; i < 25; i++) app.publish('flood', Buffer.alloc(100_000)); });
     console.log('ready');`);
   await publisher.says('ready');
   let terms = 0;

@@ -7,7 +7,6 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -107,12 +106,15 @@ test('real sidecars can be cut off, killed and started again', async () => {
 
 test('the web service counts the requests of all workers of the module cluster', async () => {
   await using cluster = await Sidecars.start({ nodes: 1 });
-  const free = createServer().listen(0, '127.0.0.1');
-  await once(free, 'listening');
-  const { port } = free.address() as { port: number };
-  free.close();
-  using web = new Program(['workers.mjs'], { STARLING_SOCKET: cluster.sockets['node-1'], PORT: String(port) }, folder);
+  const text = `
+    import cluster from 'node:cluster';
+    import './workers.mjs';
+    cluster.on('listening', (_, { port }) => console.log('port ' + port));`;
+  await writeFile(join(folder, 'any-port.mjs'), text);
+  using web = new Program(['any-port.mjs'], { STARLING_SOCKET: cluster.sockets['node-1'], PORT: '0' }, folder);
   await web.says('ready', 2);
+  await web.says('port');
+  const port = web.output.match(/port (\d+)/)?.[1];
   for (const total of [1, 2, 3, 4]) {
     const response = await fetch(`http://127.0.0.1:${port}/served`, { headers: { connection: 'close' } });
     assert.deepEqual(await response.json(), { total, missing: 0 });
