@@ -161,7 +161,7 @@ func (e *Exec) run(ctx context.Context) ([]byte, error) {
 }
 
 // runInto runs a command and collects its standard output. Package exec would close the pipe after WaitDelay although it has not read it,
-// if this process gets no CPU time for so long. A part of the list would then look like the whole.
+// if this process gets no CPU time meanwhile. A part of the list would then look like the whole.
 func runInto(cmd *exec.Cmd, stdout *limitedBuffer) error {
 	r, w, err := os.Pipe()
 	if err != nil {
