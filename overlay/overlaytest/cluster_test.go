@@ -134,6 +134,7 @@ func (c *cluster) start(name string, contacts ...string) *node {
 	cfg := overlay.Default()
 	cfg.Cluster, cfg.Name, cfg.Listen = clusterName, name, "127.0.0.1:0"
 	cfg.Memory = c.memory
+	cfg.Limits.Link.WriteStall, cfg.Limits.Unacked = eventually, eventually // a slow machine must not end the link of a hostile member
 	var err error
 	if cfg.Keys, err = keys.FromKeys(clusterName, c.key); err != nil {
 		c.t.Fatal(err)
