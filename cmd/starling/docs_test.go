@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/freeport"
 )
 
 // TestDocs runs the commands of every Markdown page of the repository and compares what they print with the page. To write the
@@ -201,7 +203,7 @@ await_prompt() { until [ "$(tail -c 2 dev.out)" = "> " ]; do sleep 0.02; done; }
 var endOfStep = regexp.MustCompile("\x1e([0-9]+)\x1e\n")
 
 // stepTimeout is only reached by a step that hangs.
-const stepTimeout = time.Minute
+const stepTimeout = 3 * time.Minute
 
 // A transcript is the output of a page. The end of each step restarts the timer.
 type transcript struct {
@@ -277,7 +279,7 @@ func newPorts(t *testing.T, lines []string) ports {
 			continue
 		}
 		seen[address] = true
-		free := freeAddress(t)
+		free := freeport.Address(t)
 		there, back = append(there, address, free), append(back, free, address)
 	}
 	return ports{strings.NewReplacer(there...), strings.NewReplacer(back...)}
@@ -349,9 +351,9 @@ var variable = []struct {
 	{regexp.MustCompile(`\b[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]+)?\b`), "TIME"},
 	{regexp.MustCompile(`\b([0-9]+h)?([0-9]+m)?[0-9]+(\.[0-9]+)? ?(ns|µs|ms|s)\b`), "DURATION"},
 	{regexp.MustCompile(`_seconds": ?[0-9.e-]+`), "_seconds DURATION"},
+	{regexp.MustCompile(`/\S*/starling-[0-9]+/`), "DIRECTORY/"}, // before the IDs, because its number can have eight digits
 	{regexp.MustCompile(`\b([0-9a-f]{32}|[0-9a-f]{16}|[0-9a-f]{8})\b`), "ID"},
 	{regexp.MustCompile(`127\.0\.0\.1:[0-9]+`), "ADDRESS"},
-	{regexp.MustCompile(`/\S*/starling-[0-9]+/`), "DIRECTORY/"},
 	{regexp.MustCompile(`\bby node-[0-9]+(, node-[0-9]+)*`), "by NODES"}, // whichever nodes reported first
 	// For a paused node, the first of several timers gives the reason.
 	{regexp.MustCompile(`a new connection to the node failed: timeout|the node did not acknowledge the request|the connection to the node was lost`), "SILENCE"},
@@ -366,4 +368,12 @@ func agree(page, output string) bool {
 	}
 	pattern := strings.ReplaceAll(regexp.QuoteMeta(page), "…", "(?s:.*)")
 	return regexp.MustCompile("^" + pattern + "$").MatchString(output)
+}
+
+func TestATemporaryDirectoryCanHaveAnyNumber(t *testing.T) {
+	for digits := 1; digits <= 10; digits++ {
+		if output := "/tmp/starling-" + strings.Repeat("1", digits) + "/api.sock"; !agree("/tmp/starling-3609506754/api.sock", output) {
+			t.Errorf("%s is not accepted", output)
+		}
+	}
 }

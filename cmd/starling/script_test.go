@@ -19,7 +19,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/freeport"
 )
 
 func TestMain(m *testing.M) {
@@ -33,7 +33,7 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(env *testscript.Env) error {
-			env.Setenv("PROBES", freeAddress(t))
+			env.Setenv("PROBES", freeport.Address(t))
 			return nil
 		},
 		Condition: func(name string) (bool, error) {
@@ -51,12 +51,6 @@ func TestScripts(t *testing.T) {
 			"exits": exits, "shows": shows, "listening": listening, "serving": serving, "empty": empty, "gone": gone,
 		},
 	})
-}
-
-// freeAddress returns an address at which a sidecar can listen.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	return fmt.Sprintf("127.0.0.1:%d", clustertest.FreePort(t))
 }
 
 // fetch is a program of the scripts: it shows what is at each URL.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/e2e/netns"
+	"github.com/starlingmesh/starling/internal/freeport"
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 )
@@ -43,7 +44,7 @@ func newNodes(t *testing.T, nodes int, more string) *gossipNodes {
 	t.Helper()
 	n := &gossipNodes{t: t, dir: t.TempDir(), more: more}
 	for range nodes {
-		n.ports = append(n.ports, clustertest.FreePort(t))
+		n.ports = append(n.ports, freeport.Reserve(t))
 	}
 	return n
 }
@@ -140,13 +141,13 @@ func TestANodeThatLeavesIsWithdrawnAndAKilledOneIsNot(t *testing.T) {
 // agent starts a Serf agent. It returns functions that run a command of serf, and that return the log.
 func agent(t *testing.T, args ...string) (ask func(words ...string) string, log func() string) {
 	t.Helper()
-	rpc := fmt.Sprintf("127.0.0.1:%d", clustertest.FreePort(t))
+	rpc := fmt.Sprintf("127.0.0.1:%d", freeport.Reserve(t))
 	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := exec.Command("serf", append([]string{"agent", "-node=other", "-rpc-addr=" + rpc, "-profile=local",
-		fmt.Sprintf("-bind=127.0.0.1:%d", clustertest.FreePort(t)), "-log-level=debug"}, args...)...)
+		fmt.Sprintf("-bind=127.0.0.1:%d", freeport.Reserve(t)), "-log-level=debug"}, args...)...)
 	c.Stdout, c.Stderr = file, file
 	if err := c.Start(); err != nil {
 		t.Fatal(err)

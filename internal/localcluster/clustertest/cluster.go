@@ -4,15 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/freeport"
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -173,7 +171,7 @@ func Seeds(t *testing.T, n int) func(name string, s *localcluster.Settings) {
 	listen := map[string]string{}
 	var list []string
 	for i := range n {
-		addr := fmt.Sprintf("127.0.0.1:%d", FreePort(t))
+		addr := freeport.Address(t)
 		listen[fmt.Sprintf("node-%d", i+1)] = addr
 		list = append(list, addr)
 	}
@@ -183,35 +181,6 @@ func Seeds(t *testing.T, n int) func(name string, s *localcluster.Settings) {
 			s.Listen = addr
 		}
 	}
-}
-
-// takenPorts has the results of FreePort.
-var takenPorts sync.Map
-
-// FreePort returns a port that is free for TCP and UDP, and never the same one twice. It is below the range from which the kernel selects
-// ports (from 32768 on Linux, from 49152 elsewhere), so that no other process gets it by accident.
-func FreePort(t *testing.T) int {
-	t.Helper()
-	var lc net.ListenConfig
-	for range 100 {
-		port := 10000 + rand.IntN(20000)
-		if _, taken := takenPorts.LoadOrStore(port, true); taken {
-			continue
-		}
-		addr := fmt.Sprintf("127.0.0.1:%d", port)
-		tcp, err := lc.Listen(t.Context(), "tcp", addr)
-		if err != nil {
-			continue
-		}
-		udp, err := lc.ListenPacket(t.Context(), "udp", addr)
-		_ = tcp.Close()
-		if err == nil {
-			_ = udp.Close()
-			return port
-		}
-	}
-	t.Fatal("found no free port after 100 attempts")
-	return 0
 }
 
 // checkLogs fails the test if a sidecar has panicked or has a data race. After a failure it shows the end of each log.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/freeport"
 	"github.com/starlingmesh/starling/internal/history"
 	"github.com/starlingmesh/starling/internal/localcluster"
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
@@ -61,7 +62,7 @@ func (p *processes) Add(name, replaced string, h http.Handler) {
 	p.t.Cleanup(server.Close)
 	p.added++
 	delete(p.machines, replaced)
-	p.machines[name] = &machine{p.Node(p.added), name, fmt.Sprint("127.0.0.1:", clustertest.FreePort(p.t)), server.URL + "/"}
+	p.machines[name] = &machine{p.Node(p.added), name, fmt.Sprint("127.0.0.1:", freeport.Reserve(p.t)), server.URL + "/"}
 	var list strings.Builder
 	for _, m := range p.machines {
 		fmt.Fprintln(&list, m.listen)
