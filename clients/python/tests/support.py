@@ -134,7 +134,8 @@ class Proxy:
                     self.break_after = float("inf")
                     target.sendall(data[: max(0, int(left))])
                     break
-                self.break_after -= len(data)
+                if left < float("inf"):  # otherwise this could overwrite the limit that a test has just set
+                    self.break_after = left - len(data)
                 target.sendall(data)
         for side in (source, target):
             with suppress(OSError):
