@@ -52,7 +52,7 @@ QUICK = failed=0; \
 	$(GOTEST) -short -p 6 $(QUICKFLAGS) $(call keep,quick) $(call slowFirst,$(PACKAGES)) || failed=1; \
 	$(GOTEST) -short $(QUICKFLAGS) $(call keep,twins) $(TWINS) && exit $$failed
 
-test: ## run the quick tests of every package (2 to 3 minutes)
+test: ## run the quick tests of every package (2 minutes)
 	@$(QUICK)
 
 check: ## before a commit: lint, check the generated files, and run the quick tests (a minute more than test)

@@ -44,7 +44,7 @@ func build(then func() int) (code int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("look for the module: %w", err)
 	}
-	c := exec.Command("go", append(args, "./cmd/starling")...) //nolint:noctx // as above
+	c := exec.Command("go", append(args, "./cmd/starling")...) //nolint:noctx,gosec // as above; the developer sets the flags
 	c.Dir = strings.TrimSpace(string(where))                   // the directory of go.mod, because the tests can belong to another module
 	out, err := c.CombinedOutput()
 	if err != nil {
