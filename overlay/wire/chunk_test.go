@@ -200,11 +200,11 @@ func announcing(size, follow int) []byte {
 	return frame
 }
 
-func TestAnAnnouncedSizeIsAllocatedWhenHalfOfItHasArrived(t *testing.T) {
+func TestAnAnnouncedSizeIsAllocatedWhenAnEighthOfItHasArrived(t *testing.T) {
 	const size = 8 * ChunkMax
 	for _, c := range []struct{ announced, follow, blocks int }{
-		{size, size, 4}, {size, size + 100, 4}, {size, size + 3*ChunkMax, 4}, {size, size * 3 / 4, 4}, {size, size / 4, 2},
-		{protocol.MaxPayload, size, 8}, {math.MaxInt, size, 8},
+		{size, size, 1}, {size, size + 100, 1}, {size, size + 3*ChunkMax, 3}, {size, size * 3 / 4, 1}, {size, size / 16, 1},
+		{ChunkMax, ChunkMax, 0}, {protocol.MaxPayload, size - 100, 8}, {math.MaxInt, size, 8},
 	} {
 		a, borrowed, most := opened(), 0, 0
 		a.Borrow = func() []byte { borrowed++; most = max(most, borrowed); return make([]byte, 0, ChunkMax) }
@@ -214,7 +214,7 @@ func TestAnAnnouncedSizeIsAllocatedWhenHalfOfItHasArrived(t *testing.T) {
 		arrived := 0
 		for piece := range slices.Chunk(slices.Concat(chunks(1, want)...), keepSpace) {
 			got, _, _ = a.Next(piece)
-			if arrived += len(piece); a.Held() > 2*arrived || a.held() > a.Held()+ChunkMax+2*keepSpace {
+			if arrived += len(piece); a.Held() > 8*arrived || a.held() > a.Held()+ChunkMax+2*keepSpace {
 				t.Fatalf("%+v: %d bytes arrived, %d are held, and %d are reported", c, arrived, a.held(), a.Held())
 			}
 		}
