@@ -3,7 +3,7 @@
 // target gets.
 //
 // A request (ASK) means: run the call if you have not seen it, and return its result. So it can be repeated safely. The
-// target confirms it with an ANSWER without a result, and sends the result in a second ANSWER.
+// target confirms it with an ANSWER without a result, and sends the result in a second ANSWER. A quick result can replace the first.
 //
 // Example: A has no link to C, and the network between them is broken. B can reach both.
 //

@@ -114,7 +114,11 @@ func (r *Calls) Ask(now time.Time, on protocol.LinkID, from protocol.PeerInfo, m
 		answer(&result)
 		return
 	}
-	answer(nil)
+	if how == isNew && r.series.includes(now, c) {
+		c.receiptAt = now.Add(echo.ReceiptAfter)
+	} else {
+		answer(nil)
+	}
 	if !slices.Contains(c.waiting, on) {
 		if c.waiting = append(c.waiting, on); len(c.waiting) > waitingMax {
 			c.waiting = c.waiting[1:]

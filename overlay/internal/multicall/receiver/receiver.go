@@ -66,6 +66,7 @@ type Calls struct {
 	callers *once.Callers
 	timers  deadline.Queue[*call]
 	pace    time.Duration // see payload.go
+	series  series
 }
 
 // New returns the calls of a node that started at the given time.
@@ -146,6 +147,9 @@ func (r *Calls) wake(now time.Time, c *call, out *protocol.Out) {
 	if c.relay != nil {
 		c.relay.Wake(now, out)
 	}
+	if deadline.Due(now, c.receiptAt) {
+		r.sendReceipt(c, out)
+	}
 	if deadline.Due(now, c.payload.nextAt) {
 		r.askSource(now, c, out)
 	}
@@ -154,7 +158,7 @@ func (r *Calls) wake(now time.Time, c *call, out *protocol.Out) {
 
 // update does what follows from a change of a call, and sets its timer.
 func (r *Calls) update(now time.Time, c *call, out *protocol.Out) {
-	at := deadline.Earliest(c.forgetAt, c.expireAt, c.payload.nextAt)
+	at := deadline.Earliest(c.forgetAt, c.expireAt, c.receiptAt, c.payload.nextAt)
 	if c.relay != nil {
 		c.relay.Update(now, c.settled(), out)
 		r.stats.GatheredBytes += c.relay.Memory() - c.gathered

@@ -57,6 +57,9 @@ func (r *Calls) finish(now time.Time, c *call, result protocol.Result, out *prot
 	result.Size = uint32(len(result.Payload))
 	c.state, c.result = finished, result
 	r.keep(c)
+	if c.receiptAt = (time.Time{}); len(c.waiting) > 0 {
+		r.series.add(now, c)
+	}
 	for _, l := range c.waiting {
 		own := r.own(c.result)
 		out.Add(protocol.Send{Link: l, Msg: protocol.Answer{ID: c.ID, Node: r.self, Result: &own}})

@@ -30,6 +30,7 @@ type call struct {
 	direct     bool // the caller itself has sent the call and its payload to this node
 
 	arrivedAt time.Time
+	receiptAt time.Time // a direct request is confirmed then, see receipt.go
 	stopAt    time.Time // the deadline, or earlier if no node has the payload: the handler is canceled
 	expireAt  time.Time // a moment later: the last report is sent
 	forgetAt  time.Time

@@ -1,0 +1,56 @@
+package multicall
+
+import (
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+func TestOnlyInASeriesOfQuickCallsTheResultReplacesTheConfirmation(t *testing.T) {
+	const atOnce, later = "Answer>1 Dispatch", "Dispatch"
+	s := newSingle(t, 2)
+	s.linked(1)
+	var m protocol.Call
+	ask := func(method, want string) {
+		t.Helper()
+		m = s.call(1, m.ID.Seq+1)
+		m.Request.Method = method
+		s.from(1, protocol.Ask{Call: m})
+		s.want(want)
+	}
+	finish := func(after time.Duration) {
+		t.Helper()
+		s.pass(after)
+		s.result(m.ID, reply("x"))
+		s.want("Answer>1")
+	}
+	begin := func() {
+		t.Helper()
+		for range 16 {
+			ask("m", atOnce)
+			finish(time.Millisecond)
+		}
+		ask("m", later)
+	}
+	begin()
+	finish(time.Millisecond)
+	s.pass(time.Second) // a pause ends the series, and no confirmation follows a result
+	s.want("")
+
+	begin()
+	s.pass(echo.ReceiptAfter) // the handler hangs
+	s.want("Answer>1")
+	finish(time.Second)
+	s.pass(time.Second)
+
+	begin()
+	s.from(1, protocol.Ask{Call: m}) // a repeated request
+	s.want("Answer>1")
+	finish(0)
+	ask("other", atOnce)
+	ask("m", later)
+	finish(5 * time.Millisecond) // a slow call ends the series
+	ask("m", atOnce)
+}
