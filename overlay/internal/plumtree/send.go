@@ -49,8 +49,8 @@ func (e *cached) push(n *neighbor, msg protocol.Message, out *protocol.Out) {
 const (
 	// announceMax is the number of announcements that are sent without waiting for AnnounceEvery.
 	announceMax = protocol.MaxRanges
-	// busyFrom is the size in bytes of the broadcasts whose announcement does not wait for AnnouncePause. The cache keeps those of a busy
-	// origin only for a short time.
+	// busyFrom is the size in bytes of the broadcasts whose announcement waits for only half of AnnouncePause. A busy origin soon has to
+	// wait for a node that lacks them.
 	busyFrom = 64 << 10
 )
 
@@ -58,8 +58,11 @@ const (
 func (t *Tree) announce(now time.Time, n *neighbor, e *cached, out *protocol.Out) {
 	n.announce, n.announceBytes = append(n.announce, e), n.announceBytes+e.size
 	at := now.Add(t.cfg.AnnounceEvery)
-	if n.hasRoutes(e.id.Stream) && n.announceBytes < busyFrom {
-		at = deadline.Later(at, n.announcedAt.Add(t.cfg.AnnouncePause))
+	if pause := t.cfg.AnnouncePause; n.hasRoutes(e.id.Stream) {
+		if n.announceBytes >= busyFrom {
+			pause /= 2
+		}
+		at = deadline.Later(at, n.announcedAt.Add(pause))
 	}
 	if n.announceAt = deadline.Earliest(n.announceAt, at); len(n.announce) >= announceMax {
 		n.sendAnnouncements(now, out)
