@@ -37,7 +37,7 @@ func limitsReference() string {
 		{"large replies that a node fetches at the same time", fmt.Sprintf("%d, %s", calls.Caller.Requests.Fetches, size(calls.Caller.Requests.FetchBytes)), fmt.Sprintf("node: %d", calls.Caller.Requests.Fetches/4), "The others wait."},
 		{"replies to the calls of local applications", "the memory limit", "call: " + size(api.ReplyBytes), "The result is `result_lost`."},
 		{"messages to subscribers that do not read them", "the memory limit", "application: " + size(api.EventBytes), "Messages are dropped, and the application receives their number."},
-		{"recent messages of topics, for nodes that missed them", fmt.Sprintf("%s, %s", count(casts.CacheCount), size(casts.CacheBytes)), "-", "The oldest are deleted."},
+		{"recent messages of topics, for nodes that missed them", fmt.Sprintf("%s, %s", count(casts.CacheCount), size(casts.CacheBytes)), "sender: about " + size(casts.CacheAhead) + ", more after a failure", "The oldest are deleted."},
 		{"messages of topics that wait for an earlier one", size(casts.OrderTotal), "sender: " + size(casts.OrderBytes), "The earlier one is reported as missed."},
 		{"missing messages of topics that a node requests", count(casts.MissingMax) + ", about 200 bytes each", "peer: " + count(casts.MissingMax/4), "Further ones are reported as missed."},
 		{"senders of topics", count(casts.WindowsMax) + ", about 300 bytes each", "-", "The sender that was silent for the longest time is forgotten."},

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -182,6 +183,9 @@ func (c *Core) membersChanged(now time.Time, o protocol.MembersChanged) {
 		if ch.Kind == protocol.ChangeSuspect || ch.Kind == protocol.ChangeDown {
 			c.tree.Trouble(now)
 		}
+		if !ch.Member.Entry.HasBatches() { // learn checks whether it is living
+			c.tree.SetPaced(false)
+		}
 		if ch.Kind == protocol.ChangeLeft {
 			c.tree.Left(now, ch.Member.Entry.ID, &c.inner)
 		}
@@ -194,7 +198,7 @@ func (c *Core) membersChanged(now time.Time, o protocol.MembersChanged) {
 	c.views.SetSelf(c.dir.Self().Info())
 }
 
-// learn passes the living members to the views.
+// learn passes the living members to the views, and tells the tree whether all of them have flow control.
 func (c *Core) learn(now time.Time) {
 	c.learnAt = time.Time{}
 	var living []*protocol.Entry
@@ -204,6 +208,7 @@ func (c *Core) learn(now time.Time) {
 		}
 	}
 	c.views.Learn(now, living, &c.inner)
+	c.tree.SetPaced(!slices.ContainsFunc(living, func(e *protocol.Entry) bool { return !e.HasBatches() }))
 	c.forgetEnded(now)
 }
 

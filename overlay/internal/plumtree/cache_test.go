@@ -3,6 +3,8 @@ package plumtree
 import (
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // burst lets a quiet origin send one broadcast, and a busy one twice as much as the cache holds.
@@ -37,5 +39,34 @@ func TestTheCacheKeepsABurstAfterAFailure(t *testing.T) {
 	o.wait(29 * time.Second)
 	if held := o.tree.Held(); held < 15<<20 {
 		t.Errorf("the cache has only %d bytes", held)
+	}
+}
+
+func TestWithFlowControlTheCacheKeepsWhatAHealthyNodeCanLack(t *testing.T) {
+	const size = 256 << 10
+	for name, c := range map[string]struct {
+		paced, trouble bool
+		last           int // bytes of the last broadcast
+		kept           int
+	}{
+		"paced":               {true, false, size, 13},
+		"a large last one":    {true, false, protocol.MaxPayload, 13},
+		"with an old member":  {false, false, size, 40},
+		"after a failed link": {true, true, size, 40},
+	} {
+		o := newSingle(t, Default())
+		o.up(1, "b")
+		if o.tree.SetPaced(c.paced); c.trouble {
+			o.tree.Trouble(o.now)
+		}
+		m := gossip("x", 0, size)
+		for range 39 {
+			m.ID.Seq++
+			o.recv(1, m)
+		}
+		o.recv(1, gossip("x", 40, c.last))
+		if kept := o.tree.cache.count; kept != c.kept || o.tree.cache.get(gossip("x", uint64(41-kept), 0).ID) == nil {
+			t.Errorf("%s: the cache has %d broadcasts, want the last %d", name, kept, c.kept)
+		}
 	}
 }

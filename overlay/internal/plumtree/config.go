@@ -15,7 +15,7 @@ type Config struct {
 	// AnnounceEvery is the time for which announcements for a lazy link are collected. It must be
 	// shorter than GraftAfter.
 	AnnounceEvery time.Duration
-	// AnnouncePause is the minimum time between two announcements of a few small broadcasts. If it is too short, a steady publisher causes
+	// AnnouncePause is the minimum time between two announcements of a few small broadcasts; others wait half as long. If it is too short, a steady publisher causes
 	// more announcements than broadcasts. If it is too long, the children of a hanging node wait for longer.
 	AnnouncePause time.Duration
 
@@ -50,6 +50,9 @@ type Config struct {
 	// CacheKeep is the memory in bytes to which the cache shrinks after CacheBurstFor, unless a link or a member has failed.
 	CacheKeep     int
 	CacheBurstFor time.Duration
+	// CacheAhead is the number of bytes by which a sender of topics is at most ahead of a healthy node, without its last broadcast. The cache
+	// keeps no more of one sequence, unless a link or a member has failed, or there is no flow control. If it is too low, healthy nodes get gaps.
+	CacheAhead int
 
 	// WindowFor is the time after the last broadcast of an origin for which its window is kept. It must
 	// be longer than CacheFor.
@@ -90,7 +93,7 @@ func Default() Config {
 		AnnounceEvery: 20 * time.Millisecond, AnnouncePause: 200 * time.Millisecond,
 		GraftAfter: 50 * time.Millisecond, GraftAfterMax: 3 * time.Second, ExpectFor: 2 * time.Second, GraftBytes: 256 << 20, GraftBurst: 8 << 20,
 		SwapOne: 3, SwapMany: 7, ManyFor: 10 * time.Second, RecentFor: time.Second,
-		CacheFor: 30 * time.Second, CacheBytes: 16 << 20, CacheCount: 32_768, CacheKeep: 4 << 20, CacheBurstFor: 2 * time.Second,
+		CacheFor: 30 * time.Second, CacheBytes: 16 << 20, CacheCount: 32_768, CacheKeep: 4 << 20, CacheBurstFor: 2 * time.Second, CacheAhead: 3 << 20,
 		WindowFor: 60 * time.Second, WindowsMax: 65_536, MarksMax: 65_536, JumpMax: 1 << 31,
 		OrderCount: 32_768, OrderBytes: 8 << 20, OrderTotal: 16 << 20, GiveUpAfter: 5 * time.Second, MissingMax: 65_536,
 		LastAfter: []time.Duration{time.Second, 5 * time.Second}, NewFor: time.Second,
@@ -123,6 +126,7 @@ func (c *Config) Validate() error {
 		{"swap one", c.SwapOne},
 		{"swap many", c.SwapMany},
 		{"cache count", c.CacheCount},
+		{"cache ahead", c.CacheAhead},
 		{"windows max", c.WindowsMax},
 		{"marks max", c.MarksMax},
 		{"order count", c.OrderCount},

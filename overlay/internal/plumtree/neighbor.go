@@ -119,6 +119,9 @@ func (t *Tree) NeighborDown(now time.Time, link protocol.LinkID, out *protocol.O
 // Trouble is called when a link or a member has failed. A node may soon request much, so the cache keeps all that it can.
 func (t *Tree) Trouble(now time.Time) { t.cache.fullUntil = now.Add(t.cfg.CacheFor) }
 
+// SetPaced sets whether all members have flow control. Then no healthy node requests a broadcast that is more than CacheAhead behind.
+func (t *Tree) SetPaced(paced bool) { t.cache.paced = paced }
+
 // Timing stores a round trip time of a link.
 func (t *Tree) Timing(link protocol.LinkID, rtt time.Duration) {
 	if n := t.neighbor(link); n != nil {
