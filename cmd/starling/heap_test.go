@@ -26,27 +26,63 @@ func TestOnlyABusySidecarWithASmallHeapCollectsLessOften(t *testing.T) {
 		t.Errorf("an idle sidecar has %+v", idle)
 	}
 	p := busyPacer(heapUse{})
-	for live, want := range map[uint64]int{2: 300, 5: 200, 40: 100} {
-		if p.collected(time.Unix(int64(10*live), 0), heapUse{live: live * heapMiB}); p.percent() != want {
-			t.Errorf("with %d MiB the percentage is %d, want %d", live, p.percent(), want)
+	for _, c := range []struct {
+		live, scanned uint64
+		want          int
+	}{{2, 2, 325}, {5, 2, 200}, {10, 2, 50}, {10, 10, 100}, {40, 2, 50}, {40, 45, 100}} {
+		if p.collected(time.Unix(100, 0), heapUse{live: c.live * heapMiB, scanned: c.scanned * heapMiB}); p.percent() != c.want {
+			t.Errorf("%+v: the percentage is %d", c, p.percent())
 		}
 	}
 }
 
-func TestTheHeadroomFollowsTheLoad(t *testing.T) {
-	var p heapPacer
-	now := time.Unix(1, 0)
-	for _, load := range []struct {
-		every time.Duration
-		want  uint64
-	}{{200 * time.Millisecond, headroomMin}, {10 * time.Millisecond, headroomMax}, {time.Second, headroomMin}} {
-		for range 100 {
-			now = now.Add(load.every)
-			p.collected(now, heapUse{})
+func TestOnlyLargePayloadsGetALargeHeadroom(t *testing.T) {
+	use := heapUse{live: 4 * heapMiB, resident: 30 * heapMiB}
+	p := busyPacer(use)
+	for i, load := range []struct {
+		ticks        int
+		small, large uint64 // MiB in each tick
+		headroom     int
+	}{{20, 100, 0, 10}, {1, 0, 8, 16}, {1, 0, 100, 20}, {20, 0, 4, 20}, {largeFor - 1, 100, 0, 20}, {1, 100, 0, 10}} {
+		for range load.ticks {
+			use.allocated, use.large = use.allocated+(load.small+load.large)*heapMiB, use.large+load.large*heapMiB
+			if release, last := p.tick(use), i == 5; release != last {
+				t.Errorf("under load %d, release is %v", i, release)
+			}
 		}
-		if p.headroom != load.want {
-			t.Errorf("with a collection every %v, the headroom is %d, want %d", load.every, p.headroom, load.want)
+		if got := p.percent() * 4 / 100; got != load.headroom {
+			t.Errorf("after load %d, the headroom is %d MiB, want %d", i, got, load.headroom)
 		}
+	}
+}
+
+func TestALastingExcessIsReturnedAlsoUnderLoad(t *testing.T) {
+	use := heapUse{live: 4 * heapMiB, resident: 50 * heapMiB}
+	p := busyPacer(use)
+	var released []int
+	for tick, excess := range []uint64{30, 0, 30, 3, 3, 30, 30, 30, 0} {
+		if use.allocated, use.excess = use.allocated+quietBytes, excess*heapMiB; p.tick(use) {
+			released = append(released, tick)
+		}
+	}
+	if !slices.Equal(released, []int{6}) {
+		t.Errorf("memory was returned at the ticks %v", released)
+	}
+}
+
+func TestLargeObjectsAreToldFromSmallOnes(t *testing.T) {
+	read := heapReader()
+	before := read()
+	var kept [][]byte
+	for range 64 {
+		kept = append(kept, make([]byte, 64<<10), make([]byte, 24<<10))
+	}
+	runtime.GC() // it completes the counts
+	after := read()
+	runtime.KeepAlive(kept)
+	large, all := int64(after.large-before.large), int64(after.allocated-before.allocated)
+	if large < 64*64<<10 || all-large < 64*24<<10 {
+		t.Errorf("%d of %d bytes count as large", large, all)
 	}
 }
 
