@@ -65,14 +65,15 @@ type queue struct {
 	max   [classes]int
 	bytes [classes]int
 
-	control []byte // chunks that are ready to be written
+	full    [][]byte // earlier values of control
+	control []byte   // chunks that are ready to be written; more than keepBuffer are in a block
 	echo    fair
 	bulk    []Frame
 
 	long Frame  // the rest of the frame in the long slot
 	cut  []byte // the rest of the control chunks that are being written
 
-	spare []byte // a buffer to reuse when cut is empty
+	spare []byte // the buffer of cut, to reuse when cut is empty
 }
 
 // keepBuffer is the maximum size of a buffer that an idle connection keeps, in bytes.
@@ -134,16 +135,23 @@ func (q *queue) push(c class, call protocol.CallID, frame ...[]byte) bool {
 	if q.bytes[c] > 0 && q.bytes[c]+len(q.cut)+size > q.max[c] {
 		return false
 	}
-	if c == echo && len(q.control)+size <= keepBuffer && len(q.long) == 0 && len(q.echo.turns) == 0 {
+	if c == echo && q.bytes[control]+size <= keepBuffer && len(q.long) == 0 && len(q.echo.turns) == 0 {
 		c = control // which needs no allocation; there is no result that it could overtake
 	}
 	q.bytes[c] += size
 	switch c {
 	case control:
+		heads := len(frame) * wire.ChunkHead
+		if len(q.control)+size+heads > max(cap(q.control), keepBuffer) {
+			if len(q.control) > 0 {
+				q.full = append(q.full, q.control)
+			}
+			q.control = blocks.Get()
+		}
 		for i, part := range frame { // each part of a short frame fits into a chunk
 			q.control, _ = wire.AppendPart(q.control, controlSlot, part, i == len(frame)-1)
 		}
-		q.bytes[control] = len(q.control)
+		q.bytes[control] += heads
 	case echo:
 		q.echo.push(call, Frame(frame).clone())
 	case bulk:
@@ -165,16 +173,21 @@ func (q *queue) take(buf []byte, limit int) []byte {
 	for {
 		n := min(len(q.cut), limit-len(buf))
 		buf, q.cut = append(buf, q.cut[:n]...), q.cut[n:]
+		if len(q.cut) == 0 && cap(q.spare) > keepBuffer {
+			blocks.Put(q.spare)
+			q.cut, q.spare = nil, nil
+		}
 		room := limit - len(buf) - wire.ChunkHead
 		if len(q.cut) > 0 || room <= 0 {
 			return buf
 		}
 		switch {
+		case len(q.full) > 0:
+			q.cut, q.spare = q.full[0], q.full[0]
+			q.full = slices.Delete(q.full, 0, 1)
+			q.bytes[control] -= len(q.cut)
 		case len(q.control) > 0:
 			q.cut, q.control, q.spare = q.control, q.spare[:0], q.control
-			if cap(q.spare) > keepBuffer {
-				q.spare = nil
-			}
 			q.bytes[control] = 0
 		case len(q.long) > 0 || q.nextLong():
 			part := q.long[0]
