@@ -71,7 +71,7 @@ var workloads = []workload{
 	{name: "call", about: "a call to one node", unit: milliseconds, sizes: ten, systems: withNATS, measure: callTime(call)},
 	{name: "multicall", about: "a multicall", unit: milliseconds, sizes: bySize, systems: []*system{starling, nats, erlang, serf}, measure: callTime(multicall)},
 	{name: "embedded", about: "a multicall of embedded nodes", unit: milliseconds, sizes: ten, systems: []*system{embedded, erlang}, measure: callTime(multicall)},
-	{name: "forwarded", about: "a multicall to HTTP endpoints", unit: milliseconds, sizes: ten, systems: []*system{forwarding, httpLoop, plain}, measure: callTime(multicall)},
+	{name: "forwarded", about: "a multicall to HTTP endpoints", unit: milliseconds, sizes: ten, systems: []*system{forwarding, httpLoop, plain}, measure: callTime(multicall), rounds: 41},
 	{name: "rare", about: "the first multicall after a minute of silence", unit: milliseconds, sizes: []int{20}, systems: withNATS, measure: rareCall, rounds: 7, silence: time.Minute},
 	{name: "beside-bulk", about: "a call during calls of 1 MiB, at 100 Mbit/s", unit: milliseconds, sizes: []int{2}, systems: withNATS,
 		guest: secondApp, shaped: true, measure: besideBulk, rounds: 3, cell: 1500 * time.Millisecond},
