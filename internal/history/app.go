@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/rpc/client"
@@ -34,6 +35,7 @@ type app struct {
 	mirrors map[string]*client.Mirror
 	cancel  context.CancelFunc
 	running sync.WaitGroup
+	pauses  atomic.Int64 // counts the starts and the ends of the pauses of the sidecar, so it is odd during one
 }
 
 func reply(call, node string) string { return call + " at " + node }

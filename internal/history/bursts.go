@@ -43,14 +43,16 @@ func (a *app) burst(ctx context.Context, random *rand.Rand, n int) {
 	a.publish(ctx, random, busyTopic, n*burstSize+burstSize-1)
 }
 
-// visit subscribes to busyTopic again and again, for about half of the time.
+// visit subscribes to busyTopic again and again, for about half of the time. Only a pause of the sidecar may let the request time out.
 func (a *app) visit(ctx context.Context) error {
 	for wait(ctx, rand.N(20*time.Second)) {
 		stay, leave := context.WithTimeout(ctx, rand.N(25*time.Second))
+		pauses := a.pauses.Load()
 		err := a.subscribe(stay, busyTopic)
 		a.note(Event{Kind: Unsubscribed, Subject: busyTopic})
 		left := stay.Err() != nil
-		if leave(); !left {
+		excused := errors.Is(err, context.DeadlineExceeded) && (pauses%2 == 1 || a.pauses.Load() != pauses)
+		if leave(); !left && !excused {
 			return err
 		}
 	}

@@ -283,9 +283,11 @@ func (r *run) cause(f Fault) {
 	case Pause:
 		r.stir()
 		e := Event{Kind: Paused, Node: order[0], Begin: r.now()}
+		r.apps[e.Node].pauses.Add(1)
 		r.cluster.Pause(e.Node)
 		r.wait(time.Second/2, 12*time.Second)
 		r.cluster.Resume(e.Node)
+		r.apps[e.Node].pauses.Add(1)
 		r.record(e)
 	case Delay, Partition:
 		r.disturb(f, order, func() { r.wait(time.Second/2, 20*time.Second) })
