@@ -1,4 +1,4 @@
-/** Encodes the frame of a cast or an abcast. toBinary() is several times slower, and copies the data at each level. */
+/** Encodes the frames of casts, abcasts and credit. toBinary() is several times slower, and copies the data at each level. */
 
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { StartCall } from './gen/starling/v1/session_pb.js';
@@ -30,9 +30,12 @@ class Writer {
 
   text(field: number, value: unknown): void {
     if (value === undefined || value === '') return;
-    const [text, before] = [String(value), this.size];
-    const at = this.#reserve(Buffer.byteLength(text));
-    this.#buffer.write(text, at, this.size - before);
+    const text = String(value);
+    const before = this.size;
+    if (!this.#ascii(text)) {
+      const at = this.#reserve(Buffer.byteLength(text));
+      this.#buffer.write(text, at, this.size - before);
+    }
     this.enclose(field, before);
   }
 
@@ -57,6 +60,16 @@ class Writer {
     return this.#buffer.subarray(at);
   }
 
+  /** Writes a text if it is short and in ASCII. For that, a loop is faster than Buffer.write(). */
+  #ascii(text: string): boolean {
+    if (text.length > 64) return false;
+    const at = this.#reserve(text.length);
+    let bits = 0;
+    for (let i = 0; i < text.length; i++) bits |= this.#buffer[at + i] = text.charCodeAt(i);
+    if (bits >= 0x80) this.#at += text.length;
+    return bits < 0x80;
+  }
+
   #varint(value: number): void {
     let at = this.#reserve(Math.ceil((32 - Math.clz32(value | 1)) / 7));
     for (; value >= 0x80; value >>>= 7) this.#buffer[at++] = value | 0x80;
@@ -72,6 +85,15 @@ class Writer {
     this.#at -= bytes;
     return this.#at;
   }
+}
+
+/** Returns a SessionRequest with one Credit, and its length before it. */
+export function encodeCredit(eventBytes: number): Buffer {
+  const w = new Writer(16);
+  w.number(1, eventBytes);
+  w.enclose(6, 0); // ClientFrame.credit
+  w.enclose(1, 0);
+  return w.finish();
 }
 
 /** Returns a SessionRequest with one StartCall, and its length before it. The body of the payload must be data. */

@@ -51,12 +51,15 @@ export class Message {
   readonly #packed: boolean;
   readonly #source: Source;
   readonly #header: Header;
-  readonly #data: Buffer | string;
+  #data: Buffer | string;
+  #copied = false;
   readonly #metadata: Record<string, string> | undefined;
 
   constructor(frame: EventFrame, source: Source) {
     const received = (frame.payload?.body.value as Uint8Array | undefined) ?? new Uint8Array();
-    const data = Buffer.from(received.buffer, received.byteOffset, received.length);
+    const data = Buffer.isBuffer(received)
+      ? received
+      : Buffer.from(received.buffer, received.byteOffset, received.length);
     const header = source.header(frame);
     let pairs = 0;
     for (const key in frame.metadata) pairs += PAIR_SIZE + key.length + (frame.metadata[key]?.length ?? 0);
@@ -67,9 +70,17 @@ export class Message {
     this.#id = frame.id;
     this.#source = source;
     this.#header = header;
-    // Without a copy, it would keep all bytes in memory that arrived together with it.
-    this.#data = data.length <= TINY ? data.toString('latin1') : (Uint8Array.prototype.slice.call(data) as Buffer);
+    this.#data = data;
     this.#metadata = pairs ? frame.metadata : undefined;
+    if (data.buffer.byteLength > Buffer.poolSize) this.detach(); // the application can keep the payload
+  }
+
+  /** Copies the payload, which otherwise keeps all bytes in memory that arrived together with it. */
+  detach(): void {
+    if (this.#copied) return;
+    const data = this.#bytes();
+    this.#data = data.length <= TINY ? data.toString('latin1') : (Uint8Array.prototype.slice.call(data) as Buffer);
+    this.#copied = true;
   }
 
   /** Whether the sender waits for the subscription. */

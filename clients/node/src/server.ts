@@ -27,6 +27,8 @@ export class Subscription<T = any> {
   overflowed = false;
   /** The connection was lost. The gap is reported when the subscription is in effect again. */
   interrupted = false;
+  /** One of its functions is running, or will run next. */
+  working = false;
   ended = false;
 
   constructor(
@@ -39,16 +41,16 @@ export class Subscription<T = any> {
 export class Server implements Receiver {
   readonly methods = new Map<string, Handler>();
   readonly subscriptions = new Map<string, Subscription>();
-  readonly #working = new Set<Subscription>();
   readonly #returned = new Occasion();
   #handlers = 0; // that are running
+  #working = 0; // subscriptions
   #size = 0; // of all waiting messages
 
   constructor(readonly log: Logger) {}
 
   /** Whether a function of the application is running. */
   get busy(): boolean {
-    return this.#handlers > 0 || this.#working.size > 0;
+    return this.#handlers > 0 || this.#working > 0;
   }
 
   /** Waits until all handlers have returned. */
@@ -77,7 +79,7 @@ export class Server implements Receiver {
     if (!subscription) return message?.processed(notSubscribed);
     this.resume(subscription);
     if (!message) return this.#add(subscription, GAP);
-    const full = this.#size > WAITING_MAX && subscription.size > WAITING_MAX / this.#working.size;
+    const full = this.#size > WAITING_MAX && subscription.size > WAITING_MAX / this.#working;
     // The sidecar limits the number of messages whose senders wait.
     if (message.awaited || !(full || subscription.overflowed)) return this.#add(subscription, message);
     subscription.overflowed = true;
@@ -106,7 +108,8 @@ export class Server implements Receiver {
     subscription.waiting.add(item);
     if (item !== GAP) item.queued();
     this.#count(subscription, item, 1);
-    if (!this.#working.has(subscription)) void this.#work(subscription);
+    if (!subscription.working) void this.#work(subscription);
+    else if (item !== GAP) item.detach();
   }
 
   #take(subscription: Subscription): Message | typeof GAP | undefined {
@@ -125,7 +128,8 @@ export class Server implements Receiver {
   /** Calls the functions of a subscription, one after the other, until nothing waits. */
   async #work(subscription: Subscription): Promise<void> {
     const { topic, received, onGap } = subscription;
-    this.#working.add(subscription);
+    subscription.working = true;
+    this.#working++;
     await undefined; // the session first processes the rest of its data
     const name = `function for ${topic}`;
     let began = performance.now();
@@ -148,7 +152,8 @@ export class Server implements Receiver {
       }
       item.processed(outcome);
     }
-    this.#working.delete(subscription);
+    subscription.working = false;
+    this.#working--;
   }
 
   /** Calls a function of the application. */

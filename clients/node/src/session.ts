@@ -7,8 +7,9 @@
 
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
-import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { encodeMessage } from './encoding.js';
+import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import { decodeFrames } from './decoding.js';
+import { encodeCredit, encodeMessage } from './encoding.js';
 import type { Event as EventFrame, ReplySchema, Request as RequestFrame } from './gen/starling/v1/calls_pb.js';
 import {
   type CallDone,
@@ -21,7 +22,6 @@ import {
   type RegisterSchema,
   type ServerFrame,
   SessionRequestSchema,
-  SessionResponseSchema,
   type StartCallSchema,
 } from './gen/starling/v1/session_pb.js';
 import { Ledger } from './ledger.js';
@@ -206,15 +206,16 @@ export class Session {
     if (this.#size < this.#needed) return;
     let data = this.#chunks.length > 1 ? Buffer.concat(this.#chunks) : chunk;
     if (!this.#upgraded) data = this.#readUpgrade(data);
-    while (this.#upgraded && !this.#ended && data.length >= 4 && data.length >= 4 + data.readUInt32BE()) {
-      const end = 4 + data.readUInt32BE();
-      const message = fromBinary(SessionResponseSchema, data.subarray(4, end));
-      data = data.subarray(end);
-      for (const frame of message.frames) this.#frame(frame);
+    let at = 0;
+    while (this.#upgraded && !this.#ended && at + 4 <= data.length) {
+      const end = at + 4 + data.readUInt32BE(at);
+      if (end > data.length) break;
+      for (const frame of decodeFrames(data, at + 4, end)) this.#frame(frame);
+      at = end;
     }
-    this.#chunks = data.length ? [data] : [];
-    this.#size = data.length;
-    this.#needed = this.#upgraded && data.length >= 4 ? 4 + data.readUInt32BE() : 0;
+    this.#size = data.length - at;
+    this.#chunks = this.#size ? [data.subarray(at)] : [];
+    this.#needed = this.#upgraded && this.#size >= 4 ? 4 + data.readUInt32BE(at) : 0;
   }
 
   /** Ends all open calls with an error, because the connection is lost. */
@@ -262,7 +263,7 @@ export class Session {
   }
 
   /** Processes one frame. Unknown kinds are ignored, because a newer sidecar may send them. */
-  #frame({ frame }: ServerFrame): void {
+  #frame(frame: ServerFrame['frame']): void {
     switch (frame.case) {
       case 'welcome': {
         const { name, nodeId, version, messageMax, revision } = frame.value;
@@ -358,7 +359,7 @@ export class Session {
   #returnCredit(bytes: number): void {
     if (this.#credit <= this.#creditKept && this.#credit + bytes > this.#creditKept) {
       setImmediate(() => {
-        this.#send({ case: 'credit', value: { eventBytes: this.#credit } });
+        if (!this.#ended) this.transport.write(encodeCredit(this.#credit));
         this.#credit = 0;
       });
     }

@@ -6,6 +6,9 @@ import { join } from 'node:path';
 import { getSystemErrorMap } from 'node:util';
 import { StarlingError } from './types.js';
 
+/** All sockets read into it. Otherwise Node allocates 64 KiB for each read, and passes them through a stream. */
+const buffer = Buffer.allocUnsafe(64 << 10);
+
 /**
  * Connects to the sidecar. It never waits: a unix socket accepts a connection immediately or not at all.
  *
@@ -14,7 +17,13 @@ import { StarlingError } from './types.js';
 export async function connect(path: string): Promise<Socket> {
   const tried: string[] = [];
   for (const [candidate, source] of candidates(path)) {
-    const socket = createConnection({ path: candidate.replace(/^unix:\/\//, '') });
+    const callback = (size: number): boolean => {
+      const data = Buffer.allocUnsafe(size);
+      buffer.copy(data, 0, 0, size);
+      socket.emit('data', data);
+      return true;
+    };
+    const socket = createConnection({ path: candidate.replace(/^unix:\/\//, ''), onread: { buffer, callback } });
     try {
       await once(socket, 'connect');
       return socket;

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, equals, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { Roster } from '../src/calls.js';
+import { decodeFrames } from '../src/decoding.js';
 import { encodeMessage } from '../src/encoding.js';
 import {
   type ClientFrame,
@@ -94,6 +95,54 @@ test('casts and abcasts are encoded as the library for protobuf reads them', () 
       assert.equal(data.readUInt32BE(), data.length - 4);
       assert.ok(equals(SessionRequestSchema, fromBinary(SessionRequestSchema, data.subarray(4)), expected));
     }
+  }
+});
+
+test('frames are decoded as the library for protobuf does it, and a cut one is an error', () => {
+  const field = (number: number, ...parts: (Buffer | string)[]) => {
+    const content = Buffer.concat(parts.map(part => Buffer.from(part)));
+    const { length } = content;
+    return Buffer.from([number * 8 + 2, ...(length < 128 ? [length] : [length | 128, length >> 7]), ...content]);
+  };
+  // As the sidecar writes it: the data follows the content type.
+  const event = (topic: string, data: string, more = Buffer.alloc(0)) => {
+    const payload = field(5, field(4, 'a/b'), field(1, data));
+    return field(1, field(7, Buffer.from([8, 200, 1]), field(2, topic), field(3, 'id'), field(4, 'n'), payload, more));
+  };
+  const snapshot = {
+    revision: 300,
+    size: 3,
+    ageSeconds: 0.5,
+    discovery: 'd',
+    expected: 4,
+    coverage: 1,
+    incomplete: 'i',
+  };
+  const others = message(
+    { case: 'done', value: { id: 0xffffffff, result: { case: 'abcast', value: { snapshot } } } },
+    { case: 'done', value: { id: 1, result: { case: 'abcast', value: { snapshot, verdicts: [{ name: 'n' }] } } } },
+    { case: 'event', value: { topic: 't', gap: 2, reason: 'r' } },
+  ).subarray(4);
+  const whole = Buffer.concat([
+    ...['a-00', 'b-00', 'é-0', ''].map(topic => event(topic, topic)), // the first two have the same hash
+    event('t', 'x'.repeat(130), Buffer.from([80, 2])),
+    event('t', 'x', field(8, field(1, 'key'), field(2, 'value'))),
+    others,
+  ]);
+  const compare = (data: Buffer) => {
+    let expected: unknown;
+    try {
+      expected = fromBinary(SessionResponseSchema, data).frames.map(({ frame }) => frame);
+    } catch {
+      return false;
+    }
+    const surrounded = Buffer.concat([whole, data, whole]);
+    assert.deepEqual(decodeFrames(surrounded, whole.length, whole.length + data.length), expected);
+    return true;
+  };
+  assert.ok(compare(whole));
+  for (let i = 1; i < whole.length; i++) {
+    if (!compare(whole.subarray(0, i))) assert.throws(() => decodeFrames(whole, 0, i));
   }
 });
 

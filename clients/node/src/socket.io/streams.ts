@@ -28,6 +28,9 @@ const HELD = { messages: 200_000, seconds: 30 };
 /** With these errors, publishing again does not help. */
 const FINAL = new Set(['BAD_REQUEST', 'NOT_ALLOWED', 'NOT_RUNNING']);
 
+/** A part waits for as long as the sidecar is away, and so needs no timer. */
+const PATIENT = { timeout: Infinity };
+
 /** MARK has only its numbers. PROBE requests a MARK in both topics, which shows whether a missing message can still arrive. */
 const [MARK, PROBE] = [0, 1];
 const [ENCODED_MARK, ENCODED_PROBE] = [encode(MARK), encode(PROBE)];
@@ -232,7 +235,7 @@ export class Streams {
       part.writeUInt32BE(batch.length, TOTAL);
       batch.copy(part, HEADER, offset, offset + size);
       try {
-        await this.app.publish(outgoing.topic, part);
+        await this.app.publish(outgoing.topic, part, PATIENT);
         offset += size;
       } catch (error) {
         if (FINAL.has((error as StarlingError).code)) throw error;
