@@ -46,6 +46,12 @@ const OVERHEAD = 1 << 20;
 /** How many bytes of payloads the sidecar may send before subscriptions have processed them. Its own limit can be lower. */
 const EVENT_BYTES = 16 << 20;
 
+/**
+ * Credit of up to this multiple of what can be kept waits a moment for more, because each frame wakes the sidecar. If it
+ * waits longer, it delays an event that needs all of the sidecar's window.
+ */
+const CREDIT_WAITS = { factor: 8, milliseconds: 20 };
+
 /** The code and the message of an error are cut to this length, because a much too large reply would end the session. */
 const ERROR_MAX = 64 << 10;
 
@@ -112,6 +118,7 @@ export class Session {
   #lastId = 0;
   #credit = 0; // bytes of processed events that the sidecar does not know yet
   #creditKept = 0; // so much credit can wait
+  #creditTimer: NodeJS.Timeout | undefined;
   #ended: Outcome<never> | undefined;
   readonly #ledger = new Ledger(
     () => this.receiver.subscriptions?.size ?? 0,
@@ -357,14 +364,24 @@ export class Session {
   }
 
   #returnCredit(bytes: number): void {
-    if (this.#credit <= this.#creditKept && this.#credit + bytes > this.#creditKept) {
-      setImmediate(() => {
-        if (!this.#ended) this.transport.write(encodeCredit(this.#credit));
-        this.#credit = 0;
-      });
-    }
+    const before = this.#credit;
+    const kept = this.#creditKept;
+    const due = kept * CREDIT_WAITS.factor;
     this.#credit += bytes;
+    if (before <= due && this.#credit > due) setImmediate(this.#sendCredit);
+    else if (before <= kept && this.#credit > kept) {
+      this.#creditTimer ??= setTimeout(() => {
+        this.#creditTimer = undefined;
+        this.#sendCredit();
+      }, CREDIT_WAITS.milliseconds).unref();
+    }
   }
+
+  readonly #sendCredit = () => {
+    if (this.#ended || this.#credit <= this.#creditKept) return;
+    this.transport.write(encodeCredit(this.#credit));
+    this.#credit = 0;
+  };
 
   /** Returns the reply with what a handler returned or threw. */
   #reply(id: number, outcome: Outcome): MessageInitShape<typeof ReplySchema> {

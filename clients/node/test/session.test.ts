@@ -241,6 +241,27 @@ test('processed events are confirmed', async () => {
   assert.deepEqual([reply.value.id, credit.value.eventBytes, more], [7, 5, []]);
 });
 
+test('little credit waits for more, but not for long', async t => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const peer = new Peer();
+  peer.receive({ case: 'welcome', value: { creditBytes: 10 } });
+  const credits = async (...sizes: number[]) => {
+    for (const size of sizes) {
+      peer.receive({ case: 'event', value: { payload: { body: { case: 'data', value: Buffer.alloc(size) } } } });
+      peer.events.pop()?.[1]?.processed(() => undefined);
+    }
+    await new Promise(setImmediate);
+    return peer.sent.splice(0).map(frame => frame.case === 'credit' && frame.value.eventBytes);
+  };
+  assert.deepEqual(await credits(10, 70), []);
+  assert.deepEqual(await credits(1, 1), [82]);
+  for (const size of [11, 12]) {
+    assert.deepEqual(await credits(size), []);
+    t.mock.timers.tick(20);
+    assert.deepEqual(await credits(), [size]);
+  }
+});
+
 test('a sidecar that is too old for a feature is an error', () => {
   const { session } = new Peer();
   const call: Call = { case: 'multicall', value: { targets: { applications: 'all' } } };
