@@ -11,6 +11,7 @@ from conftest import Run
 from support import PATIENCE, ignore, until
 
 from starlingmesh import App, Error, Event, Request, aio
+from starlingmesh._engine_aio import RESTING_MAX
 
 
 def test_a_request_that_is_canceled_before_its_task_begins_costs_no_slot(run: Run, app: App, path: str) -> None:
@@ -64,6 +65,45 @@ def test_a_subscription_continues_after_its_function_was_canceled(run: Run, path
         async with app:
             sent = [app.publish("t", cancel, confirm="handler", timeout=PATIENCE) for cancel in (True, False)]
             assert [results[0].verdict for results in await asyncio.gather(*sent)] == ["app_error", "delivered"]
+
+    run(test())
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+def test_a_subscription_continues_if_its_idle_task_is_canceled_as_an_event_arrives(
+    run: Run, path: str, monkeypatch: pytest.MonkeyPatch, when: str
+) -> None:
+    async def test() -> None:
+        app, tasks = aio.App(socket=path), []
+        app.subscribe("t", on_gap=ignore)(lambda _: tasks.append(asyncio.current_task()))
+        async with app:
+            await app.publish("t", confirm="handler", timeout=PATIENCE)
+            consume, task = app._engine._consume, tasks[0]
+            assert task
+            assert not task.done()
+
+            def canceling(topic: str) -> None:
+                assert when == "after" or task.cancel()
+                consume(topic)
+                assert when == "before" or task.cancel()
+
+            monkeypatch.setattr(app._engine, "_consume", canceling)
+            assert (await app.publish("t", confirm="handler", timeout=PATIENCE))[0].ok
+            assert len(tasks) == 2
+
+    run(test())
+
+
+def test_few_topics_keep_an_idle_task(run: Run, path: str) -> None:
+    async def test() -> None:
+        app, topics = aio.App(socket=path), [str(number) for number in range(3 * RESTING_MAX)]
+        for topic in topics:
+            app.subscribe(topic, on_gap=ignore)(lambda _: None)
+        async with app:
+            before = len(asyncio.all_tasks())
+            for topic in [*topics, *topics, topics[-1]]:
+                assert (await app.publish(topic, confirm="handler", timeout=PATIENCE))[0].ok
+            assert len(asyncio.all_tasks()) == before + RESTING_MAX
 
     run(test())
 

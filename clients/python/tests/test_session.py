@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from starlingmesh import AppError, Error, Payload, Request
-from starlingmesh._calls import Ask, multicall_stream
-from starlingmesh._frames import Call
+from starlingmesh._calls import Ask, Route, multicall_stream
+from starlingmesh._frames import Call, encode_messages, join
 from starlingmesh._schema import SessionRequest, SessionResponse, message
 from starlingmesh._session import UPGRADE, Canceled, Session
 
@@ -43,6 +43,22 @@ def connected() -> Session:
     session = Session()
     list(session.receive(UPGRADED + frames({"welcome": {"name": "node-1", "message_max": 100, "calls_max": 2}})))
     return session
+
+
+@pytest.mark.parametrize("size", [0, 127, 128, 20_000])
+def test_casts_and_abcasts_are_encoded_as_the_library_for_protobuf_reads_them(size: int) -> None:
+    number, count, metadata = size or 0xFFFFFFFF, size % 1024, {"k": "ä" * size}
+    common = {"payload": {"data": bytes(size), "content_type": "a/ü"}, "metadata": metadata}
+    calls: list[tuple[str, dict[str, str], dict[str, Any]]] = [
+        ("cast", {"node": "n"}, {"cast": {"method": "m", "node": "n", **common}}),
+        ("publish", {}, {"abcast": {"topic": "m", "confirm": "none", "timeout": "5000ms", **common}}),
+    ]
+    for kind, options, expected in calls:
+        route = Route(kind, "m", "a/ü", {"metadata": metadata, **options})
+        data = join(2 * encode_messages(number, route, bytes(size), count or 1)).data
+        assert int.from_bytes(data[:4], "big") == len(data) - 4
+        frame = {"start": {"id": number, "count": count, **expected}}
+        assert SessionRequest.FromString(data[4:]) == SessionRequest(frames=[frame, frame])
 
 
 def test_the_first_bytes_request_the_upgrade_and_open_the_session() -> None:

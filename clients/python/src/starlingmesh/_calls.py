@@ -210,7 +210,17 @@ def multicall_stream(
 class Route:
     """All fields of a cast or an abcast without confirmation, except the data. The messages of a batch share one."""
 
-    __slots__ = ("content_type", "head", "kind", "kind_of_name", "options", "shares", "timeout", "weight")
+    __slots__ = (
+        "content_type",
+        "head",
+        "kind",
+        "kind_of_name",
+        "options",
+        "payload_head",
+        "shares",
+        "timeout",
+        "weight",
+    )
 
     def __init__(self, kind_of_name: str, name: str, content_type: str, options: Mapping[str, Any]) -> None:
         """kind_of_name is "cast" or "abcast" for a method, and "publish" for a topic."""
@@ -224,8 +234,11 @@ class Route:
             ask = abcast(method, topic, empty, **self.options)
             ask.message.timeout = limit(ask.timeout)
         self.kind, self.timeout = ask.kind, ask.timeout
+        self.weight = MESSAGE_OVERHEAD + ask.message.ByteSize()  # the bytes that a message counts besides its payload
+        ask.message.payload.ClearField("data")
+        self.payload_head: bytes = ask.message.payload.SerializeToString()
+        ask.message.ClearField("payload")
         self.head: bytes = ask.message.SerializeToString()
-        self.weight = MESSAGE_OVERHEAD + len(self.head)  # the bytes that a message counts besides its payload
         # Whether the sidecar accepts a batch.
         self.shares = ask.kind == "cast" or self.options.keys() <= {"metadata", "timeout", "confirm", "exclude_self"}
 

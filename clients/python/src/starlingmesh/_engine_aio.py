@@ -31,6 +31,9 @@ CLEANUP = 0.5
 EVENTS_AT_ONCE = 256
 """After how many events a subscription lets other tasks run."""
 
+RESTING_MAX = 16
+"""For how many topics the task stays after the last event. A new task for each would delay it noticeably."""
+
 
 async def carry_out(steps: Waiting[T]) -> T:
     try:
@@ -91,6 +94,7 @@ class LoopEngine(Engine):
         super().__init__(registry)
         self._tasks: set[asyncio.Task[Any]] = set()
         self._writing: Connection | None = None  # has a writer in the loop, or will have one
+        self._resting: dict[str, asyncio.Future[bool]] = {}  # by topic; the result is whether it has new events
 
     def check(self) -> None:
         super().check()
@@ -219,25 +223,52 @@ class LoopEngine(Engine):
             self.soon(task.cancel)
 
     def _consume(self, topic: str) -> None:
-        self._start_consumer(self._events(topic, outcome := [None]), outcome)
+        if (resting := self._resting.pop(topic, None)) and not resting.done():
+            resting.set_result(True)
+        else:
+            self._start_consumer(topic, self._events(topic, outcome := [None]), outcome)
 
-    def _start_consumer(self, events: Iterator[Event], outcome: list[Any]) -> None:
+    def _start_consumer(self, topic: str, events: Iterator[Event | None], outcome: list[Any]) -> None:
         def ended(task: "asyncio.Task[None]") -> None:
             if self.running and (task.cancelled() or task.exception()):  # the later events still need a consumer
-                self._start_consumer(events, outcome)
+                self._start_consumer(topic, events, outcome)
 
-        self._spawn(self._work_on(events, outcome)).add_done_callback(ended)
+        self._spawn(self._work_on(topic, events, outcome)).add_done_callback(ended)
 
-    def _events(self, topic: str, outcome: list[Any]) -> Iterator[Event]:
-        """Yield the events of a topic. The consumer stores the outcome of each one before it takes the next."""
-        while delivery := self._take(topic):
-            yield from delivery.events()
-            self._processed(delivery, outcome[0])
+    def _events(self, topic: str, outcome: list[Any]) -> Iterator[Event | None]:
+        """Yield the events of a topic, or None if none waits. The consumer stores each outcome before it continues."""
+        while True:
+            while delivery := self._take(topic):
+                yield from delivery.events()
+                self._processed(delivery, outcome[0])
+            yield None
 
-    async def _work_on(self, events: Iterator[Event], outcome: list[Any]) -> None:
-        for count, event in enumerate(events, 1):
+    async def _rest(self, topic: str) -> bool:
+        """Wait until a topic has events again. Return False if the consumer must end."""
+        if not self.running:
+            return False
+        if len(self._resting) >= RESTING_MAX and not (oldest := self._resting.pop(next(iter(self._resting)))).done():
+            oldest.set_result(False)
+        resting: asyncio.Future[bool] = self.loop.create_future()
+        self._resting[topic] = resting
+        try:
+            return await resting
+        except asyncio.CancelledError:
+            if not resting.cancelled() and resting.result():
+                raise  # the events need another consumer
+            return False
+
+    async def _work_on(self, topic: str, events: Iterator[Event | None], outcome: list[Any]) -> None:
+        count = 0
+        for event in events:
+            outcome[0] = result = None
+            if event is None:
+                if not await self._rest(topic):
+                    return
+                count = 0
+                continue
+            count += 1
             try:
-                outcome[0] = None
                 if (result := self._invoke(event)) is not None and inspect.isawaitable(result):
                     await result
             except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit) as error:

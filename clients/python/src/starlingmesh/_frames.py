@@ -4,7 +4,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from ._calls import Ask, limit
+from ._calls import Ask, Route, limit
+from ._packing import varint
 from ._schema import SessionRequest
 
 LIMITED = {"call", "multicall", "multicall_stream", "abcast", "await_peers"}
@@ -67,6 +68,27 @@ def encode_start(call: Call, ask: Ask) -> Frame:
         left = ask.timeout if ask.total else call.deadline - time.monotonic()
         message.timeout = limit(left)
     return encode(request)
+
+
+def encode_messages(number: int, route: Route, data: bytes, count: int) -> list[bytes]:
+    """Return the parts of a SessionRequest with a cast or an abcast, or with a batch of them.
+
+    The library for protobuf needs longer, above all in a process that was idle. A tag is 8 times the number of a field,
+    plus 2 if the field has a length.
+    """
+    call_tag, payload_tag = (b"\x2a", b"\x22") if route.kind == "cast" else (b"\x32", b"\x1a")
+    size = len(data)
+    head = route.payload_head + b"\x0a" + varint(size)  # Payload.data
+    head = route.head + payload_tag + varint(len(head) + size) + head
+    head = b"\x08" + varint(number) + call_tag + varint(len(head) + size) + head  # StartCall
+    if count > 1:
+        head = b"\xa0\x01" + varint(count) + head
+    head = b"\x1a" + varint(len(head) + size) + head  # ClientFrame.start
+    return [b"\x0a" + varint(len(head) + size) + head, data]  # SessionRequest.frames
+
+
+def join(parts: list[bytes]) -> Frame:
+    return Frame(b"".join([sum(map(len, parts)).to_bytes(4, "big"), *parts]))
 
 
 def encode(message: Any) -> Frame:

@@ -11,9 +11,8 @@ from functools import partial
 from typing import Any
 
 from ._calls import Route, delays
-from ._frames import Batch, encode
+from ._frames import Batch, encode_messages, join
 from ._packing import BATCH_MAX, LENGTH_MAX, pack
-from ._schema import SessionRequest
 from ._session import BUSY, OVERHEAD, Session
 from ._types import Error
 
@@ -111,7 +110,7 @@ class Outbox:
                 del self.queue[0]
             ticket.ring()
             return True
-        if len(route.head) + len(data) > session.node.message_max + OVERHEAD - 100:  # it would end the session
+        if route.weight + len(data) > session.node.message_max + OVERHEAD - 100:  # it would end the session
             self.size -= _size(self.queue[:1])
             self._settle([self.queue.pop(0)], Error("PAYLOAD_TOO_LARGE", session.too_large("request", data)))
             return True
@@ -121,27 +120,22 @@ class Outbox:
         room = WINDOW - sum([batch.size for batch in session.messages.values()])
         # Before revision 4, a busy sidecar refuses a message, so that the next one could overtake it.
         slots = (max(session.calls_max // 2, 1) if session.node.revision >= 4 else 1) - len(session.messages)
-        request, batches, taken, size = SessionRequest(), {}, 0, 0
+        parts, batches, taken, size = [], {}, 0, 0
         for _ in range(min(slots, BATCH_MAX)):
             if taken == len(self.queue) or size >= room:
                 break
             _, route, data = self.queue[taken]
-            if route is None or (taken and size + len(route.head) + len(data) > WRITE_MAX):
+            if route is None or (taken and size + route.weight + len(data) > WRITE_MAX):
                 break
             payloads = self._run(taken, route, session.batch_bytes) or [data]
             count = len(payloads)
-            start = request.frames.add().start
-            if count > 1:
-                start.count, data = count, pack(payloads)
-            message = getattr(start, route.kind)
-            message.MergeFromString(route.head)
-            message.payload.data = data
             batch = Batch(self.queue[taken : taken + count], sum(map(len, payloads)) + count * route.weight)
-            start.id = batch.id = session.new_id()
+            batch.id = session.new_id()
+            parts += encode_messages(batch.id, route, pack(payloads) if count > 1 else data, count)
             batches[batch.id], taken, size = batch, taken + count, size + batch.size
         if not batches:
             return False
-        frame = encode(request)
+        frame = join(parts)
         for batch in batches.values():
             batch.frame, batch.callback = frame, partial(self._responded, session, batch)
         if taken == 1 and (ticket := self.queue[0][0]):

@@ -13,7 +13,7 @@ _SHORT = [bytes([size]) for size in range(0x80)]
 
 def pack(payloads: list[bytes]) -> bytes:
     parts = payloads * 2
-    parts[::2] = [_SHORT[size] if size < 0x80 else _varint(size) for size in map(len, payloads)]
+    parts[::2] = [_SHORT[size] if size < 0x80 else varint(size) for size in map(len, payloads)]
     parts[1::2] = payloads
     return b"".join(parts)
 
@@ -34,5 +34,5 @@ def unpack(data: bytes, count: int) -> Iterator[bytes]:
         yield data[start:end]
 
 
-def _varint(number: int) -> bytes:
-    return _SHORT[number] if number < 0x80 else bytes([number & 0x7F | 0x80]) + _varint(number >> 7)
+def varint(number: int) -> bytes:
+    return _SHORT[number] if number < 0x80 else bytes([number & 0x7F | 0x80]) + varint(number >> 7)

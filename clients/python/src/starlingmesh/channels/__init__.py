@@ -92,7 +92,10 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
         return channel
 
     async def send(self, channel: str, message: Any) -> None:
-        """Put a message into a channel, or raise ChannelFull. If the channel's process has exited, it is discarded."""
+        """Put a message into a channel, or raise ChannelFull. If the channel's process has exited, it is discarded.
+
+        It waits for the receiving process, unless that has granted credit. Then it waits like group_send().
+        """
         self.require_valid_channel_name(channel)
         # Programs that were written for RedisPubSubChannelLayer can send plain text to their own receive().
         process, body = await self._prepare(message, text=not owner(channel))
@@ -137,7 +140,7 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
         await self._process().flush()
 
     async def close_pools(self) -> None:
-        """Wait until the messages of group_send() have left this process. The name is that of channels_redis."""
+        """Wait until all messages have left this process. The name is that of channels_redis."""
         await self._process().outbox.drain()
 
     async def close(self) -> None:

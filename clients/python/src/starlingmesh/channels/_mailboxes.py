@@ -17,6 +17,7 @@ EXACT_BELOW = 100
 """A capacity below this is exact. A larger one can be exceeded by the messages of groups while the channel is read.
 
 They arrive in batches, so that they would otherwise be lost before the fastest consumer has had its turn.
+Such a channel also grants credit.
 """
 
 BACKLOG_MAX = 64 << 20
@@ -98,6 +99,24 @@ class Mailboxes:
             box.add(letter)
             _wake([box], now)
         return True
+
+    def room(self, channel: str, capacity: int) -> int:
+        """Return how many messages a sender can add without asking.
+
+        That is only the first half of the capacity. In the second one, round trips slow senders down for the reader.
+        """
+        with self._lock:
+            if capacity < EXACT_BELOW or not self.is_read(channel):
+                return 0
+            return max(int(capacity) // 2 - self.count(channel), 0)
+
+    def put_credited(self, channel: str, bodies: Sequence[bytes], expiry: float) -> None:
+        """Add messages for which the sender had credit."""
+        with self._lock:
+            box, now = self._box(channel), time.monotonic()
+            for body in bodies:
+                box.add((now + expiry, body))
+            _wake([box], now)
 
     def put_group(self, group: str, bodies: Sequence[bytes], expiry: float) -> float:
         """Add messages to the members of a group. Return for how many seconds the caller should pause."""

@@ -14,6 +14,7 @@ import msgpack
 
 from starlingmesh import AppError, Error, Event
 
+from ._credit import Credit
 from ._link import GONE, PROCESSES, Index, Link, Outcome, Settings, log, owner, wait
 from ._mailboxes import Mailboxes
 from ._outbox import Outbox
@@ -37,6 +38,7 @@ class Process:
         """The normal channels in each group. They belong to no process, so group_send() sends to each of them."""
         self.message_max = 0  # set when the app has started
         self._workers = Workers(link, self.boxes)
+        self._credit = Credit()
         self._pid = os.getpid()
         self._receiving = False  # the directory lists this process
         self._lock = threading.RLock()  # guards the next two
@@ -64,7 +66,11 @@ class Process:
             return self.boxes.put(channel, letter, capacity)
         if not process:
             return await self.link.run(self._workers.send(channel, letter, capacity))
-        outcome = await self._tell(process, "send", channel, body, expiry, capacity)
+        if self._credit.spend(channel, len(body)):
+            await self.outbox.send(channel, body, expiry)
+            return True
+        number = self._credit.ask(channel)
+        outcome = await self._tell(process, "send", channel, body, expiry, capacity, self.link.id, number)
         if outcome is Outcome.UNKNOWN:  # a second attempt could deliver the message twice
             await self.link.publish(self.link.topic("process", process), ("gap", channel))
         return outcome is not Outcome.FULL
@@ -100,13 +106,17 @@ class Process:
 
     async def group_send(self, group: str, body: bytes, expiry: float) -> None:
         pause = self.boxes.put_group(group, (body,), expiry)
-        await self.outbox.send(group, body, expiry)
+        try:
+            await self.outbox.send(group, body, expiry)
+        finally:
+            self._credit.clear()  # the next send() must wait for this message
         if pause:
             await asyncio.sleep(pause)
 
     async def flush(self) -> None:
         await self.start()
         await self.outbox.drain()
+        await self.outbox.settle_channels()
         bucket = self.normal_members.bucket
         for entry in await bucket.entries():
             await bucket.delete(entry.key)
@@ -185,6 +195,8 @@ class Process:
         while True:
             await asyncio.sleep(SWEEP_EVERY)
             self.boxes.sweep(IDLE, IDLE_WITH_GAP)
+            self._credit.sweep()
+            self.outbox.sweep()
 
     async def _set_normal_member(self, key: str, expiry: float) -> None:
         bucket = self.normal_members.bucket
@@ -220,11 +232,17 @@ class Process:
             self._warned_at = now  # a failure affects many groups at once
             log.warning("channels of this process may have missed messages, because a node or a connection failed")
 
+    async def _grant(self, sender: str, channel: str, number: int, room: int) -> None:
+        with suppress(Error):  # the sender asks again
+            await self.link.publish(self.link.topic("process", sender), ("credit", channel, number, room))
+
     async def _serve(self, event: Event) -> None:
         """Handle a request of another process."""
         self._deliver()
         match msgpack.unpackb(event.payload.data):
-            case ["send", channel, body, expiry, capacity]:
+            case ["credited", channel, expiry, bodies] if bodies:
+                self.boxes.put_credited(channel, bodies, expiry)
+            case ["send", channel, body, expiry, capacity, sender, number]:
                 if self._closed:
                     raise AppError("closing")
                 put = self.boxes.put if "!" in channel else self._workers.accept
@@ -232,11 +250,18 @@ class Process:
                     if event.id:
                         raise AppError("full")
                     self.boxes.put_gap(channel=channel)  # the sender does not wait for the result
+                elif number and (room := self.boxes.room(channel, capacity)):
+                    self.link.spawn(self._grant(sender, channel, number, room))
+                    await asyncio.sleep(0)  # the grant leaves first, so that the next message can use it
+            case ["credit", channel, number, room]:
+                self._credit.grant(channel, number, room)
+            case ["settle"]:
+                pass
             case ["add", group, channel, expiry, capacity]:
                 await self.group_add(group, channel, expiry, capacity)
             case ["discard", group, channel]:
                 self.boxes.leave(group, channel)
-            case ["gap", channel]:
+            case ["gap", channel] | ["credited", channel, _, _]:
                 self._gap(channel=channel)
             case ["flush"]:
                 self.boxes.flush()

@@ -127,7 +127,7 @@ class Workers:
                 continue
             else:
                 expiry = letter[0] - time.monotonic()
-                outcome = await self._link.ask(process, "send", channel, letter[1], expiry, capacity)
+                outcome = await self._link.ask(process, "send", channel, letter[1], expiry, capacity, "", 0)
             if outcome is Outcome.UNKNOWN:
                 log.warning("a message to the channel %s may be lost: its receiver did not confirm it", channel)
             if outcome in (Outcome.DONE, Outcome.UNKNOWN):
