@@ -93,6 +93,32 @@ async def test_send_group_send_and_flush_keep_their_order(starling: Starling) ->
     assert await take(receiver, channel, 1) == ["new"]
 
 
+@pytest.mark.parametrize("kind", ["group", "flush"])
+@in_loop
+async def test_group_send_and_flush_begin_after_earlier_messages_have_arrived(starling: Starling, kind: str) -> None:
+    sender, receiver, resume = starling.layer(1), starling.layer(2), threading.Event()
+    channel = await receiver.new_channel()
+    await get_credit(sender, receiver, channel)
+    link, arrived = sender._process().link, []
+    publish = link.publish
+
+    def watching(topic: str, *arguments: object, **options: object) -> Any:
+        if f".{kind}/" in topic:
+            arrived.append(receiver._process().boxes.count(channel))
+        resume.set()
+        return publish(topic, *arguments, **options)
+
+    receiver._process().link.loop.call_soon_threadsafe(resume.wait)
+    try:
+        await sender.send(channel, numbered(1))
+        await sender.close_pools()
+        link.publish = watching
+        await (sender.flush() if kind == "flush" else sender.group_send("room", numbered(2)))
+    finally:
+        resume.set()
+    assert arrived == [1]
+
+
 @pytest.mark.parametrize(
     "code",
     [
