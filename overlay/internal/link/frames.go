@@ -15,7 +15,8 @@ type Frames struct {
 	rest []byte // the part of buf that was not processed yet
 
 	// held, if set, is called with the number of bytes of an incomplete frame, if they are at least partMin. Its error ends Next.
-	held func(bytes int) error
+	held    func(bytes int) error
+	refused error // of held
 }
 
 // partMin is the number of bytes of an incomplete frame that need no permission.
@@ -24,7 +25,24 @@ const partMin = 256 << 10
 // NewFrames returns a reader for a new connection. Until Open is called, it accepts only frames that are not larger
 // than a Hello.
 func NewFrames(from io.Reader) *Frames {
-	return &Frames{from: from, asm: wire.Assembler{Borrow: blocks.Get, Return: blocks.Put, Allocate: blocks.Raw}, buf: make([]byte, wire.HelloMax)}
+	f := &Frames{from: from, buf: make([]byte, wire.HelloMax)}
+	f.asm = wire.Assembler{Borrow: blocks.Get, Return: blocks.Put, Allocate: f.allocate}
+	return f
+}
+
+// allocate returns the buffer for a whole frame when there is memory for it, or nil.
+func (f *Frames) allocate(n int) []byte {
+	if f.hold(n); f.refused != nil {
+		return nil
+	}
+	return blocks.Raw(n)
+}
+
+// hold waits for the permission to keep some bytes of incomplete frames.
+func (f *Frames) hold(n int) {
+	if n >= partMin && f.held != nil && f.refused == nil {
+		f.refused = f.held(n)
+	}
 }
 
 // Next returns the next frame, which is valid until the next call.
@@ -37,10 +55,8 @@ func (f *Frames) Next() ([]byte, error) {
 				return frame, err //nolint:wrapcheck // a *wire.Error describes itself
 			}
 		}
-		if n := f.asm.Held(); n >= partMin && f.held != nil {
-			if err := f.held(n); err != nil {
-				return nil, err
-			}
+		if f.hold(f.asm.Held()); f.refused != nil {
+			return nil, f.refused
 		}
 		n, err := f.from.Read(f.buf)
 		f.rest = f.buf[:n]
