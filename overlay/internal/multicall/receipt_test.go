@@ -54,3 +54,17 @@ func TestOnlyInASeriesOfQuickCallsTheResultReplacesTheConfirmation(t *testing.T)
 	finish(5 * time.Millisecond) // a slow call ends the series
 	ask("m", atOnce)
 }
+
+// Otherwise the caller would report a healthy node with a slow handler as unreachable.
+func TestARequestWithAShortTimeoutIsConfirmedAtOnceAlsoInASeries(t *testing.T) {
+	s := newSingle(t, 2)
+	s.linked(1)
+	for seq := range uint64(20) {
+		m := s.call(1, seq+1)
+		m.Remaining = echo.ReceiptAfter
+		s.from(1, protocol.Ask{Call: m})
+		s.want("Answer>1 Dispatch")
+		s.result(m.ID, reply("x"))
+		s.want("Answer>1")
+	}
+}

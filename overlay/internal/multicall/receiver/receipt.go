@@ -14,6 +14,10 @@ import (
 // quickWithin is the time in which the handler of a quick call finishes.
 const quickWithin = 2 * time.Millisecond
 
+// delayFrom is the remaining time from which a confirmation can wait. It must arrive before the deadline, or the caller reports the node as
+// unreachable.
+const delayFrom = 500 * time.Millisecond
+
 // series are the last direct requests that have finished, if they were quick and had one method.
 type series struct {
 	method string
@@ -32,9 +36,9 @@ func (s *series) add(now time.Time, c *call) {
 	s.calls, s.until = min(s.calls+1, seriesFrom), now.Add(echo.ReceiptAfter)
 }
 
-// includes reports whether a new request continues the series.
+// includes reports whether a new request continues the series, and has time for a late confirmation.
 func (s *series) includes(now time.Time, c *call) bool {
-	return s.calls == seriesFrom && now.Before(s.until) && c.Request.Method == s.method
+	return s.calls == seriesFrom && now.Before(s.until) && c.Request.Method == s.method && c.Deadline.Sub(now) >= delayFrom
 }
 
 // sendReceipt confirms a request whose result has not come in time.
