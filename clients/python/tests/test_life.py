@@ -65,9 +65,11 @@ def test_a_subscription_that_hangs_does_not_keep_the_credit_of_the_others(agent:
         app.subscribe("other", on_gap=ignore)(ignore)
         for _ in range(2):  # the second one waits in the sidecar for credit
             app.publish("stuck", bytes(33_000), timeout=PATIENCE)
-        results = app.publish("other", confirm="handler", timeout=PATIENCE)
+        results = [app.publish("other", confirm="handler", timeout=PATIENCE)]
+        app.publish("stuck", bytes(16_000), timeout=PATIENCE)  # the next one needs also this little credit
+        results.append(app.publish("other", bytes(60_000), confirm="handler", timeout=PATIENCE))
         release.set()
-        assert results[0].ok
+        assert [result.verdict for (result,) in results] == ["delivered"] * 2
 
 
 def test_a_leaving_sidecar_keeps_the_role_until_the_block_has_ended(agent: Agent, directory: Path) -> None:

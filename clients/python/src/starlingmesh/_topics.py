@@ -47,6 +47,7 @@ class Delivery:
         session = self.link.session
         if self.data and not self.id and (credit := session.ledger.queued(self.header[0], len(self.data))):
             session.processed(0, credit)
+            session.return_credit()
 
     def processed(self, outcome: object) -> None:
         """Confirm it, once."""
