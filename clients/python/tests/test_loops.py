@@ -3,7 +3,9 @@
 import asyncio
 import socket
 import time
+from collections.abc import Callable, Generator
 from contextlib import suppress
+from contextvars import ContextVar
 from pathlib import Path
 
 import pytest
@@ -90,6 +92,72 @@ def test_a_subscription_continues_if_its_idle_task_is_canceled_as_an_event_arriv
             monkeypatch.setattr(app._engine, "_consume", canceling)
             assert (await app.publish("t", confirm="handler", timeout=PATIENCE))[0].ok
             assert len(tasks) == 2
+
+    run(test())
+
+
+@pytest.mark.parametrize("kind", ["function", "coroutine", "awaitable", "handler"])
+def test_each_message_begins_with_the_context_variables_of_the_start(run: Run, path: str, kind: str) -> None:
+    user, seen = ContextVar[object]("user"), []
+
+    def function(item: Event | Request) -> None:
+        seen.append(user.get())
+        user.set(item.value)
+
+    async def coroutine(item: Event | Request) -> None:
+        function(item)
+        with suppress(asyncio.TimeoutError):
+            await asyncio.wait_for(asyncio.Event().wait(), 0.001)  # since Python 3.12, it cancels this task
+        await asyncio.sleep(0)
+        seen.append(user.get())
+
+    class Awaitable:
+        def __init__(self, item: Event) -> None:
+            self.item = item
+
+        def __await__(self) -> Generator[object, None, None]:
+            return coroutine(self.item).__await__()
+
+    async def test() -> None:
+        app = aio.App(socket=path, handlers=1)
+        functions: dict[str, Callable[[Event], object]] = {"function": function, "awaitable": Awaitable}
+        app.subscribe("t", on_gap=ignore)(functions.get(kind, coroutine))
+        app.handle("m")(coroutine)
+        user.set("start")
+        async with app:
+            user.set("later")
+            for number in range(5):  # most of them share a batch
+                if kind == "handler":
+                    await app.cast("m", number, node="node-1", no_wait=True)
+                else:
+                    await app.publish("t", number, no_wait=True)
+            expected = ["start"] * 5 if kind == "function" else [x for n in range(5) for x in ("start", n)]
+            while len(seen) < len(expected):
+                await asyncio.sleep(0.01)
+            assert seen == expected
+
+    run(test())
+
+
+def test_the_function_of_a_subscription_gets_the_cancellation_at_the_close(run: Run, path: str) -> None:
+    async def test() -> None:
+        app, user = aio.App(socket=path), ContextVar[str]("user")
+        started, canceled = asyncio.Event(), asyncio.Queue[str]()
+
+        @app.subscribe("t", on_gap=ignore)
+        async def function(_: Event) -> None:
+            user.set("ada")
+            started.set()
+            try:
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                canceled.put_nowait(user.get("nobody"))
+                raise
+
+        async with app:
+            await app.publish("t")
+            await started.wait()
+        assert await canceled.get() == "ada"
 
     run(test())
 

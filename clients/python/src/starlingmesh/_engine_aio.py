@@ -5,8 +5,10 @@ import atexit
 import inspect
 import threading
 import time
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
+import types
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterator
 from contextlib import closing, suppress
+from contextvars import Context, copy_context
 from functools import partial
 from typing import Any
 
@@ -56,6 +58,27 @@ async def iterate(steps: Stream[T]) -> AsyncGenerator[T, None]:
                 yield step
 
 
+@types.coroutine
+def _within(context: Context, awaitable: Awaitable[object]) -> Generator[Any, Any, None]:
+    """Await something with other context variables than those of the task. A task of its own would take longer."""
+    job = awaitable if isinstance(awaitable, types.CoroutineType) else _await(awaitable)
+    step: Callable[[Any], Any] = job.send
+    value = None
+    while True:
+        try:
+            future = context.run(step, value)
+        except StopIteration:
+            return
+        try:
+            step, value = job.send, (yield future)
+        except BaseException as error:
+            step, value = job.throw, error
+
+
+async def _await(awaitable: Awaitable[object]) -> None:
+    await awaitable
+
+
 class _Bell:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop, self._thread = loop, threading.get_ident()
@@ -89,6 +112,7 @@ class LoopEngine(Engine):
     """The loop that started the app reads the socket and runs the handlers. Other loops can make calls meanwhile."""
 
     loop: asyncio.AbstractEventLoop
+    _context: Context  # of start(); each request and each event gets a copy
 
     def __init__(self, registry: Registry) -> None:
         super().__init__(registry)
@@ -116,7 +140,7 @@ class LoopEngine(Engine):
         self.loop.call_later(seconds, function)
 
     def start(self, timeout: float) -> Waiting[None]:
-        self.loop = asyncio.get_running_loop()
+        self.loop, self._context = asyncio.get_running_loop(), copy_context()
         return super().start(timeout)
 
     async def join(self) -> None:
@@ -140,7 +164,7 @@ class LoopEngine(Engine):
         return True
 
     def _spawn(self, job: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]":
-        task = self.loop.create_task(job)
+        task = self._context.copy().run(self.loop.create_task, job)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
@@ -261,16 +285,16 @@ class LoopEngine(Engine):
     async def _work_on(self, topic: str, events: Iterator[Event | None], outcome: list[Any]) -> None:
         count = 0
         for event in events:
-            outcome[0] = result = None
+            outcome[0] = result = context = None
             if event is None:
                 if not await self._rest(topic):
                     return
                 count = 0
                 continue
-            count += 1
+            count, context = count + 1, self._context.copy()
             try:
-                if (result := self._invoke(event)) is not None and inspect.isawaitable(result):
-                    await result
+                if (result := context.run(self._invoke, event)) is not None and inspect.isawaitable(result):
+                    await _within(context, result)
             except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit) as error:
                 outcome[0] = error
                 raise
