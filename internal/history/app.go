@@ -35,7 +35,7 @@ type app struct {
 	mirrors map[string]*client.Mirror
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	pauses  atomic.Int64 // counts the starts and the ends of the pauses of the sidecar, so it is odd during one
+	back    atomic.Int64 // when the sidecar last started or resumed; math.MaxInt64 while it is away
 }
 
 func reply(call, node string) string { return call + " at " + node }

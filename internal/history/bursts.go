@@ -43,15 +43,15 @@ func (a *app) burst(ctx context.Context, random *rand.Rand, n int) {
 	a.publish(ctx, random, busyTopic, n*burstSize+burstSize-1)
 }
 
-// visit subscribes to busyTopic again and again, for about half of the time. Only a pause of the sidecar may let the request time out.
+// visit subscribes to busyTopic again and again, for about half of the time. The request may time out only if the sidecar was away.
 func (a *app) visit(ctx context.Context) error {
 	for wait(ctx, rand.N(20*time.Second)) {
 		stay, leave := context.WithTimeout(ctx, rand.N(25*time.Second))
-		pauses := a.pauses.Load()
+		begin := a.r.now()
 		err := a.subscribe(stay, busyTopic)
 		a.note(Event{Kind: Unsubscribed, Subject: busyTopic})
 		left := stay.Err() != nil
-		excused := errors.Is(err, context.DeadlineExceeded) && (pauses%2 == 1 || a.pauses.Load() != pauses)
+		excused := errors.Is(err, context.DeadlineExceeded) && int64(begin) < a.back.Load()
 		if leave(); !left && !excused {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -195,6 +196,7 @@ func (r *run) add(replaced string) string {
 func (r *run) start(name string) {
 	e, a, ctx := Event{Kind: Started, Node: name, Begin: r.now()}, r.apps[name], r.t.Context()
 	r.cluster.Start(name)
+	a.back.Store(int64(r.now()))
 	if a.Client == nil {
 		a.Client = r.cluster.Connect(name)
 		a.start(ctx)
@@ -218,6 +220,9 @@ func (r *run) start(name string) {
 func (r *run) restart(how Kind, replace bool, names ...string) {
 	r.stir()
 	begin := r.now()
+	for _, name := range names {
+		r.apps[name].back.Store(math.MaxInt64)
+	}
 	if how == Stopped {
 		r.cluster.Stop(names...)
 	}
@@ -283,11 +288,11 @@ func (r *run) cause(f Fault) {
 	case Pause:
 		r.stir()
 		e := Event{Kind: Paused, Node: order[0], Begin: r.now()}
-		r.apps[e.Node].pauses.Add(1)
+		r.apps[e.Node].back.Store(math.MaxInt64)
 		r.cluster.Pause(e.Node)
 		r.wait(time.Second/2, 12*time.Second)
 		r.cluster.Resume(e.Node)
-		r.apps[e.Node].pauses.Add(1)
+		r.apps[e.Node].back.Store(int64(r.now()))
 		r.record(e)
 	case Delay, Partition:
 		r.disturb(f, order, func() { r.wait(time.Second/2, 20*time.Second) })
