@@ -253,8 +253,8 @@ type Member struct {
 	Accused []Opinion // current opinions
 	// Superseded is set if the node is not alive and a newer process has its name.
 	Superseded bool
-	// Second is set if the node is living, but another living process has its name first: an earlier one, or the observer. So it is
-	// for a moment after a restart.
+	// Second is set if a living process has the node's name first: an earlier one, or the observer. So it is for a moment after
+	// a restart.
 	Second bool
 	// Doubtful is set if the node has not responded to any other node, as far as the observer knows. Probably it never
 	// existed.

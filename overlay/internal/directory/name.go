@@ -57,9 +57,9 @@ func (d *Directory) isSuperseded(r *record) bool {
 	return !r.isLiving() && r != d.self && d.names[r.entry.Name][0].id != r.id()
 }
 
-// isSecond reports whether a living member has the name of this node, or of an earlier process that is a living member too.
+// isSecond reports whether a member has the name of this node, or of an earlier process that is a living member.
 func (d *Directory) isSecond(r *record) bool {
-	if r == d.self || !r.isLiving() {
+	if r == d.self {
 		return false
 	}
 	return r.entry.Name == d.self.entry.Name || slices.ContainsFunc(d.names[r.entry.Name], func(c claim) bool {

@@ -36,6 +36,24 @@ func TestANewerProcessWithTheNameEndsNoMember(t *testing.T) {
 	}
 }
 
+func TestANameHasOneTargetInEachOrderOfFailures(t *testing.T) {
+	older, newer := entryOf(1, "db", 1000), entryOf(2, "db", 1001)
+	for _, order := range [][]*protocol.Entry{{older, newer}, {newer, older}} {
+		d := newDirectory(idOf(0), nil)
+		for _, e := range order {
+			d.Delivered(noon, e.ID, protocol.DirectoryBody{Records: []protocol.Record{{Entry: e}}}, &protocol.Out{})
+			r, _ := d.records.Get(e.ID)
+			r.introduced = time.Time{} // it has responded
+		}
+		for _, e := range order {
+			d.Delivered(noon, idOf(3), protocol.DirectoryBody{Records: []protocol.Record{{Entry: e, Down: e.Incarnation}}}, &protocol.Out{})
+			if a, b := d.Roster().Get(older.ID), d.Roster().Get(newer.ID); a.IsTarget(noon) == b.IsTarget(noon) {
+				t.Errorf("exactly one process must be a target: older %+v, newer %+v", a, b)
+			}
+		}
+	}
+}
+
 func TestANodeStartsAfterAnyNumberOfProcessesWithItsName(t *testing.T) {
 	for earlier := range 9 {
 		cl := newCluster(t, 1, 4, mesh(4), nil)
