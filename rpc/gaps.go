@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"maps"
+	"math"
 	"strings"
 	"time"
 
@@ -86,9 +87,10 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 		case c.Kind == protocol.ChangeLeft:
 			s.flushLines(e.ID, allStreams)
 			// The overlay needs seconds to report its last messages, and those of its next process must not overtake that gap.
-			if _, met := s.met[e.ID]; wasSuspect || met && time.Since(c.Member.Since) > leftLate {
+			if wasSuspect || s.hasLeftUnseen(c.Member) {
 				reason = "the node " + e.Name + " has left while it was not reachable; its last messages may have been missed"
 			}
+			s.met[e.ID] = leftReported
 		case c.Kind == protocol.ChangeDown:
 			s.flushLines(e.ID, allStreams)
 			s.watchDown(e.ID)
@@ -111,6 +113,15 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 
 // leftLate is the delay from which the news that a member has left shows that it was behind a partition.
 const leftLate = 500 * time.Millisecond
+
+// leftReported is the value in Service.met after a member was reported as left. It has no further incarnation.
+const leftReported = math.MaxUint64
+
+// hasLeftUnseen reports whether a member that was up here has left a while ago, and was not reported as left since.
+func (s *Service) hasLeftUnseen(m *protocol.Member) bool {
+	known, met := s.met[m.Entry.ID]
+	return met && known != leftReported && time.Since(m.Since) > leftLate
+}
 
 // meet reports the gap for the absence of a member, once for each incarnation. Its first message can arrive before it is reported as up, and
 // must not overtake that gap.
@@ -170,7 +181,7 @@ func (s *Service) mayHaveRunUnseen(roster *protocol.Roster, up *protocol.Entry) 
 	// A member that was down here has left behind a partition, however new that information is.
 	// So has a suspect one. The member list can have that news before sendersChanged gets it.
 	return previous != nil && (previous.Status != protocol.StatusLeft || s.down[previous.Entry.ID] || s.suspects[previous.Entry.ID] ||
-		time.Since(previous.Since) > restartMax)
+		s.hasLeftUnseen(previous) || time.Since(previous.Since) > restartMax)
 }
 
 func nodeName(roster *protocol.Roster, id peer.ID) string {

@@ -219,6 +219,24 @@ func TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) 
 	s.wantTexts(a, "3", "gap 1")
 }
 
+// The member list has the late news that a member has left before that is reported.
+func TestASenderThatLeftLongBeforeThatWasKnownHasAGap(t *testing.T) { // T2
+	synctest.Test(t, func(t *testing.T) {
+		for reportedInTime, want := range map[bool][]string{false: {"gap 1", "1"}, true: {"1"}} {
+			s := newTestService(t)
+			a := s.subscriber("app", "t")
+			old := newTestMember(3, "b", func(m *protocol.Member) { m.Status, m.Since = protocol.StatusLeft, time.Now() })
+			s.roster.Members[2], s.met[nodeID(3)] = old, old.Entry.Incarnation
+			if reportedInTime {
+				s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeLeft, Member: old}}})
+			}
+			time.Sleep(2 * leftLate)
+			s.plain("t", "1")
+			s.wantTexts(a, want...)
+		}
+	})
+}
+
 // A new process is in the member list before it is reported as up.
 func TestNoMessageOfARestartedSenderOvertakesTheGap(t *testing.T) { // T2
 	for _, earlier := range []protocol.Status{protocol.StatusAlive, protocol.StatusDown, protocol.StatusLeft} {

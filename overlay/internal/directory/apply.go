@@ -73,7 +73,7 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 	case !known:
 		r = &record{bucket: bucketOf(id)}
 	}
-	before, accused := r.entry, r.isAccused()
+	before, accused, wasLiving := r.entry, r.isAccused(), r.isLiving()
 	if !r.merge(now, rec) {
 		return changed, nil
 	}
@@ -94,6 +94,8 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 	if !known {
 		d.backdate(r, rec.EndedFor)
 		d.doubt(now, r)
+	} else if wasLiving && r.status == protocol.StatusLeft && rec.EndedFor > 0 {
+		d.backdate(r, rec.EndedFor) // late news shows that its last messages may be lost
 	}
 	d.vouch(now, r, out)
 	return true, nil
@@ -108,7 +110,7 @@ func (d *Directory) add(now time.Time, r *record) {
 	d.addClaim(now, r.entry.Name, claim{r.entry.Started, r.id()})
 }
 
-// backdate is called when a record was added. If the member has ended, it stores how long ago, so that a new node does not call
+// backdate is called with the first news of a record's status. If the member has ended, it stores how long ago, so that a new node does not call
 // members that crashed long before its start. Earlier versions do not send the time. Most such records are old.
 func (d *Directory) backdate(r *record, endedFor time.Duration) {
 	switch {

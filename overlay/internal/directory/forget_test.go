@@ -58,6 +58,20 @@ func TestANewNodeLearnsWhenAMemberWentDown(t *testing.T) {
 	}
 }
 
+func TestAMemberListSaysSinceWhenAKnownMemberHasLeft(t *testing.T) {
+	for _, sent := range []time.Duration{0, 2 * time.Second} {
+		d, living := newDirectory(idOf(0), nil), entryOf(1, "old", 1000)
+		left := *living
+		left.Left = true
+		for _, rec := range []protocol.Record{{Entry: living}, {Entry: &left, EndedFor: sent}} {
+			d.Delivered(noon, idOf(2), protocol.DirectoryBody{Records: []protocol.Record{rec}}, &protocol.Out{})
+		}
+		if m := d.Roster().Get(idOf(1)); m.Status != protocol.StatusLeft || noon.Sub(m.Since) != sent {
+			t.Errorf("received %v: %v for %v", sent, m.Status, noon.Sub(m.Since))
+		}
+	}
+}
+
 func TestANewProcessKnowsItsPredecessors(t *testing.T) {
 	cl := newCluster(t, 1, 3, mesh(3), nil)
 	cl.settle(5 * time.Second)
