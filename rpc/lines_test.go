@@ -219,6 +219,20 @@ func TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) 
 	s.wantTexts(a, "3", "gap 1")
 }
 
+func TestMessagesOfASuspectProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) { // T1
+	s := newTestService(t)
+	a := s.subscriber("app", "t")
+	s.roster.Members[1].Status = protocol.StatusSuspect
+	s.roster.Members = append(s.roster.Members, newTestMember(4, "b", func(m *protocol.Member) { m.Entry.Started, m.Entry.Incarnation = 2, 2 }))
+	s.met[nodeID(2)] = s.roster.Members[1].Entry.Incarnation
+	s.plain("t", "1")
+	s.wantTexts(a, "1")
+	s.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(4)}, Body: protocol.CastBody{Method: "t", Payload: []byte("3")}})
+	s.wantTexts(a, "gap 1", "3")
+	s.plain("t", "2")
+	s.wantTexts(a, "gap 1")
+}
+
 // The member list has the late news that a member has left before that is reported.
 func TestASenderThatLeftLongBeforeThatWasKnownHasAGap(t *testing.T) { // T2
 	synctest.Test(t, func(t *testing.T) {

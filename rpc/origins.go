@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -65,8 +66,15 @@ func (s *Service) releaseOrigin(id peer.ID) {
 	}
 }
 
-// isReplaced reports whether a process has ended, and a newer one has its name.
+// isReplaced reports whether a process has ended, and a newer one has its name. The messages of the newer one can arrive while the
+// process is only suspect.
 func (s *Service) isReplaced(id peer.ID) bool {
-	m := s.mesh.Roster().Get(id)
-	return m != nil && m.Superseded
+	roster := s.mesh.Roster()
+	m := roster.Get(id)
+	if m == nil || m.Status != protocol.StatusSuspect {
+		return m != nil && m.Superseded
+	}
+	return slices.ContainsFunc(roster.Members, func(next *protocol.Member) bool {
+		return next.Entry.Name == m.Entry.Name && next.Entry.Started > m.Entry.Started && next.TakesPart() && s.met[next.Entry.ID] > 0
+	})
 }
