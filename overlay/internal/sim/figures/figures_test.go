@@ -143,7 +143,8 @@ func slowLinks(t *testing.T, _ int) []row {
 		{what: "one sender: last hop", paper: "< 15", goal: atMost(14.9), got: single.hops},
 		{what: "one sender: redundancy", paper: "< 0.2", goal: atMost(0.19), got: single.redundancy()},
 		{what: "many senders: last hop", paper: "< 18", goal: atMost(17.9), got: many.hops},
-		{what: "many senders: redundancy", paper: "< 1", goal: atMost(0.99), got: many.redundancy()},
+		{what: "many senders: redundancy", paper: "< 1", goal: atMost(0.99), got: many.redundancy(),
+			why: "each sender has its own tree, which its first broadcast builds; most of these senders send only once"},
 		{what: "all nodes send at once: last hop", paper: "< 30", goal: atMost(29.9), got: burst.hops},
 		{what: "reached, %", paper: "100", goal: atLeast(100), got: min(single.reached, many.reached, burst.reached)},
 	}
