@@ -36,7 +36,7 @@ var broadcast = []mutation{
 		"P6", "the next peer has no time to respond", "overlay/internal/plumtree/missing.go",
 		`m.at = deadline.Earliest(m.ends, now.Add(n.timeout(&t.cfg)/2))`,
 		`m.at = time.Time{}`,
-		swarm(2), "P6: each missing broadcast has a deadline",
+		swarm(1), "P6: each missing broadcast has a deadline",
 	},
 	{
 		"P7", "the cache has no limit for the number of broadcasts", "overlay/internal/plumtree/cache.go",

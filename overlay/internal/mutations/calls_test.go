@@ -42,7 +42,7 @@ var calls = []mutation{
 		"M4", "the window forgets to mark what it has seen", "overlay/internal/multicall/receiver/table.go",
 		"caller.Add(m.ID.Seq)\n",
 		"",
-		swarm(15), "",
+		swarm(16), "",
 	},
 	{
 		"M4", "a caller's new window takes what its last one saw for new", "overlay/internal/multicall/once/callers.go",
@@ -72,7 +72,7 @@ var calls = []mutation{
 		"M8", "one call more than the bound is open", "overlay/internal/multicall/caller/start.go",
 		`if c.stats.Open >= c.cfg.OpenMax {`,
 		`if c.stats.Open > c.cfg.OpenMax {`,
-		swarm(3), "",
+		swarm(16), "",
 	},
 	{
 		"M9", "what an application was handed gets no word when it goes", "rpc/app.go",

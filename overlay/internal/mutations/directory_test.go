@@ -6,7 +6,7 @@ var directory = []mutation{
 		"D1", "an older entry replaces a newer one", "overlay/internal/directory/record.go",
 		"return a.Newer(b)\n\t}\n\treturn !a.Equal(b)",
 		"return b.Newer(a)\n\t}\n\treturn !a.Equal(b)",
-		swarm(3), "",
+		swarm(4), "",
 	},
 	{
 		"D2", "a node that declares another one down changes its entry", "overlay/internal/directory/suspect.go",
@@ -42,19 +42,19 @@ var directory = []mutation{
 		"D6", "a node that was declared down is down in its own view", "overlay/internal/directory/self.go",
 		`return d.returnAfter(now, rec.Down, rec.DownProof, out)`,
 		"d.self.down, d.self.status = rec.Down, protocol.StatusDown\n\t\treturn true",
-		swarm(8), "D6:",
+		swarm(4), "D6:",
 	},
 	{
 		"D7", "peers do not compare their records", "overlay/internal/directory/sync.go",
 		`case d.self.id().Less(l.peer) && !now.Before(l.syncAt) && !d.leaving:`,
 		`case false:`,
-		swarm(1), "",
+		swarm(3), "",
 	},
 	{
 		"D7", "an inquiry waits forever after a Pong from before the link broke", "overlay/internal/directory/inquiry.go",
 		"{ // the link broke later\n\t\td.reconsider(now, q)\n",
 		"{ // the link broke later\n",
-		swarm(4), "each inquiry has a deadline or a probe",
+		swarm(5), "each inquiry has a deadline or a probe",
 	},
 	{
 		"D7", "a node that returns keeps its incarnation", "overlay/internal/directory/self.go",
@@ -90,7 +90,7 @@ var directory = []mutation{
 		"D12", "a node that was declared down forgets who signed that", "overlay/internal/directory/self.go",
 		`d.self.down, d.self.downProof = down, proof`,
 		`d.self.down = down`,
-		swarm(1), "",
+		swarm(4), "",
 	},
 	{
 		"D13", "the smaller side of a partition lets the other one expire", "overlay/internal/directory/tombstone.go",
@@ -120,6 +120,6 @@ var directory = []mutation{
 		"M11", "the next incarnation is up before the previous one is down", "overlay/internal/directory/roster.go",
 		`sameIncarnation := up != nil && (r == d.self || up.Incarnation == r.entry.Incarnation)`,
 		`sameIncarnation := up != nil`,
-		swarm(8), "",
+		swarm(4), "",
 	},
 }

@@ -60,7 +60,7 @@ var links = []mutation{
 		"H9", "a request without a response is not withdrawn", "overlay/internal/hyparview/links.go",
 		`v.withdraw(l, protocol.ByeTrimmed, "no response", out)`,
 		`l.state, l.deadline = stateClosing, time.Time{}`,
-		swarm(29), "",
+		swarm(61), "",
 	},
 	{
 		"H10", "no bridge to another part of the cluster is opened", "overlay/internal/core/route.go",
@@ -78,12 +78,12 @@ var links = []mutation{
 		"H12", "a member that is down stays in the passive view", "overlay/internal/hyparview/views.go",
 		"v.passive.Delete(id)\n\tv.startCoolDown(now, id, v.cfg.CoolDown, max(1, incarnation))",
 		"v.startCoolDown(now, id, v.cfg.CoolDown, max(1, incarnation))",
-		swarm(50), "",
+		swarm(79), "",
 	},
 	{
 		"H13", "every request has high priority", "overlay/internal/hyparview/request.go",
 		`return v.active.Len() <= 1 && v.refusals >= 2*v.cfg.Requests`,
 		`return true`,
-		swarm(25), "",
+		swarm(2), "",
 	},
 }

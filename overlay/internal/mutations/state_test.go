@@ -68,7 +68,7 @@ var state = []mutation{
 	{
 		"R7", "a replacement is forgotten by the time of the replaced value", sharedEntry,
 		"return r.At < old", "return r.Stamp < old",
-		history, "R7: ",
+		test("overlay/internal/state/shared", "TestAReplacementIsRememberedUntilItIsOldItself"), "R7: ",
 	},
 	{
 		"R7", "an old deletion disappears before the values that have lost against it", sharedEntry,
@@ -84,7 +84,7 @@ var state = []mutation{
 	{
 		"R8", "a process continues a count that others have combined", sharedLanes,
 		"c.Writer != own.Writer || s.isIdle(c)", "c.Writer != own.Writer",
-		test("overlay/internal/state/shared", "TestAnAdditionAfterABreakIsNotCountedTwice"), "R8: ",
+		test("overlay/internal/state/shared", "TestAnUpdateHasNoOldCounts"), "R8: ",
 	},
 	{
 		"R9", "entries of other nodes have no limit", "overlay/internal/state/shared/store.go",

@@ -230,3 +230,12 @@ func TestCopiesAreEqualAfterAWrongClockWasCorrected(t *testing.T) {
 		})
 	}
 }
+
+func TestAReplacementIsRememberedUntilItIsOldItself(t *testing.T) {
+	for old, want := range map[uint64]int{50: 1, 200: 0} {
+		e := tidy(entry{Replaced: []replaced{{Stamp: 10, At: 100}}}, horizon{old: old})
+		if len(e.Replaced) != want {
+			t.Errorf("R7: when changes before %d are old, %d replacements at 100 are left, want %d", old, len(e.Replaced), want)
+		}
+	}
+}
