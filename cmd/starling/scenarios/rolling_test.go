@@ -40,6 +40,7 @@ func serveReload(w world) *runs {
 			<-time.After(time.Second)
 			if strings.Contains(q.Payload.String(), "hang "+n.Name) {
 				<-ctx.Done()
+				<-time.After(time.Second) // an error at the deadline could overtake the timeout
 			}
 			if strings.Contains(q.Payload.String(), n.Name) {
 				return client.Payload{}, errors.New("wrong configuration")
