@@ -95,7 +95,7 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 		d.backdate(r, rec.EndedFor)
 		d.doubt(now, r)
 	} else if wasLiving && r.status == protocol.StatusLeft && rec.EndedFor > 0 {
-		d.backdate(r, rec.EndedFor) // late news shows that its last messages may be lost
+		d.backdate(r, rec.EndedFor) // the news can be late
 	}
 	d.vouch(now, r, out)
 	return true, nil
@@ -144,6 +144,9 @@ func (d *Directory) changed(now time.Time, r *record) {
 	d.buckets[r.bucket] += sum - r.hash
 	r.hash = sum
 	r.member = nil
+	if r.isLiving() && r != d.self {
+		d.reviewSeconds(r)
+	}
 	d.rosterChanged()
 	if !r.unreported {
 		r.unreported = true

@@ -71,6 +71,18 @@ func (d *Directory) isSecond(r *record) bool {
 	})
 }
 
+// reviewSeconds is called when a living member has changed. If it has returned, the newer processes with its name are second now.
+func (d *Directory) reviewSeconds(r *record) {
+	for _, c := range d.names[r.entry.Name] {
+		if c.id == r.id() {
+			return
+		}
+		if newer, ok := d.records.Get(c.id); ok && newer.member != nil && !newer.member.Second {
+			newer.member = nil
+		}
+	}
+}
+
 // Admission is the decision about a node that wants to join.
 type Admission uint8
 

@@ -54,6 +54,37 @@ func TestANameHasOneTargetInEachOrderOfFailures(t *testing.T) {
 	}
 }
 
+func TestANameHasOneTargetIfItsOlderProcessReturns(t *testing.T) {
+	older, newer := entryOf(1, "db", 1000), entryOf(2, "db", 1001)
+	returned := *older
+	returned.Incarnation++
+	d := newDirectory(idOf(0), nil)
+	for _, rec := range []protocol.Record{{Entry: older, Down: older.Incarnation}, {Entry: newer}, {Entry: &returned}} {
+		d.Roster()
+		d.Delivered(noon, idOf(3), protocol.DirectoryBody{Records: []protocol.Record{rec}}, &protocol.Out{})
+	}
+	if a, b := d.Roster().Get(older.ID), d.Roster().Get(newer.ID); a.IsTarget(noon) == b.IsTarget(noon) {
+		t.Errorf("exactly one process must be a target: older %+v, newer %+v", a, b)
+	}
+}
+
+func TestANameHasOneTargetIfItsOlderProcessIsNoLongerDoubtful(t *testing.T) {
+	older, newer := entryOf(1, "db", 1000), entryOf(2, "db", 1001)
+	d := newDirectory(idOf(0), nil)
+	d.Delivered(noon, idOf(3), protocol.DirectoryBody{Records: []protocol.Record{{Entry: older}, {Entry: newer}}}, &protocol.Out{})
+	r, _ := d.records.Get(older.ID)
+	r.status, r.introduced = protocol.StatusSuspect, noon
+	d.changed(noon, r)
+	for _, first := range []*protocol.Entry{newer, older} {
+		for _, e := range []*protocol.Entry{older, newer} {
+			if m := d.Roster().Get(e.ID); m.IsTarget(noon) != (e == first) {
+				t.Errorf("only the process that started at %d must be a target: %+v", first.Started, m)
+			}
+		}
+		d.Heard(noon, older.ID)
+	}
+}
+
 func TestANodeStartsAfterAnyNumberOfProcessesWithItsName(t *testing.T) {
 	for earlier := range 9 {
 		cl := newCluster(t, 1, 4, mesh(4), nil)

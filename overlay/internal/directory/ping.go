@@ -117,8 +117,8 @@ func (d *Directory) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg
 // affect the failure detection, which needs a Pong.
 func (d *Directory) Heard(now time.Time, from peer.ID) {
 	if r, ok := d.records.Get(from); ok {
-		r.heard = now
-		if r.waits {
+		doubted := r.waits || r.isDoubtful()
+		if r.heard = now; doubted {
 			d.endWait(r)
 			d.changed(now, r)
 		}
