@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"maps"
-	"math"
 	"strings"
 	"time"
 
@@ -78,19 +77,10 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 	roster, reason := s.mesh.Roster(), ""
 	for _, c := range changes {
 		e := c.Member.Entry
-		wasSuspect := s.suspects[e.ID]
-		if delete(s.suspects, e.ID); c.Member.Status == protocol.StatusSuspect {
-			s.suspects[e.ID] = true
-		}
 		switch {
 		case e.ID == roster.Self:
 		case c.Kind == protocol.ChangeLeft:
 			s.flushLines(e.ID, allStreams)
-			// The overlay needs seconds to report its last messages, and those of its next process must not overtake that gap.
-			if wasSuspect || s.hasLeftUnseen(c.Member) {
-				reason = "the node " + e.Name + " has left while it was not reachable; its last messages may have been missed"
-			}
-			s.met[e.ID] = leftReported
 		case c.Kind == protocol.ChangeDown:
 			s.flushLines(e.ID, allStreams)
 			s.watchDown(e.ID)
@@ -108,19 +98,16 @@ func (s *Service) sendersChanged(changes []protocol.MemberChange) {
 		}
 	}
 	maps.DeleteFunc(s.met, func(id peer.ID, _ uint64) bool { return roster.Get(id) == nil })
-	maps.DeleteFunc(s.suspects, func(id peer.ID, _ bool) bool { return roster.Get(id) == nil })
+	maps.DeleteFunc(s.finished, func(id peer.ID, _ streams) bool { return roster.Get(id) == nil })
+	maps.DeleteFunc(s.successors, func(id, _ peer.ID) bool { return roster.Get(id) == nil })
 }
 
-// leftLate is the delay from which the news that a member has left shows that it was behind a partition.
-const leftLate = 500 * time.Millisecond
-
-// leftReported is the value in Service.met after a member was reported as left. It has no further incarnation.
-const leftReported = math.MaxUint64
-
-// hasLeftUnseen reports whether a member that was up here has left a while ago, and was not reported as left since.
-func (s *Service) hasLeftUnseen(m *protocol.Member) bool {
-	known, met := s.met[m.Entry.ID]
-	return met && known != leftReported && time.Since(m.Since) > leftLate
+// senderFinished notes the streams in which a member that has left owes no message.
+func (s *Service) senderFinished(f protocol.Finished) {
+	if s.mesh.Roster().Get(f.Origin) != nil {
+		s.releaseOrigin(f.Origin)
+		s.finished[f.Origin] |= streams(f.Streams)
+	}
 }
 
 // meet reports the gap for the absence of a member, once for each incarnation. Its first message can arrive before it is reported as up, and
@@ -130,15 +117,19 @@ func (s *Service) meet(roster *protocol.Roster, e *protocol.Entry) {
 		return
 	}
 	s.met[e.ID] = e.Incarnation
+	missed := s.replaceEarlier(roster, e)
 	if len(s.topics) > 0 && s.mayHaveRunUnseen(roster, e) {
-		s.mayHaveMissed(allStreams, "the node "+e.Name+" is reachable again; messages from the time of its absence may have been missed")
+		missed = allStreams
+	}
+	if missed != 0 {
+		s.mayHaveMissed(missed, "the node "+e.Name+" is reachable again; messages from the time of its absence may have been missed")
 	}
 }
 
 // downEvery is the time between two checks whether members that are down were forgotten.
 const downEvery = 2 * time.Second
 
-// watchDown reports another gap when a member that is down is forgotten. It may have published behind a partition until it ended.
+// watchDown reports another gap when a member that is down is forgotten or has left. It may have published behind a partition until it ended.
 func (s *Service) watchDown(id peer.ID) {
 	if len(s.down) == 0 {
 		s.after(downEvery, s.checkDown)
@@ -152,6 +143,8 @@ func (s *Service) checkDown() {
 		m := roster.Get(id)
 		if m == nil {
 			s.mayHaveMissed(allStreams, "a node that was down is no longer a member; its last messages may have been missed")
+		} else if m.Status == protocol.StatusLeft {
+			s.mayHaveMissed(allStreams&^s.finished[id], "the node "+m.Entry.Name+" has left while it was not reachable; its last messages may have been missed")
 		}
 		if m == nil || m.Status != protocol.StatusDown || m.Superseded {
 			delete(s.down, id)
@@ -179,9 +172,7 @@ func (s *Service) mayHaveRunUnseen(roster *protocol.Roster, up *protocol.Entry) 
 		}
 	}
 	// A member that was down here has left behind a partition, however new that information is.
-	// So has a suspect one. The member list can have that news before sendersChanged gets it.
-	return previous != nil && (previous.Status != protocol.StatusLeft || s.down[previous.Entry.ID] || s.suspects[previous.Entry.ID] ||
-		s.hasLeftUnseen(previous) || time.Since(previous.Since) > restartMax)
+	return previous != nil && (previous.Status != protocol.StatusLeft || s.down[previous.Entry.ID] || time.Since(previous.Since) > restartMax)
 }
 
 func nodeName(roster *protocol.Roster, id peer.ID) string {

@@ -17,10 +17,11 @@ type ordering struct {
 	bodies    map[protocol.CallID]*place
 	lineBytes int // of all lines and unknown origins; at most Config.EventBytes and one message
 
-	unknown  map[peer.ID]*unknownOrigin
-	met      map[peer.ID]uint64 // for each member, the incarnation whose absence was reported
-	down     map[peer.ID]bool   // see watchDown
-	suspects map[peer.ID]bool
+	unknown    map[peer.ID]*unknownOrigin
+	met        map[peer.ID]uint64  // for each member, the incarnation whose absence was reported
+	down       map[peer.ID]bool    // see watchDown
+	finished   map[peer.ID]streams // in which all messages of a member were delivered or have a gap
+	successors map[peer.ID]peer.ID // see replaceEarlier
 
 	lastCasts  map[peer.ID]uint64 // the number of the last cast to a node, while it is open
 	casters    map[peer.ID]*caster
@@ -31,7 +32,8 @@ type ordering struct {
 func newOrdering() ordering {
 	return ordering{
 		lines: map[lineKey]*line{}, places: map[placeID]*place{}, bodies: map[protocol.CallID]*place{},
-		unknown: map[peer.ID]*unknownOrigin{}, down: map[peer.ID]bool{}, suspects: map[peer.ID]bool{}, met: map[peer.ID]uint64{},
+		unknown: map[peer.ID]*unknownOrigin{}, down: map[peer.ID]bool{}, met: map[peer.ID]uint64{},
+		finished: map[peer.ID]streams{}, successors: map[peer.ID]peer.ID{},
 		lastCasts: map[peer.ID]uint64{}, casters: map[peer.ID]*caster{}, earlyCasts: map[protocol.CallID]*earlyCast{},
 	}
 }

@@ -213,41 +213,109 @@ func TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) 
 	s.wantTexts(a, "1")
 	successor := newTestMember(4, "b", func(m *protocol.Member) { m.Entry.Started, m.Entry.Incarnation = 2, 2 })
 	s.roster.Members[1].Status, s.roster.Members[1].Since, s.roster.Members[1].Superseded = protocol.StatusLeft, time.Now().Add(time.Hour), true
+	s.Handle(protocol.Finished{Origin: nodeID(2), Streams: uint32(allStreams)})
 	s.roster.Members = append(s.roster.Members, successor)
 	s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeUp, Member: successor}}})
 	s.plain("t", "2")
 	s.wantTexts(a, "3", "gap 1")
 }
 
-func TestMessagesOfASuspectProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) { // T1
-	s := newTestService(t)
-	a := s.subscriber("app", "t")
-	s.roster.Members[1].Status = protocol.StatusSuspect
-	s.roster.Members = append(s.roster.Members, newTestMember(4, "b", func(m *protocol.Member) { m.Entry.Started, m.Entry.Incarnation = 2, 2 }))
-	s.met[nodeID(2)] = s.roster.Members[1].Entry.Incarnation
-	s.plain("t", "1")
-	s.wantTexts(a, "1")
-	s.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(4)}, Body: protocol.CastBody{Method: "t", Payload: []byte("3")}})
-	s.wantTexts(a, "gap 1", "3")
-	s.plain("t", "2")
-	s.wantTexts(a, "gap 1")
+// succeed adds the next process of node "b" to the member list.
+func (s *testService) succeed() *protocol.Member {
+	next := newTestMember(4, "b", func(m *protocol.Member) { m.Entry.Started, m.Entry.Incarnation = 2, 2 })
+	s.roster.Members = append(s.roster.Members, next)
+	return next
 }
 
-// The member list has the late news that a member has left before that is reported.
-func TestASenderThatLeftLongBeforeThatWasKnownHasAGap(t *testing.T) { // T2
-	synctest.Test(t, func(t *testing.T) {
-		for reportedInTime, want := range map[bool][]string{false: {"gap 1", "1"}, true: {"1"}} {
-			s := newTestService(t)
-			a := s.subscriber("app", "t")
-			old := newTestMember(3, "b", func(m *protocol.Member) { m.Status, m.Since = protocol.StatusLeft, time.Now() })
-			s.roster.Members[2], s.met[nodeID(3)] = old, old.Entry.Incarnation
-			if reportedInTime {
+func (s *testService) plainOfSuccessor(text string) {
+	s.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(4)}, Body: protocol.CastBody{Method: "t", Payload: []byte(text)}})
+}
+
+func TestMessagesOfAProcessThatSeemsToLiveDoNotFollowThoseOfItsSuccessor(t *testing.T) { // T1
+	for _, c := range []struct {
+		old, next protocol.Status
+		want      string
+	}{
+		{protocol.StatusAlive, protocol.StatusAlive, "gap 1"},
+		{protocol.StatusSuspect, protocol.StatusAlive, "gap 1"},
+		{protocol.StatusSuspect, protocol.StatusDown, "gap 1"},
+		{protocol.StatusAlive, protocol.StatusDown, "2"}, // it has kept the name
+	} {
+		s := newTestService(t)
+		a := s.subscriber("app", "t")
+		s.plain("t", "1")
+		s.wantTexts(a, "1")
+		next := s.succeed()
+		s.plainOfSuccessor("3")
+		s.wantTexts(a, "gap 1", "3")
+		s.roster.Members[1].Status, next.Status = c.old, c.next
+		s.plain("t", "2")
+		s.wantTexts(a, c.want)
+	}
+}
+
+func TestMessagesOfAProcessThatBecomesKnownLateDoNotFollowThoseOfItsSuccessor(t *testing.T) { // T1
+	s := newTestService(t)
+	a := s.subscriber("app", "t")
+	s.succeed()
+	all := s.roster.Members
+	s.roster.Members = slices.Delete(slices.Clone(all), 1, 2)
+	s.plainOfSuccessor("2")
+	s.wantTexts(a, "2")
+	s.roster.Members = all
+	s.plain("t", "1")
+	s.wantTexts(a, "gap 1", "gap 1")
+}
+
+func TestAnOrderlyRestartHasAGapUnlessAllMessagesHaveArrived(t *testing.T) { // T2
+	finish := func(s *testService, in streams) {
+		s.Handle(protocol.Finished{Origin: nodeID(2), Streams: uint32(in)})
+	}
+	stream := streams(1) << protocol.TopicStream("t")
+	for name, c := range map[string]struct {
+		run  func(s *testService)
+		want []string
+	}{
+		"the stream is finished":    {func(s *testService) { finish(s, stream) }, []string{"next"}},
+		"only other streams are":    {func(s *testService) { finish(s, allStreams&^stream) }, []string{"gap 1", "next"}},
+		"no farewell has arrived":   {func(*testService) {}, []string{"gap 1", "next"}},
+		"it left before this start": {func(s *testService) { s.roster.Members[1].Since = s.Service.started.Add(-time.Second) }, []string{"next"}},
+		"a body is missing": {func(s *testService) {
+			s.header(1, protocol.Selector{})
+			finish(s, allStreams)
+		}, []string{"gap 1", "next"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newTestService(t)
+				a := s.subscriber("app", "t")
+				s.plain("t", "1")
+				s.wantTexts(a, "1")
+				old := s.roster.Members[1]
+				old.Status, old.Since = protocol.StatusLeft, time.Now()
 				s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeLeft, Member: old}}})
-			}
-			time.Sleep(2 * leftLate)
-			s.plain("t", "1")
-			s.wantTexts(a, want...)
-		}
+				c.run(s)
+				s.succeed()
+				s.plainOfSuccessor("next")
+				s.wantTexts(a, c.want...)
+			})
+		})
+	}
+}
+
+func TestAMemberThatLeavesWhileItIsDownHasAnotherGap(t *testing.T) { // T2
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t)
+		a := s.subscriber("app", "t")
+		m := s.roster.Members[1]
+		m.Status = protocol.StatusDown
+		s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeDown, Member: m}}})
+		s.wantTexts(a, "gap 1")
+		s.rosterMu.Lock()
+		m.Status = protocol.StatusLeft
+		s.rosterMu.Unlock()
+		elapse(downEvery)
+		s.wantTexts(a, "gap 1")
 	})
 }
 

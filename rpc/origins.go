@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -9,7 +8,8 @@ import (
 )
 
 // The processes of one node have separate numbers, but their messages have one order. So a message waits until its origin is in the member
-// list, and a gap replaces it if the list has a newer process with the same name, whose messages may have been delivered.
+// list, and a gap replaces it if the list has a newer process with the same name, whose messages may have been delivered. The first message of the
+// newer one follows a gap, unless the overlay has reported that nothing of the earlier ones is missing.
 
 // originWait is the time for which messages wait for their origin to appear in the member list.
 const originWait = time.Second
@@ -66,15 +66,34 @@ func (s *Service) releaseOrigin(id peer.ID) {
 	}
 }
 
-// isReplaced reports whether a process has ended, and a newer one has its name. The messages of the newer one can arrive while the
-// process is only suspect.
+// replaceEarlier is called before the first message of a process. It ends the messages of the earlier processes with its name, and returns the streams
+// in which some of them can be missing.
+func (s *Service) replaceEarlier(roster *protocol.Roster, e *protocol.Entry) (missed streams) {
+	for _, m := range roster.Members {
+		switch id := m.Entry.ID; {
+		case m.Entry.Name != e.Name || id == roster.Self:
+		case m.Entry.Started < e.Started:
+			s.flushLines(id, allStreams)
+			if m.Status != protocol.StatusLeft || !m.Since.Before(s.started) {
+				missed |= allStreams &^ s.finished[id]
+			}
+			s.finished[id], s.successors[id] = allStreams, e.ID
+		case m.Entry.Started > e.Started && s.met[id] > 0:
+			s.successors[e.ID] = id
+		}
+	}
+	return missed
+}
+
+// isReplaced reports whether a newer process has the name of a process. The messages of the newer one can arrive before the news that
+// the older one has ended.
 func (s *Service) isReplaced(id peer.ID) bool {
 	roster := s.mesh.Roster()
 	m := roster.Get(id)
-	if m == nil || m.Status != protocol.StatusSuspect {
+	successor, has := s.successors[id]
+	if m == nil || m.Superseded || !has {
 		return m != nil && m.Superseded
 	}
-	return slices.ContainsFunc(roster.Members, func(next *protocol.Member) bool {
-		return next.Entry.Name == m.Entry.Name && next.Entry.Started > m.Entry.Started && next.TakesPart() && s.met[next.Entry.ID] > 0
-	})
+	next := roster.Get(successor)
+	return next != nil && (next.TakesPart() || m.Status != protocol.StatusAlive)
 }

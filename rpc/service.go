@@ -141,6 +141,8 @@ func (s *Service) Handle(out protocol.Output) {
 		s.gap(out)
 		s.suspendFeeds(out)
 		s.skipped(out)
+	case protocol.Finished:
+		s.senderFinished(out)
 	case protocol.MembersChanged:
 		s.membersChanged(out)
 		s.sendersChanged(out.Changes)

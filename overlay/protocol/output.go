@@ -179,6 +179,12 @@ type Gap struct {
 	Count  uint64
 }
 
+// Finished reports that an origin has left, and that each of its messages in some streams was delivered or reported in a Gap.
+type Finished struct {
+	Origin  peer.ID
+	Streams uint32 // bit i stands for stream i
+}
+
 // ChangeKind is how a member changed.
 type ChangeKind uint8
 
@@ -320,6 +326,7 @@ func (CallRefused) output()      {}
 func (Published) output()        {}
 func (Deliver) output()          {}
 func (Gap) output()              {}
+func (Finished) output()         {}
 func (MembersChanged) output()   {}
 func (NeighborUp) output()       {}
 func (NeighborDraining) output() {}

@@ -21,6 +21,12 @@ var topics = []mutation{
 		test("rpc", "TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor"), "",
 	},
 	{
+		"T2", "a new process overtakes the gap of one that has left", "rpc/origins.go",
+		"missed |= allStreams &^ s.finished[id]",
+		"missed |= 0",
+		test("rpc", "TestAnOrderlyRestartHasAGapUnlessAllMessagesHaveArrived"), "",
+	},
+	{
 		"T2", "a member that is down causes no gap", "rpc/gaps.go",
 		`if reason != "" {`,
 		`if false {`,

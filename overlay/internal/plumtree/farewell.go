@@ -41,11 +41,12 @@ func (t *Tree) Leave(now time.Time, out *protocol.Out) {
 }
 
 // Farewell handles a message that was delivered in the stream of the directory. Missing broadcasts of its origin are reported as a gap
-// unless they arrive within GiveUpAfter.
+// unless they arrive within GiveUpAfter. Each stream is reported as finished when nothing is missing in it any more.
 func (t *Tree) Farewell(now time.Time, origin peer.ID, b protocol.CastBody, out *protocol.Out) {
 	if origin == t.self || b.Method != farewellTopic || len(b.Payload) != 8*protocol.Streams {
 		return
 	}
+	finished := protocol.Finished{Origin: origin, Streams: 1<<protocol.Streams - 1}
 	for stream := range uint8(protocol.Streams) {
 		seq := binary.BigEndian.Uint64(b.Payload[8*int(stream):])
 		k := keyOf(origin, stream, seq)
@@ -55,12 +56,25 @@ func (t *Tree) Farewell(now time.Time, origin peer.ID, b protocol.CastBody, out 
 		switch w, _ := t.openWindow(now, k, seq, out); {
 		case w == nil || t.isTooHigh(w, seq):
 			k.reportUnknown(out)
-		case seq > w.done && seq > w.lastSeq:
-			w.lastSeq, w.lastRepeat, w.giveUpAt = seq, 0, now.Add(t.cfg.GiveUpAfter)
-			t.reschedule(w)
+		case seq > w.done:
+			w.final = seq
+			finished.Streams &^= 1 << stream
+			if seq > w.lastSeq {
+				w.lastSeq, w.lastRepeat, w.giveUpAt = seq, 0, now.Add(t.cfg.GiveUpAfter)
+				t.reschedule(w)
+			}
 		}
 	}
+	out.Add(finished)
 	t.addLeaver(now, origin, true, out)
+}
+
+// finish reports a sequence as finished if it has reached the number in its farewell.
+func (w *window) finish(out *protocol.Out) {
+	if w.final != 0 && w.done >= w.final {
+		w.final = 0
+		out.Add(protocol.Finished{Origin: w.origin, Streams: 1 << w.stream})
+	}
 }
 
 // Left is called when a member has left.

@@ -55,3 +55,36 @@ func TestTheLastBroadcastsOfANodeThatLeavesArriveOrHaveAGap(t *testing.T) { // T
 		}
 	}
 }
+
+func TestAStreamIsFinishedAfterItsLastBroadcastOrGap(t *testing.T) { // T2
+	for arrived := range uint64(3) { // of two broadcasts, before the farewell
+		for _, lost := range []bool{false, true} {
+			o := newSingle(t, Default())
+			o.up(1, "b")
+			o.wait(time.Minute)
+			for seq := uint64(1); seq <= arrived; seq++ {
+				o.recv(1, gossip("x", seq, 1))
+			}
+			o.step(func(out *protocol.Out) { o.tree.Farewell(o.now, idOf("x"), farewellAfter(t, 2), out) })
+			for seq := arrived + 1; seq <= 2 && !lost; seq++ {
+				o.recv(1, gossip("x", seq, 1))
+			}
+			o.wait(Default().GiveUpAfter)
+			var finished uint32
+			for _, out := range o.out {
+				switch out := out.(type) {
+				case protocol.Finished:
+					finished |= out.Streams
+				case protocol.Gap, protocol.DeliverBody:
+					if finished&(1<<topic) != 0 {
+						t.Errorf("%d arrived, lost %t: %v follows the end of its stream", arrived, lost, out)
+					}
+				default:
+				}
+			}
+			if finished != 1<<protocol.Streams-1 {
+				t.Errorf("%d arrived, lost %t: the finished streams are %b, want all", arrived, lost, finished)
+			}
+		}
+	}
+}

@@ -59,6 +59,7 @@ type window struct {
 	lastRepeat uint8
 	giveUpAt   time.Time // when to give up the missing broadcasts up to lastSeq
 	refused    uint64    // the highest last number that was too high; see series.go
+	final      uint64    // the number in the farewell, until it is reached
 
 	asked []asked
 }
@@ -236,6 +237,7 @@ func (t *Tree) deliverNext(w *window, out *protocol.Out) {
 	if w.lastSeq <= w.done {
 		w.giveUpAt = time.Time{}
 	}
+	w.finish(out)
 	t.removeMissingUpTo(w, w.done)
 }
 
@@ -313,6 +315,7 @@ func (t *Tree) wakeWindow(now time.Time, w *window, out *protocol.Out) {
 		} else {
 			t.startAtFirst(w, out)
 			t.giveUp(w, w.lastSeq, out)
+			w.finish(out)
 		}
 	}
 	if w.isIdle() && !now.Before(w.heardAt.Add(t.cfg.WindowFor)) {
