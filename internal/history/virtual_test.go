@@ -124,6 +124,9 @@ func TestFiveNodesAreReplacedTwentyTimes(t *testing.T) {
 			sizes, times = append(sizes, int(all[len(all)-1].Metrics()["starling_state_bytes"])), append(times, time.Since(began))
 		}})
 		t.Logf("%d events; bytes of state after each rollout: %v", len(h.Events), sizes)
+		if recent := 8 * 15 * writerSize; sizes[rollouts-1] > sizes[1]+recent { // 8 settings, with the writers of up to 3 rollouts
+			t.Error("the settings grow")
+		}
 		for i := range sizes {
 			writers := map[string]bool{}
 			for _, w := range h.Of(Put) {

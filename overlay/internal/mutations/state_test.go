@@ -112,6 +112,11 @@ var state = []mutation{
 		test("overlay/internal/state/shared", "TestOnlyASealedCountIsContinued"), "R8: ",
 	},
 	{
+		"R14", "a setting keeps the writers that are gone", "overlay/internal/state/shared/retire.go",
+		"return without(all, isRetired)", "return all",
+		test("overlay/internal/state/shared", "TestASettingDoesNotGrowWithTheProcessesThatWroteIt"), "",
+	},
+	{
 		"R14", "a lane that arrives twice is spare twice", sharedLanes,
 		" || lane.Moves <= l.moves[lane.Writer]", "",
 		test("overlay/internal/state/shared", "TestACounterDoesNotGrowWhenProcessesAreReplaced"), "R14: ",

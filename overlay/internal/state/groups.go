@@ -40,10 +40,12 @@ func NewStates(cfg Config, members GroupMembers, now time.Time) *States {
 	self := members.Self()
 	s := &States{Common: New(cfg, self.ID, self.Incarnation, members, now), members: members}
 	s.Common.progress.syncing = true
+	s.Common.shared.UseMembers(members.Roster)
 	for _, name := range protocol.StateGroups(self.Tags) {
 		cfg.Group = name
 		part := New(cfg, self.ID, self.Incarnation, members, now)
 		part.progress.syncing = true
+		part.shared.UseMembers(members.Roster)
 		for _, g := range s.groups {
 			part.ShareLimits(g.State)
 		}

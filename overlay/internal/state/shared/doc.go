@@ -32,6 +32,9 @@
 // The list has room for 256 writers. The earliest of further ones become one element, the floor: every value up to its stamp counts as known.
 // So nothing returns. The price is that a value which a copy has not received while 255 other processes wrote the key counts as replaced.
 //
+// In lww, a value below the floor would lose anyway, so the floor can only hide a conflict. There each write also moves the writers that are
+// gone into the floor, and a setting does not grow with deployments. It leaves out the time since a member went missing.
+//
 // In lww, a deletion is a version too, because it must win over older writes that its writer has not
 // seen. In siblings, such writes stay.
 //

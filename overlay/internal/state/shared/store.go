@@ -14,8 +14,9 @@ import (
 
 // Store has a copy of all shared entries. It is not safe for concurrent use.
 type Store struct {
-	cfg  Config
-	self peer.ID
+	cfg    Config
+	self   peer.ID
+	roster func() *protocol.Roster // can be nil
 
 	buckets [protocol.Buckets]bucket // by the hash of the key; nodes compare them
 	digest  uint64                   // of all buckets
@@ -58,6 +59,7 @@ func bucketOf(key string) uint8 { return uint8(rendezvous.Rank(key) >> 56) }
 
 // set replaces an entry. It reports whether anything has changed.
 func (s *Store) set(old *entry, e entry) bool {
+	e.Replaced = s.withoutRetired(e.Replaced)
 	e = tidy(expire(e, s.now), s.horizon)
 	b := &s.buckets[bucketOf(e.Key)]
 	var before, after uint64
@@ -166,6 +168,9 @@ func (s *Store) Write(now time.Time, w *protocol.WriteShared) (refused string) {
 	}
 	if started > 0 {
 		s.lanes.counting[w.Key] = started
+	}
+	if w.Op == protocol.SharedPut || w.Op == protocol.SharedDelete {
+		e.Replaced = s.retire(now, e.Replaced)
 	}
 	before := s.memory.load
 	s.set(old, e)
