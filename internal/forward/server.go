@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -87,7 +88,7 @@ func (s *server) start(r *starlingv1.Request) {
 	}
 	w := s.workers[i]
 	w.id, w.canceled = r.GetId(), false
-	w.deadline = time.Now().Add(time.Duration(r.GetRemainingSeconds() * float64(time.Second)))
+	w.deadline = time.Now().Add(time.Duration(math.Round(r.GetRemainingSeconds() * float64(time.Second))))
 	if s.expiry.isLater(w.deadline) {
 		s.expiry.set(w.deadline, s.expire)
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"math"
 	"time"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -159,7 +160,8 @@ func summary(s *starlingv1.Summary) Summary {
 	}
 }
 
-func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+// seconds rounds, because a handler whose deadline is a nanosecond early returns an error that counts as its own.
+func seconds(s float64) time.Duration { return time.Duration(math.Round(s * float64(time.Second))) }
 
 func convertAll[From, To any](list []From, convert func(From) To) []To {
 	out := make([]To, len(list))

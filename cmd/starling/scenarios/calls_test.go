@@ -70,6 +70,21 @@ func TestAHandlerSlowerThanTheTimeoutIsTimedOutAndCanceled(t *testing.T) {
 	})
 }
 
+// The remaining time travels as a floating-point number of seconds. Just above one second, it is often a little too small.
+func TestAHandlerThatEndsAtItsDeadlineHasTimedOut(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 1, Config: hasRoutes}, func(t *testing.T, w world) {
+		serveSites(w)
+		for timeout := 1112 * time.Millisecond; timeout < 1150*time.Millisecond; timeout += time.Millisecond {
+			for method, payload := range map[string]string{nodetest.SleepMethod: "1h", "clear": "hang node-1"} {
+				v, err := w.Node(1).Client().Call(t.Context(), "node-1", method, client.Text(payload), client.Timeout(timeout))
+				if check(t, err); v.Verdict != client.TimedOut {
+					t.Errorf("%s with a timeout of %v: %+v", method, timeout, v)
+				}
+			}
+		}
+	})
+}
+
 func TestACallerThatGivesUpStopsTheHandlers(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		ctx, giveUp := context.WithCancel(t.Context())
