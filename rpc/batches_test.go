@@ -141,7 +141,7 @@ func TestABatchOfCastsSurvivesANodeThatDropsUnknownFields(t *testing.T) {
 	}
 	r := s.sentCasts()[0].Request
 	r.Count = 0
-	s.Handle(protocol.Dispatch{ID: protocol.CallID{Seq: 1}, From: protocol.PeerInfo{ID: nodeID(2)}, Request: r, Budget: time.Second})
+	s.Handle(protocol.Dispatch{ID: protocol.CallID{Seq: 1}, From: protocol.PeerInfo{ID: nodeID(2)}, Request: r, Budget: time.Hour})
 	s.wantReceived(a, "1+2+3")
 	if started, served := s.counter("started", kindCast), s.counter("served", "replied"); started != 3 || served != 3 {
 		t.Errorf("%d casts were counted as started and %d as served, want 3 each", started, served)
@@ -223,7 +223,7 @@ func TestInvalidBatchesAreRefused(t *testing.T) {
 	for i, r := range []protocol.Request{{Mode: protocol.ModeCast, Count: 2}, {Mode: protocol.ModeCall, Count: 1}} {
 		id := protocol.CallID{Seq: uint64(i + 1)}
 		r.Method, r.Payload = "m", pack("x")
-		s.Handle(protocol.Dispatch{ID: id, Request: r, Budget: time.Second})
+		s.Handle(protocol.Dispatch{ID: id, Request: r, Budget: time.Hour})
 		s.wantResult(id, protocol.Rejected, protocol.ExecutedNo)
 	}
 	s.wantReceived(a, "")

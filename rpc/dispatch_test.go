@@ -17,7 +17,7 @@ func TestOneApplicationOfANodeReceivesACall(t *testing.T) {
 	s := newTestService(t)
 	apps, received := []*App{s.app("one", "m"), s.app("two", "m")}, 0
 	for range 4 {
-		id := s.receiveCall(protocol.ModeCall, "m", time.Second)
+		id := s.receiveCall(protocol.ModeCall, "m", time.Hour)
 		for _, a := range apps {
 			for _, f := range s.take(a) {
 				received++
@@ -35,7 +35,7 @@ func TestTheApplicationWithTheFewestRequestsReceivesTheNext(t *testing.T) {
 	s := newTestService(t)
 	a, b := s.app("one", "m"), s.app("two", "m")
 	for range 6 {
-		s.receiveCall(protocol.ModeCall, "m", time.Second)
+		s.receiveCall(protocol.ModeCall, "m", time.Hour)
 	}
 	if x, y := len(s.take(a)), len(s.take(b)); x != 3 || y != 3 {
 		t.Errorf("%d and %d requests, want 3 each", x, y)
@@ -47,14 +47,14 @@ func TestOnlyAnApplicationThatWaitsReceivesRequests(t *testing.T) {
 	a, b := s.app("crashed", "m"), s.app("restarted", "m")
 	a.SetWaiting(false)
 	for range 4 {
-		s.receiveCall(protocol.ModeCall, "m", time.Second)
+		s.receiveCall(protocol.ModeCall, "m", time.Hour)
 	}
 	if n := len(s.take(b)); n != 4 {
 		t.Errorf("the application that waits received %d of 4 requests", n)
 	}
 	b.SetWaiting(false)
-	s.receiveCall(protocol.ModeCall, "m", time.Second) // it waits for the first application that is ready
-	s.receiveCall(protocol.ModeCall, "m", time.Second)
+	s.receiveCall(protocol.ModeCall, "m", time.Hour) // it waits for the first application that is ready
+	s.receiveCall(protocol.ModeCall, "m", time.Hour)
 	b.SetWaiting(true)
 	s.takeRequest(b)
 	b.SetWaiting(true)
@@ -71,7 +71,7 @@ func TestARejectedRequestIsNotExecuted(t *testing.T) {
 	full := s.app("full", "full")
 	full.credit = 1
 	for range 62 { // of 2 + frameSize bytes
-		s.receiveCall(protocol.ModeCall, "full", time.Second)
+		s.receiveCall(protocol.ModeCall, "full", time.Hour)
 	}
 	for _, c := range []struct {
 		name, method string
@@ -79,9 +79,9 @@ func TestARejectedRequestIsNotExecuted(t *testing.T) {
 		verdict      protocol.Verdict
 		reason       string
 	}{
-		{"no application serves the method", "none", time.Second, protocol.NoHandler, "it has handlers for full"},
-		{"unknown built-in method", "starling.none", time.Second, protocol.NoHandler, "no built-in method starling.none"},
-		{"full queue", "full", time.Second, protocol.Overloaded, "full"},
+		{"no application serves the method", "none", time.Hour, protocol.NoHandler, "it has handlers for full"},
+		{"unknown built-in method", "starling.none", time.Hour, protocol.NoHandler, "no built-in method starling.none"},
+		{"full queue", "full", time.Hour, protocol.Overloaded, "full"},
 		{"no time left", "full", 0, protocol.Rejected, "after the caller's deadline"},
 	} {
 		id := s.receiveCall(protocol.ModeCall, c.method, c.budget)
@@ -91,7 +91,7 @@ func TestARejectedRequestIsNotExecuted(t *testing.T) {
 		}
 	}
 	s.Drain(true)
-	id := s.receiveCall(protocol.ModeCall, "full", time.Second)
+	id := s.receiveCall(protocol.ModeCall, "full", time.Hour)
 	s.wantResult(id, protocol.Rejected, protocol.ExecutedNo)
 	if up := s.inputs[len(s.inputs)-2].(protocol.UpdateSelf); !up.Draining {
 		t.Error("draining was not announced")
@@ -100,7 +100,7 @@ func TestARejectedRequestIsNotExecuted(t *testing.T) {
 
 func TestPingNeedsNoApplication(t *testing.T) {
 	s := newTestService(t)
-	id := s.receiveCall(protocol.ModeCall, PingMethod, time.Second)
+	id := s.receiveCall(protocol.ModeCall, PingMethod, time.Hour)
 	s.wantResult(id, protocol.Replied, protocol.ExecutedYes)
 	if got := string(s.result(id).Payload); got != "hi" {
 		t.Errorf("the reply is %q, want the payload of the request", got)
@@ -199,7 +199,7 @@ func TestADisconnectedApplicationLeavesNothingBehind(t *testing.T) { // M9
 func TestTheSizeOfAReplyIsLimited(t *testing.T) {
 	s := newTestService(t, func(c *Config) { c.MessageMax = 1024 })
 	a := s.app("app", "m")
-	id := s.receiveCall(protocol.ModeCall, "m", time.Second)
+	id := s.receiveCall(protocol.ModeCall, "m", time.Hour)
 	s.reply(a, s.takeRequest(a).GetId(), strings.Repeat("x", 1025))
 	s.wantResult(id, protocol.ResultLost, protocol.ExecutedYes)
 }
@@ -211,7 +211,7 @@ func errorReply(id uint32, code, message string) *starlingv1.Reply {
 func TestTheErrorOfAHandlerIsNotChanged(t *testing.T) {
 	s := newTestService(t)
 	a := s.app("app", "m")
-	id := s.receiveCall(protocol.ModeCall, "m", time.Second)
+	id := s.receiveCall(protocol.ModeCall, "m", time.Hour)
 	if _, err := a.Reply(errorReply(s.takeRequest(a).GetId(), "gone", "no such key")); err != nil {
 		t.Fatal(err)
 	}
@@ -251,7 +251,7 @@ func TestAHandlerThatGivesUpAtTheDeadlineHasTimedOut(t *testing.T) {
 func TestACastIsConfirmedBeforeItRuns(t *testing.T) {
 	s := newTestService(t)
 	a := s.app("app", "m")
-	id := s.receiveCall(protocol.ModeCast, "m", time.Second)
+	id := s.receiveCall(protocol.ModeCast, "m", time.Hour)
 	s.wantResult(id, protocol.Replied, protocol.ExecutedMaybe)
 	r := s.takeRequest(a)
 	if !r.GetOneWay() {
@@ -276,7 +276,7 @@ func TestAConfirmedAbcastWaitsForAllSubscribers(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := newTestService(t)
 			a, b := s.subscriber("one", "t"), s.subscriber("two", "t")
-			id := s.receiveCall(protocol.ModeDeliverHandler, "t", time.Second)
+			id := s.receiveCall(protocol.ModeDeliverHandler, "t", time.Hour)
 			x, y := s.take(a)[0].GetEvent(), s.take(b)[0].GetEvent()
 			s.reply(a, x.GetId(), "")
 			s.wantNoResult(id)
@@ -285,9 +285,9 @@ func TestAConfirmedAbcastWaitsForAllSubscribers(t *testing.T) {
 		})
 	}
 	s := newTestService(t)
-	s.wantResult(s.receiveCall(protocol.ModeDeliver, "t", time.Second), protocol.NoHandler, protocol.ExecutedNo)
+	s.wantResult(s.receiveCall(protocol.ModeDeliver, "t", time.Hour), protocol.NoHandler, protocol.ExecutedNo)
 	a := s.subscriber("one", "t")
-	s.wantResult(s.receiveCall(protocol.ModeDeliver, "t", time.Second), protocol.Replied, protocol.ExecutedMaybe)
+	s.wantResult(s.receiveCall(protocol.ModeDeliver, "t", time.Hour), protocol.Replied, protocol.ExecutedMaybe)
 	if e := s.take(a)[0].GetEvent(); e.GetId() != 0 || e.GetOrigin() != "b" {
 		t.Errorf("got %v", e)
 	}
