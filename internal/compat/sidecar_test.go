@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/freeport"
 )
 
 // settings are keys of the configuration file.
@@ -31,7 +32,7 @@ type sidecar struct {
 func (v version) start(t *testing.T, name string, extra settings) *sidecar {
 	t.Helper()
 	// The path of t.TempDir can be too long for a socket.
-	s := &sidecar{version: v, name: name, dir: must(os.MkdirTemp(scratch, name))(t), address: freeAddress(t), http: freeAddress(t)} //nolint:usetesting // see above
+	s := &sidecar{version: v, name: name, dir: must(os.MkdirTemp(scratch, name))(t), address: freeport.Address(t), http: freeport.Address(t)} //nolint:usetesting // see above
 	config := settings{
 		"cluster": "compat", "name": name, "listen": s.address, "zone": "a", "tags": settings{"role": "cart"},
 		"http": settings{"listen": s.http}, "api": settings{"socket": s.socket()}, "faults": settings{"allowed": true},
@@ -47,27 +48,6 @@ func (v version) start(t *testing.T, name string, extra settings) *sidecar {
 		return nil
 	})
 	return s
-}
-
-var (
-	portMutex sync.Mutex
-	nextPort  = 20000 + os.Getpid()%100*100
-)
-
-// freeAddress returns a port below those that the system hands out, so that no connection takes it before the sidecar does.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	portMutex.Lock()
-	defer portMutex.Unlock()
-	for ; nextPort < 32768; nextPort++ {
-		if l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", nextPort)); err == nil {
-			l.Close()
-			nextPort++
-			return l.Addr().String()
-		}
-	}
-	t.Fatal("no free port")
-	return ""
 }
 
 // joining returns the settings with which a sidecar finds s.
