@@ -81,7 +81,7 @@ func TestTwoDemosAtOnceForAnyUserInAnyDirectory(t *testing.T) {
 		c.Dir, c.Env = "/", append(os.Environ(), "TMPDIR="+tmp)
 		if nobody && os.Getuid() == 0 {
 			c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
-			c.Env = []string{"TMPDIR=" + tmp, "PATH=" + os.Getenv("PATH")} // without HOME
+			c.Env = []string{"TMPDIR=" + tmp, "PATH=" + os.Getenv("PATH"), "GORACE=" + os.Getenv("GORACE")} // without HOME
 		}
 		wg.Go(func() {
 			began := time.Now()

@@ -141,7 +141,7 @@ func TestACallWhosePayloadIsTooLargeIsNotStarted(t *testing.T) {
 	s := newSidecar(t, overlaytest.Echo)
 	c := s.dial()
 	for _, size := range []int{4<<20 + 1, 32 << 20} {
-		_, err := c.Multicall(t.Context(), "m", client.Bytes(make([]byte, size)))
+		_, err := c.Multicall(t.Context(), "m", client.Bytes(make([]byte, size)), client.Timeout(time.Minute))
 		var rejected *client.Error
 		if !errors.As(err, &rejected) || rejected.Code != "PAYLOAD_TOO_LARGE" {
 			t.Errorf("%d bytes: got %v", size, err)

@@ -245,10 +245,6 @@ func TestMembers(t *testing.T) {
 	if p, err := c.AwaitPeers(t.Context(), 4); err != nil || !p.Satisfied || p.Alive != 4 {
 		t.Errorf("await 4: %+v, %v", p, err)
 	}
-	soon := client.Timeout(10 * time.Millisecond) // it always expires
-	if p, err := c.AwaitPeers(t.Context(), 9, soon); err != nil || p.Satisfied || p.Wanted != 9 {
-		t.Errorf("await 9: %+v, %v", p, err)
-	}
 	status, err := c.Status(t.Context())
 	if err != nil || status.GetSelf().GetName() != "a" || status.GetAlive() != 4 || !status.GetMajority() {
 		t.Errorf("status: %+v, %v", status, err)

@@ -6,14 +6,16 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"path/filepath"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/memnet"
 	"github.com/starlingmesh/starling/internal/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -56,18 +58,18 @@ func (f *fakeSidecar) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// dialFake returns a client of the fake sidecar.
+// dialFake returns a client of the fake sidecar. They are connected in memory, so it also works in virtual time.
 func dialFake(t *testing.T, receive func(n int, f *starlingv1.ClientFrame, conn *rawsession.Conn) []*starlingv1.ServerFrame) *client.Client {
 	t.Helper()
-	socket := filepath.Join(t.TempDir(), "api.sock")
-	l, err := net.Listen("unix", socket)
+	host := memnet.New(0).Host(netip.MustParseAddr("10.0.0.1"))
+	l, err := host.Listen(t.Context(), ":1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	server := &http.Server{Handler: &fakeSidecar{receive: receive}, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(l) }() // until server.Close
 	t.Cleanup(func() { _ = server.Close() })
-	c, err := client.Dial(t.Context(), client.Options{Socket: socket})
+	c, err := client.Dial(t.Context(), client.Options{Dial: func(ctx context.Context) (net.Conn, error) { return host.Dial(ctx, l.Addr().String()) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,31 +176,33 @@ func TestTheGapAfterAReconnectionIsBetweenTheRegistrationAndTheFirstMessage(t *t
 }
 
 func TestConcurrentRegistrationsLoseNoMethod(t *testing.T) {
-	const methods = 100
-	var mu sync.Mutex
-	var last []string
-	c := dialFake(t, func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
-		if f.GetRegister() != nil {
-			mu.Lock()
-			defer mu.Unlock()
-			last = f.GetRegister().GetMethods()
-		}
-		return nil
-	})
-	var wg sync.WaitGroup
-	for i := range methods {
-		wg.Go(func() {
-			if err := c.Handle(t.Context(), fmt.Sprintf("m%d", i), echo); err != nil {
-				t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		const methods = 100
+		var mu sync.Mutex
+		var last []string
+		c := dialFake(t, func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
+			if f.GetRegister() != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				last = f.GetRegister().GetMethods()
 			}
+			return nil
 		})
-	}
-	wg.Wait()
-	mu.Lock()
-	defer mu.Unlock()
-	if len(last) != methods {
-		t.Errorf("the last registration has %d methods, want %d", len(last), methods)
-	}
+		var wg sync.WaitGroup
+		for i := range methods {
+			wg.Go(func() {
+				if err := c.Handle(t.Context(), fmt.Sprintf("m%d", i), echo); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		mu.Lock()
+		defer mu.Unlock()
+		if len(last) != methods {
+			t.Errorf("the last registration has %d methods, want %d", len(last), methods)
+		}
+	})
 }
 
 func TestAWatchThatIsNotReadBeginsAgainWithAllMembers(t *testing.T) {

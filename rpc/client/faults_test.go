@@ -117,6 +117,14 @@ func TestCloseReturnsAlthoughAHandlerHangs(t *testing.T) {
 	})
 }
 
+func TestAwaitPeersIsNotSatisfiedAtItsTimeout(t *testing.T) {
+	onNode(t, "", func(t *testing.T, _ *nodetest.Cluster, n *nodetest.Node) {
+		if p, err := n.Client().AwaitPeers(t.Context(), 9, client.Timeout(10*time.Millisecond)); err != nil || p.Satisfied || p.Wanted != 9 {
+			t.Errorf("await 9: %+v, %v", p, err)
+		}
+	})
+}
+
 func TestVeryLongTimeoutsWork(t *testing.T) {
 	onNode(t, "", func(t *testing.T, _ *nodetest.Cluster, n *nodetest.Node) {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*365*24*time.Hour)

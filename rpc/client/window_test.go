@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/rawsession"
@@ -90,17 +91,19 @@ func TestFlushReturnsTheErrorOfARefusedMessageOnce(t *testing.T) {
 }
 
 func TestAMessageWaitsForSpaceInTheWindowUntilTheTimeout(t *testing.T) {
-	c := refusing(t, func(uint32, *rawsession.Conn) *starlingv1.CallDone { return nil })
-	var err error
-	for sent := 0; err == nil; sent++ {
-		if sent > 1000 {
-			t.Fatal("the window has no limit")
+	synctest.Test(t, func(t *testing.T) {
+		c := refusing(t, func(uint32, *rawsession.Conn) *starlingv1.CallDone { return nil })
+		var err error
+		for sent := 0; err == nil; sent++ {
+			if sent > 1000 {
+				t.Fatal("the window has no limit")
+			}
+			_, err = c.Publish(t.Context(), "t", client.Text("x"), client.NoWait(), client.Timeout(20*time.Millisecond)) // always expires in the end
 		}
-		_, err = c.Publish(t.Context(), "t", client.Text("x"), client.NoWait(), client.Timeout(20*time.Millisecond)) // always expires in the end
-	}
-	if refused, ok := errors.AsType[*client.Error](err); !ok || refused.Code != "CASTS_TOO_FAST" || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v", err)
-	}
+		if refused, ok := errors.AsType[*client.Error](err); !ok || refused.Code != "CASTS_TOO_FAST" || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestFlushReportsMessagesThatWereLostWithTheConnection(t *testing.T) {

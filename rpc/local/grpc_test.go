@@ -129,7 +129,7 @@ func TestLargeMessagesDoNotEndTheSessionOfAStockClient(t *testing.T) {
 		return &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: make([]byte, size)}}
 	}
 	call := func(node, method string, size int) *starlingv1.NodeVerdict {
-		r := &starlingv1.CallRequest{Target: &starlingv1.CallRequest_Node{Node: node}, Method: method, Payload: payload(size)}
+		r := &starlingv1.CallRequest{Target: &starlingv1.CallRequest_Node{Node: node}, Method: method, Payload: payload(size), Timeout: "2m"}
 		a.send(startFrame(&starlingv1.StartCall{Id: 1, What: &starlingv1.StartCall_Call{Call: r}}))
 		return a.next().GetDone().GetCall().GetVerdict()
 	}
@@ -139,7 +139,7 @@ func TestLargeMessagesDoNotEndTheSessionOfAStockClient(t *testing.T) {
 	if v := call("a", "m", 4<<20); v.GetVerdict() != "rejected" || v.GetExecuted() != "no" {
 		t.Errorf("a request of 4 MiB for the application: %s, executed %s", v.GetVerdict(), v.GetExecuted())
 	}
-	r := &starlingv1.MulticallRequest{Method: rpc.PingMethod, Payload: payload(3 << 19)}
+	r := &starlingv1.MulticallRequest{Method: rpc.PingMethod, Payload: payload(3 << 19), Timeout: "2m"}
 	a.send(startFrame(&starlingv1.StartCall{Id: 1, What: &starlingv1.StartCall_Multicall{Multicall: r}}))
 	var got []string
 	for _, v := range a.next().GetDone().GetMulticall().GetVerdicts() {

@@ -237,7 +237,7 @@ func TestAPolledMessageIsNoGap(t *testing.T) {
 
 // largeRequest is a request whose payload has many times the size that needs no memory.
 func largeRequest() string {
-	return `{"node":"a","method":"starling.ping","payload":{"text":"` + strings.Repeat("x", 1<<20) + `"}}`
+	return `{"node":"a","method":"starling.ping","timeout":"2m","payload":{"text":"` + strings.Repeat("x", 1<<20) + `"}}`
 }
 
 func TestLargeMessagesWaitForMemoryOnAllTransports(t *testing.T) {

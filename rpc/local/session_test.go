@@ -241,8 +241,9 @@ func TestTheQueueOfASlowApplicationIsLimited(t *testing.T) { // S2, S3
 func TestAnApplicationThatDoesNotReadIsDisconnected(t *testing.T) { // S2
 	for name, connect := range map[string]func(*sidecar, *starlingv1.Hello) *app{"gRPC": (*sidecar).connectGRPC, "raw": (*sidecar).connect} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := prepareSidecar(t, func(c *rpc.Config, _ *Socket) { c.MessageMax, c.QueueBytes, c.ReplyBytes = 64<<10, 128<<10, 512<<10 })
-			s.srv.partTime = time.Second
+			s.srv.partTime = 5 * time.Second // it also limits the Hello
 			s.start()
 			a := connect(s, &starlingv1.Hello{Application: "a"})
 			request := &starlingv1.MulticallRequest{

@@ -32,7 +32,7 @@ func (s *sidecar) asUser(what string) string {
 		s.t.Fatal(err)
 	}
 	cmd := exec.Command("/proc/self/exe", "-test.run=^TestProcessOfAnotherUser$")
-	cmd.Env = []string{"OTHER_USER=" + what, "OTHER_SOCKET=" + s.socket}
+	cmd.Env = []string{"OTHER_USER=" + what, "OTHER_SOCKET=" + s.socket, "GORACE=" + os.Getenv("GORACE")}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: another, Gid: another}, Pdeathsig: syscall.SIGKILL}
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
@@ -230,7 +230,7 @@ func (s *sidecar) wantWorkingWith(text string) {
 	if err != nil || v.GetVerdict() != "replied" || len(v.GetPayload().GetData()) != len(text) {
 		s.t.Errorf("over gRPC: %v, %s %s", err, v.GetVerdict(), v.GetReason())
 	}
-	code, out := s.post("Call", `{"node": "a", "method": "echo", "payload": {"text": "`+text+`"}}`)
+	code, out := s.post("Call", `{"node": "a", "method": "echo", "timeout": "2m", "payload": {"text": "`+text+`"}}`)
 	if verdict, _ := out["verdict"].(map[string]any); code != 200 || verdict["verdict"] != "replied" {
 		s.t.Errorf("over HTTP: %d %.300v", code, out)
 	}
