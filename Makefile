@@ -127,8 +127,8 @@ SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/overl
 # These tests of strategies/announce use the real clock. The targets test and race run them.
 REAL_TIME := ^(TestContract|TestSidecarsOnOneMachineShareThePort|TestTheErrorNamesAMissingInterface)$$
 
-all: ## run the simulator, the state explorer, the figures and the property tests in full (12 minutes)
-	$(GOTEST) -skip '$(REAL_TIME)' $(SIMULATED)
+all: ## run the simulator, the state explorer, the figures, the scenarios and the property tests in full (12 minutes)
+	$(GOTEST) -skip '$(REAL_TIME)' $(SIMULATED) ./cmd/starling/scenarios
 
 simulator: ## run in full only the simulator (random clusters with faults, members that lie) and the injection into random manifests
 	$(GOTEST) ./overlay/internal/sim ./internal/inject

@@ -25,14 +25,14 @@ const (
 	unsigned = "ed13d33348d33e18af0357811a75b0ab095383e2"
 )
 
-// build builds an old version from the history of the repository. With -trimpath, the next test that needs it only has to link it.
+// build builds an old version from the history of the repository. With go run and -trimpath, the program stays in the build cache.
 func build(t *testing.T, commit string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := exec.CommandContext(t.Context(), "git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
 		t.Skipf("the history of the repository does not contain the commit %s; run `git fetch --unshallow`: %v", commit, err)
 	}
-	script := `git -C "$(git rev-parse --show-toplevel)" archive ` + commit + ` | tar -x -C "$1" && cd "$1" && go build -buildvcs=false -trimpath -o "$1/starling" ./cmd/starling`
+	script := `git -C "$(git rev-parse --show-toplevel)" archive ` + commit + ` | tar -x -C "$1" && cd "$1" && go run -buildvcs=false -trimpath -exec cp ./cmd/starling "$1/starling"`
 	if out, err := exec.CommandContext(t.Context(), "sh", "-c", script, "sh", dir).CombinedOutput(); err != nil {
 		t.Fatalf("build the commit %s: %v\n%s", commit, err, out)
 	}

@@ -244,10 +244,11 @@ func TestMemoryIsProportionalToTheFrame(t *testing.T) {
 // A short string must not keep a large frame in memory.
 func TestStringsDoNotKeepTheirFrameInMemory(t *testing.T) {
 	kept := make([]*protocol.Entry, 0, 100)
+	frame := raw(codeSyncRecords, bytesOf(2, bytesOf(1, ident(1, me), str(2, 5), bytesOf(31, make([]byte, 1<<20)))))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range cap(kept) {
-		m, err := Parse(raw(codeSyncRecords, bytesOf(2, bytesOf(1, ident(1, me), str(2, 5), bytesOf(31, make([]byte, 1<<20))))))
+		m, err := Parse(bytes.Clone(frame))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/race"
 )
 
 // segment simulates nodes on one network segment in virtual time. All other nodes receive each packet after the time cable.
@@ -155,7 +157,7 @@ func (s *segment) wantAllKnown(but ...int) {
 func TestAThousandNodesThatStartTogetherKeepTheRateAndFindEachOther(t *testing.T) {
 	n := 1000
 	if testing.Short() {
-		n = 300
+		n = race.Size(300, 100)
 	}
 	s := newSegment(t, n)
 	s.run(60 * time.Second)

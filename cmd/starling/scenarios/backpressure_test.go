@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/internal/race"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -21,6 +22,10 @@ const (
 	// stall is the longest time for which a receiver that hangs may delay a sender.
 	stall = 1500 * time.Millisecond
 )
+
+// plenty is a number of large messages for which a sender must wait several times. With the race detector, which is slow for each byte,
+// they would fit into the queues. Only the targets test and all show that backpressure prevents their loss.
+var plenty = race.Size(many, 96)
 
 func numbered(n, size int) client.Payload {
 	return client.Payload{Data: binary.BigEndian.AppendUint32(make([]byte, 0, size), uint32(n))[:size]}
@@ -137,7 +142,7 @@ func onEachPath(t *testing.T, test func(t *testing.T, w world, opts ...client.Ca
 			inCluster(t, nodetest.Options{Nodes: nodes, NoApps: true, Config: smallQueues}, func(t *testing.T, w world) {
 				if path == "selection" {
 					test(t, w, client.To("node-2", "node-3"))
-				} else if test(t, w); path == "route" && w.metric(w.Node(1), "rpc_routed_total") < many {
+				} else if test(t, w); path == "route" && w.metric(w.Node(1), "rpc_routed_total") < float64(plenty) {
 					t.Error("the messages did not take a route")
 				}
 			})
@@ -156,8 +161,8 @@ func TestASlowSubscriberSlowsDownOnlyItsTopicAndLosesNothing(t *testing.T) {
 				t.Errorf("a message to another topic took %v: %v", time.Since(began), err)
 			}
 		})
-		w.publishAll("t", 0, many, large, opts...)
-		w.awaitAll(many, false, fast, slow)
+		w.publishAll("t", 0, plenty, large, opts...)
+		w.awaitAll(plenty, false, fast, slow)
 		if said, _ := w.run(w.Node(1), "check"); !strings.Contains(said, `the application "snail" on node-3 (topic t)`) {
 			t.Errorf("check does not name the subscriber:\n%s", said)
 		}
@@ -191,8 +196,8 @@ func TestAReceiverThatHangsGetsGapsAndTakesPartAgain(t *testing.T) {
 				w.publishAll("t", many, many+1, 4, opts...)
 				w.awaitAll(many+1, true, hanging)
 				hanging.reset(20 * time.Millisecond)
-				w.publishAll("t", many+1, 2*many, large, opts...)
-				w.awaitAll(2*many, false, hanging)
+				w.publishAll("t", many+1, many+plenty, large, opts...)
+				w.awaitAll(many+plenty, false, hanging)
 			})
 		})
 	}
@@ -233,8 +238,9 @@ func TestANodeBehindASlowNetworkLosesNothing(t *testing.T) {
 		for _, n := range w.Except(w.Node(3)) {
 			w.Delay(n, w.Node(3), 40*time.Millisecond)
 		}
-		w.publishAll("t", 0, 3*many, large, opts...)
-		w.awaitAll(3*many, false, readers...)
+		count := race.Size(3*many, plenty)
+		w.publishAll("t", 0, count, large, opts...)
+		w.awaitAll(count, false, readers...)
 	})
 }
 
@@ -311,12 +317,13 @@ func TestManyPublishersDoNotOverflowOneSlowSubscriber(t *testing.T) {
 	skipIfShort(t)
 	inCluster(t, nodetest.Options{Nodes: 10, NoApps: true}, func(t *testing.T, w world) {
 		app := w.Node(1).Connect(client.Options{})
+		each := race.Size(many/2, 40) // twice the window of a sender
 		var readers []*counter
 		var all sync.WaitGroup
 		for _, n := range w.Except(w.Node(1)) {
 			readers = append(readers, w.count(app, n.Name, 100*time.Millisecond))
 			all.Go(func() {
-				for i := range many / 2 {
+				for i := range each {
 					if _, err := n.Client().Publish(t.Context(), n.Name, numbered(i, large)); err != nil {
 						t.Error(err)
 					}
@@ -324,7 +331,7 @@ func TestManyPublishersDoNotOverflowOneSlowSubscriber(t *testing.T) {
 			})
 		}
 		all.Wait()
-		w.awaitAll(many/2, false, readers...)
+		w.awaitAll(each, false, readers...)
 	})
 }
 

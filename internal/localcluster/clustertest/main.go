@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/starlingmesh/starling/internal/race"
 )
 
 // binary is the path of the starling program that Main has built.
@@ -36,16 +38,16 @@ func build(then func() int) (code int, err error) {
 		return 0, fmt.Errorf("open the program's directory: %w", err)
 	}
 	binary = filepath.Join(dir, "starling")
-	args := []string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary} // the tables for debuggers double the time of the linker
-	if race {
+	args := []string{"run", "-buildvcs=false", "-exec", "cp"} // unlike go build, go run keeps the linked program in the build cache
+	if race.Enabled {
 		args = append(append(args, "-race"), strings.Fields(os.Getenv("RACE_FLAGS"))...) // as in `make race`, so that both share compiled packages
 	}
 	where, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/starlingmesh/starling").Output() //nolint:noctx // go test has a timeout
 	if err != nil {
 		return 0, fmt.Errorf("look for the module: %w", err)
 	}
-	c := exec.Command("go", append(args, "./cmd/starling")...) //nolint:noctx,gosec // as above; the developer sets the flags
-	c.Dir = strings.TrimSpace(string(where))                   // the directory of go.mod, because the tests can belong to another module
+	c := exec.Command("go", append(args, "./cmd/starling", binary)...) //nolint:noctx,gosec // as above; the developer sets the flags
+	c.Dir = strings.TrimSpace(string(where))                           // the directory of go.mod, because the tests can belong to another module
 	out, err := c.CombinedOutput()
 	if err != nil {
 		return 0, fmt.Errorf("build starling: %w\n%s", err, out)

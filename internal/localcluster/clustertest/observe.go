@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/localcluster"
+	"github.com/starlingmesh/starling/internal/race"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -225,7 +226,7 @@ func (w *Cluster) Refused(b *localcluster.Node, reason string) int {
 // many times as much memory.
 func (w *Cluster) Memory(b *localcluster.Node) int {
 	w.t.Helper()
-	if race {
+	if race.Enabled {
 		return 0
 	}
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.PID()))

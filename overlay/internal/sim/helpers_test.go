@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/race"
 	"github.com/starlingmesh/starling/overlay/internal/quick"
 )
 
@@ -13,7 +14,7 @@ var (
 	SeedFlag       = flag.Uint64("seed", 0, "simulate only this seed")
 	AttackAll      = attackAll
 	IgnoredReasons = ignoredReasons
-	HasRace        = raceEnabled
+	HasRace        = race.Enabled
 )
 
 // start returns a simulation in which n nodes start at once with the first nodes as contacts.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/race"
 	"github.com/starlingmesh/starling/overlay/internal/core"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
@@ -194,7 +195,7 @@ var liarsFlag = flag.Uint64("liars", 400, "number of simulations of TestLiars; a
 
 // TestLiars simulates small clusters in which one member lies. With -seed, it runs only one simulation, and with -v it prints the events.
 func TestLiars(t *testing.T) {
-	if raceEnabled {
+	if race.Enabled {
 		t.Skip("each simulation has only one goroutine, so the race detector finds nothing")
 	}
 	var log func(string)

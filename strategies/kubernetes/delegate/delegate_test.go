@@ -16,8 +16,12 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/race"
 	"github.com/starlingmesh/starling/internal/rendezvous"
 )
+
+// hundred is the size of a cluster in which only some nodes watch. The nodes share no memory, so more of them show no more data races.
+var hundred = race.Size(100, 66)
 
 // cluster is a group of nodes with an API server, in virtual time.
 type cluster struct {
@@ -244,12 +248,12 @@ func TestUpTo64NodesAllWatch(t *testing.T) {
 }
 
 func TestEightOfAHundredNodesWatch(t *testing.T) {
-	start(t, 100, func(c *cluster) {
+	start(t, hundred, func(c *cluster) {
 		c.wantWatching(8)
 		c.wantAllCurrent()
 		started := read(c, &c.watches)
 		c.locked(func() { c.sent = 0 })
-		const changes = 200
+		changes := race.Size(200, 50)
 		for i := range changes {
 			c.add(100 + i)
 			time.Sleep(25 * time.Millisecond)
@@ -257,9 +261,9 @@ func TestEightOfAHundredNodesWatch(t *testing.T) {
 		time.Sleep(time.Second)
 		c.wantAllCurrent()
 		sent := read(c, &c.sent)
-		t.Logf("each change was sent %.1f times", float64(sent)/changes)
+		t.Logf("each change was sent %.1f times", float64(sent)/float64(changes))
 		if sent > 3*changes {
-			t.Errorf("each change was sent %.1f times, want at most 3", float64(sent)/changes)
+			t.Errorf("each change was sent %.1f times, want at most 3", float64(sent)/float64(changes))
 		}
 		if watches := read(c, &c.watches); watches > started {
 			t.Errorf("%d nodes watched for a moment, want none: no message was lost", watches-started)
@@ -268,9 +272,9 @@ func TestEightOfAHundredNodesWatch(t *testing.T) {
 }
 
 func TestNoChangeIsLostWhenNodesFailAndMessagesAreLost(t *testing.T) {
-	start(t, 90, func(c *cluster) {
+	start(t, race.Size(90, 70), func(c *cluster) {
 		c.locked(func() { c.loss = 0.05 })
-		for i := range 60 {
+		for i := range race.Size(60, 20) {
 			c.add(100 + i)
 			if i%3 == 0 {
 				c.remove(i / 3)
@@ -289,7 +293,7 @@ func TestNoChangeIsLostWhenNodesFailAndMessagesAreLost(t *testing.T) {
 }
 
 func TestOthersTakeOverFromSilentNodes(t *testing.T) {
-	start(t, 100, func(c *cluster) {
+	start(t, hundred, func(c *cluster) {
 		first := c.ordered()[:8]
 		silence := func(silent bool) {
 			c.mu.Lock()
@@ -315,10 +319,10 @@ func TestOthersTakeOverFromSilentNodes(t *testing.T) {
 }
 
 func TestNoOtherNodeWatchesWhileTheAPIServerFails(t *testing.T) {
-	start(t, 100, func(c *cluster) {
+	start(t, hundred, func(c *cluster) {
 		started := read(c, &c.watches)
 		c.change(func() { c.failure = errors.New("connection refused") })
-		time.Sleep(2 * time.Minute)
+		time.Sleep(race.Size(2*time.Minute, 30*time.Second))
 		if watches := read(c, &c.watches); watches != started {
 			t.Errorf("%d more watches were started", watches-started)
 		}
@@ -345,7 +349,7 @@ func TestNoOtherNodeWatchesWhileTheAPIServerFails(t *testing.T) {
 }
 
 func TestTheFirstPodsReachAllNodes(t *testing.T) {
-	start(t, 100, func(c *cluster) {
+	start(t, hundred, func(c *cluster) {
 		for i := range 50 {
 			c.remove(i)
 		}
