@@ -303,6 +303,23 @@ func TestAnOrderlyRestartHasAGapUnlessAllMessagesHaveArrived(t *testing.T) { // 
 	}
 }
 
+func TestASenderThatStaysUnknownFollowsAGapIfAMemberIsDown(t *testing.T) { // T2
+	for isDown, want := range map[bool][]string{false: {"1"}, true: {"gap 1", "1"}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newTestService(t)
+			a := s.subscriber("app", "t")
+			if m := s.roster.Members[1]; isDown {
+				m.Status = protocol.StatusDown
+				s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeDown, Member: m}}})
+				s.wantTexts(a, "gap 1")
+			}
+			s.plainOfSuccessor("1")
+			elapse(originWait)
+			s.wantTexts(a, want...)
+		})
+	}
+}
+
 func TestAMemberThatLeavesWhileItIsDownHasAnotherGap(t *testing.T) { // T2
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestService(t)

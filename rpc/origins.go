@@ -60,6 +60,8 @@ func (s *Service) releaseOrigin(id peer.ID) {
 	s.giveRoom(st.bytes)
 	if roster := s.mesh.Roster(); roster.Get(id) != nil {
 		s.meet(roster, roster.Get(id).Entry)
+	} else if len(s.down) > 0 {
+		s.mayHaveMissed(allStreams, "an unknown node may have replaced one that is down; messages may have been missed")
 	}
 	for _, d := range st.broadcasts {
 		s.deliver(d)
