@@ -41,6 +41,8 @@ const (
 	// formTime limits the time until all nodes of a new cluster know each other. Nodes with few peers that start at the same time
 	// can form separate groups at first.
 	formTime = 3 * time.Minute
+	// notifyTime is the time for which the overlay collects changes of members. Only then do routes and flow control count a new member.
+	notifyTime = 100 * time.Millisecond
 )
 
 // Options describe a cluster.
@@ -95,6 +97,7 @@ func Start(t *testing.T, o Options) *Cluster {
 	if o.Nodes <= 5 { // in larger clusters, not all nodes are peers
 		c.Await("all nodes are peers", formTime, c.allLinked)
 	}
+	c.Sleep(notifyTime)
 	return c
 }
 
