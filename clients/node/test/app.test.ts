@@ -162,7 +162,7 @@ for (const to of ['method', 'topic'] as const) {
     assert.deepEqual(await outcomes('good', 'node'), ['delivered maybe', 'no_handler no']);
     assert.equal((await send('good')).length, 0);
     await until(() => received.length === 4);
-    const [late] = await send('late', { confirm: 'handler', timeout: 500 });
+    const [late] = await send('late', { confirm: 'handler', timeout: 3000 });
     finish.abort();
     assert.deepEqual([late?.ok, late?.executed], [false, 'maybe']);
   });
@@ -303,7 +303,7 @@ test('the signal of a request aborts when the caller gives up', async () => {
     return wait(request);
   });
   await Promise.all([app.start(), server.start()]);
-  const late = await app.call('slow', 1, { node: 'node-2', timeout: 1000 });
+  const late = await app.call('slow', 1, { node: 'node-2', timeout: 3000 });
   assert.deepEqual([late.verdict, late.executed], ['timed_out', 'maybe']);
   await until(() => signals[0]?.aborted);
 

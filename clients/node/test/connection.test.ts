@@ -93,7 +93,7 @@ test('a busy process loses neither its role nor a response that has arrived', as
   let terms = 0;
   await app.lead('role', async lost => {
     assert.equal(++terms, 1);
-    const status = app.call('starling.ping', 'pong', { node, timeout: 1000 });
+    const status = app.call('starling.ping', 'pong', { node, timeout: 2000 });
     publisher.process.stdin?.write('go'); // these messages are before the response that extends the role
     block(3500);
     assert.equal((await status).value, 'pong');

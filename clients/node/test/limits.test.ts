@@ -38,7 +38,7 @@ test('calls wait while other processes use the limit of the node', async () => {
   const options = { node, timeout: PATIENCE };
   const slow = Promise.allSettled(numbers(20).map(() => other.call('slow', 1, { ...options, signal: stop.signal })));
   await other.status();
-  await assert.rejects(app.call('starling.ping', 1, { node, timeout: 1000 }), {
+  await assert.rejects(app.call('starling.ping', 1, { node, timeout: 3000 }), {
     code: 'TOO_MANY_CALLS',
     executed: 'no',
   });

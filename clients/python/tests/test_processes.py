@@ -31,7 +31,9 @@ def test_after_a_fork_apps_mirrors_and_roles_work_or_raise(programs: Programs, f
         app.bucket("flags").put("mode", "old")
         flags = app.bucket("flags").mirror()
         with app.lead("role") as role:
-            time.sleep(0.1)  # a fork without hooks is safe only while no other thread wants to run
+            import sys
+            sys.setswitchinterval({PATIENCE})  # a child without hooks hangs if another thread has asked for the GIL
+            time.sleep(0.1)  # lets the other threads finish their work
             if not (child := fork()):
                 assert refused(lambda: flags.value("mode")) and refused(lambda: list(flags)) and refused(app.members)
                 assert role.lost.is_set()
