@@ -196,24 +196,24 @@ func TestARuleForNodesHoldsInAClusterThatForwardsCalls(t *testing.T) {
 		for _, n := range w.Nodes() {
 			n.Client().Serve("payments.pay", nodetest.Echo)
 		}
-		call := func(from int) map[string]client.NodeVerdict {
-			r, err := w.Node(from).Client().Multicall(t.Context(), "payments.pay", client.Text("5"))
+		call := func(from int, text string) map[string]client.NodeVerdict {
+			r, err := w.Node(from).Client().Multicall(t.Context(), "payments.pay", client.Text(text))
 			check(t, err)
 			return w.Verdicts(r)
 		}
-		for name, v := range call(1) {
+		for name, v := range call(1, "5") {
 			if !v.OK() {
 				t.Errorf("a node that may call: %s %s: %s", name, v.Verdict, v.Reason)
 			}
 		}
-		for name, v := range call(9) {
+		for name, v := range call(9, "5") {
 			if name != unaware && (v.Verdict != client.Rejected || v.Executed != client.No ||
 				!strings.Contains(v.Reason, "node "+denied+" may not call payments.pay, because of api.rules[0]")) {
 				t.Errorf("a node that may not call: %s %s, executed %s: %s", name, v.Verdict, v.Executed, v.Reason)
 			}
 		}
 		replied, forwarded := 0, 0
-		for name, v := range call(8) {
+		for name, v := range call(8, strings.Repeat("5", 128<<10)) { // a small call is not forwarded if the caller happens to have links to all nodes
 			switch {
 			case v.OK():
 				replied++
