@@ -84,7 +84,12 @@ func TestFramesArriveCompleteAndInOrder(t *testing.T) {
 		var got [Slots][][]byte
 		for len(stream) > 0 {
 			n := min(len(stream), rapid.OneOf(rapid.IntRange(1, 10), rapid.IntRange(1, 2*ChunkMax)).Draw(t, "piece"))
-			frames, err := assemble(a, stream[:n])
+			piece := stream[:n]
+			if room := a.Room(); len(room) > 0 && rapid.Bool().Draw(t, "in place") {
+				n = copy(room, piece)
+				piece = room[:n]
+			}
+			frames, err := assemble(a, piece)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -58,8 +58,12 @@ func (f *Frames) Next() ([]byte, error) {
 		if f.hold(f.asm.Held()); f.refused != nil {
 			return nil, f.refused
 		}
-		n, err := f.from.Read(f.buf)
-		f.rest = f.buf[:n]
+		buf := f.asm.Room()
+		if len(buf) == 0 {
+			buf = f.buf
+		}
+		n, err := f.from.Read(buf)
+		f.rest = buf[:n]
 		if n == 0 && err != nil {
 			return nil, err //nolint:wrapcheck // the caller checks for io.EOF
 		}

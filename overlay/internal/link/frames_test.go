@@ -3,6 +3,8 @@ package link
 import (
 	"bytes"
 	"errors"
+	"io"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -32,5 +34,39 @@ func TestALargeFrameIsAllocatedOnlyWithPermission(t *testing.T) {
 		if got, err := f.Next(); !errors.Is(err, want) || err == nil && !bytes.Equal(got, frame) {
 			t.Errorf("with a limit of %d: %d of %d bytes, %v", limit, len(got), len(frame), err)
 		}
+	}
+}
+
+// records returns at most one TLS record in each read, and counts the bytes for one buffer.
+type records struct {
+	from   io.Reader
+	buf    *byte
+	copied int
+}
+
+func (r *records) Read(p []byte) (int, error) {
+	n, err := r.from.Read(p[:min(len(p), Record)])
+	if &p[0] == r.buf {
+		r.copied += n
+	}
+	return n, err
+}
+
+func TestMostOfALargeFrameIsReadIntoItsOwnMemory(t *testing.T) {
+	payload := make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(payload)
+	frame := wire.Append(nil, protocol.CallBody{ID: protocol.CallID{Caller: peer.ID{1}, Seq: 1}, Payload: payload})
+	var sent []byte
+	for rest := frame; len(rest) > 0; {
+		sent, rest = wire.AppendChunk(sent, longSlot, rest)
+	}
+	in := &records{from: bytes.NewReader(sent)}
+	f := opened(in)
+	in.buf = &f.buf[0]
+	if got, err := f.Next(); err != nil || !bytes.Equal(got, frame) {
+		t.Fatalf("%d of %d bytes, or other ones: %v", len(got), len(frame), err)
+	}
+	if in.copied > len(frame)/2 {
+		t.Errorf("%d of %d bytes were copied", in.copied, len(frame))
 	}
 }
