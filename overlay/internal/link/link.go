@@ -190,6 +190,7 @@ func (l *Link) queue(msg protocol.Message, frame Frame) {
 		p = l.pipes[0]
 	}
 	p.mu.Lock()
+	p.hurry = p.hurry || c == bulk && p.q.size() == 0 && isAwaited(msg)
 	ok := p.q.push(c, call, frame...)
 	p.mu.Unlock()
 	l.mu.Unlock()

@@ -213,6 +213,37 @@ func TestLargeMessagesDoNotDelayControlMessages(t *testing.T) {
 	})
 }
 
+// lengths notes the length of each write.
+type lengths struct {
+	Conn
+	all chan int
+}
+
+func (l lengths) Write(p []byte) (int, error) {
+	l.all <- len(p)
+	return l.Conn.Write(p)
+}
+
+func TestOnlyALargeMessageThatIsAwaitedBeginsWithAShortWrite(t *testing.T) {
+	for want, msg := range map[int]protocol.Message{1: protocol.Gossip{}, 2: protocol.Ask{}} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b := newLink(1000)
+			laneA, _ := pair(1 << 20)
+			writes := make(chan int, 10)
+			a.AddLane(lengths{laneA, writes}, opened(laneA))
+			a.Send(msg, make([]byte, 64<<10))
+			a.Flush()
+			synctest.Wait()
+			if len(writes) != want {
+				t.Errorf("%T needs %d writes, want %d", msg, len(writes), want)
+			}
+			a.Hangup(false)
+			<-a.over
+			<-b.over
+		})
+	}
+}
+
 func TestTheFirstShortFramesDoNotWaitForTheLane(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newLink(1000)

@@ -22,6 +22,7 @@ type pipe struct {
 	mu     sync.Mutex // guards the rest
 	q      queue
 	hungUp bool // write the queued frames, then close
+	hurry  bool // the next write has at most firstWrite bytes
 }
 
 // poke wakes the writer.
@@ -48,6 +49,9 @@ func (p *pipe) write() {
 			limit = Record
 		}
 		p.mu.Lock()
+		if p.hurry {
+			p.hurry, limit = false, min(limit, firstWrite)
+		}
 		buf, long := own[:0], p.q.size() > keepBuffer/2 // the headers of chunks need room, too
 		if long {
 			buf = blocks.Get()

@@ -46,11 +46,23 @@ func classOf(msg protocol.Message, size int) (class, protocol.CallID) {
 	return control, protocol.CallID{}
 }
 
+// isAwaited reports whether a caller waits for just this message. For other messages, CPU time matters more than delay.
+func isAwaited(msg protocol.Message) bool {
+	switch msg.(type) {
+	case protocol.Ask, protocol.Answer:
+		return true
+	default:
+		return false
+	}
+}
+
 const (
 	// Record is the number of bytes in a full TLS record.
 	Record = 16 << 10
 	// maxWrite limits the bytes of one write, so that its records fit into a block. An urgent frame waits at most for one write.
 	maxWrite = blocks.Size - 2<<10
+	// firstWrite limits the first write of a large message that is awaited. The peer decrypts it while this node encrypts the rest.
+	firstWrite = 2 * Record
 )
 
 // The slots of a connection (see PROTOCOL.md). A long frame is sent in chunks over one slot. Between the chunks,
