@@ -16,6 +16,9 @@ const LinkShare = 32
 // frameCost is the approximate memory of an input, without its frame.
 const frameCost = 256
 
+// largePayload is more than a batch of messages has, in bytes.
+const largePayload = 32 << 10
+
 // inbox is the queue of inputs for the event loop.
 type inbox struct {
 	Wake chan struct{} // has an element while items is not empty, and after poke
@@ -24,7 +27,7 @@ type inbox struct {
 	room    sync.Cond  // signaled when bytes has fallen below max, and by Close
 	items   []protocol.Input
 	bytes   int                     // of the received frames in items
-	from    map[protocol.LinkID]int // the same by link
+	from    map[protocol.LinkID]int // their weight by link
 	max     int
 	since   time.Time // when the first of items was added
 	closed  bool
@@ -42,7 +45,7 @@ func newInbox(maxBytes int) *inbox {
 func (b *inbox) Post(inputs ...protocol.Input) bool { return b.put(0, inputs, 0) }
 
 // PostFrames adds received messages. size is the number of bytes of their frames. It waits while the inbox is full, or its part for
-// the link is. A costly message fills this part. Otherwise, thousands of them from one link would delay the messages of others for seconds.
+// the link is.
 func (b *inbox) PostFrames(link protocol.LinkID, items []protocol.Input, size int) {
 	b.put(link, items, size+frameCost*len(items))
 }
@@ -65,14 +68,27 @@ func (b *inbox) put(link protocol.LinkID, items []protocol.Input, size int) bool
 	b.items = append(b.items, items...)
 	if link != 0 {
 		b.bytes += size
-		b.from[link] += size
-		if last, ok := items[len(items)-1].(protocol.Received); ok && protocol.IsCostly(last.Msg) {
-			b.from[link] += b.max / LinkShare
-		}
+		b.from[link] += b.weight(items[len(items)-1], size)
 	}
 	b.mu.Unlock()
 	b.poke()
 	return true
+}
+
+// weight returns how much of a link's part some messages fill. Only the last one can be costly or large. A costly message fills the whole part,
+// or thousands of them from one link would delay others for seconds. A large payload needs no time in the event loop, and to forward many
+// together saves CPU time.
+func (b *inbox) weight(last protocol.Input, size int) int {
+	r, _ := last.(protocol.Received)
+	if protocol.IsCostly(r.Msg) {
+		return size + b.max/LinkShare
+	}
+	if g, ok := r.Msg.(protocol.Gossip); ok {
+		if body, ok := g.Body.(protocol.CastBody); ok && len(body.Payload) >= largePayload {
+			return size / 4
+		}
+	}
+	return size
 }
 
 // poke wakes the event loop.

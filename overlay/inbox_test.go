@@ -85,3 +85,25 @@ func TestOneLinkCannotFillTheInbox(t *testing.T) {
 		}
 	})
 }
+
+func TestALinkHasRoomForMoreLargeBroadcastsThanItsPart(t *testing.T) {
+	request := protocol.Request{Payload: make([]byte, largePayload)}
+	for want, msg := range map[int]protocol.Message{
+		2: protocol.CallBody{Payload: request.Payload},
+		8: protocol.Gossip{Body: protocol.CastBody(request)},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newInbox(2 * LinkShare * largePayload)
+			defer b.Close()
+			go func() {
+				for range 20 {
+					b.PostFrames(1, []protocol.Input{protocol.Received{Link: 1, Msg: msg}}, largePayload)
+				}
+			}()
+			synctest.Wait()
+			if got, _ := b.Take(nil); len(got) != want {
+				t.Errorf("%d of %T are in the inbox, want %d", len(got), msg, want)
+			}
+		})
+	}
+}
