@@ -30,6 +30,7 @@ type measurement func(c *cluster, during time.Duration) (sample, error)
 
 const (
 	defaultRounds = 9
+	closeRounds   = 25 // for ratios that vary by a tenth between rounds
 	defaultCell   = 250 * time.Millisecond
 
 	perSecond    = "per second"
@@ -53,7 +54,7 @@ var workloads = []workload{
 		topic: load.All, measure: toAll(small), rounds: 2, cell: 10 * time.Second},
 	{name: "publish", about: "messages to all, in bursts", unit: perSecond, sizes: ten, systems: []*system{starling, nats, erlang}, topic: load.All, measure: toAll(small)},
 	{name: "publish-1k", about: "messages of 1 KiB to all", unit: perSecond, sizes: ten, systems: withNATS, topic: load.All, measure: toAll(kib)},
-	{name: "publish-64k", about: "messages of 64 KiB to all", unit: perSecond, sizes: ten, systems: withNATS, topic: load.All, measure: toAll(64 * kib), rounds: 5},
+	{name: "publish-64k", about: "messages of 64 KiB to all", unit: perSecond, sizes: ten, systems: withNATS, topic: load.All, measure: toAll(64 * kib), rounds: closeRounds},
 	{name: "publish-1m", about: "messages of 1 MiB to all", unit: perSecond, sizes: ten, systems: withNATS, topic: load.All, measure: toAll(mib), rounds: 5},
 	{name: "subscriber", about: "messages to a topic with one subscriber", unit: perSecond, sizes: bySize, systems: withNATS, topic: topicOfOne, measure: toSubscriber},
 	{name: "cast", about: "casts to one node", unit: perSecond, sizes: ten, systems: withNATS, measure: casts},
@@ -63,8 +64,8 @@ var workloads = []workload{
 
 	{name: "callers", about: "multicalls, 16 callers", unit: perSecond, sizes: ten, systems: []*system{starling, nats, erlang}, measure: callRate(multicall, 16, small)},
 	{name: "callers-one", about: "calls to one node, 16 callers", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(call, 16, small)},
-	{name: "call-64k", about: "calls of 64 KiB to one node", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(call, 1, 64*kib)},
-	{name: "call-1m", about: "calls of 1 MiB to one node", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(call, 1, mib)},
+	{name: "call-64k", about: "calls of 64 KiB to one node", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(call, 1, 64*kib), rounds: closeRounds},
+	{name: "call-1m", about: "calls of 1 MiB to one node", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(call, 1, mib), rounds: closeRounds},
 	{name: "multicall-64k", about: "multicalls of 64 KiB", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(multicall, 1, 64*kib)},
 	{name: "multicall-1m", about: "multicalls of 1 MiB", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(multicall, 1, mib)},
 
