@@ -18,11 +18,12 @@ const (
 	headroomMin     = 5 << 20
 	headroomMax     = 10 << 20
 	largeMax        = 20 << 20 // the headroom for large payloads is what they allocate in half a second, up to this size
-	largeFor        = 3        // ticks with far fewer large payloads after which their headroom ends
+	largeFor        = 3        // ticks with far fewer large payloads after which their headroom ends; releaseSoon without other load
 	liveMin         = 3 << 20  // a smaller heap counts as this one, because the runtime also multiplies its smallest heap, 4 MiB, by the percentage
 
 	ticksPerSecond = 4
 	quietBytes     = 128 << 10              // a tick is quiet if the sidecar allocates less
+	busyBytes      = 1 << 20                // the sidecar has load if it allocates this much in a tick
 	residentMax    = 20 << 20               // above this, memory is returned after releaseSoon
 	excessMax      = 4 << 20                // if the heap has a larger excess at two ticks, memory is returned also under load
 	releaseSoon    = 3 * ticksPerSecond / 2 // quiet ticks; with fewer, a sidecar would need new pages for each of several bursts
@@ -86,10 +87,11 @@ func (p *heapPacer) tick(use heapUse) (release bool) {
 	if p.quiet++; use.allocated-last.allocated >= quietBytes {
 		p.quiet = 0
 	}
+	busy := use.allocated-last.allocated >= busyBytes
 	large := min(ticksPerSecond/2*(use.large-min(last.large, use.large)), largeMax)
 	if p.smaller++; large >= p.large/3 {
 		p.large, p.smaller = max(p.large, large), 0
-	} else if p.smaller == largeFor {
+	} else if p.smaller >= releaseSoon || p.smaller >= largeFor && busy {
 		release = p.large > headroomMax
 		p.large, p.smaller = large, 0
 	}

@@ -122,3 +122,15 @@ func TestACollectionIsNoticed(t *testing.T) {
 		t.Error("it was not noticed")
 	}
 }
+
+func TestTheLargeHeadroomOutlastsAShortPause(t *testing.T) {
+	use := heapUse{live: 4 * heapMiB, resident: 30 * heapMiB}
+	p := busyPacer(use)
+	use.allocated, use.large = 100*heapMiB, 100*heapMiB
+	for pause := range releaseSoon + 1 {
+		release := p.tick(use)
+		if ended := pause == releaseSoon; release != ended || (p.large == 0) != ended {
+			t.Errorf("after %d quiet ticks, release is %v and the headroom %d", pause, release, p.large)
+		}
+	}
+}
