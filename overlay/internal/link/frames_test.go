@@ -53,7 +53,14 @@ func (r *records) Read(p []byte) (int, error) {
 }
 
 func TestMostOfALargeFrameIsReadIntoItsOwnMemory(t *testing.T) {
-	payload := make([]byte, 1<<20)
+	for _, size := range []int{64 << 10, 1 << 20} {
+		checkReadInPlace(t, size)
+	}
+}
+
+func checkReadInPlace(t *testing.T, size int) {
+	t.Helper()
+	payload := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(payload)
 	frame := wire.Append(nil, protocol.CallBody{ID: protocol.CallID{Caller: peer.ID{1}, Seq: 1}, Payload: payload})
 	var sent []byte
