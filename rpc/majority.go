@@ -11,7 +11,7 @@ import (
 // census is the number of members by status. A node that was restarted counts once.
 type census struct {
 	Alive, Suspect, Down, Left int
-	// Unsettled is the number of living members that were forgotten and have returned, if a member that is down may not know that.
+	// Unsettled is the number of living members that a member that is down may not count: they are provisional, or were forgotten and have returned.
 	Unsettled int
 }
 
@@ -77,7 +77,7 @@ func takeCensus(roster *protocol.Roster) (c census, missing []*protocol.Member) 
 	}
 	for _, m := range roster.Members {
 		unaware := func(down *protocol.Member) bool { return down.Since.Sub(m.Readmitted) < settleFor }
-		if isAlive(m) && !m.Readmitted.IsZero() && slices.ContainsFunc(missing, unaware) {
+		if isAlive(m) && (m.Entry.Provisional && len(missing) > 0 || !m.Readmitted.IsZero() && slices.ContainsFunc(missing, unaware)) {
 			c.Unsettled++
 		}
 	}

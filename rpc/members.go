@@ -56,6 +56,10 @@ func (s *Service) membersChanged(out protocol.MembersChanged) {
 	for w := range s.watchers {
 		w.wake()
 	}
+	select {
+	case s.memberNews <- struct{}{}:
+	default:
+	}
 }
 
 // ListMembers returns the selected members.

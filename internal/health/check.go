@@ -69,7 +69,8 @@ func checkMajority(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
 	return &starlingv1.Finding{
 		Ok: s.GetMajority(), What: "the node reaches a majority of the members",
 		Saw: fmt.Sprintf("%d alive, %d down, connected to %d", s.GetAlive(), s.GetDown(), s.GetLinks()),
-		Fix: "this node does not reach more than half of the known members; check the network, first on this machine",
+		Fix: "this node does not reach more than half of the known members; check the network, first on this machine; " +
+			"if the others have stopped for good, run `starling forget --force`",
 	}
 }
 

@@ -197,6 +197,7 @@ func (m *Mesh) step(in protocol.Input, up Upper) {
 		entry := *self.Entry
 		entry.Version++
 		entry.Handlers, entry.Groups, entry.Draining, entry.Streams = in.Handlers, in.Groups, in.Draining, in.Streams
+		entry.Provisional = in.Provisional
 		self.Entry = &entry
 		m.Change(protocol.ChangeUpdated, &self)
 	case protocol.WriteState:

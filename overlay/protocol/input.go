@@ -130,6 +130,8 @@ type UpdateSelf struct {
 	Groups   []string
 	Streams  uint16
 	Draining bool
+
+	Provisional bool
 }
 
 // Readdress replaces the addresses that this node publishes.

@@ -115,6 +115,7 @@ type Entry struct {
 	VersionMax  uint16
 	Left        bool // the node has left the cluster; this entry is final
 	Draining    bool // the node accepts no new calls and will leave soon
+	Provisional bool // the node may have joined the smaller side of a partition, and does not count for the majority
 	// Signed has the Proof of the node, and then the entry as the node has encoded it. So other nodes also forward the
 	// fields that they do not know. It is empty if the entry is not signed.
 	Signed string
@@ -168,7 +169,7 @@ func (e *Entry) Equal(o *Entry) bool {
 	return e == o || e.ID == o.ID && e.Name == o.Name && e.Started == o.Started && e.Incarnation == o.Incarnation && e.Version == o.Version &&
 		slices.Equal(e.Addrs, o.Addrs) && e.Zone == o.Zone && slices.Equal(e.Tags, o.Tags) && slices.Equal(e.Handlers, o.Handlers) &&
 		slices.Equal(e.Groups, o.Groups) && e.Streams == o.Streams && e.VersionMin == o.VersionMin && e.VersionMax == o.VersionMax &&
-		e.Left == o.Left && e.Draining == o.Draining && e.Signed == o.Signed
+		e.Left == o.Left && e.Draining == o.Draining && e.Provisional == o.Provisional && e.Signed == o.Signed
 }
 
 // Newer reports whether e has a higher incarnation than old, or the same incarnation and

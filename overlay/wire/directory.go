@@ -169,6 +169,7 @@ func (c *codec) entryFields(e *protocol.Entry) {
 	number(c, 13, &e.VersionMax)
 	c.flag(14, &e.Left)
 	c.flag(15, &e.Draining)
+	c.flag(16, &e.Provisional)
 }
 
 func (c *codec) opinion(field uint8, o *protocol.Opinion) {

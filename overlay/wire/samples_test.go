@@ -237,5 +237,7 @@ func goldens() []struct {
 	add("ihave", Append(nil, protocol.IHave{Stream: 3, Ranges: []protocol.Range{{Origin: id(0xa1), From: 1, To: 9, Size: 1 << 20}}}))
 	add("graft", Append(nil, protocol.Graft{Stream: 3, Origin: id(0xa1)}))
 	add("prune", Append(nil, protocol.Prune{Stream: 3, Origin: id(0xa1)}))
+	provisional := &protocol.Entry{ID: id(0xa1), Name: "alice", Started: 1700000000000, Incarnation: 1700000000000, Provisional: true}
+	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: provisional}}}))
 	return all
 }

@@ -41,11 +41,13 @@ func (d *Directory) isMissing(r *record) bool {
 // isMinority reports whether at least half of the members are missing. Their records must not expire then. Otherwise the
 // smaller side of a long partition would become a majority.
 func (d *Directory) isMinority() bool {
-	missing := 0
-	for _, r := range d.downs {
+	missing, counted := 0, 0
+	for _, r := range d.records.All() {
 		if d.isMissing(r) {
 			missing++
+		} else if r.isLiving() && !r.waits && !r.entry.Provisional {
+			counted++
 		}
 	}
-	return missing >= d.living-d.newcomers.waiting.Len()
+	return missing >= counted
 }

@@ -40,6 +40,18 @@ func TestRecordsDoNotExpireWithoutAMajority(t *testing.T) {
 	}
 }
 
+func TestProvisionalMembersDoNotLetRecordsExpire(t *testing.T) {
+	for _, provisional := range []bool{true, false} {
+		d := newDirectory(idOf(0), func(c *Config) { c.PurgeAfter, c.StoppedMax = time.Minute, time.Minute })
+		added := entryOf(2, "new", 1000)
+		added.Provisional = provisional
+		d.Delivered(noon, idOf(1), protocol.DirectoryBody{Records: []protocol.Record{{Entry: entryOf(1, "other", 1000), Down: 1000}, {Entry: added}}}, &protocol.Out{})
+		if d.isMinority() != provisional {
+			t.Errorf("the new member is provisional: %t; the node is in a minority: %t", provisional, !provisional)
+		}
+	}
+}
+
 func TestANewNodeLearnsWhenAMemberWentDown(t *testing.T) {
 	for sent, want := range map[time.Duration]time.Duration{
 		10 * time.Second: 10 * time.Second,

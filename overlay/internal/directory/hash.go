@@ -82,6 +82,9 @@ func hashEntry(e *protocol.Entry) uint64 {
 	h.u64(uint64(e.VersionMax))
 	h.flag(e.Left)
 	h.flag(e.Draining)
+	if e.Provisional { // other entries keep the hash that older nodes compute
+		h.flag(true)
+	}
 	return h.sum()
 }
 

@@ -105,6 +105,12 @@ var directory = []mutation{
 		test("rpc", "TestAMemberIsForgottenOnlyIfAMajorityReplies"), "",
 	},
 	{
+		"D13", "new nodes count on the smaller side of a partition", "rpc/provisional.go",
+		"s.provisional = provisional\n",
+		"",
+		test("cmd/starling/scenarios", "TestNewNodesGiveTheSmallerSideOfAPartitionNoMajority"), "",
+	},
+	{
 		"D13", "forgotten members count as soon as they return", "rpc/majority.go",
 		"c.Unsettled++\n",
 		"",

@@ -1,0 +1,83 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// splitShowsIn is the time after which the members on the other side of a partition are down.
+const splitShowsIn = 40 * time.Second
+
+// Qualify marks this node as provisional while it may have joined the smaller side of a partition. The other side does not know such a node,
+// so it must not give its own side a majority. Qualify returns when the node counts for good, or when ctx ends.
+func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
+	ticks := time.NewTicker(forgetEvery) // discovery reports no changes
+	defer ticks.Stop()
+	joined, provisional := time.Now(), false
+	for provisional || time.Since(joined) < splitShowsIn {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.memberNews:
+		case <-ticks.C:
+		}
+		roster := s.mesh.Roster()
+		if len(roster.Members) == 1 {
+			joined = time.Now()
+		}
+		if joinedMinority(roster, joined, d) == provisional {
+			continue
+		}
+		if provisional = !provisional; provisional {
+			log.Warn("this node does not count for the majority: most members were down when it joined; if they have stopped, use `starling forget --force`")
+		} else {
+			log.Info("this node now counts for the majority")
+		}
+		s.mu.Lock()
+		s.provisional = provisional
+		s.announce()
+		s.mu.Unlock()
+	}
+}
+
+// joinedMinority reports whether most of the older members may be running without knowing the local node. Of two halves, the one without the
+// youngest member is the minority. A member that discovery has withdrawn counts as replaced.
+func joinedMinority(roster *protocol.Roster, joined time.Time, d Discovery) bool {
+	if !slices.ContainsFunc(roster.Members, hasEnded) {
+		return false
+	}
+	self := roster.Get(roster.Self)
+	isOlder := func(m *protocol.Member) bool { return !m.Entry.Provisional && compareAge(m, self) < 0 }
+	_, missing := takeCensus(roster)
+	unaware := slices.DeleteFunc(slices.Clone(missing), func(m *protocol.Member) bool {
+		return !isOlder(m) || !m.Heard.IsZero() || m.Since.Sub(joined) >= splitShowsIn || d.Withdrawn(m.Entry.Addrs)
+	})
+	if len(unaware) == 0 {
+		return false
+	}
+	split := slices.MaxFunc(unaware, func(a, b *protocol.Member) int { return a.Since.Compare(b.Since) }).Since
+	running := map[string]bool{}
+	for _, m := range roster.Members {
+		running[m.Entry.Name] = running[m.Entry.Name] || isAlive(m)
+	}
+	known := map[string]bool{} // the names that the unaware members count
+	youngest := unaware[0]
+	for _, m := range roster.Members {
+		if isOlder(m) && !m.Doubtful && (running[m.Entry.Name] || m.Since.After(split) || slices.Contains(missing, m)) {
+			if known[m.Entry.Name] = true; compareAge(m, youngest) > 0 {
+				youngest = m
+			}
+		}
+	}
+	return 2*len(unaware) > len(known) || 2*len(unaware) == len(known) && slices.Contains(unaware, youngest)
+}
+
+// compareAge orders members by their start, in the same way on all nodes.
+func compareAge(a, b *protocol.Member) int {
+	return cmp.Or(cmp.Compare(a.Entry.Started, b.Entry.Started), a.Entry.ID.Compare(b.Entry.ID))
+}

@@ -1,0 +1,68 @@
+package rpc
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// listsAll is a discovery that has withdrawn no node.
+type listsAll struct{ listsNothing }
+
+func (listsAll) Withdrawn([]string) bool { return false }
+
+// rosterOf returns members in the order of their start. Each word is a name, with a state after a colon. The last one is the local node.
+func rosterOf(members string, joined time.Time) *protocol.Roster {
+	roster := &protocol.Roster{}
+	for i, word := range strings.Fields(members) {
+		name, state, _ := strings.Cut(word, ":")
+		m := newTestMember(byte(i+1), name)
+		m.Entry.Started, m.Entry.Addrs, m.Since = uint64(i+1), []string{fmt.Sprint("10.0.0.", i+1, ":7827")}, joined.Add(-time.Minute)
+		switch state {
+		case "":
+		case "provisional":
+			m.Entry.Provisional = true
+		case "left-before":
+			m.Status, m.Since = protocol.StatusLeft, joined.Add(-time.Hour)
+		case "left-after":
+			m.Status, m.Since = protocol.StatusLeft, joined
+		case "down-later":
+			m.Status, m.Since = protocol.StatusDown, joined.Add(splitShowsIn)
+		case "heard":
+			m.Status, m.Heard = protocol.StatusDown, joined
+		default:
+			m.Status, m.Superseded, m.Doubtful = protocol.StatusDown, state == "restarted", state == "doubtful"
+		}
+		roster.Members, roster.Self = append(roster.Members, m), m.Entry.ID
+	}
+	return roster
+}
+
+func TestANewNodeIsProvisionalIfMostOlderMembersMayNotKnowIt(t *testing.T) {
+	joined := time.Now()
+	for members, want := range map[string]bool{
+		"a b c:down new":      false,
+		"a b:down c:down new": true,
+		"a b:down c:down x:provisional y:provisional new": true,
+		"a b:down c:heard new":                            false,
+		"a b:down c:down-later new":                       false,
+		"a b:doubtful c:doubtful new":                     false,
+		"a:down b:down c d new":                           false,
+		"a b c:down d:down new":                           true,
+		"a b:restarted c:down b":                          false,
+		"a b:restarted c:down d:down e:down b":            true,
+		"a b:left-after c:down new":                       false,
+		"a b:left-before c:down new":                      true,
+	} {
+		roster := rosterOf(members, joined)
+		if got := joinedMinority(roster, joined, listsAll{}); got != want {
+			t.Errorf("%s: %t, want %t", members, got, want)
+		}
+		if joinedMinority(roster, joined, listsNothing{}) {
+			t.Errorf("%s: it is provisional although discovery has withdrawn the others", members)
+		}
+	}
+}
