@@ -142,7 +142,8 @@ SEQUENTIAL       := ./internal/config ./internal/inject
 SEQUENTIAL_TESTS := TestAWatcherHasAllEntriesAfterEachRead TestFaultsOfSourcesLoseNoLiveMember TestLinksOfPages TestCommandsInTheTextExist
 RACE_QUICK := . ./internal/history ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
 RACE_FULL = $(filter-out ./overlay/% ./internal/localcluster/loadtest $(RACE_QUICK) $(SEQUENTIAL),$(PACKAGES)) ./overlay/overlaytest ./overlay/keys ./overlay/internal/link
-RACE = $(GOTEST) -race $(RACE_FLAGS) -p 4 -parallel 4 -skip '^($(call any,$(SEQUENTIAL_TESTS)))$$'
+# -cpu 1: the race detector of Go 1.26 can crash if two threads fire timers in virtual time at once (go.dev/issue/78156). It finds races by the order of events, also on one core.
+RACE = $(GOTEST) -race $(RACE_FLAGS) -p 4 -parallel 4 -cpu 1 -skip '^($(call any,$(SEQUENTIAL_TESTS)))$$'
 
 race: ## run everything that has goroutines with the race detector (7 minutes)
 	@failed=0; \
