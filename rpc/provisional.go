@@ -46,7 +46,7 @@ func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
 }
 
 // joinedMinority reports whether most of the older members may be running without knowing the local node. Of two halves, the one without the
-// youngest member is the minority. A member that discovery has withdrawn counts as replaced.
+// youngest member is the minority. A member that discovery has withdrawn counts as replaced. spec/Newcomers.tla has a model.
 func joinedMinority(roster *protocol.Roster, joined time.Time, d Discovery) bool {
 	if !slices.ContainsFunc(roster.Members, hasEnded) {
 		return false
