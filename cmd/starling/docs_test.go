@@ -29,7 +29,7 @@ import (
 //     backslash continues on the next line. Times, IDs, ports and the width of columns may differ. An ellipsis (…) in the
 //     output stands for any text.
 //   - `$ starling dev` starts a cluster that runs until the end of the page. Lines that begin with "> " are typed at its
-//     prompt. Later commands talk to node-1.
+//     prompt. Later commands talk to node-1, which is connected to all others. So the cluster can have at most five nodes.
 //   - A block after <!-- file: NAME --> is written to that file.
 //   - A block after <!-- code: FILE FUNCTION --> must be the body of that Go function of the repository.
 //   - <!-- run COMMANDS --> holds commands that only the test needs, for example to wait for something.
@@ -184,6 +184,7 @@ dev() {
 	exec 9>orders
 	await_prompt
 	export STARLING_SOCKET=$(sed -n 's/.* STARLING_SOCKET=//p' dev.out | head -n 1)
+	await_links
 	sed '$ s/> $//' dev.out
 }
 order() {
@@ -197,6 +198,7 @@ clients() {
 	mkdir -p node_modules/@starlingmesh && ln -s "$REPOSITORY/clients/node" node_modules/@starlingmesh/client
 }
 await_prompt() { until [ "$(tail -c 2 dev.out)" = "> " ]; do sleep 0.02; done; }
+await_links() { while starling members | grep -Eq ' alive .* no( |$)'; do sleep 0.1; done; }
 `
 
 // endOfStep is printed after each step, with the exit code.
