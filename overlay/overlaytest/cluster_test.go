@@ -135,6 +135,7 @@ func (c *cluster) start(name string, contacts ...string) *node {
 	cfg.Cluster, cfg.Name, cfg.Listen = clusterName, name, "127.0.0.1:0"
 	cfg.Memory = c.memory
 	cfg.Limits.Link.WriteStall, cfg.Limits.Unacked = eventually, eventually // a slow machine must not end the link of a hostile member
+	cfg.Core.Views.RequestTimeout = 15 * time.Second                        // nor close it before the first request has arrived
 	var err error
 	if cfg.Keys, err = keys.FromKeys(clusterName, c.key); err != nil {
 		c.t.Fatal(err)
