@@ -105,3 +105,16 @@ func TestANodeForwardsNoInvalidRequestForHelp(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise the node would forward an invalid call, and its peers would take it for a hostile one.
+func TestAPayloadOfAnotherSizeIsNotForwarded(t *testing.T) {
+	s := newSingle(t, 4)
+	s.linked(1, 2)
+	s.from(1, s.call(3, 1, func(m *protocol.Call) { m.Size = 1 }))
+	s.from(1, s.call(3, 1, func(m *protocol.Call) { m.Round, m.Request.Payload = 2, []byte("longer") }))
+	for _, m := range outputs[protocol.Call](s) {
+		if !m.HasValidSize() {
+			t.Errorf("a call of size %d is forwarded with %d bytes", m.Size, len(m.Request.Payload))
+		}
+	}
+}

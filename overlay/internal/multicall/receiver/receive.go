@@ -42,7 +42,7 @@ func (r *Calls) Call(now time.Time, on protocol.LinkID, from protocol.PeerInfo, 
 // runs the handler. If the payload is missing, this waits until the node has it.
 func (r *Calls) join(now time.Time, c *call, on protocol.LinkID, from protocol.PeerInfo, m protocol.Call, out *protocol.Out) {
 	r.reopen(c)
-	if len(c.Request.Payload) == 0 {
+	if len(c.Request.Payload) == 0 && m.Size == c.Size { // a forged copy can have another size
 		r.setPayload(c, m.Request.Payload, from.ID)
 	}
 	c.Round, c.sources, c.payload.tried = m.Round, []protocol.LinkID{on}, 0
