@@ -77,6 +77,10 @@ func (d *Directory) setSelf(now time.Time, e *protocol.Entry) {
 // replies to accusations with a higher version of the entry.
 func (d *Directory) applyToSelf(now time.Time, rec *protocol.Record, from peer.ID, out *protocol.Out) bool {
 	e := *d.self.entry
+	if !d.sameProcess(e.ID, rec.Entry.Name, rec.Entry.Started) { // the proofs in the record are for the other name
+		d.ignore("node_identity_changed", from, out)
+		return false
+	}
 	if rec.Down > d.self.down && rec.Down < e.Incarnation {
 		d.self.down, d.self.downProof = rec.Down, rec.DownProof // an earlier incarnation; all nodes must have the same value
 		d.changed(now, d.self)

@@ -95,11 +95,11 @@ func (d *Directory) deleteTombstone(id peer.ID) {
 // is deleted: any member can sign a tombstone, but only the node itself its entry.
 //
 // A hostile member can sign entries with different names, and each node keeps the name that it received first. After the member has ended, all nodes
-// must have the same record. So a record with another name is deleted if the received one replaces it.
+// must have the same record. So a record with another name is deleted if the received one has ended, and this one has not or is older.
 func (d *Directory) deleteInvented(now time.Time, rec *protocol.Record) {
 	e := rec.Entry
 	if r, ok := d.records.Get(e.ID); ok && (r.entry.Name != e.Name || r.entry.Started != e.Started) &&
-		!r.isLiving() && (e.Left || rec.Down >= e.Incarnation) && replaces(e, r.entry) {
+		(e.Left || rec.Down >= e.Incarnation) && (r.isLiving() || replaces(e, r.entry)) {
 		d.remove(now, r)
 		d.deleteClaim(r.entry.Name, e.ID)
 	}

@@ -149,3 +149,16 @@ func TestAnInventedTombstoneHidesNoMember(t *testing.T) {
 		t.Error("the tombstone still exists")
 	}
 }
+
+// A hostile member has told this node another name than the others, which then saw it end.
+func TestAMemberWithTwoNamesEndsUnderBoth(t *testing.T) {
+	for _, told := range []string{"a", "z"} {
+		d := newDirectory(idOf(0), nil)
+		for _, rec := range []protocol.Record{{Entry: entryOf(1, told, 1000)}, {Entry: entryOf(1, "m", 1000), Down: 1000}} {
+			d.Delivered(noon, idOf(2), protocol.DirectoryBody{Records: []protocol.Record{rec}}, &protocol.Out{})
+		}
+		if m := d.Member(idOf(1)); m.Status != protocol.StatusDown || m.Entry.Name != "m" {
+			t.Errorf("%s is %v", m.Entry.Name, m.Status)
+		}
+	}
+}
