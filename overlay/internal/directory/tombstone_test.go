@@ -150,11 +150,11 @@ func TestAnInventedTombstoneHidesNoMember(t *testing.T) {
 	}
 }
 
-// A hostile member has told this node another name than the others, which then saw it end.
+// A hostile member has sent this node another name than the others, which then saw it end.
 func TestAMemberWithTwoNamesEndsUnderBoth(t *testing.T) {
-	for _, told := range []string{"a", "z"} {
+	for _, first := range []string{"a", "z"} {
 		d := newDirectory(idOf(0), nil)
-		for _, rec := range []protocol.Record{{Entry: entryOf(1, told, 1000)}, {Entry: entryOf(1, "m", 1000), Down: 1000}} {
+		for _, rec := range []protocol.Record{{Entry: entryOf(1, first, 1000)}, {Entry: entryOf(1, "m", 1000), Down: 1000}} {
 			d.Delivered(noon, idOf(2), protocol.DirectoryBody{Records: []protocol.Record{rec}}, &protocol.Out{})
 		}
 		if m := d.Member(idOf(1)); m.Status != protocol.StatusDown || m.Entry.Name != "m" {
