@@ -26,6 +26,7 @@ const (
 	busyBytes      = 1 << 20                // the sidecar has load if it allocates this much in a tick
 	residentMax    = 20 << 20               // above this, memory is returned after releaseSoon
 	excessMax      = 4 << 20                // if the heap has a larger excess at two ticks, memory is returned also under load
+	calmFor        = 6 * ticksPerSecond     // ticks below busyBytes after which a sidecar with a little traffic is no longer busy
 	releaseSoon    = 3 * ticksPerSecond / 2 // quiet ticks; with fewer, a sidecar would need new pages for each of several bursts
 	releaseOften   = 4 * ticksPerSecond     // quiet ticks until which this is repeated twice per second, because the cache of broadcasts shrinks in this time
 	releaseLate    = 16 * ticksPerSecond    // quiet ticks after which memory is returned in any case
@@ -43,6 +44,7 @@ type heapPacer struct {
 
 	watching bool    // the sidecar is busy, or has not been quiet for releaseUntil
 	quiet    int     // ticks
+	calm     int     // ticks below busyBytes
 	last     heapUse // at the last tick
 }
 
@@ -61,6 +63,9 @@ func (p *heapPacer) collected(now time.Time, use heapUse) {
 	}
 	p.collections++
 	busy := p.collections >= busyCollections
+	if busy {
+		p.calm = 0
+	}
 	p.busy, p.live, p.scanned = p.busy || busy, use.live, use.scanned
 	if !p.watching && (busy || use.resident > residentMax && p.quiet < releaseUntil) {
 		p.watching, p.quiet, p.last = true, 0, use
@@ -88,6 +93,9 @@ func (p *heapPacer) tick(use heapUse) (release bool) {
 		p.quiet = 0
 	}
 	busy := use.allocated-last.allocated >= busyBytes
+	if p.calm++; busy {
+		p.calm = 0
+	}
 	large := min(ticksPerSecond/2*(use.large-min(last.large, use.large)), largeMax)
 	if p.smaller++; large >= p.large/3 {
 		p.large, p.smaller = max(p.large, large), 0
@@ -95,7 +103,10 @@ func (p *heapPacer) tick(use heapUse) (release bool) {
 		release = p.large > headroomMax
 		p.large, p.smaller = large, 0
 	}
-	p.last, p.watching, p.busy = use, p.quiet < releaseUntil, p.busy && p.quiet < releaseLate
+	p.last, p.watching = use, p.quiet < releaseUntil
+	if p.quiet >= releaseLate || p.quiet == 0 && p.calm >= calmFor {
+		p.busy = false
+	}
 	switch {
 	case use.resident <= residentMax:
 		return p.quiet > 0 && p.quiet%releaseLate == 0

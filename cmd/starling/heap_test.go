@@ -134,3 +134,16 @@ func TestTheLargeHeadroomOutlastsAShortPause(t *testing.T) {
 		}
 	}
 }
+
+func TestALittleTrafficDoesNotKeepTheHeadroomOfABurst(t *testing.T) {
+	for perTick, want := range map[uint64]bool{quietBytes: false, busyBytes: true} {
+		use := heapUse{live: 3 * heapMiB, resident: 18 * heapMiB}
+		p := busyPacer(use)
+		for tick := 1; tick <= calmFor; tick++ {
+			use.allocated += perTick
+			if p.tick(use); (p.percent() > 100) != (want || tick < calmFor) {
+				t.Errorf("after %d ticks with %d bytes each, the percentage is %d", tick, perTick, p.percent())
+			}
+		}
+	}
+}
