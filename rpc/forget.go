@@ -120,7 +120,8 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 		if time.Now().Before(due) || !s.Status().GetMajority() {
 			continue
 		}
-		if s.majorityReplies(ctx, c) && s.forget(ctx, []peer.ID{next}) == nil {
+		// The census is from before the ping. New members that replied may have become provisional since then.
+		if s.majorityReplies(ctx, c) && s.Status().GetMajority() && s.forget(ctx, []peer.ID{next}) == nil {
 			log.Info("member forgotten: it is down, and discovery no longer lists it", "peer", m.Entry.Name, "id", next.Short())
 		}
 		due = time.Now().Add(forgetRetry)

@@ -41,6 +41,33 @@ func TestAMemberIsForgottenOnlyIfAMajorityReplies(t *testing.T) {
 	}
 }
 
+// A node marks itself as provisional just after it has joined.
+func TestTheReplyOfANodeThatHasBecomeProvisionalForgetsNoMember(t *testing.T) {
+	for _, provisional := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newTestService(t)
+			a, c := newTestMember(1, "a"), newTestMember(3, "c", down)
+			s.setMembers(a, newTestMember(2, "new"), c)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go s.ForgetWithdrawn(ctx, listsNothing{}, slog.New(slog.DiscardHandler))
+			time.Sleep(forgetEvery)
+			synctest.Wait()
+			ping, added := s.started(), newTestMember(2, "new")
+			added.Entry.Provisional = provisional
+			s.setMembers(a, added, c)
+			s.addVerdict(ping.Ref, 1, protocol.Replied, protocol.ExecutedYes, "")
+			s.addVerdict(ping.Ref, 2, protocol.Replied, protocol.ExecutedYes, "")
+			s.addVerdict(ping.Ref, 3, protocol.Down, protocol.ExecutedNo, "")
+			s.Handle(protocol.CallDone{Ref: ping.Ref})
+			synctest.Wait()
+			if _, forgot := s.inputs[len(s.inputs)-1].(protocol.Forget); forgot == provisional {
+				t.Errorf("the new node is provisional: %t; forgotten: %t", provisional, forgot)
+			}
+		})
+	}
+}
+
 func TestResultsOfUnknownNodesHaveAName(t *testing.T) {
 	for sent, want := range map[string]string{"new": "new", "": nodeID(9).String()} {
 		s := newTestService(t)
