@@ -205,6 +205,17 @@ func announcing(size, follow int) []byte {
 	return frame
 }
 
+func TestAFrameIsAllocatedWithItsFirstBytesIfTheyAreAnEighthOfIt(t *testing.T) {
+	const size = ChunkMax - 1<<10
+	for first, want := range map[int]int{size / 4: 1, size / 16: 0} {
+		a, allocated := opened(), 0
+		a.Allocate = func(n int) []byte { allocated++; return make([]byte, 0, n) }
+		if _, _, err := a.Next(chunks(1, announcing(size, size))[0][:first]); err != nil || allocated != want {
+			t.Errorf("after %d of %d bytes: %d allocations, want %d; error: %v", first, size, allocated, want, err)
+		}
+	}
+}
+
 func TestAnAnnouncedSizeIsAllocatedWhenAnEighthOfItHasArrived(t *testing.T) {
 	const size = 8 * ChunkMax
 	for _, c := range []struct{ announced, follow, blocks int }{

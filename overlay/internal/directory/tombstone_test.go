@@ -162,3 +162,18 @@ func TestAMemberWithTwoNamesEndsUnderBoth(t *testing.T) {
 		}
 	}
 }
+
+func TestARecordWithTheOwnIDAndAnotherNameChangesNothing(t *testing.T) {
+	for _, other := range []bool{true, false} {
+		d := newDirectory(idOf(0), nil)
+		self := *d.self.entry
+		rec := protocol.Record{Entry: &self, Down: self.Incarnation - 1}
+		if other {
+			self.Name = "other"
+		}
+		d.Delivered(noon, idOf(2), protocol.DirectoryBody{Records: []protocol.Record{rec}}, &protocol.Out{})
+		if taken := d.self.down == rec.Down; taken == other {
+			t.Errorf("the record has another name: %t; the node took its report: %t", other, taken)
+		}
+	}
+}
