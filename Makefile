@@ -97,7 +97,7 @@ verify: ## run lint, test and all parts below, and install what they need (50 mi
 coverage: ## compare the statement coverage of test and verify for each package (15 minutes)
 	.ci/coverage
 
-test-busy: ## run the quick tests three times while other processes use all cores (15 minutes)
+test-busy: ## run the quick tests three times while other processes use all cores (15 minutes; TARGET=race, RUNS=10, LOOPS=2)
 	.ci/busy
 
 soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name for one part)
