@@ -92,6 +92,7 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 	st := &starlingv1.GetStatusResponse{
 		Version: s.cfg.Version, UptimeSeconds: time.Since(s.started).Seconds(), Snapshot: s.snapshot(l), Links: uint32(len(*l.Linked)),
 		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left), ApiRevision: Revision,
+		Uncounted: uint32(n.Unsettled),
 	}
 	st.Phase = string(s.cfg.Life.State().Phase())
 	if self := l.Get(l.Roster.Self); self >= 0 {

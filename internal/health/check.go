@@ -66,12 +66,16 @@ func checkLinks(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
 }
 
 func checkMajority(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
-	return &starlingv1.Finding{
+	f := &starlingv1.Finding{
 		Ok: s.GetMajority(), What: "the node reaches a majority of the members",
 		Saw: fmt.Sprintf("%d alive, %d down, connected to %d", s.GetAlive(), s.GetDown(), s.GetLinks()),
 		Fix: "this node does not reach more than half of the known members; check the network, first on this machine; " +
 			"if the others have stopped for good, run `starling forget --force`",
 	}
+	if n := s.GetUncounted(); n > 0 {
+		f.Saw += fmt.Sprintf("; not counted: %d, which the members that are down may not know", n)
+	}
+	return f
 }
 
 func checkSuspects(s *starlingv1.GetStatusResponse) *starlingv1.Finding {

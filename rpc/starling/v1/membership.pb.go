@@ -631,7 +631,10 @@ type GetStatusResponse struct {
 	// docs/concepts.md#life-cycle-of-a-node explains them.
 	Phase string `protobuf:"bytes,19,opt,name=phase,proto3" json:"phase,omitempty"`
 	// The revision of the API, as in Welcome. It is 0 before revision 4.
-	ApiRevision   uint32 `protobuf:"varint,20,opt,name=api_revision,json=apiRevision,proto3" json:"api_revision,omitempty"`
+	ApiRevision uint32 `protobuf:"varint,20,opt,name=api_revision,json=apiRevision,proto3" json:"api_revision,omitempty"`
+	// The number of alive or suspect members that do not count for `majority`, because members that are down may not know
+	// them: they joined, or returned after they were forgotten, while those were down.
+	Uncounted     uint32 `protobuf:"varint,21,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -802,6 +805,13 @@ func (x *GetStatusResponse) GetPhase() string {
 func (x *GetStatusResponse) GetApiRevision() uint32 {
 	if x != nil {
 		return x.ApiRevision
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetUncounted() uint32 {
+	if x != nil {
+		return x.Uncounted
 	}
 	return 0
 }
@@ -1036,7 +1046,7 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x05alive\x18\x02 \x01(\rR\x05alive\x12\x16\n" +
 	"\x06wanted\x18\x03 \x01(\rR\x06wanted\x12-\n" +
 	"\amembers\x18\x04 \x03(\v2\x13.starling.v1.MemberR\amembers\"\x12\n" +
-	"\x10GetStatusRequest\"\xf5\x05\n" +
+	"\x10GetStatusRequest\"\x93\x06\n" +
 	"\x11GetStatusResponse\x12'\n" +
 	"\x04self\x18\x01 \x01(\v2\x13.starling.v1.MemberR\x04self\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -1058,7 +1068,8 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\awaiting\x18\x11 \x01(\tR\awaiting\x120\n" +
 	"\bfindings\x18\x12 \x03(\v2\x14.starling.v1.FindingR\bfindings\x12\x14\n" +
 	"\x05phase\x18\x13 \x01(\tR\x05phase\x12!\n" +
-	"\fapi_revision\x18\x14 \x01(\rR\vapiRevision\x1a;\n" +
+	"\fapi_revision\x18\x14 \x01(\rR\vapiRevision\x12\x1c\n" +
+	"\tuncounted\x18\x15 \x01(\rR\tuncounted\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"Q\n" +

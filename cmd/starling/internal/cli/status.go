@@ -52,6 +52,9 @@ func printStatus(w io.Writer, s *starlingv1.GetStatusResponse, socket string) {
 	} else {
 		line("majority", "no: this node does not reach more than half of the known members")
 	}
+	if n := s.GetUncounted(); n > 0 {
+		line("not counted", "%s, which the members that are down may not know", human.Count(int(n), "member", "members"))
+	}
 	if s.GetJoined() {
 		line("joined", "yes")
 	} else {
