@@ -51,6 +51,9 @@ type heal struct {
 	size     int      // number of living members, at least 1
 	tickAt   time.Time
 
+	lost      []*protocol.Member // the members among the targets, which are down or forgotten
+	lostUntil time.Time          // when the next forgotten member stops being a target; zero: there is none
+
 	probes []probe
 	seq    uint64
 }
@@ -135,7 +138,7 @@ func (h *heal) Wake(now time.Time, roster *protocol.Roster, out *protocol.Out) h
 	if deadline.Due(now, h.tickAt) {
 		h.tickAt = now.Add(time.Second)
 		h.endProbes(now, out)
-		if h.stale || h.revision != roster.Revision {
+		if h.stale || h.revision != roster.Revision || deadline.Due(now, h.lostUntil) {
 			h.updateTargets(now, roster)
 		}
 		h.probeTargets(now, out)

@@ -140,6 +140,23 @@ func TestContactsAndMembersThatAreDownAreProbed(t *testing.T) {
 	}
 }
 
+func TestAForgottenMemberIsProbedForAnHourAfterItWentDown(t *testing.T) {
+	h := newHeal(peer.ID{0, 1, 1}, rand.New(rand.NewPCG(1, 1)), time.Unix(1e6, 0))
+	forgotten, old, restarted := member(2, protocol.StatusDown), member(3, protocol.StatusDown), member(4, protocol.StatusDown)
+	forgotten.Since, old.Since, restarted.Since = h.start, h.start.Add(-forgottenFor), h.start
+	countProbes(h, &protocol.Roster{Revision: 1, Members: []*protocol.Member{forgotten, old, restarted}}, time.Minute, protocol.DialRefused)
+
+	superseded := *restarted
+	superseded.Superseded = true
+	roster := &protocol.Roster{Revision: 2, Members: []*protocol.Member{&superseded}}
+	if got := countProbes(h, roster, forgottenFor+time.Second, protocol.DialRefused); len(got) != 1 || got["m2:1"] < 100 {
+		t.Errorf("within the hour: %v", got)
+	}
+	if got := countProbes(h, roster, 2*forgottenFor, protocol.DialRefused); len(got) != 0 || len(h.lost) != 0 {
+		t.Errorf("after the hour: %v", got)
+	}
+}
+
 func TestAnAddressThatLeadsToTheNodeItselfIsProbedAgain(t *testing.T) {
 	h := newHeal(peer.ID{0, 1, 1}, rand.New(rand.NewPCG(1, 1)), time.Unix(1000, 0))
 	h.Contacts([]protocol.Contact{{Addrs: []string{"vip:1"}}})

@@ -5,11 +5,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/deadline"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // targetsMax limits the number of targets. Each one needs about 100 bytes.
 const targetsMax = 8192
+
+// forgottenFor is the time after a member went down until which its address is a target, even if the member is forgotten. Otherwise two
+// sides of a partition that have forgotten each other would stay apart.
+const forgottenFor = time.Hour
 
 // target is an address at which a node of another component may be.
 type target struct {
@@ -21,7 +26,7 @@ type target struct {
 }
 
 // updateTargets computes the targets: the contacts from discovery, and the addresses of members that are down and have no newer
-// process with their name. Addresses of living members are excluded.
+// process with their name, also if they were forgotten lately. Addresses of living members are excluded.
 func (h *heal) updateTargets(now time.Time, roster *protocol.Roster) {
 	h.revision, h.stale = roster.Revision, false
 	inUse := make(map[string]bool, len(roster.Members))
@@ -37,23 +42,31 @@ func (h *heal) updateTargets(now time.Time, roster *protocol.Roster) {
 	h.size = max(1, living)
 	old := h.targets
 	h.targets = nil
-	add := func(addrs []string, contact bool) {
+	add := func(addrs []string, contact bool) bool {
 		if len(addrs) == 0 || len(h.targets) == targetsMax || slices.ContainsFunc(addrs, func(a string) bool { return inUse[a] }) {
-			return
+			return false
 		}
 		t := target{key: addrs[0], addrs: addrs, contact: contact, wait: probeEvery}
 		if i, ok := findTarget(old, t.key); ok {
 			t.wait, t.next = old[i].wait, old[i].next
 		}
 		h.targets = append(h.targets, t)
+		return true
 	}
 	for _, c := range h.contacts {
 		add(c.Addrs, true)
 	}
 	h.fresh = len(h.targets)
+	lost := h.lost
+	h.lost, h.lostUntil = nil, time.Time{}
 	for _, m := range roster.Members {
-		if m.Status == protocol.StatusDown && !m.Superseded {
-			add(m.Entry.Addrs, false)
+		if m.Status == protocol.StatusDown && !m.Superseded && add(m.Entry.Addrs, false) {
+			h.lost = append(h.lost, m)
+		}
+	}
+	for _, m := range lost {
+		if until := m.Since.Add(forgottenFor); now.Before(until) && roster.Get(m.Entry.ID) == nil && add(m.Entry.Addrs, false) {
+			h.lost, h.lostUntil = append(h.lost, m), deadline.Earliest(h.lostUntil, until)
 		}
 	}
 	for i := range h.targets {
