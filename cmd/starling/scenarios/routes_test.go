@@ -143,7 +143,13 @@ func TestTheGapOfAPublisherThatLeftBehindAPartitionPrecedesItsNextProcess(t *tes
 			w.publishAll("t", n, n+1, 4)
 			w.Sleep(time.Second / 2)
 		}
-		w.awaitAll(30, true, r)
+		// Message 1 usually is lost, but can still arrive from node 4. The counter reports one that is skipped before a gap.
+		w.Await("the reader has all messages, or a gap in place of one", 30*time.Second, func() error {
+			if r.has(30, false) == nil {
+				return nil
+			}
+			return r.has(30, true)
+		})
 	})
 }
 
