@@ -65,7 +65,7 @@ func (c Config) load() (config.Config, error) {
 		cfg.Security.Key, cfg.API.Socket = cmp.Or(config.Secret(c.Key), cfg.Security.Key), cmp.Or(c.Socket, cfg.API.Socket)
 	}
 	if c.File != "" {
-		return config.LoadOver(cfg, c.File, override)
+		return config.Tolerate(config.LoadOver(cfg, c.File, override))
 	}
 	override(&cfg)
 	return cfg, cfg.Validate("starling.Config")

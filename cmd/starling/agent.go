@@ -88,7 +88,8 @@ type sidecar struct {
 
 // prepare reads the configuration and creates the node, for the commands agent and run.
 func prepare(c *cobra.Command, file string) (*sidecar, error) {
-	cfg, err := loadConfig(file)
+	load := func() (config.Config, error) { return config.Tolerate(loadConfig(file)) }
+	cfg, err := load()
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +100,7 @@ func prepare(c *cobra.Command, file string) (*sidecar, error) {
 	memory := useMemory(processLimit())
 	o := node.Options{Config: cfg, Log: log, Version: version(), Memory: memory.budget}
 	if file != "-" {
-		o.Load = func() (config.Config, error) { return loadConfig(file) }
+		o.Load = load
 	}
 	if cfg.API.Socket == "" {
 		return nil, errors.New("the socket path is empty; set api.socket")

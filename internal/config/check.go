@@ -43,6 +43,22 @@ func (c *Config) CheckFiles(file string, known Problems) Problems {
 	return v.problems
 }
 
+// CheckCertificates returns an error if the certificates that the configuration names would keep a sidecar from
+// starting. It adds them to c.Files, so that their next change is noticed.
+func (c *Config) CheckCertificates() error {
+	s, g := c.Security, c.Gateway
+	for _, file := range []string{s.CertificateFile, s.KeyFile, s.AuthorityFile, g.CertificateFile, g.KeyFile} {
+		if file != "" {
+			c.Files.add(file)
+		}
+	}
+	withoutSources := Config{Security: s, Gateway: g}
+	if problems := withoutSources.CheckFiles("configuration", nil); len(problems) > 0 {
+		return problems
+	}
+	return nil
+}
+
 // pemFiles checks pairs of a key and a path. It reports whether all of them name valid PEM files.
 func (v *validation) pemFiles(section string, pairs ...string) bool {
 	valid := true

@@ -16,15 +16,18 @@ type fileState struct {
 }
 
 // read reads a file and adds it to the list; "-" is standard input.
-//
-//nolint:gosec // the operator chooses the paths, also in the environment
 func (f *Files) read(path string, limit int) ([]byte, error) {
 	if path == "-" {
 		return userfile.ReadFrom("standard input", os.Stdin, limit)
 	}
-	info, _ := os.Stat(path) // Read returns the error
-	*f = append(*f, fileState{path, info})
+	f.add(path)
 	return userfile.Read(path, limit)
+}
+
+//nolint:gosec // the operator chooses the paths, also in the environment
+func (f *Files) add(path string) {
+	info, _ := os.Stat(path) // the reader of the file gets the error
+	*f = append(*f, fileState{path, info})
 }
 
 // settled is the age at which a changed file counts as completely written.

@@ -1,19 +1,11 @@
 package config
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"reflect"
-	"slices"
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/forward"
-	"github.com/starlingmesh/starling/internal/userfile"
-	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // Route serves a method with an HTTP endpoint.
@@ -72,56 +64,6 @@ func (r *Route) reveal() forward.Route {
 		headers[name] = value.Reveal()
 	}
 	return forward.Route{Method: r.Method, URL: r.URL, Socket: r.Socket, Verbs: r.Verbs, Subpaths: r.Subpaths, Headers: headers, PassHeaders: r.PassHeaders}
-}
-
-// readForwardFile adds the routes of forward_file, if they are valid.
-func (c *Config) readForwardFile() Problems {
-	file := cmp.Or(c.ForwardFile, os.Getenv(envForwardFile))
-	if file == "" {
-		return nil
-	}
-	text, err := c.Files.read(file, userfile.ConfigMax)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return problemsOf(file, "forward_file", err)
-	}
-	root, err := yamlfile.Load(file, text)
-	if err != nil {
-		return problemsOf(file, "forward_file", err)
-	}
-	if root == nil {
-		return nil
-	}
-	var routes []Route
-	s := strict{file: file, env: os.LookupEnv, readFile: c.Files.read}
-	if s.check(root, reflect.TypeOf(routes), "forward_file", ""); len(s.problems) > 0 {
-		return s.problems
-	}
-	if err := root.Decode(&routes); err != nil {
-		return problemsOf(file, "forward_file", err)
-	}
-	v := validation{file: file}
-	if v.routes("forward_file", routes); len(v.problems) == 0 {
-		c.Forward = append(slices.DeleteFunc(slices.Clone(c.Forward), func(r Route) bool { return indexOfRoute(routes, r.Method) >= 0 }), routes...)
-	}
-	return v.problems
-}
-
-func indexOfRoute(routes []Route, method string) int {
-	return slices.IndexFunc(routes, func(r Route) bool { return r.Method == method })
-}
-
-func (v *validation) routes(key string, routes []Route) {
-	if len(routes) > forward.RoutesMax {
-		v.add(key, "has %d routes; the limit is %d", len(routes), forward.RoutesMax)
-	}
-	for i, r := range routes {
-		at, route := fmt.Sprintf("%s[%d].", key, i), r.reveal()
-		route.Check(func(field, what string) { v.add(at+field, "%s", what) })
-		v.socket(at+"socket", r.Socket)
-		if first := indexOfRoute(routes, r.Method); first < i {
-			v.add(at+"method", "%q is already the method of %s[%d]", r.Method, key, first)
-		}
-	}
 }
 
 func (g *Gateway) validate(v *validation) {

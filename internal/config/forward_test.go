@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -70,5 +71,38 @@ forward: [{method: a, url: "http://localhost/?key=hush"}, {method: b, url: "http
 	before.Forward, before.Gateway.Token = nil, "another"
 	if keys := NeedRestart(before, c); len(keys) > 0 {
 		t.Errorf("%v need a restart", keys)
+	}
+}
+
+func TestAMistakeCostsOnlyItsRoute(t *testing.T) {
+	route := func(method string) string { return "{method: " + method + ", url: 'http://localhost/'}" }
+	list := func(routes ...string) string { return "[" + strings.Join(routes, ", ") + "]" }
+	var many, first []string
+	for i := range 40 {
+		many = append(many, route(fmt.Sprint("m", i)))
+		first = append(first, fmt.Sprint("m", i))
+	}
+	typo := "{method: b, url: 'http://localhost/', verb: [PUT]}"
+	for _, c := range []struct{ forward, file, want string }{
+		{list(route("a"), typo, route("c")), "", "a c"},
+		{"", list(route("a"), typo, route("c")), "a c"},
+		{list(route("a"), route("b")), list(typo), "a"},
+		{list(route("a")), "- {method: b", "a"},
+		{route("a"), list(route("c")), "c"},
+		{list("text", "null", route("a"), route("a")), "", "a"},
+		{list(route("'${UNSET}'"), "{method: b, url: 'http://localhost/', headers: {A: 'file:/missing'}}", route("c")), "", "c"},
+		{list(many[:20]...), list(many[20:]...), strings.Join(first[:32], " ")},
+	} {
+		cfg, err := Tolerate(loadWith(t, "forward: "+c.forward, c.file))
+		var methods []string
+		for _, r := range cfg.Routes() {
+			methods = append(methods, r.Method)
+		}
+		if err != nil || len(cfg.Skipped) == 0 || strings.Join(methods, " ") != c.want {
+			t.Errorf("%+v: routes %v, skipped %v, error %v", c, methods, cfg.Skipped, err)
+		}
+	}
+	if _, err := Tolerate(loadWith(t, "advertise: x\nforward: ["+strings.Repeat("{},", 100)+"]", "")); err == nil {
+		t.Error("mistakes in routes hide another one")
 	}
 }

@@ -75,22 +75,37 @@ func LoadOver(defaults Config, file string, override func(*Config)) (Config, err
 	}
 	c, problems, empty := parse(defaults, file, text)
 	override(&c)
-	problems = append(problems, c.readForwardFile()...)
+	c.readForwardFile()
 	c.Files = append(files, c.Files...)
 	if invalid, ok := errors.AsType[Problems](c.Validate(file)); ok {
 		for _, p := range invalid {
 			if i := slices.IndexFunc(empty, func(e Problem) bool { return related(e.Key, p.Key) }); i >= 0 {
 				p = empty[i]
 			}
-			if !problems.full() && !slices.ContainsFunc(problems, func(known Problem) bool { return related(known.Key, p.Key) }) {
+			if !problems.full() && !problems.explain(p) {
 				problems = append(problems, p)
 			}
 		}
 	}
+	problems = append(problems, c.Skipped...)
 	if len(problems) > 0 {
 		return c, problems
 	}
 	return c, nil
+}
+
+// Tolerate takes the results of [Load], and drops the error if a node can run in spite of the mistakes. They remain in
+// Config.Skipped.
+func Tolerate(c Config, err error) (Config, error) {
+	if all, ok := errors.AsType[Problems](err); ok && len(all) == len(c.Skipped) {
+		return c, nil
+	}
+	return c, err
+}
+
+// explain reports whether one of the problems can be the cause of p.
+func (ps Problems) explain(p Problem) bool {
+	return slices.ContainsFunc(ps, func(known Problem) bool { return related(known.Key, p.Key) })
 }
 
 // related reports whether a problem with one key can be the cause of a problem with the other: one of them contains the other. A
@@ -107,6 +122,7 @@ func related(known, other string) bool {
 // Validate checks the rest: required keys, and keys that depend on each other.
 func Parse(file string, text []byte) (Config, error) {
 	c, problems, _ := parse(Default(), file, text)
+	problems = append(problems, c.Skipped...)
 	if len(problems) > 0 {
 		return Config{}, problems
 	}
@@ -124,13 +140,27 @@ func parse(c Config, file string, text []byte) (_ Config, problems, empty Proble
 		return c, nil, nil
 	}
 	s := strict{file: file, env: os.LookupEnv, readFile: c.Files.read}
+	s.problems = c.followLatest(root)
+	routes := detach(child(root, "forward"))
 	s.check(root, reflect.TypeFor[Config](), "", "")
 	if err := root.Decode(&c); err != nil && len(s.problems) == 0 {
 		s.problems = problemsOf(file, "", err)
 	}
 	s.applyMoves(root, &c)
 	c.Warnings = s.warnings[:min(len(s.warnings), ProblemsMax)]
-	return c, s.problems, s.empty
+	c.addRoutes(file, "forward", routes)
+	problems = c.skipLogLevel(s.problems)
+	return c, problems, s.empty
+}
+
+// detach returns a value, and leaves null in its place.
+func detach(n *node) *node {
+	if n == nil {
+		return nil
+	}
+	value := *n
+	*n = node{Kind: scalar, Tag: "!!null", Line: n.Line}
+	return &value
 }
 
 // IsProblem reports whether err describes errors in a configuration file, as opposed to a file that cannot be read.

@@ -76,14 +76,22 @@ func (s *strict) check(n *node, t reflect.Type, key string, tag reflect.StructTa
 	}
 }
 
-// checkList checks the items of a list. The decoder would drop those that are null, and an empty list of users allows all users.
-func (s *strict) checkList(n *node, item reflect.Type, key string) {
+// isList reports whether n is a list that is short enough. It rejects other nodes.
+func (s *strict) isList(n *node, item reflect.Type, key string) bool {
 	if n.Kind != sequence {
 		s.reject(n, key, "must be a list; write [a, b], or begin each item with a dash and a space")
-		return
+		return false
 	}
 	if !isScalar(item) && len(n.Content) > SectionsMax {
 		s.reject(n, key, "has %d items; the limit is %d", len(n.Content), SectionsMax)
+		return false
+	}
+	return true
+}
+
+// checkList checks the items of a list. The decoder would drop those that are null, and an empty list of users allows all users.
+func (s *strict) checkList(n *node, item reflect.Type, key string) {
+	if !s.isList(n, item, key) {
 		return
 	}
 	for i, v := range n.Content {
@@ -324,7 +332,7 @@ func wanted(t reflect.Type) string {
 
 // child returns the value of a key in mapping n, or nil.
 func child(n *node, key string) *node {
-	if n.Kind != mapping {
+	if n == nil || n.Kind != mapping {
 		return nil
 	}
 	for i := 0; i < len(n.Content); i += 2 {

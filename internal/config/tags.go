@@ -89,6 +89,7 @@ func suggest(typed string, names []string) string {
 // NeedRestart returns the top-level keys with changes that take effect only after a restart.
 func NeedRestart(running, next Config) []string {
 	running.Files, running.Log.Level, running.Security.Deny = next.Files, next.Log.Level, next.Security.Deny
+	running.Skipped = next.Skipped
 	running.Warnings, running.Forward, running.ForwardFile = next.Warnings, next.Forward, next.ForwardFile
 	running.Gateway.Token, running.Gateway.AcceptToken, running.Gateway.Methods = next.Gateway.Token, next.Gateway.AcceptToken, next.Gateway.Methods
 	if running.Security.Key != "" && next.Security.Key != "" {

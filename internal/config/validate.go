@@ -48,7 +48,6 @@ func (c *Config) Validate(file string) error {
 	}
 	c.Security.validate(&v, c.Listen)
 	c.Discovery.validate(&v)
-	v.routes("forward", c.Forward)
 	c.Gateway.validate(&v)
 	v.notGreater("api.message_max", c.API.MessageMax, "api.queue_bytes", c.API.QueueBytes)
 	v.notGreater("api.message_max", c.API.MessageMax, "api.reply_bytes", c.API.ReplyBytes)

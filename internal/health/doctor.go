@@ -47,6 +47,7 @@ type Doctor struct {
 	status    Status
 	findings  []Finding
 	history   history
+	config    Config
 }
 
 // NewDoctor returns a Doctor without facts.
@@ -136,7 +137,7 @@ func (d *Doctor) facts(now time.Time) Facts {
 			Draining: s.GetDraining(), WasReady: d.wasReady, Expect: d.Expect, Unchanged: seconds(s.GetStableSeconds()), StableFor: d.StableFor,
 			Sources: sourcesOf(found), Contacts: contactsOf(found),
 		},
-		Now: now, Self: d.Mesh.Self().Name, Version: s.GetVersion(),
+		Now: now, Self: d.Mesh.Self().Name, Version: s.GetVersion(), Config: d.config,
 	}
 	if cycle := d.Life.State(); !cycle.Has(life.Entries) {
 		f.Syncing, f.Idle = true, now.Sub(cycle.Progress)

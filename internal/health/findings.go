@@ -27,6 +27,7 @@ const (
 	CheckGroups      = "groups"
 	CheckConflicts   = "conflicts"
 	CheckSaved       = "saved"
+	CheckConfig      = "config"
 )
 
 // Checks has the name of each check that can fail, and what its failure means.
@@ -46,6 +47,7 @@ var Checks = [][2]string{
 	{CheckGroups, "nodes of a state group cannot exchange entries"},
 	{CheckConflicts, "keys of the replicated state were changed on both sides of a partition"},
 	{CheckSaved, "the sidecar cannot write to `state.folder`"},
+	{CheckConfig, "the configuration has a mistake, or the sidecar would not start with it again"},
 }
 
 // Finding is the result of one check.
@@ -63,7 +65,8 @@ type Finding struct {
 // Facts are the input of the checks.
 type Facts struct {
 	State
-	Now time.Time
+	Now    time.Time
+	Config Config
 
 	CertificateFrom, CertificateEnds time.Time // when it is valid; zero if it does not expire
 	Clocks                           []Clock
@@ -137,6 +140,7 @@ func Check(f Facts) (Status, []Finding) {
 			findings[i].Fix = ""
 		}
 	}
+	findings = append(findings, f.Config.finding())
 	return status, slices.Concat(findings, f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(), []Finding{f.versions()}, f.strangers()) // their notes have a Fix
 }
 

@@ -2,9 +2,12 @@ package node
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/health"
 )
 
 // filesEvery is the interval at which the files of the configuration are checked for changes.
@@ -23,7 +26,7 @@ func (n *Node) followConfig(ctx context.Context) error {
 	tick := time.NewTicker(filesEvery)
 	defer tick.Stop()
 	defer n.plain.forwarder.Wait() // here, because no reload may add a route meanwhile
-	for files := n.cfg.Files; ; {
+	for files := n.judgeConfig(n.cfg); ; {
 		select {
 		case <-n.reloads:
 		case now := <-tick.C:
@@ -50,6 +53,7 @@ func (n *Node) reload() config.Files {
 	}
 	if err != nil {
 		n.log.Error("configuration not reloaded: it has errors, and the node continues with the previous one", "err", err)
+		n.doctor.SetConfig(health.Config{Refused: err})
 		return cfg.Files
 	}
 	if _, err := n.log.SetLevel(cfg.Log.Level); err != nil {
@@ -58,11 +62,30 @@ func (n *Node) reload() config.Files {
 	cfg.LogWarnings(n.log.Logger)
 	n.mesh.Deny(cfg.Security.Deny)
 	n.configureHTTP(cfg)
+	files := n.judgeConfig(cfg)
 	if changed := config.NeedRestart(n.cfg, cfg); len(changed) > 0 {
 		n.log.Warn("configuration reloaded, but some changes need a restart", "keys", changed)
-		return cfg.Files
+		return files
 	}
 	n.log.Info("configuration reloaded", "log_level", cfg.Log.Level)
+	return files
+}
+
+// judgeConfig passes the mistakes of a configuration that was accepted to the checks. It returns the files on which
+// they depend.
+func (n *Node) judgeConfig(cfg config.Config) config.Files {
+	result := health.Config{Restart: config.NeedRestart(n.cfg, cfg)}
+	result.NextStart = cfg.CheckCertificates()
+	if result.NextStart == nil && len(result.Restart) > 0 {
+		_, badSource := QuerySources(cfg, cfg.Discovery.Sources, slog.New(slog.DiscardHandler))
+		_, badSocket := socketConfig(cfg.API)
+		result.NextStart = errors.Join(badSource, badSocket)
+	}
+	if len(cfg.Skipped) > 0 {
+		result.Skipped = cfg.Skipped
+		n.log.Error("the configuration has mistakes; the node runs without these routes or settings", "err", cfg.Skipped)
+	}
+	n.doctor.SetConfig(result)
 	return cfg.Files
 }
 

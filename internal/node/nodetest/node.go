@@ -164,7 +164,8 @@ var knowKinds = sync.OnceFunc(func() {
 // loadConfig reads a configuration, and removes the real sockets from it.
 func loadConfig(file string) (config.Config, error) {
 	knowKinds()
-	return config.LoadOver(config.Default(), file, func(c *config.Config) { c.API.Socket, c.Admin.Socket, c.HTTP.Listen = "", "", "" })
+	withoutSockets := func(c *config.Config) { c.API.Socket, c.Admin.Socket, c.HTTP.Listen = "", "", "" }
+	return config.Tolerate(config.LoadOver(config.Default(), file, withoutSockets))
 }
 
 // config returns the YAML of the node.

@@ -1,0 +1,44 @@
+package health
+
+import (
+	"cmp"
+	"strings"
+	"time"
+)
+
+// Config is the result of the last attempt to read the configuration.
+type Config struct {
+	Refused   error    // why the node continues with an earlier configuration
+	NextStart error    // why the node would not start with the configuration, although it could reload it
+	Skipped   error    // the mistakes in routes, which are disabled
+	Restart   []string // the keys whose changes need a restart
+}
+
+// SetConfig replaces the facts about the configuration.
+func (d *Doctor) SetConfig(c Config) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.config = c
+	d.checkedAt = time.Time{}
+}
+
+func (c Config) finding() Finding {
+	f := Finding{Name: CheckConfig, What: "the configuration is valid"}
+	err := cmp.Or(c.Refused, c.NextStart, c.Skipped)
+	if err != nil {
+		f.Saw = list(strings.Split(err.Error(), "\n"))
+	}
+	switch {
+	case c.Refused != nil:
+		f.Fix = "correct the file; the sidecar ignores all changes, also those of keys and tokens, and would not start again"
+	case c.NextStart != nil:
+		f.Fix = "correct the configuration or provide the file; the sidecar would not start again"
+	case c.Skipped != nil:
+		f.Fix = "correct the mistake; until then, the sidecar runs without this route or setting"
+	case len(c.Restart) > 0:
+		f.OK, f.Saw, f.Fix = true, "changes are not in use yet: "+list(c.Restart), "restart the sidecar to apply them"
+	default:
+		f.OK, f.Saw = true, "in use"
+	}
+	return f
+}
