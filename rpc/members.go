@@ -114,6 +114,10 @@ func (s *Service) GetStatus(context.Context, *starlingv1.GetStatusRequest) (*sta
 	}
 	if s.cfg.AddChecks != nil {
 		s.cfg.AddChecks(st)
+		// The life cycle knows only that the entries are complete. The checks decide whether the node has joined.
+		if st.GetPhase() == string(life.Joined) && !st.GetJoined() {
+			st.Phase = string(life.Isolated)
+		}
 	}
 	return st, nil
 }

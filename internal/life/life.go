@@ -7,6 +7,7 @@
 //
 // The overlay reports that the members and the entries are complete. Package node reports what discovery has found, and when the node
 // leaves. Time alone never makes a result look complete: it only ends the waiting, and results are then marked as incomplete.
+// After AloneAfter, the node works as one side of a partition: its results stay marked, but are no longer errors.
 //
 // The package does not talk to other nodes, and starts no goroutines.
 package life
@@ -14,6 +15,7 @@ package life
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,6 +60,7 @@ type State struct {
 	has     [2]bool // by Need
 	leaving bool
 	full    bool    // there is no memory for the entries
+	apart   bool    // it has waited for AloneAfter, and works as one side of a partition until it has joined
 	search  Verdict // the last one
 }
 
@@ -84,7 +87,23 @@ func (s *State) Phase() Phase {
 func (s *State) Has(n Need) bool { return s.has[n] }
 
 // Waits reports whether requests with this need wait.
-func (s *State) Waits(n Need) bool { return !s.has[n] && !s.search.GiveUp && (n == Members || !s.full) }
+func (s *State) Waits(n Need) bool {
+	return !s.has[n] && !s.search.GiveUp && !s.apart && (n == Members || !s.full)
+}
+
+// partition begins the reason for an incomplete result if the node works as one side of a partition. It is part of the
+// API: the client libraries and commands then return the result instead of an error.
+const partition = "partition: "
+
+// IsPartition reports whether the reason for an incomplete result is from one side of a partition.
+func IsPartition(why string) bool { return strings.HasPrefix(why, partition) }
+
+func (s *State) reason(why string) string {
+	if s.apart && why != "" {
+		return partition + why
+	}
+	return why
+}
 
 // Lacks returns why the members or the entries are not complete, or an empty string.
 func (s *State) Lacks(n Need) string {
@@ -94,11 +113,11 @@ func (s *State) Lacks(n Need) string {
 	case s.full && n == Entries:
 		return "this node has no memory for all entries of the other nodes"
 	case s.has[Members]:
-		return "this node has not received all entries of the other nodes"
+		return s.reason("this node has not received all entries of the other nodes")
 	case s.search.Unreached != "":
-		return s.search.Unreached
+		return s.reason(s.search.Unreached)
 	default:
-		return "this node has not received the members of its cluster"
+		return s.reason("this node has not received the members of its cluster")
 	}
 }
 
@@ -106,7 +125,7 @@ func (s *State) Lacks(n Need) string {
 // although discovery names others. alive is the present number of members, which can be newer than the last search.
 func (s *State) MissingTargets(alive int) string {
 	if s.has[Members] && alive <= 1 {
-		return s.search.Absent
+		return s.reason(s.search.Absent)
 	}
 	return s.Lacks(Members)
 }
@@ -174,7 +193,9 @@ func (c *Cycle) Synced(first bool) {
 // Searched applies the rules of [Judge] to what discovery has found, and returns the result.
 func (c *Cycle) Searched(found Search) (v Verdict) {
 	c.change(func(s *State) {
-		v = Judge(found, s.has[Members], time.Since(s.Progress))
+		idle := time.Since(s.Progress)
+		v = Judge(found, s.has[Members], idle)
+		s.apart = s.apart || idle >= AloneAfter
 		s.search = v
 	})
 	return v

@@ -59,6 +59,7 @@ func (s *Service) awaitEntries(ctx context.Context) (incomplete string, err erro
 }
 
 // deleteLater deletes an entry that belongs to no node, on a node that has not joined. A key that the node does not have may exist on others.
+// As in each partition, deleting it does nothing once the node works as one side.
 func (s *Service) deleteLater(ctx context.Context, uid uint32, bucket, key string, done func(*api.Error)) *api.Error {
 	ctx, end, refused := s.begin(api.WithUser(ctx, uid))
 	if refused != nil {
@@ -74,7 +75,7 @@ func (s *Service) deleteLater(ctx context.Context, uid uint32, bucket, key strin
 		if err != nil {
 			return // the application no longer waits
 		}
-		if incomplete != "" && len(s.store.Get(bucket, key).Entries) == 0 {
+		if incomplete != "" && !life.IsPartition(incomplete) && len(s.store.Get(bucket, key).Entries) == 0 {
 			done(notJoined(incomplete))
 		} else if isShared, refused := s.deleteShared(uid, bucket, key, done); refused != nil || !isShared {
 			done(refused)

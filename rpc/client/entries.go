@@ -129,7 +129,7 @@ func (b *Bucket) Entries(ctx context.Context, opts ...CallOption) ([]Entry, erro
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", b.name, err)
 	}
-	return convertAll(done.GetListEntries().GetEntries(), entry), incomplete(done.GetListEntries().GetIncomplete())
+	return convertAll(done.GetListEntries().GetEntries(), entry), b.client.incomplete(done.GetListEntries().GetIncomplete())
 }
 
 // Conflicts returns the keys of a bucket, or of all buckets if the name is empty, with different values that were written at the same time.
@@ -140,7 +140,7 @@ func (c *Client) Conflicts(ctx context.Context, bucket string) (*starlingv1.List
 	if err != nil {
 		return nil, fmt.Errorf("list conflicts: %w", err)
 	}
-	return done.GetListConflicts(), incomplete(done.GetListConflicts().GetIncomplete())
+	return done.GetListConflicts(), c.incomplete(done.GetListConflicts().GetIncomplete())
 }
 
 // callAgain makes a call that can run twice. It repeats the call if the connection is lost or the sidecar is busy.

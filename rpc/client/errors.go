@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/starlingmesh/starling/internal/life"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -15,12 +16,17 @@ var ErrClosed = errors.New("the client is closed")
 var ErrConnectionLost = errors.New("the connection to the sidecar was lost during the call; handlers may have run")
 
 // ErrIncomplete is returned together with a result that may lack members or entries, because the local node has not reached the nodes
-// that discovery names. Methods that return Results report this in Snapshot.Incomplete instead.
+// that discovery names. Methods that return Results report this in Snapshot.Incomplete instead. After a minute, the
+// node works as one side of a partition: there is no error, Options.Log gets a warning, and ListMembers has the reason.
 var ErrIncomplete = errors.New("the result is incomplete")
 
-// incomplete returns ErrIncomplete with the reason from a response, or nil if there is none.
-func incomplete(why string) error {
+// incomplete returns ErrIncomplete with the reason from a response, or nil if the result can be used.
+func (c *Client) incomplete(why string) error {
 	if why == "" {
+		return nil
+	}
+	if life.IsPartition(why) {
+		c.warnOfPartition.Do(func() { c.log.Warn("results are incomplete", "why", why) })
 		return nil
 	}
 	return fmt.Errorf("%w: %s", ErrIncomplete, why)

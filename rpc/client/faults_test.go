@@ -249,22 +249,22 @@ func TestASubscriptionThatIsNotReadKeepsALimitedNumberOfMessages(t *testing.T) {
 	})
 }
 
-func TestDecodeNeverRoundsAnInteger(t *testing.T) {
+func TestDecodeStrictNeverRoundsAnInteger(t *testing.T) {
 	type id[T any] struct{ ID T }
 	payload := client.Text(`{"ID": 9007199254740993, "other": [9007199254740993]}`)
 	for _, target := range []any{new(any), new(map[string]any), new(id[any]), new(id[*float64])} {
-		if err := payload.Decode(target); err == nil || !strings.Contains(err.Error(), "9007199254740993") {
+		if err := payload.DecodeStrict(target); err == nil || !strings.Contains(err.Error(), "9007199254740993") {
 			t.Errorf("%T: %v", target, err)
 		}
 	}
 	var exact id[int64]
-	if err := payload.Decode(&exact); err != nil || exact.ID != 1<<53+1 {
+	if err := payload.DecodeStrict(&exact); err != nil || exact.ID != 1<<53+1 {
 		t.Errorf("got %d, %v", exact.ID, err)
 	}
 	floats := []any{float64(1 << 60), 1.2345678901234567e18, 0.1234567890123456, "9007199254740993"}
 	payload, err := client.JSON(floats)
 	var got any
-	if err := errors.Join(err, payload.Decode(&got)); err != nil || fmt.Sprint(got) != fmt.Sprint(floats) {
+	if err := errors.Join(err, payload.DecodeStrict(&got)); err != nil || fmt.Sprint(got) != fmt.Sprint(floats) {
 		t.Errorf("got %v, %v", got, err)
 	}
 }

@@ -157,7 +157,7 @@ func (c *Client) Owner(ctx context.Context, key string, opts ...CallOption) (*Me
 		return nil, fmt.Errorf("owner of %s: %w", key, err)
 	}
 	m := member(done.GetGetOwner().GetMember())
-	return &m, incomplete(done.GetGetOwner().GetIncomplete())
+	return &m, c.incomplete(done.GetGetOwner().GetIncomplete())
 }
 
 // Status returns the status of the local node. The type is the message of the API.

@@ -3,6 +3,8 @@ package client
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -22,9 +24,21 @@ func Text(text string) Payload {
 	return Payload{Data: []byte(text), ContentType: "text/plain; charset=utf-8"}
 }
 
-// JSON returns a payload with the JSON encoding of value. It returns an error if a string in value is not valid UTF-8, which JSON cannot
-// represent. Use a []byte for such data.
+// JSON returns a payload with the JSON encoding of value. As in package json, invalid UTF-8 in a string becomes
+// U+FFFD. The first time, it logs a warning with the default logger of package slog.
 func JSON(value any) (Payload, error) {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return Payload{}, fmt.Errorf("payload as JSON: %w", err)
+	}
+	if !warnedOfStrings.Load() {
+		warnOnce(&warnedOfStrings, checkStrings(data, value), "JSONStrict")
+	}
+	return Payload{Data: data, ContentType: "application/json"}, nil
+}
+
+// JSONStrict is like JSON, but returns an error if a string in value is not valid UTF-8. Use a []byte for such data.
+func JSONStrict(value any) (Payload, error) {
 	data, err := json.Marshal(value)
 	if err == nil {
 		err = checkStrings(data, value)
@@ -35,17 +49,45 @@ func JSON(value any) (Payload, error) {
 	return Payload{Data: data, ContentType: "application/json"}, nil
 }
 
-// Decode parses a JSON payload and stores the result in value. It returns an error if an integer above 2^53 would be rounded, because
-// its place in value has the type any or float64.
+// Decode parses a JSON payload and stores the result in value. As in package json, an integer above 2^53 is rounded if
+// its place in value has the type any or float64. The first time, it logs a warning with the default logger of slog.
 func (p Payload) Decode(value any) error {
+	if err := json.Unmarshal(p.Data, value); err != nil {
+		return p.decodingError(err)
+	}
+	if !warnedOfRounding.Load() {
+		warnOnce(&warnedOfRounding, checkRounding(p.Data, value), "DecodeStrict")
+	}
+	return nil
+}
+
+// DecodeStrict is like Decode, but returns an error if an integer would be rounded.
+func (p Payload) DecodeStrict(value any) error {
 	err := json.Unmarshal(p.Data, value)
 	if err == nil {
 		err = checkRounding(p.Data, value)
 	}
 	if err != nil {
-		return fmt.Errorf("payload (%s, %d bytes) as JSON: %w", p.ContentType, len(p.Data), err)
+		return p.decodingError(err)
 	}
 	return nil
+}
+
+func (p Payload) decodingError(err error) error {
+	return fmt.Errorf("payload (%s, %d bytes) as JSON: %w", p.ContentType, len(p.Data), err)
+}
+
+// A payload belongs to no Client, so its warnings appear once for each process.
+var warnedOfStrings, warnedOfRounding atomic.Bool
+
+func warnOnce(warned *atomic.Bool, change error, strict string) {
+	if change == nil {
+		return
+	}
+	first := warned.CompareAndSwap(false, true)
+	if first {
+		slog.Warn("starling: JSON has changed a value; "+strict+" makes this an error", "why", change)
+	}
 }
 
 // String returns the data as a string.

@@ -35,9 +35,9 @@ import type { Call } from './session.js';
 import { Bucket, type Conflict, conflicts } from './state.js';
 import {
   type Event,
-  IncompleteError,
-  ifComplete,
+  ifUsable,
   isError,
+  type List,
   type Logger,
   type Member,
   type MemberChange,
@@ -46,7 +46,9 @@ import {
   Results,
   StarlingError,
   type Status,
+  toList,
 } from './types.js';
+import { settings } from './values.js';
 import { checkTimeout, nothing, onAbort, within } from './waiting.js';
 
 export interface AppOptions {
@@ -78,6 +80,7 @@ export class App {
 
   /** Creates an app. It connects to the sidecar when it starts. The name is for logs and the status of the sidecar. */
   constructor(name = basename(process.argv[1] ?? 'node'), options: AppOptions = {}) {
+    settings.log = options.logger ?? settings.log; // a Payload belongs to no app
     this.#server = new Server(options.logger ?? console);
     this.#connection = new Connection(options.socket ?? '', name, options.handlers ?? 64, this.#server);
     const { changes } = this.#connection;
@@ -290,8 +293,7 @@ export class App {
     for await (const response of this.#connection.call(call, options.timeout, options.signal)) {
       if ('result' in response) {
         const incomplete = response.result.case === 'multicallStream' && response.result.value.snapshot?.incomplete;
-        if (incomplete) throw new IncompleteError(incomplete, undefined, 'maybe');
-        return;
+        return ifUsable(undefined, incomplete || '', this.#server.log, 'maybe');
       }
       yield toResult((response as CallVerdict).verdict);
     }
@@ -334,7 +336,7 @@ export class App {
    * Returns the alive and suspect members, sorted by name. includeGone adds those that are down or left.
    * The property `incomplete` is as in Results.
    */
-  async members(options: MembersOptions = {}): Promise<Member[] & { readonly incomplete?: string }> {
+  async members(options: MembersOptions = {}): Promise<List<Member>> {
     const { includeGone, signal, ...targets } = checked('members', options);
     const done = await this.#connection.ask(
       'listMembers',
@@ -342,8 +344,7 @@ export class App {
       undefined,
       signal,
     );
-    // The property is not enumerable, so that the list still equals a plain array.
-    return Object.defineProperty(done.members.map(toMember), 'incomplete', { value: done.snapshot?.incomplete ?? '' });
+    return toList(done.members.map(toMember), done.snapshot?.incomplete ?? '');
   }
 
   /** Yields the change "up" for each member, and then every change, until the app is closed. */
@@ -358,7 +359,7 @@ export class App {
   async owner(key: string, options: OwnerOptions = {}): Promise<Member> {
     const { group, method, signal } = checked('owner', options);
     const done = await this.#connection.ask('getOwner', { key: { key, group }, method }, undefined, signal);
-    return ifComplete(toMember(done.member), done.incomplete);
+    return ifUsable(toMember(done.member), done.incomplete, this.#server.log);
   }
 
   /** Returns whether the local node owns a key. In a partition, one node on each side owns it. */
@@ -398,7 +399,7 @@ export class App {
    * A conflict ends when an application writes the key again. There are at most about 1 MiB of values. After you have
    * written these keys, call it again for the next ones.
    */
-  conflicts(bucket = ''): Promise<Conflict[]> {
+  conflicts(bucket = ''): Promise<List<Conflict>> {
     return conflicts(this.#connection, bucket);
   }
 

@@ -25,6 +25,7 @@ export {
   Event,
   type Executed,
   IncompleteError,
+  type List,
   type Member,
   type MemberChange,
   type Node,
@@ -36,3 +37,4 @@ export {
   StarlingError,
   type Status,
 } from './types.js';
+export { configureValues, type ValueOptions } from './values.js';

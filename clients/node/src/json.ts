@@ -2,17 +2,18 @@
 
 import { randomUUID } from 'node:crypto';
 import { types } from 'node:util';
+import { changed, settings } from './values.js';
 
 /** Values that are nested deeper are checked for cycles. */
 const PLAIN_DEPTH = 64;
 
 /**
- * Returns the JSON of a value, or throws a TypeError if the value would arrive as another one.
- *
- * As JSON.stringify does, it calls toJSON, and omits properties that are undefined or functions.
+ * Like JSON.stringify, but it reports a value that would arrive as another one, and throws a TypeError for an object that
+ * would lose all its content.
  */
 export function stringify(value: unknown): string {
-  return isPlain(value, PLAIN_DEPTH) ? JSON.stringify(value) : write(convert(value, ''), 'the value', new Set());
+  if (isPlain(value, PLAIN_DEPTH)) return JSON.stringify(value);
+  return write(convert(value, '', 'the value'), 'the value', new Set());
 }
 
 /** Returns whether JSON.stringify, which is several times faster than write(), is exact for a value. */
@@ -33,76 +34,105 @@ function isPlain(value: unknown, depth: number): boolean {
 }
 
 /** Returns what stands for a value in JSON. */
-function convert(value: any, key: string): unknown {
-  if (ArrayBuffer.isView(value) || (types.isDate(value) && Number.isNaN(value.getTime()))) return value;
+function convert(value: any, key: string, path: string): unknown {
+  if (ArrayBuffer.isView(value)) warn(path, 'binary data inside of JSON becomes an object with numbers');
+  if (types.isDate(value) && Number.isNaN(value.getTime())) warn(path, 'an invalid Date becomes null');
   if (typeof value?.toJSON === 'function') return value.toJSON(key);
   return types.isBoxedPrimitive(value) ? value.valueOf() : value;
 }
 
+function warn(path: string, change: string): void {
+  changed(`JSON cannot encode ${path} exactly`, change, message => new TypeError(message));
+}
+
+function refuse(path: string, reason: string): never {
+  throw new TypeError(`JSON cannot encode ${path}: ${reason}`);
+}
+
 function write(value: unknown, path: string, parents: Set<unknown>): string {
-  const problem = parents.has(value) ? 'it contains itself' : problemOf(value);
-  if (problem) throw new TypeError(`JSON cannot encode ${path}: ${problem}`);
-  if (typeof value === 'bigint') return String(value);
-  if (Object.is(value, -0)) return '-0';
-  // Such a number is rounded. Digits alone would claim that it is an exact integer.
-  if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return value.toExponential();
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
-  parents.add(value);
-  const parts: string[] = [];
-  if (Array.isArray(value)) {
-    for (const [i, item] of value.entries()) parts.push(write(convert(item, String(i)), `${path}[${i}]`, parents));
-  } else {
-    for (const [key, property] of Object.entries(value)) {
-      const converted = convert(property, key);
-      if (converted === undefined || typeof converted === 'function') continue;
-      parts.push(`${JSON.stringify(key)}:${write(converted, `${path}.${key}`, parents)}`);
-    }
+  switch (typeof value) {
+    case 'string':
+    case 'boolean':
+      return JSON.stringify(value);
+    case 'number':
+      return writeNumber(value, path);
+    case 'bigint':
+      if (Number.isSafeInteger(Number(value)))
+        refuse(path, 'a BigInt below 2^53 would arrive as a number; use Number()');
+      return String(value);
+    case 'object':
+      return value === null ? 'null' : writeObject(value, path, parents);
+    default:
+      if (!parents.size) refuse(path, `its type is ${typeof value}`);
+      warn(path, `an item of the type ${typeof value} becomes null`);
+      return 'null';
   }
+}
+
+function writeNumber(value: number, path: string): string {
+  if (!Number.isFinite(value)) warn(path, `${value} becomes null`);
+  if (Object.is(value, -0)) return '-0';
+  // Such a number is rounded. With digits alone, it would return as a BigInt.
+  const isLarge = Number.isFinite(value) && Math.abs(value) > Number.MAX_SAFE_INTEGER;
+  return isLarge && settings.bigInts ? value.toExponential() : JSON.stringify(value);
+}
+
+function writeObject(value: object, path: string, parents: Set<unknown>): string {
+  if (parents.has(value)) refuse(path, 'it contains itself');
+  if ((JSON as { isRawJSON?: (value: unknown) => boolean }).isRawJSON?.(value)) return JSON.stringify(value);
+  parents.add(value);
+  const parts = Array.isArray(value) ? writeItems(value, path, parents) : writeProperties(value, path, parents);
   parents.delete(value);
   return Array.isArray(value) ? `[${parts}]` : `{${parts}}`;
 }
 
-/** Returns why JSON cannot represent a value, without regard to its contents. */
-function problemOf(value: unknown): string | false {
-  switch (typeof value) {
-    case 'string':
-    case 'boolean':
-      return false;
-    case 'number':
-      return !Number.isFinite(value) && `it is ${value}; use null or a string`;
-    case 'bigint':
-      return Number.isSafeInteger(Number(value)) && 'a BigInt below 2^53 would arrive as a number; use Number()';
-    case 'object':
-      break;
-    default:
-      return `its type is ${typeof value}`;
-  }
-  if (value === null || Array.isArray(value)) return false;
-  if (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) {
-    return 'it is binary data; send that as the whole value, or as a base64 string';
-  }
-  if (types.isDate(value)) return 'it is an invalid Date';
+function writeItems(items: unknown[], path: string, parents: Set<unknown>): string[] {
+  return Array.from(items, (item, i) => write(convert(item, String(i), `${path}[${i}]`), `${path}[${i}]`, parents));
+}
+
+function writeProperties(value: object, path: string, parents: Set<unknown>): string[] {
+  const properties = Object.entries(value);
   const kind = Object.prototype.toString.call(value).slice('[object '.length, -1);
-  const special = kind !== 'Object' || Symbol.iterator in value;
-  const hidden =
-    kind === 'Error' || types.isMap(value) || types.isSet(value) || (special && !Object.keys(value).length);
-  return hidden && `the content of this ${kind} would be lost; use an array or a plain object`;
+  const hasOtherContent = (kind !== 'Object' || Symbol.iterator in value) && !ArrayBuffer.isView(value);
+  if (types.isMap(value) || types.isSet(value) || (hasOtherContent && !properties.length)) {
+    refuse(path, `the content of this ${kind} would be lost; use an array or a plain object`);
+  }
+  if (kind === 'Error') warn(path, 'an Error keeps only its enumerable properties');
+  const parts: string[] = [];
+  for (const [key, property] of properties) {
+    const converted = convert(property, key, `${path}.${key}`);
+    if (typeof converted === 'symbol') warn(`${path}.${key}`, 'a property of the type symbol is omitted');
+    else if (converted !== undefined && typeof converted !== 'function') {
+      parts.push(`${JSON.stringify(key)}:${write(converted, `${path}.${key}`, parents)}`);
+    }
+  }
+  return parts;
 }
 
 const MAY_BE_LARGE = /(?<![\d.])\d{16}|\d[eE]\+?\d{3}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
-/** Like JSON.parse, but an integer that a number cannot hold exactly becomes a BigInt. */
+/** Like JSON.parse, but an integer that a number cannot hold exactly becomes a BigInt, see ValueOptions. */
 export function parse(text: string): unknown {
   const value: unknown = JSON.parse(text);
   if (!MAY_BE_LARGE.test(text)) return value;
   const mark = randomUUID(); // in Node 20, a reviver does not get the digits, so they pass as a string
   const marked = text.replace(STRING_OR_NUMBER, token => {
     if (token[0] === '"' || Math.abs(Number(token)) <= Number.MAX_SAFE_INTEGER) return token;
-    if (/^-?\d+$/.test(token)) return `"${mark}${token}"`;
-    if (Number.isFinite(Number(token))) return token;
-    throw new RangeError(`the JSON number ${token.slice(0, 40)} is too large; read payload.data instead`);
+    const isInteger = /^-?\d+$/.test(token);
+    if (isInteger && settings.bigInts) return `"${mark}${token}"`;
+    const place = `the JSON number ${token.slice(0, 40)}`;
+    const tooLarge = (message: string) => new RangeError(message);
+    if (!Number.isFinite(Number(token))) changed(place, 'it is too large, and becomes Infinity', tooLarge);
+    else if (isInteger && isRounded(token)) changed(place, 'it is rounded', tooLarge);
+    return token;
   });
   if (marked.length === text.length) return value;
   return JSON.parse(marked, (_, v) => (typeof v === 'string' && v.startsWith(mark) ? BigInt(v.slice(mark.length)) : v));
+}
+
+/** JSON.stringify writes a large number with the fewest digits that identify it, followed by zeros. That is no rounding. */
+function isRounded(digits: string): boolean {
+  const number = Number(digits);
+  return String(number) !== digits && BigInt(number) !== BigInt(digits);
 }

@@ -5,7 +5,8 @@ import type { Connection } from './connection.js';
 import type { CallUpdate } from './gen/starling/v1/session_pb.js';
 import type { Entry as EntryMessage, WatchEntriesResponse } from './gen/starling/v1/state_pb.js';
 import { toPayload } from './session.js';
-import { ifComplete, type Payload, StarlingError } from './types.js';
+import { ifUsable, type List, type Payload, StarlingError, toList } from './types.js';
+import { changed } from './values.js';
 import { nothing, Occasion, within } from './waiting.js';
 
 /** A small value that a node shares with all others. */
@@ -113,15 +114,19 @@ export class Bucket<T = any> {
   async add(key: string, number: number | bigint = 1, options: AddOptions = {}): Promise<number | bigint> {
     const { keep } = checked('add', options);
     const add = BigInt(number);
-    if (typeof number === 'number' ? !Number.isSafeInteger(number) : BigInt.asIntN(64, add) !== add) {
-      throw new RangeError(`cannot add ${number}; a number must be below 2^53, and a BigInt below 2^63`);
+    if (BigInt.asIntN(64, add) !== add) throw new RangeError(`cannot add ${number}; it must be below 2^63`);
+    const remedy = 'a number from 2^53 can be rounded; pass a BigInt to add()';
+    if (typeof number === 'number' && !Number.isSafeInteger(number)) {
+      changed(`adding ${number}`, remedy, message => new RangeError(message));
     }
     const request = { bucket: this.name, key, add, keep: keep ? duration(keep) : '' };
     const { sum } = await this.#shown(await this.connection.ask('addToEntry', request));
     if (typeof number === 'bigint') return sum;
-    if (Number.isSafeInteger(Number(sum))) return Number(sum);
-    const message = `${number} was added, but a number cannot hold the sum ${sum}; pass a BigInt to add()`;
-    throw new StarlingError('SUM_TOO_LARGE', message, 'yes');
+    if (!Number.isSafeInteger(Number(sum))) {
+      const tooLarge = (message: string) => new StarlingError('SUM_TOO_LARGE', message, 'yes');
+      changed(`${number} was added, and the sum is ${sum}`, remedy, tooLarge);
+    }
+    return Number(sum);
   }
 
   /** Deletes an entry that this app holds, or one that belongs to no node. An entry of another process stays. */
@@ -133,13 +138,11 @@ export class Bucket<T = any> {
   }
 
   /** Returns the entries of all nodes, sorted by key. To read often, use mirror(). */
-  async entries(options: EntriesOptions = {}): Promise<Entry<T>[]> {
+  async entries(options: EntriesOptions = {}): Promise<List<Entry<T>>> {
     const { prefix } = checked('entries', options);
     const { entries, incomplete } = await this.connection.askAgain('listEntries', { bucket: this.name, prefix });
-    return ifComplete(
-      entries.map(e => toEntry<T>(e)),
-      incomplete,
-    );
+    const found = entries.map(e => toEntry<T>(e));
+    return ifUsable(toList(found, incomplete), incomplete, this.connection.log);
   }
 
   /**
@@ -174,13 +177,13 @@ export interface Conflict<T = any> {
 }
 
 /** Returns the conflicts of a bucket. App.conflicts() explains it. */
-export async function conflicts(connection: Connection, bucket: string): Promise<Conflict[]> {
+export async function conflicts(connection: Connection, bucket: string): Promise<List<Conflict>> {
   const response = await connection.askAgain('listConflicts', { bucket });
   const found = response.conflicts.map(({ bucket, key, policy, values, bothSides }) => {
     const entries = values.map(v => new Entry(key, v.node, toPayload(v.value), v.nodeId));
     return { bucket, key, policy, entries, bothSides };
   });
-  return ifComplete(found, response.incomplete);
+  return ifUsable(toList(found, response.incomplete), response.incomplete, connection.log);
 }
 
 /**

@@ -1,7 +1,9 @@
 /** The values that applications send and receive. Times are in milliseconds. */
 
+import { isUtf8 } from 'node:buffer';
 import { types } from 'node:util';
 import { parse, stringify } from './json.js';
+import { changed } from './values.js';
 
 /** Where the client library writes what an operator should see. */
 export type Logger = Pick<Console, 'warn' | 'error'>;
@@ -51,7 +53,7 @@ export class AppError extends StarlingError {
   }
 }
 
-/** The local node has not joined its cluster, so the value that it knows can be incomplete or outdated. */
+/** The local node is isolated and has waited for less than a minute, so its value can be incomplete or outdated. */
 export class IncompleteError<T = any> extends StarlingError {
   static {
     IncompleteError.prototype.name = 'IncompleteError';
@@ -67,10 +69,26 @@ export class IncompleteError<T = any> extends StarlingError {
   }
 }
 
-/** Returns a value, or throws it in an IncompleteError if there is a reason for that. */
-export function ifComplete<T>(value: T, incomplete: string): T {
-  if (incomplete) throw new IncompleteError(incomplete, value);
+/** The beginning of the reason for an incomplete result if the local node works as one side of a partition. */
+const PARTITION = 'partition: ';
+
+const warnedOfPartition = new WeakSet<Logger>();
+
+/** Returns a value that is complete, or that is from one side of a partition. Otherwise it throws an IncompleteError. */
+export function ifUsable<T>(value: T, incomplete: string, log: Logger, executed: Executed = 'no'): T {
+  if (!incomplete) return value;
+  if (!incomplete.startsWith(PARTITION)) throw new IncompleteError(incomplete, value, executed);
+  if (!warnedOfPartition.has(log)) log.warn(`starling: results are incomplete: ${incomplete}`);
+  warnedOfPartition.add(log);
   return value;
+}
+
+/** An array with the reason why items can be missing. The reason is usually empty. */
+export type List<T> = T[] & { readonly incomplete?: string };
+
+export function toList<T>(items: T[], incomplete: string): List<T> {
+  // The property is not enumerable, so that the list still equals a plain array.
+  return Object.defineProperty(items, 'incomplete', { value: incomplete });
 }
 
 export const BYTES = 'application/octet-stream';
@@ -86,7 +104,7 @@ export class Payload {
 
   /**
    * Returns the payload for a value. A string is sent as text, bytes are sent unchanged, and all else as JSON. It throws a
-   * TypeError if JSON would change the value, for example a Set or NaN.
+   * TypeError if JSON would lose all content, for example that of a Set. See configureValues() for smaller changes.
    */
   static of(value: unknown): Payload {
     if (value instanceof Payload) return value;
@@ -113,10 +131,18 @@ export class Payload {
     const { data: bytes } = this;
     const data = bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     const kind = kindOf(this.contentType);
-    if (kind.startsWith('text/')) return data.toString();
+    if (kind.startsWith('text/')) return decodeText(data);
     if (kind === 'application/json' || kind.endsWith('+json')) return parse(data.toString());
     return data.length || kind ? Buffer.from(data) : undefined; // a copy, because data is a part of something larger
   }
+}
+
+function decodeText(data: Buffer): string {
+  const text = data.toString();
+  if (text.includes('\ufffd') && !isUtf8(data)) {
+    changed('a text is not valid UTF-8', 'its invalid bytes become U+FFFD', message => new TypeError(message));
+  }
+  return text;
 }
 
 let last = { contentType: '', kind: '' };

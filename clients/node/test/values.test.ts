@@ -1,13 +1,54 @@
-/** A value arrives exactly, or is an error. */
+/** A value arrives exactly, or causes a warning or an error. */
 
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
-import { AppError, Payload } from '../src/index.js';
+import { execFileSync } from 'node:child_process';
+import { afterEach, test } from 'node:test';
+import { App, AppError, configureValues, Payload } from '../src/index.js';
 import { Mesh } from '../src/testing/index.js';
 import { Agent } from './helpers.js';
 
 const node = 'node-1';
 const json = (text: string) => new Payload(Buffer.from(text), 'application/json').value;
+
+afterEach(() => configureValues({ strict: false, largeIntegers: 'bigint' }));
+
+test('a value that JSON changes is encoded as by JSON.stringify, with one warning', () => {
+  const warnings: string[] = [];
+  new App('test', { logger: { warn: text => warnings.push(text), error: assert.fail } });
+  const error = Object.assign(new Error('x'), { code: 'ENOENT' });
+  const items = [Number.NaN, -Infinity, Buffer.of(1), new Date(Number.NaN), undefined, () => {}, Symbol(), error];
+  for (const value of [...items.map(item => [item]), { a: Symbol() }]) {
+    for (const _ of [1, 2]) assert.equal(Buffer.from(Payload.of(value).data).toString(), JSON.stringify(value));
+    assert.match(warnings.splice(0).join('\n'), /^starling: JSON cannot encode the value(\[0\]|\.a) exactly: .*$/);
+  }
+  const others = [new Uint16Array(2), new Uint8Array(0), new Array(2), Object.assign(/x/, { a: 1 })];
+  assert.equal(Buffer.from(Payload.of(others).data).toString(), JSON.stringify(others));
+  assert.deepEqual(json('[1e999]'), [Infinity]);
+  assert.equal(new Payload(Buffer.of(0xff), 'text/plain').value, '\ufffd');
+  assert.equal(warnings.length, 2);
+});
+
+test('a value that would lose all its content is an error', () => {
+  for (const value of [new Set([1]), new Map([[1, 2]]), /x/, new Error('x'), Promise.resolve(), new Set().values()]) {
+    assert.throws(() => Payload.of({ a: value }), /cannot encode the value\.a: the content/);
+  }
+  assert.throws(() => Payload.of(() => {}), TypeError);
+});
+
+test('large integers can be numbers', () => {
+  configureValues({ largeIntegers: 'number' });
+  assert.deepEqual(json('[1798318000123456789]'), JSON.parse('[1798318000123456789]'));
+  assert.equal(Buffer.from(Payload.of([2 ** 60]).data).toString(), JSON.stringify([2 ** 60]));
+  configureValues({ strict: true });
+  assert.equal(Payload.of(2 ** 60).value, 2 ** 60);
+  assert.throws(() => json('[1798318000123456789]'), RangeError);
+  assert.throws(() => configureValues({ largeIntegers: 'float' as 'number' }), /must be bigint or number/);
+
+  const program = `import { Payload } from '${new URL('../src/index.js', import.meta.url)}';
+    console.log(typeof Payload.of(2n ** 60n).value)`;
+  const env = { ...process.env, STARLING_LARGE_INTEGERS: 'number' };
+  assert.equal(String(execFileSync(process.execPath, ['--input-type=module', '-e', program], { env })), 'number\n');
+});
 
 test('values arrive exactly', async () => {
   await using agent = await Agent.start();
@@ -28,11 +69,12 @@ test('integers of other languages are read exactly', () => {
     x: 1500,
     '9007199254740993': 1,
   });
-  assert.throws(() => json('[1e999]'), RangeError);
   assert.throws(() => json('{9007199254740993: 1}'), SyntaxError);
 });
 
-test('a value that JSON would change is an error that names its place', () => {
+test('in strict mode, a value that JSON would change is an error that names its place', () => {
+  configureValues({ strict: true });
+  assert.throws(() => json('[1e999]'), RangeError);
   const cycle: unknown[] = [];
   cycle.push(cycle, cycle);
   const objects = [new Set([1]), new Map(), new WeakMap(), /x/, new Error(), new Date(Number.NaN), Promise.resolve()];
@@ -86,6 +128,9 @@ test('counters are exact, in a sidecar and in a Mesh', async () => {
   for (const socket of [agent.socket, mesh.sockets[node] as string]) {
     await using app = await agent.started({ socket });
     const bytes = app.bucket('bytes');
+    configureValues({ strict: false });
+    assert.equal(await bytes.add('rounded', 2 ** 53), 2 ** 53);
+    configureValues({ strict: true });
     assert.equal(await bytes.add('sent', 2n ** 53n), 2n ** 53n);
     await assert.rejects(bytes.add('sent'), { code: 'SUM_TOO_LARGE', executed: 'yes', message: /9007199254740993/ });
     await assert.rejects(bytes.add('sent', 2 ** 53), RangeError);

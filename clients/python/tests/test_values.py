@@ -1,12 +1,13 @@
-"""A value arrives as it was sent, or raises an error."""
+"""A value arrives as it was sent, or causes a warning or an error."""
 
 import json
 import math
+from collections.abc import Iterator
 
 import pytest
 from support import PATIENCE
 
-from starlingmesh import App, AppError, Payload, Request
+from starlingmesh import App, AppError, Payload, Request, _json, configure_values
 
 EXACT = [
     2**53 + 1,
@@ -26,7 +27,31 @@ REFUSED = [math.nan, [math.inf], {1, 2}, {"data": b"x"}, "\ud800", ["\ud800"]]
 REFUSED += [{(1, 2): 0}, *([{"nested": {key: 0, json.dumps(key): 1}}] for key in (1, -1, 1.5e300, True, None))]
 
 
-def test_values_arrive_exactly_or_raise(app: App) -> None:
+@pytest.fixture
+def strict() -> Iterator[None]:
+    configure_values(strict=True)
+    yield
+    configure_values(strict=False)
+
+
+def test_what_the_json_module_accepts_arrives_with_one_warning(caplog: pytest.LogCaptureFixture) -> None:
+    _json._warned.clear()
+    for _ in range(2):
+        assert Payload.of({"mean": math.nan, "all": [-math.inf, 2**64]}).value == {"mean": None, "all": [None, 2**64]}
+        assert Payload.of({1: "a", "1": "b"}).value == {"1": "b"}
+        assert Payload.of("\udc80ü").value == "\udc80ü"
+        assert Payload.of({"\\\ud800": 1}).value == {"\\\ud800": 1}
+        assert Payload(b"a\xff", "text/plain").value == "a\ufffd"
+    assert len(caplog.records) == 4
+    cycle: list[object] = [math.nan]
+    cycle.append(cycle)
+    for refused in cycle, [math.nan, {1}], [b"x"]:
+        with pytest.raises((TypeError, ValueError)):
+            Payload.of(refused)
+
+
+@pytest.mark.usefixtures("strict")
+def test_in_strict_mode_values_arrive_exactly_or_raise(app: App) -> None:
     app.handle("echo")(lambda request: request.value)
     app.handle("refused")(lambda request: REFUSED[request.value])
     with app:
@@ -46,7 +71,8 @@ def test_keys_become_strings_as_in_the_json_module() -> None:
     assert Payload.of(value).value == {"200": 5, "null": {"200": 1, "0.5": 2}, "false": 3, "other": 4}
 
 
-def test_text_that_is_not_utf8_is_not_replaced() -> None:
+@pytest.mark.usefixtures("strict")
+def test_in_strict_mode_text_that_is_not_utf8_is_not_replaced() -> None:
     with pytest.raises(UnicodeError):
         _ = Payload(b"\xff", "text/plain").value
 

@@ -96,7 +96,7 @@ func TestTheFirstNodeWorksButItsCallsAreIncomplete(t *testing.T) {
 		w.Node(2).Start()
 		w.Node(2).Kill() // its machine refuses connections
 		n.Start()
-		w.awaitPhase(n, joinTime, life.Joined)
+		w.Sleep(joinTime)
 		w.must(n, "state put flags a on")
 		w.must(n, "state get flags a")
 		for _, command := range []string{"multicall demo.echo", "multicall --stream demo.echo", "abcast demo.echo"} {
@@ -247,6 +247,71 @@ func TestNewNodesThatCannotReachTheOldOneNeverLookComplete(t *testing.T) {
 		if w.Sleep(spread); len(m.All()) != 2 || m.Get("gone") != nil || m.Incomplete() != "" {
 			t.Errorf("after the partition, the mirror has %v, and lacks %q", m.All(), m.Incomplete())
 		}
+	})
+}
+
+func TestAfterAMinuteANodeWithoutItsPeerIsOneSideOfAPartition(t *testing.T) {
+	for name, stop := range map[string]func(world){
+		"the machine is off": func(w world) { w.Partition(w.Node(1)) },
+		"the port is closed": func(w world) {
+			w.Node(2).Start()
+			w.Node(2).Kill()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := world{nodetest.New(t, nodetest.Options{Nodes: 2}), t}
+				n, ctx := w.Node(1), t.Context()
+				stop(w)
+				n.Start()
+				w.Sleep(life.AloneAfter - 5*time.Second)
+				w.awaitOutput(n, 0, "abcast demo.echo", term.Partial, "incomplete")
+				w.Sleep(10 * time.Second)
+
+				w.awaitOutput(n, 0, "abcast demo.echo", term.OK, "incomplete: partition: ", w.Node(2).Address())
+				for _, command := range []string{
+					"state put flags a on", "state get flags a", "state list", "state conflicts", "state delete flags b",
+					"state delete flags --prefix a", "multicall demo.echo", "call --key k demo.echo",
+				} {
+					w.must(n, command)
+				}
+				w.awaitOutput(n, 0, "state get flags a", term.Error, "has no key")
+				app := n.Client()
+				_, ownerErr := app.Owner(ctx, "k")
+				_, entriesErr := app.Bucket("flags").Entries(ctx)
+				_, conflictsErr := app.Conflicts(ctx, "flags")
+				check(t, errors.Join(ownerErr, entriesErr, conflictsErr))
+				for _, err := range app.MulticallStream(ctx, nodetest.EchoMethod, client.Payload{}) {
+					check(t, err)
+				}
+				if n.Multicall().Snapshot.Incomplete == "" {
+					t.Error("the results are not marked as incomplete")
+				}
+
+				w.Heal()
+				w.Node(2).Start()
+				w.awaitPhase(n, time.Minute, life.Joined)
+				w.awaitOutput(n, joinTime, "multicall demo.echo", term.OK, "2 of 2")
+				if why := n.Multicall().Snapshot.Incomplete; why != "" {
+					t.Errorf("with both nodes, the results are incomplete: %s", why)
+				}
+			})
+		})
+	}
+}
+
+func TestThePhaseIsNotJoinedBeforeTheNodeHasJoined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := "bootstrap: {expect: 3}"
+		w := world{nodetest.New(t, nodetest.Options{Nodes: 3, NoApps: true, Config: config}), t}
+		w.Node(3).Start()
+		w.Node(3).Kill()
+		w.Node(1).Start()
+		w.Node(2).Start()
+		w.Sleep(10 * time.Second)
+		w.awaitOutput(w.Node(1), 0, "status", term.OK, "isolated")
+		w.Node(3).Start()
+		w.awaitPhase(w.Node(1), 10*time.Second, life.Joined)
 	})
 }
 

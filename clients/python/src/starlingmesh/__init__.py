@@ -5,10 +5,13 @@ App is for programs with threads, and starlingmesh.aio.App for asyncio. Both con
 starlingmesh.testing has clusters for tests.
 """
 
+from ._json import configure_values
 from ._threads import App
 from ._types import (
     AppError,
     Conflict,
+    Conflicts,
+    Entries,
     Entry,
     Error,
     Event,
@@ -29,6 +32,8 @@ __all__ = [
     "App",
     "AppError",
     "Conflict",
+    "Conflicts",
+    "Entries",
     "Entry",
     "Error",
     "Event",
@@ -43,4 +48,5 @@ __all__ = [
     "Results",
     "Snapshot",
     "Status",
+    "configure_values",
 ]

@@ -10,7 +10,7 @@ import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
-from ._read import if_complete, read_member, read_result, read_results
+from ._read import if_usable, read_member, read_result, read_results
 from ._schema import message
 from ._types import Error, IncompleteError, Member, Members, Payload, Result, Results, Status, encode_value
 
@@ -282,7 +282,7 @@ def members(include_gone: bool = False, **targets: Any) -> Plan[Members]:
 
 def owner(key: str, group: str = "", method: str = "") -> Plan[Member]:
     done = yield Ask("get_owner", message("GetOwnerRequest")(key={"key": key, "group": group}, method=method), 5)
-    return if_complete(read_member(done.get_owner.member), done.get_owner.incomplete)
+    return if_usable(read_member(done.get_owner.member), done.get_owner.incomplete)
 
 
 def owns(key: str, group: str = "", method: str = "") -> Plan[bool]:

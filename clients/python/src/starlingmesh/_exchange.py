@@ -11,9 +11,9 @@ from ._calls import Ask, Plan, delays
 from ._connection import Connection
 from ._engine import NOT_RUNNING, Engine
 from ._frames import Call
-from ._read import Roster, read_result
+from ._read import Roster, if_usable, read_result
 from ._session import BUSY, WRITES
-from ._types import Error, IncompleteError, MemberChange, Result
+from ._types import Error, MemberChange, Result
 from ._wait import Stream, T, Wait, Waiting
 
 GRACE = 2
@@ -151,8 +151,7 @@ def results(engine: Engine, ask: Ask) -> Stream[Result]:
     try:
         while hasattr(response := (yield from exchange.next()), "verdict"):
             yield read_result(response.verdict)
-        if reason := response.multicall_stream.snapshot.incomplete:
-            raise IncompleteError(reason, executed="maybe")
+        if_usable(None, response.multicall_stream.snapshot.incomplete, executed="maybe")
     finally:
         exchange.close()
 

@@ -1,25 +1,67 @@
-"""JSON that loses nothing. A value of which JSON would lose a part is an error."""
+"""JSON and text that never change a value silently."""
 
 import json
+import logging
 import re
+
+log = logging.getLogger("starlingmesh")
 
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 # Only a text with such a key can come from a key that is not a str. A search is faster than parsing the text.
 _CONVERTED_KEY = re.compile(r'"(?:[-\d][-+.e\d]*|true|false|null)":')
 
+_strict = False
+_warned: set[str] = set()
+
+
+def configure_values(*, strict: bool) -> None:
+    """Set what all apps of this process do if a value changes, for example NaN to None.
+
+    By default they log one warning for each kind of change. With strict, they raise a TypeError or a ValueError.
+    """
+    global _strict
+    _strict = strict
+
+
+def _changed(change: str, error: Exception) -> None:
+    """Report a change. Its text must not contain data, so that the number of warnings is limited."""
+    if _strict:
+        raise error
+    if change not in _warned:
+        _warned.add(change)
+        log.warning("%s (%s); configure_values(strict=True) makes this an error", change, error)
+
 
 def encode(value: object) -> bytes:
-    """Return a value as JSON. Raise TypeError or ValueError for NaN, sets, nested bytes and keys that would collide."""
-    text = _encode(value)
+    """Return a value as JSON. Raise TypeError or ValueError if the json module cannot encode it."""
+    try:
+        text = _encode(value)
+    except ValueError as error:
+        # The json module writes NaN and Infinity, which other languages cannot read.
+        text = _encode(json.loads(json.dumps(value), parse_constant=lambda _: None))
+        _changed("NaN and infinity become None", error)
     if _CONVERTED_KEY.search(text):
         json.loads(text, object_pairs_hook=_check_keys)
-    return text.encode()
+    try:
+        return text.encode()
+    except UnicodeEncodeError as error:
+        _changed("a surrogate in a str is sent as a JSON escape, which other languages can replace", error)
+        return text.encode(errors="backslashreplace")
+
+
+def decode_text(data: bytes) -> str:
+    try:
+        return data.decode()
+    except UnicodeDecodeError as error:
+        _changed("invalid bytes of a text become U+FFFD", error)
+        return data.decode(errors="replace")
 
 
 def _check_keys(pairs: list[tuple[str, object]]) -> None:
     seen = set()
     for key, _ in pairs:
         if key in seen:
-            raise TypeError(f"two keys of a dict would both arrive as {key!r}, because the keys of JSON are strings")
+            error = TypeError(f"two keys of a dict both become {key!r}, because the keys of JSON are strings")
+            _changed("of keys that collide, only the last one arrives", error)
         seen.add(key)

@@ -1,18 +1,33 @@
 """Converts messages of the sidecar to the values that applications receive."""
 
+import logging
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import lru_cache
 from typing import Any, TypeVar
 
-from ._types import AppError, IncompleteError, Member, MemberChange, Payload, Result, Results, Snapshot
+from ._types import AppError, Executed, IncompleteError, Member, MemberChange, Payload, Result, Results, Snapshot
 
 T = TypeVar("T")
 
+log = logging.getLogger("starlingmesh")
 
-def if_complete(value: T, incomplete: str) -> T:
-    if incomplete:
-        raise IncompleteError(incomplete, value)
+# The beginning of the reason for an incomplete result if the local node works as one side of a partition.
+_PARTITION = "partition: "
+
+
+def if_usable(value: T, incomplete: str, executed: Executed = "no") -> T:
+    """Return a value that is complete, or that is from one side of a partition. Otherwise raise IncompleteError."""
+    if incomplete.startswith(_PARTITION):
+        _warn_once(incomplete)
+    elif incomplete:
+        raise IncompleteError(incomplete, value, executed)
     return value
+
+
+@lru_cache(maxsize=16)
+def _warn_once(incomplete: str) -> None:
+    log.warning("results are incomplete: %s", incomplete)
 
 
 class Roster:

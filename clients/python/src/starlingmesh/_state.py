@@ -6,9 +6,9 @@ from typing import Any, Literal
 
 from ._calls import Ask, Plan, duration
 from ._engine import Engine
-from ._read import if_complete, payload
+from ._read import if_usable, payload
 from ._schema import message
-from ._types import Conflict, Entry, Error, Payload
+from ._types import Conflict, Conflicts, Entries, Entry, Error, Payload
 
 Policy = Literal["lww", "siblings"]
 
@@ -56,14 +56,16 @@ def delete(engine: Engine, bucket: str, key: str) -> Plan[None]:
     yield from _repeated("delete_entry", message("DeleteEntryRequest")(bucket=bucket, key=key))
 
 
-def entries(bucket: str, prefix: str) -> Plan[list[Entry]]:
+def entries(bucket: str, prefix: str) -> Plan[Entries]:
     done = yield from _repeated("list_entries", message("ListEntriesRequest")(bucket=bucket, prefix=prefix))
-    return if_complete([read_entry(e) for e in done.list_entries.entries], done.list_entries.incomplete)
+    found = Entries(read_entry(e) for e in done.list_entries.entries)
+    found.incomplete = done.list_entries.incomplete
+    return if_usable(found, found.incomplete)
 
 
-def conflicts(bucket: str) -> Plan[list[Conflict]]:
+def conflicts(bucket: str) -> Plan[Conflicts]:
     done = yield from _repeated("list_conflicts", message("ListConflictsRequest")(bucket=bucket))
-    found = [
+    found = Conflicts(
         Conflict(
             c.bucket,
             c.key,
@@ -72,8 +74,9 @@ def conflicts(bucket: str) -> Plan[list[Conflict]]:
             c.both_sides,
         )
         for c in done.list_conflicts.conflicts
-    ]
-    return if_complete(found, done.list_conflicts.incomplete)
+    )
+    found.incomplete = done.list_conflicts.incomplete
+    return if_usable(found, found.incomplete)
 
 
 def _repeated(kind: str, request: Any) -> Plan[Any]:

@@ -11,7 +11,7 @@ from ._base import Base
 from ._calls import Plan
 from ._engine_aio import LoopEngine, carry_out, iterate
 from ._exchange import perform
-from ._types import Entry, Error
+from ._types import Entries, Entry, Error
 from ._wait import T
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class Bucket:
         """Delete an entry that this app holds, or one that belongs to no node. An entry of another process stays."""
         await self._carry_out(_state.delete(self._app._engine, self.name, key))
 
-    async def entries(self, prefix: str = "") -> list[Entry]:
+    async def entries(self, prefix: str = "") -> Entries:
         """Return the entries of all nodes whose keys begin with a text, sorted by key. To read often, use mirror()."""
         return await self._carry_out(_state.entries(self.name, prefix))
 

@@ -9,7 +9,7 @@ from ._base import Base
 from ._calls import Plan
 from ._engine_threads import carry_out, iterate
 from ._exchange import perform
-from ._types import Entry
+from ._types import Entries, Entry
 from ._wait import T
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ class Bucket:
         """Delete an entry that this app holds, or one that belongs to no node. An entry of another process stays."""
         self._carry_out(_state.delete(self._app._engine, self.name, key))
 
-    def entries(self, prefix: str = "") -> list[Entry]:
+    def entries(self, prefix: str = "") -> Entries:
         """Return the entries of all nodes whose keys begin with a text, sorted by key. To read often, use mirror()."""
         return self._carry_out(_state.entries(self.name, prefix))
 

@@ -14,7 +14,7 @@ from ._engine_threads import ThreadEngine, carry_out, iterate
 from ._registry import Item, Registry
 from ._sending import NO_RESULTS, flush, post, send
 from ._state_threads import Bucket, Role
-from ._types import Conflict, Member, MemberChange, Members, Result, Results, Status
+from ._types import Conflicts, Member, MemberChange, Members, Result, Results, Status
 from ._wait import Waiting
 
 if TYPE_CHECKING:
@@ -162,7 +162,7 @@ class App(Base):
         """Return a set of entries that all nodes share, for example who is online."""
         return Bucket(self, name)
 
-    def conflicts(self, bucket: str = "") -> list[Conflict]:
+    def conflicts(self, bucket: str = "") -> Conflicts:
         """Return the keys that nodes have written at the same time, usually during a partition.
 
         They are those of one bucket, or of all. A conflict ends when an application writes the key again. The list ends

@@ -49,7 +49,7 @@ class AppError(Error):
 
 
 class IncompleteError(Error):
-    """The local node has not reached the other nodes of its cluster, so a result can lack members or entries.
+    """The local node is isolated and has waited for less than a minute, so a result can lack members or entries.
 
     value  what the method would have returned
     """
@@ -76,7 +76,7 @@ class Payload:
     def value(self) -> Any:
         """A str for text, the decoded value for JSON, None if there is no data, and otherwise bytes.
 
-        Text that is not UTF-8, and invalid JSON, raise a ValueError. `data` has their bytes.
+        Invalid JSON raises a ValueError, and so does invalid UTF-8 in strict mode. `data` has the bytes.
         """
         if self.content_type == BYTES:
             return self.data
@@ -88,7 +88,7 @@ class Payload:
     def _decode(self) -> Any:
         kind = self.content_type.partition(";")[0].strip().lower()
         if kind.startswith("text/"):
-            return self.data.decode()
+            return _json.decode_text(self.data)
         if kind == "application/json" or kind.endswith("+json"):
             return json.loads(self.data)
         return self.data if self.data or kind else None
@@ -99,7 +99,10 @@ def encode_value(value: object) -> tuple[bytes, str]:
     if type(value) is bytes:
         return value, BYTES
     if isinstance(value, str):
-        return value.encode(), "text/plain; charset=utf-8"
+        try:
+            return value.encode(), "text/plain; charset=utf-8"
+        except UnicodeEncodeError:  # UTF-8 cannot represent a surrogate, but JSON can
+            return _json.encode(value), "application/json"
     if value is None:
         return b"", ""
     if isinstance(value, Payload):
@@ -191,6 +194,20 @@ class Members(list["Member"]):
 
     incomplete = ""
     """Why members can be missing: the local node has not reached those that discovery names. It is usually empty."""
+
+
+class Entries(list["Entry"]):
+    """A list of entries."""
+
+    incomplete = ""
+    """Why entries can be missing: the local node has not received those of the other nodes. It is usually empty."""
+
+
+class Conflicts(list["Conflict"]):
+    """A list of conflicts."""
+
+    incomplete = ""
+    """As in Entries."""
 
 
 class Results(Sequence[Result]):

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/internal/life"
 
 	"google.golang.org/protobuf/proto"
 
@@ -96,12 +97,18 @@ func exitCode(verdicts []*starlingv1.NodeVerdict, expect int) error {
 	}
 }
 
-// incomplete returns an error with the exit code Partial if a message is marked as incomplete.
+// incomplete returns an error with the exit code Partial if a message is marked as incomplete. On one side of a
+// partition, the exit code is OK, so that the error is only a warning.
 func incomplete(m proto.Message) error {
-	if r, ok := m.(interface{ GetIncomplete() string }); ok && r.GetIncomplete() != "" {
-		return term.Exit{Code: term.Partial, Err: fmt.Errorf("the result is incomplete: %s; run `starling check`", r.GetIncomplete())}
+	r, ok := m.(interface{ GetIncomplete() string })
+	if !ok || r.GetIncomplete() == "" {
+		return nil
 	}
-	return nil
+	warning := fmt.Errorf("the result is incomplete: %s; run `starling check`", r.GetIncomplete())
+	if life.IsPartition(r.GetIncomplete()) {
+		return term.Exit{Code: term.OK, Err: warning}
+	}
+	return term.Exit{Code: term.Partial, Err: warning}
 }
 
 // printReply prints the reply of one node without changes, for use in pipes. On a terminal, it replaces control characters. If there is no reply, it prints the result as a table.

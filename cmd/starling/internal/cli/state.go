@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/life"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -255,7 +256,7 @@ func stateDelete() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := incomplete(response); err != nil {
+			if err := incomplete(response); err != nil && !life.IsPartition(response.GetIncomplete()) {
 				return err
 			}
 			for _, e := range response.GetEntries() {

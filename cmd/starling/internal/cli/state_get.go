@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/life"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -25,7 +26,10 @@ same on all nodes. "starling state list BUCKET KEY" and --output json show all v
 		}
 		r, err := sidecar.ListEntries(ctx, &starlingv1.ListEntriesRequest{Bucket: args[0], Key: args[1]})
 		if err == nil && len(r.GetEntries()) == 0 {
-			err = cmp.Or(incomplete(r), fmt.Errorf("bucket %q has no key %q", args[0], args[1]))
+			err = fmt.Errorf("bucket %q has no key %q", args[0], args[1])
+			if !life.IsPartition(r.GetIncomplete()) {
+				err = cmp.Or(incomplete(r), err)
+			}
 		}
 		return r, err
 	}, func(w io.Writer, r *starlingv1.ListEntriesResponse) {

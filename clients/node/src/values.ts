@@ -1,0 +1,39 @@
+/** The settings of this process for values that JSON cannot represent exactly. */
+
+export interface ValueOptions {
+  /** Throw an error instead of changing a value, for example NaN to null. The default is to log a warning. */
+  strict?: boolean;
+  /**
+   * The type of received integers from 2^53. With "number", they are rounded as by JSON.parse. The default is the
+   * environment variable STARLING_LARGE_INTEGERS, and then "bigint".
+   */
+  largeIntegers?: 'bigint' | 'number';
+}
+
+export const settings = { strict: false, bigInts: true, log: console as Pick<Console, 'warn'> };
+
+/** Sets how all apps of this process encode and decode values. Options that are not given stay as they are. */
+export function configureValues({ strict, largeIntegers }: ValueOptions): void {
+  if (largeIntegers !== undefined) {
+    if (largeIntegers !== 'bigint' && largeIntegers !== 'number') {
+      throw new TypeError(`largeIntegers and STARLING_LARGE_INTEGERS must be bigint or number, not ${largeIntegers}`);
+    }
+    settings.bigInts = largeIntegers === 'bigint';
+  }
+  settings.strict = strict ?? settings.strict;
+}
+
+configureValues({ largeIntegers: (process.env.STARLING_LARGE_INTEGERS || 'bigint') as 'bigint' | 'number' });
+
+const warned = new Set<string>();
+
+/**
+ * Reports that the value at a place changes: with an error in strict mode, and otherwise with one warning for each
+ * change. The text of a change must not contain data, so that their number is limited.
+ */
+export function changed(place: string, change: string, refuse: (message: string) => Error): void {
+  if (settings.strict) throw refuse(`${place}: ${change}`);
+  if (warned.has(change)) return;
+  warned.add(change);
+  settings.log.warn(`starling: ${place}: ${change}; configureValues({ strict: true }) makes this an error`);
+}
