@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 
 	"github.com/starlingmesh/starling/internal/human"
 
@@ -31,13 +32,22 @@ func newConfigValidate() *cobra.Command {
 		Short: "Check a configuration file for errors",
 		Long: `Lists up to 50 errors in a configuration file with their lines and keys. It also reads the secrets,
 certificates, key rings, routes and address lists that the file names. FILE "-" reads standard input.
-The exit code is 2 if there is an error.`,
+A missing or invalid file is only a warning if the sidecar can start without it. The exit code is 2 if there is an error.`,
 		Example: "  starling config validate starling.yaml\n  starling config validate -c starling.yaml",
 	}
+	strict := c.Flags().Bool("strict", false, "report an error also for a file that the sidecar can start without")
 	onConfigFile(c, func(file string, cfg config.Config, err error) error {
 		known, _ := errors.AsType[config.Problems](err)
-		if all := cfg.CheckFiles(file, known); len(all) > 0 {
-			return term.Exit{Code: term.Usage, Err: all}
+		var problems config.Problems
+		for _, p := range cfg.CheckFiles(file, known) {
+			if *strict || slices.Contains(known, p) || !cfg.StartsDespite(p) {
+				problems = append(problems, p)
+			} else {
+				fmt.Fprintf(c.ErrOrStderr(), "warning: %s\n", p)
+			}
+		}
+		if len(problems) > 0 {
+			return term.Exit{Code: term.Usage, Err: problems}
 		}
 		if err != nil {
 			return err

@@ -1,0 +1,26 @@
+package config
+
+import (
+	"fmt"
+	"log/slog"
+
+	"github.com/starlingmesh/starling/discovery"
+)
+
+// StartsDespite reports whether a sidecar starts despite a problem that [Config.CheckFiles] has added. Most sources
+// read their files only when they run, and try again, so this creates the source as a sidecar does.
+func (c *Config) StartsDespite(p Problem) bool {
+	for i, source := range c.Discovery.Sources {
+		if p.Key != fmt.Sprintf("discovery.sources[%d]", i) {
+			continue
+		}
+		_, err := source.Options.Source(discovery.Sidecar{
+			Cluster: c.Cluster,
+			Addrs:   func() []string { return nil },
+			Keys:    func(string) [][]byte { return nil },
+			Log:     slog.New(slog.DiscardHandler),
+		})
+		return err == nil
+	}
+	return false
+}
