@@ -86,8 +86,8 @@ generate: ## write the generated code, configuration reference, and the chart's 
 image: ## write the container image to bin/starling.tar, without Docker (NAME=registry/name:tag, ARCH=amd64, VERSION=…)
 	go run ./release/image $(if $(NAME),-name $(NAME)) $(if $(ARCH),-arch $(ARCH)) $(if $(VERSION),-version $(VERSION))
 
-release: ## write binaries, wheels, npm and Linux packages, image and chart to dist/ (VERSION=0.1.0, PLATFORMS=linux/amd64; 3 minutes for each platform)
-	release/build $(or $(VERSION),0.0.0-dev)
+release: ## write binaries, wheels, npm and Linux packages, image and chart to dist/ (VERSION=1.0.0-rc.1, PLATFORMS=linux/amd64; 3 minutes for each platform)
+	release/build $(VERSION)
 
 ##@ Complete tests. CI runs a part of them with .ci/run.
 
@@ -206,7 +206,7 @@ channels-redis: clients/python/.venv/installed
 	cd clients/python && .venv/bin/python -m pytest -q -n 2 -k with_redis $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
 # The libraries and tools are installed once for each Python and pyproject.toml. The environment of a clone adds only the package.
-PYTHON_TOOLS := $(CACHE)/python-$(firstword $(shell (python3 -VV; cat clients/python/pyproject.toml) 2>/dev/null | cksum))
+PYTHON_TOOLS := $(CACHE)/python-$(firstword $(shell (python3 -VV; grep -v '^version' clients/python/pyproject.toml) 2>/dev/null | cksum))
 SITE_PACKAGES := -c 'import site; print(site.getsitepackages()[0])'
 
 $(PYTHON_TOOLS)/installed:

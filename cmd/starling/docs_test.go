@@ -353,6 +353,7 @@ var variable = []struct {
 	{regexp.MustCompile(`\b[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]+)?\b`), "TIME"},
 	{regexp.MustCompile(`\b([0-9]+h)?([0-9]+m)?[0-9]+(\.[0-9]+)? ?(ns|µs|ms|s)\b`), "DURATION"},
 	{regexp.MustCompile(`_seconds": ?[0-9.e-]+`), "_seconds DURATION"},
+	{regexp.MustCompile(`\bdevel\b|\bv[0-9.]+-dev\b(\+[0-9a-f]+)?`), "VERSION"},
 	{regexp.MustCompile(`/\S*/starling-[0-9]+/`), "DIRECTORY/"}, // before the IDs, because its number can have eight digits
 	{regexp.MustCompile(`\b([0-9a-f]{32}|[0-9a-f]{16}|[0-9a-f]{8})\b`), "ID"},
 	{regexp.MustCompile(`127\.0\.0\.1:[0-9]+`), "ADDRESS"},

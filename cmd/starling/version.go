@@ -32,6 +32,5 @@ func newVersion() *cobra.Command {
 // release is the version of a released program. release/build sets it with the linker.
 var release string
 
-// version returns the version of the release or, if the program was built with `go install`, of the module. A program that was built
-// without a version has the version "devel".
+// version returns the version of the release or, if the program was built with `go install`, of the module.
 func version() string { return cmp.Or(release, node.Version()) }

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// oldest is the commit of the oldest version whose nodes work with this one, as docs/operations.md states. Replace it by the
-	// previous release when there is one.
+	// oldest is the commit of the oldest version whose nodes work with this one. It is older than the release 0.2.0.
+	// `make compat` checks the releases.
 	oldest = "eae1566d42d985319faf316cedd4e29301048d3b"
 	// unsigned is a commit whose nodes are rejected, because they sign nothing (see docs/decisions.md). Its clients work.
 	unsigned = "ed13d33348d33e18af0357811a75b0ab095383e2"
@@ -51,12 +51,6 @@ func asNode2(t *testing.T, program string) func(name string) []string {
 			return []string{wrapper}
 		}
 		return nil
-	}
-}
-
-func TestTheDocumentationNamesTheOldestVersion(t *testing.T) {
-	if text, err := os.ReadFile("../../docs/operations.md"); err != nil || !strings.Contains(string(text), "from the commit `"+oldest[:7]+"` or a later one") {
-		t.Errorf("docs/operations.md does not name the commit %s: %v", oldest[:7], err)
 	}
 }
 

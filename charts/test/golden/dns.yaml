@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
 data:
   config.yaml: |
     admin:
@@ -146,7 +146,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
 spec:
   replicas: 5
   selector:
@@ -161,7 +161,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
         app.kubernetes.io/version: dev
-        helm.sh/chart: starling-0.1.0
+        helm.sh/chart: starling-0.4.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: 5f6c1f3e042abb93
@@ -296,7 +296,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -317,7 +317,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test

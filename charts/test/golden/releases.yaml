@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
 data:
   config.yaml: |
     admin:
@@ -151,7 +151,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
 spec:
   replicas: 5
   selector:
@@ -166,7 +166,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
         app.kubernetes.io/version: dev
-        helm.sh/chart: starling-0.1.0
+        helm.sh/chart: starling-0.4.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: daf427cab3dccb30
@@ -304,7 +304,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -341,7 +341,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -362,7 +362,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.1.0
+    helm.sh/chart: starling-0.4.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test

@@ -38,7 +38,8 @@ before(async () => {
   await run('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], { cwd: packageFolder });
   const lock = JSON.parse(await readFile(join(packageFolder, 'package-lock.json'), 'utf8'));
   const locked = (name: string) => `${name}@${lock.packages[`node_modules/${name}`].version}`;
-  const packages = ['./starlingmesh-client-0.1.0.tgz', ...['express', '@types/express', '@types/node'].map(locked)];
+  const packed = `./starlingmesh-client-${lock.version}.tgz`;
+  const packages = [packed, ...['express', '@types/express', '@types/node'].map(locked)];
   await run('npm', ['install', '--prefer-offline', '--no-audit', '--no-fund', ...packages], { cwd: folder });
   for (const [, name, text] of page.matchAll(/```js (\S+)\n(.*?)```/gs)) {
     await writeFile(join(folder, name as string), text as string);
