@@ -161,6 +161,9 @@ type Source struct {
 	// ListenFor is for a source that hears of other nodes instead of asking for a list. For this time after the start, an empty result
 	// does not mean that the node is alone.
 	ListenFor time.Duration
+	// Entries is the length of a fixed list. While some of its names cannot be resolved, the cluster is taken to have at
+	// least so many nodes.
+	Entries int
 
 	// Refresh requests a query soon. It must not block.
 	Refresh func()

@@ -16,6 +16,27 @@ func (m *Manager) Withdrawn(addrs []string) bool {
 	return m.registry.withdrawn(addrs)
 }
 
+// Knows reports whether a source lists one of these addresses, or has listed it. The cache file does not count.
+func (m *Manager) Knows(addrs []string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.ContainsFunc(addrs, m.registry.knows)
+}
+
+func (r *registry) knows(addr string) bool {
+	addr, err := ParseAddr(addr)
+	if err != nil {
+		return false
+	}
+	for rec := range r.byAddr[addr] {
+		if slices.ContainsFunc(rec.listings, func(l *listing) bool { return !r.sources[l.source].isCache }) {
+			return true
+		}
+	}
+	_, dropped := r.dropped[addr]
+	return dropped
+}
+
 // Vacancy is a candidate whose member has left or is down, while a source still lists it as usable. A new process may start there.
 type Vacancy struct {
 	Addrs   []string

@@ -57,6 +57,11 @@ type Config struct {
 	Observer Observer
 	// Expected returns the number of members that discovery expects, and whether it is known. It may be nil.
 	Expected func() (members int, known bool)
+	// Listing returns what discovery knows about the size of the cluster. If it is nil, the node is established from the
+	// start. Otherwise Service.Establish must run.
+	Listing func() Listing
+	// MembersFile is the path at which the node saves the members of the cluster with the name Cluster. It may be empty.
+	MembersFile, Cluster string
 	// AddChecks adds to the status what other parts of the sidecar know: joined, ready, waiting and findings. It may be nil.
 	AddChecks func(*starlingv1.GetStatusResponse)
 	// Panics receives the panics of timers and goroutines. It can be nil.

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -17,7 +18,22 @@ func (s *Service) ForgetMember(ctx context.Context, r *starlingv1.ForgetMemberRe
 		return nil, api.Errorf(api.BadRequest, "nodes has %d entries; it needs 1 to %d names or IDs", n, protocol.MaxSelectIDs)
 	}
 	l, selected := s.members(), map[string]bool{}
+	response := &starlingv1.ForgetMemberResponse{}
+	for _, v := range s.awaited(l.Roster) {
+		for _, node := range []string{v.Name, v.ID} {
+			if slices.Contains(r.GetNodes(), node) && l.Find(node) < 0 {
+				selected[node] = true
+				response.Members = append(response.Members, &starlingv1.Member{
+					NodeId: v.ID, Name: v.Name, Addresses: v.Addrs, Status: protocol.StatusDown.String(),
+				})
+				break
+			}
+		}
+	}
 	for _, node := range r.GetNodes() {
+		if selected[node] {
+			continue
+		}
 		i, err := selectMember(l, node)
 		if err != nil {
 			return nil, err
@@ -32,13 +48,18 @@ func (s *Service) ForgetMember(ctx context.Context, r *starlingv1.ForgetMemberRe
 			"if you are sure that they have stopped, use force")
 	}
 	var ids []peer.ID
-	response := &starlingv1.ForgetMemberResponse{}
 	for _, i := range l.byName {
 		if m := l.Roster.Members[i]; hasEnded(m) && (selected[m.Entry.Name] || selected[m.Entry.ID.String()]) {
 			ids, response.Members = append(ids, m.Entry.ID), append(response.Members, l.Members[i])
 		}
 	}
-	return response, s.forget(ctx, ids)
+	if err := s.forget(ctx, ids); err != nil {
+		return response, err
+	}
+	if r.GetForce() {
+		s.overrule(selected)
+	}
+	return response, nil
 }
 
 func hasEnded(m *protocol.Member) bool {
@@ -69,6 +90,8 @@ func (s *Service) forget(ctx context.Context, ids []peer.ID) error {
 type Discovery interface {
 	// Withdrawn reports whether the sources show that there is no node at these addresses any more. It must not block.
 	Withdrawn(addrs []string) bool
+	// Knows reports whether a source lists one of these addresses, or has listed it. It must not block.
+	Knows(addrs []string) bool
 	// Refresh queries the sources soon. It must not block.
 	Refresh()
 }
@@ -106,6 +129,9 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 			c, missing = takeCensus(roster)
 			if c.isAtRisk() && (c.Down > before.Down || c.Alive > before.Alive) {
 				d.Refresh()
+			}
+			if ids := listedDoubtful(roster, missing, d.Knows); len(ids) > 0 {
+				s.mesh.Submit(protocol.Believe{IDs: ids})
 			}
 		}
 		s.unlisted.Store(countUnlisted(roster, d))
@@ -164,6 +190,6 @@ func rankOfSelf(roster *protocol.Roster) (rank int) {
 // majorityReplies pings all members, and reports whether more than half of those in the census reply.
 func (s *Service) majorityReplies(ctx context.Context, c census) bool {
 	r, err := s.Multicall(ctx, &starlingv1.MulticallRequest{Method: PingMethod, Timeout: "2s"})
-	replied := min(int(r.GetSummary().GetReplied()), c.Alive+c.Suspect)
-	return err == nil && c.isMajorityOf(replied, s.voters(s.Status().GetSnapshot()))
+	replied := min(int(r.GetSummary().GetReplied()), c.Alive+c.Suspect) - c.Waiting
+	return err == nil && c.isMajorityOf(replied, s.expectedVoters(s.Status().GetSnapshot()))
 }

@@ -15,6 +15,7 @@ import (
 type listsNothing struct{}
 
 func (listsNothing) Withdrawn([]string) bool { return true }
+func (listsNothing) Knows([]string) bool     { return false }
 func (listsNothing) Refresh()                {}
 
 // At the beginning of a partition, the member list of the smaller side still shows a majority.

@@ -13,6 +13,9 @@ type census struct {
 	Alive, Suspect, Down, Left int
 	// Unsettled is the number of living members that a member that is down may not count: they are provisional, or were forgotten and have returned.
 	Unsettled int
+	// Waiting is the number of living members that have restarted and are not established, while members are down.
+	// They may know that those have gone on without this node, so they count as missing too.
+	Waiting int
 }
 
 // ReconnectFor is the time within which a node that has lost all its links usually has a new one.
@@ -21,14 +24,16 @@ const ReconnectFor = 2 * time.Second
 // settleFor is the time after the return of a forgotten member at which all members that are not down know about it.
 const settleFor = time.Minute
 
+const tooFewMembers = "this node does not reach more than half of the known members"
+
 // IsMajority reports whether the local node reaches more than half of the members, or of the expected number if that is higher. Members
 // that left did so in an orderly way, so they do not count. alone is when the last link of the node ended, or zero. Without links it reaches
 // no other member, but it can need more than a minute to declare them down.
-func (c census) IsMajority(expected int, alone time.Time) bool {
-	if !alone.IsZero() && time.Since(alone) >= ReconnectFor {
+func (c census) IsMajority(now time.Time, expected int, alone time.Time) bool {
+	if !alone.IsZero() && now.Sub(alone) >= ReconnectFor {
 		return c.isMajorityOf(1, expected)
 	}
-	return c.isMajorityOf(c.Alive+c.Suspect, expected)
+	return c.isMajorityOf(c.Alive+c.Suspect-c.Waiting, expected)
 }
 
 // isMajorityOf reports whether a number of the living members is a majority. It must also be one without the unsettled members,
@@ -38,9 +43,9 @@ func (c census) isMajorityOf(reached, expected int) bool {
 	return 2*reached > max(all, expected) && 2*(reached-c.Unsettled) > all-c.Unsettled
 }
 
-// voters returns the number of nodes that discovery lists, plus the living members that it has withdrawn. It is 0 if no source lists all nodes.
+// expectedVoters returns the number of nodes that discovery lists, plus the living members that it has withdrawn. It is 0 if no source lists all nodes.
 // Withdrawn members do not stand in for listed ones, which may be their replacements on the other side of a partition.
-func (s *Service) voters(snap *starlingv1.Snapshot) int {
+func (s *Service) expectedVoters(snap *starlingv1.Snapshot) int {
 	if snap.GetExpected() == 0 {
 		return 0
 	}
@@ -76,10 +81,19 @@ func takeCensus(roster *protocol.Roster) (c census, missing []*protocol.Member) 
 		}
 	}
 	for _, m := range roster.Members {
-		unaware := func(down *protocol.Member) bool { return down.Since.Sub(m.Readmitted) < settleFor }
-		if isAlive(m) && (m.Entry.Provisional && len(missing) > 0 || !m.Readmitted.IsZero() && slices.ContainsFunc(missing, unaware)) {
+		switch {
+		case !isAlive(m):
+		case isUnsettled(m, missing):
 			c.Unsettled++
+		case m.Entry.Recalls > noVoters && len(missing) > 0:
+			c.Waiting++
 		}
 	}
 	return c, missing
+}
+
+// isUnsettled reports whether one of the missing members may not count a living one.
+func isUnsettled(m *protocol.Member, missing []*protocol.Member) bool {
+	unaware := func(down *protocol.Member) bool { return down.Since.Sub(m.Readmitted) < settleFor }
+	return m.Entry.Provisional && len(missing) > 0 || !m.Readmitted.IsZero() && slices.ContainsFunc(missing, unaware)
 }

@@ -56,8 +56,14 @@ func (s *Service) membersChanged(out protocol.MembersChanged) {
 	for w := range s.watchers {
 		w.wake()
 	}
+	wake(s.memberNews)
+	wake(s.voterNews)
+}
+
+// wake puts a value into a channel with the capacity 1, unless it has one.
+func wake(ready chan<- struct{}) {
 	select {
-	case s.memberNews <- struct{}{}:
+	case ready <- struct{}{}:
 	default:
 	}
 }
@@ -92,7 +98,7 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 	st := &starlingv1.GetStatusResponse{
 		Version: s.cfg.Version, UptimeSeconds: time.Since(s.started).Seconds(), Snapshot: s.snapshot(l), Links: uint32(len(*l.Linked)),
 		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left), ApiRevision: Revision,
-		Uncounted: uint32(n.Unsettled),
+		Uncounted: uint32(n.Unsettled + n.Waiting),
 	}
 	st.Phase = string(s.cfg.Life.State().Phase())
 	if self := l.Get(l.Roster.Self); self >= 0 {
@@ -100,7 +106,11 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st.Majority = s.cfg.Life.State().Has(life.Members) && n.IsMajority(s.voters(st.GetSnapshot()), s.alone)
+	st.NoMajorityReason = s.standing.lacks
+	if st.GetNoMajorityReason() == "" && !n.IsMajority(time.Now(), s.expectedVoters(st.GetSnapshot()), s.alone) {
+		st.NoMajorityReason = tooFewMembers
+	}
+	st.Majority = st.GetNoMajorityReason() == ""
 	st.StableSeconds, st.Draining = time.Since(s.stable).Seconds(), s.draining
 	return st
 }
@@ -111,6 +121,10 @@ func (s *Service) GetStatus(context.Context, *starlingv1.GetStatusRequest) (*sta
 	st.Applications, st.Counters = s.applications(), map[string]float64{}
 	for _, c := range s.Counters() {
 		st.Counters[c.Name+"."+c.Label] = float64(c.Value)
+	}
+	if s.cfg.Listing != nil {
+		c, _ := takeCensus(s.mesh.Roster())
+		st.MajorityRisk = riskOf(c, s.cfg.Listing(), s.standingNow().fileErr)
 	}
 	if s.cfg.AddChecks != nil {
 		s.cfg.AddChecks(st)
@@ -155,12 +169,7 @@ func (w *watcher) close() {
 	w.svc.watchesOf.Give(w.uid)
 }
 
-func (w *watcher) wake() {
-	select {
-	case w.ready <- struct{}{}:
-	default:
-	}
-}
+func (w *watcher) wake() { wake(w.ready) }
 
 // next returns all members at first, and later the changes up to the list l, or nil if there are none.
 func (w *watcher) next(l *memberList) *starlingv1.WatchMembersResponse {

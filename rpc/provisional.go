@@ -54,10 +54,18 @@ func joinedMinority(roster *protocol.Roster, joined time.Time, d Discovery) bool
 	self := roster.Get(roster.Self)
 	isOlder := func(m *protocol.Member) bool { return !m.Entry.Provisional && compareAge(m, self) < 0 }
 	_, missing := takeCensus(roster)
-	unaware := slices.DeleteFunc(slices.Clone(missing), func(m *protocol.Member) bool {
-		return !isOlder(m) || !m.Heard.IsZero() || m.Since.Sub(joined) >= splitShowsIn || d.Withdrawn(m.Entry.Addrs)
-	})
-	if len(unaware) == 0 {
+	var unaware []*protocol.Member
+	aware := 0
+	for _, m := range missing {
+		switch {
+		case m.Since.Sub(joined) >= splitShowsIn || m.Entry.Provisional:
+		case !isOlder(m) || !m.Heard.IsZero() || m.Believed:
+			aware++
+		case !d.Withdrawn(m.Entry.Addrs):
+			unaware = append(unaware, m)
+		}
+	}
+	if len(unaware) <= aware { // most of the other side was still connected when this node joined
 		return false
 	}
 	split := slices.MaxFunc(unaware, func(a, b *protocol.Member) int { return a.Since.Compare(b.Since) }).Since

@@ -31,6 +31,8 @@ func rosterOf(members string, joined time.Time) *protocol.Roster {
 			m.Status, m.Since = protocol.StatusLeft, joined
 		case "down-later":
 			m.Status, m.Since = protocol.StatusDown, joined.Add(splitShowsIn)
+		case "believed":
+			m.Status, m.Believed = protocol.StatusDown, true
 		case "heard":
 			m.Status, m.Heard = protocol.StatusDown, joined
 		default:
@@ -41,6 +43,15 @@ func rosterOf(members string, joined time.Time) *protocol.Roster {
 	return roster
 }
 
+func TestYoungerMembersOnTheOtherSideShowThatANodeJoinedBeforeTheSplit(t *testing.T) {
+	joined := time.Now()
+	roster := rosterOf("a:down self c d e:down", joined)
+	roster.Self = roster.Members[1].Entry.ID
+	if joinedMinority(roster, joined, listsAll{}) {
+		t.Error("it is provisional")
+	}
+}
+
 func TestANewNodeIsProvisionalIfMostOlderMembersMayNotKnowIt(t *testing.T) {
 	joined := time.Now()
 	for members, want := range map[string]bool{
@@ -48,6 +59,8 @@ func TestANewNodeIsProvisionalIfMostOlderMembersMayNotKnowIt(t *testing.T) {
 		"a b:down c:down new": true,
 		"a b:down c:down x:provisional y:provisional new": true,
 		"a b:down c:heard new":                            false,
+		"a:down b:down c:believed d:heard e:down new":     true,
+		"a b:believed c:believed new":                     false,
 		"a b:down c:down-later new":                       false,
 		"a b:doubtful c:doubtful new":                     false,
 		"a:down b:down c d new":                           false,

@@ -38,8 +38,8 @@ type Service struct {
 	waiting sync.WaitGroup // calls of AwaitPeers in sessions, and answerTopics
 	// unlisted is the number of other living members that discovery has withdrawn. ForgetWithdrawn updates it.
 	unlisted atomic.Int64
-	// memberNews wakes Qualify.
-	memberNews chan struct{}
+	// memberNews wakes Qualify, and voterNews wakes Establish.
+	memberNews, voterNews chan struct{}
 	// Entries is the replicated state. It has its own lock.
 	Entries *buckets.Service
 
@@ -49,6 +49,7 @@ type Service struct {
 	draining bool
 
 	provisional bool // see Qualify
+	standing    standing
 
 	lastRef uint64
 	calls   map[uint64]*call
@@ -98,7 +99,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	}
 	now := time.Now()
 	s := &Service{
-		cfg: cfg, mesh: mesh, started: now, changed: now, stable: now, memberNews: make(chan struct{}, 1),
+		cfg: cfg, mesh: mesh, started: now, changed: now, stable: now, memberNews: make(chan struct{}, 1), voterNews: make(chan struct{}, 1),
 		calls: map[uint64]*call{}, backpressure: newBackpressure(mesh.Roster().Self), routing: newRouting(),
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax), watchesOf: quota.New(watchersMax),
 		methods: map[string][]*App{}, topics: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
@@ -111,6 +112,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	s.links.Store(&linkSet{})
 	s.setPace()
 	s.flowMembersChanged(nil)
+	s.recall()
 	return s, nil
 }
 
@@ -234,6 +236,7 @@ func (s *Service) announce() {
 	maps.DeleteFunc(s.missed, func(method string, _ uint32) bool { return len(s.methods[method]) == 0 })
 	groups, tags := s.profile(nil)
 	up := protocol.UpdateSelf{Zone: s.cfg.Zone, Tags: tags, Draining: s.draining, Provisional: s.provisional, Handlers: sortedKeys(s.methods), Groups: groups}
+	up.Recalls = s.standing.recalls()
 	for _, a := range s.apps {
 		up.Streams |= uint16(a.topics.streams())
 	}

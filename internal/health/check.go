@@ -12,18 +12,17 @@ import (
 // Findings returns the results of all checks of the node and the cluster. pinged is the response to a ping of all members. expect is the
 // expected number of members; 0 stands for the number that discovery finds.
 func Findings(s *starlingv1.GetStatusResponse, members []*starlingv1.Member, pinged *starlingv1.MulticallResponse, expect uint32) []*starlingv1.Finding {
-	first, rest := checkName(s.GetSelf(), members), []*starlingv1.Finding{
-		checkDiscovery(s, expect), checkLinks(s), checkMajority(s), checkSuspects(s), checkDraining(s), checkPings(pinged),
-	}
+	first, cluster := checkName(s.GetSelf(), members), []*starlingv1.Finding{checkDiscovery(s, expect), checkLinks(s)}
+	rest := []*starlingv1.Finding{checkSuspects(s), checkDraining(s), checkPings(pinged)}
 	if queues := checkApplications(s); !slices.ContainsFunc(s.GetFindings(), func(f *starlingv1.Finding) bool { return f.GetWhat() == queues.GetWhat() }) {
 		rest = append(rest, queues) // otherwise the sidecar has found the problem
 	}
-	for _, f := range append(rest, first) {
+	for _, f := range append(slices.Concat(cluster, rest), first) {
 		if f.GetOk() {
 			f.Fix = ""
 		}
 	}
-	return slices.Concat([]*starlingv1.Finding{first}, s.GetFindings(), rest)
+	return slices.Concat([]*starlingv1.Finding{first}, s.GetFindings(), cluster, checkMajority(s), rest)
 }
 
 func checkName(self *starlingv1.Member, members []*starlingv1.Member) *starlingv1.Finding {
@@ -63,19 +62,6 @@ func checkLinks(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
 		Saw: fmt.Sprintf("connected to %d of %d other members", s.GetLinks(), others),
 		Fix: "check that this machine can connect to the addresses in `starling members`; the usual causes are a firewall and a wrong `advertise` in the configuration",
 	}
-}
-
-func checkMajority(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
-	f := &starlingv1.Finding{
-		Ok: s.GetMajority(), What: "the node reaches a majority of the members",
-		Saw: fmt.Sprintf("%d alive, %d down, connected to %d", s.GetAlive(), s.GetDown(), s.GetLinks()),
-		Fix: "this node does not reach more than half of the known members; check the network, first on this machine; " +
-			"if the others have stopped for good, run `starling forget --force`",
-	}
-	if n := s.GetUncounted(); n > 0 {
-		f.Saw += fmt.Sprintf("; not counted: %d, which the members that are down may not know", n)
-	}
-	return f
 }
 
 func checkSuspects(s *starlingv1.GetStatusResponse) *starlingv1.Finding {

@@ -51,6 +51,8 @@ type Options struct {
 	Memory *memory.Budget
 	// Network connects the node with other nodes, and is used for routes and the gateway. The zero value uses TCP.
 	Network overlay.Network
+	// MembersFile is the path at which the node saves its members. By default, it follows from Config.
+	MembersFile string
 }
 
 // A Node is one member of a cluster. Its parts are listed in the order of the data: discovery finds addresses, the overlay connects to them
@@ -144,6 +146,8 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 	calls.Permit = permit.New(cfg.API.Rules, permit.Log(log))
 	calls.Observer = rpc.AllObservers(n.tracer, rpc.LogObserver(log), &n.page.Calls) // the log needs the trace IDs
 	calls.Pauses = n.mesh.Pauses
+	calls.MembersFile, calls.Cluster = cmp.Or(o.MembersFile, membersFile(cfg)), cfg.Cluster
+	calls.Listing = func() rpc.Listing { return listingOf(sources, n.finder.Snapshot()) }
 	if n.calls, err = rpc.New(n.mesh, calls); err != nil {
 		return err
 	}

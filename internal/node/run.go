@@ -30,6 +30,10 @@ func (n *Node) Run(ctx context.Context) error {
 			n.calls.Qualify(ctx, n.finder, n.log.Logger)
 			return nil
 		},
+		func(ctx context.Context) error {
+			n.calls.Establish(ctx, n.finder, n.log.Logger)
+			return nil
+		},
 		n.followJoin,
 		n.probeVacancies,
 		n.saver.Run,

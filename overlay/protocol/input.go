@@ -132,15 +132,26 @@ type UpdateSelf struct {
 	Draining bool
 
 	Provisional bool
+	Recalls     uint64
 }
 
 // Readdress replaces the addresses that this node publishes.
 type Readdress struct{ Addrs []string }
 
 // Forget removes members that are down or have left from the member lists of all nodes. Other IDs are ignored.
-type Forget struct{ IDs []peer.ID }
+type Forget struct {
+	IDs []peer.ID
+	// Unknown has the ID, name and start of members that only an earlier process of this node knew. Those that the member
+	// list has are ignored.
+	Unknown []Tombstone
+}
 
 func (Forget) input() {}
+
+// Believe reports that doubtful members exist, because discovery lists them.
+type Believe struct{ IDs []peer.ID }
+
+func (Believe) input() {}
 
 // Leave makes the node leave the cluster. The core replies with Gone.
 type Leave struct{}

@@ -116,6 +116,9 @@ type Entry struct {
 	Left        bool // the node has left the cluster; this entry is final
 	Draining    bool // the node accepts no new calls and will leave soon
 	Provisional bool // the node may have joined the smaller side of a partition, and does not count for the majority
+	// Recalls is 0 if the node has evidence that its member list is that of the whole cluster. Until then, it is the time
+	// of the members that an earlier process has saved, in Unix milliseconds, or 1 if there are none.
+	Recalls uint64
 	// Signed has the Proof of the node, and then the entry as the node has encoded it. So other nodes also forward the
 	// fields that they do not know. It is empty if the entry is not signed.
 	Signed string
@@ -169,7 +172,8 @@ func (e *Entry) Equal(o *Entry) bool {
 	return e == o || e.ID == o.ID && e.Name == o.Name && e.Started == o.Started && e.Incarnation == o.Incarnation && e.Version == o.Version &&
 		slices.Equal(e.Addrs, o.Addrs) && e.Zone == o.Zone && slices.Equal(e.Tags, o.Tags) && slices.Equal(e.Handlers, o.Handlers) &&
 		slices.Equal(e.Groups, o.Groups) && e.Streams == o.Streams && e.VersionMin == o.VersionMin && e.VersionMax == o.VersionMax &&
-		e.Left == o.Left && e.Draining == o.Draining && e.Provisional == o.Provisional && e.Signed == o.Signed
+		e.Left == o.Left && e.Draining == o.Draining && e.Provisional == o.Provisional && e.Recalls == o.Recalls &&
+		e.Signed == o.Signed
 }
 
 // Newer reports whether e has a higher incarnation than old, or the same incarnation and
@@ -263,6 +267,8 @@ type Member struct {
 	// Unconfirmed is set if many members appeared at once, and the observer does not know yet whether this one exists. Then
 	// Doubtful is set too.
 	Unconfirmed bool
+	// Believed is set if the node was doubtful until the input Believe. So the observer had joined before it learned of it.
+	Believed bool
 	// Readmitted is when the node returned after it was forgotten. Zero: it was not forgotten.
 	Readmitted time.Time
 }

@@ -170,6 +170,7 @@ func (c *codec) entryFields(e *protocol.Entry) {
 	c.flag(14, &e.Left)
 	c.flag(15, &e.Draining)
 	c.flag(16, &e.Provisional)
+	number(c, 17, &e.Recalls)
 }
 
 func (c *codec) opinion(field uint8, o *protocol.Opinion) {

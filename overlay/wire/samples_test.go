@@ -239,5 +239,7 @@ func goldens() []struct {
 	add("prune", Append(nil, protocol.Prune{Stream: 3, Origin: id(0xa1)}))
 	provisional := &protocol.Entry{ID: id(0xa1), Name: "alice", Started: 1700000000000, Incarnation: 1700000000000, Provisional: true}
 	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: provisional}}}))
+	restarted := &protocol.Entry{ID: id(0xa1), Name: "alice", Started: 1700000000000, Incarnation: 1700000000000, Recalls: 1690000000000}
+	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: restarted}}}))
 	return all
 }

@@ -47,7 +47,7 @@ func (c Config) Source(discovery.Sidecar) (discovery.Source, error) {
 	if err != nil {
 		return discovery.Source{}, err
 	}
-	return discovery.Source{Strategy: s, SelfOptional: true, Refresh: s.Refresh, Describe: s.Describe}, nil
+	return discovery.Source{Strategy: s, SelfOptional: true, Entries: len(c.Contacts), Refresh: s.Refresh, Describe: s.Describe}, nil
 }
 
 // Static is the strategy.

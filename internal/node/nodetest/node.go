@@ -70,6 +70,9 @@ func (n *Node) Dir() string { return n.dir }
 // Socket returns the path of the API for clients and commands that use Cluster.Context. The admin socket is next to it.
 func (n *Node) Socket() string { return filepath.Join(n.dir, "api.sock") }
 
+// MembersFile returns the path at which the node saves its members.
+func (n *Node) MembersFile() string { return n.Socket() + ".members" }
+
 // Client returns an application that is connected to the node and serves nothing. It exists after the first start.
 func (n *Node) Client() *App { return n.client }
 
@@ -123,7 +126,7 @@ func (n *Node) TryStart() error {
 	ctx, terminate := context.WithCancel(context.Background())
 	p.terminate = terminate
 	p.Node, err = node.New(ctx, node.Options{
-		Config: cfg, Load: load, Log: node.NewLogger(logWriter{n, p}, cfg.Log), Version: Version,
+		Config: cfg, Load: load, Log: node.NewLogger(logWriter{n, p}, cfg.Log), Version: Version, MembersFile: n.MembersFile(),
 		Network: overlay.Network{Listen: h.Listen, Dial: h.Dial, AwaitResume: h.AwaitResume},
 	})
 	if err != nil {

@@ -61,6 +61,9 @@ func (c *Core) input(now time.Time, in protocol.Input) {
 		c.views.SetSelf(c.dir.Self().Info())
 	case protocol.Forget:
 		c.dir.Forget(now, in.IDs, out)
+		c.dir.ForgetUnknown(now, in.Unknown, out)
+	case protocol.Believe:
+		c.dir.Believe(now, in.IDs, out)
 	case protocol.Searched:
 		c.searched(now, in)
 	case protocol.Leave:

@@ -27,6 +27,27 @@ func (d *Directory) Forget(now time.Time, ids []peer.ID, out *protocol.Out) {
 	d.Check()
 }
 
+// ForgetUnknown publishes tombstones for processes that this node has no record of. One that is running returns as a
+// forgotten member does.
+func (d *Directory) ForgetUnknown(now time.Time, processes []protocol.Tombstone, out *protocol.Out) {
+	if len(processes) == 0 || !d.enter(now, out) || d.leaving {
+		return
+	}
+	var forgotten []protocol.Record
+	for _, p := range processes {
+		if p.ID.IsZero() || d.isKnown(p.ID) || !validIncarnation(p.Started, p.Started) || len(p.Name) > protocol.MaxName {
+			continue
+		}
+		t := d.newTombstone(&protocol.Entry{ID: p.ID, Name: p.Name, Started: p.Started}, p.Started)
+		d.putTombstone(now, t)
+		forgotten = append(forgotten, protocol.Record{Tombstone: &t})
+	}
+	for _, chunk := range d.chunks(forgotten) {
+		out.Add(protocol.PublishRecords{Records: chunk})
+	}
+	d.Check()
+}
+
 // readmit notes that a member is alive although it was forgotten. Some nodes may still compute their majority without it.
 func (d *Directory) readmit(now time.Time, r *record) {
 	r.readmitted = now

@@ -85,6 +85,9 @@ func hashEntry(e *protocol.Entry) uint64 {
 	if e.Provisional { // other entries keep the hash that older nodes compute
 		h.flag(true)
 	}
+	if e.Recalls != 0 {
+		h.u64(e.Recalls)
+	}
 	return h.sum()
 }
 

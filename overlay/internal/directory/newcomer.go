@@ -93,6 +93,20 @@ func (r *record) isDoubtful() bool {
 	return !r.introduced.IsZero() && r.heard.IsZero() && (r.waits || r.status == protocol.StatusSuspect || r.status == protocol.StatusDown)
 }
 
+// Believe ends the doubt about members that are down. Then they count as missing, and their records stay.
+func (d *Directory) Believe(now time.Time, ids []peer.ID, out *protocol.Out) {
+	if !d.enter(now, out) {
+		return
+	}
+	for _, id := range ids {
+		if r, ok := d.records.Get(id); ok && !r.isLiving() && r.isDoubtful() {
+			r.introduced, r.believed = time.Time{}, true
+			d.changed(now, r)
+		}
+	}
+	d.Check()
+}
+
 // doubt is called when a record was added. Until this node has published itself, it knows no other members, and cannot
 // doubt any. The same holds for members that are down already when this node is new: it may receive their records late.
 func (d *Directory) doubt(now time.Time, r *record) {

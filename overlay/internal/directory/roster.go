@@ -62,7 +62,7 @@ func (d *Directory) newMember(r *record) *protocol.Member {
 		Entry: r.entry, Status: r.status,
 		Since: d.last.Add(-r.statusAge(d.last)), // correct even if the wall clock was changed since
 		Down:  r.down, Why: why, Heard: r.heard, Accused: r.exportOpinions(), Superseded: d.isSuperseded(r), Doubtful: r.isDoubtful(), Unconfirmed: r.waits,
-		Readmitted: r.readmitted, Second: d.isSecond(r),
+		Readmitted: r.readmitted, Second: d.isSecond(r), Believed: r.believed,
 	}
 }
 

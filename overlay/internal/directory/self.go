@@ -27,7 +27,7 @@ func (d *Directory) UpdateSelf(now time.Time, to protocol.UpdateSelf, out *proto
 	}
 	e := *d.self.entry
 	e.Zone, e.Tags, e.Handlers, e.Groups = to.Zone, to.Tags, to.Handlers, to.Groups
-	e.Streams, e.Draining, e.Provisional = to.Streams, to.Draining, to.Provisional
+	e.Streams, e.Draining, e.Provisional, e.Recalls = to.Streams, to.Draining, to.Provisional, to.Recalls
 	if e.Equal(d.self.entry) {
 		return
 	}

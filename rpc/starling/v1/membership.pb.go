@@ -608,8 +608,8 @@ type GetStatusResponse struct {
 	Links uint32 `protobuf:"varint,8,opt,name=links,proto3" json:"links,omitempty"`
 	// A description of the member list.
 	Snapshot *Snapshot `protobuf:"bytes,9,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// True if more than half of the known or expected members are alive. During a partition this is
-	// normally true only on the larger side.
+	// True if more than half of the known or expected members are alive, and the node has evidence of how large
+	// the cluster is. During a partition this is normally true only on the larger side.
 	Majority bool `protobuf:"varint,10,opt,name=majority,proto3" json:"majority,omitempty"`
 	// The time since the set of alive members last changed.
 	StableSeconds float64 `protobuf:"fixed64,11,opt,name=stable_seconds,json=stableSeconds,proto3" json:"stable_seconds,omitempty"`
@@ -633,8 +633,13 @@ type GetStatusResponse struct {
 	// The revision of the API, as in Welcome. It is 0 before revision 4.
 	ApiRevision uint32 `protobuf:"varint,20,opt,name=api_revision,json=apiRevision,proto3" json:"api_revision,omitempty"`
 	// The number of alive or suspect members that do not count for `majority`, because members that are down may not know
-	// them: they joined, or returned after they were forgotten, while those were down.
-	Uncounted     uint32 `protobuf:"varint,21,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// them: they joined, restarted, or returned after they were forgotten, while those were down.
+	Uncounted uint32 `protobuf:"varint,21,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// Why `majority` is false.
+	NoMajorityReason string `protobuf:"bytes,22,opt,name=no_majority_reason,json=noMajorityReason,proto3" json:"no_majority_reason,omitempty"`
+	// How both sides of a partition can get a majority with the configuration of this node, and the remedy. Empty if the
+	// sidecar knows no such way.
+	MajorityRisk  string `protobuf:"bytes,23,opt,name=majority_risk,json=majorityRisk,proto3" json:"majority_risk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -814,6 +819,20 @@ func (x *GetStatusResponse) GetUncounted() uint32 {
 		return x.Uncounted
 	}
 	return 0
+}
+
+func (x *GetStatusResponse) GetNoMajorityReason() string {
+	if x != nil {
+		return x.NoMajorityReason
+	}
+	return ""
+}
+
+func (x *GetStatusResponse) GetMajorityRisk() string {
+	if x != nil {
+		return x.MajorityRisk
+	}
+	return ""
 }
 
 // Finding is the result of one check.
@@ -1046,7 +1065,7 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x05alive\x18\x02 \x01(\rR\x05alive\x12\x16\n" +
 	"\x06wanted\x18\x03 \x01(\rR\x06wanted\x12-\n" +
 	"\amembers\x18\x04 \x03(\v2\x13.starling.v1.MemberR\amembers\"\x12\n" +
-	"\x10GetStatusRequest\"\x93\x06\n" +
+	"\x10GetStatusRequest\"\xe6\x06\n" +
 	"\x11GetStatusResponse\x12'\n" +
 	"\x04self\x18\x01 \x01(\v2\x13.starling.v1.MemberR\x04self\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -1069,7 +1088,9 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\bfindings\x18\x12 \x03(\v2\x14.starling.v1.FindingR\bfindings\x12\x14\n" +
 	"\x05phase\x18\x13 \x01(\tR\x05phase\x12!\n" +
 	"\fapi_revision\x18\x14 \x01(\rR\vapiRevision\x12\x1c\n" +
-	"\tuncounted\x18\x15 \x01(\rR\tuncounted\x1a;\n" +
+	"\tuncounted\x18\x15 \x01(\rR\tuncounted\x12,\n" +
+	"\x12no_majority_reason\x18\x16 \x01(\tR\x10noMajorityReason\x12#\n" +
+	"\rmajority_risk\x18\x17 \x01(\tR\fmajorityRisk\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"Q\n" +

@@ -17,7 +17,10 @@ func Forget() *cobra.Command {
 called, and do not count for the majority. A member that is still running joins again when it connects.
 
 If the local node has no majority, the command needs --force. First make sure that the members have
-stopped. If they run on the other side of a partition, both sides get a majority.`,
+stopped. If they run on the other side of a partition, both sides get a majority.
+
+A restarted node waits for the members that it had before, and "starling status" names them. This
+command accepts their names too.`,
 		Example:           "  starling forget cart-2\n  starling forget --force cart-1 cart-2   # two of three machines are lost",
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}

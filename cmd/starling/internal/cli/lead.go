@@ -2,10 +2,12 @@ package cli
 
 import (
 	"context"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -31,7 +34,8 @@ code, and the next node runs COMMAND. So a nightly job would run once on each no
 Each side of a partition has a leader. With --majority, the leader on the smaller side stops when it notices the
 partition. The larger side can have a new leader some seconds before that. Another node may also run COMMAND
 already if it takes longer than a second to end. So COMMAND must be able to run twice. If it must not, use a lock
-of etcd or a Lease of Kubernetes.
+of etcd or a Lease of Kubernetes. --majority prints a warning if the configuration of the sidecar lets both sides
+of a partition keep a leader.
 
 If this node loses the role, or if its sidecar stops or does not respond for three seconds, COMMAND and its
 process group get SIGTERM, and SIGKILL 10 seconds later. Then "starling lead" waits for the role again. Daemons
@@ -48,6 +52,12 @@ COMMAND cannot read from a terminal. "starling state leaders" shows which node l
 		r.Name, r.Resigns = args[0], true
 		ctx, cancel := context.WithCancel(context.WithoutCancel(c.Context())) // the role must outlast the command
 		defer cancel()
+		if r.GetMajority() {
+			var warning sync.WaitGroup
+			defer warning.Wait()
+			defer cancel()
+			warning.Go(func() { warnOfRisk(ctx, *socket, c.ErrOrStderr()) })
+		}
 		leading, failed := make(chan time.Duration), make(chan error, 1)
 		report := func(valid time.Duration) {
 			select {
@@ -85,6 +95,30 @@ COMMAND cannot read from a terminal. "starling state leaders" shows which node l
 		return <-failed
 	}
 	return c
+}
+
+// warnOfRisk prints a warning as soon as the sidecar reports that the majority is not safe. That can begin later, when
+// the cluster grows.
+func warnOfRisk(ctx context.Context, socket string, w io.Writer) {
+	sidecar, err := client.Dial(ctx, client.Options{Socket: socket, Application: "starling", Wait: true})
+	if err != nil {
+		return // the request for the role reports it
+	}
+	socket = sidecar.Socket()
+	_ = sidecar.Close() // it has only found the socket
+	service := Connect(socket)
+	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
+		status, err := service.GetStatus(ctx, &starlingv1.GetStatusRequest{})
+		if risk := status.GetMajorityRisk(); err == nil && risk != "" {
+			term.Fprintf(w, "warning: both sides of a partition can have a leader in spite of --majority: %s\n", risk)
+			return
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // process returns the command with the input and output of c.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/starlingmesh/starling/internal/health"
 	"github.com/starlingmesh/starling/internal/human"
 
 	"github.com/spf13/cobra"
@@ -50,7 +51,7 @@ func printStatus(w io.Writer, s *starlingv1.GetStatusResponse, socket string) {
 	if s.GetMajority() {
 		line("majority", "yes")
 	} else {
-		line("majority", "no: this node does not reach more than half of the known members")
+		line("majority", "no: %s", health.NoMajorityReason(s))
 	}
 	if n := s.GetUncounted(); n > 0 {
 		line("not counted", "%s, which the members that are down may not know", human.Count(int(n), "member", "members"))

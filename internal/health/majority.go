@@ -1,0 +1,36 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// checkMajority returns whether the node has a majority, and a note if the other side of a partition could get one too.
+func checkMajority(s *starlingv1.GetStatusResponse) []*starlingv1.Finding {
+	f := &starlingv1.Finding{
+		Ok: s.GetMajority(), What: "the node reaches a majority of the members",
+		Saw: fmt.Sprintf("%d alive, %d down, connected to %d", s.GetAlive(), s.GetDown(), s.GetLinks()),
+	}
+	if n := s.GetUncounted(); n > 0 {
+		f.Saw += fmt.Sprintf("; not counted: %d, which the members that are down may not know", n)
+	}
+	if !f.GetOk() {
+		f.Fix = NoMajorityReason(s) + "; check the network, first on this machine; " +
+			"if the others have stopped for good, remove them from discovery and run `starling forget --force`"
+	}
+	if s.GetMajorityRisk() == "" {
+		return []*starlingv1.Finding{f}
+	}
+	saw, fix, _ := strings.Cut(s.GetMajorityRisk(), "; ")
+	return []*starlingv1.Finding{f, {Ok: true, What: "both sides of a partition can get a majority", Saw: saw, Fix: fix}}
+}
+
+// NoMajorityReason returns why a node has no majority. Earlier sidecars do not report that.
+func NoMajorityReason(s *starlingv1.GetStatusResponse) string {
+	if why := s.GetNoMajorityReason(); why != "" {
+		return why
+	}
+	return "this node does not reach more than half of the known members"
+}

@@ -1,0 +1,97 @@
+package node
+
+import (
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/rpc"
+)
+
+// membersFile returns the path at which a node saves its members, or an empty string. It prefers places that outlast a
+// restart of the machine.
+func membersFile(c config.Config) string {
+	switch {
+	case c.State.Folder != "":
+		return filepath.Join(c.State.Folder, "members")
+	case c.Discovery.CacheFile != "":
+		return c.Discovery.CacheFile + ".members"
+	case c.API.Socket != "":
+		return c.API.Socket + ".members"
+	default:
+		return ""
+	}
+}
+
+// listingOf returns what the sources tell about the size of the cluster. Those that list all nodes are needed for
+// that. Without such a source, any answer will do.
+func listingOf(sources []discovery.Source, found discovery.Snapshot) (l rpc.Listing) {
+	hasComplete := slices.ContainsFunc(sources, func(s discovery.Source) bool { return !s.SelfOptional })
+	answered, unresolved, seedLists := false, 0, map[string]bool{}
+	for i, s := range sources {
+		health := found.Sources[i]
+		seedLists[s.Name] = s.SelfOptional && s.ListenFor == 0
+		if health.State == discovery.StateFailing {
+			unresolved = max(unresolved, s.Entries)
+		}
+		if hasComplete && s.SelfOptional {
+			continue
+		}
+		l.Silent = append(l.Silent, s.Name)
+		notFound := health.State == discovery.StateFailing && health.LastClass == discovery.NotFound
+		answered = answered || notFound || !health.LastSuccess.IsZero()
+	}
+	if answered {
+		l.Silent = nil
+	}
+	if answered && hasComplete {
+		l.All = found.Listed() + 1
+	}
+	l.Seeds, l.SeedsAlive = countSeeds(found.Candidates, seedLists)
+	l.Seeds = max(l.Seeds, unresolved) // a name without an address is a node, too
+	return l
+}
+
+// countSeeds returns the number of nodes that some sources list, with this node, and how many of them are alive.
+func countSeeds(candidates []discovery.Explained, sources map[string]bool) (seeds, alive int) {
+	type entry struct {
+		v4, v6, alive int
+		self          bool
+	}
+	entries := map[string]entry{} // by host name and port, or by address
+	for _, c := range candidates {
+		lists := func(e discovery.Evidence) bool { return sources[e.Source] && e.Withdrawn.IsZero() }
+		if !slices.ContainsFunc(c.Evidence, lists) {
+			continue
+		}
+		key := c.Addrs[0]
+		if _, port, err := net.SplitHostPort(key); err == nil && c.Host != "" {
+			key = net.JoinHostPort(c.Host, port)
+		}
+		e := entries[key]
+		if strings.HasPrefix(c.Addrs[0], "[") {
+			e.v6++
+		} else {
+			e.v4++
+		}
+		self := c.Use == discovery.UseSelf || c.Use == discovery.UseLedBack
+		if self || c.Alive {
+			e.alive++
+		}
+		e.self = e.self || self
+		entries[key] = e
+	}
+	seeds, alive = 1, 1
+	for _, e := range entries {
+		nodes := max(e.v4, e.v6) // a node can have an address of each IP version
+		reached := min(e.alive, nodes)
+		if e.self {
+			nodes, reached = nodes-1, reached-1
+		}
+		seeds, alive = seeds+nodes, alive+reached
+	}
+	return seeds, alive
+}

@@ -1,0 +1,36 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/starlingmesh/starling/discovery"
+)
+
+func TestEachSeedCountsOnce(t *testing.T) {
+	seed := func(host, addr string, alive bool, use discovery.Use) discovery.Explained {
+		return discovery.Explained{
+			Candidate: discovery.Candidate{Host: host, Addrs: []string{addr}}, Alive: alive, Use: use,
+			Evidence: []discovery.Evidence{{Source: "static"}},
+		}
+	}
+	self, other := discovery.UseSelf, discovery.UseContact
+	for name, c := range map[string]struct {
+		found        []discovery.Explained
+		state        discovery.State
+		seeds, alive int
+	}{
+		"without this node": {[]discovery.Explained{seed("", "10.0.0.2:1", true, other), seed("", "10.0.0.3:1", false, other)}, discovery.StateOK, 3, 2},
+		"two IP versions": {[]discovery.Explained{
+			seed("h", "127.0.0.1:1", false, self), seed("h", "[::1]:1", false, other),
+			seed("h", "127.0.0.1:2", true, other), seed("h", "[::1]:2", false, other),
+		}, discovery.StateOK, 2, 2},
+		"one name for all":      {[]discovery.Explained{seed("h", "10.0.0.1:1", false, self), seed("h", "10.0.0.2:1", false, other)}, discovery.StateOK, 2, 1},
+		"names without address": {[]discovery.Explained{seed("h", "10.0.0.1:1", false, self)}, discovery.StateFailing, 3, 1},
+	} {
+		sources := []discovery.Source{{Name: "static", SelfOptional: true, Entries: 3}}
+		l := listingOf(sources, discovery.Snapshot{Sources: []discovery.Health{{State: c.state}}, Candidates: c.found})
+		if l.Seeds != c.seeds || l.SeedsAlive != c.alive {
+			t.Errorf("%s: %+v, want %d of %d", name, l, c.alive, c.seeds)
+		}
+	}
+}

@@ -1,0 +1,184 @@
+package rpc
+
+import (
+	"context"
+	"log/slog"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+const (
+	// Discovery reports no changes. After a change of the members, a node looks for evidence after lookFirst, and then
+	// less often.
+	lookFirst = 10 * time.Millisecond
+	// saveRetry is the time after an error until the members file is written again.
+	saveRetry = 30 * time.Second
+
+	notJoined = "this node has not received the members of its cluster"
+)
+
+// standing is what a node knows about its right to a majority. Service.mu guards it.
+type standing struct {
+	lacks   string // why the node is not established; empty: it is
+	saved   *savedVoters
+	fileErr error // of the last access to the members file
+}
+
+// recalls returns the value for Entry.Recalls.
+func (st *standing) recalls() uint64 {
+	if st.lacks == "" {
+		return 0
+	}
+	return st.saved.recalls()
+}
+
+// recall reads the members file. The first entry of the node must show that it is not established.
+func (s *Service) recall() {
+	s.standing.saved = &savedVoters{}
+	if s.cfg.Listing == nil {
+		return
+	}
+	roster := s.mesh.Roster()
+	s.standing.saved, s.standing.fileErr = readVoters(s.cfg.MembersFile, s.cfg.Cluster, roster.Get(roster.Self).Entry)
+	s.standing.lacks = notJoined
+	s.announce()
+}
+
+func (s *Service) standingNow() standing {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.standing
+}
+
+// Establish waits for evidence that the member list is that of the whole cluster. Then it keeps the members file
+// current for the next process, until the node leaves or ctx ends.
+func (s *Service) Establish(ctx context.Context, d Discovery, log *slog.Logger) {
+	if err := s.standingNow().fileErr; err != nil {
+		log.Warn("cannot read the saved members; only discovery tells the size of the cluster", "path", s.cfg.MembersFile, "why", err)
+	}
+	file := membersFile{path: s.cfg.MembersFile, written: s.standingNow().saved}
+	var absent []voter
+	var forgetAt time.Time
+	var seen *protocol.Roster
+	for pause := lookFirst; ; pause = min(2*pause, forgetEvery) {
+		cycle, roster := s.cfg.Life.State(), s.mesh.Roster()
+		if s.standingNow().lacks != "" && cycle.Has(life.Members) {
+			absent, forgetAt = s.seekEvidence(roster, d), time.Now().Add(life.ResetAfter)
+		}
+		if len(absent) > 0 && time.Now().After(forgetAt) {
+			s.mesh.Submit(protocol.Forget{Unknown: tombstonesOf(absent)})
+			absent = nil
+		}
+		leaving := cycle.Phase() == life.Leaving
+		if st := s.standingNow(); st.lacks == "" && (roster != seen || leaving || st.saved.Forced) {
+			seen = roster
+			s.noteVoters(roster, leaving && s.Status().GetMajority())
+		}
+		s.save(&file, log)
+		if leaving {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			if s.cfg.Life.State().Phase() != life.Leaving {
+				return
+			}
+		case <-s.voterNews:
+			pause = lookFirst / 2
+		case <-cycle.Changed:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// seekEvidence establishes the node if it can. Then it returns the saved voters that it does not reach. Those that
+// the member list lacks may be running elsewhere, and must learn that the cluster goes on without them.
+func (s *Service) seekEvidence(roster *protocol.Roster, d Discovery) (absent []voter) {
+	saved, lacks := s.standingNow().saved, ""
+	if !mayFollow(roster, saved) {
+		lacks = lacksEvidence(roster, saved, s.cfg.Listing(), d.Withdrawn)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.standing.lacks = lacks
+	if lacks != "" {
+		return nil
+	}
+	s.announce()
+	return absentVoters(saved.Voters, roster)
+}
+
+func tombstonesOf(voters []voter) (list []protocol.Tombstone) {
+	for _, v := range voters {
+		if id, err := peer.Parse(v.ID); err == nil {
+			list = append(list, protocol.Tombstone{ID: id, Name: v.Name, Started: v.Started})
+		}
+	}
+	return list
+}
+
+// noteVoters replaces the saved voters of an established node.
+func (s *Service) noteVoters(roster *protocol.Roster, left bool) {
+	voters := votersOf(roster)
+	recovered := s.standingNow().saved.Forced && s.cfg.Listing().reachesSeeds()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := s.standing.saved.with(time.Now(), voters)
+	next.Left, next.Forced = left, next.Forced && !recovered
+	s.standing.saved = next
+}
+
+// awaited returns the saved voters that a node waits for.
+func (s *Service) awaited(roster *protocol.Roster) []voter {
+	if st := s.standingNow(); st.lacks != "" {
+		return absentVoters(st.saved.Voters, roster)
+	}
+	return nil
+}
+
+// overrule applies `starling forget --force` to the saved voters. That makes them the newest ones.
+func (s *Service) overrule(selected map[string]bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	rest := slices.DeleteFunc(slices.Clone(s.standing.saved.Voters), func(v voter) bool { return selected[v.Name] || selected[v.ID] })
+	s.standing.saved = s.standing.saved.with(time.Now(), rest)
+	s.standing.saved.Forced = true
+	s.announce()
+	wake(s.voterNews)
+}
+
+// membersFile is the state of the file on the disk.
+type membersFile struct {
+	path    string
+	written *savedVoters
+	retryAt time.Time // zero: the last write succeeded
+}
+
+// save writes the members file if it is not current.
+func (s *Service) save(f *membersFile, log *slog.Logger) {
+	saved := s.standingNow().saved
+	if reflect.DeepEqual(saved, f.written) {
+		f.written = saved // the next comparison is one of pointers
+		return
+	}
+	if time.Now().Before(f.retryAt) {
+		return
+	}
+	err := writeVoters(f.path, saved)
+	if err != nil && f.path != "" && f.retryAt.IsZero() {
+		log.Warn("cannot save the members; after a restart, only discovery tells the size of the cluster", "path", f.path, "why", err)
+	}
+	if err == nil {
+		f.written, f.retryAt = saved, time.Time{}
+	} else {
+		f.retryAt = time.Now().Add(saveRetry)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.standing.fileErr = err
+}

@@ -1,0 +1,196 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// A new process has an empty member list, and any group is a majority of itself. So a node has no majority until it is
+// established: it has evidence that its member list is that of the whole cluster. This file has the rule as pure
+// functions, and spec/Restarts.tla has a model.
+
+// noVoters is the Entry.Recalls of a node that has no saved voters. All saved ones are newer.
+const noVoters = 1
+
+// Listing is what discovery knows about the size of the cluster.
+type Listing struct {
+	// Silent has the sources whose first answer is needed to know anything about the size.
+	Silent []string
+	// All is the number of nodes in the last list of the sources that list all nodes, or 0.
+	All int
+	// Seeds is the number of nodes in lists that may lack some, such as a static list, with this node. SeedsAlive of
+	// them are living members.
+	Seeds, SeedsAlive int
+}
+
+func (l Listing) reachesSeeds() bool { return l.Seeds == 0 || 2*l.SeedsAlive > l.Seeds }
+
+// voter is a member that counts for the majority.
+type voter struct {
+	ID      string   `json:"id"`
+	Name    string   `json:"name"`
+	Started uint64   `json:"started"`
+	Addrs   []string `json:"addrs"`
+}
+
+func voterOf(m *protocol.Member) voter {
+	return voter{ID: m.Entry.ID.String(), Name: m.Entry.Name, Started: m.Entry.Started, Addrs: m.Entry.Addrs}
+}
+
+// votersOf returns the members that count for the majority, whether they are alive or missing.
+func votersOf(roster *protocol.Roster) (voters []voter) {
+	_, missing := takeCensus(roster)
+	for _, m := range roster.Members {
+		if isAlive(m) && !isUnsettled(m, missing) {
+			voters = append(voters, voterOf(m))
+		}
+	}
+	for _, m := range missing {
+		voters = append(voters, voterOf(m))
+	}
+	return voters
+}
+
+func namesOf(voters []voter) (names []string) {
+	for _, v := range voters {
+		names = append(names, v.Name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// absentVoters returns the voters that have no successor: a living member with their name or one of their addresses.
+// A member succeeds one voter at most.
+func absentVoters(voters []voter, roster *protocol.Roster) (absent []voter) {
+	byName, byAddr := map[string]*protocol.Member{}, map[string]*protocol.Member{}
+	for _, m := range roster.Members {
+		if isAlive(m) {
+			byName[m.Entry.Name] = m
+			for _, a := range m.Entry.Addrs {
+				byAddr[a] = m
+			}
+		}
+	}
+	taken := map[*protocol.Member]bool{nil: true}
+	for _, v := range voters {
+		taken[byName[v.Name]] = true
+	}
+	for _, v := range voters {
+		if byName[v.Name] != nil {
+			continue
+		}
+		if i := slices.IndexFunc(v.Addrs, func(a string) bool { return !taken[byAddr[a]] }); i >= 0 {
+			taken[byAddr[v.Addrs[i]]] = true
+		} else {
+			absent = append(absent, v)
+		}
+	}
+	return absent
+}
+
+// mayFollow reports whether a node can rely on the member list of the established members that it reaches. If they
+// have no majority, the cluster may have gone on without them, and only the saved voters would show that.
+func mayFollow(roster *protocol.Roster, saved *savedVoters) bool {
+	c, _ := takeCensus(roster)
+	isEstablished := func(m *protocol.Member) bool {
+		return isAlive(m) && !m.Doubtful && m.Entry.ID != roster.Self && m.Entry.Recalls == 0
+	}
+	return slices.ContainsFunc(roster.Members, isEstablished) &&
+		(len(saved.Voters) == 0 || c.isMajorityOf(c.Alive+c.Suspect-c.Waiting, 0))
+}
+
+// newerWaiting returns the living member with the newest saved voters that is not established, or nil if those of the
+// local node are as new. Older voters can lack a later change of the cluster.
+func newerWaiting(roster *protocol.Roster, saved *savedVoters) (newer *protocol.Member) {
+	newest := saved.recalls()
+	for _, m := range roster.Members {
+		if isAlive(m) && !m.Doubtful && m.Entry.ID != roster.Self && m.Entry.Recalls > newest {
+			newer, newest = m, m.Entry.Recalls
+		}
+	}
+	return newer
+}
+
+// lacksEvidence returns why a node cannot establish itself, or an empty string. It must reach more than half of each
+// list of the cluster that it has, and it must have one. withdrawn is Discovery.Withdrawn.
+func lacksEvidence(roster *protocol.Roster, saved *savedVoters, l Listing, withdrawn func([]string) bool) string {
+	if m := newerWaiting(roster, saved); m != nil {
+		return m.Entry.Name + " has the newest saved members, and does not reach enough nodes; run `starling status` there"
+	}
+	c, _ := takeCensus(roster)
+	alive, absent := c.Alive+c.Suspect, absentVoters(saved.Voters, roster)
+	reached, all := len(saved.Voters)-len(absent), len(saved.Voters)
+	if !slices.ContainsFunc(absent, func(v voter) bool { return !withdrawn(v.Addrs) }) {
+		// New members count as they do beside members that are down, see joinedMinority.
+		reached, all = alive, alive+len(absent)
+		if saved.Left { // no member counts this node, so it is as good as a new one
+			all = alive
+		}
+	}
+	switch {
+	case 2*reached <= all:
+		return fmt.Sprintf("this node reaches %d of the %d members that it had before its restart, but not %s",
+			len(saved.Voters)-len(absent), len(saved.Voters), human.ShortList(namesOf(absent)))
+	case len(saved.Voters) == 0 && len(l.Silent) > 0:
+		return "the size of the cluster is unknown: no answer from the discovery source " + human.ShortList(l.Silent)
+	case !l.reachesSeeds() && !saved.Forced:
+		return fmt.Sprintf("this node reaches %d of the %d nodes that discovery lists", l.SeedsAlive, l.Seeds)
+	case 2*alive <= l.All:
+		return fmt.Sprintf("this node reaches %d of the %d nodes that discovery lists", alive, l.All)
+	case !c.isMajorityOf(alive, 0):
+		return tooFewMembers
+	default:
+		return ""
+	}
+}
+
+// riskOf returns how both sides of a partition can get a majority with this configuration, or an empty string.
+func riskOf(c census, l Listing, unsaved error) string {
+	members := c.Alive + c.Suspect + c.Down
+	switch {
+	case members == 1:
+		return ""
+	case l.All == 0 && members > l.Seeds:
+		return fmt.Sprintf("discovery does not list all %d members, so nodes that are new or have lost their saved "+
+			"members cannot tell that they are a minority; list all nodes in discovery.sources", members)
+	case unsaved != nil:
+		return fmt.Sprintf("this node cannot save its members (%v), so after a restart it counts only the nodes "+
+			"that discovery lists then; set state.folder to a writable directory", unsaved)
+	default:
+		return ""
+	}
+}
+
+// listedDoubtful returns doubtful members that are down although discovery knows their addresses. They exist, and
+// may be the other side of a partition that began just after the start. An address vouches for one member only,
+// because a hostile node can invent many with it.
+func listedDoubtful(roster *protocol.Roster, missing []*protocol.Member, knows func([]string) bool) (ids []peer.ID) {
+	counted := map[string]bool{}
+	count := func(m *protocol.Member) {
+		for _, a := range m.Entry.Addrs {
+			counted[a] = true
+		}
+	}
+	for _, m := range missing {
+		count(m)
+	}
+	for _, m := range roster.Members {
+		if isAlive(m) {
+			count(m)
+		}
+	}
+	for _, m := range roster.Members {
+		if !m.Doubtful || m.Status != protocol.StatusDown || m.Superseded {
+			continue
+		}
+		if !slices.ContainsFunc(m.Entry.Addrs, func(a string) bool { return counted[a] }) && knows(m.Entry.Addrs) {
+			count(m)
+			ids = append(ids, m.Entry.ID)
+		}
+	}
+	return ids
+}
