@@ -11,6 +11,7 @@ import (
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -58,7 +59,7 @@ type Config struct {
 	// Expected returns the number of members that discovery expects, and whether it is known. It may be nil.
 	Expected func() (members int, known bool)
 	// Listing returns what discovery knows about the size of the cluster. If it is nil, the node is established from the
-	// start. Otherwise Service.Establish must run.
+	// start. Otherwise Service.Members.Establish must run.
 	Listing func() Listing
 	// MembersFile is the path at which the node saves the members of the cluster with the name Cluster. It may be empty.
 	MembersFile, Cluster string
@@ -67,6 +68,9 @@ type Config struct {
 	// Panics receives the panics of timers and goroutines. It can be nil.
 	Panics panics.Handler
 }
+
+// Listing is what discovery knows about the size of the cluster.
+type Listing = members.Listing
 
 // Defaults returns the limits for an ordinary node.
 func Defaults() Config {
@@ -117,7 +121,6 @@ const (
 	framesMax       = 1024   // frames in one message of a session
 	namesMax        = 1024   // methods or groups of one application, and topics in one Subscribe
 	tasksMax        = 32_768 // requests that one application handles or has in its queue
-	watchersMax     = 1024
 )
 
 // margin returns how long before the deadline of the caller a call ends, so that the response arrives in time.

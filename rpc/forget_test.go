@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -26,8 +27,8 @@ func TestAMemberIsForgottenOnlyIfAMajorityReplies(t *testing.T) {
 			s.setMembers(newTestMember(1, "a"), newTestMember(2, "b"), newTestMember(3, "c", down))
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			go s.ForgetWithdrawn(ctx, listsNothing{}, slog.New(slog.DiscardHandler))
-			time.Sleep(forgetEvery)
+			go s.Members.ForgetWithdrawn(ctx, listsNothing{}, slog.New(slog.DiscardHandler))
+			time.Sleep(members.ForgetEvery)
 			synctest.Wait()
 			ping := s.started()
 			s.addVerdict(ping.Ref, 1, protocol.Replied, protocol.ExecutedYes, "")
@@ -51,8 +52,8 @@ func TestTheReplyOfANodeThatHasBecomeProvisionalForgetsNoMember(t *testing.T) {
 			s.setMembers(a, newTestMember(2, "new"), c)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			go s.ForgetWithdrawn(ctx, listsNothing{}, slog.New(slog.DiscardHandler))
-			time.Sleep(forgetEvery)
+			go s.Members.ForgetWithdrawn(ctx, listsNothing{}, slog.New(slog.DiscardHandler))
+			time.Sleep(members.ForgetEvery)
 			synctest.Wait()
 			ping, added := s.started(), newTestMember(2, "new")
 			added.Entry.Provisional = provisional

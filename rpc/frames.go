@@ -69,7 +69,7 @@ func (a *App) start(f *starlingv1.StartCall) *api.Error {
 	switch r := f.GetWhat().(type) {
 	case *starlingv1.StartCall_WatchMembers:
 		err = a.run(f.GetId(), func(ctx context.Context, _ *starlingv1.CallDone) error {
-			return s.WatchMembers(ctx, func(u *starlingv1.WatchMembersResponse) error {
+			return s.Members.Watch(ctx, func(u *starlingv1.WatchMembersResponse) error {
 				return a.send(ctx, &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Members{Members: &starlingv1.MembersUpdate{Id: f.GetId(), Update: u}}})
 			})
 		})

@@ -8,15 +8,15 @@ import (
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// members returns the present member list. All work on lists happens outside of Service.mu.
-func (s *Service) members() *memberList { return s.lists.List(s.mesh.Roster(), s.links.Load()) }
+// members returns the present member list. Call it outside of Service.mu.
+func (s *Service) members() *members.List { return s.Members.List() }
 
 // snapshot describes a member list.
-func (s *Service) snapshot(l *memberList) *starlingv1.Snapshot {
+func (s *Service) snapshot(l *members.List) *starlingv1.Snapshot {
 	snap := &starlingv1.Snapshot{Incomplete: s.cfg.Life.State().MissingTargets(l.Alive)}
 	if s.cfg.Expected != nil {
 		if n, known := s.cfg.Expected(); known {
@@ -24,9 +24,7 @@ func (s *Service) snapshot(l *memberList) *starlingv1.Snapshot {
 		}
 	}
 	setSize(snap, l.Roster.Revision, l.Alive)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	snap.AgeSeconds = time.Since(s.changed).Seconds()
+	snap.AgeSeconds = s.Members.Age().Seconds()
 	return snap
 }
 
@@ -44,28 +42,12 @@ func setSize(snap *starlingv1.Snapshot, revision uint64, alive int) {
 
 func (s *Service) membersChanged(out protocol.MembersChanged) {
 	for _, c := range out.Changes {
-		s.changed = time.Now()
 		s.count("member_changes", c.Kind.String())
 		if c.Kind == protocol.ChangeDown && !c.Member.Heard.IsZero() {
-			s.detection.Observe(s.changed.Sub(c.Member.Heard))
-		}
-		if c.Kind == protocol.ChangeUp || c.Kind == protocol.ChangeDown || c.Kind == protocol.ChangeLeft {
-			s.stable = s.changed
+			s.detection.Observe(time.Since(c.Member.Heard))
 		}
 	}
-	for w := range s.watchers {
-		w.wake()
-	}
-	wake(s.memberNews)
-	wake(s.voterNews)
-}
-
-// wake puts a value into a channel with the capacity 1, unless it has one.
-func wake(ready chan<- struct{}) {
-	select {
-	case ready <- struct{}{}:
-	default:
-	}
+	s.Members.Changed(out.Changes)
 }
 
 // ListMembers returns the selected members.
@@ -94,24 +76,12 @@ func (s *Service) GetOwner(ctx context.Context, r *starlingv1.GetOwnerRequest) (
 // Status returns the status of the local node, without applications, counters and the results of checks.
 func (s *Service) Status() *starlingv1.GetStatusResponse {
 	l := s.members()
-	n, _ := takeCensus(l.Roster)
-	st := &starlingv1.GetStatusResponse{
-		Version: s.cfg.Version, UptimeSeconds: time.Since(s.started).Seconds(), Snapshot: s.snapshot(l), Links: uint32(len(*l.Linked)),
-		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left), ApiRevision: Revision,
-		Uncounted: uint32(n.Unsettled + n.Waiting),
-	}
-	st.Phase = string(s.cfg.Life.State().Phase())
-	if self := l.Get(l.Roster.Self); self >= 0 {
-		st.Self = l.Members[self]
-	}
+	st := s.Members.Status(l)
+	st.Version, st.UptimeSeconds, st.ApiRevision = s.cfg.Version, time.Since(s.started).Seconds(), Revision
+	st.Snapshot, st.Phase = s.snapshot(l), string(s.cfg.Life.State().Phase())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st.NoMajorityReason = s.standing.lacks
-	if st.GetNoMajorityReason() == "" && !n.IsMajority(time.Now(), s.expectedVoters(st.GetSnapshot()), s.alone) {
-		st.NoMajorityReason = tooFewMembers
-	}
-	st.Majority = st.GetNoMajorityReason() == ""
-	st.StableSeconds, st.Draining = time.Since(s.stable).Seconds(), s.draining
+	st.Draining = s.draining
 	return st
 }
 
@@ -122,10 +92,7 @@ func (s *Service) GetStatus(context.Context, *starlingv1.GetStatusRequest) (*sta
 	for _, c := range s.Counters() {
 		st.Counters[c.Name+"."+c.Label] = float64(c.Value)
 	}
-	if s.cfg.Listing != nil {
-		c, _ := takeCensus(s.mesh.Roster())
-		st.MajorityRisk = riskOf(c, s.cfg.Listing(), s.standingNow().fileErr)
-	}
+	st.MajorityRisk = s.Members.Risk()
 	if s.cfg.AddChecks != nil {
 		s.cfg.AddChecks(st)
 		// The life cycle knows only that the entries are complete. The checks decide whether the node has joined.
@@ -134,93 +101,6 @@ func (s *Service) GetStatus(context.Context, *starlingv1.GetStatusRequest) (*sta
 		}
 	}
 	return st, nil
-}
-
-// watcher follows the member list. It compares the list with the one that it returned before. Therefore it needs no queue, however
-// slowly its updates are read.
-type watcher struct {
-	svc   *Service
-	uid   uint32
-	ready chan struct{} // has a value when the members have changed; capacity 1
-	seen  *memberList   // nil before the first update
-}
-
-// newWatcher returns a new watcher. The caller must close it.
-func (s *Service) newWatcher(ctx context.Context) (*watcher, *api.Error) {
-	uid := api.UserOf(ctx)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		return nil, api.ErrShuttingDown()
-	}
-	if !s.watchesOf.Take(uid) {
-		return nil, api.Errorf(api.TooManyWatchers, "the applications of uid %d have %d open member watches and cannot have more; share one watch within a process", uid, s.watchesOf.Of(uid))
-	}
-	w := &watcher{svc: s, uid: uid, ready: make(chan struct{}, 1)}
-	s.watchers[w] = struct{}{}
-	w.wake()
-	return w, nil
-}
-
-func (w *watcher) close() {
-	w.svc.mu.Lock()
-	defer w.svc.mu.Unlock()
-	delete(w.svc.watchers, w)
-	w.svc.watchesOf.Give(w.uid)
-}
-
-func (w *watcher) wake() { wake(w.ready) }
-
-// next returns all members at first, and later the changes up to the list l, or nil if there are none.
-func (w *watcher) next(l *memberList) *starlingv1.WatchMembersResponse {
-	u := &starlingv1.WatchMembersResponse{Revision: uint32(l.Roster.Revision)}
-	if w.seen == nil {
-		u.Members = l.Selected(&protocol.Selector{}, false)
-	} else if w.seen.Roster != l.Roster {
-		u.Changes = w.svc.lists.Changes(w.seen, l)
-	}
-	w.seen = l
-	if len(u.GetMembers())+len(u.GetChanges()) == 0 {
-		return nil
-	}
-	return u
-}
-
-// wait waits until the members may have changed.
-func (w *watcher) wait(ctx context.Context) error {
-	select {
-	case <-w.ready:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	w.svc.mu.Lock()
-	defer w.svc.mu.Unlock()
-	if w.svc.closed {
-		return api.ErrShuttingDown()
-	}
-	return nil
-}
-
-// WatchMembers sends the members and then their changes, until ctx ends or send returns an error.
-func (s *Service) WatchMembers(ctx context.Context, send func(*starlingv1.WatchMembersResponse) error) error {
-	w, refused := s.newWatcher(ctx)
-	if refused != nil {
-		return refused
-	}
-	defer w.close()
-	if err := buckets.Await(ctx, s.cfg.Life, life.Members, 0); err != nil { // otherwise a restart would look like the end of all members
-		return err
-	}
-	for {
-		if err := w.wait(ctx); err != nil {
-			return err
-		}
-		if u := w.next(s.members()); u != nil {
-			if err := send(u); err != nil {
-				return err
-			}
-		}
-	}
 }
 
 // AwaitPeers waits until the node knows the members, and enough of them are alive. If ctx ends first, it returns the cause.
@@ -233,11 +113,11 @@ func (s *Service) AwaitPeers(ctx context.Context, r *starlingv1.AwaitPeersReques
 	if err != nil {
 		return nil, err
 	}
-	w, err := s.newWatcher(ctx)
+	w, err := s.Members.NewWatcher(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer w.close()
+	defer w.Close()
 	over, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for since, last := time.Now(), uint32(0); ; {
@@ -264,7 +144,7 @@ func (s *Service) AwaitPeers(ctx context.Context, r *starlingv1.AwaitPeersReques
 			pause = min(pause, left)
 		}
 		look, cancel := context.WithTimeout(over, pause)
-		waitErr := w.wait(look)
+		waitErr := w.Wait(look)
 		cancel()
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)

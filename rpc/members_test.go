@@ -11,6 +11,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -264,6 +265,7 @@ func TestAMemberThatLeavesMovesOnlyItsOwnKeys(t *testing.T) {
 }
 
 func TestARestartedNodeCountsOnceAsAlive(t *testing.T) {
+	type census struct{ Alive, Suspect, Down, Left uint32 }
 	for _, c := range []struct {
 		name     string
 		others   []*protocol.Member
@@ -289,7 +291,8 @@ func TestARestartedNodeCountsOnceAsAlive(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := newTestService(t)
 			s.setMembers(append(slices.Clone(c.others), newTestMember(1, "a", at("10.0.0.1:7827")))...)
-			if got, _ := takeCensus(s.roster); got != c.want || s.Status().GetMajority() != c.majority {
+			st := s.Status()
+			if got := (census{st.GetAlive(), st.GetSuspect(), st.GetDown(), st.GetLeft()}); got != c.want || st.GetMajority() != c.majority {
 				t.Errorf("got %+v, status %v; want %+v and majority %t", got, s.Status(), c.want, c.majority)
 			}
 		})
@@ -310,13 +313,13 @@ func TestANodeWithoutLinksSoonHasNoMajority(t *testing.T) {
 		want("with a link", true)
 		s.Handle(protocol.NeighborDown{Link: 1, Peer: b.ID})
 		want("the link has just ended", true)
-		time.Sleep(ReconnectFor)
+		time.Sleep(members.ReconnectFor)
 		want("without a link", false)
 		s.Handle(protocol.NeighborUp{Link: 2, Peer: b})
 		want("with a new link", true)
 		s.Handle(protocol.NeighborDown{Link: 2, Peer: b.ID})
 		s.setMembers(newTestMember(1, "a"), newTestMember(2, "b", left), newTestMember(3, "c", left))
-		time.Sleep(ReconnectFor)
+		time.Sleep(members.ReconnectFor)
 		want("the others have left", true)
 	})
 }
@@ -335,7 +338,7 @@ func BenchmarkMemberChange(b *testing.B) {
 	}
 	s.setMembers(slices.Clone(members)...)
 	for range 100 {
-		go func() { _ = s.WatchMembers(b.Context(), func(*starlingv1.WatchMembersResponse) error { return nil }) }()
+		go func() { _ = s.Members.Watch(b.Context(), func(*starlingv1.WatchMembersResponse) error { return nil }) }()
 	}
 	var total, longest time.Duration
 	n := 0

@@ -21,7 +21,7 @@ func (s *Service) AttachOwn(hello *starlingv1.Hello, uid uint32) (*App, *api.Err
 // GroupsOf returns the groups of the members that are targets of a call to all nodes that serve the method.
 func (s *Service) GroupsOf(method string) (groups []string) {
 	l := s.members()
-	for _, id := range rollingTargets(l, &protocol.Selector{Handler: method}) {
+	for _, id := range l.Targets(&protocol.Selector{Handler: method}) {
 		groups = append(groups, l.Roster.Get(id).Entry.Groups...)
 	}
 	return unique(groups)

@@ -265,7 +265,7 @@ func (s *Service) target(o *order, r interface {
 },
 ) *api.Error {
 	list := s.members()
-	find := func() (int, *api.Error) { return selectMember(list, r.GetNode()) }
+	find := func() (int, *api.Error) { return list.Select(r.GetNode()) }
 	if r.GetKey() != nil {
 		o.doubt = s.cfg.Life.State().Lacks(life.Members)
 		find = func() (int, *api.Error) { return selectOwner(list, r.GetKey(), o.call.Request.Method) }

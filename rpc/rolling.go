@@ -11,6 +11,7 @@ import (
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -43,7 +44,7 @@ type rolling struct {
 }
 
 // newRolling checks the options of a rolling call, and selects its targets.
-func newRolling(r *starlingv1.MulticallRequest, l *memberList, sel protocol.Selector) (*rolling, *api.Error) {
+func newRolling(r *starlingv1.MulticallRequest, l *members.List, sel protocol.Selector) (*rolling, *api.Error) {
 	o := r.GetRolling()
 	if r.GetMinReplies() > 0 {
 		return nil, api.Errorf(api.BadRequest, "min_replies and rolling exclude each other")
@@ -53,7 +54,7 @@ func newRolling(r *starlingv1.MulticallRequest, l *memberList, sel protocol.Sele
 	if wrong != nil || size < 1 || percent && size > 100 {
 		return nil, api.Errorf(api.BadRequest, `rolling.batch is %.40q; write a number of nodes such as "2", or a share from "1%%" to "100%%"`, o.GetBatch())
 	}
-	roll := &rolling{failuresMax: int(max(o.GetMaxFailures(), 1)), selector: sel, targets: rollingTargets(l, &sel)}
+	roll := &rolling{failuresMax: int(max(o.GetMaxFailures(), 1)), selector: sel, targets: l.Targets(&sel)}
 	if percent {
 		size = max(len(roll.targets)*size/100, 1)
 	}
@@ -69,17 +70,6 @@ func newRolling(r *starlingv1.MulticallRequest, l *memberList, sel protocol.Sele
 		roll.end = time.Now().Add(total)
 	}
 	return roll, err
-}
-
-// rollingTargets returns the members that a multicall with the selector has as targets, sorted by name.
-func rollingTargets(l *memberList, sel *protocol.Selector) []peer.ID {
-	ids := []peer.ID{}
-	for _, i := range l.byName {
-		if m := l.Roster.Members[i]; l.matches(sel, m) && (sel.IDs != nil || m.IsTarget(time.Now())) {
-			ids = append(ids, m.Entry.ID)
-		}
-	}
-	return ids
 }
 
 // limit makes the whole call end at a time, unless it ends earlier.
@@ -209,7 +199,7 @@ func (s *Service) stopRolling(c *call, why string) {
 	}
 	for _, m := range s.mesh.Roster().Members {
 		id := m.Entry.ID
-		if isAlive(m) && r.selector.Match(m.Entry) && (!r.selector.NotSelf || id != c.roster.Self) && !slices.Contains(r.targets, id) {
+		if m.TakesPart() && r.selector.Match(m.Entry) && (!r.selector.NotSelf || id != c.roster.Self) && !slices.Contains(r.targets, id) {
 			s.skip(c, id, true, "the node joined after the start of the rolling call")
 			c.snapshot.Incomplete = cmp.Or(c.snapshot.GetIncomplete(), "nodes joined after the start of the rolling call, and were not called")
 		}

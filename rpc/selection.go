@@ -5,11 +5,12 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // selectionOf translates the selector of a request for the overlay, except for its sample.
-func selectionOf(l *memberList, t *starlingv1.Selector) (protocol.Selector, *api.Error) {
+func selectionOf(l *members.List, t *starlingv1.Selector) (protocol.Selector, *api.Error) {
 	sel := protocol.Selector{
 		Zone: t.GetZone(), Group: t.GetGroup(), Handler: t.GetHandler(), Tags: protocol.TagList(t.GetTags()), NotSelf: t.GetExcludeSelf(),
 	}
@@ -21,7 +22,7 @@ func selectionOf(l *memberList, t *starlingv1.Selector) (protocol.Selector, *api
 	}
 	seen := make(map[int]bool, len(t.GetNodes()))
 	for _, node := range t.GetNodes() {
-		i, err := selectMember(l, node)
+		i, err := l.Select(node)
 		if err != nil {
 			return sel, err
 		}
@@ -33,21 +34,9 @@ func selectionOf(l *memberList, t *starlingv1.Selector) (protocol.Selector, *api
 	return sel, nil
 }
 
-// selectMember returns the index of the member with a name or ID.
-func selectMember(l *memberList, node string) (int, *api.Error) {
-	if node == "" {
-		return -1, api.Errorf(api.BadRequest, "node is empty; set the name or ID of a member")
-	}
-	i := l.Find(node)
-	if i < 0 {
-		return -1, api.Errorf(api.NodeUnknown, "no member has the name or ID %.80q%s; run `starling members` to list the members", node, l.Similar(node))
-	}
-	return i, nil
-}
-
 // selectOwner returns the index of the member that owns a key, among the members of its group that serve the method. An empty group or
 // method means all members.
-func selectOwner(l *memberList, key *starlingv1.Key, method string) (int, *api.Error) {
+func selectOwner(l *members.List, key *starlingv1.Key, method string) (int, *api.Error) {
 	sel := protocol.Selector{Group: key.GetGroup(), Handler: method}
 	if api.BuiltIn(method) {
 		sel.Handler = "" // all members serve it

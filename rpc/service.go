@@ -2,12 +2,12 @@ package rpc
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -15,6 +15,8 @@ import (
 	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/internal/members"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // Mesh is the part of the overlay that package rpc uses.
@@ -33,23 +35,16 @@ type Service struct {
 	cfg     Config
 	mesh    Mesh
 	started time.Time
-	links   atomic.Pointer[linkSet]
-	lists   memberCache
 	waiting sync.WaitGroup // calls of AwaitPeers in sessions, and answerTopics
-	// unlisted is the number of other living members that discovery has withdrawn. ForgetWithdrawn updates it.
-	unlisted atomic.Int64
-	// memberNews wakes Qualify, and voterNews wakes Establish.
-	memberNews, voterNews chan struct{}
 	// Entries is the replicated state. It has its own lock.
 	Entries *buckets.Service
+	// Members has the member list and the majority. Its lock may be taken while mu is held.
+	Members *members.Service
 
 	// mu guards the rest. Handle needs it on the event loop of the overlay, so nothing slow may run while it is held.
 	mu       sync.Mutex
 	closed   bool
 	draining bool
-
-	provisional bool // see Qualify
-	standing    standing
 
 	lastRef uint64
 	calls   map[uint64]*call
@@ -84,12 +79,6 @@ type Service struct {
 	detection    histogram.Histogram
 
 	step Step // the argument of Config.Observer.Observe, reused because it would need memory for each step
-
-	alone     time.Time // when the last link ended; zero: there are links, or there was none yet
-	changed   time.Time // last change of the member list
-	stable    time.Time // last change of the set of alive members
-	watchers  map[*watcher]struct{}
-	watchesOf *quota.Users
 }
 
 // New returns a Service. It starts no goroutines.
@@ -97,22 +86,34 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("limits of the local API: %w", err)
 	}
-	now := time.Now()
 	s := &Service{
-		cfg: cfg, mesh: mesh, started: now, changed: now, stable: now, memberNews: make(chan struct{}, 1), voterNews: make(chan struct{}, 1),
+		cfg: cfg, mesh: mesh, started: time.Now(),
 		calls: map[uint64]*call{}, backpressure: newBackpressure(mesh.Roster().Self), routing: newRouting(),
-		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax), watchesOf: quota.New(watchersMax),
+		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax),
 		methods: map[string][]*App{}, topics: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
-		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{}, watchers: map[*watcher]struct{}{}, ordering: newOrdering(),
+		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{}, ordering: newOrdering(),
 	}
+	s.Members = members.New(mesh, members.Config{
+		Life: cfg.Life, Expected: cfg.Expected, Listing: cfg.Listing, MembersFile: cfg.MembersFile, Cluster: cfg.Cluster,
+		Announce: func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.announce()
+		},
+		Ping: func(ctx context.Context) (int, error) {
+			r, err := s.Multicall(ctx, &starlingv1.MulticallRequest{Method: PingMethod, Timeout: "2s"})
+			return int(r.GetSummary().GetReplied()), err
+		},
+	})
 	s.Entries = buckets.New(mesh, buckets.Config{
-		Life: cfg.Life, Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: func() bool { return s.Status().GetMajority() },
+		Life: cfg.Life, Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: s.Members.HasMajority,
 		Pauses: cfg.Pauses, AskAll: s.askForTurns, Panics: cfg.Panics,
 	})
-	s.links.Store(&linkSet{})
 	s.setPace()
 	s.flowMembersChanged(nil)
-	s.recall()
+	if cfg.Listing != nil {
+		s.announce() // the first entry must show that the node is not established
+	}
 	return s, nil
 }
 
@@ -154,31 +155,13 @@ func (s *Service) Handle(out protocol.Output) {
 		s.sendersChanged(out.Changes)
 		s.flowMembersChanged(out.Changes)
 	case protocol.NeighborUp:
-		s.neighborUp(out)
-	case protocol.NeighborDown:
-		s.neighborDown(out)
-	default:
-	}
-}
-
-func (s *Service) neighborUp(out protocol.NeighborUp) {
-	linked := maps.Clone(*s.links.Load())
-	if len(linked) == 0 {
-		s.connected()
-	}
-	s.alone = time.Time{}
-	linked[out.Peer.ID] = out.Link
-	s.links.Store(&linked)
-}
-
-func (s *Service) neighborDown(out protocol.NeighborDown) {
-	linked := maps.Clone(*s.links.Load())
-	if linked[out.Peer] == out.Link { // otherwise there is a newer link to the same node
-		delete(linked, out.Peer)
-		s.links.Store(&linked)
-		if len(linked) == 0 {
-			s.alone = time.Now()
+		first := s.Members.NeighborUp(out)
+		if first {
+			s.connected()
 		}
+	case protocol.NeighborDown:
+		s.Members.NeighborDown(out)
+	default:
 	}
 }
 
@@ -194,13 +177,11 @@ func (s *Service) Close() {
 		s.detach(a, err)
 	}
 	s.moved()
-	for w := range s.watchers {
-		w.wake()
-	}
 	if s.expiry != nil {
 		s.expiry.Stop()
 	}
 	s.mu.Unlock()
+	s.Members.Close()
 	s.Entries.Close()
 	s.waiting.Wait()
 }
@@ -235,8 +216,8 @@ func (s *Service) Limits() Config { return s.cfg }
 func (s *Service) announce() {
 	maps.DeleteFunc(s.missed, func(method string, _ uint32) bool { return len(s.methods[method]) == 0 })
 	groups, tags := s.profile(nil)
-	up := protocol.UpdateSelf{Zone: s.cfg.Zone, Tags: tags, Draining: s.draining, Provisional: s.provisional, Handlers: sortedKeys(s.methods), Groups: groups}
-	up.Recalls = s.standing.recalls()
+	up := protocol.UpdateSelf{Zone: s.cfg.Zone, Tags: tags, Draining: s.draining, Handlers: sortedKeys(s.methods), Groups: groups}
+	s.Members.Describe(&up)
 	for _, a := range s.apps {
 		up.Streams |= uint16(a.topics.streams())
 	}
@@ -352,7 +333,7 @@ type Gauges struct {
 func (s *Service) Gauges() Gauges {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := Gauges{Calls: len(s.calls), Applications: len(s.apps), Watchers: len(s.watchers)}
+	g := Gauges{Calls: len(s.calls), Applications: len(s.apps), Watchers: s.Members.Watchers()}
 	for _, a := range s.apps {
 		g.Requests += len(a.tasks)
 		g.QueuedBytes += a.queuedBytes()

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -55,11 +56,11 @@ func checkWatches(t *testing.T, rt *rapid.T) {
 	c.read()
 	for _, w := range c.watches {
 		for _, m := range c.processes {
-			if known := w.up[m.Entry.Name]; isAlive(m) && (known == nil || known.GetNodeId() != m.Entry.ID.String()) {
+			if known := w.up[m.Entry.Name]; m.TakesPart() && (known == nil || known.GetNodeId() != m.Entry.ID.String()) {
 				rt.Fatalf("D11: %s is alive, and a watch that has read everything knows %v", m.Entry.Name, known)
 			}
 		}
-		if n := countAlive(c.Roster()); len(w.up) != n {
+		if n := members.CountAlive(c.Roster()); len(w.up) != n {
 			rt.Fatalf("D11: %d members are alive, and a watch that has read everything knows %d", n, len(w.up))
 		}
 		w.cancel()
@@ -106,7 +107,7 @@ func (c *membersModel) startProcess(*rapid.T) {
 	}).Draw(c.rt, "id")
 	name := rapid.SampledFrom([]string{"x", "y", "z"}).Draw(c.rt, "name")
 	for i, m := range c.processes {
-		if old := *m; m.Entry.Name == name && isAlive(m) {
+		if old := *m; m.Entry.Name == name && m.TakesPart() {
 			old.Status, old.Superseded = protocol.StatusDown, true
 			c.processes[i] = &old
 		}
@@ -119,7 +120,7 @@ func (c *membersModel) startProcess(*rapid.T) {
 
 func (c *membersModel) end(*rapid.T) {
 	status := rapid.SampledFrom([]protocol.Status{protocol.StatusDown, protocol.StatusLeft}).Draw(c.rt, "status")
-	c.update(c.drawProcess(isAlive), func(m *protocol.Member, _ *protocol.Entry) { m.Status = status })
+	c.update(c.drawProcess((*protocol.Member).TakesPart), func(m *protocol.Member, _ *protocol.Entry) { m.Status = status })
 }
 
 // comeBack makes a process return in its next incarnation, possibly before its end was published.
@@ -139,13 +140,13 @@ func (c *membersModel) hasSuccessor(m *protocol.Member) bool {
 }
 
 func (c *membersModel) suspect(*rapid.T) {
-	c.update(c.drawProcess(isAlive), func(m *protocol.Member, _ *protocol.Entry) {
+	c.update(c.drawProcess((*protocol.Member).TakesPart), func(m *protocol.Member, _ *protocol.Entry) {
 		m.Status = rapid.SampledFrom([]protocol.Status{protocol.StatusAlive, protocol.StatusSuspect}).Draw(c.rt, "status")
 	})
 }
 
 func (c *membersModel) change(*rapid.T) {
-	c.update(c.drawProcess(isAlive), func(_ *protocol.Member, e *protocol.Entry) { e.Version++ })
+	c.update(c.drawProcess((*protocol.Member).TakesPart), func(_ *protocol.Member, e *protocol.Entry) { e.Version++ })
 }
 
 func (c *membersModel) forget(*rapid.T) {
@@ -162,7 +163,7 @@ func (c *membersModel) watch(*rapid.T) {
 	w := &watchModel{cancel: cancel, first: true, up: map[string]*starlingv1.Member{}, ended: map[string]float64{}}
 	c.watches = append(c.watches, w)
 	go func() {
-		_ = c.WatchMembers(ctx, func(u *starlingv1.WatchMembersResponse) error {
+		_ = c.Members.Watch(ctx, func(u *starlingv1.WatchMembersResponse) error {
 			w.updates = append(w.updates, u)
 			if paused := w.paused; paused != nil {
 				<-paused

@@ -1,6 +1,6 @@
 ------------------------------ MODULE Newcomers ------------------------------
 (***************************************************************************)
-(* New nodes start on both sides of a partition (rpc/provisional.go).      *)
+(* New nodes start on both sides of a partition (rpc/internal/members).    *)
 (* Nodes are numbers, in the order of their start. Discovery withdraws     *)
 (* no member.                                                              *)
 (***************************************************************************)

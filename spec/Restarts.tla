@@ -1,7 +1,7 @@
 ------------------------------ MODULE Restarts ------------------------------
 (***************************************************************************)
 (* Nodes start, restart and lose their members file, while the network     *)
-(* splits again and again (rpc/evidence.go, rpc/establish.go).             *)
+(* splits again and again (rpc/internal/members).                          *)
 (***************************************************************************)
 EXTENDS Integers, FiniteSets, TLC
 

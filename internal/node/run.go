@@ -23,15 +23,15 @@ func (n *Node) Run(ctx context.Context) error {
 		n.finder.Run,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n) },
 		func(ctx context.Context) error {
-			n.calls.ForgetWithdrawn(ctx, n.finder, n.log.Logger)
+			n.calls.Members.ForgetWithdrawn(ctx, n.finder, n.log.Logger)
 			return nil
 		},
 		func(ctx context.Context) error {
-			n.calls.Qualify(ctx, n.finder, n.log.Logger)
+			n.calls.Members.Qualify(ctx, n.finder, n.log.Logger)
 			return nil
 		},
 		func(ctx context.Context) error {
-			n.calls.Establish(ctx, n.finder, n.log.Logger)
+			n.calls.Members.Establish(ctx, n.finder, n.log.Logger)
 			return nil
 		},
 		n.followJoin,

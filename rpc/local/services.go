@@ -50,7 +50,7 @@ type members struct{ *rpc.Service }
 
 // WatchMembers sends the members and then their changes.
 func (m members) WatchMembers(ctx context.Context, _ *starlingv1.WatchMembersRequest, out *connect.ServerStream[starlingv1.WatchMembersResponse]) error {
-	return m.Service.WatchMembers(ctx, out.Send)
+	return m.Members.Watch(ctx, out.Send)
 }
 
 // state serves StateService. The unary methods are those of entries.Service.

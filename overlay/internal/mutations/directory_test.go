@@ -81,7 +81,7 @@ var directory = []mutation{
 		test("discovery", "TestAFailureWithdrawsNothing"), "",
 	},
 	{
-		"D11", "an application is not notified that a member went down and returned", "rpc/memberchanges.go",
+		"D11", "an application is not notified that a member went down and returned", "rpc/internal/members/changes.go",
 		`return a.Entry.Incarnation == b.Entry.Incarnation }`,
 		`return true }`,
 		property("rpc", "TestAWatchReportsOneUpAndOneEndForEachName"), "D11:",
@@ -99,19 +99,19 @@ var directory = []mutation{
 		test("overlay/internal/directory", "TestRecordsDoNotExpireWithoutAMajority"), "",
 	},
 	{
-		"D13", "a member is forgotten without replies of a majority", "rpc/forget.go",
+		"D13", "a member is forgotten without replies of a majority", "rpc/internal/members/forget.go",
 		`s.majorityReplies(ctx, c) &&`,
 		`(s.majorityReplies(ctx, c) || true) &&`,
 		test("rpc", "TestAMemberIsForgottenOnlyIfAMajorityReplies"), "",
 	},
 	{
-		"D13", "new nodes count on the smaller side of a partition", "rpc/provisional.go",
+		"D13", "new nodes count on the smaller side of a partition", "rpc/internal/members/provisional.go",
 		"s.provisional = provisional\n",
 		"",
 		test("cmd/starling/scenarios", "TestNewNodesGiveTheSmallerSideOfAPartitionNoMajority"), "",
 	},
 	{
-		"D13", "forgotten members count as soon as they return", "rpc/majority.go",
+		"D13", "forgotten members count as soon as they return", "rpc/internal/members/majority.go",
 		"c.Unsettled++\n",
 		"",
 		test("cmd/starling/scenarios", "TestForgottenMembersThatReturnFormNoSecondMajority"), "",

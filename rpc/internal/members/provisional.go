@@ -1,4 +1,4 @@
-package rpc
+package members
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ const splitShowsIn = 40 * time.Second
 // Qualify marks this node as provisional while it may have joined the smaller side of a partition. The other side does not know such a node,
 // so it must not give its own side a majority. Qualify returns when the node counts for good, or when ctx ends.
 func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
-	ticks := time.NewTicker(forgetEvery) // discovery reports no changes
+	ticks := time.NewTicker(ForgetEvery) // discovery reports no changes
 	defer ticks.Stop()
 	joined, provisional := time.Now(), false
 	for provisional || time.Since(joined) < splitShowsIn {
@@ -40,8 +40,8 @@ func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
 		}
 		s.mu.Lock()
 		s.provisional = provisional
-		s.announce()
 		s.mu.Unlock()
+		s.cfg.Announce()
 	}
 }
 

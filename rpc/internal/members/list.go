@@ -1,4 +1,4 @@
-package rpc
+package members
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/closest"
 	"github.com/starlingmesh/starling/internal/rendezvous"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -18,9 +19,9 @@ import (
 // linkSet are the nodes to which the local node is connected. The map is never changed, but replaced.
 type linkSet map[peer.ID]protocol.LinkID
 
-// memberList is one revision of the member list, with the messages that describe the members. It is never changed, so that all calls
+// List is one revision of the member list, with the messages that describe the members. It is never changed, so that all calls
 // and watches can share it.
-type memberList struct {
+type List struct {
 	Roster  *protocol.Roster
 	Linked  *linkSet
 	Members []*starlingv1.Member // in the order of Roster.Members
@@ -29,10 +30,10 @@ type memberList struct {
 	byName []int // indexes of Roster.Members, sorted by name and ID
 }
 
-// newMemberList describes the members of a roster. It uses the descriptions of members that have not changed again.
-func newMemberList(roster *protocol.Roster, linked *linkSet, old *memberList) *memberList {
-	l := &memberList{
-		Roster: roster, Linked: linked, Alive: countAlive(roster),
+// newList describes the members of a roster. It uses the descriptions of members that have not changed again.
+func newList(roster *protocol.Roster, linked *linkSet, old *List) *List {
+	l := &List{
+		Roster: roster, Linked: linked, Alive: CountAlive(roster),
 		Members: make([]*starlingv1.Member, len(roster.Members)), byName: make([]int, len(roster.Members)),
 	}
 	for i, m := range roster.Members {
@@ -67,8 +68,8 @@ func newMember(m *protocol.Member, self, linked bool) *starlingv1.Member {
 // isAlive reports whether a member takes part in calls. A suspect member does.
 func isAlive(m *protocol.Member) bool { return m.TakesPart() }
 
-// countAlive returns the number of members that take part in calls.
-func countAlive(roster *protocol.Roster) int {
+// CountAlive returns the number of members that take part in calls.
+func CountAlive(roster *protocol.Roster) int {
 	n := 0
 	for _, m := range roster.Members {
 		if isAlive(m) {
@@ -79,7 +80,7 @@ func countAlive(roster *protocol.Roster) int {
 }
 
 // Get returns the index of the member with the ID, or -1.
-func (l *memberList) Get(id peer.ID) int {
+func (l *List) Get(id peer.ID) int {
 	if l == nil {
 		return -1
 	}
@@ -93,7 +94,7 @@ func (l *memberList) Get(id peer.ID) int {
 // Selected returns the members that match a selector, sorted by name. Members that are down or left are included only if gone is set.
 //
 // Members that probably never existed are not in the list a minute after they went down.
-func (l *memberList) Selected(sel *protocol.Selector, gone bool) []*starlingv1.Member {
+func (l *List) Selected(sel *protocol.Selector, gone bool) []*starlingv1.Member {
 	list := make([]*starlingv1.Member, 0, len(l.Members))
 	for _, i := range l.byName {
 		if m := l.Roster.Members[i]; (isAlive(m) || gone && (!m.Doubtful || time.Since(m.Since) < protocol.RecentlyDown)) && l.matches(sel, m) {
@@ -103,13 +104,13 @@ func (l *memberList) Selected(sel *protocol.Selector, gone bool) []*starlingv1.M
 	return list
 }
 
-func (l *memberList) matches(sel *protocol.Selector, m *protocol.Member) bool {
+func (l *List) matches(sel *protocol.Selector, m *protocol.Member) bool {
 	return sel.Match(m.Entry) && (!sel.NotSelf || m.Entry.ID != l.Roster.Self)
 }
 
 // Find returns the index of the member with a name or ID, or -1. If several members have the name, it prefers one that is alive, and then
 // the newest process.
-func (l *memberList) Find(node string) int {
+func (l *List) Find(node string) int {
 	best := -1
 	first, _ := slices.BinarySearchFunc(l.byName, node, func(i int, name string) int {
 		if l.Roster.Members[i].Entry.Name < name {
@@ -140,7 +141,7 @@ func preferred(m, old *protocol.Member) bool {
 }
 
 // Similar suggests the name that a misspelled name may mean.
-func (l *memberList) Similar(name string) string {
+func (l *List) Similar(name string) string {
 	names := make([]string, 0, len(l.byName))
 	for _, i := range l.byName {
 		names = append(names, l.Roster.Members[i].Entry.Name)
@@ -152,7 +153,7 @@ func (l *memberList) Similar(name string) string {
 }
 
 // Sample selects n of the matching members at random.
-func (l *memberList) Sample(sel *protocol.Selector, n int) []peer.ID {
+func (l *List) Sample(sel *protocol.Selector, n int) []peer.ID {
 	ids := []peer.ID{}
 	now := time.Now()
 	for _, m := range l.Roster.Members {
@@ -166,7 +167,7 @@ func (l *memberList) Sample(sel *protocol.Selector, n int) []peer.ID {
 
 // Owner returns the index of the member that owns a key, or -1. Among the selected members that are alive and are not draining, this is the
 // one with the highest rank for the key. When a member leaves, only its own keys move.
-func (l *memberList) Owner(sel *protocol.Selector, key string) int {
+func (l *List) Owner(sel *protocol.Selector, key string) int {
 	owner, highest := -1, uint64(0)
 	for i, m := range l.Roster.Members {
 		if !isAlive(m) || m.Entry.Draining || !sel.Match(m.Entry) {
@@ -177,4 +178,27 @@ func (l *memberList) Owner(sel *protocol.Selector, key string) int {
 		}
 	}
 	return owner
+}
+
+// Select returns the index of the member with a name or ID.
+func (l *List) Select(node string) (int, *api.Error) {
+	if node == "" {
+		return -1, api.Errorf(api.BadRequest, "node is empty; set the name or ID of a member")
+	}
+	i := l.Find(node)
+	if i < 0 {
+		return -1, api.Errorf(api.NodeUnknown, "no member has the name or ID %.80q%s; run `starling members` to list the members", node, l.Similar(node))
+	}
+	return i, nil
+}
+
+// Targets returns the members that a multicall with the selector has as targets, sorted by name.
+func (l *List) Targets(sel *protocol.Selector) []peer.ID {
+	ids := []peer.ID{}
+	for _, i := range l.byName {
+		if m := l.Roster.Members[i]; l.matches(sel, m) && (sel.IDs != nil || m.IsTarget(time.Now())) {
+			ids = append(ids, m.Entry.ID)
+		}
+	}
+	return ids
 }

@@ -1,4 +1,4 @@
-package rpc
+package members
 
 import (
 	"sync"
@@ -10,23 +10,23 @@ import (
 // memberCache keeps the newest list and the changes that led to it.
 type memberCache struct {
 	mu       sync.Mutex // guards the rest
-	newest   *memberList
-	from, to *memberList // of changes
+	newest   *List
+	from, to *List // of changes
 	changes  []*starlingv1.MemberChange
 }
 
 // List returns the list for the present roster and links.
-func (c *memberCache) List(roster *protocol.Roster, linked *linkSet) *memberList {
+func (c *memberCache) List(roster *protocol.Roster, linked *linkSet) *List {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.newest == nil || c.newest.Roster != roster || c.newest.Linked != linked {
-		c.newest = newMemberList(roster, linked, c.newest)
+		c.newest = newList(roster, linked, c.newest)
 	}
 	return c.newest
 }
 
 // Changes returns the changes from one list to a newer one. All watchers that have seen the same list share the result.
-func (c *memberCache) Changes(from, to *memberList) []*starlingv1.MemberChange {
+func (c *memberCache) Changes(from, to *List) []*starlingv1.MemberChange {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.from != from || c.to != to {
@@ -38,7 +38,7 @@ func (c *memberCache) Changes(from, to *memberList) []*starlingv1.MemberChange {
 // compare returns the changes from one member list to a newer one. Each incarnation of a member gets one `up` and later one
 // `down` or `left`, also if the member went down and returned between the lists. The ends come before the beginnings, so that two
 // members with the same name are never up at the same time.
-func compare(from, to *memberList) []*starlingv1.MemberChange {
+func compare(from, to *List) []*starlingv1.MemberChange {
 	var changes []*starlingv1.MemberChange
 	add := func(k protocol.ChangeKind, m *starlingv1.Member) {
 		changes = append(changes, &starlingv1.MemberChange{Event: k.String(), Member: m})

@@ -1,4 +1,4 @@
-package rpc
+package members
 
 import (
 	"context"
@@ -37,16 +37,13 @@ func (st *standing) recalls() uint64 {
 	return st.saved.recalls()
 }
 
-// recall reads the members file. The first entry of the node must show that it is not established.
-func (s *Service) recall() {
-	s.standing.saved = &savedVoters{}
-	if s.cfg.Listing == nil {
-		return
+// recall returns the standing of a node that starts.
+func recall(cfg Config, roster *protocol.Roster) standing {
+	if cfg.Listing == nil {
+		return standing{saved: &savedVoters{}}
 	}
-	roster := s.mesh.Roster()
-	s.standing.saved, s.standing.fileErr = readVoters(s.cfg.MembersFile, s.cfg.Cluster, roster.Get(roster.Self).Entry)
-	s.standing.lacks = notJoined
-	s.announce()
+	saved, err := readVoters(cfg.MembersFile, cfg.Cluster, roster.Get(roster.Self).Entry)
+	return standing{lacks: notJoined, saved: saved, fileErr: err}
 }
 
 func (s *Service) standingNow() standing {
@@ -65,7 +62,7 @@ func (s *Service) Establish(ctx context.Context, d Discovery, log *slog.Logger) 
 	var absent []voter
 	var forgetAt time.Time
 	var seen *protocol.Roster
-	for pause := lookFirst; ; pause = min(2*pause, forgetEvery) {
+	for pause := lookFirst; ; pause = min(2*pause, ForgetEvery) {
 		cycle, roster := s.cfg.Life.State(), s.mesh.Roster()
 		if s.standingNow().lacks != "" && cycle.Has(life.Members) {
 			absent, forgetAt = s.seekEvidence(roster, d), time.Now().Add(life.ResetAfter)
@@ -77,7 +74,7 @@ func (s *Service) Establish(ctx context.Context, d Discovery, log *slog.Logger) 
 		leaving := cycle.Phase() == life.Leaving
 		if st := s.standingNow(); st.lacks == "" && (roster != seen || leaving || st.saved.Forced) {
 			seen = roster
-			s.noteVoters(roster, leaving && s.Status().GetMajority())
+			s.noteVoters(roster, leaving && s.HasMajority())
 		}
 		s.save(&file, log)
 		if leaving {
@@ -104,12 +101,12 @@ func (s *Service) seekEvidence(roster *protocol.Roster, d Discovery) (absent []v
 		lacks = lacksEvidence(roster, saved, s.cfg.Listing(), d.Withdrawn)
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.standing.lacks = lacks
+	s.mu.Unlock()
 	if lacks != "" {
 		return nil
 	}
-	s.announce()
+	s.cfg.Announce()
 	return absentVoters(saved.Voters, roster)
 }
 
@@ -144,11 +141,11 @@ func (s *Service) awaited(roster *protocol.Roster) []voter {
 // overrule applies `starling forget --force` to the saved voters. That makes them the newest ones.
 func (s *Service) overrule(selected map[string]bool) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	rest := slices.DeleteFunc(slices.Clone(s.standing.saved.Voters), func(v voter) bool { return selected[v.Name] || selected[v.ID] })
 	s.standing.saved = s.standing.saved.with(time.Now(), rest)
 	s.standing.saved.Forced = true
-	s.announce()
+	s.mu.Unlock()
+	s.cfg.Announce()
 	wake(s.voterNews)
 }
 

@@ -1,4 +1,4 @@
-package rpc
+package members
 
 import (
 	"fmt"
@@ -6,20 +6,23 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// listsAll is a discovery that has withdrawn no node.
-type listsAll struct{ listsNothing }
+// withdrawsAll is a discovery that has withdrawn all nodes, or none.
+type withdrawsAll bool
 
-func (listsAll) Withdrawn([]string) bool { return false }
+func (w withdrawsAll) Withdrawn([]string) bool { return bool(w) }
+func (withdrawsAll) Knows([]string) bool       { return false }
+func (withdrawsAll) Refresh()                  {}
 
 // rosterOf returns members in the order of their start. Each word is a name, with a state after a colon. The last one is the local node.
 func rosterOf(members string, joined time.Time) *protocol.Roster {
 	roster := &protocol.Roster{}
 	for i, word := range strings.Fields(members) {
 		name, state, _ := strings.Cut(word, ":")
-		m := newTestMember(byte(i+1), name)
+		m := &protocol.Member{Status: protocol.StatusAlive, Entry: &protocol.Entry{ID: peer.ID{0: byte(i + 1)}, Name: name}}
 		m.Entry.Started, m.Entry.Addrs, m.Since = uint64(i+1), []string{fmt.Sprint("10.0.0.", i+1, ":7827")}, joined.Add(-time.Minute)
 		switch state {
 		case "":
@@ -47,7 +50,7 @@ func TestYoungerMembersOnTheOtherSideShowThatANodeJoinedBeforeTheSplit(t *testin
 	joined := time.Now()
 	roster := rosterOf("a:down self c d e:down", joined)
 	roster.Self = roster.Members[1].Entry.ID
-	if joinedMinority(roster, joined, listsAll{}) {
+	if joinedMinority(roster, joined, withdrawsAll(false)) {
 		t.Error("it is provisional")
 	}
 }
@@ -71,10 +74,10 @@ func TestANewNodeIsProvisionalIfMostOlderMembersMayNotKnowIt(t *testing.T) {
 		"a b:left-before c:down new":                      true,
 	} {
 		roster := rosterOf(members, joined)
-		if got := joinedMinority(roster, joined, listsAll{}); got != want {
+		if got := joinedMinority(roster, joined, withdrawsAll(false)); got != want {
 			t.Errorf("%s: %t, want %t", members, got, want)
 		}
-		if joinedMinority(roster, joined, listsNothing{}) {
+		if joinedMinority(roster, joined, withdrawsAll(true)) {
 			t.Errorf("%s: it is provisional although discovery has withdrawn the others", members)
 		}
 	}

@@ -1,11 +1,10 @@
-package rpc
+package members
 
 import (
 	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
-	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // census is the number of members by status. A node that was restarted counts once.
@@ -45,11 +44,13 @@ func (c census) isMajorityOf(reached, expected int) bool {
 
 // expectedVoters returns the number of nodes that discovery lists, plus the living members that it has withdrawn. It is 0 if no source lists all nodes.
 // Withdrawn members do not stand in for listed ones, which may be their replacements on the other side of a partition.
-func (s *Service) expectedVoters(snap *starlingv1.Snapshot) int {
-	if snap.GetExpected() == 0 {
-		return 0
+func (s *Service) expectedVoters() int {
+	if s.cfg.Expected != nil {
+		if n, known := s.cfg.Expected(); known && n > 0 {
+			return n + int(s.unlisted.Load())
+		}
 	}
-	return int(snap.GetExpected()) + int(s.unlisted.Load())
+	return 0
 }
 
 // takeCensus counts the members of a roster. It ignores a process that has ended if a newer process has its name, or if an alive member

@@ -1,4 +1,4 @@
-package rpc
+package members
 
 import (
 	"context"
@@ -12,12 +12,12 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// ForgetMember removes members that are down or have left from all member lists. It returns when the local list has changed.
-func (s *Service) ForgetMember(ctx context.Context, r *starlingv1.ForgetMemberRequest) (*starlingv1.ForgetMemberResponse, error) {
+// Forget removes members that are down or have left from all member lists. It returns when the local list has changed.
+func (s *Service) Forget(ctx context.Context, r *starlingv1.ForgetMemberRequest) (*starlingv1.ForgetMemberResponse, error) {
 	if n := len(r.GetNodes()); n == 0 || n > protocol.MaxSelectIDs {
 		return nil, api.Errorf(api.BadRequest, "nodes has %d entries; it needs 1 to %d names or IDs", n, protocol.MaxSelectIDs)
 	}
-	l, selected := s.members(), map[string]bool{}
+	l, selected := s.List(), map[string]bool{}
 	response := &starlingv1.ForgetMemberResponse{}
 	for _, v := range s.awaited(l.Roster) {
 		for _, node := range []string{v.Name, v.ID} {
@@ -34,7 +34,7 @@ func (s *Service) ForgetMember(ctx context.Context, r *starlingv1.ForgetMemberRe
 		if selected[node] {
 			continue
 		}
-		i, err := selectMember(l, node)
+		i, err := l.Select(node)
 		if err != nil {
 			return nil, err
 		}
@@ -43,7 +43,7 @@ func (s *Service) ForgetMember(ctx context.Context, r *starlingv1.ForgetMemberRe
 		}
 		selected[node] = true
 	}
-	if !r.GetForce() && !s.Status().GetMajority() {
+	if !r.GetForce() && !s.HasMajority() {
 		return nil, api.Errorf(api.BadRequest, "this node has no majority, so the members may be running on the other side of a partition; "+
 			"if you are sure that they have stopped, use force")
 	}
@@ -97,9 +97,9 @@ type Discovery interface {
 }
 
 const (
-	// forgetEvery is the time between two checks for a member to forget. It is also the delay between two nodes: the one with the
+	// ForgetEvery is the time between two checks for a member to forget. It is also the delay between two nodes: the one with the
 	// lowest ID acts first, so that usually only one of them pings the cluster.
-	forgetEvery = 500 * time.Millisecond
+	ForgetEvery = 500 * time.Millisecond
 	// forgetRetry is the time after a ping without a majority until the next one.
 	forgetRetry = 5 * time.Second
 )
@@ -111,7 +111,7 @@ const (
 // member is forgotten at a time, because then a majority of the old list and one of the new list overlap (Ongaro, Consensus: Bridging
 // Theory and Practice, section 4.1). spec/Majority.tla has a model.
 func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Logger) {
-	ticks := time.NewTicker(forgetEvery)
+	ticks := time.NewTicker(ForgetEvery)
 	defer ticks.Stop()
 	var roster *protocol.Roster
 	var c census
@@ -141,13 +141,13 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 			next = peer.ID{}
 			continue
 		case m.Entry.ID != next:
-			next, due = m.Entry.ID, time.Now().Add(time.Duration(rankOfSelf(roster))*forgetEvery)
+			next, due = m.Entry.ID, time.Now().Add(time.Duration(rankOfSelf(roster))*ForgetEvery)
 		}
-		if time.Now().Before(due) || !s.Status().GetMajority() {
+		if time.Now().Before(due) || !s.HasMajority() {
 			continue
 		}
 		// The census is from before the ping. New members that replied may have become provisional since then.
-		if s.majorityReplies(ctx, c) && s.Status().GetMajority() && s.forget(ctx, []peer.ID{next}) == nil {
+		if s.majorityReplies(ctx, c) && s.HasMajority() && s.forget(ctx, []peer.ID{next}) == nil {
 			log.Info("member forgotten: it is down, and discovery no longer lists it", "peer", m.Entry.Name, "id", next.Short())
 		}
 		due = time.Now().Add(forgetRetry)
@@ -189,7 +189,6 @@ func rankOfSelf(roster *protocol.Roster) (rank int) {
 
 // majorityReplies pings all members, and reports whether more than half of those in the census reply.
 func (s *Service) majorityReplies(ctx context.Context, c census) bool {
-	r, err := s.Multicall(ctx, &starlingv1.MulticallRequest{Method: PingMethod, Timeout: "2s"})
-	replied := min(int(r.GetSummary().GetReplied()), c.Alive+c.Suspect) - c.Waiting
-	return err == nil && c.isMajorityOf(replied, s.expectedVoters(s.Status().GetSnapshot()))
+	replied, err := s.cfg.Ping(ctx)
+	return err == nil && c.isMajorityOf(min(replied, c.Alive+c.Suspect)-c.Waiting, s.expectedVoters())
 }
