@@ -122,6 +122,9 @@ func tombstonesOf(voters []voter) (list []protocol.Tombstone) {
 // noteVoters replaces the saved voters of an established node.
 func (s *Service) noteVoters(roster *protocol.Roster, left bool) {
 	voters := votersOf(roster)
+	if len(voters) == 1 && len(s.standingNow().saved.Voters) == 0 {
+		return // a node that has always been alone needs no file
+	}
 	recovered := s.standingNow().saved.Forced && s.cfg.Listing().reachesSeeds()
 	s.mu.Lock()
 	defer s.mu.Unlock()
