@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/panics"
@@ -36,6 +37,8 @@ type Manager struct {
 
 	reported []Contact // only loop uses it
 	logged   []logged  // by source; only loop uses it
+
+	inventory atomic.Pointer[Inventory] // nil after a change of the registry; stored only with mu
 
 	mu         sync.Mutex // guards the rest; it is never held during a call to another package
 	registry   *registry
@@ -150,6 +153,7 @@ func (m *Manager) Dialed(addr, node string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.registry.dialed(time.Now(), addr, node, err, rand.Float64())
+	m.inventory.Store(nil)
 }
 
 // Own reports that an address leads to this node although the node does not advertise it, for example a loopback address.
@@ -205,6 +209,7 @@ func (m *Manager) change(f func(now time.Time)) {
 	m.mu.Lock()
 	now := time.Now()
 	f(now)
+	m.inventory.Store(nil)
 	at := deadline.Later(now.Add(m.cfg.Debounce), m.selectedAt.Add(m.gap()))
 	m.dueAt = deadline.Earliest(m.dueAt, at)
 	m.mu.Unlock()
@@ -250,6 +255,7 @@ func (m *Manager) step(now time.Time) (next time.Time) {
 		return m.startAt
 	}
 	query := m.registry.tick(now)
+	m.inventory.Store(nil)
 	contacts, _ := m.registry.contacts(now)
 	health := make([]Health, len(m.sources))
 	for i := range m.sources {

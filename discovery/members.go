@@ -95,7 +95,7 @@ func (r *registry) dialed(now time.Time, addr, node string, err error, jitter fl
 		return
 	}
 	for rec := range r.byAddr[addr] {
-		rec.dialedAt, rec.dialErr = now, err
+		rec.dialedAt, rec.dialErr, rec.reached = now, err, node
 		if err == nil && node == r.cfg.Self {
 			rec.dialErr = ErrLedBack
 		}

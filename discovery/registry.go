@@ -55,7 +55,8 @@ type record struct {
 	dialedAt  time.Time     // zero: never
 	backoff   time.Duration // the current one after failed connections
 	notBefore time.Time
-	dialErr   error // of the last connection
+	dialErr   error  // of the last connection
+	reached   string // the node that responded to it
 
 	ended     ending // why the member at the address ended
 	endedAt   time.Time
@@ -78,6 +79,9 @@ type listing struct {
 	since     time.Time // start of the current period in which the source lists it
 	last      time.Time // last report
 	withdrawn time.Time // zero: the source lists it
+	// inList means that the source vouches for the candidate: it was not only in samples, and no later list lacks it. Unlike
+	// withdrawn, this does not depend on the rule for removal.
+	inList bool
 }
 
 func newRegistry(cfg Config, sources []Source) *registry {
@@ -106,12 +110,13 @@ func (r *registry) observe(now time.Time, source int, o Observation) {
 	switch o := o.(type) {
 	case Complete:
 		seen := r.add(now, source, o.Candidates, o.Skipped)
+		vouchFor(source, seen)
 		r.withdrawMissing(now, source, seen)
 		r.findSelf(now, s, seen)
 	case Partial:
 		r.add(now, source, o.Candidates, o.Skipped)
 	case Delta:
-		r.add(now, source, o.Upserts, nil)
+		vouchFor(source, r.add(now, source, o.Upserts, nil))
 		for _, key := range o.Withdrawn {
 			if rec := r.records[key]; rec != nil {
 				r.withdraw(now, rec.by(source))
@@ -122,6 +127,12 @@ func (r *registry) observe(now time.Time, source int, o Observation) {
 	}
 	if !s.isCache {
 		r.expireCache(now)
+	}
+}
+
+func vouchFor(source int, records map[string]*record) {
+	for _, rec := range records {
+		rec.by(source).inList = true
 	}
 }
 
@@ -219,6 +230,7 @@ func (r *registry) updateAddrs(rec *record, before []string) {
 	if !slices.ContainsFunc(after, func(a string) bool { return slices.Contains(before, a) }) {
 		// All addresses are new, such as those of a pod that a StatefulSet has replaced. What is known is about another process.
 		rec.dialedAt, rec.backoff, rec.notBefore, rec.dialErr, rec.ended = time.Time{}, 0, time.Time{}, nil, notEnded
+		rec.reached = ""
 	}
 	for _, a := range after {
 		if r.byAddr[a] == nil {

@@ -121,6 +121,8 @@ type Candidate struct {
 	// Labels contains up to 32 labels, such as zone, node, namespace and revision. Contacts are spread over the values of
 	// "zone".
 	Labels map[string]string `json:"labels,omitempty"`
+	// PodLabels are the labels of a pod, by which calls can select it.
+	PodLabels map[string]string `json:"pod_labels,omitempty"`
 	// Expires is the time at which the candidate is withdrawn unless the source reports it again. Zero means never. The time
 	// during which the source fails does not count.
 	Expires time.Time `json:"expires,omitzero"`
@@ -133,7 +135,7 @@ const LabelZone = "zone"
 func (c Candidate) Equal(d Candidate) bool {
 	return c.Key == d.Key && slices.Equal(c.Addrs, d.Addrs) && c.Host == d.Host &&
 		c.Ready == d.Ready && c.Serving == d.Serving && c.Terminating == d.Terminating &&
-		maps.Equal(c.Labels, d.Labels) && c.Expires.Equal(d.Expires)
+		maps.Equal(c.Labels, d.Labels) && maps.Equal(c.PodLabels, d.PodLabels) && c.Expires.Equal(d.Expires)
 }
 
 // Removal is the rule for forgetting a candidate that the source has withdrawn.

@@ -71,7 +71,11 @@ func (r *registry) withdrawMissing(now time.Time, source int, seen map[string]*r
 }
 
 func (r *registry) withdraw(at time.Time, l *listing) {
-	if l != nil && l.withdrawn.IsZero() && r.sources[l.source].removal != RemoveNever {
+	if l == nil {
+		return
+	}
+	l.inList = false
+	if l.withdrawn.IsZero() && r.sources[l.source].removal != RemoveNever {
 		l.withdrawn = at
 	}
 }

@@ -35,6 +35,8 @@ type pod struct {
 type details struct {
 	uid, name, namespace, service, hostname, node, zone, revision string
 
+	labels map[string]string // endpoint slices do not have them
+
 	ips  []string
 	port int32 // 0: there is no port with the configured name
 
@@ -108,7 +110,7 @@ func (c *converter) podPods(p *corev1.Pod) []pod {
 	d := details{
 		uid: string(p.UID), name: p.Name, namespace: p.Namespace, service: p.Spec.Subdomain, hostname: p.Spec.Hostname,
 		node: p.Spec.NodeName, zone: p.Labels[corev1.LabelTopologyZone], revision: cmp.Or(p.Labels[labelReplicaSet], p.Labels[labelController]),
-		port: c.cfg.port(), ready: ready, serving: ready, terminating: p.DeletionTimestamp != nil,
+		port: c.cfg.port(), ready: ready, serving: ready, terminating: p.DeletionTimestamp != nil, labels: p.Labels,
 	}
 	for _, ip := range p.Status.PodIPs {
 		d.ips = append(d.ips, ip.IP)
@@ -143,6 +145,7 @@ func (c *converter) add(pods []pod, d *details) []pod {
 	}
 	p := pod{Candidate: discovery.Candidate{
 		Key: d.uid, Host: d.name, Ready: tri(d.ready), Serving: tri(d.serving), Terminating: tri(d.terminating), Labels: map[string]string{},
+		PodLabels: d.labels,
 	}}
 	if p.Key == "" { // an endpoint that is not a pod
 		p.Key = netip.AddrPortFrom(ips[0], uint16(d.port)).String()

@@ -106,6 +106,9 @@ func (k *Kubernetes) channel(namespace string) string {
 	c.Kubeconfig, c.Context, c.ServiceAccount, c.QPS, c.Burst, c.Resync = "", "", "", 0, 0, 0
 	h := fnv.New64a()
 	_, _ = fmt.Fprintf(h, "%s %+v", namespace, c)
+	if c.Resource == Pods { // watchers on channel 2 do not forward the labels of pods
+		return fmt.Sprintf("kubernetes/3/%016x", h.Sum64())
+	}
 	return fmt.Sprintf("kubernetes/2/%016x", h.Sum64())
 }
 

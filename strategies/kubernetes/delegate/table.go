@@ -94,5 +94,8 @@ func hashOf(c *discovery.Candidate) uint64 {
 	for _, name := range slices.Sorted(maps.Keys(c.Labels)) {
 		parts = append(parts, name, c.Labels[name])
 	}
+	for _, name := range slices.Sorted(maps.Keys(c.PodLabels)) {
+		parts = append(parts, name, c.PodLabels[name])
+	}
 	return max(rendezvous.Rank(parts...), 1)
 }

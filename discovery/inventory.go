@@ -1,0 +1,91 @@
+package discovery
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// Inventory has the nodes of the sources that list all nodes, whether or not a sidecar runs there. It is never changed.
+type Inventory struct {
+	// Items is sorted by key. It includes withdrawn candidates for as long as they are known, because their last report
+	// still describes the member at the address.
+	Items []Item
+	// Answered means that such a source has reported a result.
+	Answered bool
+	// Unanswered is the name of such a source that has never reported a result, or empty.
+	Unanswered string
+	// Starting means that such a source has reported neither a result nor a failure.
+	Starting bool
+	// Failing is the name of the source whose last result is the oldest one among the failing sources, or empty.
+	Failing      string
+	FailingSince time.Time
+}
+
+// Item is a candidate of an [Inventory].
+type Item struct {
+	Candidate
+
+	Listed  bool      // it is in the last complete result of its source
+	Since   time.Time // since when the source lists it
+	Reached string    // ID of the node that responded to the last connection, or empty
+	DialErr error     // of the last connection; nil if there was none
+	DialAt  time.Time // the earliest time for the next connection
+}
+
+// Inventory returns the present inventory. It returns the same pointer until something changes, so that each call of an
+// application can ask for it.
+func (m *Manager) Inventory() *Inventory {
+	if cached := m.inventory.Load(); cached != nil {
+		return cached
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	inventory := m.registry.inventory()
+	m.inventory.Store(inventory)
+	return inventory
+}
+
+func (r *registry) inventory() *Inventory {
+	inventory := &Inventory{}
+	for _, s := range r.sources {
+		if s.listsAll() {
+			inventory.addSource(s)
+		}
+	}
+	for _, rec := range r.records {
+		var best *listing
+		for _, l := range rec.listings {
+			if r.sources[l.source].listsAll() && (best == nil || !best.inList && l.inList) {
+				best = l
+			}
+		}
+		if best != nil {
+			inventory.Items = append(inventory.Items, Item{
+				Candidate: best.cand, Listed: best.inList, Since: best.since,
+				Reached: rec.reached, DialErr: rec.dialErr, DialAt: rec.notBefore,
+			})
+		}
+	}
+	slices.SortFunc(inventory.Items, func(a, b Item) int { return strings.Compare(a.Key, b.Key) })
+	return inventory
+}
+
+// listsAll reports whether the source is configured to list all nodes.
+func (s *sourceState) listsAll() bool { return !s.isCache && !s.selfOptional }
+
+func (i *Inventory) addSource(s *sourceState) {
+	failing := !s.failingSince.IsZero()
+	switch {
+	case failing && s.health.LastClass == NotFound: // a name or a file that does not exist has no nodes
+		i.Answered = true
+	case s.health.LastSuccess.IsZero():
+		i.Unanswered = s.name
+		i.Starting = i.Starting || !failing
+	default:
+		i.Answered = true
+		if failing && (i.Failing == "" || s.failingSince.Before(i.FailingSince)) {
+			i.Failing, i.FailingSince = s.name, s.failingSince
+		}
+	}
+}
