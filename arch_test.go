@@ -46,6 +46,7 @@ var layers = []layer{
 		[]string{"overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory", "overlay/internal/state/...", "overlay/internal/multicall/..."},
 		[]string{"overlay/peer", "overlay/protocol"},
 	},
+	{"the comparison of members and instances is pure", []string{"internal/instances"}, []string{"overlay/peer", "overlay/protocol"}},
 	{"the overlay knows neither discovery nor applications", []string{"overlay/..."}, []string{"internal/memory"}},
 	{"discovery knows only addresses", []string{"discovery/..."}, nil},
 	{"the list of strategies", []string{"strategies"}, []string{"discovery", "strategies/..."}},
@@ -55,7 +56,7 @@ var layers = []layer{
 	{
 		"rpc knows only the vocabulary of the overlay",
 		[]string{"rpc/..."},
-		[]string{"overlay/peer", "overlay/protocol", "overlay/wire", "internal/api", "internal/codec", "internal/memory", "internal/permit", "internal/quota", "internal/rawsession"},
+		[]string{"overlay/peer", "overlay/protocol", "overlay/wire", "internal/api", "internal/codec", "internal/instances", "internal/memory", "internal/permit", "internal/quota", "internal/rawsession"},
 	},
 }
 

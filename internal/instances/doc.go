@@ -1,0 +1,8 @@
+// Package instances decides what "all" means for a call. It compares the members with the lists of discovery, by name,
+// selects the instances of a call, and judges which of their results count.
+//
+// An instance is one copy of an application. It is a member, or a source with a complete list reports it, or both. An
+// instance that a source lists and that a call cannot be sent to is missing.
+//
+// The package is pure. It does not call, wait or connect: package rpc does that with its answers.
+package instances

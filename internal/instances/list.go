@@ -1,0 +1,63 @@
+package instances
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+)
+
+// State is the place of an instance in its life. The values are those of the API.
+type State string
+
+// The states.
+const (
+	Starting    State = "starting"    // it does not serve users yet, or its readiness probe fails
+	Serving     State = "serving"     // it serves users
+	Terminating State = "terminating" // it was told to stop, and can still serve users
+)
+
+// List is what the sources with a complete list report. It is never changed.
+type List struct {
+	Records []Record
+	// Unanswered is the name of such a source if none of them has ever reported a result.
+	Unanswered string
+	// Starting means that the first query of such a source is still running.
+	Starting bool
+	// Failing is the name of a source that cannot be queried. Records has its last result.
+	Failing      string
+	FailingSince time.Time
+}
+
+// Record is what a source reports about one instance.
+type Record struct {
+	Key       string // stays the same while the source lists the instance
+	Addrs     []string
+	Pod       string // the name of the instance; empty if the source knows only addresses
+	Namespace string
+	Zone      string
+	Labels    map[string]string
+	State     State // empty if the source does not know it
+
+	Listed  bool      // false: the source has withdrawn it
+	Since   time.Time // since when the source lists it
+	Reached peer.ID   // the node that responded to the last connection; zero: none
+	Trouble string    // why the last connection failed; empty if it did not
+	ProbeAt time.Time // the earliest time for the next connection
+}
+
+// Incomplete returns why instances can be unknown, or an empty string.
+func (l *List) Incomplete() string {
+	if l.Unanswered == "" {
+		return ""
+	}
+	return fmt.Sprintf("the discovery source %s has not listed the instances yet", l.Unanswered)
+}
+
+// Age returns for how long the list may have been outdated.
+func (l *List) Age(now time.Time) time.Duration {
+	if l.Failing == "" {
+		return 0
+	}
+	return now.Sub(l.FailingSince)
+}

@@ -1,0 +1,116 @@
+package instances
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Selector selects instances. An instance must match every field that is set.
+type Selector struct {
+	protocol.Selector // what members publish about themselves
+
+	Workload string // see ValidWorkload
+	Labels   map[string]string
+	// WholeWorkloads lets each pod of a workload match Handler if one of them does.
+	WholeWorkloads bool
+	Require        Require
+}
+
+// NeedsTable reports whether the member list is not enough to apply the selector.
+func (s *Selector) NeedsTable() bool {
+	return s.Workload != "" || len(s.Labels) > 0 || s.WholeWorkloads
+}
+
+// IsPlain reports whether the selector has the same result in this table as in the member list alone. That is the case in a
+// healthy cluster, whose calls therefore need no selection here.
+func (t *Table) IsPlain(now time.Time, s *Selector) bool {
+	isMissing := func(i *Instance) bool { return !i.IsTarget(now) && s.Require.expects(i) }
+	return !s.NeedsTable() && (s.IDs != nil || !t.List.Starting && !slices.ContainsFunc(t.doubtful, isMissing))
+}
+
+// HasPods reports whether a source knows the names of pods.
+func (t *Table) HasPods() bool {
+	return slices.ContainsFunc(t.List.Records, func(r Record) bool { return r.Pod != "" })
+}
+
+// HasLabels reports whether a source knows the labels of instances.
+func (t *Table) HasLabels() bool {
+	return slices.ContainsFunc(t.List.Records, func(r Record) bool { return len(r.Labels) > 0 })
+}
+
+// Select returns the instances that have a result in a call, sorted by name: the members that are targets, and the missing
+// instances.
+func (t *Table) Select(now time.Time, s *Selector) []*Instance {
+	byName := *s
+	byName.IDs = slices.Clone(s.IDs)
+	for n, id := range s.IDs {
+		if m := t.Roster.Get(id); m != nil { // it may have restarted
+			byName.IDs[n] = t.byName[m.Entry.Name].Member.Entry.ID
+		}
+	}
+	matches := t.Matcher(now, &byName)
+	var selected []*Instance
+	for _, i := range t.all {
+		// A caller that names a member gets a result for it, however long it has been gone.
+		isNamed := s.IDs != nil && i.Member != nil
+		if (isNamed || i.IsTarget(now) || s.Require.expects(i)) && matches(i) {
+			selected = append(selected, i)
+		}
+	}
+	return selected
+}
+
+// Matcher returns a function that reports whether an instance of the table matches the selector.
+func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
+	// Tags, groups and methods of a pod are unknown until it has joined. The members of its workload stand for it.
+	hasMember, hasMatch, hasHandler := map[Workload]bool{}, map[Workload]bool{}, map[Workload]bool{}
+	published := protocol.Selector{Group: s.Group, Handler: s.Handler, Tags: s.Tags}
+	for _, i := range t.all {
+		if w := i.Workload; i.isPod() && i.IsTarget(now) {
+			hasMember[w] = true
+			hasMatch[w] = hasMatch[w] || published.Match(i.Member.Entry)
+			hasHandler[w] = hasHandler[w] || slices.Contains(i.Member.Entry.Handlers, s.Handler)
+		}
+	}
+	withoutHandler := s.Selector
+	withoutHandler.Handler = ""
+	return func(i *Instance) bool {
+		switch {
+		case s.Workload != "" && !i.Workload.is(s.Workload), !i.hasLabels(s.Labels):
+			return false
+		case i.Member == nil:
+			otherZone := s.Zone != "" && i.Record.Zone != "" && i.Record.Zone != s.Zone
+			return s.IDs == nil && !otherZone && (hasMatch[i.Workload] || !hasMember[i.Workload])
+		case s.NotSelf && i.Member.Entry.ID == t.Roster.Self:
+			return false
+		case s.WholeWorkloads && i.isPod() && hasHandler[i.Workload]:
+			return withoutHandler.Match(i.Member.Entry)
+		case !i.Member.TakesPart() && i.IsListed():
+			// Applications often disconnect before their sidecar ends, so its last methods prove nothing.
+			standsIn := i.isPod() && hasMatch[i.Workload] || len(i.Member.Entry.Handlers) == 0
+			return s.Match(i.Member.Entry) || standsIn && withoutHandler.Match(i.Member.Entry)
+		default:
+			return s.Match(i.Member.Entry)
+		}
+	}
+}
+
+// isPod reports whether a source has confirmed the workload of the instance. A node of another platform can have the name
+// of a pod by chance.
+func (i *Instance) isPod() bool {
+	return i.Record != nil && i.Record.Pod != "" && i.Workload.Name != ""
+}
+
+func (i *Instance) hasLabels(want map[string]string) bool {
+	for key, value := range want {
+		if i.Record == nil {
+			return false
+		}
+		if got, ok := i.Record.Labels[key]; !ok || got != value {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,210 @@
+package instances
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Instance is one copy of an application. At least one of Member and Record is set.
+type Instance struct {
+	Name     string           // of the member, or else of the pod, or else the address
+	Member   *protocol.Member // the present or the last process of its sidecar
+	Record   *Record
+	Workload Workload
+}
+
+// Table has each instance once. It is never changed, so that all calls can share it.
+type Table struct {
+	Roster *protocol.Roster
+	List   *List
+
+	all      []*Instance // sorted by name
+	byName   map[string]*Instance
+	byKey    map[string]*Instance // by Record.Key
+	doubtful []*Instance          // the listed ones without a living member, which are missing now or soon
+	// servingOnly has the methods whose routes set RequireServing.
+	servingOnly map[string]bool
+}
+
+// Compare returns the instances of a member list and a list from discovery.
+func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
+	t := &Table{
+		Roster: roster, List: list,
+		byName: map[string]*Instance{}, byKey: map[string]*Instance{}, servingOnly: map[string]bool{},
+	}
+	for _, m := range roster.Members {
+		t.addMember(now, m)
+	}
+	t.addRecords(now)
+	t.all = slices.SortedFunc(maps.Values(t.byName), func(a, b *Instance) int { return cmp.Compare(a.Name, b.Name) })
+	for _, i := range t.all {
+		if i.Record != nil && i.Record.Pod != "" {
+			i.Workload = workloadOf(i.Record.Pod, i.Record.Namespace)
+		} else if i.Member != nil {
+			// Sources omit pods, for example terminating ones. The chart names a node POD or POD.NAMESPACE.
+			pod, namespace, _ := strings.Cut(i.Name, ".")
+			i.Workload = workloadOf(pod, namespace)
+		}
+		if i.IsListed() && !i.IsLiving(now) {
+			t.doubtful = append(t.doubtful, i)
+		}
+	}
+	return t
+}
+
+// addMember adds a process. A name stands for one instance, because `executed` is a promise about the name.
+func (t *Table) addMember(now time.Time, m *protocol.Member) {
+	name := m.Entry.Name
+	if known := t.byName[name]; known == nil || isPreferred(now, m, known.Member) {
+		t.byName[name] = &Instance{Name: name, Member: m}
+	}
+	for _, group := range m.Entry.Groups {
+		if method, ok := strings.CutPrefix(group, ServingGroup); ok && m.TakesPart() {
+			t.servingOnly[method] = true
+		}
+	}
+}
+
+func isPreferred(now time.Time, m, other *protocol.Member) bool {
+	if m.IsTarget(now) != other.IsTarget(now) {
+		return m.IsTarget(now)
+	}
+	return m.Entry.Started > other.Entry.Started
+}
+
+// addRecords gives each record to its instance. A listed record that fits no member is an instance of its own.
+func (t *Table) addRecords(now time.Time) {
+	byAddr, families := map[string]*Instance{}, map[bool]bool{}
+	for _, m := range t.Roster.Members {
+		i := t.byName[m.Entry.Name]
+		for _, addr := range m.Entry.Addrs {
+			families[isIPv6(addr)] = true
+			if other := byAddr[addr]; i.Member == m && (other == nil || isPreferred(now, m, other.Member)) {
+				byAddr[addr] = i
+			}
+		}
+	}
+	for _, r := range t.recordsByRank() {
+		i := t.find(r, byAddr)
+		// A DNS name can have an address of each IP version for one instance, whose sidecar listens only on one of them.
+		isUsable := r.Pod != "" || slices.ContainsFunc(r.Addrs, func(a string) bool { return families[isIPv6(a)] })
+		if i == nil && r.Listed && isUsable {
+			i = t.addStranger(r, byAddr)
+		}
+		if i != nil {
+			i.Record, t.byKey[r.Key] = cmp.Or(i.Record, r), i
+		}
+	}
+}
+
+// recordsByRank returns the records so that the first one of an instance describes it best. An instance has several if
+// several sources list it, or if a new pod has the name or the address of an old one.
+func (t *Table) recordsByRank() []*Record {
+	rank := func(r *Record) int {
+		return slices.Index([]bool{r.Listed && r.State == Serving, r.Listed && r.State == Starting, r.State != "", true}, true)
+	}
+	records := make([]*Record, len(t.List.Records))
+	for i := range records {
+		records[i] = &t.List.Records[i]
+	}
+	slices.SortStableFunc(records, func(a, b *Record) int { return cmp.Compare(rank(a), rank(b)) })
+	return records
+}
+
+// find returns the instance that a record describes, or nil.
+func (t *Table) find(r *Record, byAddr map[string]*Instance) *Instance {
+	for _, name := range []string{r.Pod + "." + r.Namespace, r.Pod} {
+		if i := t.byName[name]; r.Pod != "" && i != nil && (i.Record == nil || i.Record.Namespace == r.Namespace) {
+			return i
+		}
+	}
+	for _, addr := range r.Addrs {
+		if i := byAddr[addr]; i != nil && i.fits(r) {
+			return i
+		}
+	}
+	// The address can be a second one of a member, or that of a load balancer.
+	if m := t.Roster.Get(r.Reached); m != nil && r.Reached != (peer.ID{}) && t.byName[m.Entry.Name].fits(r) {
+		return t.byName[m.Entry.Name]
+	}
+	return nil
+}
+
+// fits reports whether a record with the address of the instance describes it. Addresses of pods are used again, so it can
+// also describe a successor.
+func (i *Instance) fits(r *Record) bool {
+	return r.Pod == "" || i.Member != nil && (i.Member.TakesPart() || i.Member.Since.After(r.Since))
+}
+
+// addStranger adds an instance whose sidecar has never been a member.
+func (t *Table) addStranger(r *Record, byAddr map[string]*Instance) *Instance {
+	i := &Instance{Name: cmp.Or(r.Pod, r.Addrs[0])}
+	if t.byName[i.Name] != nil {
+		i.Name += "." + r.Namespace
+	}
+	t.byName[i.Name] = i
+	for _, addr := range r.Addrs {
+		byAddr[addr] = i
+	}
+	return i
+}
+
+func isIPv6(addr string) bool {
+	parsed, err := netip.ParseAddrPort(addr)
+	return err == nil && parsed.Addr().Is6()
+}
+
+// Named returns the instance with a name, or nil.
+func (t *Table) Named(name string) *Instance { return t.byName[name] }
+
+// Current returns what this table knows about an instance of an earlier one. Its name changes if it joins with another one.
+func (t *Table) Current(old *Instance) *Instance {
+	if old.Member != nil {
+		return cmp.Or(t.byName[old.Name], old)
+	}
+	if current := t.byKey[old.Record.Key]; current != nil {
+		return current
+	}
+	withdrawn := *old.Record
+	withdrawn.Listed, withdrawn.State = false, Terminating
+	return &Instance{Name: old.Name, Record: &withdrawn}
+}
+
+// Missing returns the instances that a source lists and that have no living member, sorted by name. It omits those that have
+// ended in an orderly way.
+func (t *Table) Missing() []*Instance {
+	return slices.DeleteFunc(slices.Clone(t.doubtful), func(i *Instance) bool { return i.State() == Terminating })
+}
+
+// IsListed reports whether a source with a complete list has the instance now.
+func (i *Instance) IsListed() bool { return i.Record != nil && i.Record.Listed }
+
+// IsTarget reports whether the overlay gives the instance a result in a call to all members.
+func (i *Instance) IsTarget(now time.Time) bool { return i.Member != nil && i.Member.IsTarget(now) }
+
+// IsMissing reports whether the overlay cannot give the instance its result: it has no sidecar, or it should have one again.
+func (i *Instance) IsMissing(now time.Time) bool {
+	return i.Member == nil || !i.IsTarget(now) && i.IsListed() && i.State() != Terminating
+}
+
+// IsLiving reports whether a call can reach the instance.
+func (i *Instance) IsLiving(now time.Time) bool { return i.IsTarget(now) && i.Member.TakesPart() }
+
+// Address returns the address of the sidecar.
+func (i *Instance) Address() string {
+	switch {
+	case i.Record != nil && (i.Member == nil || !i.Member.TakesPart()):
+		return i.Record.Addrs[0]
+	case len(i.Member.Entry.Addrs) > 0:
+		return i.Member.Entry.Addrs[0]
+	default:
+		return ""
+	}
+}
