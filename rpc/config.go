@@ -7,6 +7,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/panics"
 
+	"github.com/starlingmesh/starling/internal/instances"
 	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/permit"
@@ -63,6 +64,8 @@ type Config struct {
 	Listing func() Listing
 	// MembersFile is the path at which the node saves the members of the cluster with the name Cluster. It may be empty.
 	MembersFile, Cluster string
+	// Instances returns what the sources with a complete list report: the same pointer until that changes. It may be nil.
+	Instances func() *instances.List
 	// AddChecks adds to the status what other parts of the sidecar know: joined, ready, waiting and findings. It may be nil.
 	AddChecks func(*starlingv1.GetStatusResponse)
 	// Panics receives the panics of timers and goroutines. It can be nil.
@@ -103,7 +106,7 @@ func (c *Config) Check() error {
 
 // Revision is the revision of the API. Increase it when a request gets a field that an older sidecar must not ignore, and let the client
 // libraries check it.
-const Revision = 5
+const Revision = 6
 
 const (
 	// MetadataMax is the maximum number of key-value pairs that an application can add to a request.

@@ -47,7 +47,11 @@ func topicsOfStreams(prefix string) (names [protocol.Streams]string) {
 // headerOf returns the header of an abcast. Its content type is the topic, and its payload is a Selector of the API. That has
 // names, so that the next process of a selected node reports a gap.
 func headerOf(c *call, roster *protocol.Roster) protocol.CastBody {
-	sel, topic := &c.call.Select, addressOf(&c.call.Request)
+	// The call can name its targets because an instance is missing. If that one is running after all, it needs its gap.
+	sel, topic := &c.selector.Selector, addressOf(&c.call.Request)
+	if c.selector.NeedsTable() {
+		sel = &c.call.Select
+	}
 	targets := &starlingv1.Selector{Zone: sel.Zone, Group: sel.Group, Handler: sel.Handler, Tags: protocol.TagMap(sel.Tags), ExcludeSelf: sel.NotSelf}
 	for _, id := range sel.IDs {
 		targets.Nodes = append(targets.Nodes, cmp.Or(nodeName(roster, id), id.String()))

@@ -23,6 +23,8 @@ func (s *Service) snapshot(l *members.List) *starlingv1.Snapshot {
 			snap.Expected = uint32(n)
 		}
 	}
+	list := s.Instances().List
+	snap.StaleSource, snap.StaleSeconds = list.Failing, list.Age(time.Now()).Seconds()
 	setSize(snap, l.Roster.Revision, l.Alive)
 	snap.AgeSeconds = s.Members.Age().Seconds()
 	return snap
@@ -53,11 +55,15 @@ func (s *Service) membersChanged(out protocol.MembersChanged) {
 // ListMembers returns the selected members.
 func (s *Service) ListMembers(_ context.Context, r *starlingv1.ListMembersRequest) (*starlingv1.ListMembersResponse, error) {
 	l := s.members()
-	sel, err := selectionOf(l, r.GetSelect())
+	table := s.Instances()
+	sel, err := selectorOf(l, table, r.GetSelect())
 	if err != nil {
 		return nil, err
 	}
-	return &starlingv1.ListMembersResponse{Members: l.Selected(&sel, r.GetIncludeGone()), Snapshot: s.snapshot(l)}, nil
+	selected := membersOf(table, &sel)
+	return &starlingv1.ListMembersResponse{
+		Members: l.Selected(&selected, r.GetIncludeGone()), Snapshot: s.snapshot(l), Missing: missingOf(table, &sel),
+	}, nil
 }
 
 // GetOwner returns the member that owns a key. A call by key goes to the same member.
@@ -81,7 +87,7 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 	st.Snapshot, st.Phase = s.snapshot(l), string(s.cfg.Life.State().Phase())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st.Draining = s.draining
+	st.Draining = s.draining || s.terminating
 	return st
 }
 

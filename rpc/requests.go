@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/instances"
 	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -29,14 +30,17 @@ type order struct {
 	memory   *memory.Budget     // of the user
 	call     protocol.StartCall // without Ref and Budget
 	timeout  time.Duration
-	oneWay   bool                 // the caller does not wait for the targets
-	all      bool                 // of all applications on each target
-	snapshot *starlingv1.Snapshot // nil for a call or cast to one node
-	doubt    string               // why the target may not be the owner of the key
-	rolling  *rolling             // nil unless the targets are called in batches
-	split    *split               // nil unless it belongs to a batch of messages that are sent one by one
-	isPart   bool                 // it is one of them, and not the last
-	listing  bool                 // listTopics has made it
+	oneWay   bool                  // the caller does not wait for the targets
+	all      bool                  // of all applications on each target
+	snapshot *starlingv1.Snapshot  // nil for a call or cast to one node
+	doubt    string                // why the target may not be the owner of the key
+	selector instances.Selector    // of the application
+	table    *instances.Table      // at the start; nil unless the call has a result for each instance
+	plan     *plan                 // nil if one call of the overlay has all results
+	missing  []*instances.Instance // get their results at the end of a call without a plan
+	split    *split                // nil unless it belongs to a batch of messages that are sent one by one
+	isPart   bool                  // it is one of them, and not the last
+	listing  bool                  // listTopics has made it
 
 	congested bool // its application has a backlog, see flow.Message
 	slowed    bool // flow control has made it wait
@@ -91,10 +95,12 @@ func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order
 	default:
 		return nil, api.Errorf(api.BadRequest, "targets.applications is %.40q; it must be one or all", which)
 	}
-	if err = s.targets(o, r.GetTargets()); err == nil && r.GetRolling() != nil {
-		o.rolling, err = newRolling(r, s.members(), o.call.Select)
+	if r.GetRolling() != nil {
+		if o.plan, err = rollingPlan(r); err != nil {
+			return nil, err
+		}
 	}
-	return o, err
+	return o, s.targets(o, r.GetTargets())
 }
 
 func (s *Service) abcast(r *starlingv1.AbcastRequest) (*order, *api.Error) {
@@ -158,6 +164,7 @@ func (s *Service) newOrder(kind string, r interface {
 	o := &order{kind: kind, timeout: DefaultTimeout, call: protocol.StartCall{Request: protocol.Request{
 		Mode: protocol.ModeCall, Method: name, ContentType: contentType, Payload: data, Meta: protocol.TagList(r.GetMetadata()),
 	}}}
+	o.call.Select.Draining = true // the target decides, because a terminating one accepts calls
 	if t, ok := r.(interface{ GetTimeout() string }); ok {
 		o.timeout, err = api.Duration("timeout", t.GetTimeout(), DefaultTimeout, MaxTimeout)
 	}
@@ -243,19 +250,6 @@ func newEvent(r *protocol.Request, from protocol.PeerInfo) *starlingv1.Event {
 	e.event.Topic, e.event.OriginId, e.event.Origin = r.Method, from.ID.String(), from.Name
 	e.event.Payload, e.event.Metadata, e.event.Count = &e.payload, metadata(r), r.Count
 	return &e.event
-}
-
-// targets selects the nodes of a call.
-func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
-	list := s.members()
-	if o.call.Select, err = selectionOf(list, t); err != nil {
-		return err
-	}
-	if t.GetSample() > 0 {
-		o.call.Select.IDs = list.Sample(&o.call.Select, int(t.GetSample()))
-	}
-	o.snapshot = s.snapshot(list)
-	return nil
 }
 
 // target selects the one node of a call.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -34,9 +36,6 @@ func (s *Service) callVerdict(v *protocol.CallVerdict) {
 		s.addVerdict(c, v, c.verdict(v))
 		return
 	}
-	if !v.Extra {
-		c.summary.Asked += uint32(len(joined) - 1)
-	}
 	for _, nv := range joined {
 		s.addVerdict(c, v, nv)
 	}
@@ -46,14 +45,20 @@ func (s *Service) callVerdict(v *protocol.CallVerdict) {
 func (s *Service) addVerdict(c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict) {
 	nv.NodeId, nv.ElapsedSeconds, nv.Attempts, nv.Extra = v.Node.String(), v.Elapsed.Seconds(), uint32(v.Attempts), v.Extra
 	nv.Name = s.targetName(c, v)
+	if v.Node == (peer.ID{}) {
+		nv.NodeId = ""
+	}
 	held := s.hold(c, nv)
+	if c.table != nil {
+		s.judge(c, nv)
+	}
 	s.callTimes.Observe(c.call.Request.Method, nv.GetVerdict(), v.Elapsed)
 	s.observeResult(c, v, nv.GetName(), nv.GetVerdict(), nv.GetExecuted(), cmp.Or(nv.GetReason(), nv.GetError().GetMessage()))
 	if !nv.GetExtra() {
 		c.tally(nv)
 	}
-	if c.rolling != nil && !nv.GetExtra() {
-		c.rolling.count(v.Node, nv)
+	if c.plan != nil && !nv.GetExtra() {
+		c.plan.count(nv)
 		nv.ElapsedSeconds = time.Since(c.started).Seconds()
 	}
 	switch {
@@ -133,8 +138,11 @@ func (s *Service) hold(c *call, nv *starlingv1.NodeVerdict) (held int) {
 
 // tally adds the result of a target to the summary.
 func (c *call) tally(nv *starlingv1.NodeVerdict) {
-	if nv.GetVerdict() == delivered || nv.GetVerdict() == protocol.Replied.String() {
+	c.summary.Asked++
+	if api.Succeeded(nv) {
 		c.summary.Replied++
+	} else if nv.GetExcused() {
+		c.summary.Excused++
 	}
 	switch nv.GetExecuted() {
 	case protocol.ExecutedYes.String():

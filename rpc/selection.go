@@ -13,6 +13,7 @@ import (
 func selectionOf(l *members.List, t *starlingv1.Selector) (protocol.Selector, *api.Error) {
 	sel := protocol.Selector{
 		Zone: t.GetZone(), Group: t.GetGroup(), Handler: t.GetHandler(), Tags: protocol.TagList(t.GetTags()), NotSelf: t.GetExcludeSelf(),
+		Draining: true, // see newOrder
 	}
 	if n := len(t.GetNodes()); n > protocol.MaxSelectIDs {
 		return sel, api.Errorf(api.BadRequest, "targets.nodes has %d entries; the limit is %d", n, protocol.MaxSelectIDs)

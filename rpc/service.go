@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/internal/instances"
 	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/buckets"
@@ -35,7 +37,8 @@ type Service struct {
 	cfg     Config
 	mesh    Mesh
 	started time.Time
-	waiting sync.WaitGroup // calls of AwaitPeers in sessions, and answerTopics
+	table   atomic.Pointer[instances.Table] // see Instances
+	waiting sync.WaitGroup                  // calls of AwaitPeers in sessions, and answerTopics
 	// Entries is the replicated state. It has its own lock.
 	Entries *buckets.Service
 	// Members has the member list and the majority. Its lock may be taken while mu is held.
@@ -45,6 +48,8 @@ type Service struct {
 	mu       sync.Mutex
 	closed   bool
 	draining bool
+	// terminating means that the instance was told to stop. Other nodes see this one as draining, but it accepts calls.
+	terminating bool
 
 	lastRef uint64
 	calls   map[uint64]*call
@@ -191,10 +196,18 @@ func (s *Service) Close() {
 func (s *Service) Drain(on bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.draining != on {
-		s.draining = on
-		s.announce()
-	}
+	s.draining, s.terminating = on, s.terminating && on
+	s.announce()
+	return len(s.tasks) + len(s.fanOuts)
+}
+
+// Terminate announces that the instance was told to stop. Unlike after Drain, requests are accepted, because the applications
+// serve users until they exit. It returns the same as Drain.
+func (s *Service) Terminate() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.terminating = true
+	s.announce()
 	return len(s.tasks) + len(s.fanOuts)
 }
 
@@ -216,7 +229,7 @@ func (s *Service) Limits() Config { return s.cfg }
 func (s *Service) announce() {
 	maps.DeleteFunc(s.missed, func(method string, _ uint32) bool { return len(s.methods[method]) == 0 })
 	groups, tags := s.profile(nil)
-	up := protocol.UpdateSelf{Zone: s.cfg.Zone, Tags: tags, Draining: s.draining, Handlers: sortedKeys(s.methods), Groups: groups}
+	up := protocol.UpdateSelf{Zone: s.cfg.Zone, Tags: tags, Draining: s.draining || s.terminating, Handlers: sortedKeys(s.methods), Groups: groups}
 	s.Members.Describe(&up)
 	for _, a := range s.apps {
 		up.Streams |= uint16(a.topics.streams())
@@ -255,6 +268,9 @@ func (s *Service) profile(without *uint32) (groups []string, tags []protocol.Tag
 		maps.Copy(values, a.registered.tags)
 	}
 	maps.Copy(values, protocol.TagMap(s.cfg.Tags))
+	if s.terminating && len(values) < protocol.MaxTags {
+		values[instances.TerminatingTag] = "true"
+	}
 	return sortedKeys(joined), protocol.TagList(values)
 }
 

@@ -29,6 +29,11 @@ func DescribeResult(v *starlingv1.NodeVerdict) string {
 	if v.GetExtra() {
 		text = "(not a target of this call) " + text
 	}
+	if state := v.GetState(); v.GetExcused() {
+		text = "(" + state + ", does not count) " + text
+	} else if state != "" && state != "serving" {
+		text = "(" + state + ") " + text
+	}
 	text = strings.Join(strings.Fields(text), " ")
 	if utf8.RuneCountInString(text) > replyMax {
 		text = string([]rune(text)[:replyMax-1]) + "…"
@@ -46,6 +51,56 @@ func PayloadText(data []byte, contentType string) string {
 
 // DescribeSummary returns the line below a table of results.
 func DescribeSummary(s *starlingv1.Summary) string {
-	return fmt.Sprintf("%d of %d replied; executed: %d yes, %d no, %d maybe; %s",
-		s.GetReplied(), s.GetAsked(), s.GetExecutedYes(), s.GetExecutedNo(), s.GetExecutedMaybe(), human.Duration(s.GetElapsedSeconds()))
+	excused := ""
+	if s.GetExcused() > 0 {
+		excused = ", " + human.Count(s.GetExcused(), "does not count", "do not count")
+	}
+	return fmt.Sprintf("%d of %d replied%s; executed: %d yes, %d no, %d maybe; %s",
+		s.GetReplied(), s.GetAsked(), excused, s.GetExecutedYes(), s.GetExecutedNo(), s.GetExecutedMaybe(), human.Duration(s.GetElapsedSeconds()))
+}
+
+// The outcomes of a call with a result for each instance.
+const (
+	OutcomeAll     = "all"
+	OutcomeSome    = "some"
+	OutcomeNone    = "none"
+	OutcomeUnknown = "unknown"
+)
+
+// SetOutcome sets the outcome and the problem of a call whose results are counted.
+func SetOutcome(s *starlingv1.Summary, list *starlingv1.Snapshot) {
+	failed := s.GetAsked() - s.GetReplied() - s.GetExcused()
+	switch {
+	case s.GetAsked() == 0 && list.GetIncomplete() == "":
+		s.Outcome, s.Problem = OutcomeNone, "no node was called: no member matches the selection"
+	case s.GetAsked() > 0 && s.GetReplied() == 0:
+		s.Outcome, s.Problem = OutcomeNone, fmt.Sprintf("%d of %[1]d nodes did not succeed", s.GetAsked())
+	case failed > 0:
+		s.Outcome, s.Problem = OutcomeSome, fmt.Sprintf("%d of %d nodes did not succeed", failed, s.GetAsked())
+	case list.GetIncomplete() != "":
+		s.Outcome, s.Problem = OutcomeUnknown, "the list of nodes is incomplete: "+list.GetIncomplete()
+	default:
+		s.Outcome = OutcomeAll
+	}
+}
+
+// Outcome returns the outcome and the problem of a call for a caller that expects a number of replies. It completes the
+// summary of a sidecar that does not report an outcome.
+func Outcome(s *starlingv1.Summary, list *starlingv1.Snapshot, expect uint32) (outcome, problem string) {
+	if s.GetOutcome() == "" {
+		SetOutcome(s, list)
+	}
+	if s.GetOutcome() == OutcomeAll && s.GetReplied() < expect {
+		return OutcomeUnknown, fmt.Sprintf("%d of %d expected nodes replied", s.GetReplied(), expect)
+	}
+	return s.GetOutcome(), s.GetProblem()
+}
+
+// DescribeStale returns a line about an outdated list of instances, or an empty string.
+func DescribeStale(list *starlingv1.Snapshot) string {
+	if list.GetStaleSource() == "" {
+		return ""
+	}
+	return fmt.Sprintf("the list of instances is at least %.0fs old, because the discovery source %s fails",
+		list.GetStaleSeconds(), list.GetStaleSource())
 }

@@ -74,6 +74,7 @@ var comments = map[string]string{
 	"config.Route.Headers":             "Headers that the sidecar adds to each request. A value can come from a file (file:/path).",
 	"config.Route.Method":              "Name of the method that callers use. Required.",
 	"config.Route.PassHeaders":         "Headers that callers can set. The sidecar drops all others, except Content-Type and the trace context.",
+	"config.Route.Require":             "Which instances must succeed if a caller does not say it. members, the default: also the members that start or terminate. serving: only the instances that serve users.",
 	"config.Route.Socket":              "Path of a unix socket on which the application listens. The host in url is then only the header Host.",
 	"config.Route.Subpaths":            "Allows callers to append a path and a query to url, at most 1,024 bytes.",
 	"config.Route.URL":                 "URL of the endpoint. Required. The host must be 127.0.0.1, [::1] or localhost, unless socket is set.",

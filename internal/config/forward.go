@@ -24,6 +24,9 @@ type Route struct {
 	Headers map[string]Secret `yaml:"headers" secret:"values" eg:"{X-Api-Key: \"file:/run/secrets/api-key\"}"`
 	// Headers that callers can set. The sidecar drops all others, except Content-Type and the trace context.
 	PassHeaders []string `yaml:"pass_headers" eg:"[Host]"`
+	// Which instances must succeed if a caller does not say it. members, the default: also the members that start or
+	// terminate. serving: only the instances that serve users.
+	Require string `yaml:"require" eg:"serving"`
 }
 
 // Gateway configures the port for callers without a sidecar.
@@ -63,7 +66,10 @@ func (r *Route) reveal() forward.Route {
 	for name, value := range r.Headers {
 		headers[name] = value.Reveal()
 	}
-	return forward.Route{Method: r.Method, URL: r.URL, Socket: r.Socket, Verbs: r.Verbs, Subpaths: r.Subpaths, Headers: headers, PassHeaders: r.PassHeaders}
+	return forward.Route{
+		Method: r.Method, URL: r.URL, Socket: r.Socket, Verbs: r.Verbs, Subpaths: r.Subpaths, Headers: headers, PassHeaders: r.PassHeaders,
+		Require: r.Require,
+	}
 }
 
 func (g *Gateway) validate(v *validation) {

@@ -80,7 +80,7 @@ func (f *Forwarder) setLocked(r Route) error {
 		s.panics.Go(&f.running, s.run)
 	}
 	s.endpoint.Store(e)
-	if refused := s.app.Register(&starlingv1.Register{Methods: []string{r.Method}, Groups: []string{r.group()}}); refused != nil {
+	if refused := s.app.Register(&starlingv1.Register{Methods: []string{r.Method}, Groups: r.groups()}); refused != nil {
 		return refused
 	}
 	return nil

@@ -19,6 +19,7 @@ import (
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/instances"
 )
 
 const (
@@ -32,6 +33,7 @@ const (
 // A Route connects a method with an HTTP endpoint. config.Route describes the fields.
 type Route struct {
 	Method, URL, Socket string
+	Require             string
 	Verbs, PassHeaders  []string
 	Subpaths            bool
 	Headers             map[string]string
@@ -50,6 +52,9 @@ func (r *Route) Check(report func(key, what string)) {
 	}
 	if what := r.checkURL(); what != "" {
 		report("url", what)
+	}
+	if !slices.Contains([]instances.Require{"", instances.RequireMembers, instances.RequireServing}, instances.Require(r.Require)) {
+		report("require", fmt.Sprintf("must be members or serving, not %.40q", r.Require))
 	}
 	for _, verb := range r.Verbs {
 		if !isToken(verb) || verb != strings.ToUpper(verb) || verb == http.MethodConnect || verb == http.MethodTrace {
@@ -98,9 +103,13 @@ func (r *Route) checkURL() string {
 	return ""
 }
 
-// group returns the group in which a node publishes the route. It lets each gateway know the routes of all nodes.
-func (r *Route) group() string {
-	return api.ForwardGroup + r.Method + ":" + strings.ToLower(strings.Join(r.PassHeaders, ","))
+// groups returns the groups in which a node publishes the route. They let each caller know the routes of all nodes.
+func (r *Route) groups() []string {
+	groups := []string{api.ForwardGroup + r.Method + ":" + strings.ToLower(strings.Join(r.PassHeaders, ","))}
+	if r.Require == string(instances.RequireServing) {
+		groups = append(groups, instances.ServingGroup+r.Method)
+	}
+	return groups
 }
 
 // ParseGroup reports whether a group stands for a route of the method, and returns the headers that the route passes.

@@ -28,6 +28,7 @@ type call struct {
 	*starlingv1.MulticallRequest
 	expect        uint32
 	table, stream bool
+	hasServing    bool // the caller has set the option
 }
 
 // options has the options by name. They have the names and the meaning of the flags of `starling multicall`.
@@ -36,13 +37,10 @@ var options = map[string]func(c *call, value string) error{
 		c.Targets.Nodes = append(c.Targets.Nodes, strings.Split(v, ",")...)
 		return nil
 	},
-	"tag": func(c *call, v string) error {
-		key, value, ok := strings.Cut(v, "=")
-		if c.Targets.Tags[key] = value; !ok {
-			return errors.New("write key=value")
-		}
-		return nil
-	},
+	"tag":          func(c *call, v string) error { return pair(c.Targets.Tags, v) },
+	"label":        func(c *call, v string) error { return pair(c.Targets.Labels, v) },
+	"workload":     func(c *call, v string) error { c.Targets.Workload = v; return nil },
+	"require":      func(c *call, v string) error { c.Targets.Require = v; return nil },
 	"zone":         func(c *call, v string) error { c.Targets.Zone = v; return nil },
 	"group":        func(c *call, v string) error { c.Targets.Group = v; return nil },
 	"applications": func(c *call, v string) error { c.Targets.Applications = v; return nil },
@@ -55,7 +53,8 @@ var options = map[string]func(c *call, value string) error{
 	"output":       func(c *call, v string) error { return choose(&c.table, v, "table", "json") },
 	"stream":       func(c *call, v string) error { return choose(&c.stream, v, "true", "false") },
 	"serving": func(c *call, v string) error {
-		if c.Targets.Handler = v; v == "*" {
+		c.Targets.Handler, c.hasServing = v, true
+		if v == "*" {
 			c.Targets.Handler = ""
 		}
 		return nil
@@ -67,6 +66,15 @@ func (c *call) rolling() *starlingv1.Rolling {
 		c.Rolling = &starlingv1.Rolling{}
 	}
 	return c.Rolling
+}
+
+func pair(to map[string]string, text string) error {
+	key, value, ok := strings.Cut(text, "=")
+	if !ok {
+		return errors.New("write key=value")
+	}
+	to[key] = value
+	return nil
 }
 
 func count(to *uint32, text string) error {
@@ -116,14 +124,17 @@ func (g *Gateway) translate(r *http.Request, s *Settings, token string) (*call, 
 		return nil, refusef(http.StatusMethodNotAllowed, api.BadRequest, "no member forwards the method %.80q, so the verb must be POST", method)
 	}
 	c := &call{table: wantsTable(r), MulticallRequest: &starlingv1.MulticallRequest{
-		Method: method, Targets: &starlingv1.Selector{Tags: map[string]string{}}, Metadata: map[string]string{forward.VerbKey: r.Method},
+		Method: method, Metadata: map[string]string{forward.VerbKey: r.Method},
+		Targets: &starlingv1.Selector{Tags: map[string]string{}, Labels: map[string]string{}},
 	}}
-	if forwarded { // a node serves it even while its application is down, so the others belong to another service
-		c.Targets.Handler = method
-	}
 	query, refused := c.readOptions(r.Header, query)
 	if refused != nil {
 		return nil, refused
+	}
+	// A node serves a route even while its application is down, so nodes without it belong to another service. But a pod
+	// that lacks the route of its workload is a failure.
+	if t := c.Targets; forwarded && !c.hasServing && t.GetWorkload() == "" && len(t.GetLabels()) == 0 {
+		t.Handler, t.WholeWorkloads = method, true
 	}
 	if refused := c.setPath(rest[end:], query); refused != nil {
 		return nil, refused

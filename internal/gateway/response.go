@@ -94,21 +94,24 @@ func (w *response) call(ctx context.Context, calls *rpc.Service, c *call) error 
 			human.Duration(v.GetElapsedSeconds()), visible(api.DescribeResult(v)))
 	}
 	_ = t.Flush()
-	summarize(w, r.GetSummary(), problem)
+	summarize(w, r.GetSummary(), r.GetSnapshot(), problem)
 	return nil
 }
 
 // stream writes one result, or the end. The status is sent before the outcome is known, so it is never 200.
 func (w *response) stream(c *call, r *starlingv1.MulticallStreamResponse) (err error) {
 	w.begin(http.StatusAccepted)
-	_, problem := c.judge(r.GetEnd().GetSummary(), r.GetEnd().GetSnapshot())
+	end, problem := r.GetEnd(), ""
+	if end != nil {
+		_, problem = c.judge(end.GetSummary(), end.GetSnapshot())
+	}
 	switch v := r.GetVerdict(); {
 	case v != nil && w.table:
 		fmt.Fprintln(w, visible(fmt.Sprintf("%-9s %-20s %-13s %-6s %s", human.Duration(v.GetElapsedSeconds()), v.GetName(), v.GetVerdict(), v.GetExecuted(), api.DescribeResult(v))))
 	case v != nil:
 		err = w.json(nil, r)
 	case w.table:
-		summarize(w, r.GetEnd().GetSummary(), problem)
+		summarize(w, end.GetSummary(), end.GetSnapshot(), problem)
 	default:
 		err = w.json(&outcome{OK: problem == "", Problem: problem}, r)
 	}
@@ -135,8 +138,11 @@ func (w *response) json(o *outcome, m proto.Message) error {
 	return nil
 }
 
-func summarize(w io.Writer, s *starlingv1.Summary, problem string) {
+func summarize(w io.Writer, s *starlingv1.Summary, list *starlingv1.Snapshot, problem string) {
 	fmt.Fprintf(w, "\n%s\n", api.DescribeSummary(s))
+	if stale := api.DescribeStale(list); stale != "" {
+		fmt.Fprintln(w, stale)
+	}
 	if problem != "" {
 		fmt.Fprintln(w, "failed:", visible(problem))
 	}
@@ -144,20 +150,15 @@ func summarize(w io.Writer, s *starlingv1.Summary, problem string) {
 
 // judge returns the status of the response, and the reason if it is not 200.
 func (c *call) judge(s *starlingv1.Summary, list *starlingv1.Snapshot) (status int, problem string) {
-	named := len(c.GetTargets().GetNodes()) > 0 || c.GetTargets().GetSample() > 0
+	outcome, problem := api.Outcome(s, list, c.expect)
 	switch {
-	case s.GetReplied() < s.GetAsked():
-		return http.StatusBadGateway, fmt.Sprintf("%d of %d nodes did not succeed", s.GetAsked()-s.GetReplied(), s.GetAsked())
-	case list.GetIncomplete() != "":
-		return http.StatusServiceUnavailable, "the list of nodes is incomplete: " + list.GetIncomplete()
-	case s.GetAsked() == 0:
-		return http.StatusServiceUnavailable, "no node was called: no member matches the selection"
-	case s.GetReplied() < c.expect:
-		return http.StatusServiceUnavailable, fmt.Sprintf("%d of %d expected nodes replied", s.GetReplied(), c.expect)
-	case c.expect == 0 && !named && list.GetExpected() > list.GetSize():
-		return http.StatusServiceUnavailable, fmt.Sprintf("the list of nodes is incomplete: discovery lists %d nodes, but the cluster has %d members", list.GetExpected(), list.GetSize())
+	case outcome == api.OutcomeAll:
+		return http.StatusOK, ""
+	case outcome == api.OutcomeUnknown, s.GetAsked() == 0:
+		return http.StatusServiceUnavailable, problem
+	default:
+		return http.StatusBadGateway, problem
 	}
-	return http.StatusOK, ""
 }
 
 // visible replaces the characters with which a reply could change a terminal or the table.

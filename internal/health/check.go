@@ -38,6 +38,9 @@ func checkName(self *starlingv1.Member, members []*starlingv1.Member) *starlingv
 	return f
 }
 
+// namesRevision is the first revision of the API whose sidecars name the missing instances in a finding of their own.
+const namesRevision = 6
+
 func checkDiscovery(s *starlingv1.GetStatusResponse, expect uint32) *starlingv1.Finding {
 	alive, list := s.GetAlive()+s.GetSuspect(), s.GetSnapshot()
 	f := &starlingv1.Finding{
@@ -47,7 +50,7 @@ func checkDiscovery(s *starlingv1.GetStatusResponse, expect uint32) *starlingv1.
 	switch {
 	case expect > 0:
 		f.Ok, f.Saw = alive == expect, fmt.Sprintf("%d alive, %d expected", alive, expect)
-	case list.GetDiscovery() == "differs":
+	case list.GetDiscovery() == "differs" && s.GetApiRevision() < namesRevision:
 		f.Saw = fmt.Sprintf("%d alive, discovery lists %d", alive, list.GetExpected())
 	default:
 		f.Ok, f.Saw = true, fmt.Sprintf("%d alive", alive)
@@ -89,7 +92,7 @@ func checkPings(r *starlingv1.MulticallResponse) *starlingv1.Finding {
 	}
 	var failed []string
 	for _, v := range r.GetVerdicts() {
-		if v.GetVerdict() == "replied" {
+		if v.GetVerdict() == "replied" || v.GetExcused() {
 			continue
 		}
 		if f.GetOk() {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/life"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -146,6 +147,7 @@ func (d *Doctor) facts(now time.Time) Facts {
 		}
 	}
 	d.addRecent(&f)
+	f.Missing, f.Stale = d.Calls.Missing(), api.DescribeStale(s.GetSnapshot())
 	f.CacheFile, f.CacheError = found.Cache.Path, found.Cache.Degraded
 	f.CertificateFrom, f.CertificateEnds = d.Mesh.Certificate()
 	f.Nodes, f.Slowdowns = nodesOf(roster), d.Calls.Slowdowns()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // The names of the checks.
@@ -28,11 +29,13 @@ const (
 	CheckConflicts   = "conflicts"
 	CheckSaved       = "saved"
 	CheckConfig      = "config"
+	CheckInstances   = "instances"
 )
 
 // Checks has the name of each check that can fail, and what its failure means.
 var Checks = [][2]string{
 	{CheckJoined, "the node has not joined its cluster"},
+	{CheckInstances, "instances that discovery lists are no members"},
 	{CheckCertificate, "the node's certificate expires soon, or has expired"},
 	{CheckClock, "clocks of nodes differ by a minute or more"},
 	{CheckReach, "members to which others cannot connect"},
@@ -73,6 +76,8 @@ type Facts struct {
 	Nodes                            []Node
 	Down                             []Down
 	Strangers                        []Stranger
+	Missing                          []*starlingv1.MissingInstance
+	Stale                            string   // why the list of instances is outdated
 	Self                             string   // this node's name
 	Faults                           []string // that were injected on purpose, each with its end
 	Violations                       []Violations
@@ -141,7 +146,7 @@ func Check(f Facts) (Status, []Finding) {
 		}
 	}
 	findings = append(findings, f.Config.finding())
-	return status, slices.Concat(findings, f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(), []Finding{f.versions()}, f.strangers()) // their notes have a Fix
+	return status, slices.Concat(findings, f.instances(), f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(), []Finding{f.versions()}, f.strangers()) // their notes have a Fix
 }
 
 // violationFor is the time for which a violation is a problem. It is longer than the delay of the alert, which is ten minutes.

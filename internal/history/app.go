@@ -194,6 +194,9 @@ func (a *app) call(ctx context.Context, random *rand.Rand, n int) {
 		case "rolling":
 			e.Batch, e.Failures = 1+random.IntN(3), 1+random.IntN(2)
 			opts = append(opts, client.Batch(e.Batch), client.MaxFailures(e.Failures))
+			if random.IntN(2) == 0 { // so that sidecars restart between two batches
+				opts = append(opts, client.Pause(time.Second))
+			}
 		case "abcast":
 			send, opts = a.Abcast, append(opts, client.ConfirmHandler())
 		}

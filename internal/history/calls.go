@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -46,9 +47,9 @@ func (c *checker) checkResults(call Event, runs map[string]Event) {
 		switch {
 		case v.Name == "":
 			c.violate("a result has no name", call)
-		case seen[v.NodeID] || seen[v.Name] && !v.Extra:
+		case v.NodeID != "" && seen[v.NodeID], seen[v.Name] && (!v.Extra || call.Batch > 0):
 			c.violate("a node has two results", call)
-		case v.Executed == client.No && ran && !v.Extra:
+		case v.Executed == client.No && ran && (!v.Extra || call.Batch > 0):
 			c.violate("a call ran although its result is no", call, run)
 		case v.Executed == client.Yes && !ran:
 			c.violate("a call did not run although its result is yes", call)
@@ -74,17 +75,45 @@ func (c *checker) checkTargets(call Event) {
 
 // checkBatches checks that a rolling call omitted exactly the batches after the last allowed failure.
 func (c *checker) checkBatches(call Event) {
-	failures, stopped := 0, false
-	for i, v := range slices.DeleteFunc(slices.Clone(call.Results), func(v client.NodeVerdict) bool { return v.Extra }) {
-		stopped = stopped || i%call.Batch == 0 && failures >= call.Failures
-		omitted := v.Verdict == client.NotAttempted && v.Executed == client.No
-		if stopped && !omitted {
-			c.violate("a batch began after the stop", call)
-		} else if !stopped && omitted && strings.Contains(v.Reason, "has stopped") && !c.had(call.Node, call.Begin, call.End, Stopped) {
-			c.violate("a rolling call stopped too early", call)
+	results := slices.DeleteFunc(slices.Clone(call.Results), func(v client.NodeVerdict) bool { return v.Extra })
+	wrong := c.wrongBatch(call, results)
+	if wrong == "" {
+		return
+	}
+	// An instance that joins during the call has the place of its address, not that of its name. Then only the times show
+	// the order of the batches.
+	slices.SortStableFunc(results, func(a, b client.NodeVerdict) int {
+		if isOmitted(a) == isOmitted(b) {
+			return cmp.Compare(a.Elapsed, b.Elapsed)
+		} else if isOmitted(a) {
+			return 1
 		}
-		if !v.OK() {
+		return -1
+	})
+	hasNewcomer := c.had("", call.Begin-knownTime, call.End, Started)
+	if !hasNewcomer || c.wrongBatch(call, results) != "" {
+		c.violate(wrong, call)
+	}
+}
+
+func isOmitted(v client.NodeVerdict) bool {
+	return v.Verdict == client.NotAttempted && v.Executed == client.No
+}
+
+// wrongBatch returns the violation in the results of a rolling call, which are in the order of their batches.
+func (c *checker) wrongBatch(call Event, results []client.NodeVerdict) string {
+	failures, stopped := 0, false
+	for i, v := range results {
+		stopped = stopped || i%call.Batch == 0 && failures >= call.Failures
+		if stopped && !isOmitted(v) {
+			return "a batch began after the stop"
+		}
+		if !stopped && isOmitted(v) && strings.Contains(v.Reason, "has stopped") && !c.had(call.Node, call.Begin, call.End, Stopped) {
+			return "a rolling call stopped too early"
+		}
+		if !v.OK() && !v.Excused {
 			failures++
 		}
 	}
+	return ""
 }

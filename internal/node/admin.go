@@ -30,6 +30,9 @@ func (a *admin) Drain(_ context.Context, r *starlingv1.DrainRequest) (*starlingv
 	if r.GetUndo() && a.life.State().Phase() == life.Leaving {
 		return nil, api.ErrShuttingDown()
 	}
+	if r.GetTerminating() && !r.GetUndo() {
+		return &starlingv1.DrainResponse{Open: uint32(a.calls.Terminate())}, nil
+	}
 	return &starlingv1.DrainResponse{Open: uint32(a.calls.Drain(!r.GetUndo()))}, nil
 }
 

@@ -36,6 +36,7 @@ func (n *Node) Run(ctx context.Context) error {
 		},
 		n.followJoin,
 		n.probeVacancies,
+		n.probeMissing,
 		n.saver.Run,
 		n.apps.Run,
 		n.operators.Run,

@@ -127,7 +127,7 @@ contains a dot or a colon.
   lifecycle:
     preStop:
       exec:
-        command: [/starling, drain{{ if not $s.native }}, --wait, {{ printf "%ds" (int $s.waitSeconds) }}{{ end }}]
+        command: [/starling, drain, --terminating{{ if not $s.native }}, --wait, {{ printf "%ds" (int $s.waitSeconds) }}{{ end }}]
   resources:
     {{- toYaml $s.resources | nindent 4 }}
   securityContext:

@@ -109,7 +109,7 @@ data:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -240,7 +240,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -435,7 +435,7 @@ spec:
       lifecycle:
         preStop:
           exec:
-            command: [/starling, drain]
+            command: [/starling, drain, --terminating]
       resources:
         limits:
           ephemeral-storage: 1Gi

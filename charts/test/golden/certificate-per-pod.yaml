@@ -84,7 +84,7 @@ data:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -222,7 +222,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -424,7 +424,7 @@ spec:
       lifecycle:
         preStop:
           exec:
-            command: [/starling, drain]
+            command: [/starling, drain, --terminating]
       resources:
         limits:
           ephemeral-storage: 1Gi

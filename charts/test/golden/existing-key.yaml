@@ -82,7 +82,7 @@ data:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -217,7 +217,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -416,7 +416,7 @@ spec:
       lifecycle:
         preStop:
           exec:
-            command: [/starling, drain]
+            command: [/starling, drain, --terminating]
       resources:
         limits:
           ephemeral-storage: 1Gi

@@ -98,7 +98,7 @@ data:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -339,7 +339,7 @@ spec:
       lifecycle:
         preStop:
           exec:
-            command: [/starling, drain]
+            command: [/starling, drain, --terminating]
       resources:
         limits:
           ephemeral-storage: 1Gi

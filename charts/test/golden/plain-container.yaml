@@ -82,7 +82,7 @@ data:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain, --wait, 20s]
+                command: [/starling, drain, --terminating, --wait, 20s]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -216,7 +216,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain, --wait, 20s]
+                command: [/starling, drain, --terminating, --wait, 20s]
           resources:
             limits:
               ephemeral-storage: 1Gi

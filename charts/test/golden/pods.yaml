@@ -81,7 +81,7 @@ data:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -216,7 +216,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [/starling, drain]
+                command: [/starling, drain, --terminating]
           resources:
             limits:
               ephemeral-storage: 1Gi
@@ -415,7 +415,7 @@ spec:
       lifecycle:
         preStop:
           exec:
-            command: [/starling, drain]
+            command: [/starling, drain, --terminating]
       resources:
         limits:
           ephemeral-storage: 1Gi

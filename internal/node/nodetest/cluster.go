@@ -28,6 +28,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/memnet"
 	"github.com/starlingmesh/starling/internal/sock"
 	"github.com/starlingmesh/starling/overlay/keys"
@@ -54,6 +55,8 @@ type Options struct {
 	Config string
 	// ConfigOf returns more top-level keys for one node. It is called for each start and by Reconfigure. It can be nil.
 	ConfigOf func(n *Node) string
+	// Sources are used in addition to those of the configuration.
+	Sources []config.Source
 	// NoApps omits the application that serves EchoMethod and SleepMethod at each node.
 	NoApps bool
 }

@@ -127,6 +127,7 @@ func (n *Node) TryStart() error {
 	p.terminate = terminate
 	p.Node, err = node.New(ctx, node.Options{
 		Config: cfg, Load: load, Log: node.NewLogger(logWriter{n, p}, cfg.Log), Version: Version, MembersFile: n.MembersFile(),
+		Sources: n.c.options.Sources,
 		Network: overlay.Network{Listen: h.Listen, Dial: h.Dial, AwaitResume: h.AwaitResume},
 	})
 	if err != nil {

@@ -29,7 +29,10 @@ const (
 type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// End draining and accept new calls again.
-	Undo          bool `protobuf:"varint,1,opt,name=undo,proto3" json:"undo,omitempty"`
+	Undo bool `protobuf:"varint,1,opt,name=undo,proto3" json:"undo,omitempty"`
+	// The instance was told to stop. The node reports that, owns no keys and is not ready, but accepts
+	// calls for as long as its applications serve them.
+	Terminating   bool `protobuf:"varint,2,opt,name=terminating,proto3" json:"terminating,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -67,6 +70,13 @@ func (*DrainRequest) Descriptor() ([]byte, []int) {
 func (x *DrainRequest) GetUndo() bool {
 	if x != nil {
 		return x.Undo
+	}
+	return false
+}
+
+func (x *DrainRequest) GetTerminating() bool {
+	if x != nil {
+		return x.Terminating
 	}
 	return false
 }
@@ -1619,9 +1629,10 @@ var File_starling_v1_admin_proto protoreflect.FileDescriptor
 
 const file_starling_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x17starling/v1/admin.proto\x12\vstarling.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17starling/v1/types.proto\"\"\n" +
+	"\x17starling/v1/admin.proto\x12\vstarling.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17starling/v1/types.proto\"D\n" +
 	"\fDrainRequest\x12\x12\n" +
-	"\x04undo\x18\x01 \x01(\bR\x04undo\"#\n" +
+	"\x04undo\x18\x01 \x01(\bR\x04undo\x12 \n" +
+	"\vterminating\x18\x02 \x01(\bR\vterminating\"#\n" +
 	"\rDrainResponse\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\rR\x04open\"$\n" +
 	"\fLeaveRequest\x12\x14\n" +

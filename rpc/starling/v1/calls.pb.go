@@ -142,7 +142,7 @@ type Rolling struct {
 	// The time between two batches, for example "10s". The maximum is 10 minutes.
 	Pause string `protobuf:"bytes,2,opt,name=pause,proto3" json:"pause,omitempty"`
 	// No further batch begins when this many nodes have failed. Each verdict except `replied` is a
-	// failure. 0 selects the default, which is 1.
+	// failure, unless it is excused. 0 selects the default, which is 1.
 	MaxFailures uint32 `protobuf:"varint,3,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`
 	// The maximum time for all batches and pauses, at most 24 hours. A batch does not begin if less
 	// time is left than an earlier one needed. By default there is no limit, except the deadline of the

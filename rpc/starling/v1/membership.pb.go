@@ -84,7 +84,9 @@ type ListMembersResponse struct {
 	// The members, sorted by name.
 	Members []*Member `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	// A description of the whole member list.
-	Snapshot      *Snapshot `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Snapshot *Snapshot `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// The selected instances that are no living members, sorted by name.
+	Missing       []*MissingInstance `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,6 +131,13 @@ func (x *ListMembersResponse) GetMembers() []*Member {
 func (x *ListMembersResponse) GetSnapshot() *Snapshot {
 	if x != nil {
 		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *ListMembersResponse) GetMissing() []*MissingInstance {
+	if x != nil {
+		return x.Missing
 	}
 	return nil
 }
@@ -1034,10 +1043,11 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x1cstarling/v1/membership.proto\x12\vstarling.v1\x1a\x17starling/v1/types.proto\"f\n" +
 	"\x12ListMembersRequest\x12-\n" +
 	"\x06select\x18\x01 \x01(\v2\x15.starling.v1.SelectorR\x06select\x12!\n" +
-	"\finclude_gone\x18\x02 \x01(\bR\vincludeGone\"w\n" +
+	"\finclude_gone\x18\x02 \x01(\bR\vincludeGone\"\xaf\x01\n" +
 	"\x13ListMembersResponse\x12-\n" +
 	"\amembers\x18\x01 \x03(\v2\x13.starling.v1.MemberR\amembers\x121\n" +
-	"\bsnapshot\x18\x02 \x01(\v2\x15.starling.v1.SnapshotR\bsnapshot\"\x15\n" +
+	"\bsnapshot\x18\x02 \x01(\v2\x15.starling.v1.SnapshotR\bsnapshot\x126\n" +
+	"\amissing\x18\x03 \x03(\v2\x1c.starling.v1.MissingInstanceR\amissing\"\x15\n" +
 	"\x13WatchMembersRequest\"\x96\x01\n" +
 	"\x14WatchMembersResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\rR\brevision\x12-\n" +
@@ -1150,39 +1160,41 @@ var file_starling_v1_membership_proto_goTypes = []any{
 	(*Selector)(nil),             // 14: starling.v1.Selector
 	(*Member)(nil),               // 15: starling.v1.Member
 	(*Snapshot)(nil),             // 16: starling.v1.Snapshot
-	(*Key)(nil),                  // 17: starling.v1.Key
+	(*MissingInstance)(nil),      // 17: starling.v1.MissingInstance
+	(*Key)(nil),                  // 18: starling.v1.Key
 }
 var file_starling_v1_membership_proto_depIdxs = []int32{
 	14, // 0: starling.v1.ListMembersRequest.select:type_name -> starling.v1.Selector
 	15, // 1: starling.v1.ListMembersResponse.members:type_name -> starling.v1.Member
 	16, // 2: starling.v1.ListMembersResponse.snapshot:type_name -> starling.v1.Snapshot
-	15, // 3: starling.v1.WatchMembersResponse.members:type_name -> starling.v1.Member
-	4,  // 4: starling.v1.WatchMembersResponse.changes:type_name -> starling.v1.MemberChange
-	15, // 5: starling.v1.MemberChange.member:type_name -> starling.v1.Member
-	17, // 6: starling.v1.GetOwnerRequest.key:type_name -> starling.v1.Key
-	15, // 7: starling.v1.GetOwnerResponse.member:type_name -> starling.v1.Member
-	14, // 8: starling.v1.AwaitPeersRequest.select:type_name -> starling.v1.Selector
-	15, // 9: starling.v1.AwaitPeersResponse.members:type_name -> starling.v1.Member
-	15, // 10: starling.v1.GetStatusResponse.self:type_name -> starling.v1.Member
-	16, // 11: starling.v1.GetStatusResponse.snapshot:type_name -> starling.v1.Snapshot
-	12, // 12: starling.v1.GetStatusResponse.applications:type_name -> starling.v1.Application
-	13, // 13: starling.v1.GetStatusResponse.counters:type_name -> starling.v1.GetStatusResponse.CountersEntry
-	11, // 14: starling.v1.GetStatusResponse.findings:type_name -> starling.v1.Finding
-	0,  // 15: starling.v1.MembershipService.ListMembers:input_type -> starling.v1.ListMembersRequest
-	2,  // 16: starling.v1.MembershipService.WatchMembers:input_type -> starling.v1.WatchMembersRequest
-	5,  // 17: starling.v1.MembershipService.GetOwner:input_type -> starling.v1.GetOwnerRequest
-	7,  // 18: starling.v1.MembershipService.AwaitPeers:input_type -> starling.v1.AwaitPeersRequest
-	9,  // 19: starling.v1.MembershipService.GetStatus:input_type -> starling.v1.GetStatusRequest
-	1,  // 20: starling.v1.MembershipService.ListMembers:output_type -> starling.v1.ListMembersResponse
-	3,  // 21: starling.v1.MembershipService.WatchMembers:output_type -> starling.v1.WatchMembersResponse
-	6,  // 22: starling.v1.MembershipService.GetOwner:output_type -> starling.v1.GetOwnerResponse
-	8,  // 23: starling.v1.MembershipService.AwaitPeers:output_type -> starling.v1.AwaitPeersResponse
-	10, // 24: starling.v1.MembershipService.GetStatus:output_type -> starling.v1.GetStatusResponse
-	20, // [20:25] is the sub-list for method output_type
-	15, // [15:20] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	17, // 3: starling.v1.ListMembersResponse.missing:type_name -> starling.v1.MissingInstance
+	15, // 4: starling.v1.WatchMembersResponse.members:type_name -> starling.v1.Member
+	4,  // 5: starling.v1.WatchMembersResponse.changes:type_name -> starling.v1.MemberChange
+	15, // 6: starling.v1.MemberChange.member:type_name -> starling.v1.Member
+	18, // 7: starling.v1.GetOwnerRequest.key:type_name -> starling.v1.Key
+	15, // 8: starling.v1.GetOwnerResponse.member:type_name -> starling.v1.Member
+	14, // 9: starling.v1.AwaitPeersRequest.select:type_name -> starling.v1.Selector
+	15, // 10: starling.v1.AwaitPeersResponse.members:type_name -> starling.v1.Member
+	15, // 11: starling.v1.GetStatusResponse.self:type_name -> starling.v1.Member
+	16, // 12: starling.v1.GetStatusResponse.snapshot:type_name -> starling.v1.Snapshot
+	12, // 13: starling.v1.GetStatusResponse.applications:type_name -> starling.v1.Application
+	13, // 14: starling.v1.GetStatusResponse.counters:type_name -> starling.v1.GetStatusResponse.CountersEntry
+	11, // 15: starling.v1.GetStatusResponse.findings:type_name -> starling.v1.Finding
+	0,  // 16: starling.v1.MembershipService.ListMembers:input_type -> starling.v1.ListMembersRequest
+	2,  // 17: starling.v1.MembershipService.WatchMembers:input_type -> starling.v1.WatchMembersRequest
+	5,  // 18: starling.v1.MembershipService.GetOwner:input_type -> starling.v1.GetOwnerRequest
+	7,  // 19: starling.v1.MembershipService.AwaitPeers:input_type -> starling.v1.AwaitPeersRequest
+	9,  // 20: starling.v1.MembershipService.GetStatus:input_type -> starling.v1.GetStatusRequest
+	1,  // 21: starling.v1.MembershipService.ListMembers:output_type -> starling.v1.ListMembersResponse
+	3,  // 22: starling.v1.MembershipService.WatchMembers:output_type -> starling.v1.WatchMembersResponse
+	6,  // 23: starling.v1.MembershipService.GetOwner:output_type -> starling.v1.GetOwnerResponse
+	8,  // 24: starling.v1.MembershipService.AwaitPeers:output_type -> starling.v1.AwaitPeersResponse
+	10, // 25: starling.v1.MembershipService.GetStatus:output_type -> starling.v1.GetStatusResponse
+	21, // [21:26] is the sub-list for method output_type
+	16, // [16:21] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_membership_proto_init() }

@@ -2289,6 +2289,12 @@ func (m *NodeVerdict) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Excused {
+		e.Bool(14)
+	}
+	if m.State != "" {
+		e.Text(13, m.State)
+	}
 	if m.Application != "" {
 		e.Text(12, m.Application)
 	}
@@ -2361,6 +2367,10 @@ func (m *NodeVerdict) Decode(d *codec.Decoder) {
 			m.Extra = d.Bool()
 		case 12<<3 | 2:
 			m.Application = d.Text()
+		case 13<<3 | 2:
+			m.State = d.Text()
+		case 14<<3 | 0:
+			m.Excused = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2573,6 +2583,9 @@ func (m *ListMembersResponse) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	for _, v := range slices.Backward(m.Missing) {
+		e.Message(3, v)
+	}
 	if m.Snapshot != nil {
 		e.Message(2, m.Snapshot)
 	}
@@ -2600,6 +2613,16 @@ func (m *ListMembersResponse) Decode(d *codec.Decoder) {
 				m.Snapshot = &Snapshot{}
 			}
 			d.Message(m.Snapshot)
+		case 3<<3 | 2:
+			list := make([]MissingInstance, d.Count()) // one allocation is cheaper than many
+			m.Missing = slices.Grow(m.Missing, len(list))
+			for i := range list {
+				if i > 0 {
+					d.Next()
+				}
+				d.Message(&list[i])
+				m.Missing = append(m.Missing, &list[i])
+			}
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -3042,6 +3065,16 @@ func (m *Selector) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Require != "" {
+		e.Text(12, m.Require)
+	}
+	if m.WholeWorkloads {
+		e.Bool(11)
+	}
+	e.Map(10, m.Labels)
+	if m.Workload != "" {
+		e.Text(9, m.Workload)
+	}
 	if m.Applications != "" {
 		e.Text(8, m.Applications)
 	}
@@ -3086,6 +3119,14 @@ func (m *Selector) Decode(d *codec.Decoder) {
 			m.ExcludeSelf = d.Bool()
 		case 8<<3 | 2:
 			m.Applications = d.Text()
+		case 9<<3 | 2:
+			m.Workload = d.Text()
+		case 10<<3 | 2:
+			d.Map(&m.Labels)
+		case 11<<3 | 0:
+			m.WholeWorkloads = d.Bool()
+		case 12<<3 | 2:
+			m.Require = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -3164,6 +3205,12 @@ func (m *Snapshot) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.StaleSeconds != 0 {
+		e.Double(9, m.StaleSeconds)
+	}
+	if m.StaleSource != "" {
+		e.Text(8, m.StaleSource)
+	}
 	if m.Incomplete != "" {
 		e.Text(7, m.Incomplete)
 	}
@@ -3205,6 +3252,10 @@ func (m *Snapshot) Decode(d *codec.Decoder) {
 			m.Coverage = d.Double()
 		case 7<<3 | 2:
 			m.Incomplete = d.Text()
+		case 8<<3 | 2:
+			m.StaleSource = d.Text()
+		case 9<<3 | 1:
+			m.StaleSeconds = d.Double()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -3217,6 +3268,15 @@ func (m *Summary) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Excused != 0 {
+		e.Number(9, uint64(m.Excused))
+	}
+	if m.Problem != "" {
+		e.Text(8, m.Problem)
+	}
+	if m.Outcome != "" {
+		e.Text(7, m.Outcome)
+	}
 	if m.ElapsedSeconds != 0 {
 		e.Double(6, m.ElapsedSeconds)
 	}
@@ -3253,6 +3313,12 @@ func (m *Summary) Decode(d *codec.Decoder) {
 			m.ExecutedMaybe = uint32(d.Number())
 		case 6<<3 | 1:
 			m.ElapsedSeconds = d.Double()
+		case 7<<3 | 2:
+			m.Outcome = d.Text()
+		case 8<<3 | 2:
+			m.Problem = d.Text()
+		case 9<<3 | 0:
+			m.Excused = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -3329,6 +3395,49 @@ func (m *Member) Decode(d *codec.Decoder) {
 			m.Linked = d.Bool()
 		case 12<<3 | 2:
 			m.Version = d.Text()
+		default:
+			m.unknownFields = d.Unknown(m.unknownFields)
+		}
+	}
+}
+
+// Encode implements codec.Message.
+func (m *MissingInstance) Encode(e *codec.Encoder) {
+	if m == nil {
+		return
+	}
+	e.Unknown(m.unknownFields)
+	if m.ListedSeconds != 0 {
+		e.Double(5, m.ListedSeconds)
+	}
+	if m.Reason != "" {
+		e.Text(4, m.Reason)
+	}
+	if m.State != "" {
+		e.Text(3, m.State)
+	}
+	if m.Address != "" {
+		e.Text(2, m.Address)
+	}
+	if m.Name != "" {
+		e.Text(1, m.Name)
+	}
+}
+
+// Decode implements codec.Message.
+func (m *MissingInstance) Decode(d *codec.Decoder) {
+	for d.Next() {
+		switch d.Tag {
+		case 1<<3 | 2:
+			m.Name = d.Text()
+		case 2<<3 | 2:
+			m.Address = d.Text()
+		case 3<<3 | 2:
+			m.State = d.Text()
+		case 4<<3 | 2:
+			m.Reason = d.Text()
+		case 5<<3 | 1:
+			m.ListedSeconds = d.Double()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -148,7 +148,8 @@ func (*Payload_Json) isPayload_Body() {}
 
 // Selector selects the target nodes of a call. A node is selected only if it matches every field
 // that is set. An unset selector selects all members that are alive, suspect, or down for less than
-// 60 seconds, including the local node.
+// 60 seconds, including the local node. A call with results also selects the missing instances, which
+// a discovery source reports as serving and which are no members.
 type Selector struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Select these nodes by name or ID, at most 4,096. If one of them is not a member, the call
@@ -169,7 +170,21 @@ type Selector struct {
 	// Which applications of a node serve a multicall. With `one`, the default, one application handles
 	// the call, even if several processes serve the method. With `all`, each of them handles it, and
 	// the response has one result for each. Other requests ignore this field.
-	Applications  string `protobuf:"bytes,8,opt,name=applications,proto3" json:"applications,omitempty"`
+	Applications string `protobuf:"bytes,8,opt,name=applications,proto3" json:"applications,omitempty"`
+	// Select the pods of this Deployment, StatefulSet or DaemonSet, as [KIND/]NAME[.NAMESPACE], such as
+	// "cart" or "deployment/cart". This field and the following ones need revision 6 of the API.
+	Workload string `protobuf:"bytes,9,opt,name=workload,proto3" json:"workload,omitempty"`
+	// Select the instances that have all of these labels in their discovery source. The source
+	// kubernetes knows the labels of pods only with `resource: pods`.
+	Labels map[string]string `protobuf:"bytes,10,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// With handler, also select the other pods of each workload in which a member serves that method.
+	WholeWorkloads bool `protobuf:"varint,11,opt,name=whole_workloads,json=wholeWorkloads,proto3" json:"whole_workloads,omitempty"`
+	// Which instances must succeed for the outcome `all`. With `members`, these are the serving instances
+	// and all members, except terminating ones whose application has exited. With `serving`, they are
+	// only the instances that serve during the whole call. With `all`, they also include starting
+	// instances that are no members. The default is `members`, unless the route of the method sets
+	// `serving`. Requests without results ignore this field.
+	Require       string `protobuf:"bytes,12,opt,name=require,proto3" json:"require,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -256,6 +271,34 @@ func (x *Selector) GetExcludeSelf() bool {
 func (x *Selector) GetApplications() string {
 	if x != nil {
 		return x.Applications
+	}
+	return ""
+}
+
+func (x *Selector) GetWorkload() string {
+	if x != nil {
+		return x.Workload
+	}
+	return ""
+}
+
+func (x *Selector) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Selector) GetWholeWorkloads() bool {
+	if x != nil {
+		return x.WholeWorkloads
+	}
+	return false
+}
+
+func (x *Selector) GetRequire() string {
+	if x != nil {
+		return x.Require
 	}
 	return ""
 }
@@ -384,9 +427,10 @@ func (x *AppError) GetDetails() *Payload {
 // NodeVerdict is the result of a call on one node.
 type NodeVerdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of the node, 32 hexadecimal digits.
+	// The ID of the node, 32 hexadecimal digits. It is empty for an instance that has never been a member.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// The name of the node.
+	// The name of the node. An instance that has never been a member has the name of its pod, or else its
+	// address.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The outcome in one word, such as `replied` or `timed_out`. `starling errors` explains each.
 	Verdict string `protobuf:"bytes,3,opt,name=verdict,proto3" json:"verdict,omitempty"`
@@ -409,7 +453,12 @@ type NodeVerdict struct {
 	// The node was not a target of the call, because it joined the cluster during the call.
 	Extra bool `protobuf:"varint,11,opt,name=extra,proto3" json:"extra,omitempty"`
 	// The name of the application, if the call asked for all applications of each node.
-	Application   string `protobuf:"bytes,12,opt,name=application,proto3" json:"application,omitempty"`
+	Application string `protobuf:"bytes,12,opt,name=application,proto3" json:"application,omitempty"`
+	// The state of the instance: `starting`, `serving` or `terminating`. It is empty in a call to one node.
+	State string `protobuf:"bytes,13,opt,name=state,proto3" json:"state,omitempty"`
+	// The call did not succeed on this instance, but that does not affect the outcome. See
+	// Selector.require.
+	Excused       bool `protobuf:"varint,14,opt,name=excused,proto3" json:"excused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -528,6 +577,20 @@ func (x *NodeVerdict) GetApplication() string {
 	return ""
 }
 
+func (x *NodeVerdict) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *NodeVerdict) GetExcused() bool {
+	if x != nil {
+		return x.Excused
+	}
+	return false
+}
+
 // Snapshot describes the member list of the local node at the start of a call.
 type Snapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -546,7 +609,11 @@ type Snapshot struct {
 	Coverage float64 `protobuf:"fixed64,6,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	// If not empty, members can be missing, because the local node has not reached the nodes that
 	// discovery names. The text has the reason, for people.
-	Incomplete    string `protobuf:"bytes,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete string `protobuf:"bytes,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// The name of a discovery source that cannot be queried. Calls use its last list of instances.
+	StaleSource string `protobuf:"bytes,8,opt,name=stale_source,json=staleSource,proto3" json:"stale_source,omitempty"`
+	// For how long that source has failed. Its list is at least this old.
+	StaleSeconds  float64 `protobuf:"fixed64,9,opt,name=stale_seconds,json=staleSeconds,proto3" json:"stale_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -630,6 +697,20 @@ func (x *Snapshot) GetIncomplete() string {
 	return ""
 }
 
+func (x *Snapshot) GetStaleSource() string {
+	if x != nil {
+		return x.StaleSource
+	}
+	return ""
+}
+
+func (x *Snapshot) GetStaleSeconds() float64 {
+	if x != nil {
+		return x.StaleSeconds
+	}
+	return 0
+}
+
 // Summary counts the results of a call.
 type Summary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -645,8 +726,16 @@ type Summary struct {
 	ExecutedMaybe uint32 `protobuf:"varint,5,opt,name=executed_maybe,json=executedMaybe,proto3" json:"executed_maybe,omitempty"`
 	// The duration of the call.
 	ElapsedSeconds float64 `protobuf:"fixed64,6,opt,name=elapsed_seconds,json=elapsedSeconds,proto3" json:"elapsed_seconds,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The outcome of the whole call: `all` (it succeeded on each instance that counts), `some`, `none`
+	// (it succeeded nowhere), or `unknown` (no instance failed, but some may be unknown). It is empty
+	// before revision 6 of the API.
+	Outcome string `protobuf:"bytes,7,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// Why the outcome is not `all`, for people.
+	Problem string `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The number of results that are excused.
+	Excused       uint32 `protobuf:"varint,9,opt,name=excused,proto3" json:"excused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Summary) Reset() {
@@ -721,6 +810,109 @@ func (x *Summary) GetElapsedSeconds() float64 {
 	return 0
 }
 
+func (x *Summary) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *Summary) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Summary) GetExcused() uint32 {
+	if x != nil {
+		return x.Excused
+	}
+	return 0
+}
+
+// MissingInstance is an instance that a discovery source lists and that is no living member.
+type MissingInstance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name that it has in results.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The address at which its sidecar should listen.
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// `starting` or `serving`.
+	State string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	// What is known about the cause, for people.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// For how long the source has listed it.
+	ListedSeconds float64 `protobuf:"fixed64,5,opt,name=listed_seconds,json=listedSeconds,proto3" json:"listed_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingInstance) Reset() {
+	*x = MissingInstance{}
+	mi := &file_starling_v1_types_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingInstance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingInstance) ProtoMessage() {}
+
+func (x *MissingInstance) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_types_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingInstance.ProtoReflect.Descriptor instead.
+func (*MissingInstance) Descriptor() ([]byte, []int) {
+	return file_starling_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MissingInstance) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MissingInstance) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *MissingInstance) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *MissingInstance) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *MissingInstance) GetListedSeconds() float64 {
+	if x != nil {
+		return x.ListedSeconds
+	}
+	return 0
+}
+
 // Member is one node as the local node sees it.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -756,7 +948,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_starling_v1_types_proto_msgTypes[7]
+	mi := &file_starling_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +960,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_types_proto_msgTypes[7]
+	mi := &file_starling_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +973,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_starling_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_starling_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Member) GetNodeId() string {
@@ -878,7 +1070,7 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tH\x00R\x04text\x12,\n" +
 	"\x04json\x18\x03 \x01(\v2\x16.google.protobuf.ValueH\x00R\x04json\x12!\n" +
 	"\fcontent_type\x18\x04 \x01(\tR\vcontentTypeB\x06\n" +
-	"\x04body\"\xb1\x02\n" +
+	"\x04body\"\x86\x04\n" +
 	"\bSelector\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x123\n" +
 	"\x04tags\x18\x02 \x03(\v2\x1f.starling.v1.Selector.TagsEntryR\x04tags\x12\x12\n" +
@@ -887,8 +1079,16 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\ahandler\x18\x05 \x01(\tR\ahandler\x12\x16\n" +
 	"\x06sample\x18\x06 \x01(\rR\x06sample\x12!\n" +
 	"\fexclude_self\x18\a \x01(\bR\vexcludeSelf\x12\"\n" +
-	"\fapplications\x18\b \x01(\tR\fapplications\x1a7\n" +
+	"\fapplications\x18\b \x01(\tR\fapplications\x12\x1a\n" +
+	"\bworkload\x18\t \x01(\tR\bworkload\x129\n" +
+	"\x06labels\x18\n" +
+	" \x03(\v2!.starling.v1.Selector.LabelsEntryR\x06labels\x12'\n" +
+	"\x0fwhole_workloads\x18\v \x01(\bR\x0ewholeWorkloads\x12\x18\n" +
+	"\arequire\x18\f \x01(\tR\arequire\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"-\n" +
 	"\x03Key\x12\x10\n" +
@@ -897,7 +1097,7 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\bAppError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
-	"\adetails\x18\x03 \x01(\v2\x14.starling.v1.PayloadR\adetails\"\xf8\x02\n" +
+	"\adetails\x18\x03 \x01(\v2\x14.starling.v1.PayloadR\adetails\"\xa8\x03\n" +
 	"\vNodeVerdict\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -911,7 +1111,9 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\x05error\x18\n" +
 	" \x01(\v2\x15.starling.v1.AppErrorR\x05error\x12\x14\n" +
 	"\x05extra\x18\v \x01(\bR\x05extra\x12 \n" +
-	"\vapplication\x18\f \x01(\tR\vapplication\"\xd1\x01\n" +
+	"\vapplication\x18\f \x01(\tR\vapplication\x12\x14\n" +
+	"\x05state\x18\r \x01(\tR\x05state\x12\x18\n" +
+	"\aexcused\x18\x0e \x01(\bR\aexcused\"\x99\x02\n" +
 	"\bSnapshot\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\rR\brevision\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\rR\x04size\x12\x1f\n" +
@@ -922,7 +1124,9 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\bcoverage\x18\x06 \x01(\x01R\bcoverage\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\a \x01(\tR\n" +
-	"incomplete\"\xcd\x01\n" +
+	"incomplete\x12!\n" +
+	"\fstale_source\x18\b \x01(\tR\vstaleSource\x12#\n" +
+	"\rstale_seconds\x18\t \x01(\x01R\fstaleSeconds\"\x9b\x02\n" +
 	"\aSummary\x12\x14\n" +
 	"\x05asked\x18\x01 \x01(\rR\x05asked\x12\x18\n" +
 	"\areplied\x18\x02 \x01(\rR\areplied\x12!\n" +
@@ -930,7 +1134,16 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\vexecuted_no\x18\x04 \x01(\rR\n" +
 	"executedNo\x12%\n" +
 	"\x0eexecuted_maybe\x18\x05 \x01(\rR\rexecutedMaybe\x12'\n" +
-	"\x0felapsed_seconds\x18\x06 \x01(\x01R\x0eelapsedSeconds\"\x87\x03\n" +
+	"\x0felapsed_seconds\x18\x06 \x01(\x01R\x0eelapsedSeconds\x12\x18\n" +
+	"\aoutcome\x18\a \x01(\tR\aoutcome\x12\x18\n" +
+	"\aproblem\x18\b \x01(\tR\aproblem\x12\x18\n" +
+	"\aexcused\x18\t \x01(\rR\aexcused\"\x94\x01\n" +
+	"\x0fMissingInstance\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\tR\x05state\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12%\n" +
+	"\x0elisted_seconds\x18\x05 \x01(\x01R\rlistedSeconds\"\x87\x03\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -962,32 +1175,35 @@ func file_starling_v1_types_proto_rawDescGZIP() []byte {
 	return file_starling_v1_types_proto_rawDescData
 }
 
-var file_starling_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_starling_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_starling_v1_types_proto_goTypes = []any{
-	(*Payload)(nil),        // 0: starling.v1.Payload
-	(*Selector)(nil),       // 1: starling.v1.Selector
-	(*Key)(nil),            // 2: starling.v1.Key
-	(*AppError)(nil),       // 3: starling.v1.AppError
-	(*NodeVerdict)(nil),    // 4: starling.v1.NodeVerdict
-	(*Snapshot)(nil),       // 5: starling.v1.Snapshot
-	(*Summary)(nil),        // 6: starling.v1.Summary
-	(*Member)(nil),         // 7: starling.v1.Member
-	nil,                    // 8: starling.v1.Selector.TagsEntry
-	nil,                    // 9: starling.v1.Member.TagsEntry
-	(*structpb.Value)(nil), // 10: google.protobuf.Value
+	(*Payload)(nil),         // 0: starling.v1.Payload
+	(*Selector)(nil),        // 1: starling.v1.Selector
+	(*Key)(nil),             // 2: starling.v1.Key
+	(*AppError)(nil),        // 3: starling.v1.AppError
+	(*NodeVerdict)(nil),     // 4: starling.v1.NodeVerdict
+	(*Snapshot)(nil),        // 5: starling.v1.Snapshot
+	(*Summary)(nil),         // 6: starling.v1.Summary
+	(*MissingInstance)(nil), // 7: starling.v1.MissingInstance
+	(*Member)(nil),          // 8: starling.v1.Member
+	nil,                     // 9: starling.v1.Selector.TagsEntry
+	nil,                     // 10: starling.v1.Selector.LabelsEntry
+	nil,                     // 11: starling.v1.Member.TagsEntry
+	(*structpb.Value)(nil),  // 12: google.protobuf.Value
 }
 var file_starling_v1_types_proto_depIdxs = []int32{
-	10, // 0: starling.v1.Payload.json:type_name -> google.protobuf.Value
-	8,  // 1: starling.v1.Selector.tags:type_name -> starling.v1.Selector.TagsEntry
-	0,  // 2: starling.v1.AppError.details:type_name -> starling.v1.Payload
-	0,  // 3: starling.v1.NodeVerdict.payload:type_name -> starling.v1.Payload
-	3,  // 4: starling.v1.NodeVerdict.error:type_name -> starling.v1.AppError
-	9,  // 5: starling.v1.Member.tags:type_name -> starling.v1.Member.TagsEntry
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	12, // 0: starling.v1.Payload.json:type_name -> google.protobuf.Value
+	9,  // 1: starling.v1.Selector.tags:type_name -> starling.v1.Selector.TagsEntry
+	10, // 2: starling.v1.Selector.labels:type_name -> starling.v1.Selector.LabelsEntry
+	0,  // 3: starling.v1.AppError.details:type_name -> starling.v1.Payload
+	0,  // 4: starling.v1.NodeVerdict.payload:type_name -> starling.v1.Payload
+	3,  // 5: starling.v1.NodeVerdict.error:type_name -> starling.v1.AppError
+	11, // 6: starling.v1.Member.tags:type_name -> starling.v1.Member.TagsEntry
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_types_proto_init() }
@@ -1006,7 +1222,7 @@ func file_starling_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_types_proto_rawDesc), len(file_starling_v1_types_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

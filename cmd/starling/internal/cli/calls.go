@@ -21,12 +21,13 @@ func Multicall() *cobra.Command {
 		Long: "Calls METHOD on every member, or on the selected members, and prints one result for each. A result\n" +
 			"has a verdict, such as replied or timed_out, and whether the handler was executed: yes, no, or maybe.\n" +
 			"\"starling errors\" explains the verdicts.\n\n" +
-			"A node that has been down for more than a minute is not called and has no result. Use --expect to notice\n" +
-			"that it is missing.\n\n" +
+			"If discovery has a complete list, as on Kubernetes, each instance that serves has a result, also if it is\n" +
+			"no member. Without such a list, a node that has been down for more than a minute has no result. Use\n" +
+			"--expect to notice that it is missing.\n\n" +
 			"With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each\n" +
 			"batch. After a failure, the remaining nodes get the verdict not_attempted.\n\n" +
-			"The exit code is 0 if every node replied, 3 if some did, and 4 if none did." + PayloadHelp,
-		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --expect 5   # fail if fewer than 5 nodes reply\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m\n  starling multicall config.reload --batch 25% --pause 10s\n  starling multicall varnish --verb PURGE --path /products/7   # a route of forward in the configuration",
+			"The exit code is 0 if every instance that counts replied, 3 if some did or that is unknown, and 4 if none did." + PayloadHelp,
+		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --workload cart --require serving   # a rollout is no failure\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m\n  starling multicall config.reload --batch 25% --pause 10s\n  starling multicall varnish --verb PURGE --path /products/7   # a route of forward in the configuration",
 		Args:    cobra.RangeArgs(1, 2),
 
 		ValidArgsFunction: completeArgs(methodNames),
@@ -36,6 +37,7 @@ func Multicall() *cobra.Command {
 	timeoutFlag(c, &r.Timeout)
 	metadataFlag(c, &r.Metadata)
 	selectorFlags(c, r.Targets)
+	requireFlag(c, r.Targets)
 	c.Flags().Uint32Var(&r.MinReplies, "min-replies", 0, "return after this `number` of replies (0 waits for all)")
 	c.Flags().StringVar(&r.Targets.Applications, "applications", "one", "which applications of a node get the call, if several serve the method: one or all")
 	expect := c.Flags().Int("expect", 0, "exit with code 3 if fewer than this `number` of nodes replied (0: do not check)")
@@ -53,7 +55,10 @@ func Multicall() *cobra.Command {
 		}
 		sidecar, err := connect()
 		if err == nil && r.GetRolling() != nil {
-			err = checkRolling(c.Context(), sidecar)
+			err = checkRevision(c.Context(), sidecar, rollingRevision, "--batch")
+		}
+		if err == nil {
+			err = checkSelector(c.Context(), sidecar, r.GetTargets())
 		}
 		if err != nil {
 			return err
@@ -78,28 +83,24 @@ func streamResults(c *cobra.Command, format string, sidecar API, r *starlingv1.M
 		return explain(err)
 	}
 	defer func() { _ = stream.Close() }() // the response is complete, or an error is returned
-	var verdicts []*starlingv1.NodeVerdict
-	var list *starlingv1.Snapshot
+	end := &starlingv1.MulticallEnd{Summary: &starlingv1.Summary{}}
 	for stream.Receive() {
-		list = stream.Msg().GetEnd().GetSnapshot()
+		end = cmp.Or(stream.Msg().GetEnd(), end)
 		v := stream.Msg().GetVerdict()
-		if v != nil && !v.GetExtra() {
-			verdicts = append(verdicts, &starlingv1.NodeVerdict{Verdict: v.GetVerdict()}) // enough for the exit code
-		}
 		if format == "json" {
 			if err := WriteJSON(c.OutOrStdout(), stream.Msg(), true); err != nil {
 				return err
 			}
 		} else if v != nil {
 			term.Fprintf(c.OutOrStdout(), "%-9s %-20s %-13s %-6s %s\n", human.Duration(v.GetElapsedSeconds()), v.GetName(), v.GetVerdict(), v.GetExecuted(), api.DescribeResult(v))
-		} else if end := stream.Msg().GetEnd(); r.GetRolling() != nil {
+		} else if r.GetRolling() != nil {
 			printSummary(c.OutOrStdout(), end.GetSummary(), end.GetSnapshot())
 		}
 	}
 	if err := stream.Err(); err != nil {
 		return explain(err)
 	}
-	return cmp.Or(exitCode(verdicts, expect), incomplete(list))
+	return exitCode(end.GetSummary(), end.GetSnapshot(), expect)
 }
 
 // Call is `starling call`.
@@ -230,6 +231,7 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 	timeoutFlag(c, &r.Timeout)
 	metadataFlag(c, &r.Metadata)
 	selectorFlags(c, r.Targets)
+	requireFlag(c, r.Targets)
 	c.Flags().StringVar(&r.Topic, "topic", "", "send to the subscribers of this `topic`; replaces METHOD")
 	c.Flags().StringVar(&r.Confirm, "confirm", "none", "what to wait for on each node: none, node or handler")
 	output := term.OutputFlag(c)
@@ -249,6 +251,9 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 		}
 		sidecar, err := connect()
 		if err != nil {
+			return err
+		}
+		if err := checkSelector(c.Context(), sidecar, r.GetTargets()); err != nil {
 			return err
 		}
 		response, err := sidecar.Abcast(c.Context(), r)

@@ -29,8 +29,9 @@ func Demo(newKey func() string) *cobra.Command {
 		Short: "Demonstrate multicall on five nodes, with one node killed and one paused",
 		Long: `Starts a cluster of five nodes on this machine, each with a sidecar and an example application, and calls
 all of them. It then kills one sidecar (SIGKILL), pauses another (SIGSTOP) and calls all nodes again, to
-show the result for each node. It restores both nodes and calls all nodes once more. Finally it calls a
-plain HTTP endpoint of each node in batches, and stops at the first error.
+show the result for each node. It restores both nodes and calls all nodes once more. It calls a plain
+HTTP endpoint of each node in batches, and stops at the first error. Finally discovery lists a sixth
+instance that has no sidecar, and a call reports it as missing.
 
 The demonstration takes less than a minute. It removes its processes and files when it ends.`,
 		Args: term.NoArgs,
@@ -41,12 +42,16 @@ The demonstration takes less than a minute. It removes its processes and files w
 			if err != nil {
 				return err
 			}
-			f, err := localcluster.New(localcluster.Options{Nodes: demoNodes, Key: newKey(), Change: site.addRoute})
+			d := &demo{w: c.OutOrStdout(), began: time.Now()}
+			change := func(name string, s *localcluster.Settings) {
+				site.addRoute(name, s)
+				d.addList(s)
+			}
+			d.Cluster, err = localcluster.New(localcluster.Options{Nodes: demoNodes, Key: newKey(), Change: change})
 			if err != nil {
 				return errors.Join(err, site.close())
 			}
-			err = (&demo{Cluster: f, w: c.OutOrStdout(), began: time.Now()}).run(ctx)
-			return errors.Join(err, f.Close(), site.close())
+			return errors.Join(d.run(ctx), d.Close(), site.close())
 		},
 	}
 }
@@ -67,6 +72,9 @@ func (d *demo) run(ctx context.Context) error {
 	caller, killed, paused := nodes[0], nodes[3], nodes[4]
 
 	d.say("starting %d nodes, each with a sidecar and an example application", len(nodes))
+	if err := d.writeList(nil); err != nil {
+		return err
+	}
 	if err := d.Start(ctx); err != nil {
 		return err
 	}
@@ -99,6 +107,9 @@ func (d *demo) run(ctx context.Context) error {
 		return err
 	}
 	if err := d.forwarded(ctx, caller); err != nil {
+		return err
+	}
+	if err := d.missing(ctx, caller); err != nil {
 		return err
 	}
 	d.say("done: each call returned one result for each node; next, follow the tutorial in docs/getting-started.md")

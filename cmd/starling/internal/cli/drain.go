@@ -24,6 +24,10 @@ func Drain() *cobra.Command {
 before you stop an application that other nodes call. Running calls continue, and the applications can
 still call other nodes. The node remains a member of the cluster.
 
+With --terminating, the node accepts calls for as long as its applications serve them, because they still
+serve users. It gives up its keys, and calls no longer fail when its applications have exited. The Helm
+chart runs this when a pod terminates.
+
 The command returns immediately. With --wait, it returns when no application is connected any more.`,
 		Example: "  starling drain\n  starling drain --wait 20s   # wait up to 20 seconds for the applications to disconnect\n  starling drain --undo       # accept calls again",
 		Args:    term.NoArgs,
@@ -31,10 +35,14 @@ The command returns immediately. With --wait, it returns when no application is 
 	connect := adminFlags(c)
 	r := &starlingv1.DrainRequest{}
 	c.Flags().BoolVar(&r.Undo, "undo", false, "accept calls again")
+	c.Flags().BoolVar(&r.Terminating, "terminating", false, "report that the instance stops, but accept calls until its applications exit")
 	wait := c.Flags().Duration("wait", 0, "wait for the applications to disconnect, at most this long")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if r.GetUndo() && *wait > 0 {
 			return term.Usagef("--undo and --wait cannot be used together")
+		}
+		if r.GetUndo() && r.GetTerminating() {
+			return term.Usagef("--undo and --terminating cannot be used together")
 		}
 		admin, err := connect(c.Context())
 		if err != nil {
@@ -48,7 +56,11 @@ The command returns immediately. With --wait, it returns when no application is 
 			fmt.Fprintln(c.OutOrStdout(), "the node accepts calls again")
 			return nil
 		}
-		term.Fprintf(c.OutOrStdout(), "the node rejects new calls; %s still running\n", human.Count(response.GetOpen(), "call is", "calls are"))
+		effect := "the node rejects new calls"
+		if r.GetTerminating() {
+			effect = "the node is terminating"
+		}
+		term.Fprintf(c.OutOrStdout(), "%s; %s still running\n", effect, human.Count(response.GetOpen(), "call is", "calls are"))
 		if *wait <= 0 {
 			return nil
 		}

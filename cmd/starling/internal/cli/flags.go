@@ -24,10 +24,17 @@ func selectorFlags(c *cobra.Command, s *starlingv1.Selector) {
 	f.StringVar(&s.Group, "group", "", "select only members of this `group`")
 	f.StringVar(&s.Handler, "serving", "", "select only members with a handler for this `method`")
 	pairsFlag(c, &s.Tags, "tag", "select only members with this tag, given as `key=value`; repeatable")
+	f.StringVar(&s.Workload, "workload", "", "select only the pods of this `workload`, such as cart or statefulset/db")
+	pairsFlag(c, &s.Labels, "label", "select only instances with this pod label, given as `key=value`; repeatable")
 	f.Uint32Var(&s.Sample, "sample", 0, "select this `number` of members at random (0 selects all)")
 	f.BoolVar(&s.ExcludeSelf, "except-self", false, "exclude the local node")
 	completeFlag(c, "node", nodeNames)
 	completeFlag(c, "serving", methodNames)
+}
+
+func requireFlag(c *cobra.Command, s *starlingv1.Selector) {
+	c.Flags().StringVar(&s.Require, "require", "", "which `instances` must succeed: members (the default), serving (only those that serve "+
+		"users), or all (also starting ones that have not joined)")
 }
 
 // pairsFlag adds a repeatable flag for pairs of a key and a value.

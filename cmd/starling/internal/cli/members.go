@@ -4,6 +4,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/human"
 
 	"github.com/spf13/cobra"
@@ -41,6 +42,9 @@ to the admin socket.`,
 		if err != nil {
 			return err
 		}
+		if err := checkSelector(c.Context(), sidecar, r.GetSelect()); err != nil {
+			return err
+		}
 		response, err := sidecar.ListMembers(c.Context(), r)
 		switch {
 		case err != nil:
@@ -74,8 +78,11 @@ func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse) {
 	if why := s.GetIncomplete(); why != "" {
 		term.Fprintf(w, "the list is incomplete: %s\n", why)
 	}
-	if s.GetDiscovery() == "differs" {
-		term.Fprintf(w, "discovery lists %d nodes; run `starling check`\n", s.GetExpected())
+	for _, m := range r.GetMissing() {
+		term.Fprintf(w, "missing: %s (%s): %s\n", m.GetName(), m.GetState(), m.GetReason())
+	}
+	if stale := api.DescribeStale(s); stale != "" {
+		term.Fprintf(w, "%s\n", stale)
 	}
 }
 

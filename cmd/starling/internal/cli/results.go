@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -28,7 +27,7 @@ type Response interface {
 
 // printResponse prints the results. The error has the exit code.
 func printResponse(w io.Writer, format string, r Response, expect int) error {
-	code := cmp.Or(exitCode(r.GetVerdicts(), expect), incomplete(r.GetSnapshot()))
+	code := exitCode(r.GetSummary(), r.GetSnapshot(), expect)
 	if format != "json" {
 		PrintTable(w, r)
 	} else if err := WriteJSON(w, r, false); err != nil {
@@ -55,8 +54,8 @@ func PrintTable(w io.Writer, r Response) {
 // printSummary prints the lines below a table of results.
 func printSummary(w io.Writer, s *starlingv1.Summary, list *starlingv1.Snapshot) {
 	term.Fprintf(w, "\n%s\n", api.DescribeSummary(s))
-	if list.GetDiscovery() == "differs" {
-		term.Fprintf(w, "discovery lists %d nodes, but the cluster has %d members; run `starling check`\n", list.GetExpected(), list.GetSize())
+	if stale := api.DescribeStale(list); stale != "" {
+		term.Fprintf(w, "%s\n", stale)
 	}
 }
 
@@ -68,32 +67,32 @@ func addResult(t *term.Table, v *starlingv1.NodeVerdict) {
 	color := term.Red
 	if api.Succeeded(v) {
 		color = term.Green
+	} else if v.GetExcused() {
+		color = term.Faint
 	} else if v.GetExecuted() == string(client.Maybe) {
 		color = term.Yellow
 	}
 	t.Row(v.GetName(), term.Paint(v.GetVerdict(), color), v.GetExecuted(), v.GetStage(), human.Duration(v.GetElapsedSeconds()), api.DescribeResult(v))
 }
 
-// exitCode returns no error if all nodes replied and at least as many as expected. Otherwise the error has the exit code: Failed if no
-// node replied, and Partial if some did.
-func exitCode(verdicts []*starlingv1.NodeVerdict, expect int) error {
-	replied := 0
-	for _, v := range verdicts {
-		if api.Succeeded(v) {
-			replied++
-		}
-	}
+// exitCode returns an error with the exit code for the outcome of a call, or nil. It has a text if the table does not show
+// the problem.
+func exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot, expect int) error {
+	outcome, problem := api.Outcome(s, list, uint32(max(expect, 0)))
 	switch {
-	case len(verdicts) == 0:
-		return term.Exit{Code: term.Failed, Err: errors.New("no node was called: no member matches the selection")}
-	case replied == 0:
-		return term.Exit{Code: term.Failed}
-	case replied < expect:
-		return term.Exit{Code: term.Partial, Err: fmt.Errorf("%d of %d expected nodes replied; run `starling members --gone`", replied, expect)}
-	case replied < len(verdicts):
-		return term.Exit{Code: term.Partial}
-	default:
+	case outcome == api.OutcomeAll:
 		return nil
+	case s.GetAsked() == 0:
+		return term.Exit{Code: term.Failed, Err: errors.New(problem)}
+	case outcome == api.OutcomeNone:
+		return term.Exit{Code: term.Failed}
+	case int(s.GetReplied()) < expect:
+		err := fmt.Errorf("%d of %d expected nodes replied; run `starling members --gone`", s.GetReplied(), expect)
+		return term.Exit{Code: term.Partial, Err: err}
+	case outcome == api.OutcomeUnknown:
+		return incomplete(list)
+	default:
+		return term.Exit{Code: term.Partial}
 	}
 }
 
@@ -114,7 +113,10 @@ func incomplete(m proto.Message) error {
 // printReply prints the reply of one node without changes, for use in pipes. On a terminal, it replaces control characters. If there is no reply, it prints the result as a table.
 func printReply(w io.Writer, format string, r *starlingv1.CallResponse) error {
 	v := r.GetVerdict()
-	code := cmp.Or(exitCode([]*starlingv1.NodeVerdict{v}, 0), incomplete(r))
+	code := incomplete(r)
+	if !api.Succeeded(v) {
+		code = term.Exit{Code: term.Failed}
+	}
 	switch {
 	case format == "json":
 		if err := WriteJSON(w, r, false); err != nil {

@@ -1,0 +1,275 @@
+package scenarios
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+func TestEachInterfaceNamesAReadyPodWithoutASidecar(t *testing.T) {
+	onKubernetes(t, "cart-1 cart-2 pay-1", func(t *testing.T, k *kube) {
+		k.want("multicall clear", 0, "3 of 3 replied")
+		bare := k.deployBare("cart-3")
+		k.report(k.pods["pay-1"], "terminating") // the numbers of members and of ready pods are now equal
+		k.Sleep(2 * time.Second)
+		const reason = "no sidecar answers"
+		k.want("multicall clear", 3, "cart-3 unreachable no not_sent", reason)
+		k.want("multicall clear --stream", 3, "cart-3 unreachable no")
+		k.want("multicall clear --batch 1", 3, "cart-3 unreachable no", "pay-1 not_attempted no")
+		k.want("abcast clear --confirm handler", 3, "cart-3 unreachable no")
+		k.want("members", 0, "missing: cart-3 (serving)", reason)
+		k.awaitFinding(k.Node(1), 2*time.Second, "every instance is a member", "cart-3", reason)
+		k.wantStatus("", 502, `"name":"cart-3"`, `"outcome":"some"`, `"state":"terminating"`)
+		r, err := k.Node(1).Client().Multicall(t.Context(), "clear", client.Text(""), client.RetryIfNotExecuted())
+		check(t, err)
+		if failed := r.Failed(); r.Outcome != client.OutcomeSome || len(failed) != 1 || failed[0].Name != "cart-3" {
+			t.Errorf("the library has the outcome %s with %+v", r.Outcome, failed)
+		}
+
+		k.want("multicall clear --workload pay", 0, "1 of 1 replied")
+		k.want("multicall clear --label app=pay", 0, "1 of 1 replied")
+		k.want("multicall clear --workload statefulset/cart", 3, "2 of 3 replied")
+		k.want("multicall clear --workload crat", 4, "no node was called")
+		k.want("multicall clear --require ready", 2, "members, serving or all")
+
+		k.setAway(true)
+		k.Sleep(time.Minute)
+		k.want("multicall clear", 3, "cart-3", "the list of instances is at least 60s old")
+		k.setAway(false)
+		k.remove(bare)
+		k.want("multicall clear", 0)
+	})
+}
+
+func TestAPodThatJoinsWithinTheTimeoutIsCalledOnce(t *testing.T) {
+	onKubernetes(t, "cart-1 cart-2", func(t *testing.T, k *kube) {
+		late, began := k.deployBare("cart-3"), time.Now()
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			k.want("multicall clear x --timeout 1m", 0, "cart-3 replied", "3 of 3 replied")
+		}()
+		k.Sleep(time.Second)
+		if k.runs(k.pods["cart-2"], "x") != 1 {
+			t.Error("a healthy pod waits for the missing one")
+		}
+		late.Start()
+		<-done
+		for _, p := range k.pods {
+			if n := k.runs(p, "x"); n != 1 || time.Since(began) > time.Second+restartCounts+100*nodetest.Latency {
+				t.Errorf("%s ran the call %d times, after %v", p.Name, n, time.Since(began))
+			}
+		}
+	})
+}
+
+func TestAReadyPodHasAResultHoweverLongItIsDown(t *testing.T) {
+	onKubernetes(t, "cart-1 cart-2 cart-3", func(_ *testing.T, k *kube) {
+		k.Partition(k.Node(3))
+		k.Sleep(10 * time.Minute)
+		k.want("multicall clear --require serving", 3, "cart-3 down no not_sent 0s down for 9m5")
+	})
+}
+
+func TestASidecarThatHasNoListCannotKnowTheOutcome(t *testing.T) {
+	onKubernetes(t, "cart-1 cart-2", func(_ *testing.T, k *kube) {
+		k.setAway(true)
+		k.Node(1).Restart()
+		k.Sleep(30 * time.Second) // the other node finds it
+		k.want("multicall clear", 3, "2 of 2 replied", "has not listed the instances yet")
+		k.wantStatus("", 503, `"outcome":"unknown"`)
+	})
+}
+
+func TestAPodWithoutTheRouteOfItsWorkloadFails(t *testing.T) {
+	onKubernetes(t, "cart-1", func(_ *testing.T, k *kube) {
+		k.routes = func(string) string { return "[]" }
+		k.deploy("pay-1")
+		k.deployBare("pay-2")
+		k.wantStatus("", 200, `"asked":1`)
+		k.deploy("cart-2")
+		k.wantStatus("starling-output=table", 502, "cart-2 no_handler no")
+		k.wantStatus("starling-workload=pay&starling-output=table", 502, "pay-1 no_handler no", "pay-2 unreachable no")
+		k.wantStatus("starling-workload=cart&starling-serving=clear", 200)
+	})
+}
+
+func TestADeploymentIsNoFailure(t *testing.T) {
+	onKubernetes(t, "cart-1 cart-2", func(t *testing.T, k *kube) {
+		starting := k.create("cart-0")
+		k.Sleep(time.Second)
+		k.want("multicall clear", 0, "2 of 2 replied")
+		k.want("multicall clear --require all", 3, "cart-0 unreachable no")
+		k.want("multicall clear --require serving", 0, "(starting, does not count)")
+
+		starting.Start()
+		k.Sleep(2 * time.Second)
+		k.want("multicall clear", 3, "cart-0 no_handler no")
+		k.want("multicall clear --require serving --batch 1", 0, "2 of 3 replied, 1 does not count")
+		k.wantStatus("", 502)
+		k.wantStatus("starling-require=serving", 200, `"excused":true`)
+		k.routes = func(string) string { return strings.Replace(clearRoute, "}", ", require: serving}", 1) }
+		k.Node(2).Reconfigure()
+		k.Sleep(3 * time.Second)
+		k.wantStatus("", 200)
+		k.wantStatus("starling-require=members", 502)
+		k.serve(starting)
+		k.report(starting, "ready")
+
+		old := k.pods["cart-2"]
+		k.must(old.Node, "drain --terminating")
+		k.Sleep(spread)
+		k.want("multicall clear x --require members", 0, "(terminating)", "3 of 3 replied")
+		if k.runs(old, "x") != 1 {
+			t.Error("a terminating pod that still serves users missed a call")
+		}
+		old.app.Kill()
+		k.want("multicall clear --require members --batch 1", 0, "(terminating, does not count)")
+
+		k.must(old.Node, "drain --undo")
+		k.must(old.Node, "drain")
+		k.Sleep(spread)
+		k.want("multicall clear", 3, "cart-2 rejected no")
+	})
+}
+
+func TestARollingCallHasOneResultForANodeThatRestarts(t *testing.T) {
+	for _, restarted := range []string{"cart-2", "cart-3"} { // after its batch, and before it
+		onKubernetes(t, "pay-1 cart-2 cart-3", func(t *testing.T, k *kube) {
+			done := make(chan string)
+			go func() { done <- k.want("multicall clear x --workload cart --batch 1 --pause 8s", 0, "2 of 2 replied") }()
+			k.Sleep(time.Second)
+			k.pods[restarted].Stop()
+			k.pods[restarted].Start()
+			if said := <-done; strings.Count(said, restarted) != 1 || k.runs(k.pods[restarted], "x") != 1 {
+				t.Errorf("%s ran the call %d times: %s", restarted, k.runs(k.pods[restarted], "x"), said)
+			}
+		})
+	}
+}
+
+var podSeeds = flag.Uint64("pod-seeds", 2, "the number of runs with random changes of pods")
+
+// No call succeeds without a pod that was ready during the whole call. With RequireServing, none fails while all of them reply.
+func TestOutcomesAreTrueUnderRandomChanges(t *testing.T) {
+	for seed := range *podSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			onKubernetes(t, "pay-0 cart-0 cart-1 cart-2", func(t *testing.T, k *kube) {
+				stop, stopped := make(chan struct{}), make(chan struct{})
+				go func() {
+					defer close(stopped)
+					k.callUntil(stop, rand.New(rand.NewPCG(seed, 1)))
+				}()
+				random := rand.New(rand.NewPCG(seed, 2))
+				for range 8 {
+					k.change(random)
+				}
+				close(stop)
+				<-stopped
+			})
+		})
+	}
+}
+
+// change makes one random change to the pods of a workload. The first pod stays, because it is the caller.
+func (k *kube) change(random *rand.Rand) {
+	workload := []string{"cart", "cart", "pay"}[random.IntN(3)]
+	newName := func() string { return fmt.Sprint(workload, "-", len(k.pods)) }
+	var running []*pod
+	for _, name := range slices.Sorted(maps.Keys(k.pods)) {
+		if p := k.pods[name]; p.Running() && p.Node != k.Node(1) && strings.HasPrefix(name, workload) {
+			running = append(running, p)
+		}
+	}
+	if len(running) == 0 {
+		k.deploy(newName())
+		return
+	}
+	victim, lasts := running[random.IntN(len(running))], time.Duration(1+random.IntN(80))*time.Second
+	switch random.IntN(7) {
+	case 0:
+		for _, old := range running {
+			k.deploy(newName())
+			k.remove(old)
+		}
+	case 1:
+		k.deploy(newName())
+	case 2:
+		k.remove(victim)
+	case 3:
+		bare := k.deployBare(newName())
+		k.Sleep(lasts / 8)
+		k.remove(bare)
+	case 4:
+		k.Partition(victim.Node)
+		k.Sleep(lasts / 2)
+		k.setAway(random.IntN(2) == 0)
+		k.Sleep(lasts / 2)
+		k.Heal()
+		k.setAway(false)
+	case 5:
+		victim.Restart()
+	default:
+		victim.Stop()
+		k.Sleep(lasts / 20)
+		victim.Start()
+	}
+	k.Sleep(time.Duration(random.IntN(3000)) * time.Millisecond)
+}
+
+func (k *kube) callUntil(stop <-chan struct{}, random *rand.Rand) {
+	for n := 0; ; n++ {
+		select {
+		case <-stop:
+			return
+		case <-time.After(time.Duration(random.IntN(600)) * time.Millisecond):
+		}
+		require, workload := []string{"members", "serving"}[random.IntN(2)], []string{"", "cart"}[random.IntN(2)]
+		opts := []client.CallOption{client.Require(require), client.InWorkload(workload), client.Timeout(time.Second)}
+		if random.IntN(4) == 0 {
+			opts = append(opts, client.Batch(2), client.Pause(500*time.Millisecond))
+		}
+		call, began := fmt.Sprint(n), time.Now()
+		r, err := k.Node(1).Client().Multicall(k.t.Context(), "clear", client.Text(call), opts...)
+		if err != nil {
+			k.t.Error(err)
+			return
+		}
+		if wrong := k.checkOutcome(call, began, workload, require, r); wrong != "" {
+			k.t.Errorf("call %s for %q with %s at %v: %s: %+v", call, workload, require, began.Format(time.TimeOnly), wrong, r)
+			return
+		}
+	}
+}
+
+// checkOutcome compares the results of a call with what the applications ran.
+func (k *kube) checkOutcome(call string, began time.Time, workload, require string, r *client.Results) string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	mayFail := r.Summary.Replied == 0 // the workload has no pods
+	for _, p := range k.pods {
+		at := slices.IndexFunc(r.Verdicts, func(v client.NodeVerdict) bool { return v.Name == p.Name })
+		hasReplied, isSelected := at >= 0 && r.Verdicts[at].OK(), strings.HasPrefix(p.Name, workload)
+		wasReady := isSelected && !p.readyFrom.IsZero() && p.readyUntil.After(began.Add(-watchLag))
+		mayFail = mayFail || wasReady && !hasReplied && p.readyFrom.Before(began)
+		switch {
+		case p.ran[call] > 1, p.ran[call] == 1 && (!isSelected || at >= 0 && r.Verdicts[at].Executed == client.No):
+			return fmt.Sprintf("%s ran it %d times", p.Name, p.ran[call])
+		case wasReady && p.readyFrom.Before(began.Add(-watchLag)) && p.readyUntil.After(time.Now()) &&
+			r.Outcome == client.OutcomeAll && p.ran[call] == 0:
+			return "it succeeded without " + p.Name
+		}
+	}
+	if require == "serving" && r.Outcome != client.OutcomeAll && !mayFail {
+		return "it failed although all ready pods replied"
+	}
+	return ""
+}

@@ -1,0 +1,102 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/instances"
+	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/overlay"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// listInstances returns a function that translates the inventory of discovery for package rpc, once for each change.
+func listInstances(finder *discovery.Manager) func() *instances.List {
+	type translation struct {
+		from *discovery.Inventory
+		to   *instances.List
+	}
+	var latest atomic.Pointer[translation]
+	return func() *instances.List {
+		inventory, t := finder.Inventory(), latest.Load()
+		if t == nil || t.from != inventory {
+			t = &translation{inventory, listOf(inventory)}
+			latest.Store(t)
+		}
+		return t.to
+	}
+}
+
+func listOf(inventory *discovery.Inventory) *instances.List {
+	list := &instances.List{Failing: inventory.Failing, FailingSince: inventory.FailingSince}
+	if !inventory.Answered { // one complete list is enough
+		list.Unanswered, list.Starting = inventory.Unanswered, inventory.Starting
+	}
+	for i := range inventory.Items {
+		list.Records = append(list.Records, recordOf(&inventory.Items[i]))
+	}
+	return list
+}
+
+func recordOf(item *discovery.Item) instances.Record {
+	r := instances.Record{
+		Key: item.Key, Addrs: item.Addrs, Namespace: item.Labels["namespace"], Zone: item.Labels[discovery.LabelZone],
+		Labels: item.Labels, Listed: item.Listed, Since: item.Since, ProbeAt: item.DialAt,
+	}
+	r.Reached, _ = peer.Parse(item.Reached) // it is empty if no node has responded
+	switch {
+	case item.Terminating == discovery.Yes:
+		r.State = instances.Terminating
+	case item.Serving == discovery.No:
+		r.State = instances.Starting
+	case item.Serving == discovery.Yes:
+		r.State = instances.Serving
+	}
+	if item.Serving != discovery.Unknown { // only Kubernetes knows that, and its host is the pod
+		r.Pod, r.Labels = item.Host, item.PodLabels
+		if strings.HasPrefix(item.Addrs[0], item.Host+":") { // the DNS name of a pod of a StatefulSet
+			r.Pod, _, _ = strings.Cut(item.Host, ".")
+		}
+	}
+	if failed, ok := errors.AsType[*overlay.DialError](item.DialErr); ok && failed.Cause.Replied() {
+		r.Trouble = failed.Cause.Text()
+	} else if ok {
+		r.Trouble = "no sidecar answers (" + failed.Cause.Text() + ")"
+	}
+	return r
+}
+
+// Each missingEvery, a node connects to at most missingMax missing instances. Discovery doubles the pause for each of them up
+// to a minute.
+const (
+	missingEvery = 500 * time.Millisecond
+	missingMax   = 4
+)
+
+// probeMissing connects to the instances that serve and are no members. The result is the reason that calls report. It also
+// reveals an address that leads to a member, such as that of a load balancer.
+func (n *Node) probeMissing(ctx context.Context) error {
+	for {
+		select {
+		case <-time.After(discovery.Jitter(missingEvery)):
+		case <-ctx.Done():
+			return nil
+		}
+		var due []protocol.Contact
+		for _, i := range n.calls.Instances().Missing() {
+			if i.State() == instances.Serving && !time.Now().Before(i.Record.ProbeAt) {
+				due = append(due, protocol.Contact{Addrs: i.Record.Addrs})
+			}
+		}
+		if len(due) > 0 && n.life.State().Has(life.Entries) {
+			rand.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
+			n.mesh.Submit(protocol.Searched{Done: true, Open: due[:min(len(due), missingMax)]})
+		}
+	}
+}

@@ -1,0 +1,212 @@
+package rpc
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/instances"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/internal/members"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// The overlay calls members. This file extends a call to the instances that discovery lists, with the rules of package
+// instances.
+
+var noList = &instances.List{}
+
+// Instances returns the present members and missing instances. Any goroutine may call it, with or without Service.mu.
+func (s *Service) Instances() *instances.Table {
+	roster, list := s.mesh.Roster(), noList
+	if s.cfg.Instances != nil {
+		list = s.cfg.Instances()
+	}
+	table := s.table.Load()
+	if table == nil || table.Roster != roster || table.List != list {
+		table = instances.Compare(time.Now(), roster, list)
+		s.table.Store(table)
+	}
+	return table
+}
+
+// selectorOf translates the selector of a request, except for its sample.
+func selectorOf(l *members.List, table *instances.Table, t *starlingv1.Selector) (instances.Selector, *api.Error) {
+	published, err := selectionOf(l, t)
+	sel := instances.Selector{
+		Selector: published, Workload: t.GetWorkload(), Labels: t.GetLabels(), Require: instances.Require(t.GetRequire()),
+		WholeWorkloads: t.GetWholeWorkloads() && table.HasPods(),
+	}
+	switch {
+	case err != nil:
+	case sel.Require != "" && !sel.Require.IsValid():
+		err = api.Errorf(api.BadRequest, "targets.require is %.40q; it must be members, serving or all", sel.Require)
+	case !instances.ValidWorkload(sel.Workload):
+		err = api.Errorf(api.BadRequest, "targets.workload is %.80q; write a name, or deployment/NAME, statefulset/NAME "+
+			"or daemonset/NAME", sel.Workload)
+	case len(sel.Labels) > 0 && !table.HasLabels() && table.List.Unanswered == "":
+		err = api.Errorf(api.BadRequest, "targets.labels is set, but no discovery source knows labels; on Kubernetes, "+
+			"select a workload, or set discovery.resource to pods")
+	}
+	return sel, err
+}
+
+// membersOf returns a selector for the overlay that selects the same members.
+func membersOf(table *instances.Table, sel *instances.Selector) protocol.Selector {
+	if !sel.NeedsTable() {
+		return sel.Selector
+	}
+	named := protocol.Selector{IDs: []peer.ID{}, Draining: true}
+	for _, i := range table.Select(time.Now(), sel) {
+		if !i.IsMissing(time.Now()) {
+			named.IDs = append(named.IDs, i.Member.Entry.ID)
+		}
+	}
+	return named
+}
+
+// missingOf describes the missing instances that match a selector.
+func missingOf(table *instances.Table, sel *instances.Selector) (list []*starlingv1.MissingInstance) {
+	missing, now := table.Missing(), time.Now()
+	if len(missing) == 0 {
+		return nil
+	}
+	matches := table.Matcher(now, sel)
+	for _, i := range missing {
+		if _, reason := i.Absence(now); matches(i) {
+			list = append(list, &starlingv1.MissingInstance{
+				Name: i.Name, Address: i.Address(), State: string(i.State()), Reason: reason,
+				ListedSeconds: now.Sub(i.Record.Since).Seconds(),
+			})
+		}
+	}
+	return list
+}
+
+// Missing describes all missing instances.
+func (s *Service) Missing() []*starlingv1.MissingInstance {
+	return missingOf(s.Instances(), &instances.Selector{})
+}
+
+// targets selects the nodes of a call.
+func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
+	list, table, method := s.members(), s.Instances(), o.call.Request.Method
+	if o.selector, err = selectorOf(list, table, t); err != nil {
+		return err
+	}
+	o.snapshot, o.call.Select = s.snapshot(list), o.selector.Selector
+	if t.GetSample() > 0 {
+		among := membersOf(table, &o.selector)
+		o.call.Select.IDs = list.Sample(&among, int(t.GetSample()))
+		o.selector.IDs = o.call.Select.IDs
+	}
+	// The other built-in methods concern only the sidecars.
+	if o.oneWay || api.BuiltIn(method) && method != PingMethod && o.plan == nil {
+		o.call.Select = membersOf(table, &o.selector)
+		return nil
+	}
+	now := time.Now()
+	o.table, o.selector.Require = table, cmp.Or(o.selector.Require, table.DefaultRequire(method))
+	switch {
+	case o.plan != nil, table.IsPlain(now, &o.selector):
+	case o.kind != kindAbcast:
+		o.plan = &plan{}
+	default:
+		// An abcast has one place in the order of its topic, so it cannot wait for a missing instance. It names its targets,
+		// or else an instance that is reported as not executed could get it from another node.
+		o.call.Select = protocol.Selector{IDs: []peer.ID{}, Draining: true}
+		for _, i := range table.Select(now, &o.selector) {
+			if i.IsMissing(now) {
+				o.missing = append(o.missing, i)
+			} else {
+				o.call.Select.IDs = append(o.call.Select.IDs, i.Member.Entry.ID)
+			}
+		}
+	}
+	if o.plan == nil {
+		o.noteList()
+	}
+	return nil
+}
+
+// noteList marks the call as incomplete if it is for instances that no source has listed yet.
+func (o *order) noteList() {
+	if o.selector.IDs == nil {
+		o.snapshot.Incomplete = cmp.Or(o.snapshot.GetIncomplete(), o.table.List.Incomplete())
+	}
+}
+
+// addVanished remembers the listed instances whose sidecars left between the selection and the start of the call.
+func (c *call) addVanished(targets []*protocol.Member) {
+	isTarget, now := map[string]bool{}, time.Now()
+	for _, m := range targets {
+		isTarget[m.Entry.Name] = true
+	}
+	for _, i := range c.table.Select(now, &c.selector) {
+		if i.IsListed() && !i.IsMissing(now) && !isTarget[i.Name] && i.Member.Status != protocol.StatusDown {
+			c.missing = append(c.missing, i)
+		}
+	}
+}
+
+// reportMissing gives results to the missing instances of a call without a plan.
+func (s *Service) reportMissing(c *call) {
+	for _, i := range c.missing {
+		if i.IsMissing(time.Now()) {
+			verdict, reason := i.Absence(time.Now())
+			s.notSent(c, i, verdict, reason)
+			continue
+		}
+		current := s.Instances().Current(i)
+		if current.IsLiving(time.Now()) && current.Member.Entry.ID == i.Member.Entry.ID {
+			continue // it only does not match any more
+		}
+		// See addVanished. The call did not name its targets, so a successor may have run it.
+		s.callVerdict(&protocol.CallVerdict{
+			Ref: c.ref, Node: i.Member.Entry.ID, Name: i.Name, Verdict: protocol.Left, Executed: protocol.ExecutedMaybe,
+			Stage: protocol.StageNotSent, Reason: "the node left the cluster",
+		})
+	}
+}
+
+// notSent gives a result to an instance that the request cannot have reached.
+func (s *Service) notSent(c *call, i *instances.Instance, verdict protocol.Verdict, reason string) {
+	v := &protocol.CallVerdict{
+		Ref: c.ref, Name: i.Name, Verdict: verdict, Executed: protocol.ExecutedNo, Stage: protocol.StageNotSent,
+		Reason: reason, Elapsed: time.Since(c.started),
+	}
+	if i.Member != nil {
+		v.Node = i.Member.Entry.ID
+	}
+	s.callVerdict(v)
+}
+
+// judge sets the state of a result, and whether it counts for the outcome.
+func (s *Service) judge(c *call, nv *starlingv1.NodeVerdict) {
+	before := c.table.Named(nv.GetName())
+	if before != nil && api.Succeeded(nv) {
+		nv.State = string(before.State())
+		return
+	}
+	// An instance can begin to terminate during the call, so a failure needs the present state.
+	table := s.Instances()
+	after := table.Named(nv.GetName())
+	if after == nil && before == nil {
+		return
+	}
+	if after == nil {
+		after = table.Current(before)
+	}
+	state, counts := c.selector.Require.Judge(time.Now(), &instances.Failure{
+		Method: c.call.Request.Method, Verdict: nv.GetVerdict(), Reason: nv.GetReason(),
+		Before: cmp.Or(before, after), After: after,
+	})
+	nv.State, nv.Excused = string(state), !counts && !api.Succeeded(nv)
+}
+
+// hasMethod reports whether a member can serve a call. A sidecar joins a moment before its applications connect.
+func hasMethod(m *protocol.Member, method string) bool {
+	return api.BuiltIn(method) || slices.Contains(m.Entry.Handlers, method)
+}

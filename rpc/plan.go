@@ -1,0 +1,304 @@
+package rpc
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/instances"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// A multicall needs a plan if it is a rolling call, or if the member list alone does not know its targets.
+//
+// The plan selects instances once, and divides them into batches. A call that is not rolling has one batch. Each batch has
+// rounds: a round is a call of the overlay to the instances of the batch that are members by then. It names its targets, and a
+// name is in only one round. So no instance gets the request twice, also if its sidecar restarts, and an instance that was
+// in no round has not executed it.
+
+const (
+	// RollingMax is the maximum of Rolling.total_timeout.
+	RollingMax = 24 * time.Hour
+	// batchTimeMin is the least time that must be left for a batch or a round to begin.
+	batchTimeMin = 20 * time.Millisecond
+	// lookEvery is the time between two looks for the missing instances of a batch.
+	lookEvery = 50 * time.Millisecond
+)
+
+// plan is the progress of such a call. Service.mu guards it.
+type plan struct {
+	isRolling   bool
+	size        int // of a batch, in instances or percent; 0: all instances
+	isPercent   bool
+	pause       time.Duration
+	failuresMax int
+	end         time.Time // of the whole call; zero: none
+
+	later    []*instances.Instance // their batch has not begun; sorted by name
+	open     []*instances.Instance // of the present batch, and in no round yet
+	round    []*instances.Instance // of the running round; nil between rounds
+	answered map[string]bool       // the names that have a result or are in the running round
+
+	began    time.Time // of the present batch
+	deadline time.Time // of the present batch
+	longest  time.Duration
+	failed   []string
+	timer    *time.Timer
+}
+
+// rollingPlan checks the options of a rolling call.
+func rollingPlan(r *starlingv1.MulticallRequest) (*plan, *api.Error) {
+	o := r.GetRolling()
+	if r.GetMinReplies() > 0 {
+		return nil, api.Errorf(api.BadRequest, "min_replies and rolling exclude each other")
+	}
+	number, percent := strings.CutSuffix(o.GetBatch(), "%")
+	size, wrong := strconv.Atoi(number)
+	if wrong != nil || size < 1 || percent && size > 100 {
+		return nil, api.Errorf(api.BadRequest, `rolling.batch is %.40q; write a number of nodes such as "2", or a share `+
+			`from "1%%" to "100%%"`, o.GetBatch())
+	}
+	p := &plan{isRolling: true, size: size, isPercent: percent, failuresMax: int(max(o.GetMaxFailures(), 1))}
+	var err *api.Error
+	if d, wrong := time.ParseDuration(o.GetPause()); wrong != nil || d != 0 {
+		if p.pause, err = api.Duration("rolling.pause", o.GetPause(), 0, MaxTimeout); err != nil {
+			return nil, err
+		}
+	}
+	total, err := api.Duration("rolling.total_timeout", o.GetTotalTimeout(), 0, RollingMax)
+	if total > 0 {
+		p.end = time.Now().Add(total)
+	}
+	return p, err
+}
+
+// limit makes the whole call end at a time, unless it ends earlier.
+func (p *plan) limit(end time.Time) {
+	if p.end.IsZero() || end.Before(p.end) {
+		p.end = end
+	}
+}
+
+func (p *plan) stopTimer() {
+	if p != nil && p.timer != nil {
+		p.timer.Stop()
+	}
+}
+
+// count notes the result of a target. With several applications, a node has several results and fails once.
+func (p *plan) count(nv *starlingv1.NodeVerdict) {
+	hasFailed := !api.Succeeded(nv) && !nv.GetExcused()
+	if hasFailed && len(p.failed) < p.failuresMax && !slices.Contains(p.failed, nv.GetName()) {
+		p.failed = append(p.failed, nv.GetName())
+	}
+}
+
+// continueIn takes the next step of a plan after some time, in place of any step that was due.
+func (s *Service) continueIn(c *call, wait time.Duration, step func(*call)) {
+	c.plan.stopTimer()
+	var timer *time.Timer
+	timer = s.after(wait, func() {
+		if s.calls[c.ref] == c && c.plan.timer == timer {
+			step(c)
+		}
+	})
+	c.plan.timer = timer
+}
+
+// startPlan selects the instances, and starts the first batch.
+func (s *Service) startPlan(c *call) {
+	p, table := c.plan, s.Instances()
+	if !p.isRolling {
+		p.limit(c.started.Add(c.timeout))
+	}
+	if table.List.Starting && c.selector.IDs == nil && time.Since(c.started) < c.timeout/2 {
+		s.continueIn(c, lookEvery, s.startPlan) // the first list is probably on its way
+		return
+	}
+	c.table, c.roster = table, table.Roster
+	c.noteList()
+	p.later, p.answered = table.Select(time.Now(), &c.selector), map[string]bool{}
+	c.targets = len(p.later)
+	if p.isPercent {
+		p.size = max(c.targets*p.size/100, 1)
+	}
+	if c.observed {
+		s.observe(c.step(CallStarted))
+	}
+	s.startBatch(c)
+}
+
+// startBatch begins the next batch.
+func (s *Service) startBatch(c *call) {
+	p := c.plan
+	size := min(cmp.Or(p.size, len(p.later)), len(p.later))
+	p.open, p.later, p.began = p.later[:size:size], p.later[size:], time.Now()
+	timeout := c.timeout
+	if !p.end.IsZero() {
+		timeout = min(timeout, max(time.Until(p.end), time.Nanosecond))
+	}
+	p.deadline = p.began.Add(timeout - margin(timeout))
+	s.startRound(c)
+}
+
+// startRound calls the open instances that are members now. If there are none, it waits for the others or ends the batch.
+func (s *Service) startRound(c *call) {
+	p := c.plan
+	s.sortOpen(c)
+	switch {
+	case len(p.round) > 0:
+		round := c.call
+		round.Ref, round.Budget = c.ref, max(time.Until(p.deadline), time.Nanosecond)
+		round.Select = protocol.Selector{IDs: make([]peer.ID, len(p.round)), Draining: true}
+		for n, i := range p.round {
+			round.Select.IDs[n] = i.Member.Entry.ID
+		}
+		round.MinReplies = max(round.MinReplies-int(c.summary.GetReplied()), 0)
+		s.mesh.Submit(round)
+	case len(p.open) > 0:
+		s.continueIn(c, min(lookEvery, time.Until(p.deadline)-batchTimeMin), s.startRound)
+	default:
+		s.batchDone(c)
+	}
+}
+
+// sortOpen moves each open instance into the next round, gives it a result, or leaves it open because it may still join.
+func (s *Service) sortOpen(c *call) {
+	p, table, now, method := c.plan, s.Instances(), time.Now(), c.call.Request.Method
+	isEnough := c.call.MinReplies > 0 && int(c.summary.GetReplied()) >= c.call.MinReplies
+	mayWait := !isEnough && p.deadline.Sub(now) > batchTimeMin && method != PingMethod // a ping is a diagnosis
+	var open []*instances.Instance
+	for _, selected := range p.open {
+		i := table.Current(selected)
+		hasJoined := selected.IsMissing(now) && !i.IsMissing(now)
+		switch {
+		case p.answered[i.Name]: // the address has turned out to be one of a member
+		case mayWait && i.IsMissing(now) && c.selector.Require.Awaits(i),
+			mayWait && hasJoined && i.IsLiving(now) && !hasMethod(i.Member, method),
+			len(p.round) == protocol.MaxSelectIDs:
+			open = append(open, selected)
+		case hasJoined && c.selector.IDs == nil && !table.Matcher(now, &c.selector)(i): // only now its tags are known
+		case i.IsMissing(now):
+			verdict, reason := i.Absence(now)
+			p.answered[i.Name] = true
+			s.notSent(c, i, verdict, reason)
+		case isEnough:
+			p.answered[i.Name] = true
+			s.notSent(c, i, protocol.NotAttempted, "the caller received enough replies")
+		default:
+			p.answered[i.Name] = true
+			p.round = append(p.round, i)
+		}
+	}
+	p.open = open
+}
+
+// roundStarted gives a result to the targets that the overlay no longer knows.
+func (s *Service) roundStarted(c *call, known []*protocol.Member) {
+	if len(known) == len(c.plan.round) {
+		return
+	}
+	for _, i := range c.plan.round {
+		if !slices.ContainsFunc(known, func(m *protocol.Member) bool { return m.Entry.ID == i.Member.Entry.ID }) {
+			s.notSent(c, i, protocol.NotAttempted, "the node was no longer a member when its batch began")
+		}
+	}
+}
+
+// roundRefused ends a call whose round the overlay has not started.
+func (s *Service) roundRefused(c *call, why string) {
+	p := c.plan
+	for _, i := range p.round {
+		delete(p.answered, i.Name)
+	}
+	p.open, p.round = append(p.round, p.open...), nil
+	s.stopPlan(c, why)
+}
+
+// roundDone continues with the rest of the batch.
+func (s *Service) roundDone(c *call) {
+	c.plan.round = nil
+	if c.canceled {
+		s.stopPlan(c, "the caller canceled it")
+		return
+	}
+	delete(s.calls, c.ref) // the overlay can still know the previous round
+	s.lastRef++
+	c.ref = s.lastRef
+	s.calls[c.ref] = c
+	s.startRound(c)
+}
+
+// batchDone ends the call, or begins the pause before the next batch.
+func (s *Service) batchDone(c *call) {
+	p := c.plan
+	p.longest = max(p.longest, time.Since(p.began), batchTimeMin)
+	switch {
+	case len(p.later) == 0:
+		s.stopPlan(c, "")
+	case len(p.failed) >= p.failuresMax:
+		why := "it failed on " + p.failed[0]
+		if len(p.failed) > 1 {
+			why += fmt.Sprintf(" and %d more", len(p.failed)-1)
+		}
+		s.stopPlan(c, why)
+	case !p.end.IsZero() && time.Until(p.end) < p.pause+p.longest:
+		s.stopPlan(c, "the time until its deadline is too short for another batch")
+	default:
+		s.continueIn(c, p.pause, s.startBatch)
+	}
+}
+
+// cancel cancels an open call. It ends later, because callers iterate over the calls of an application.
+func (s *Service) cancel(c *call) {
+	c.canceled = true
+	if c.plan == nil || c.plan.round != nil {
+		s.mesh.Submit(protocol.CancelCall{Ref: c.ref})
+		return
+	}
+	s.continueIn(c, 0, s.roundDone)
+}
+
+// stopPlan gives the remaining instances their results, and ends the call.
+func (s *Service) stopPlan(c *call, why string) {
+	p, table, kind := c.plan, s.Instances(), "call"
+	if p.isRolling {
+		kind = "rolling call"
+	}
+	for _, selected := range slices.Concat(p.open, p.later) {
+		if i := table.Current(selected); !p.answered[i.Name] {
+			p.answered[i.Name] = true
+			s.notSent(c, i, protocol.NotAttempted, "the "+kind+" has stopped: "+why)
+		}
+	}
+	if p.isRolling && p.answered != nil {
+		s.listNewcomers(c, table)
+	}
+	s.finish(c, nil)
+}
+
+// listNewcomers gives extra results to the members that would be targets of a rolling call now.
+func (s *Service) listNewcomers(c *call, table *instances.Table) {
+	now := time.Now()
+	for _, i := range table.Select(now, &c.selector) {
+		if !i.IsLiving(now) || c.plan.answered[i.Name] {
+			continue
+		}
+		s.callVerdict(&protocol.CallVerdict{
+			Ref: c.ref, Node: i.Member.Entry.ID, Name: i.Name, Verdict: protocol.NotAttempted, Executed: protocol.ExecutedNo,
+			Stage: protocol.StageNotSent, Reason: "the node joined after the start of the rolling call", Extra: true,
+		})
+		// A new instance may have read old data, but it has not served during the whole call. One that was only disconnected has.
+		isNew := c.table.Roster.Get(i.Member.Entry.ID) == nil
+		if c.selector.Require != instances.RequireServing || !isNew {
+			const why = "nodes joined after the start of the rolling call, and were not called"
+			c.snapshot.Incomplete = cmp.Or(c.snapshot.GetIncomplete(), why)
+		}
+	}
+}
