@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +85,19 @@ func supported(sidecar *starlingv1.Welcome, start *starlingv1.StartCall) error {
 	if (start.GetMulticall().GetRolling() != nil || start.GetMulticallStream().GetRolling() != nil) && sidecar.GetRevision() < 4 {
 		return tooOld(sidecar, "rolling calls")
 	}
+	if sidecar.GetRevision() < 6 && selectsInstances(selectorOf(start)) {
+		return tooOld(sidecar, "InWorkload, Labeled and Require")
+	}
 	return nil
+}
+
+func selectorOf(start *starlingv1.StartCall) *starlingv1.Selector {
+	return cmp.Or(start.GetMulticall().GetTargets(), start.GetMulticallStream().GetTargets(), start.GetAbcast().GetTargets(),
+		start.GetListMembers().GetSelect(), start.GetAwaitPeers().GetSelect())
+}
+
+func selectsInstances(t *starlingv1.Selector) bool {
+	return t.GetWorkload() != "" || len(t.GetLabels()) > 0 || t.GetRequire() != ""
 }
 
 // tooOld returns the error for a feature that the sidecar does not know. It would ignore the field.

@@ -54,7 +54,8 @@ func (o *callOptions) address(m *message, to *address) bool {
 }
 
 func selectsAll(t *starlingv1.Selector) bool {
-	return len(t.GetNodes()) == 0 && len(t.GetTags()) == 0 && t.GetZone() == "" && t.GetGroup() == "" && t.GetHandler() == "" && t.GetSample() == 0
+	return len(t.GetNodes()) == 0 && len(t.GetTags()) == 0 && t.GetZone() == "" && t.GetGroup() == "" && t.GetHandler() == "" && t.GetSample() == 0 &&
+		!selectsInstances(t)
 }
 
 // canPack reports whether a message can begin a batch in this session. Invalid UTF-8 must cause its error at once.

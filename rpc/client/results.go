@@ -51,9 +51,20 @@ const (
 	Finished Stage = "finished" // the node returned its result
 )
 
+// Outcome is the outcome of a call to many nodes.
+type Outcome string
+
+// The outcomes.
+const (
+	OutcomeAll     Outcome = "all"     // the call succeeded on each instance that counts
+	OutcomeSome    Outcome = "some"    // it succeeded on some, and failed on others
+	OutcomeNone    Outcome = "none"    // it succeeded nowhere
+	OutcomeUnknown Outcome = "unknown" // it failed nowhere, but instances can be unknown; see Snapshot.Incomplete
+)
+
 // NodeVerdict is the result of a call on one node.
 type NodeVerdict struct {
-	NodeID   string        // 32 hexadecimal digits
+	NodeID   string        // 32 hexadecimal digits; empty for an instance that has never been a member
 	Name     string        // the node's name
 	Verdict  Verdict       // the outcome
 	Executed Executed      // whether the handler ran
@@ -67,6 +78,9 @@ type NodeVerdict struct {
 
 	Application string // the name of the application, after a call with AllApplications
 	Incomplete  string // after a call with OwnerOf: why another node may own the key; usually empty
+
+	State   string // of the instance: "starting", "serving" or "terminating"; empty after Call
+	Excused bool   // the call did not succeed here, but that does not affect its outcome; see Require
 }
 
 // OK reports whether the call succeeded on the node: the handler replied, or the message was
@@ -100,6 +114,10 @@ type Snapshot struct {
 	// Incomplete is the reason why members can be missing: the local node has not reached the nodes that discovery names. Usually it is empty.
 	Incomplete string
 
+	// Stale is the time for which the discovery source StaleSource has failed. Calls use its last list of instances.
+	Stale       time.Duration
+	StaleSource string
+
 	// Deprecated: Use Revision, which has the same value.
 	Version uint64
 }
@@ -117,20 +135,38 @@ type Results struct {
 	Extra    []NodeVerdict // results of nodes that joined during the call
 	Snapshot Snapshot
 	Summary  Summary
+	Outcome  Outcome // empty after an abcast without confirmation
 }
 
-// Complete reports whether the call succeeded on all targets, and the local node knew the members of its cluster.
+// Complete reports whether the call succeeded on all targets that count, and the local node knew the members of its cluster.
+// Unlike [OutcomeAll], it is also true if there was no target.
 func (r *Results) Complete() bool { return r.Snapshot.Incomplete == "" && len(r.Failed()) == 0 }
 
-// Failed returns the results of the targets on which the call did not succeed.
+// Failed returns the results of the targets on which the call did not succeed, except the excused ones.
 func (r *Results) Failed() []NodeVerdict {
 	var failed []NodeVerdict
 	for _, v := range r.Verdicts {
-		if !v.OK() {
+		if !v.OK() && !v.Excused {
 			failed = append(failed, v)
 		}
 	}
 	return failed
+}
+
+// setOutcome sets the outcome that the sidecar has reported. An older sidecar reports none, and a retry makes it outdated.
+func (r *Results) setOutcome(reported string) {
+	switch {
+	case reported != "":
+		r.Outcome = Outcome(reported)
+	case r.Summary.Replied == 0 && (len(r.Verdicts) > 0 || r.Snapshot.Incomplete == ""):
+		r.Outcome = OutcomeNone
+	case len(r.Failed()) > 0:
+		r.Outcome = OutcomeSome
+	case r.Snapshot.Incomplete != "":
+		r.Outcome = OutcomeUnknown
+	default:
+		r.Outcome = OutcomeAll
+	}
 }
 
 func nodeVerdict(v *starlingv1.NodeVerdict) NodeVerdict {
@@ -138,6 +174,7 @@ func nodeVerdict(v *starlingv1.NodeVerdict) NodeVerdict {
 		NodeID: v.GetNodeId(), Name: v.GetName(), Verdict: Verdict(v.GetVerdict()), Executed: Executed(v.GetExecuted()),
 		Stage: Stage(v.GetStage()), Elapsed: seconds(v.GetElapsedSeconds()), Attempts: int(v.GetAttempts()),
 		Reason: v.GetReason(), Payload: payload(v.GetPayload()), Extra: v.GetExtra(), Application: v.GetApplication(),
+		State: v.GetState(), Excused: v.GetExcused(),
 	}
 	if e := v.GetError(); e != nil {
 		out.Err = &AppError{Code: e.GetCode(), Message: e.GetMessage(), Details: payload(e.GetDetails())}
@@ -148,8 +185,8 @@ func nodeVerdict(v *starlingv1.NodeVerdict) NodeVerdict {
 func snapshot(s *starlingv1.Snapshot) Snapshot {
 	return Snapshot{
 		Revision: s.GetRevision(), Size: int(s.GetSize()), Age: seconds(s.GetAgeSeconds()),
-		Incomplete: s.GetIncomplete(),
-		Discovery:  s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(), Version: uint64(s.GetRevision()),
+		Incomplete: s.GetIncomplete(), Stale: seconds(s.GetStaleSeconds()), StaleSource: s.GetStaleSource(),
+		Discovery: s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(), Version: uint64(s.GetRevision()),
 	}
 }
 

@@ -34,6 +34,9 @@ func notExecuted(v *NodeVerdict, err error) bool {
 func (r *Results) notExecuted() []string {
 	var nodes []string
 	for _, v := range r.Verdicts {
+		if v.NodeID == "" || v.Excused { // the sidecar has already waited for an instance that is no member
+			continue
+		}
 		if !slices.ContainsFunc(r.Verdicts, func(other NodeVerdict) bool { return other.NodeID == v.NodeID && other.Executed != No }) {
 			nodes = append(nodes, v.NodeID)
 		}
@@ -64,6 +67,7 @@ func (r *Results) replace(newer *Results) {
 		}
 	}
 	r.Summary = s
+	r.setOutcome("")
 }
 
 // retryMulticall asks the nodes again whose handler did not run.
@@ -74,7 +78,9 @@ func (c *Client) retryMulticall(ctx context.Context, o *callOptions, r *Results,
 		if len(missing) == 0 || (enough > 0 && replied >= enough) {
 			return false
 		}
-		request.Targets, request.MinReplies, request.Timeout = &starlingv1.Selector{Nodes: missing, Applications: request.GetTargets().GetApplications()}, enough-min(enough, replied), o.timeout.String()
+		before := request.GetTargets()
+		request.Targets = &starlingv1.Selector{Nodes: missing, Applications: before.GetApplications(), Require: before.GetRequire()}
+		request.MinReplies, request.Timeout = enough-min(enough, replied), o.timeout.String()
 		newer, err := c.multicall(ctx, o, request)
 		if err == nil {
 			r.replace(newer)

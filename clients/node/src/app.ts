@@ -264,10 +264,11 @@ export class App {
     // A retry of a rolling call would reach the nodes that its stop has protected.
     while (retry && !request.rolling) {
       const executed = new Set(results.filter(r => r.executed !== 'no').map(r => r.nodeId)); // by any application
-      const nodes = [...new Set(results.map(r => r.nodeId))].filter(id => !executed.has(id));
+      // The sidecar has already waited for the instances that are no members.
+      const nodes = [...new Set(results.failed.map(r => r.nodeId))].filter(id => id && !executed.has(id));
       const missing = Math.max(0, minReplies - results.replies.length);
       if (!nodes.length || (minReplies && !missing) || !(await attempts.next())) break;
-      const targets = selector({ nodes, applications: options.applications });
+      const targets = selector({ nodes, applications: options.applications, require: options.require });
       const again = { ...request, targets, minReplies: missing };
       try {
         const newer = toResults(await this.#connection.ask('multicall', again, attempts.left, signal));

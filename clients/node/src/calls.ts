@@ -1,12 +1,14 @@
 /** The options of the calls that an application can make, and the messages for them. */
 
 import { isDeepStrictEqual } from 'node:util';
+import type { AbcastResponse, MulticallResponse } from './gen/starling/v1/calls_pb.js';
 import type { MembersUpdate } from './gen/starling/v1/session_pb.js';
 import type { Member as MemberMessage, NodeVerdict, Snapshot as SnapshotMessage } from './gen/starling/v1/types_pb.js';
 import { fromPayload, toPayload } from './session.js';
 import {
   AppError,
   BYTES,
+  type CallOutcome,
   type Executed,
   type Member,
   type MemberChange,
@@ -31,6 +33,10 @@ export interface Targets {
   serving?: string;
   zone?: string;
   tags?: Record<string, string>;
+  /** The pods of a Deployment, StatefulSet or DaemonSet, such as 'cart' or 'statefulset/db'. */
+  workload?: string;
+  /** The labels of the pod. */
+  labels?: Record<string, string>;
   /** This many of the matching nodes, at random. */
   sample?: number;
   /** Not the local node. */
@@ -47,6 +53,14 @@ interface Common extends Cancelable {
   metadata?: Record<string, string>;
   /** Milliseconds. The default is 5,000. The sidecar allows 600,000, and Infinity selects that. */
   timeout?: number;
+}
+
+interface Require {
+  /**
+   * Which instances count for the outcome. The default is 'members'. 'serving' excuses those that start or terminate, and
+   * 'all' also counts starting ones that have not joined.
+   */
+  require?: 'members' | 'serving' | 'all';
 }
 
 interface Retry {
@@ -87,7 +101,7 @@ export interface RollingOptions {
   totalTimeout?: number;
 }
 
-export interface StreamOptions extends Targets, Common {
+export interface StreamOptions extends Targets, Common, Require {
   /** Call the nodes in batches, in the order of their names. `timeout` applies to each batch, and `retry` has no effect. */
   rolling?: RollingOptions;
   /** End the call after this many replies. The other nodes get the verdict "abandoned". */
@@ -97,7 +111,7 @@ export interface StreamOptions extends Targets, Common {
 }
 export interface MulticallOptions extends StreamOptions, Retry {}
 
-export interface AbcastOptions extends Targets, Common, NoWait {
+export interface AbcastOptions extends Targets, Common, NoWait, Require {
   /** Wait until the sidecar, or the handler, of each node has received the message. */
   confirm?: 'node' | 'handler';
 }
@@ -131,17 +145,26 @@ const TARGETS: Names<Targets> = {
   serving: true,
   zone: true,
   tags: true,
+  workload: true,
+  labels: true,
   sample: true,
   excludeSelf: true,
 };
-const STREAM: Names<StreamOptions> = { ...TARGETS, ...COMMON, minReplies: true, applications: true, rolling: true };
+const STREAM: Names<StreamOptions> = {
+  ...TARGETS,
+  ...COMMON,
+  minReplies: true,
+  applications: true,
+  rolling: true,
+  require: true,
+};
 const OPTIONS = {
   call: { ...COMMON, node: true, key: true, group: true, retry: true },
   cast: { ...CANCELABLE, metadata: true, node: true, key: true, group: true, noWait: true },
   flush: { ...CANCELABLE, timeout: true } satisfies Names<FlushOptions>,
   multicall: { ...STREAM, retry: true } satisfies Names<MulticallOptions>,
   multicallStream: STREAM,
-  abcast: { ...TARGETS, ...COMMON, confirm: true, noWait: true } satisfies Names<AbcastOptions>,
+  abcast: { ...TARGETS, ...COMMON, confirm: true, noWait: true, require: true } satisfies Names<AbcastOptions>,
   members: { ...TARGETS, ...CANCELABLE, includeGone: true },
   owner: { ...CANCELABLE, group: true, method: true } satisfies Names<OwnerOptions>,
   rolling: { batch: true, pause: true, maxFailures: true, totalTimeout: true } satisfies Names<RollingOptions>,
@@ -192,18 +215,11 @@ export function target(options: Target) {
   return node ? ({ case: 'node', value: node } as const) : ({ case: 'key', value: { key, group } } as const);
 }
 
-export function selector({
-  nodes = [],
-  group,
-  serving,
-  zone,
-  tags = {},
-  sample,
-  excludeSelf,
-  applications,
-}: Targets & Pick<StreamOptions, 'applications'>) {
+export function selector(options: Targets & Require & Pick<StreamOptions, 'applications'>) {
+  const { nodes = [], group, serving: handler, zone, sample, excludeSelf, applications, workload } = options;
   if (!Array.isArray(nodes)) throw new TypeError(`nodes must be an array; use { nodes: ['${nodes}'] }`);
-  return { nodes: [...nodes], group, handler: serving, zone, tags: { ...tags }, sample, excludeSelf, applications };
+  const copies = { nodes: [...nodes], tags: { ...options.tags }, labels: { ...options.labels } };
+  return { ...copies, group, handler, zone, sample, excludeSelf, applications, workload, require: options.require };
 }
 
 export function toResult(v: NodeVerdict | undefined, incomplete = ''): Result {
@@ -224,6 +240,8 @@ export function toResult(v: NodeVerdict | undefined, incomplete = ''): Result {
     v.nodeId,
     v.application,
     incomplete,
+    v.state,
+    v.excused,
   );
 }
 
@@ -236,11 +254,12 @@ function details(payload: Payload): unknown {
   }
 }
 
-export function toResults(r: { verdicts: NodeVerdict[]; extra?: NodeVerdict[]; snapshot?: SnapshotMessage }): Results {
+export function toResults(r: AbcastResponse | MulticallResponse): Results {
   return new Results(
     r.verdicts.map(v => toResult(v)),
-    r.extra?.map(v => toResult(v)),
+    'extra' in r ? r.extra.map(v => toResult(v)) : [],
     r.snapshot && toSnapshot(r.snapshot),
+    r.summary?.outcome as CallOutcome | undefined,
   );
 }
 
@@ -252,8 +271,10 @@ function toSnapshot({
   expected,
   coverage,
   incomplete,
+  staleSeconds,
 }: SnapshotMessage): Snapshot {
-  return { revision, size, age: ageSeconds * 1000, discovery, expected, coverage, incomplete };
+  const [age, stale] = [ageSeconds * 1000, staleSeconds * 1000];
+  return { revision, size, age, discovery, expected, coverage, incomplete, stale };
 }
 
 export function toMember(m: MemberMessage | undefined): Member {

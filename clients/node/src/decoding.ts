@@ -119,6 +119,8 @@ function accepted(r: Reader, end: number): CallDone | undefined {
     expected: r.uint32(5, end),
     coverage: r.double(6, end),
     incomplete: r.text(7, end),
+    staleSource: r.text(8, end),
+    staleSeconds: r.double(9, end),
   };
   return {
     $typeName: 'starling.v1.CallDone',

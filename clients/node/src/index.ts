@@ -22,6 +22,7 @@ export type { LeadOptions } from './lead.js';
 export { type Bucket, type Conflict, Entry, type Mirror, type PutOptions } from './state.js';
 export {
   AppError,
+  type CallOutcome,
   Event,
   type Executed,
   IncompleteError,

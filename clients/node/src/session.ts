@@ -186,6 +186,10 @@ export class Session {
   start(call: Call, callback: Callback, messages = 1): { id: number; size: number } {
     const targets = call.value && 'targets' in call.value ? call.value.targets : undefined;
     if (targets?.applications === 'all') this.need(1, "{ applications: 'all' }");
+    const select = call.value && 'select' in call.value ? call.value.select : targets;
+    if (select && (select.workload || select.require || Object.keys(select.labels ?? {}).length)) {
+      this.need(6, 'the options workload, labels and require');
+    }
     if (call.value && 'rolling' in call.value && call.value.rolling) this.need(4, 'rolling calls');
     if (STATE.has(call.case)) this.need(3, 'entries and roles');
     if (call.case === 'cast' || call.case === 'abcast') {

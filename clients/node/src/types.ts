@@ -11,6 +11,9 @@ export type Logger = Pick<Console, 'warn' | 'error'>;
 /** Whether a handler ran. "no" means that it did not and will not, so that the call can be repeated safely. */
 export type Executed = 'yes' | 'no' | 'maybe';
 
+/** On how many instances a call succeeded. It is "unknown" if none failed, but instances can be missing. */
+export type CallOutcome = 'all' | 'some' | 'none' | 'unknown';
+
 /** A call could not be made, or a result has no value. */
 export class StarlingError extends Error {
   static {
@@ -176,12 +179,16 @@ export class Result<T = any> {
     readonly elapsed = 0,
     /** How many times the request was sent towards the node. The node runs it at most once. */
     readonly attempts = 0,
-    /** The ID of the node. It is new after each restart of the sidecar. */
+    /** The ID of the node. It is new after each restart of the sidecar, and empty if the instance is no member. */
     readonly nodeId = '',
     /** The name of the application, after a call with { applications: 'all' }. */
     readonly application = '',
     /** After a call by key: why another node may own the key. It is empty if the local node has joined its cluster. */
     readonly incomplete = '',
+    /** The state of the instance: "starting", "serving" or "terminating". It is empty after call(). */
+    readonly state = '',
+    /** Whether a failure does not affect the outcome of the call, because the instance starts or terminates. */
+    readonly excused = false,
   ) {}
 
   /** Whether the handler replied, or the message was delivered. */
@@ -212,6 +219,8 @@ export interface Snapshot {
   coverage: number;
   /** See Results.incomplete. */
   incomplete?: string;
+  /** The milliseconds for which a discovery source has failed. The call used its last list of instances. */
+  stale?: number;
 }
 
 /**
@@ -219,6 +228,8 @@ export interface Snapshot {
  * each application.
  */
 export class Results<T = any> extends Array<Result<T>> {
+  readonly #outcome: CallOutcome | undefined;
+
   /** The methods of an array, such as filter, return a plain array. */
   static override get [Symbol.species](): ArrayConstructor {
     return Array;
@@ -230,9 +241,20 @@ export class Results<T = any> extends Array<Result<T>> {
     readonly extra: readonly Result<T>[] = [],
     /** The member list that the targets were selected from. */
     readonly snapshot?: Snapshot,
+    outcome?: CallOutcome,
   ) {
     super();
+    this.#outcome = outcome;
     for (const result of results) this.push(result);
+  }
+
+  /** Whether the call succeeded on all instances that count, on some or on none. */
+  get outcome(): CallOutcome {
+    if (this.#outcome) return this.#outcome;
+    // An older sidecar reports no outcome, and a retry makes it outdated.
+    if (!this.some(r => r.ok) && (this.length || !this.incomplete)) return 'none';
+    if (this.failed.length) return 'some';
+    return this.incomplete ? 'unknown' : 'all';
   }
 
   /** Why nodes can be missing. It is empty if the local node has joined its cluster. */
@@ -245,9 +267,9 @@ export class Results<T = any> extends Array<Result<T>> {
     return this.filter(r => r.ok).map(r => r.value);
   }
 
-  /** The results of the nodes that did not reply. */
+  /** The results of the nodes that did not reply, except the excused ones. */
   get failed(): Result<T>[] {
-    return this.filter(r => !r.ok);
+    return this.filter(r => !r.ok && !r.excused);
   }
 }
 

@@ -145,7 +145,7 @@ export class Application implements Client {
         this.name = frame.value.application;
         this.#slots = frame.value.requests || 64;
         const { name, id: nodeId } = this.node;
-        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 4 };
+        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 6 };
         return this.send({ case: 'welcome', value: welcome });
       }
       case 'register':

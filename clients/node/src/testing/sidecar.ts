@@ -120,6 +120,9 @@ export class Sidecar {
         (!s.group || m.groups.includes(s.group)) &&
         (!s.handler || m.handlers.includes(s.handler) || s.handler.startsWith('starling.')) &&
         Object.entries(s.tags).every(([key, value]) => m.tags[key] === value) &&
+        // The name of a pod begins with that of its workload, and tags stand for its labels.
+        (!s.workload || m.name.startsWith(`${s.workload.split('/').at(-1)}-`)) &&
+        Object.entries(s.labels).every(([key, value]) => m.tags[key] === value) &&
         !(s.excludeSelf && m.self),
     );
     const unknown = s.nodes.find(node => !chosen.some(m => m.name === node || m.nodeId === node));

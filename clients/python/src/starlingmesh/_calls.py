@@ -28,7 +28,10 @@ AWAIT_MAX = 3600
 MESSAGE_OVERHEAD = 100
 """The bytes that Python needs for a message that waits, in addition to its content."""
 
+INSTANCE_OPTIONS = "the options workload, labels and require"
+
 Retry = Literal["if_not_executed"]
+Require = Literal["members", "serving", "all"]
 
 
 class Ask(NamedTuple):
@@ -51,6 +54,8 @@ class Targets(TypedDict, total=False):
     serving: str  # an application on the node serves the method
     zone: str
     tags: Mapping[str, str]
+    workload: str  # the pods of a Deployment, StatefulSet or DaemonSet, such as "cart" or "statefulset/db"
+    labels: Mapping[str, str]  # of the pod
     sample: int  # this many of the matching nodes, at random
     exclude_self: bool  # not the local node
 
@@ -62,6 +67,7 @@ class StreamOptions(Targets, total=False):
     min_replies: int  # end the call after this many replies; the other nodes get the verdict "abandoned"
     metadata: Mapping[str, str]  # for the handlers
     applications: Literal["one", "all"]  # "all" calls every process of a node that serves the method, not only one
+    require: Require  # which instances count for the outcome; "serving" excuses those that start or terminate
     batch: int | str  # call this many nodes at a time, or a share such as "25%"; the timeout applies to each batch
     pause: float  # seconds between two batches
     max_failures: int  # no further batch begins after this many results without a reply; the default is 1
@@ -79,6 +85,7 @@ class AbcastOptions(Targets, total=False):
 
     confirm: Literal["node", "handler"]  # wait until the sidecar, or the handler, of each node has received the message
     timeout: float  # seconds to wait for confirmations
+    require: Require  # which instances count for the outcome; "serving" excuses those that start or terminate
     metadata: Mapping[str, str]  # for the receivers
 
 
@@ -160,13 +167,14 @@ def multicall(
     results = read_results(done.multicall)
     while retry and not ask.total:  # a retry would call the nodes that the stop of a rolling call has protected
         executed = {r.node_id for r in results if r.executed != "no"}  # on the node, or in one of its applications
-        missing = {r.node_id for r in results} - executed
+        missing = {r.node_id for r in results.failed if r.node_id} - executed  # the sidecar waited for the others
         replied = sum(r.ok for r in results)
         pause = next(pauses)
         if not missing or 0 < min_replies <= replied or time.monotonic() + pause > deadline:
             break
         yield pause
-        request.targets.CopyFrom(_selector(nodes=sorted(missing), applications=request.targets.applications))
+        before = request.targets
+        before.CopyFrom(_selector(nodes=sorted(missing), applications=before.applications, require=before.require))
         request.min_replies = max(0, min_replies - replied)
         try:
             done = yield Ask("multicall", request, deadline - time.monotonic())
@@ -175,9 +183,8 @@ def multicall(
         newer = read_results(done.multicall)
         replaced = {r.node_id for r in newer}
         kept = [r for r in results if r.node_id not in replaced]
-        results = Results(
-            sorted([*kept, *newer], key=lambda r: r.node), results.extra, results.snapshot, results.incomplete
-        )
+        merged = sorted([*kept, *newer], key=lambda r: r.node)
+        results = Results(merged, results.extra, results.snapshot, results.incomplete, stale=results.stale)
     return results
 
 
@@ -217,6 +224,7 @@ class Route:
         "kind_of_name",
         "options",
         "payload_head",
+        "selects_instances",
         "shares",
         "timeout",
         "weight",
@@ -233,7 +241,7 @@ class Route:
             method, topic = ("", name) if kind_of_name == "publish" else (name, "")
             ask = abcast(method, topic, empty, **self.options)
             ask.message.timeout = limit(ask.timeout)
-        self.kind, self.timeout = ask.kind, ask.timeout
+        self.kind, self.timeout, self.selects_instances = ask.kind, ask.timeout, selects_instances(ask.message)
         self.weight = MESSAGE_OVERHEAD + ask.message.ByteSize()  # the bytes that a message counts besides its payload
         ask.message.payload.ClearField("data")
         self.payload_head: bytes = ask.message.payload.SerializeToString()
@@ -363,6 +371,9 @@ def _selector(
     sample: int = 0,
     exclude_self: bool = False,
     applications: str = "",
+    workload: str = "",
+    labels: Mapping[str, str] | None = None,
+    require: str = "",
 ) -> Any:
     if isinstance(nodes, str):
         raise TypeError(f"nodes must be a list; use nodes=[{nodes!r}]")
@@ -375,4 +386,13 @@ def _selector(
         sample=sample,
         exclude_self=exclude_self,
         applications=applications,
+        workload=workload,
+        labels=labels or {},
+        require=require,
     )
+
+
+def selects_instances(request: Any) -> bool:
+    """Return whether a request has options that a sidecar before revision 6 of the API would ignore."""
+    selector = getattr(request, "targets", None) or getattr(request, "select", None)
+    return selector is not None and bool(selector.workload or selector.labels or selector.require)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from ._calls import Route, delays
+from ._calls import INSTANCE_OPTIONS, Route, delays
 from ._frames import Batch, encode_messages, join
 from ._packing import BATCH_MAX, LENGTH_MAX, pack
 from ._session import BUSY, OVERHEAD, Session
@@ -114,6 +114,10 @@ class Outbox:
             self.size -= _size(self.queue[:1])
             self._settle([self.queue.pop(0)], Error("PAYLOAD_TOO_LARGE", session.too_large("request", data)))
             return True
+        if route.selects_instances and session.node.revision < 6:
+            self.size -= _size(self.queue[:1])
+            self._settle([self.queue.pop(0)], session.too_old(INSTANCE_OPTIONS))
+            return True
         return self._write(session)
 
     def _write(self, session: Session) -> bool:
@@ -125,7 +129,7 @@ class Outbox:
             if taken == len(self.queue) or size >= room:
                 break
             _, route, data = self.queue[taken]
-            if route is None or (taken and size + route.weight + len(data) > WRITE_MAX):
+            if route is None or (taken and (route.selects_instances or size + route.weight + len(data) > WRITE_MAX)):
                 break
             payloads = self._run(taken, route, session.batch_bytes) or [data]
             count = len(payloads)

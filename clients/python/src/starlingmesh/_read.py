@@ -76,6 +76,8 @@ def read_result(v: Any, incomplete: str = "") -> Result:
         node_id=v.node_id,
         application=v.application,
         incomplete=incomplete,
+        state=v.state,
+        excused=v.excused,
     )
     return result
 
@@ -83,9 +85,8 @@ def read_result(v: Any, incomplete: str = "") -> Result:
 def read_results(r: Any) -> Results:
     s = r.snapshot
     snapshot = Snapshot(s.revision, s.size, s.age_seconds, s.discovery, s.expected, s.coverage)
-    return Results(
-        [read_result(v) for v in r.verdicts], [read_result(v) for v in getattr(r, "extra", ())], snapshot, s.incomplete
-    )
+    results, extra = [read_result(v) for v in r.verdicts], [read_result(v) for v in getattr(r, "extra", ())]
+    return Results(results, extra, snapshot, s.incomplete, r.summary.outcome or None, s.stale_seconds)
 
 
 def read_member(m: Any) -> Member:

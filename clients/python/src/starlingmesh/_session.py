@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from ._calls import INSTANCE_OPTIONS, selects_instances
 from ._frames import Batch, Call, Frame, encode, encode_start, finish
 from ._ledger import Ledger
 from ._packing import unpack
@@ -133,6 +134,8 @@ class Session:
             self._need(3, "entries and roles")
         elif ask.kind.startswith("multicall") and ask.message.targets.applications == "all":
             self._need(1, "applications='all'")
+        if self.node.revision < 6 and selects_instances(ask.message):
+            raise self.too_old(INSTANCE_OPTIONS)
         if ask.total:
             self._need(4, "the option batch")
         call.id = self.new_id()
@@ -281,10 +284,12 @@ class Session:
     def _need(self, revision: int, what: str) -> None:
         """Raise an error if the sidecar does not know a feature. It would ignore the field."""
         if self.node.revision < revision:
-            raise Error(
-                "SIDECAR_TOO_OLD",
-                f"the sidecar does not support {what}; it has version {self.node.version or 'unknown'}: update it",
-            )
+            raise self.too_old(what)
+
+    def too_old(self, what: str) -> Error:
+        """Return the error for a feature that the sidecar does not know."""
+        version = self.node.version or "unknown"
+        return Error("SIDECAR_TOO_OLD", f"the sidecar does not support {what}; it has version {version}: update it")
 
     def new_id(self) -> int:
         """Return an ID that no open call uses."""

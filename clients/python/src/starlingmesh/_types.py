@@ -9,6 +9,7 @@ from typing import Any, Literal, NamedTuple, overload
 from . import _json
 
 Executed = Literal["yes", "no", "maybe"]
+Outcome = Literal["all", "some", "none", "unknown"]
 
 BYTES = "application/octet-stream"
 
@@ -146,11 +147,15 @@ class Result:
     attempts: int = 0
     """How many times the request was sent towards the node. The node runs it at most once."""
     node_id: str = ""
-    """The ID of the node. It is new after each restart of the sidecar."""
+    """The ID of the node. It is new after each restart of the sidecar, and empty if the instance is no member."""
     application: str = ""
     """The name of the application, after a call with applications="all"."""
     incomplete: str = ""
     """After a call by key, why another node may own the key. It is usually empty."""
+    state: str = ""
+    """The state of the instance: "starting", "serving" or "terminating". It is empty after call()."""
+    excused: bool = False
+    """Whether a failure does not affect the outcome of the call, because the instance starts or terminates."""
 
     def __repr__(self) -> str:
         payload = self.payload if self.ok else None
@@ -221,8 +226,12 @@ class Results(Sequence[Result]):
         extra: Sequence[Result] = (),
         snapshot: Snapshot | None = None,
         incomplete: str = "",
+        outcome: Outcome | None = None,
+        stale: float = 0,
     ) -> None:
-        self._results = tuple(results)
+        self._results, self._outcome = tuple(results), outcome
+        self.stale = stale
+        """The seconds for which a discovery source has failed. The call used its last list of instances."""
         self.extra = tuple(extra)
         """Results of nodes that were not targets, because they joined the cluster during the call."""
         self.snapshot = snapshot
@@ -250,8 +259,20 @@ class Results(Sequence[Result]):
 
     @property
     def failed(self) -> list[Result]:
-        """The results of the nodes that did not reply."""
-        return [r for r in self if not r.ok]
+        """The results of the nodes that did not reply, except the excused ones."""
+        return [r for r in self if not r.ok and not r.excused]
+
+    @property
+    def outcome(self) -> Outcome:
+        """Whether "all", "some" or "none" of the instances succeeded. It is "unknown" if instances can be missing."""
+        if self._outcome:
+            return self._outcome
+        # An older sidecar reports no outcome, and a retry makes it outdated.
+        if not any(r.ok for r in self) and (len(self) or not self.incomplete):
+            return "none"
+        if self.failed:
+            return "some"
+        return "unknown" if self.incomplete else "all"
 
 
 class _Received:

@@ -109,6 +109,8 @@ class Node:
             and (not s.group or s.group in m.groups)
             and (not s.handler or s.handler in m.handlers or s.handler.startswith("starling."))
             and all(m.tags.get(key) == value for key, value in s.tags.items())
+            and (not s.workload or m.name.startswith(s.workload.rpartition("/")[2] + "-"))  # as the name of a pod does
+            and all(m.tags.get(key) == value for key, value in s.labels.items())  # tags stand for the labels of a pod
             and not (s.exclude_self and m.self)
         ]
         if unknown := set(s.nodes) - {m.name for m in chosen} - {m.node_id for m in chosen}:
@@ -199,6 +201,7 @@ class Node:
             "name": member.name,
             "node_id": member.node_id,
             "verdict": verdict,
+            "state": "serving",
             "executed": executed,
             "attempts": 1,
             "application": chosen.name if chosen else "",
