@@ -226,7 +226,7 @@ func (r *record) judge(faulty ...string) {
 			reason, _, _ := strings.Cut(v.Reason, " by ") // without the names of the reporting nodes
 			counts[fmt.Sprintf("%-13s executed %-5s %-8s %s", v.Verdict, v.Executed, v.Stage, reason)]++
 			switch {
-			case told[v.Node]:
+			case told[v.Node] && v.Node != "":
 				complain(a, v, "a second verdict")
 			case runs > 1:
 				complain(a, v, fmt.Sprintf("it ran %d times", runs))

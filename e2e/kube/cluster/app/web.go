@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"os"
 	"time"
+
+	"github.com/starlingmesh/starling/e2e/kube/cluster/report"
 )
 
 // web is an application without Starling code. A request to /stop closes its port, and the process continues.
@@ -13,6 +17,13 @@ func web(ctx context.Context) error {
 	server := &http.Server{Addr: ":8080", ReadHeaderTimeout: time.Minute}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /cache/clear", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "cleared") })
+	mux.HandleFunc("POST /run", func(w http.ResponseWriter, r *http.Request) {
+		call, _ := io.ReadAll(r.Body) // after an error, the test finds no run of the call
+		pod, _ := os.Hostname()
+		if err := tell(r.Context(), report.RanPath, report.Ran{Call: string(call), Node: pod, Name: pod}); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	})
 	mux.HandleFunc("POST /stop", func(http.ResponseWriter, *http.Request) { _ = server.Close() })
 	server.Handler = mux
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
