@@ -16,11 +16,12 @@ import (
 // Cause is the reason why a connection to an address did not reach a member, in terms of what an operator can correct.
 type Cause string
 
-// The causes. With the first seven, it does not matter or is unknown what runs at the address. With the others, a process has replied.
+// The causes. With the first eight, it does not matter or is unknown what runs at the address. With the others, a process has replied.
 const (
 	CauseRefused Cause = "refused" // nothing listens there
 	CauseSilent  Cause = "silent"  // no reply: a firewall, or no machine
 	CauseNetwork Cause = "network" // no route
+	CauseMTU     Cause = "mtu"     // the connection opens with small packets, and the large ones of the handshake are lost
 	CauseClosed  Cause = "closed"  // the connection was closed during the handshake
 	CauseBusy    Cause = "busy"    // a limit of this node or of the other one was reached
 	CauseDenied  Cause = "denied"  // this node does not connect to it, see Overlay.Deny
@@ -39,14 +40,19 @@ const (
 
 // causes has the description and the remedy of each cause.
 var causes = map[Cause][2]string{
-	CauseRefused:     {"no process listens there", "start the sidecar there, or correct the port"},
-	CauseSilent:      {"no response", "check firewalls and network policies for the port, and whether the machine is up"},
-	CauseNetwork:     {"the network does not carry the connection", "check the address, the route to it, and firewalls"},
+	CauseRefused: {"no process listens there", "start the sidecar there, or correct the port"},
+	CauseSilent:  {"no response", "check firewalls and network policies for the port, and whether the machine is up"},
+	CauseNetwork: {"the network does not carry the connection", "check the address, the route to it, and firewalls"},
+	CauseMTU: {
+		"the connection opens, but its large packets are lost, which points to a wrong MTU",
+		"lower the MTU of the network interfaces to that of the path (tunnels and overlay networks need less), " +
+			"or let ICMP \"fragmentation needed\" and \"packet too big\" pass",
+	},
 	CauseClosed:      {"it closes the connection during the handshake", "check whether a sidecar listens there; a load balancer without a healthy target does the same"},
-	CauseBusy:        {"a limit was reached", "look at tuning.links_max and tuning.handshakes_max on both nodes; the connection is tried again"},
+	CauseBusy:        {"a limit was reached", "look at tuning.links_max, tuning.handshakes_max and the limit of file descriptors on both nodes; the connection is tried again"},
 	CauseDenied:      {"security.deny on this node lists it", "remove the address from discovery.sources, or correct security.deny"},
 	CauseFault:       {"an injected fault blocks the connection", "run `starling fault list` on both nodes"},
-	CauseService:     {"it does not respond like a Starling node", "if a sidecar runs there, check whether it hangs or is overloaded; otherwise correct the address or the port in discovery.sources"},
+	CauseService:     {"it does not respond like a Starling node", "if a sidecar runs there, check whether it hangs or is overloaded, and whether a wrong MTU blocks its packets; otherwise correct the address or the port in discovery.sources"},
 	CauseKey:         {"it has another security.key, cluster or certificate authority", "use the same security.key and cluster on all nodes, or the same authority_file"},
 	CauseCertificate: {"its certificate has expired, or is not valid yet", "renew the certificate there, or correct the clock of this machine"},
 	CauseOurs:        {"it rejects this node's certificate", "compare security.key or the certificate authorities, the clocks and security.identity on both nodes"},
@@ -66,7 +72,7 @@ func (t Cause) Remedy() string { return causes[t][1] }
 // Replied reports whether a process replied at the address that does not accept this node, or is not accepted.
 func (t Cause) Replied() bool {
 	switch t {
-	case CauseRefused, CauseSilent, CauseNetwork, CauseClosed, CauseBusy, CauseDenied, CauseFault, "":
+	case CauseRefused, CauseSilent, CauseNetwork, CauseMTU, CauseClosed, CauseBusy, CauseDenied, CauseFault, "":
 		return false
 	default:
 		return true
@@ -96,6 +102,9 @@ func causeOf(err error) Cause {
 		default:
 			return CauseNetwork
 		}
+	}
+	if errors.Is(r.err, errPacketsLost) {
+		return CauseMTU
 	}
 	switch r.why {
 	case tlsFailed:

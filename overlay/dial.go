@@ -57,6 +57,10 @@ func (o *Overlay) logFailedDial(d *protocol.Dial, addr string, why protocol.Dial
 		o.log.Warn("address of a member ignored", "peer", o.nameOf(d.Expect), "addr", addr, "err", err)
 		return
 	}
+	if sock.OutOfDescriptors(err) {
+		o.log.Warn("cannot connect to other nodes: no file descriptor is free", "fix", sock.DescriptorsFix)
+		return
+	}
 	cause, fromDiscovery := causeOf(err), d.Expect.IsZero()
 	expected := why == protocol.DialSelf || why == protocol.DialOtherNode || why == protocol.DialLocal
 	if !expected && cause.Replied() && (fromDiscovery || cause != CauseService) {

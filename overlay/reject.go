@@ -84,6 +84,15 @@ func reject(why rejectReason, err error) *rejection {
 	return &rejection{why: why, err: err}
 }
 
+// errPacketsLost is a part of the error of a handshake that stalled while TCP lost data. The packets that open a
+// connection are small, and those of the handshake have the full size.
+var errPacketsLost = errors.New("large packets are lost; check the MTU of the network")
+
+// stalled reports whether the handshake timed out, also by the timer of the kernel for unacknowledged data.
+func (r *rejection) stalled() bool {
+	return r.why == handshakeTimeout || errors.Is(r.err, syscall.ETIMEDOUT)
+}
+
 func (r *rejection) Error() string { return r.err.Error() }
 func (r *rejection) Unwrap() error { return r.err }
 

@@ -30,3 +30,20 @@ func tune(conn *net.TCPConn, unacked time.Duration, notSent int) error {
 	}
 	return nil
 }
+
+// losesPackets reports whether TCP has sent data again, or has received data after a gap.
+func losesPackets(conn net.Conn) (lost bool) {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return false
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return false
+	}
+	_ = raw.Control(func(fd uintptr) { // it fails if the connection is closed
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+		lost = err == nil && (info.Bytes_retrans > 0 || info.Rcv_ooopack > 0)
+	})
+	return lost
+}

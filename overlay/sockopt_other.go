@@ -9,3 +9,6 @@ import (
 
 // tune does nothing on this system. Write timeouts and pings detect broken links later.
 func tune(*net.TCPConn, time.Duration, int) error { return nil }
+
+// losesPackets is not known on this system.
+func losesPackets(net.Conn) bool { return false }

@@ -113,6 +113,7 @@ func (g *Gateway) track(c net.Conn, state http.ConnState) {
 	if g.conns = append(g.conns, c); len(g.conns) > ConnectionsMax {
 		i := slices.IndexFunc(g.conns, func(o net.Conn) bool { return !g.busy[o] })
 		victim := g.conns[i]
+		g.log.Warn("gateway: too many connections; the oldest idle one is closed", "limit", ConnectionsMax)
 		if secure, ok := victim.(*tls.Conn); ok {
 			victim = secure.NetConn() // closing a TLS connection can wait for the client
 		}

@@ -265,7 +265,7 @@ func direction(ahead time.Duration) string {
 
 func (f Facts) reach() (findings []Finding) {
 	const what = "members can connect to each other"
-	const fix = "correct `advertise` on %s, or open the port in its firewall"
+	const fix = "correct `advertise` on %s, or open the port in its firewall; if the port is open, check the MTU"
 	for _, n := range f.Nodes {
 		if len(n.UnreachedBy) == 0 {
 			continue

@@ -3,7 +3,9 @@ package sock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"syscall"
 	"time"
 )
 
@@ -23,6 +25,9 @@ func Accept[C net.Conn](ctx context.Context, accept func() (C, error), failed fu
 		if err == nil || errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
 			return c, err
 		}
+		if OutOfDescriptors(err) {
+			err = fmt.Errorf("%w; %s", err, DescriptorsFix)
+		}
 		failed(err, pause == acceptPauseMin)
 		select {
 		case <-time.After(pause):
@@ -30,4 +35,12 @@ func Accept[C net.Conn](ctx context.Context, accept func() (C, error), failed fu
 		}
 		pause = min(2*pause, acceptPauseMax)
 	}
+}
+
+// DescriptorsFix is the remedy for an error that OutOfDescriptors recognizes.
+const DescriptorsFix = "raise the limit of file descriptors (ulimit -n, or LimitNOFILE with systemd)"
+
+// OutOfDescriptors reports whether the process or the machine has no free file descriptor.
+func OutOfDescriptors(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

@@ -31,6 +31,7 @@ type conn struct {
 	net.Conn
 	user   User
 	denied string // why the user may not use the socket; empty if it may
+	excess string // which limit of connections this one exceeds; empty if none
 	open   *connections
 }
 
@@ -118,12 +119,16 @@ func userOf(ctx context.Context) User {
 	return User{}
 }
 
-// allowed returns an error if the user of the connection may not use the socket.
+// allowed returns an error if the user of the connection may not use the socket, or has too many connections.
 func allowed(ctx context.Context) *api.Error {
-	if c, ok := ctx.Value(connKey{}).(*conn); ok && c.denied != "" {
+	switch c, ok := ctx.Value(connKey{}).(*conn); {
+	case ok && c.denied != "":
 		return api.Errorf(api.NotAllowed, "%s", c.denied)
+	case ok && c.excess != "":
+		return api.Errorf(api.TooManyApplications, "%s", c.excess)
+	default:
+		return nil
 	}
-	return nil
 }
 
 // listener accepts connections up to a limit and finds out which user each one belongs to.
@@ -133,7 +138,7 @@ type listener struct {
 	log   *slog.Logger
 	count func(why string)
 	open  *connections
-	// refused are the connections of users that may not use the socket. They stay open until the user has read the reason, and do not
+	// refused are the connections of users that may not use the socket, or have too many. They stay open until the user has read the reason, and do not
 	// count against the limit of the others.
 	refused *connections
 }
@@ -148,7 +153,11 @@ func newListener(ctx context.Context, sock *Socket, log *slog.Logger, count func
 	if err != nil {
 		return nil, err
 	}
-	return &listener{socketFile: file, sock: sock, log: log, count: count, open: newConnections(connectionsLimit()), refused: newConnections(refusedMax)}, nil
+	limit := connectionsLimit()
+	return &listener{
+		socketFile: file, sock: sock, log: log, count: count,
+		open: newConnections(limit), refused: newConnections(min(refusedMax, limit/4+1)),
+	}, nil
 }
 
 // withoutPeers prepares the socket for a kernel that does not report the user of a connection. It returns an error if access depends on
@@ -193,16 +202,34 @@ func (l *listener) Accept() (net.Conn, error) {
 		if c.user, _ = peerUser(raw); !c.user.Known {
 			c.user.UID = math.MaxUint32 // no user has it
 		}
-		if c.denied = l.sock.denied(c.user); c.denied != "" {
-			c.open = l.refused
+		c.denied = l.sock.denied(c.user)
+		if c.denied == "" && l.open.add(c) {
+			return c, nil
 		}
-		if !c.open.add(c) {
+		if c.denied == "" {
+			c.excess = describeLimit()
 			l.count("too_many_connections")
-			_ = raw.Close()
-			continue
+			l.log.Warn("connection from an application refused", "addr", l.path, "uid", c.user.UID, "why", c.excess)
 		}
-		return c, nil
+		c.open = l.refused
+		if l.refused.add(c) {
+			return c, nil
+		}
+		if c.denied != "" {
+			l.count("too_many_connections")
+		}
+		_ = raw.Close()
 	}
+}
+
+// describeLimit returns the reason why a user cannot open another connection, and the remedy.
+func describeLimit() string {
+	limit := connectionsLimit()
+	text := fmt.Sprintf("too many connections to the sidecar: the limit is %d for one user; close unused ones", limit)
+	if limit < connectionsMax {
+		text += ", or " + sock.DescriptorsFix + " of the sidecar, which gives a quarter of them to one user"
+	}
+	return text
 }
 
 // denied returns why a user may not use the socket, or an empty string if it may.

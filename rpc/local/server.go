@@ -25,9 +25,9 @@ import (
 
 const (
 	// connectionsMax is the maximum number of connections of one user on a socket. Further ones replace connections without a request, or
-	// are closed. Package quota describes what other users can have then. It is less if the process can open few files.
+	// get an error. Package quota describes what other users can have then. It is less if the process can open few files.
 	connectionsMax = 1024
-	// refusedMax is the maximum number of connections of one user that may not use the socket.
+	// refusedMax is the maximum number of connections of one user that wait for such an error, or for NOT_ALLOWED.
 	refusedMax = 32
 	// requestsMax is the maximum number of open requests of one user on a socket, over all connections.
 	requestsMax = 8192
@@ -231,6 +231,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	err := allowed(r.Context())
 	if err == nil {
 		err = s.check(r)
+	} else {
+		w.Header().Set("Connection", "close") // a new connection can be within the limit
 	}
 	if err != nil {
 		s.fail(w, r, err)

@@ -195,11 +195,13 @@ func TestTheNumberOfConnectionsIsLimited(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln.open = newConnections(1)
+	ln.open, ln.refused = newConnections(1), newConnections(1)
 	accepted := make(chan net.Conn, 1)
 	ended := make(chan error, 1)
 	go func() {
 		c, _ := ln.Accept()
+		accepted <- c
+		c, _ = ln.Accept()
 		accepted <- c
 		_, err := ln.Accept()
 		ended <- err
@@ -216,7 +218,16 @@ func TestTheNumberOfConnectionsIsLimited(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer second.Close()
-	if n, err := second.Read(make([]byte, 1)); err == nil {
+	excess := <-accepted
+	defer excess.Close()
+	wantError(t, toConnect(allowed(context.WithValue(t.Context(), connKey{}, excess))), "resource_exhausted", "too many connections")
+	setState(excess, http.StateActive)
+	third, err := dial(t.Context(), path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer third.Close()
+	if n, err := third.Read(make([]byte, 1)); err == nil {
 		t.Errorf("read %d bytes, want the end of the connection", n)
 	}
 	if why := <-counted; why != "too_many_connections" {
