@@ -41,13 +41,11 @@ The sidecar needs a configuration file. "starling config init" writes one.`,
 		hangups := catch(syscall.SIGHUP)
 		defer signal.Stop(hangups)
 		for end := time.Now().Add(*nameWait); ; {
-			n, err := prepare(c, *file)
+			n, err := prepare(c, *file, func(*config.Config) {})
 			if err != nil {
 				return err
 			}
-			if err := notifyReady(c.Context()); err != nil {
-				n.log.Warn("systemd was not notified of the start; check NOTIFY_SOCKET", "err", err)
-			}
+			n.notifySystemd(c.Context())
 			err = runNode(c.Context(), n, hangups)
 			if !n.NameInUse() || time.Now().After(end) {
 				return err
@@ -86,9 +84,20 @@ type sidecar struct {
 	memory *memoryUse
 }
 
-// prepare reads the configuration and creates the node, for the commands agent and run.
-func prepare(c *cobra.Command, file string) (*sidecar, error) {
-	load := func() (config.Config, error) { return config.Tolerate(loadConfig(file)) }
+func (n *sidecar) notifySystemd(ctx context.Context) {
+	if err := notifyReady(ctx); err != nil {
+		n.log.Warn("systemd was not notified of the start; check NOTIFY_SOCKET", "err", err)
+	}
+}
+
+// prepare reads the configuration and creates the node, for the commands agent and run. adjust is called for each
+// configuration that was read.
+func prepare(c *cobra.Command, file string, adjust func(*config.Config)) (*sidecar, error) {
+	load := func() (config.Config, error) {
+		cfg, err := config.Tolerate(loadConfig(file))
+		adjust(&cfg)
+		return cfg, err
+	}
 	cfg, err := load()
 	if err != nil {
 		return nil, err

@@ -26,7 +26,11 @@ When COMMAND ends, the sidecar leaves the cluster, and "starling run" returns th
 COMMAND.
 
 Signals are passed on to COMMAND, which decides when both end. SIGHUP also reloads the sidecar's
-configuration. If the sidecar fails or is killed, COMMAND gets SIGTERM.`,
+configuration. If the sidecar fails or is killed, COMMAND gets SIGTERM. Under systemd, the service
+can have Type=notify: it has started when COMMAND has.
+
+If api.socket has its default and the user cannot create /run/starling, the socket is at $STARLING_SOCKET,
+or else in $XDG_RUNTIME_DIR/starling, or else in a temporary directory.`,
 		Example: "  starling run -c starling.yaml -- python3 app.py",
 		Args:    cobra.MinimumNArgs(1),
 	}
@@ -34,7 +38,9 @@ configuration. If the sidecar fails or is killed, COMMAND gets SIGTERM.`,
 	c.RunE = func(c *cobra.Command, args []string) error {
 		signals := catch(forwarded...)
 		defer signal.Stop(signals)
-		n, err := prepare(c, *file)
+		var fallback fallbackSocket
+		defer fallback.remove()
+		n, err := prepare(c, *file, fallback.apply)
 		if err != nil {
 			return err
 		}
@@ -61,6 +67,7 @@ func runTogether(ctx context.Context, n *sidecar, p *exec.Cmd, signals <-chan os
 		end()
 		return errors.Join(fmt.Errorf("start %s: %w", p.Path, err), both.Wait())
 	}
+	n.notifySystemd(ctx)
 	ended := make(chan struct{})
 	both.Go(func() error { forward(ctx, signals, p.Process, ended); return nil })
 	defer context.AfterFunc(life, func() { _ = p.Process.Signal(syscall.SIGTERM) })() // it may have ended
