@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 )
 
 // DefaultPort is the port on which sidecars accept connections from each other by default. IANA has not assigned it.
@@ -34,6 +35,9 @@ type Sidecar struct {
 	Zone string // can be empty
 	// Addrs returns the current addresses of the node ("host:port"), the preferred one first. They can change at any time.
 	Addrs func() []string
+	// Toward can be nil. A source that must send Addrs before it has found a node calls it with addresses on the machines
+	// of other nodes. Unless the configuration sets them, Addrs soon has the address from which this node reaches those.
+	Toward func(addrs []netip.AddrPort)
 	// Keys returns encryption keys that are derived from the pre-shared keys of the cluster, the one to encrypt with first. Each
 	// purpose has its own. A cluster that uses certificates has none. The keys can change at any time.
 	Keys  func(purpose string) [][]byte

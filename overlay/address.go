@@ -18,20 +18,21 @@ import (
 type machineAddrs struct {
 	local        []netip.Addr // addresses of the interfaces that are up
 	confirmed    []netip.Addr // this side's addresses of connections with other nodes
+	seeds        []netip.Addr // the source address of packets to each address of Overlay.Toward
 	contacts     []netip.Addr // the source address of packets to each contact
 	defaultRoute []netip.Addr // the source address of packets to the internet
 	v4           bool         // the listener takes IPv4 only
 }
 
 // best returns the addresses to advertise, the preferred one first. These are the addresses that had a connection with
-// another node, or else the source addresses of packets to contacts. The one that is used for most contacts comes
+// another node, or else the source addresses of packets to seeds, or to contacts. The one that is used for most contacts comes
 // first. Without contacts, it is one address: that of the default route, or the first global one.
 func (w machineAddrs) best() []netip.Addr {
 	used := map[netip.Addr]int{}
 	for _, a := range append(w.defaultRoute, w.contacts...) {
 		used[a]++
 	}
-	for _, list := range [][]netip.Addr{w.confirmed, w.contacts} {
+	for _, list := range [][]netip.Addr{w.confirmed, w.seeds, w.contacts} {
 		if good := w.usable(list); len(good) > 0 {
 			slices.SortStableFunc(good, func(a, b netip.Addr) int { return used[b] - used[a] })
 			return good[:min(len(good), protocol.MaxAddrs)]
@@ -74,8 +75,9 @@ type advertiser struct {
 	mu        sync.Mutex   // guards the rest; held while changed is called, so that changes keep their order
 	seen      []netip.Addr // the result of here in the last update
 	confirmed []netip.Addr
+	seeds     []string
 	contacts  []string
-	changed   bool // confirmed or contacts have changed since the last update
+	changed   bool // confirmed, seeds or contacts have changed since the last update
 	current   []string
 }
 
@@ -105,7 +107,7 @@ func (l *advertiser) update(changed func(addrs []string)) {
 	// An address that was removed is confirmed again only by a new connection.
 	l.confirmed = slices.DeleteFunc(l.confirmed, func(a netip.Addr) bool { return !slices.Contains(here, a) })
 	w := machineAddrs{
-		local: here, v4: l.v4, confirmed: l.confirmed, contacts: l.sources(l.contacts),
+		local: here, v4: l.v4, confirmed: l.confirmed, seeds: l.sources(l.seeds), contacts: l.sources(l.contacts),
 		defaultRoute: l.sources([]string{"192.0.2.1:9", "[2001:db8::1]:9"}), // addresses for documentation (RFC 5737, RFC 3849)
 	}
 	var addrs []string
@@ -140,6 +142,26 @@ func (l *advertiser) setContacts(contacts []protocol.Contact) {
 			}
 		}
 	}
+}
+
+// Toward names addresses on the machines of other nodes that are not contacts, such as the seeds of a gossip. This node
+// then advertises the address from which it reaches them. They replace the previous ones.
+func (o *Overlay) Toward(seeds []netip.AddrPort) {
+	var list []string
+	for _, seed := range seeds[:min(len(seeds), routesMax)] {
+		list = append(list, seed.String())
+	}
+	o.addrs.mu.Lock()
+	o.addrs.seeds, o.addrs.changed = list, true
+	o.addrs.mu.Unlock()
+	o.updateAddrs()
+}
+
+// Advertised returns the addresses of this node. Unlike Self, it has a change before the event loop has seen it.
+func (o *Overlay) Advertised() []string {
+	o.addrs.mu.Lock()
+	defer o.addrs.mu.Unlock()
+	return slices.Clone(o.addrs.current)
 }
 
 // confirm notes the local address of a connection with another node. It returns true if the address is new.

@@ -94,6 +94,7 @@ func (g *Gossip) Counters() map[string]uint64 { return g.library.counters() }
 
 // Run takes part in the gossip until ctx ends, and then leaves it.
 func (g *Gossip) Run(ctx context.Context, sink discovery.Sink) error {
+	_, _ = g.resolve(ctx) // only for the address of this node; the session reports the error
 	for ctx.Err() == nil {
 		if err := g.updateAddrs(); err != nil {
 			return err
@@ -137,7 +138,7 @@ func (g *Gossip) start(ctx context.Context, sink discovery.Sink) (*session, erro
 	if g.self.ID == "" { // a command: the sidecar of this machine can use the port
 		bind = netip.AddrPortFrom(bind.Addr(), 0)
 	}
-	t, err := listen(ctx, bind, func(port uint16) (netip.AddrPort, error) { return g.advertise(ctx, bind.Addr(), port) })
+	t, err := listen(ctx, bind, g.log, func(port uint16) (netip.AddrPort, error) { return g.advertise(ctx, bind.Addr(), port) })
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}

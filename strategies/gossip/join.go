@@ -104,12 +104,13 @@ func explain(err error) string {
 }
 
 // resolve returns the IP addresses of the nodes in join. If a name cannot be resolved, it returns the others and an error.
-func (s *session) resolve(ctx context.Context) ([]netip.AddrPort, error) {
+// The node chooses its own address by the routes to them.
+func (g *Gossip) resolve(ctx context.Context) ([]netip.AddrPort, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var addrs []netip.AddrPort
 	var failed error
-	for _, a := range s.cfg.Join {
+	for _, a := range g.cfg.Join {
 		host, portText, err := net.SplitHostPort(a)
 		if err != nil {
 			panic(err) // Validate has parsed it
@@ -123,6 +124,9 @@ func (s *session) resolve(ctx context.Context) ([]netip.AddrPort, error) {
 		for _, ip := range ips {
 			addrs = append(addrs, netip.AddrPortFrom(ip.Unmap(), uint16(port)))
 		}
+	}
+	if g.self.Toward != nil && len(addrs) > 0 {
+		g.self.Toward(addrs)
 	}
 	return addrs, failed
 }

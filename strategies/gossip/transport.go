@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -27,6 +28,7 @@ type transport struct {
 	ctx    context.Context // ends with Shutdown
 	cancel context.CancelFunc
 
+	log        *slog.Logger
 	tcp        net.Listener
 	udp        *net.UDPConn
 	advertised netip.AddrPort
@@ -39,8 +41,10 @@ type transport struct {
 }
 
 // listen opens the port. advertise returns the address that other nodes should use.
-func listen(ctx context.Context, bind netip.AddrPort, advertise func(port uint16) (netip.AddrPort, error)) (*transport, error) {
-	t := &transport{packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), open: map[*stream]struct{}{}}
+func listen(
+	ctx context.Context, bind netip.AddrPort, log *slog.Logger, advertise func(port uint16) (netip.AddrPort, error),
+) (*transport, error) {
+	t := &transport{log: log, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), open: map[*stream]struct{}{}}
 	host := bind.Addr().String()
 	if bind.Addr() == netip.IPv6Unspecified() {
 		host = "" // all addresses, also on a machine without IPv6
@@ -96,7 +100,11 @@ func (t *transport) port() uint16 {
 
 func (t *transport) accept() {
 	for {
-		conn, err := sock.Accept(t.ctx, t.tcp.Accept, func(error, bool) {})
+		conn, err := sock.Accept(t.ctx, t.tcp.Accept, func(err error, first bool) {
+			if first {
+				t.log.Warn("gossip: accepting connections failed; retrying", "err", err)
+			}
+		})
 		if err != nil {
 			return
 		}
@@ -139,7 +147,11 @@ type stream struct {
 func (t *transport) track(conn net.Conn) *stream {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.ctx.Err() != nil || len(t.open) >= streamsMax {
+	full := len(t.open) >= streamsMax
+	if full {
+		t.log.Warn("gossip: too many connections; a further one is closed", "limit", streamsMax)
+	}
+	if t.ctx.Err() != nil || full {
 		_ = conn.Close() // nothing was sent
 		return nil
 	}
