@@ -75,27 +75,29 @@ var reserved = []struct {
 // longest matching prefix counts. No package may import a module without a row. The rule does not
 // apply to tests.
 var theirs = map[string][]string{
-	"connectrpc.com/connect":              {"rpc/local", "rpc/starling/v1/starlingv1connect", "cmd/starling/internal/cli"},
-	"connectrpc.com/grpchealth":           {"rpc/local"},
-	"connectrpc.com/grpcreflect":          {"rpc/local"},
-	"github.com/miekg/dns":                {"strategies/dns"},
-	"github.com/prometheus/client_golang": {"internal/node"},
-	"github.com/spf13/cobra":              {"cmd/starling/..."},
-	"github.com/hashicorp/memberlist":     {"strategies/gossip"},
-	"github.com/hashicorp/serf":           {"strategies/gossip"},
-	"go.opentelemetry.io/otel":            {"internal/tracing"},
-	"go.opentelemetry.io/proto/otlp":      {"internal/tracing/tracingtest"},
-	"go.uber.org/goleak":                  {"discovery/discoverytest"},
-	"golang.org/x/net":                    {"rpc/local", "strategies/announce"},
-	"golang.org/x/sync":                   {"..."},
-	"golang.org/x/term":                   {"cmd/starling/internal/term"},
-	"golang.org/x/sys":                    {"overlay", "rpc/local", "cmd/starling/...", "internal/localcluster"},
-	"google.golang.org/genproto":          {"rpc/local", "cmd/starling/internal/cli"},
-	"google.golang.org/grpc":              {"rpc/client", "rpc/local"}, // only for the deprecated function Connect, and for the messages of health checks
-	"google.golang.org/protobuf":          {"rpc/...", "internal/...", "cmd/starling/..."},
-	"k8s.io":                              {"strategies/kubernetes"},
-	"k8s.io/client-go/kubernetes":         {}, // the typed clientset, 15 MB
-	"gopkg.in/yaml.v3":                    {"internal/config", "internal/inject", "internal/userfile/yamlfile", "discovery/targets"},
+	"connectrpc.com/connect":               {"rpc/local", "rpc/starling/v1/starlingv1connect", "cmd/starling/internal/cli"},
+	"connectrpc.com/grpchealth":            {"rpc/local"},
+	"connectrpc.com/grpcreflect":           {"rpc/local"},
+	"github.com/miekg/dns":                 {"strategies/dns"},
+	"github.com/prometheus/client_golang":  {"internal/node"},
+	"github.com/spf13/cobra":               {"cmd/starling/..."},
+	"github.com/spf13/pflag":               {"cmd/starling/internal/plugin"},
+	"github.com/hashicorp/memberlist":      {"strategies/gossip"},
+	"github.com/hashicorp/serf":            {"strategies/gossip"},
+	"go.opentelemetry.io/otel":             {"internal/tracing"},
+	"go.opentelemetry.io/proto/otlp":       {"internal/tracing/tracingtest"},
+	"go.uber.org/goleak":                   {"discovery/discoverytest"},
+	"golang.org/x/net":                     {"rpc/local", "strategies/announce"},
+	"golang.org/x/sync":                    {"..."},
+	"golang.org/x/term":                    {"cmd/starling/internal/term"},
+	"golang.org/x/sys":                     {"overlay", "rpc/local", "cmd/starling/...", "internal/localcluster"},
+	"google.golang.org/genproto":           {"rpc/local", "cmd/starling/internal/cli"},
+	"google.golang.org/grpc":               {"rpc/client", "rpc/local"}, // only for the deprecated function Connect, and for the messages of health checks
+	"google.golang.org/protobuf":           {"rpc/...", "internal/...", "cmd/starling/..."},
+	"k8s.io":                               {"strategies/kubernetes", "cmd/starling/internal/plugin"},
+	"k8s.io/apimachinery/pkg/api/resource": {"internal/inject"},
+	"k8s.io/client-go/kubernetes":          {}, // the typed clientset, 15 MB
+	"gopkg.in/yaml.v3":                     {"internal/config", "internal/inject", "internal/userfile/yamlfile", "discovery/targets"},
 }
 
 // A source is one parsed .go file. Parsing means opening: `go test` caches a pass by the files the test opened, so a

@@ -160,11 +160,16 @@ sidecar:
   # already rejects new calls and informs the other nodes. Kubernetes 1.29 and
   # older versions ignore it. 0 turns it off.
   settleSeconds: 2
-  # Resources of the sidecar. "Sizes" in docs/operations.md lists what it needs.
+  # Whether pods without a ConfigMap of their own keep their configuration if an upgrade changes the image, ports, variables or
+  # volumes of the sidecar. These are the pods of earlier charts, and those from `starling inject` without --pod. With false,
+  # their sidecars read the new configuration when they restart, and can fail.
+  keepConfig: true
+  # Resources of the sidecar. "Sizes" in docs/operations.md lists what it needs. Do not limit ephemeral-storage here:
+  # Kubernetes applies that limit to the whole pod.
   # @schema {"type": "object"}
   resources:
     requests: {cpu: 30m, memory: 64Mi, ephemeral-storage: 50Mi}
-    limits: {memory: 128Mi, ephemeral-storage: 1Gi}
+    limits: {memory: 128Mi}
   # Security context of the sidecar. The default satisfies the restricted Pod Security Standard. The sidecar runs as user 65532 unless
   # you set runAsUser; any user ID works.
   # @schema {"type": "object"}

@@ -123,7 +123,7 @@ func named(p *corev1.Pod) []string {
 			if s.Secret != nil && (s.Secret.Optional == nil || !*s.Secret.Optional) {
 				list = append(list, "Secret/"+s.Secret.Name)
 			}
-			if s.ConfigMap != nil {
+			if s.ConfigMap != nil && s.ConfigMap.Optional == nil {
 				list = append(list, "ConfigMap/"+s.ConfigMap.Name)
 			}
 		}

@@ -28,7 +28,11 @@ func TestTheGatewayHasAServiceATokenAndAnOpenPort(t *testing.T) {
 	files, _ := w.mustRender(t)
 	list := objects(t, files)
 	service := list[slices.IndexFunc(list, isGatewayService)].(*corev1.Service)
-	wantEqual(t, "port of the Service", service.Spec.Ports[0].TargetPort.IntValue(), 8829)
+	wantEqual(t, "port of the Service", service.Spec.Ports[0].Port, int32(8829))
+	target := corev1.ContainerPort{Name: service.Spec.Ports[0].TargetPort.String(), ContainerPort: 8829, Protocol: "TCP"}
+	if ports := one[*appsv1.Deployment](t, list).Spec.Template.Spec.InitContainers[0].Ports; !slices.Contains(ports, target) {
+		t.Errorf("the sidecar has the ports %v, want %v", ports, target)
+	}
 	wantEqual(t, "address", readConfig(t, list).Gateway.Listen, ":8829")
 	if !slices.ContainsFunc(oneIn[*networkingv1.NetworkPolicy](t, list, namespace).Spec.Ingress, func(r networkingv1.NetworkPolicyIngressRule) bool {
 		return len(r.Ports) > 0 && r.Ports[0].Port.IntValue() == 8829

@@ -3,6 +3,7 @@ package charttest
 import (
 	"bytes"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -18,7 +19,7 @@ import (
 const podFile = "../../internal/inject/pod.yaml"
 
 // TestThePodThatInjectKnowsIsCurrent renders the template of the chart for a release with a placeholder as its name. It omits the
-// checksum of the configuration, which depends on the release.
+// checksums of the configuration, which depend on the release, so the pod reads config.yaml in the release's ConfigMap.
 func TestThePodThatInjectKnowsIsCurrent(t *testing.T) {
 	w := newWorld(t, "{fullnameOverride: __NAME__}").withKey("__NAME__-key", map[string]string{"key": aKey})
 	w.chart.Templates = append(w.chart.Templates, &chart.File{Name: "templates/pod.yaml", Data: []byte(`{{ include "starling.pod" . }}`)})
@@ -40,8 +41,10 @@ func TestThePodThatInjectKnowsIsCurrent(t *testing.T) {
 		}
 		b.WriteString(line)
 	}
-	current(t, podFile, b.String())
+	current(t, podFile, podConfigSuffix.ReplaceAllString(b.String(), ""))
 }
+
+var podConfigSuffix = regexp.MustCompile(`-config-[0-9a-f]{10}`)
 
 const plainDeployment = `
 apiVersion: apps/v1
@@ -71,8 +74,10 @@ func TestInjectDoesWhatTheIncludesDo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want.Spec.Template.Annotations = nil // a pod that is injected by name does not have the checksum of the configuration
-	wantInjected(t, byName, want)
+	plain := want.DeepCopy() // a pod that is injected by name does not have the checksums of the configuration
+	plain.Spec.Template.Annotations = nil
+	configSources(&plain.Spec.Template.Spec)[0].ConfigMap.Name = "cart-starling"
+	wantInjected(t, byName, plain)
 
 	byConfigMap, err := inject.Parse([]byte(one[*corev1.ConfigMap](t, list).Data["pod.yaml"]))
 	if err != nil {

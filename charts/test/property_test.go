@@ -148,7 +148,7 @@ func (d *draw) checkMetadata(t *testing.T, list []runtime.Object, demo *appsv1.D
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantEqual(t, "ConfigMap of starling inject", "ConfigMap/"+p.Needs(), named(&corev1.Pod{Spec: demo.Spec.Template.Spec})[0])
+		wantEqual(t, "ConfigMap of starling inject", p.Needs(), configSources(&demo.Spec.Template.Spec)[1].ConfigMap.Name)
 	}
 }
 

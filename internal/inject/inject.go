@@ -56,11 +56,11 @@ func ForRelease(release string) (Pod, error) {
 	if !releaseName.MatchString(release) {
 		return Pod{}, fmt.Errorf("%q is not the name of a Helm release, which consists of lowercase letters, digits, hyphens and dots", release)
 	}
-	return Parse([]byte(strings.ReplaceAll(defaultPod, nameToken, fullname(release))))
+	return Parse([]byte(strings.ReplaceAll(defaultPod, nameToken, Fullname(release))))
 }
 
-// fullname returns what the chart's template starling.fullname returns.
-func fullname(release string) string {
+// Fullname returns what the chart's template starling.fullname returns.
+func Fullname(release string) string {
 	if !strings.Contains(release, "starling") {
 		release += "-starling"
 	}

@@ -25,7 +25,7 @@ func (p *Pod) pod(d *document, pod *yaml.Node, only []string, change *Change) er
 	if len(items(find(spec, "containers"))) == 0 {
 		return errors.New("the pod has no containers")
 	}
-	if word(spec, "os", "name") == "windows" {
+	if word(spec, "os", "name") == "windows" || word(spec, "nodeSelector", "kubernetes.io/os") == "windows" {
 		change.Notes = append(change.Notes, "the sidecar does not run on Windows, so the object was copied unchanged")
 		return nil
 	}
@@ -52,8 +52,9 @@ func (p *Pod) pod(d *document, pod *yaml.Node, only []string, change *Change) er
 	if len(change.Containers) == 0 {
 		return fmt.Errorf("the pod has no container named %s", strings.Join(only, " or "))
 	}
-	d.addItems(spec, "containers", "name", p.fitted(pod, &p.Spec.Containers), false)
-	d.addItems(spec, "initContainers", "name", p.fitted(pod, &p.Spec.InitContainers), true) // before others, which may use it
+	change.Notes = append(change.Notes, p.sideEffects(spec)...)
+	d.addItems(spec, "containers", "name", p.fitted(pod, &p.Spec.Containers, change), false)
+	d.addItems(spec, "initContainers", "name", p.fitted(pod, &p.Spec.InitContainers, change), true) // before others, which may use it
 	d.addItems(spec, "volumes", "name", &p.Spec.Volumes, false)
 	metadata := d.get(pod, "metadata")
 	if metadata == nil {
@@ -67,6 +68,18 @@ func (p *Pod) pod(d *document, pod *yaml.Node, only []string, change *Change) er
 	d.addKeys(metadata, "labels", &p.Metadata.Labels)
 	d.addKeys(metadata, "annotations", &p.Metadata.Annotations)
 	return nil
+}
+
+// sideEffects returns a note for each effect of the sidecar on this pod that cannot be avoided.
+func (p *Pod) sideEffects(spec *yaml.Node) (notes []string) {
+	if word(spec, "hostNetwork") == "true" {
+		notes = append(notes, "with hostNetwork, the sidecar uses ports of the machine, so only one such pod fits on each")
+	}
+	completes := slices.Contains([]string{"Never", "OnFailure"}, word(spec, "restartPolicy"))
+	if completes && len(p.Spec.Containers.Content) > 0 {
+		notes = append(notes, "the pod never completes, because the sidecar keeps running: set sidecar.native=true in the chart")
+	}
+	return notes
 }
 
 // isSidecar reports whether a container is a sidecar that was added before, by this or by another version.
@@ -153,7 +166,7 @@ func graceOf(spec *yaml.Node) int {
 }
 
 // fitted returns the sidecars as this pod needs them.
-func (p *Pod) fitted(pod, sidecars *yaml.Node) *yaml.Node {
+func (p *Pod) fitted(pod, sidecars *yaml.Node, change *Change) *yaml.Node {
 	all := &yaml.Node{Kind: sidecars.Kind}
 	for _, c := range sidecars.Content {
 		left := copiesMax
@@ -162,21 +175,7 @@ func (p *Pod) fitted(pod, sidecars *yaml.Node) *yaml.Node {
 		if word(pod, "spec", "securityContext", "runAsUser") == "0" && find(c, "securityContext", "runAsUser") == nil {
 			setIn(c, "securityContext", "runAsUser", scalar("!!int", sidecarUser)) // it must not run as root
 		}
-		if find(pod, "spec", "resources") != nil {
-			remove(c, "resources") // its share is not in the limits of the whole pod
-		}
-		for _, kind := range []string{"request", "limit"} {
-			for _, resource := range []string{"cpu", "memory"} {
-				if v := word(pod, "metadata", "annotations", annotationPrefix+resource+"-"+kind); v != "" {
-					resources := find(c, "resources")
-					if resources == nil {
-						resources = &yaml.Node{Kind: yaml.MappingNode}
-						set(c, "resources", resources)
-					}
-					setIn(resources, kind+"s", resource, scalar("!!str", v))
-				}
-			}
-		}
+		change.Notes = append(change.Notes, p.fitResources(pod, c)...)
 	}
 	return all
 }

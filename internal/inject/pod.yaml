@@ -21,6 +21,8 @@ spec:
           value: /run/starling-admin/admin.sock
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
+        - name: STARLING_LATEST_CONFIG
+          value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -46,7 +48,6 @@ spec:
             command: [/starling, drain, --terminating]
       resources:
         limits:
-          ephemeral-storage: 1Gi
           memory: 128Mi
         requests:
           cpu: 30m
@@ -76,6 +77,10 @@ spec:
       projected:
         sources:
           - configMap: {name: "__NAME__", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap:
+              name: "__NAME__"
+              items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+              optional: true
           - secret:
               name: "__NAME__-key"
               items: [{key: "key", path: key}]

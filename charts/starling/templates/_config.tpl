@@ -65,7 +65,7 @@ starling.source is a list with the source for .Values.discovery.strategy, or an 
   {{- if eq $d.resource "endpointslices" }}
   services: [{{ $service | quote }}]
   {{- else }}
-  label_selector: {{ include "starling.podLabels" . | replace ": " "=" | replace "\"" "" | quote }}
+  label_selector: {{ include "starling.selector" . | replace ": " "=" | replace "\"" "" | quote }}
   {{- end }}
   {{- if include "starling.several" . }}
   namespaces: {{ include "starling.watched" . }}

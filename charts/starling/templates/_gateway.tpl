@@ -10,3 +10,14 @@ starling.gateway is .Values.gateway as YAML, with the port and the names of its 
 {{- $_ := set $g "serviceName" (printf "%s-gateway" (include "starling.serviceName" . | trunc 55 | trimSuffix "-")) -}}
 {{- toYaml $g -}}
 {{- end -}}
+
+{{/*
+starling.gatewayLabel is a label of the pods that have a gateway, if its Service needs one. Usually, the Service finds
+them by the name of the port. Before Kubernetes 1.33, it does not see the ports of native sidecars.
+*/}}
+{{- define "starling.gatewayLabel" -}}
+{{- $blind := and .Values.sidecar.native (semverCompare "<1.33.0-0" .Capabilities.KubeVersion.Version) -}}
+{{- if and $blind (default dict .Values.gateway).enabled -}}
+starlingmesh.github.io/gateway: "true"
+{{- end -}}
+{{- end -}}

@@ -107,10 +107,20 @@ starling.clusterName is the name of a resource that belongs to no namespace. A n
 {{- end -}}
 
 {{/*
-starling.podLabels are the labels that every pod with a sidecar needs. The Service selects pods by them.
+starling.selector is the label by which the Service finds the pods of the cluster.
+*/}}
+{{- define "starling.selector" -}}
+starlingmesh.github.io/cluster: {{ include "starling.fullname" . | quote }}
+{{- end -}}
+
+{{/*
+starling.podLabels are the labels that every pod with a sidecar needs.
 */}}
 {{- define "starling.podLabels" -}}
-starlingmesh.github.io/cluster: {{ include "starling.fullname" . | quote }}
+{{- include "starling.selector" . }}
+{{- with include "starling.gatewayLabel" . }}
+{{ . }}
+{{- end }}
 {{- end -}}
 
 {{/*

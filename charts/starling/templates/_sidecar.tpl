@@ -89,6 +89,8 @@ contains a dot or a colon.
     - name: STARLING_FORWARD_FILE
       value: /etc/starling/forward.yaml
     {{- end }}
+    - name: STARLING_LATEST_CONFIG
+      value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
     {{- with $s.env }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
@@ -129,7 +131,7 @@ contains a dot or a colon.
       exec:
         command: [/starling, drain, --terminating{{ if not $s.native }}, --wait, {{ printf "%ds" (int $s.waitSeconds) }}{{ end }}]
   resources:
-    {{- toYaml $s.resources | nindent 4 }}
+    {{- include "starling.resources" . | nindent 4 }}
   securityContext:
     {{- toYaml $s.securityContext | nindent 4 }}
   volumeMounts:
@@ -145,6 +147,21 @@ contains a dot or a colon.
     {{- with $s.volumeMounts }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
+{{- end -}}
+
+{{/*
+starling.resources are the resources of the sidecar. `helm upgrade --reuse-values` keeps the defaults of the earlier
+chart, which had no keepConfig. Their limit for ephemeral storage is dropped, because it applies to the whole pod.
+Helm passes on a limit of null if the chart has no default for it.
+*/}}
+{{- define "starling.resources" -}}
+{{- $resources := deepCopy (default dict .Values.sidecar.resources) -}}
+{{- $limits := default dict $resources.limits -}}
+{{- if and (not (hasKey .Values.sidecar "keepConfig")) (eq (toString (get $limits "ephemeral-storage")) "1Gi") -}}
+{{- $_ := unset $limits "ephemeral-storage" -}}
+{{- end -}}
+{{- range $name, $limit := $limits }}{{ if kindIs "invalid" $limit }}{{ $_ := unset $limits $name }}{{ end }}{{ end -}}
+{{- toYaml $resources -}}
 {{- end -}}
 
 {{/*
@@ -167,7 +184,12 @@ node that has pods with local storage. The token of the gateway is always listed
 - name: starling-config
   projected:
     sources:
-      - configMap: {name: {{ include "starling.fullname" . | quote }}, items: [{key: config.yaml, path: config.yaml}]}
+      - configMap: {name: {{ include "starling.podConfig" . | quote }}, items: [{key: config.yaml, path: config.yaml}]}
+      {{- /* After a rollback to an earlier chart, the latest configuration is in config.yaml. */}}
+      - configMap:
+          name: {{ include "starling.fullname" . | quote }}
+          items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+          optional: true
       {{- if not (include "starling.certificates" .) }}
       - secret:
           name: {{ include "starling.keySecret" . | quote }}

@@ -23,7 +23,7 @@ spec:
   matchConstraints:
     objectSelector:
       matchLabels:
-        {{- include "starling.podLabels" . | nindent 8 }}
+        {{- include "starling.selector" . | nindent 8 }}
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
@@ -35,7 +35,49 @@ spec:
         !(object.spec.containers + object.spec.?initContainers.orValue([])).exists(c, c.name == {{ toJson $sidecar.name }} &&
         c.?volumeMounts.orValue([]).exists(m, m.name == "starling-socket"))
     - name: pod-does-not-run-on-windows
-      expression: object.spec.?os.?name.orValue("linux") != "windows"
+      expression: >-
+        object.spec.?os.?name.orValue("") != "windows" &&
+        object.spec.?nodeSelector[?"kubernetes.io/os"].orValue("") != "windows"
+    - name: pod-does-not-use-a-port-of-the-sidecar
+      expression: >-
+        !(object.spec.containers + object.spec.?initContainers.orValue([])).exists(c, c.?ports.orValue([]).exists(p,
+        p.containerPort in [{{ range $i, $p := $sidecar.ports }}{{ if $i }}, {{ end }}{{ int $p.containerPort }}{{ end }}]))
+  # The resources of the sidecar, by the rules of internal/inject/resources.go. An empty text stands for none.
+  variables:
+    - name: guaranteed
+      expression: >-
+        (object.spec.containers + object.spec.?initContainers.orValue([])).all(c, ["cpu", "memory"].all(r,
+        string(c.?resources.?limits[?r].orValue("0")) != "0" &&
+        quantity(string(c.resources.limits[r])).compareTo(quantity(string(c.resources.?requests[?r].orValue("0")))) == 0))
+    {{- range $r := list "cpu" "memory" }}
+    {{- $request := default "" (get $sidecar.resources.requests $r) | toString | toJson }}
+    {{- $limit := default "" (get $sidecar.resources.limits $r) | toString }}
+    {{- $least := dict "request" "0" "limit" (get (dict "cpu" "10m" "memory" "16Mi") $r) }}
+    {{- range $kind := list "request" "limit" }}
+    - name: {{ $r }}_{{ $kind }}_annotated
+      expression: >-
+        [string(object.metadata.?annotations[?"starlingmesh.github.io/{{ $r }}-{{ $kind }}"].orValue(""))].map(v,
+        isQuantity(v) && !quantity(v).isLessThan(quantity({{ get $least $kind | toJson }})) ? v : "")[0]
+    {{- end }}
+    - name: {{ $r }}_request_wanted
+      expression: >-
+        variables.{{ $r }}_request_annotated != "" ? variables.{{ $r }}_request_annotated : {{ $request }}
+    - name: {{ $r }}_limit_wanted
+      expression: >-
+        variables.{{ $r }}_limit_annotated != "" ? variables.{{ $r }}_limit_annotated :
+        variables.guaranteed ? {{ default (get (dict "cpu" "250m" "memory" "128Mi") $r) $limit | toJson }} : {{ toJson $limit }}
+    - name: {{ $r }}_conflict
+      expression: >-
+        variables.{{ $r }}_request_wanted != "" && variables.{{ $r }}_limit_wanted != "" &&
+        quantity(variables.{{ $r }}_request_wanted).isGreaterThan(quantity(variables.{{ $r }}_limit_wanted))
+    - name: {{ $r }}_limit
+      expression: >-
+        variables.{{ $r }}_conflict && (variables.{{ $r }}_request_annotated != "" || variables.{{ $r }}_limit_annotated == "") ?
+        variables.{{ $r }}_request_wanted : variables.{{ $r }}_limit_wanted
+    - name: {{ $r }}_request
+      expression: >-
+        variables.guaranteed || variables.{{ $r }}_conflict ? variables.{{ $r }}_limit : variables.{{ $r }}_request_wanted
+    {{- end }}
   mutations:
     - patchType: JSONPatch
       jsonPatch:
@@ -55,16 +97,14 @@ spec:
           {{- if not (hasKey $sidecar.securityContext "runAsUser") }} +
           (object.spec.?securityContext.?runAsUser.orValue(-1) != 0 ? [] :
             [JSONPatch{op: "add", path: "{{ $at }}/securityContext/runAsUser", value: 65532}])
+          {{- end }}
+          {{- range $r := list "cpu" "memory" }}
+          {{- range list "request" "limit" }} +
+          (variables.{{ $r }}_{{ . }} == "" ? [] :
+            [JSONPatch{op: "add", path: "{{ $at }}/resources/{{ . }}s/{{ $r }}", value: variables.{{ $r }}_{{ . }}}])
+          {{- end }}
           {{- end }} +
           (!has(object.spec.resources) ? [] : [JSONPatch{op: "replace", path: "{{ $at }}/resources", value: {"limits": {}, "requests": {}}}])
-          {{- range list "cpu" "memory" }}
-          {{- $resource := . }}
-          {{- range list "request" "limit" }}
-          {{- $annotation := printf "object.metadata.?annotations[?\"starlingmesh.github.io/%s-%s\"]" $resource . }} +
-          (!{{ $annotation }}.hasValue() ? [] :
-            [JSONPatch{op: "add", path: "{{ $at }}/resources/{{ . }}s/{{ $resource }}", value: {{ $annotation }}.value()}])
-          {{- end }}
-          {{- end }}
     - patchType: ApplyConfiguration
       applyConfiguration:
         expression: |-

@@ -13,7 +13,7 @@
 {{- end }}
 {{- range include "starling.namespaces" . | fromJsonArray }}
 ---
-# Unlike the headless Service, this one has only pods that are ready. Each of them can call all others.
+# Unlike the headless Service, this one has only pods that are ready and have a gateway. Each of them can call all others.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,9 +28,15 @@ metadata:
 spec:
   type: {{ $g.service.type }}
   selector:
-    {{- include "starling.podLabels" $ | nindent 4 }}
+    {{- include "starling.selector" $ | nindent 4 }}
+    {{- $label := include "starling.gatewayLabel" $ }}
+    {{- /* The running pods of an earlier chart lack the label, so their Service must not begin to require it. */}}
+    {{- $live := lookup "v1" "Service" . $g.serviceName }}
+    {{- if and $label (or (not $live) (dig "spec" "selector" "starlingmesh.github.io/gateway" "" $live)) }}
+    {{ $label }}
+    {{- end }}
   ports:
-    - {name: {{ if $g.tlsSecret }}https{{ else }}http{{ end }}, port: {{ $g.port }}, targetPort: {{ $g.port }}, protocol: TCP}
+    - {name: {{ if $g.tlsSecret }}https{{ else }}http{{ end }}, port: {{ $g.port }}, targetPort: {{ if $label }}{{ $g.port }}{{ else }}starling-gate{{ end }}, protocol: TCP}
 {{- if and $token (not (lookup "v1" "Secret" . $name)) }}
 ---
 # A hook, like the Secret with the key, so that `helm rollback` does not bring back an old token.

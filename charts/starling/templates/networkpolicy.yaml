@@ -12,13 +12,13 @@ metadata:
 spec:
   podSelector:
     matchLabels:
-      {{- include "starling.podLabels" $ | nindent 6 }}
+      {{- include "starling.selector" $ | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              {{- include "starling.podLabels" $ | nindent 14 }}
+              {{- include "starling.selector" $ | nindent 14 }}
           {{- if has "*" $.Values.discovery.namespaces }}
           namespaceSelector: {}
           {{- else if include "starling.several" $ }}

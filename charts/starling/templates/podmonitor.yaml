@@ -9,7 +9,7 @@ metadata:
 spec:
   selector:
     matchLabels:
-      {{- include "starling.podLabels" . | nindent 6 }}
+      {{- include "starling.selector" . | nindent 6 }}
   namespaceSelector:
     matchNames: {{ include "starling.namespaces" . }}
   podMetricsEndpoints:

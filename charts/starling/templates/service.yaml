@@ -17,7 +17,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    {{- include "starling.podLabels" $ | nindent 4 }}
+    {{- include "starling.selector" $ | nindent 4 }}
   ports:
     - {name: starling, port: {{ int $.Values.ports.starling }}, targetPort: {{ int $.Values.ports.starling }}, protocol: TCP, appProtocol: tcp}
     {{- if eq $.Values.discovery.strategy "gossip" }}

@@ -29,7 +29,72 @@ spec:
         !(object.spec.containers + object.spec.?initContainers.orValue([])).exists(c, c.name == "starling" &&
         c.?volumeMounts.orValue([]).exists(m, m.name == "starling-socket"))
     - name: pod-does-not-run-on-windows
-      expression: object.spec.?os.?name.orValue("linux") != "windows"
+      expression: >-
+        object.spec.?os.?name.orValue("") != "windows" &&
+        object.spec.?nodeSelector[?"kubernetes.io/os"].orValue("") != "windows"
+    - name: pod-does-not-use-a-port-of-the-sidecar
+      expression: >-
+        !(object.spec.containers + object.spec.?initContainers.orValue([])).exists(c, c.?ports.orValue([]).exists(p,
+        p.containerPort in [7827, 7828]))
+  # The resources of the sidecar, by the rules of internal/inject/resources.go. An empty text stands for none.
+  variables:
+    - name: guaranteed
+      expression: >-
+        (object.spec.containers + object.spec.?initContainers.orValue([])).all(c, ["cpu", "memory"].all(r,
+        string(c.?resources.?limits[?r].orValue("0")) != "0" &&
+        quantity(string(c.resources.limits[r])).compareTo(quantity(string(c.resources.?requests[?r].orValue("0")))) == 0))
+    - name: cpu_request_annotated
+      expression: >-
+        [string(object.metadata.?annotations[?"starlingmesh.github.io/cpu-request"].orValue(""))].map(v,
+        isQuantity(v) && !quantity(v).isLessThan(quantity("0")) ? v : "")[0]
+    - name: cpu_limit_annotated
+      expression: >-
+        [string(object.metadata.?annotations[?"starlingmesh.github.io/cpu-limit"].orValue(""))].map(v,
+        isQuantity(v) && !quantity(v).isLessThan(quantity("10m")) ? v : "")[0]
+    - name: cpu_request_wanted
+      expression: >-
+        variables.cpu_request_annotated != "" ? variables.cpu_request_annotated : "30m"
+    - name: cpu_limit_wanted
+      expression: >-
+        variables.cpu_limit_annotated != "" ? variables.cpu_limit_annotated :
+        variables.guaranteed ? "250m" : ""
+    - name: cpu_conflict
+      expression: >-
+        variables.cpu_request_wanted != "" && variables.cpu_limit_wanted != "" &&
+        quantity(variables.cpu_request_wanted).isGreaterThan(quantity(variables.cpu_limit_wanted))
+    - name: cpu_limit
+      expression: >-
+        variables.cpu_conflict && (variables.cpu_request_annotated != "" || variables.cpu_limit_annotated == "") ?
+        variables.cpu_request_wanted : variables.cpu_limit_wanted
+    - name: cpu_request
+      expression: >-
+        variables.guaranteed || variables.cpu_conflict ? variables.cpu_limit : variables.cpu_request_wanted
+    - name: memory_request_annotated
+      expression: >-
+        [string(object.metadata.?annotations[?"starlingmesh.github.io/memory-request"].orValue(""))].map(v,
+        isQuantity(v) && !quantity(v).isLessThan(quantity("0")) ? v : "")[0]
+    - name: memory_limit_annotated
+      expression: >-
+        [string(object.metadata.?annotations[?"starlingmesh.github.io/memory-limit"].orValue(""))].map(v,
+        isQuantity(v) && !quantity(v).isLessThan(quantity("16Mi")) ? v : "")[0]
+    - name: memory_request_wanted
+      expression: >-
+        variables.memory_request_annotated != "" ? variables.memory_request_annotated : "64Mi"
+    - name: memory_limit_wanted
+      expression: >-
+        variables.memory_limit_annotated != "" ? variables.memory_limit_annotated :
+        variables.guaranteed ? "128Mi" : "128Mi"
+    - name: memory_conflict
+      expression: >-
+        variables.memory_request_wanted != "" && variables.memory_limit_wanted != "" &&
+        quantity(variables.memory_request_wanted).isGreaterThan(quantity(variables.memory_limit_wanted))
+    - name: memory_limit
+      expression: >-
+        variables.memory_conflict && (variables.memory_request_annotated != "" || variables.memory_limit_annotated == "") ?
+        variables.memory_request_wanted : variables.memory_limit_wanted
+    - name: memory_request
+      expression: >-
+        variables.guaranteed || variables.memory_conflict ? variables.memory_limit : variables.memory_request_wanted
   mutations:
     - patchType: JSONPatch
       jsonPatch:
@@ -39,7 +104,7 @@ spec:
           [
             JSONPatch{op: "add", path: "/spec/initContainers/0", value: {
               "args": dyn(["agent", "--wait-for-name", "1m"]),
-              "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}]),
+              "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}, {"name": dyn("STARLING_LATEST_CONFIG"), "value": dyn("/etc/starling/latest.yaml:/etc/starling/shared.yaml")}]),
               "image": dyn("mirror.example.com/starlingmesh/starling:dev"),
               "imagePullPolicy": dyn("IfNotPresent"),
               "lifecycle": dyn({"preStop": dyn({"exec": dyn({"command": dyn(["/starling", "drain", "--terminating"])})})}),
@@ -47,7 +112,7 @@ spec:
               "name": dyn("starling"),
               "ports": dyn([{"containerPort": dyn(7827), "name": dyn("starling"), "protocol": dyn("TCP")}, {"containerPort": dyn(7828), "name": dyn("starling-http"), "protocol": dyn("TCP")}]),
               "readinessProbe": dyn({"httpGet": dyn({"path": dyn("/readyz"), "port": dyn(7828)}), "periodSeconds": dyn(2), "timeoutSeconds": dyn(5)}),
-              "resources": dyn({"limits": dyn({"ephemeral-storage": dyn("1Gi"), "memory": dyn("128Mi")}), "requests": dyn({"cpu": dyn("30m"), "ephemeral-storage": dyn("50Mi"), "memory": dyn("64Mi")})}),
+              "resources": dyn({"limits": dyn({"memory": dyn("128Mi")}), "requests": dyn({"cpu": dyn("30m"), "ephemeral-storage": dyn("50Mi"), "memory": dyn("64Mi")})}),
               "restartPolicy": dyn("Always"),
               "securityContext": dyn({"allowPrivilegeEscalation": dyn(false), "capabilities": dyn({"drop": dyn(["ALL"])}), "readOnlyRootFilesystem": dyn(true), "runAsNonRoot": dyn(true), "seccompProfile": dyn({"type": dyn("RuntimeDefault")})}),
               "startupProbe": dyn({"exec": dyn({"command": dyn(["/starling", "status", "--socket", "/run/starling/api.sock"])}), "failureThreshold": dyn(60), "periodSeconds": dyn(1), "timeoutSeconds": dyn(5)}),
@@ -55,20 +120,20 @@ spec:
             }},
             JSONPatch{op: "add", path: "/spec/volumes/-", value: {"emptyDir": dyn({"medium": dyn("Memory"), "sizeLimit": dyn("1Mi")}), "name": dyn("starling-socket")}},
             JSONPatch{op: "add", path: "/spec/volumes/-", value: {"emptyDir": dyn({"medium": dyn("Memory"), "sizeLimit": dyn("1Mi")}), "name": dyn("starling-admin")}},
-            JSONPatch{op: "add", path: "/spec/volumes/-", value: {"name": dyn("starling-config"), "projected": dyn({"sources": dyn([{"configMap": dyn({"items": dyn([{"key": dyn("config.yaml"), "path": dyn("config.yaml")}]), "name": dyn("cart-starling")})}, {"secret": dyn({"items": dyn([{"key": dyn("key"), "path": dyn("key")}]), "name": dyn("cart-starling-key")})}, {"secret": dyn({"items": dyn([{"key": dyn("accept_key"), "path": dyn("accept_key")}]), "name": dyn("cart-starling-key"), "optional": dyn(true)})}, {"downwardAPI": dyn({"items": dyn([{"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/forward']")}), "path": dyn("forward.yaml")}])})}, {"secret": dyn({"items": dyn([{"key": dyn("token"), "path": dyn("gateway_token")}, {"key": dyn("accept_token"), "path": dyn("gateway_accept_token")}]), "name": dyn("cart-starling-gateway"), "optional": dyn(true)})}])})}},
+            JSONPatch{op: "add", path: "/spec/volumes/-", value: {"name": dyn("starling-config"), "projected": dyn({"sources": dyn([{"configMap": dyn({"items": dyn([{"key": dyn("config.yaml"), "path": dyn("config.yaml")}]), "name": dyn("cart-starling-config-2ce01b0988")})}, {"configMap": dyn({"items": dyn([{"key": dyn("latest.yaml"), "path": dyn("latest.yaml")}, {"key": dyn("config.yaml"), "path": dyn("shared.yaml")}]), "name": dyn("cart-starling"), "optional": dyn(true)})}, {"secret": dyn({"items": dyn([{"key": dyn("key"), "path": dyn("key")}]), "name": dyn("cart-starling-key")})}, {"secret": dyn({"items": dyn([{"key": dyn("accept_key"), "path": dyn("accept_key")}]), "name": dyn("cart-starling-key"), "optional": dyn(true)})}, {"downwardAPI": dyn({"items": dyn([{"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/forward']")}), "path": dyn("forward.yaml")}])})}, {"secret": dyn({"items": dyn([{"key": dyn("token"), "path": dyn("gateway_token")}, {"key": dyn("accept_token"), "path": dyn("gateway_accept_token")}]), "name": dyn("cart-starling-gateway"), "optional": dyn(true)})}])})}},
             JSONPatch{op: "add", path: "/spec/volumes/-", value: {"name": dyn("starling-token"), "projected": dyn({"sources": dyn([{"serviceAccountToken": dyn({"expirationSeconds": dyn(3607), "path": dyn("token")})}, {"configMap": dyn({"items": dyn([{"key": dyn("ca.crt"), "path": dyn("ca.crt")}]), "name": dyn("kube-root-ca.crt")})}, {"downwardAPI": dyn({"items": dyn([{"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")}), "path": dyn("namespace")}])})}])})}}
           ] +
           (object.spec.?securityContext.?runAsUser.orValue(-1) != 0 ? [] :
             [JSONPatch{op: "add", path: "/spec/initContainers/0/securityContext/runAsUser", value: 65532}]) +
-          (!has(object.spec.resources) ? [] : [JSONPatch{op: "replace", path: "/spec/initContainers/0/resources", value: {"limits": {}, "requests": {}}}]) +
-          (!object.metadata.?annotations[?"starlingmesh.github.io/cpu-request"].hasValue() ? [] :
-            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"starlingmesh.github.io/cpu-request"].value()}]) +
-          (!object.metadata.?annotations[?"starlingmesh.github.io/cpu-limit"].hasValue() ? [] :
-            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"starlingmesh.github.io/cpu-limit"].value()}]) +
-          (!object.metadata.?annotations[?"starlingmesh.github.io/memory-request"].hasValue() ? [] :
-            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"starlingmesh.github.io/memory-request"].value()}]) +
-          (!object.metadata.?annotations[?"starlingmesh.github.io/memory-limit"].hasValue() ? [] :
-            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: object.metadata.?annotations[?"starlingmesh.github.io/memory-limit"].value()}])
+          (variables.cpu_request == "" ? [] :
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: variables.cpu_request}]) +
+          (variables.cpu_limit == "" ? [] :
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: variables.cpu_limit}]) +
+          (variables.memory_request == "" ? [] :
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: variables.memory_request}]) +
+          (variables.memory_limit == "" ? [] :
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: variables.memory_limit}]) +
+          (!has(object.spec.resources) ? [] : [JSONPatch{op: "replace", path: "/spec/initContainers/0/resources", value: {"limits": {}, "requests": {}}}])
     - patchType: ApplyConfiguration
       applyConfiguration:
         expression: |-
@@ -122,8 +187,36 @@ metadata:
     app.kubernetes.io/version: dev
     helm.sh/chart: starling-0.4.0
     team: platform
+  annotations:
+    starlingmesh.github.io/needs: "13a3919a2eb97608"
+    starlingmesh.github.io/auto-inject: "true"
 data:
   config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        namespaces:
+        - shop
+        - checkout
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+  latest.yaml: |
     admin:
       socket: /run/starling-admin/admin.sock
     cluster: shop/cart
@@ -178,6 +271,8 @@ data:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -203,7 +298,6 @@ data:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -232,7 +326,11 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-2ce01b0988", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "key", path: key}]
@@ -273,8 +371,36 @@ metadata:
     app.kubernetes.io/version: dev
     helm.sh/chart: starling-0.4.0
     team: platform
+  annotations:
+    starlingmesh.github.io/needs: "13a3919a2eb97608"
+    starlingmesh.github.io/auto-inject: "true"
 data:
   config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        namespaces:
+        - shop
+        - checkout
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+  latest.yaml: |
     admin:
       socket: /run/starling-admin/admin.sock
     cluster: shop/cart
@@ -329,6 +455,8 @@ data:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -354,7 +482,6 @@ data:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -383,7 +510,11 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-2ce01b0988", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "key", path: key}]
@@ -411,6 +542,93 @@ data:
       lifecycle:
         preStop:
           sleep: {seconds: 2}
+# starling/templates/podconfig.yaml
+---
+# As a hook, this ConfigMap does not belong to the release. So it stays for its pods after an upgrade or a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-2ce01b0988"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.4.0
+    starlingmesh.github.io/config-of: cart-starling
+    team: platform
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        namespaces:
+        - shop
+        - checkout
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+---
+# As a hook, this ConfigMap does not belong to the release. So it stays for its pods after an upgrade or a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-2ce01b0988"
+  namespace: "checkout"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.4.0
+    starlingmesh.github.io/config-of: cart-starling
+    team: platform
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        namespaces:
+        - shop
+        - checkout
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
 # starling/templates/rbac.yaml
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -597,6 +815,8 @@ spec:
           value: /run/starling-admin/admin.sock
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
+        - name: STARLING_LATEST_CONFIG
+          value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -622,7 +842,6 @@ spec:
             command: [/starling, drain, --terminating]
       resources:
         limits:
-          ephemeral-storage: 1Gi
           memory: 128Mi
         requests:
           cpu: 30m
@@ -682,7 +901,11 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling-config-2ce01b0988", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap:
+              name: "cart-starling"
+              items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+              optional: true
           - secret:
               name: "cart-starling-key"
               items: [{key: "key", path: key}]
@@ -715,6 +938,10 @@ spec:
 #   kubectl exec -n shop YOUR-POD -c starling -- starling members
 # 
 # Check that everything works:
+# 
+#   kubectl starling check -n shop --release cart-starling
+# 
+# Without the plugin for kubectl:
 # 
 #   helm test cart -n shop --logs
 # 

@@ -36,8 +36,35 @@ metadata:
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
     helm.sh/chart: starling-0.4.0
+  annotations:
+    starlingmesh.github.io/needs: "06c6ae654bdf066a"
+    starlingmesh.github.io/auto-inject: "false"
 data:
   config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      authority_file: /etc/starling-tls/ca.crt
+      certificate_file: /etc/starling-tls/tls.crt
+      identity: shared
+      key_file: /etc/starling-tls/tls.key
+    zone: ${STARLING_ZONE:-}
+  latest.yaml: |
     admin:
       socket: /run/starling-admin/admin.sock
     cluster: shop/cart
@@ -87,6 +114,8 @@ data:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -112,7 +141,6 @@ data:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -142,7 +170,11 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-6af29ce03b", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
               - secret:
                   name: "cart-starling-gateway"
@@ -218,6 +250,8 @@ spec:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -243,7 +277,6 @@ spec:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -303,7 +336,11 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-6af29ce03b", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
               - secret:
                   name: "cart-starling-gateway"
@@ -317,6 +354,48 @@ spec:
               - serviceAccountToken: {path: token, expirationSeconds: 3607}
               - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
               - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+# starling/templates/podconfig.yaml
+---
+# As a hook, this ConfigMap does not belong to the release. So it stays for its pods after an upgrade or a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-6af29ce03b"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.4.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      authority_file: /etc/starling-tls/ca.crt
+      certificate_file: /etc/starling-tls/tls.crt
+      identity: shared
+      key_file: /etc/starling-tls/tls.key
+    zone: ${STARLING_ZONE:-}
 # starling/templates/rbac.yaml
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -413,6 +492,8 @@ spec:
           value: /run/starling-admin/admin.sock
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
+        - name: STARLING_LATEST_CONFIG
+          value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -438,7 +519,6 @@ spec:
             command: [/starling, drain, --terminating]
       resources:
         limits:
-          ephemeral-storage: 1Gi
           memory: 128Mi
         requests:
           cpu: 30m
@@ -500,7 +580,11 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling-config-6af29ce03b", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap:
+              name: "cart-starling"
+              items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+              optional: true
           - downwardAPI: {items: [{path: forward.yaml, fieldRef: {fieldPath: "metadata.annotations['starlingmesh.github.io/forward']"}}]}
           - secret:
               name: "cart-starling-gateway"
@@ -523,12 +607,21 @@ spec:
 # 
 # Add the sidecar to your own pods:
 # 
-#   starling inject -f your.yaml --release cart | kubectl apply -n shop -f -
+#   kubectl get configmap -n shop cart-starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml
+#   starling inject --pod pod.yaml -f your.yaml | kubectl apply -n shop -f -
+# 
+# Or change a Deployment in place, with the plugin for kubectl:
+# 
+#   kubectl starling inject -n shop --release cart-starling deployment/YOUR-DEPLOYMENT
 # 
 # List the members of the cluster:
 # 
 #   kubectl exec -n shop deploy/cart-starling-demo -c starling -- starling members
 # 
 # Check that everything works:
+# 
+#   kubectl starling check -n shop --release cart-starling
+# 
+# Without the plugin for kubectl:
 # 
 #   helm test cart -n shop --logs

@@ -11,8 +11,37 @@ metadata:
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
     helm.sh/chart: starling-0.4.0
+  annotations:
+    starlingmesh.github.io/needs: "2e8a61326afbac20"
+    starlingmesh.github.io/auto-inject: "false"
 data:
   config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    bootstrap:
+      expect: 3
+    cluster: shop-production
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - a-name-that-is-much-longer-than-kubernetes-would-ever
+    faults:
+      allowed: true
+    http:
+      listen: :17828
+    listen: :17827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+  latest.yaml: |
     admin:
       socket: /run/starling-admin/admin.sock
     bootstrap:
@@ -64,6 +93,8 @@ data:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
             - name: ROLE
               value: cart
           ports:
@@ -87,7 +118,6 @@ data:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -118,7 +148,11 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever-config-63ad709311", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "given"
                   items: [{key: "key", path: key}]
@@ -223,6 +257,8 @@ spec:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
             - name: ROLE
               value: cart
           ports:
@@ -246,7 +282,6 @@ spec:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -304,7 +339,11 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever-config-63ad709311", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "given"
                   items: [{key: "key", path: key}]
@@ -948,6 +987,50 @@ spec:
         - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
     - ports:
         - {port: 17828, protocol: TCP}
+# starling/templates/podconfig.yaml
+---
+# As a hook, this ConfigMap does not belong to the release. So it stays for its pods after an upgrade or a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "a-name-that-is-much-longer-than-kubernetes-would-ever-config-63ad709311"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.4.0
+    starlingmesh.github.io/config-of: a-name-that-is-much-longer-than-kubernetes-would-ever
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    bootstrap:
+      expect: 3
+    cluster: shop-production
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - a-name-that-is-much-longer-than-kubernetes-would-ever
+    faults:
+      allowed: true
+    http:
+      listen: :17828
+    listen: :17827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
 # starling/templates/podmonitor.yaml
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -1092,6 +1175,8 @@ spec:
           value: /run/starling-admin/admin.sock
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
+        - name: STARLING_LATEST_CONFIG
+          value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
         - name: ROLE
           value: cart
       ports:
@@ -1115,7 +1200,6 @@ spec:
             command: [/starling, drain, --terminating]
       resources:
         limits:
-          ephemeral-storage: 1Gi
           memory: 128Mi
         requests:
           cpu: 30m
@@ -1177,7 +1261,11 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "a-name-that-is-much-longer-than-kubernetes-would-ever-config-63ad709311", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap:
+              name: "a-name-that-is-much-longer-than-kubernetes-would-ever"
+              items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+              optional: true
           - secret:
               name: "given"
               items: [{key: "key", path: key}]
@@ -1207,12 +1295,21 @@ spec:
 # 
 # Add the sidecar to your own pods:
 # 
-#   starling inject -f your.yaml --release cart | kubectl apply -n shop -f -
+#   kubectl get configmap -n shop a-name-that-is-much-longer-than-kubernetes-would-ever -o jsonpath='{.data.pod\.yaml}' > pod.yaml
+#   starling inject --pod pod.yaml -f your.yaml | kubectl apply -n shop -f -
+# 
+# Or change a Deployment in place, with the plugin for kubectl:
+# 
+#   kubectl starling inject -n shop --release a-name-that-is-much-longer-than-kubernetes-would-ever deployment/YOUR-DEPLOYMENT
 # 
 # List the members of the cluster:
 # 
 #   kubectl exec -n shop deploy/a-name-that-is-much-longer-than-kubernetes-would-ever-demo -c starling -- starling members
 # 
 # Check that everything works:
+# 
+#   kubectl starling check -n shop --release a-name-that-is-much-longer-than-kubernetes-would-ever
+# 
+# Without the plugin for kubectl:
 # 
 #   helm test cart -n shop --logs

@@ -11,8 +11,35 @@ metadata:
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
     helm.sh/chart: starling-0.4.0
+  annotations:
+    starlingmesh.github.io/needs: "a8e6842bc0822c74"
+    starlingmesh.github.io/auto-inject: "false"
 data:
   config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        namespaces:
+        - '*'
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+  latest.yaml: |
     admin:
       socket: /run/starling-admin/admin.sock
     cluster: shop/cart
@@ -66,6 +93,8 @@ data:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -91,7 +120,6 @@ data:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -120,7 +148,11 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-fd4d274276", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "key", path: key}]
@@ -205,6 +237,8 @@ spec:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -230,7 +264,6 @@ spec:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -289,7 +322,11 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-fd4d274276", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "key", path: key}]
@@ -346,6 +383,48 @@ spec:
         - namespaceSelector:
             matchLabels:
               kubernetes.io/metadata.name: monitoring
+# starling/templates/podconfig.yaml
+---
+# As a hook, this ConfigMap does not belong to the release. So it stays for its pods after an upgrade or a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-fd4d274276"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.4.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        namespaces:
+        - '*'
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
 # starling/templates/rbac.yaml
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -444,6 +523,8 @@ spec:
           value: /run/starling-admin/admin.sock
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
+        - name: STARLING_LATEST_CONFIG
+          value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -469,7 +550,6 @@ spec:
             command: [/starling, drain, --terminating]
       resources:
         limits:
-          ephemeral-storage: 1Gi
           memory: 128Mi
         requests:
           cpu: 30m
@@ -529,7 +609,11 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling-config-fd4d274276", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap:
+              name: "cart-starling"
+              items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+              optional: true
           - secret:
               name: "cart-starling-key"
               items: [{key: "key", path: key}]
@@ -557,13 +641,22 @@ spec:
 # 
 # Add the sidecar to your own pods:
 # 
-#   starling inject -f your.yaml --release cart | kubectl apply -n shop -f -
+#   kubectl get configmap -n shop cart-starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml
+#   starling inject --pod pod.yaml -f your.yaml | kubectl apply -n shop -f -
+# 
+# Or change a Deployment in place, with the plugin for kubectl:
+# 
+#   kubectl starling inject -n shop --release cart-starling deployment/YOUR-DEPLOYMENT
 # 
 # List the members of the cluster:
 # 
 #   kubectl exec -n shop deploy/cart-starling-demo -c starling -- starling members
 # 
 # Check that everything works:
+# 
+#   kubectl starling check -n shop --release cart-starling
+# 
+# Without the plugin for kubectl:
 # 
 #   helm test cart -n shop --logs
 # 

@@ -11,8 +11,33 @@ metadata:
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
     helm.sh/chart: starling-0.4.0
+  annotations:
+    starlingmesh.github.io/needs: "a8e6842bc0822c74"
+    starlingmesh.github.io/auto-inject: "false"
 data:
   config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+  latest.yaml: |
     admin:
       socket: /run/starling-admin/admin.sock
     cluster: shop/cart
@@ -60,6 +85,8 @@ data:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -85,7 +112,6 @@ data:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -114,7 +140,11 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-ba5837cbe4", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "given"
                   items: [{key: "new", path: key}]
@@ -195,6 +225,8 @@ spec:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -220,7 +252,6 @@ spec:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -279,7 +310,11 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-ba5837cbe4", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "given"
                   items: [{key: "new", path: key}]
@@ -298,6 +333,46 @@ spec:
               - serviceAccountToken: {path: token, expirationSeconds: 3607}
               - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
               - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+# starling/templates/podconfig.yaml
+---
+# As a hook, this ConfigMap does not belong to the release. So it stays for its pods after an upgrade or a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-ba5837cbe4"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.4.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
 # starling/templates/rbac.yaml
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -394,6 +469,8 @@ spec:
           value: /run/starling-admin/admin.sock
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
+        - name: STARLING_LATEST_CONFIG
+          value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -419,7 +496,6 @@ spec:
             command: [/starling, drain, --terminating]
       resources:
         limits:
-          ephemeral-storage: 1Gi
           memory: 128Mi
         requests:
           cpu: 30m
@@ -479,7 +555,11 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling-config-ba5837cbe4", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap:
+              name: "cart-starling"
+              items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+              optional: true
           - secret:
               name: "given"
               items: [{key: "new", path: key}]
@@ -507,12 +587,21 @@ spec:
 # 
 # Add the sidecar to your own pods:
 # 
-#   starling inject -f your.yaml --release cart | kubectl apply -n shop -f -
+#   kubectl get configmap -n shop cart-starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml
+#   starling inject --pod pod.yaml -f your.yaml | kubectl apply -n shop -f -
+# 
+# Or change a Deployment in place, with the plugin for kubectl:
+# 
+#   kubectl starling inject -n shop --release cart-starling deployment/YOUR-DEPLOYMENT
 # 
 # List the members of the cluster:
 # 
 #   kubectl exec -n shop deploy/cart-starling-demo -c starling -- starling members
 # 
 # Check that everything works:
+# 
+#   kubectl starling check -n shop --release cart-starling
+# 
+# Without the plugin for kubectl:
 # 
 #   helm test cart -n shop --logs

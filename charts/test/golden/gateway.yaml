@@ -11,8 +11,48 @@ metadata:
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
     helm.sh/chart: starling-0.4.0
+  annotations:
+    starlingmesh.github.io/needs: "1e3aa2c008df939a"
+    starlingmesh.github.io/auto-inject: "false"
 data:
   config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    forward:
+    - method: varnish
+      subpaths: true
+      url: http://127.0.0.1:6081/
+      verbs:
+      - PURGE
+    gateway:
+      accept_token: file:/etc/starling/gateway_accept_token
+      certificate_file: /etc/starling/gateway.crt
+      key_file: /etc/starling/gateway.key
+      listen: :7829
+      methods:
+      - varnish
+      - cache.*
+      token: file:/etc/starling/gateway_token
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+  latest.yaml: |
     admin:
       socket: /run/starling-admin/admin.sock
     cluster: shop/cart
@@ -75,6 +115,8 @@ data:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -101,7 +143,6 @@ data:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -130,7 +171,11 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-1b64ded774", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "key", path: key}]
@@ -163,7 +208,7 @@ data:
           sleep: {seconds: 2}
 # starling/templates/gateway.yaml
 ---
-# Unlike the headless Service, this one has only pods that are ready. Each of them can call all others.
+# Unlike the headless Service, this one has only pods that are ready and have a gateway. Each of them can call all others.
 apiVersion: v1
 kind: Service
 metadata:
@@ -180,7 +225,7 @@ spec:
   selector:
     starlingmesh.github.io/cluster: "cart-starling"
   ports:
-    - {name: https, port: 7829, targetPort: 7829, protocol: TCP}
+    - {name: https, port: 7829, targetPort: starling-gate, protocol: TCP}
 # starling/templates/networkpolicy.yaml
 ---
 # A NetworkPolicy applies to whole pods, so it also blocks the ports of the applications. Open them with networkPolicy.ingress.
@@ -220,6 +265,61 @@ spec:
         - podSelector:
             matchLabels:
               app: cms
+# starling/templates/podconfig.yaml
+---
+# As a hook, this ConfigMap does not belong to the release. So it stays for its pods after an upgrade or a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-1b64ded774"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.4.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    forward:
+    - method: varnish
+      subpaths: true
+      url: http://127.0.0.1:6081/
+      verbs:
+      - PURGE
+    gateway:
+      accept_token: file:/etc/starling/gateway_accept_token
+      certificate_file: /etc/starling/gateway.crt
+      key_file: /etc/starling/gateway.key
+      listen: :7829
+      methods:
+      - varnish
+      - cache.*
+      token: file:/etc/starling/gateway_token
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
 # starling/templates/rbac.yaml
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -316,6 +416,8 @@ spec:
           value: /run/starling-admin/admin.sock
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
+        - name: STARLING_LATEST_CONFIG
+          value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -342,7 +444,6 @@ spec:
             command: [/starling, drain, --terminating]
       resources:
         limits:
-          ephemeral-storage: 1Gi
           memory: 128Mi
         requests:
           cpu: 30m
@@ -402,7 +503,11 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling-config-1b64ded774", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap:
+              name: "cart-starling"
+              items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+              optional: true
           - secret:
               name: "cart-starling-key"
               items: [{key: "key", path: key}]
@@ -429,7 +534,12 @@ spec:
 # 
 # Add the sidecar to your own pods:
 # 
-#   starling inject -f your.yaml --release cart | kubectl apply -n shop -f -
+#   kubectl get configmap -n shop cart-starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml
+#   starling inject --pod pod.yaml -f your.yaml | kubectl apply -n shop -f -
+# 
+# Or change a Deployment in place, with the plugin for kubectl:
+# 
+#   kubectl starling inject -n shop --release cart-starling deployment/YOUR-DEPLOYMENT
 # 
 # Call a forwarded method on all pods, from inside the Kubernetes cluster:
 # 
@@ -441,6 +551,10 @@ spec:
 #   kubectl exec -n shop YOUR-POD -c starling -- starling members
 # 
 # Check that everything works:
+# 
+#   kubectl starling check -n shop --release cart-starling
+# 
+# Without the plugin for kubectl:
 # 
 #   helm test cart -n shop --logs
 # 

@@ -11,8 +11,32 @@ metadata:
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
     helm.sh/chart: starling-0.4.0
+  annotations:
+    starlingmesh.github.io/needs: "cc0c08bcf8825d75"
+    starlingmesh.github.io/auto-inject: "false"
 data:
   config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - bind: :7946
+        join:
+        - cart-starling.shop.svc:7946
+        kind: gossip
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+  latest.yaml: |
     admin:
       socket: /run/starling-admin/admin.sock
     cluster: shop/cart
@@ -59,6 +83,8 @@ data:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -86,7 +112,6 @@ data:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -114,7 +139,11 @@ data:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-5cf776f5a5", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "key", path: key}]
@@ -189,6 +218,8 @@ spec:
               value: /run/starling-admin/admin.sock
             - name: STARLING_FORWARD_FILE
               value: /etc/starling/forward.yaml
+            - name: STARLING_LATEST_CONFIG
+              value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
           ports:
             - {name: starling, containerPort: 7827, protocol: TCP}
             - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -216,7 +247,6 @@ spec:
                 command: [/starling, drain, --terminating]
           resources:
             limits:
-              ephemeral-storage: 1Gi
               memory: 128Mi
             requests:
               cpu: 30m
@@ -274,7 +304,11 @@ spec:
         - name: starling-config
           projected:
             sources:
-              - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap: {name: "cart-starling-config-5cf776f5a5", items: [{key: config.yaml, path: config.yaml}]}
+              - configMap:
+                  name: "cart-starling"
+                  items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+                  optional: true
               - secret:
                   name: "cart-starling-key"
                   items: [{key: "key", path: key}]
@@ -325,6 +359,45 @@ spec:
     - ports:
       - port: 8080
         protocol: TCP
+# starling/templates/podconfig.yaml
+---
+# As a hook, this ConfigMap does not belong to the release. So it stays for its pods after an upgrade or a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-5cf776f5a5"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: dev
+    helm.sh/chart: starling-0.4.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - bind: :7946
+        join:
+        - cart-starling.shop.svc:7946
+        kind: gossip
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
 # starling/templates/service.yaml
 ---
 # The sidecars find each other through this Service. It also lists pods that are not ready, because a sidecar can become ready only
@@ -387,6 +460,8 @@ spec:
           value: /run/starling-admin/admin.sock
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
+        - name: STARLING_LATEST_CONFIG
+          value: /etc/starling/latest.yaml:/etc/starling/shared.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -414,7 +489,6 @@ spec:
             command: [/starling, drain, --terminating]
       resources:
         limits:
-          ephemeral-storage: 1Gi
           memory: 128Mi
         requests:
           cpu: 30m
@@ -472,7 +546,11 @@ spec:
     - name: starling-config
       projected:
         sources:
-          - configMap: {name: "cart-starling", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap: {name: "cart-starling-config-5cf776f5a5", items: [{key: config.yaml, path: config.yaml}]}
+          - configMap:
+              name: "cart-starling"
+              items: [{key: latest.yaml, path: latest.yaml}, {key: config.yaml, path: shared.yaml}]
+              optional: true
           - secret:
               name: "cart-starling-key"
               items: [{key: "key", path: key}]
@@ -494,13 +572,22 @@ spec:
 # 
 # Add the sidecar to your own pods:
 # 
-#   starling inject -f your.yaml --release cart | kubectl apply -n shop -f -
+#   kubectl get configmap -n shop cart-starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml
+#   starling inject --pod pod.yaml -f your.yaml | kubectl apply -n shop -f -
+# 
+# Or change a Deployment in place, with the plugin for kubectl:
+# 
+#   kubectl starling inject -n shop --release cart-starling deployment/YOUR-DEPLOYMENT
 # 
 # List the members of the cluster:
 # 
 #   kubectl exec -n shop deploy/cart-starling-demo -c starling -- starling members
 # 
 # Check that everything works:
+# 
+#   kubectl starling check -n shop --release cart-starling
+# 
+# Without the plugin for kubectl:
 # 
 #   helm test cart -n shop --logs
 # 

@@ -1,0 +1,167 @@
+package charttest
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/yaml"
+
+	"github.com/starlingmesh/starling/internal/config"
+)
+
+// configMaps are the ConfigMaps in the namespace, by name.
+type configMaps map[string]*corev1.ConfigMap
+
+// upgrade does what Helm does: it keeps the ConfigMaps of hooks, and replaces the others. It returns a new pod.
+func (live configMaps) upgrade(t *testing.T, values string) *corev1.PodSpec {
+	t.Helper()
+	w := newWorld(t, values).withKey("cart-starling-key", map[string]string{"key": aKey})
+	for name, m := range live {
+		w.objects = append(w.objects, runtime.Object(m))
+		if m.Annotations["helm.sh/hook"] == "" {
+			delete(live, name)
+		}
+	}
+	files, _ := w.mustRender(t)
+	list := objects(t, files)
+	for _, m := range all[*corev1.ConfigMap](list) {
+		live[m.Name] = m
+	}
+	var pod corev1.Pod
+	if err := yaml.Unmarshal([]byte(one[*corev1.ConfigMap](t, list).Data["pod.yaml"]), &pod); err != nil {
+		t.Fatal(err)
+	}
+	return &pod.Spec
+}
+
+func configSources(pod *corev1.PodSpec) []corev1.VolumeProjection {
+	i := slices.IndexFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == "starling-config" })
+	return pod.Volumes[i].Projected.Sources
+}
+
+// restart fills the volume of a pod as the kubelet does, and returns the configuration that its sidecar reads.
+func (live configMaps) restart(t *testing.T, pod *corev1.PodSpec) config.Config {
+	t.Helper()
+	dir := t.TempDir()
+	moved := strings.NewReplacer("/etc/starling/", dir+"/")
+	files := map[string]string{"key": aKey, "gateway_token": aKey}
+	for _, s := range configSources(pod) {
+		if s.ConfigMap == nil {
+			continue
+		}
+		for _, item := range s.ConfigMap.Items {
+			if m := live[s.ConfigMap.Name]; m != nil && m.Data[item.Key] != "" {
+				files[item.Path] = moved.Replace(m.Data[item.Key])
+			} else if s.ConfigMap.Optional == nil {
+				t.Fatalf("the pod needs %s in %s", item.Key, s.ConfigMap.Name)
+			}
+		}
+	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Setenv("STARLING_LATEST_CONFIG", "")
+	for _, v := range pod.InitContainers[0].Env {
+		t.Setenv(v.Name, moved.Replace(v.Value))
+	}
+	c, err := config.Load(filepath.Join(dir, "config.yaml"))
+	if err == nil {
+		err = c.CheckCertificates()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// sharing returns a pod that reads only config.yaml in the ConfigMap of the release, as those of earlier charts do.
+func sharing(pod *corev1.PodSpec) *corev1.PodSpec {
+	pod = pod.DeepCopy()
+	configSources(pod)[0].ConfigMap.Name = "cart-starling"
+	pod.InitContainers[0].Env = nil
+	return pod
+}
+
+func TestAPodKeepsItsConfigurationAndFollowsDeny(t *testing.T) {
+	for _, change := range []string{
+		"gateway: {enabled: true, tlsSecret: tls}", "gateway: {enabled: true, existingSecret: other}",
+		"ports: {http: 1}", "ports: {starling: 1}", "cluster: other", "discovery: {strategy: dns}",
+		"image: {tag: next}, config: {tuning: {peers: 7}}",
+		"sidecar: {env: [{name: NEW, value: a}]}, config: {tags: {a: '${NEW}'}}",
+		"security: {deny: [bad], certificates: {existingSecret: given}}",
+	} {
+		t.Run(change, func(t *testing.T) {
+			live := configMaps{}
+			pod := live.upgrade(t, "{}")
+			before := live.restart(t, pod)
+			if !strings.Contains(change, "deny") {
+				change += ", security: {deny: [bad]}"
+			}
+			for range 2 { // the second upgrade must not forget what the first one has kept
+				live.upgrade(t, "{"+change+"}")
+				for _, pod := range []*corev1.PodSpec{pod, sharing(pod)} {
+					after := live.restart(t, pod)
+					if keys := config.NeedRestart(before, after); len(keys) > 0 || !slices.Equal(after.Security.Deny, []string{"bad"}) {
+						t.Errorf("%v have changed, and deny is %v", keys, after.Security.Deny)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestTheSharedConfigurationFollowsIfItsPodsCanUseIt(t *testing.T) {
+	for values, want := range map[string]int{
+		"{config: {tuning: {peers: 7}}}": 7,
+		"{config: {tuning: {peers: 7}}, image: {tag: next}, sidecar: {keepConfig: false}}": 7,
+	} {
+		live := configMaps{}
+		pod := live.upgrade(t, "{}")
+		live.upgrade(t, values)
+		if got := live.restart(t, sharing(pod)).Tuning.Peers; got != want {
+			t.Errorf("%s: %d peers, want %d", values, got, want)
+		}
+		if got := live.restart(t, pod).Tuning.Peers; got == want {
+			t.Errorf("%s: a pod with its own ConfigMap has changed", values)
+		}
+	}
+}
+
+func TestTheSidecarLimitsNoStorageAlsoWithReusedValues(t *testing.T) {
+	const limit = "resources: {limits: {ephemeral-storage: 1Gi}}"
+	for values, want := range map[string]bool{
+		"{}": false, "sidecar: {keepConfig: null, " + limit + "}": false, "sidecar: {" + limit + "}": true,
+	} {
+		limits := configMaps{}.upgrade(t, values).InitContainers[0].Resources.Limits
+		if _, got := limits[corev1.ResourceEphemeralStorage]; got != want {
+			t.Errorf("%s: limits %v", values, limits)
+		}
+	}
+}
+
+func TestTheServiceOfTheGatewaySelectsOnlyPodsWithOne(t *testing.T) {
+	for version, want := range map[string]string{"v1.32.0": "7829 true", "v1.33.0": "starling-gate "} {
+		w := newWorld(t, "gateway: {enabled: true}")
+		w.kube = version
+		files, _ := w.mustRender(t)
+		list := objects(t, files)
+		services := all[*corev1.Service](list)
+		s := services[slices.IndexFunc(services, func(s *corev1.Service) bool { return s.Name == "cart-starling-gateway" })]
+		const label = "starlingmesh.github.io/gateway"
+		if got := s.Spec.Ports[0].TargetPort.String() + " " + s.Spec.Selector[label]; got != want {
+			t.Errorf("%s: target and label %q, want %q", version, got, want)
+		}
+		for name, p := range podsOf(list) {
+			if p.Labels[label] != s.Spec.Selector[label] {
+				t.Errorf("%s: %s has the labels %v", version, name, p.Labels)
+			}
+		}
+	}
+}
