@@ -8,11 +8,15 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
+
+	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/strategies"
 
+	"github.com/starlingmesh/starling/cmd/starling/internal/plugin"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 )
 
@@ -22,13 +26,23 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the process immediately
-	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	args := os.Args[1:]
+	if filepath.Base(os.Args[0]) == plugin.Name {
+		args = append([]string{plugin.Name}, args...)
+	}
+	os.Exit(run(ctx, args, os.Stdin, os.Stdout, os.Stderr))
 }
 
 // run executes a command line and returns the exit code.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ran := false
-	root := rootFor(args, &ran)
+	var root *cobra.Command
+	if len(args) > 0 && args[0] == plugin.Name {
+		root, args = emptyRoot(&ran), args[1:]
+		plugin.Configure(root, args)
+	} else {
+		root = rootFor(args, &ran)
+	}
 	root.SetArgs(args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)

@@ -79,6 +79,9 @@ func (d *Doctor) stats() Stats {
 		s.Handled += count
 		s.Handling += seconds
 	}
+	d.mu.Lock()
+	s.Restart = d.config.Restart
+	d.mu.Unlock()
 	_, findings := d.Check()
 	for _, f := range findings {
 		if !f.OK && (f.Nodes == nil || slices.Contains(f.Nodes, status.GetSelf().GetName())) {

@@ -19,6 +19,7 @@ type Stats struct {
 	Open     int      `json:"open_requests"` // requests that handlers work on or that wait for them
 	Memory   uint64   `json:"memory_bytes"`
 	Problems []string `json:"problems,omitempty"` // the failed checks that concern this node
+	Restart  []string `json:"restart,omitempty"`  // the keys of the configuration whose changes need a restart
 	Peers    []string `json:"peers,omitempty"`    // the first digits of the IDs of the nodes that this one is connected to
 
 	Key     string   `json:"key"`     // fingerprint of the pre-shared key or certificate authority that this node uses

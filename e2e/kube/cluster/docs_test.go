@@ -39,17 +39,31 @@ func (w *world) follow(page, section, cart string, replace ...string) {
 	if script.Len() == 0 {
 		w.t.Fatalf("%s has no commands in the section %q", page, section)
 	}
+	out, err := w.shell(script.String(), cart)
+	w.t.Logf("%s, %q:\n%s", page, section, out)
+	w.must("follow the documentation", err)
+}
+
+// shell runs commands as a user whose default namespace is that of the test, and returns their output.
+func (w *world) shell(script, cart string) (string, error) {
+	w.t.Helper()
+	out, err := w.shellCommand(script, cart).CombinedOutput()
+	return string(out), err
+}
+
+func (w *world) shellCommand(script, cart string) *exec.Cmd {
+	w.t.Helper()
+	repository, err := root()
+	w.must("find the repository", err)
 	dir := w.t.TempDir()
 	w.must("link the charts", os.Symlink(filepath.Join(repository, "charts"), filepath.Join(dir, "charts")))
 	w.must("write the manifests", os.WriteFile(filepath.Join(dir, "cart.yaml"), []byte(cart), 0o600))
 	config := filepath.Join(dir, "kubeconfig")
 	admin := api.AuthInfo{ClientCertificate: it.File("admin.crt"), ClientKey: it.File("admin.key")}
 	w.must("write a kubeconfig", it.WriteKubeconfig(config, it.URL(), admin, w.ns))
-	c := exec.CommandContext(w.t.Context(), "bash", "-eux", "-o", "pipefail", "-c", script.String())
+	c := exec.CommandContext(w.t.Context(), "bash", "-eux", "-o", "pipefail", "-c", script)
 	c.Dir, c.Env = dir, append(os.Environ(), "KUBECONFIG="+config, "HOME="+dir, "PATH="+built(bin)+":"+os.Getenv("PATH"))
-	out, err := c.CombinedOutput()
-	w.t.Logf("%s, %q:\n%s", page, section, out)
-	w.must("follow the documentation", err)
+	return c
 }
 
 // inject returns manifests with the sidecar of the release starling.
@@ -70,6 +84,9 @@ func buildPrograms(ctx context.Context, repository string) error {
 	install.Dir, install.Env = repository, append(os.Environ(), "GOBIN="+built(bin))
 	if out, err := install.CombinedOutput(); err != nil {
 		return fmt.Errorf("install starling: %w: %s", err, out)
+	}
+	if err := os.Symlink("starling", filepath.Join(built(bin), "kubectl-starling")); err != nil {
+		return err
 	}
 	for name, command := range map[string]string{"kubectl": "kubernetes", "helm": "helm"} {
 		program, err := build.Program(ctx, command, os.Stderr)

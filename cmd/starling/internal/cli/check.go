@@ -65,7 +65,7 @@ func Check(version string, checkSources func(ctx context.Context, file string) (
 		if err != nil {
 			return err
 		}
-		return printFindings(c.OutOrStdout(), *output, findings)
+		return PrintFindings(c.OutOrStdout(), *output, findings)
 	}
 	return c
 }
@@ -121,7 +121,8 @@ func checkKnownSources(ctx context.Context, admin, socket string) []*starlingv1.
 	return health.SourceFindings(e.GetSources())
 }
 
-func printFindings(w io.Writer, format string, findings []*starlingv1.Finding) error {
+// PrintFindings prints findings as a table or as JSON. It returns an error with an exit code if a check has failed.
+func PrintFindings(w io.Writer, format string, findings []*starlingv1.Finding) error {
 	failed := false
 	for _, f := range findings {
 		failed = failed || !f.GetOk()

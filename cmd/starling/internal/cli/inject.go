@@ -27,7 +27,9 @@ The pods use the ConfigMap, Secret and Service of a release of the Helm chart, s
 first. They keep their own ServiceAccount. If you changed the chart's values, pass the pod definition
 of your release with --pod:
 
-  kubectl get configmap starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml`,
+  kubectl get configmap starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml
+
+"kubectl starling inject" reads the pod definition itself.`,
 		Example: "  helm install starling charts/starling --set demo.enabled=false\n" +
 			"  starling inject -f cart.yaml | kubectl apply -f -\n" +
 			"  kubectl get deploy cart -o yaml | starling inject --release cart --container cart | kubectl apply -f -\n" +
@@ -67,7 +69,7 @@ of your release with --pod:
 		if err != nil {
 			return err
 		}
-		reportChanges(c.ErrOrStderr(), changes, p.Needs())
+		ReportChanges(c.ErrOrStderr(), changes, p.Needs())
 		_, err = c.OutOrStdout().Write(out.Bytes())
 		return err
 	}
@@ -88,8 +90,8 @@ func podOf(release, file string) (inject.Pod, error) {
 	return inject.Parse(text)
 }
 
-// reportChanges prints what was changed. The manifests go to standard output.
-func reportChanges(w io.Writer, changes []inject.Change, needs string) {
+// ReportChanges prints what was changed. The manifests go to standard output.
+func ReportChanges(w io.Writer, changes []inject.Change, needs string) {
 	if len(changes) == 0 {
 		fmt.Fprintln(w, "starling: the manifests contain no pod; they were copied unchanged")
 	}

@@ -19,26 +19,51 @@ const (
 	clearBelow  = "\x1b[J"
 )
 
-// A Screen is a terminal whose whole content a command updates in place.
-type Screen struct {
-	in, out *os.File
+// Raw is a terminal that passes on each key, also Ctrl-C.
+type Raw struct {
+	In, Out *os.File
 	before  *terminal.State
 }
 
-// OpenScreen takes over the terminal. The caller must call Close on every way out. The result is nil if the input or the output is not a
-// terminal that can do this.
-func OpenScreen(in io.Reader, out io.Writer) (*Screen, error) {
-	s := &Screen{}
-	s.in, _ = in.(*os.File)
-	s.out, _ = out.(*os.File)
-	if s.in == nil || !terminal.IsTerminal(int(s.in.Fd())) || !IsTerminal(out) || os.Getenv("TERM") == "dumb" {
+// OpenRaw changes the mode of the terminal. The caller must call Close on every way out. The result is nil if the input
+// or the output is not a terminal that can do this.
+func OpenRaw(in io.Reader, out io.Writer) (*Raw, error) {
+	r := &Raw{}
+	r.In, _ = in.(*os.File)
+	r.Out, _ = out.(*os.File)
+	if r.In == nil || !terminal.IsTerminal(int(r.In.Fd())) || !IsTerminal(out) || os.Getenv("TERM") == "dumb" {
 		return nil, nil
 	}
 	var err error
-	if s.before, err = terminal.MakeRaw(int(s.in.Fd())); err != nil {
+	if r.before, err = terminal.MakeRaw(int(r.In.Fd())); err != nil {
 		return nil, fmt.Errorf("prepare the terminal: %w", err)
 	}
-	if _, err := s.out.WriteString(enterScreen); err != nil {
+	return r, nil
+}
+
+// Close restores the terminal.
+func (r *Raw) Close() error { return terminal.Restore(int(r.In.Fd()), r.before) }
+
+// Size returns the number of columns and lines.
+func (r *Raw) Size() (width, height int) {
+	width, height, err := terminal.GetSize(int(r.Out.Fd()))
+	if err != nil || width <= 0 || height <= 0 {
+		return 80, 24
+	}
+	return width, height
+}
+
+// A Screen is a terminal whose whole content a command updates in place.
+type Screen struct{ *Raw }
+
+// OpenScreen is like OpenRaw, and also takes over the content of the terminal.
+func OpenScreen(in io.Reader, out io.Writer) (*Screen, error) {
+	raw, err := OpenRaw(in, out)
+	if raw == nil {
+		return nil, err
+	}
+	s := &Screen{raw}
+	if _, err := s.Out.WriteString(enterScreen); err != nil {
 		return nil, errors.Join(fmt.Errorf("write to the terminal: %w", err), s.Close())
 	}
 	return s, nil
@@ -46,22 +71,13 @@ func OpenScreen(in io.Reader, out io.Writer) (*Screen, error) {
 
 // Close restores the terminal.
 func (s *Screen) Close() error {
-	_, err := s.out.WriteString(leaveScreen)
-	return errors.Join(err, terminal.Restore(int(s.in.Fd()), s.before))
-}
-
-// Size returns the number of columns and lines.
-func (s *Screen) Size() (width, height int) {
-	width, height, err := terminal.GetSize(int(s.out.Fd()))
-	if err != nil || width <= 0 || height <= 0 {
-		return 80, 24
-	}
-	return width, height
+	_, err := s.Out.WriteString(leaveScreen)
+	return errors.Join(err, s.Raw.Close())
 }
 
 // Draw replaces the content of the screen.
 func (s *Screen) Draw(lines []string) error {
-	if _, err := s.out.WriteString(toTop + strings.Join(lines, clearLine+"\r\n") + clearLine + clearBelow); err != nil {
+	if _, err := s.Out.WriteString(toTop + strings.Join(lines, clearLine+"\r\n") + clearLine + clearBelow); err != nil {
 		return fmt.Errorf("write to the terminal: %w", err)
 	}
 	return nil
@@ -75,7 +91,7 @@ func (s *Screen) Keys() <-chan string {
 		defer close(keys)
 		buffer := make([]byte, 64)
 		for {
-			n, err := s.in.Read(buffer)
+			n, err := s.In.Read(buffer)
 			if err != nil {
 				return
 			}

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -18,10 +19,11 @@ func main() {
 		"serve": serve, // handle requests
 		"load":  load,  // handle requests, and call all nodes repeatedly
 		"once":  once,  // call all nodes once, for a Job
+		"fill":  fill,  // write 2 GiB to /cache
 		"web":   web,   // serve HTTP, without a client library
 	}
 	if len(os.Args) != 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: app pause|serve|load|once|web")
+		fmt.Fprintln(os.Stderr, "usage: app pause|serve|load|once|fill|web")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](ctx); err != nil {
@@ -33,4 +35,20 @@ func main() {
 func pause(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
+}
+
+func fill(ctx context.Context) error {
+	f, err := os.Create("/cache/data")
+	if err != nil {
+		return err
+	}
+	block := make([]byte, 1<<20)
+	for i := 0; i < 2048 && err == nil; i++ {
+		_, err = f.Write(block)
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	fmt.Println("written")
+	return pause(ctx)
 }

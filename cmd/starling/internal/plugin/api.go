@@ -1,0 +1,191 @@
+package plugin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/inject"
+)
+
+const (
+	// clusterLabel has the name of the release's resources in each pod of its cluster.
+	clusterLabel = "starlingmesh.github.io/cluster"
+	// sidecarName is the name of the sidecar's container.
+	sidecarName = "starling"
+	// requestTime limits each request to the API server, except for streams.
+	requestTime = 30 * time.Second
+)
+
+// A namespace is a namespace of a Kubernetes cluster, as the flags select it.
+type namespace struct {
+	*plugin
+
+	name   string
+	config *rest.Config
+	client *rest.RESTClient
+}
+
+// connect reads the kubeconfig. It sends no request.
+func (p *plugin) connect() (*namespace, error) {
+	rules := clientcmd.NewDefaultClientConfigLoadingRules()
+	rules.ExplicitPath = p.kubeconfig
+	overrides := &clientcmd.ConfigOverrides{CurrentContext: p.context}
+	overrides.Context.Namespace = p.namespace
+	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
+	config, err := loader.ClientConfig()
+	if clientcmd.IsEmptyConfig(err) {
+		return nil, errors.New("no kubeconfig was found; set KUBECONFIG or --kubeconfig")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the kubeconfig: %w", err)
+	}
+	name, _, err := loader.Namespace()
+	if err != nil {
+		return nil, fmt.Errorf("read the kubeconfig: %w", err)
+	}
+	scheme := runtime.NewScheme() // only for errors; the typed clients would add 15 MB
+	metav1.AddToGroupVersion(scheme, corev1.SchemeGroupVersion)
+	config.GroupVersion, config.APIPath = &corev1.SchemeGroupVersion, "/api"
+	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
+	config.WarningHandler, config.QPS = rest.NoWarnings{}, 50
+	client, err := rest.RESTClientFor(config)
+	if err != nil {
+		return nil, fmt.Errorf("use the kubeconfig: %w", err)
+	}
+	return &namespace{plugin: p, name: name, config: config, client: client}, nil
+}
+
+// send sends a request for the namespace, and decodes the response.
+func (n *namespace) send(ctx context.Context, r *rest.Request, into any) error {
+	result := r.Namespace(n.name).Timeout(requestTime).Do(ctx)
+	if err := result.Error(); err != nil {
+		return err
+	}
+	body, err := result.Raw()
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, into)
+}
+
+// choose returns the one of the names that --release stands for. kind describes what has the names.
+func (n *namespace) choose(names []string, kind string) (string, error) {
+	switch {
+	case slices.Contains(names, n.release):
+		return n.release, nil
+	case n.release != "" && slices.Contains(names, inject.Fullname(n.release)):
+		return inject.Fullname(n.release), nil
+	case len(names) == 0:
+		return "", fmt.Errorf("the namespace %s has no %s of Starling; select another one with -n", n.name, kind)
+	case n.release == "" && len(names) == 1:
+		return names[0], nil
+	default:
+		return "", term.Usagef("the namespace %s has %s of these releases: %s; select one with --release",
+			n.name, kind, strings.Join(names, ", "))
+	}
+}
+
+// listPods returns the pods with the label of a cluster that should run, by the value of the label.
+func (n *namespace) listPods(ctx context.Context) (map[string][]*corev1.Pod, error) {
+	var list corev1.PodList
+	if err := n.send(ctx, n.client.Get().Resource("pods").Param("labelSelector", clusterLabel), &list); err != nil {
+		return nil, fmt.Errorf("list the pods: %w", err)
+	}
+	pods := map[string][]*corev1.Pod{}
+	for i := range list.Items {
+		pod := &list.Items[i]
+		completed := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+		if !completed && pod.DeletionTimestamp == nil {
+			pods[pod.Labels[clusterLabel]] = append(pods[pod.Labels[clusterLabel]], pod)
+		}
+	}
+	return pods, nil
+}
+
+// findPod returns the name of the pod in which a command runs.
+func (n *namespace) findPod(ctx context.Context) (string, error) {
+	if n.pod != "" {
+		return strings.TrimPrefix(n.pod, "pod/"), nil
+	}
+	pods, err := n.listPods(ctx)
+	if err != nil {
+		return "", err
+	}
+	cluster, err := n.choose(slices.Sorted(maps.Keys(pods)), "pods")
+	if err != nil {
+		return "", err
+	}
+	if name := bestPod(pods[cluster]); name != "" {
+		return name, nil
+	}
+	return "", term.Exit{
+		Code: term.NoAgent,
+		Err:  fmt.Errorf("no sidecar runs in the namespace %s; run `kubectl starling check` to see why", n.name),
+	}
+}
+
+// bestPod returns the name of a pod with a running sidecar, or an empty string. It prefers a ready one, and then the
+// newest, because a rollout replaces the others first.
+func bestPod(pods []*corev1.Pod) string {
+	pods = slices.SortedStableFunc(slices.Values(pods), func(a, b *corev1.Pod) int {
+		return b.CreationTimestamp.Compare(a.CreationTimestamp.Time)
+	})
+	for _, ready := range []bool{true, false} {
+		for _, pod := range pods {
+			if s := sidecarStatus(pod); s.State.Running != nil && s.Ready == ready {
+				return pod.Name
+			}
+		}
+	}
+	return ""
+}
+
+func sidecarStatus(pod *corev1.Pod) corev1.ContainerStatus {
+	for _, s := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		if s.Name == sidecarName {
+			return s
+		}
+	}
+	return corev1.ContainerStatus{}
+}
+
+// findRelease returns the ConfigMap of the release, which has the definition of its pods.
+func (n *namespace) findRelease(ctx context.Context) (*corev1.ConfigMap, error) {
+	var list corev1.ConfigMapList
+	r := n.client.Get().Resource("configmaps").Param("labelSelector", "helm.sh/chart,!starlingmesh.github.io/config-of")
+	if err := n.send(ctx, r, &list); err != nil {
+		return nil, fmt.Errorf("list the ConfigMaps: %w", err)
+	}
+	releases := map[string]*corev1.ConfigMap{}
+	for i := range list.Items {
+		if m := &list.Items[i]; strings.Contains(m.Data["pod.yaml"], clusterLabel) {
+			releases[m.Name] = m
+		}
+	}
+	name, err := n.choose(slices.Sorted(maps.Keys(releases)), "ConfigMaps")
+	return releases[name], err
+}
+
+// connectToPod returns the namespace, and the name of the pod in which a command runs.
+func (p *plugin) connectToPod(ctx context.Context) (*namespace, string, error) {
+	n, err := p.connect()
+	if err != nil {
+		return nil, "", err
+	}
+	pod, err := n.findPod(ctx)
+	return n, pod, err
+}

@@ -1,0 +1,120 @@
+package plugin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/health"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+type finding = starlingv1.Finding
+
+func (p *plugin) check() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "check",
+		Short: "Check the pods and the cluster for problems",
+		Long: `Compares the pods that have the label of the cluster with the Helm release. It names those without a running
+sidecar, with an old image or with an old configuration, and prints the command that repairs them. Then it runs
+"starling check" in one sidecar, and collects the problems of all others. The exit code is 6 if a check failed.`,
+		Example: "  kubectl starling check -n shop\n  kubectl starling check --wait 2m   # after a rollout",
+		Args:    term.NoArgs,
+	}
+	p.podFlag(c)
+	expect := c.Flags().Uint32("expect", 0, "expected `number` of members (0: the number that discovery finds)")
+	wait := c.Flags().Duration("wait", 0, "retry the checks until they succeed, for at most this long")
+	output := term.OutputFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		n, err := p.connect()
+		if err != nil {
+			return err
+		}
+		for end := time.Now().Add(*wait); ; {
+			findings, err := n.checkAll(c.Context(), *expect)
+			if err != nil {
+				return err
+			}
+			if time.Now().After(end) || !slices.ContainsFunc(findings, func(f *finding) bool { return !f.GetOk() }) {
+				return cli.PrintFindings(c.OutOrStdout(), *output, findings)
+			}
+			select {
+			case <-c.Context().Done():
+				return c.Context().Err()
+			case <-time.After(2 * time.Second):
+			}
+		}
+	}
+	return c
+}
+
+func (n *namespace) checkAll(ctx context.Context, expect uint32) ([]*finding, error) {
+	configMap, err := n.findRelease(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r, err := newRelease(configMap)
+	if err != nil {
+		return nil, err
+	}
+	byCluster, err := n.listPods(ctx)
+	if err != nil {
+		return nil, err
+	}
+	pods := byCluster[configMap.Name]
+	repairs := &repairs{namespace: n, release: r}
+	if len(pods) == 0 {
+		return []*finding{{
+			What: "the release has pods", Saw: fmt.Sprintf("no pod has the label %s=%s", clusterLabel, configMap.Name),
+			Fix: repairs.inject("deployment/NAME"),
+		}}, nil
+	}
+	var inside []*finding
+	var stats map[string]health.Stats
+	if pod := cmp.Or(strings.TrimPrefix(n.pod, "pod/"), bestPod(pods)); pod != "" {
+		inside, stats = n.checkInside(ctx, pod, expect)
+	}
+	return append(r.checkPods(ctx, pods, stats, repairs), inside...), ctx.Err()
+}
+
+// checkInside returns what the sidecars have found, and their statistics by the name of the node.
+func (n *namespace) checkInside(ctx context.Context, pod string, expect uint32) ([]*finding, map[string]health.Stats) {
+	var findings []*finding
+	var replies struct {
+		Verdicts []struct {
+			Name    string
+			Payload struct{ JSON health.Stats }
+		}
+	}
+	err := n.query(ctx, pod, &findings, "check", fmt.Sprint("--expect=", expect))
+	if err == nil {
+		err = n.query(ctx, pod, &replies, "multicall", health.StatsMethod, "--timeout=3s")
+	}
+	if err != nil {
+		f := &finding{What: "the sidecars can be queried", Saw: err.Error(), Fix: "select another pod with --pod"}
+		if _, ran := errors.AsType[term.Exit](err); !ran {
+			f.Fix += ", or check your permission: kubectl auth can-i create pods --subresource=exec" + n.flags()
+		}
+		return append(findings, f), nil
+	}
+	stats := map[string]health.Stats{}
+	for _, v := range replies.Verdicts {
+		name := strings.TrimSuffix(v.Name, "."+n.name)
+		stats[name] = v.Payload.JSON
+		if problems := v.Payload.JSON.Problems; len(problems) > 0 && name != pod {
+			findings = append(findings, &finding{
+				What: "the other sidecars pass their checks", Saw: name + ": " + strings.Join(problems, "; "),
+				Fix: "kubectl starling check --pod " + quote(name) + n.flags(),
+			})
+		}
+	}
+	return findings, stats
+}

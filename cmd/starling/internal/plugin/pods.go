@@ -1,0 +1,153 @@
+package plugin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/yaml"
+
+	"github.com/starlingmesh/starling/internal/health"
+)
+
+const (
+	configAnnotation     = "starlingmesh.github.io/config"
+	autoInjectAnnotation = "starlingmesh.github.io/auto-inject"
+	// namedMax is the number of pods that one finding names.
+	namedMax = 20
+)
+
+// A release is what the ConfigMap of a Helm release says about its pods.
+type release struct {
+	*corev1.ConfigMap
+
+	pod corev1.PodTemplateSpec
+}
+
+func newRelease(m *corev1.ConfigMap) (*release, error) {
+	r := &release{ConfigMap: m}
+	if err := yaml.Unmarshal([]byte(m.Data["pod.yaml"]), &r.pod); err != nil {
+		return nil, fmt.Errorf("read pod.yaml in the ConfigMap %s: %w", m.Name, err)
+	}
+	if sidecarOf(&r.pod.Spec) == nil {
+		return nil, fmt.Errorf("pod.yaml in the ConfigMap %s has no sidecar", m.Name)
+	}
+	return r, nil
+}
+
+// autoInjects reports whether the API server would add the sidecar to a new pod like this one.
+func (r *release) autoInjects(pod *corev1.Pod) bool {
+	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		for _, port := range c.Ports {
+			same := func(p corev1.ContainerPort) bool { return p.ContainerPort == port.ContainerPort }
+			if c.Name != sidecarName && slices.ContainsFunc(sidecarOf(&r.pod.Spec).Ports, same) {
+				return false
+			}
+		}
+	}
+	return r.Annotations[autoInjectAnnotation] == "true"
+}
+
+func sidecarOf(pod *corev1.PodSpec) *corev1.Container {
+	containers := slices.Concat(pod.InitContainers, pod.Containers)
+	i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == sidecarName })
+	if i < 0 || configMapOf(pod) == "" {
+		return nil
+	}
+	return &containers[i]
+}
+
+// configMapOf returns the name of the ConfigMap from which a sidecar reads its configuration.
+func configMapOf(pod *corev1.PodSpec) string {
+	for _, v := range pod.Volumes {
+		if v.Name != "starling-config" || v.Projected == nil {
+			continue
+		}
+		for _, source := range v.Projected.Sources {
+			if source.ConfigMap != nil {
+				return source.ConfigMap.Name
+			}
+		}
+	}
+	return ""
+}
+
+// The checks of the pods. A pod is listed only in the first one that it fails.
+const (
+	hasSidecar = "every pod has a sidecar"
+	hasImage   = "every sidecar has the image of the release"
+	hasConfig  = "every sidecar has the configuration of the release"
+	isReady    = "every sidecar is ready"
+)
+
+// compare returns the check that a pod or a template fails, and why. The check is empty if it matches the release.
+func (r *release) compare(pod *corev1.PodTemplateSpec) (check, why string) {
+	sidecar, image := sidecarOf(&pod.Spec), sidecarOf(&r.pod.Spec).Image
+	switch {
+	case sidecar == nil:
+		return hasSidecar, "no sidecar"
+	case sidecar.Image != image:
+		return hasImage, fmt.Sprintf("old image %s, not %s", sidecar.Image, image)
+	case !r.hasConfigOf(pod):
+		return hasConfig, "old configuration"
+	default:
+		return "", ""
+	}
+}
+
+func (r *release) hasConfigOf(pod *corev1.PodTemplateSpec) bool {
+	name := configMapOf(&pod.Spec)
+	if name != r.Name {
+		return name == configMapOf(&r.pod.Spec)
+	}
+	// The pod reads the ConfigMap of the release. That can be behind the values, and the pod can be older than it.
+	shared, checksum := r.Data["config.yaml"], r.pod.Annotations[configAnnotation]
+	return cmp.Or(r.Data["latest.yaml"], shared) == shared && cmp.Or(pod.Annotations[configAnnotation], checksum) == checksum
+}
+
+// checkPods returns a finding for each check, or one for each group of pods that need the same repair.
+func (r *release) checkPods(ctx context.Context, pods []*corev1.Pod, stats map[string]health.Stats, fix *repairs) []*finding {
+	type group struct{ why, repair string }
+	failed := map[string]map[group][]string{hasSidecar: {}, hasImage: {}, hasConfig: {}, isReady: {}}
+	for _, pod := range pods {
+		check, why := r.compare(&corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec})
+		g := group{why: why}
+		switch {
+		case check != "":
+			g.repair = fix.replace(ctx, pod)
+		case len(stats[pod.Name].Restart) > 0:
+			check, g = hasConfig, group{"old configuration", fix.restart(pod)}
+		case !sidecarStatus(pod).Ready:
+			check = isReady
+			g.why, g.repair = fix.explain(pod)
+		default:
+			continue
+		}
+		failed[check][g] = append(failed[check][g], pod.Name)
+	}
+	var findings []*finding
+	left := len(pods)
+	for _, check := range []string{hasSidecar, hasImage, hasConfig, isReady} {
+		groups := failed[check]
+		if len(groups) == 0 {
+			findings = append(findings, &finding{Ok: true, What: check, Saw: fmt.Sprintf("pods checked: %d", left)})
+		}
+		byFirstPod := func(a, b group) int { return cmp.Compare(groups[a][0], groups[b][0]) }
+		for _, g := range slices.SortedFunc(maps.Keys(groups), byFirstPod) {
+			findings = append(findings, &finding{What: check, Saw: listNames(groups[g]) + ": " + g.why, Fix: g.repair})
+			left -= len(groups[g])
+		}
+	}
+	return findings
+}
+
+func listNames(names []string) string {
+	if len(names) > namedMax {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:namedMax], ", "), len(names)-namedMax)
+	}
+	return strings.Join(names, ", ")
+}
