@@ -46,7 +46,7 @@ func describeSelf(c config.Config, shared *keys.PreShared, mesh *overlay.Overlay
 	if mesh != nil {
 		info := mesh.Self()
 		self.ID, self.Name = info.ID.String(), info.Name
-		self.Addrs = func() []string { return mesh.Self().Addrs }
+		self.Addrs, self.Toward = mesh.Advertised, mesh.Toward
 	}
 	return self
 }
