@@ -101,6 +101,28 @@ func TestEntriesAndRolesOfAKilledSidecarEnd(t *testing.T) {
 	wantEntries("starling.leader", w.Nodes()...)
 }
 
+func TestLeadWarnsIfTheMajorityIsNotSafe(t *testing.T) {
+	w := clustertest.Start(t, localcluster.Options{Nodes: 2, NoApps: true, Change: func(name string, s *localcluster.Settings) {
+		if name == "node-1" {
+			s.Sources = "[]"
+		}
+	}})
+	out := &lines{}
+	c := exec.CommandContext(t.Context(), clustertest.Binary(), "lead", "--majority", "billing", "--socket", w.Node(1).Socket(), "--",
+		"sleep", "1000")
+	c.Stderr, c.Cancel = out, func() error { return c.Process.Signal(os.Interrupt) }
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Wait() }) // t.Context has ended
+	w.Await("the command has printed a warning", 10*time.Second, func() error {
+		if !out.has("in spite of --majority: discovery does not list all 2 members") {
+			return errors.New("it has not")
+		}
+		return nil
+	})
+}
+
 // With --majority, a command ends when its node sees only a minority of the members, and starts again later.
 func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
 	w := clustertest.Start(t, localcluster.Options{Nodes: 3, NoApps: true})

@@ -111,6 +111,12 @@ var directory = []mutation{
 		test("cmd/starling/scenarios", "TestNewNodesGiveTheSmallerSideOfAPartitionNoMajority"), "",
 	},
 	{
+		"D13", "a restarted node ignores its saved members", "rpc/internal/members/evidence.go",
+		"case 2*reached <= all:",
+		"case 2*reached <= all && false:",
+		test("rpc/internal/members", "TestANodeMustReachMostOfEachListOfItsCluster"), "",
+	},
+	{
 		"D13", "forgotten members count as soon as they return", "rpc/internal/members/majority.go",
 		"c.Unsettled++\n",
 		"",
