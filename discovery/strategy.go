@@ -164,7 +164,7 @@ type Source struct {
 	// does not mean that the node is alone.
 	ListenFor time.Duration
 	// Entries is the length of a fixed list. While some of its names cannot be resolved, the cluster is taken to have at
-	// least so many nodes.
+	// least this number of nodes.
 	Entries int
 
 	// Refresh requests a query soon. It must not block.

@@ -26,7 +26,7 @@ func membersFile(c config.Config) string {
 	}
 }
 
-// listingOf returns what the sources tell about the size of the cluster. Those that list all nodes are needed for
+// listingOf returns what the sources report about the size of the cluster. Those that list all nodes are needed for
 // that. Without such a source, any answer will do.
 func listingOf(sources []discovery.Source, found discovery.Snapshot) (l rpc.Listing) {
 	hasComplete := slices.ContainsFunc(sources, func(s discovery.Source) bool { return !s.SelfOptional })

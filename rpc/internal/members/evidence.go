@@ -125,7 +125,7 @@ func lacksEvidence(roster *protocol.Roster, saved *savedVoters, l Listing, withd
 	alive, absent := c.Alive+c.Suspect, absentVoters(saved.Voters, roster)
 	reached, all := len(saved.Voters)-len(absent), len(saved.Voters)
 	if !slices.ContainsFunc(absent, func(v voter) bool { return !withdrawn(v.Addrs) }) {
-		// New members count as they do beside members that are down, see joinedMinority.
+		// New members count as they do while members are down, see joinedMinority.
 		reached, all = alive, alive+len(absent)
 		if saved.Left { // no member counts this node, so it is as good as a new one
 			all = alive

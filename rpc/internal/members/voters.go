@@ -24,7 +24,7 @@ const (
 
 var errNoPlace = errors.New("it has no directory")
 
-// savedVoters is the content of the members file, which tells the next process how large the cluster was. A value is
+// savedVoters is the content of the members file, from which the next process learns how large the cluster was. A value is
 // replaced, but never changed.
 type savedVoters struct {
 	Version int    `json:"version"`
