@@ -1079,7 +1079,7 @@ type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If not 0, the sender waits for the handler. The application must send a Reply with this ID.
 	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The topic.
+	// The topic. For a session with Hello.isolation, it is empty in a gap that applies to all topics.
 	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The ID of the node that sent the message. It is empty in a gap that does not belong to one
 	// sender. Like the caller of a Request, it is proved only for topics that api.rules restricts to
@@ -1328,7 +1328,10 @@ type PollRequest struct {
 	Tags map[string]string `protobuf:"bytes,7,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Give the lease back. The application gets no more work, and the response is immediate. It can
 	// still respond to requests that it has received.
-	Release       bool `protobuf:"varint,8,opt,name=release,proto3" json:"release,omitempty"`
+	Release bool `protobuf:"varint,8,opt,name=release,proto3" json:"release,omitempty"`
+	// What happens if the application is too slow for its topics, as in Subscribe.when_slow. Only the first
+	// poll sets it.
+	WhenSlow      string `protobuf:"bytes,9,opt,name=when_slow,json=whenSlow,proto3" json:"when_slow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1417,6 +1420,13 @@ func (x *PollRequest) GetRelease() bool {
 		return x.Release
 	}
 	return false
+}
+
+func (x *PollRequest) GetWhenSlow() string {
+	if x != nil {
+		return x.WhenSlow
+	}
+	return ""
 }
 
 // PollResponse has a request, an event, or neither if none arrived in time.
@@ -1985,7 +1995,7 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x120\n" +
 	"\apayload\x18\x02 \x01(\v2\x14.starling.v1.PayloadH\x00R\apayload\x12-\n" +
 	"\x05error\x18\x03 \x01(\v2\x15.starling.v1.AppErrorH\x00R\x05errorB\t\n" +
-	"\aoutcome\"\xa0\x02\n" +
+	"\aoutcome\"\xbd\x02\n" +
 	"\vPollRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\x12\x18\n" +
 	"\amethods\x18\x02 \x03(\tR\amethods\x12\x16\n" +
@@ -1994,7 +2004,8 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\x04wait\x18\x05 \x01(\tR\x04wait\x12\x12\n" +
 	"\x04keep\x18\x06 \x01(\tR\x04keep\x126\n" +
 	"\x04tags\x18\a \x03(\v2\".starling.v1.PollRequest.TagsEntryR\x04tags\x12\x18\n" +
-	"\arelease\x18\b \x01(\bR\arelease\x1a7\n" +
+	"\arelease\x18\b \x01(\bR\arelease\x12\x1b\n" +
+	"\twhen_slow\x18\t \x01(\tR\bwhenSlow\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x01\n" +

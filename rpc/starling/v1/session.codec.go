@@ -216,6 +216,8 @@ func (m *ServerFrame) Encode(e *codec.Encoder) {
 		e.Message(9, v.Goodbye)
 	case *ServerFrame_Update:
 		e.Message(10, v.Update)
+	case *ServerFrame_Waiting:
+		e.Message(11, v.Waiting)
 	}
 }
 
@@ -343,6 +345,18 @@ func (m *ServerFrame) Decode(d *codec.Decoder) {
 				m.Frame = v
 			}
 			d.Message(v.Update)
+		case 11<<3 | 2:
+			v, ok := m.Frame.(*ServerFrame_Waiting)
+			if !ok {
+				both := &struct {
+					v ServerFrame_Waiting
+					m Waiting
+				}{}
+				v = &both.v
+				v.Waiting = &both.m
+				m.Frame = v
+			}
+			d.Message(v.Waiting)
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -355,6 +369,9 @@ func (m *Hello) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Isolation {
+		e.Bool(6)
+	}
 	if m.Batches {
 		e.Bool(5)
 	}
@@ -386,6 +403,8 @@ func (m *Hello) Decode(d *codec.Decoder) {
 			m.MessageMax = uint32(d.Number())
 		case 5<<3 | 0:
 			m.Batches = d.Bool()
+		case 6<<3 | 0:
+			m.Isolation = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -807,6 +826,9 @@ func (m *Credit) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	for _, v := range slices.Backward(m.Topics) {
+		e.Message(2, v)
+	}
 	if m.EventBytes != 0 {
 		e.Number(1, uint64(m.EventBytes))
 	}
@@ -818,6 +840,16 @@ func (m *Credit) Decode(d *codec.Decoder) {
 		switch d.Tag {
 		case 1<<3 | 0:
 			m.EventBytes = uint32(d.Number())
+		case 2<<3 | 2:
+			list := make([]TopicCredit, d.Count()) // one allocation is cheaper than many
+			m.Topics = slices.Grow(m.Topics, len(list))
+			for i := range list {
+				if i > 0 {
+					d.Next()
+				}
+				d.Message(&list[i])
+				m.Topics = append(m.Topics, &list[i])
+			}
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -830,6 +862,12 @@ func (m *Subscribe) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.More {
+		e.Bool(6)
+	}
+	if m.WhenSlow != "" {
+		e.Text(5, m.WhenSlow)
+	}
 	if m.Resume {
 		e.Bool(4)
 	}
@@ -856,6 +894,10 @@ func (m *Subscribe) Decode(d *codec.Decoder) {
 			m.Remove = append(m.Remove, d.Text())
 		case 4<<3 | 0:
 			m.Resume = d.Bool()
+		case 5<<3 | 2:
+			m.WhenSlow = d.Text()
+		case 6<<3 | 0:
+			m.More = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -868,6 +910,9 @@ func (m *Welcome) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.WhenSlow != "" {
+		e.Text(9, m.WhenSlow)
+	}
 	if m.CreditBytes != 0 {
 		e.Number(8, uint64(m.CreditBytes))
 	}
@@ -914,6 +959,8 @@ func (m *Welcome) Decode(d *codec.Decoder) {
 			m.BatchBytes = uint32(d.Number())
 		case 8<<3 | 0:
 			m.CreditBytes = uint32(d.Number())
+		case 9<<3 | 2:
+			m.WhenSlow = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -1486,6 +1533,24 @@ func (m *CallUpdate) Decode(d *codec.Decoder) {
 				m.Update = v
 			}
 			d.Message(v.Lead)
+		default:
+			m.unknownFields = d.Unknown(m.unknownFields)
+		}
+	}
+}
+
+// Encode implements codec.Message.
+func (m *Waiting) Encode(e *codec.Encoder) {
+	if m == nil {
+		return
+	}
+	e.Unknown(m.unknownFields)
+}
+
+// Decode implements codec.Message.
+func (m *Waiting) Decode(d *codec.Decoder) {
+	for d.Next() {
+		switch d.Tag {
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2213,6 +2278,34 @@ func (m *AppError) Decode(d *codec.Decoder) {
 				m.Details = &Payload{}
 			}
 			d.Message(m.Details)
+		default:
+			m.unknownFields = d.Unknown(m.unknownFields)
+		}
+	}
+}
+
+// Encode implements codec.Message.
+func (m *TopicCredit) Encode(e *codec.Encoder) {
+	if m == nil {
+		return
+	}
+	e.Unknown(m.unknownFields)
+	if m.Messages != 0 {
+		e.Number(2, uint64(m.Messages))
+	}
+	if m.Topic != "" {
+		e.Text(1, m.Topic)
+	}
+}
+
+// Decode implements codec.Message.
+func (m *TopicCredit) Decode(d *codec.Decoder) {
+	for d.Next() {
+		switch d.Tag {
+		case 1<<3 | 2:
+			m.Topic = d.Text()
+		case 2<<3 | 0:
+			m.Messages = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

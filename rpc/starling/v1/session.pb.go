@@ -302,6 +302,7 @@ type ServerFrame struct {
 	//	*ServerFrame_Members
 	//	*ServerFrame_Goodbye
 	//	*ServerFrame_Update
+	//	*ServerFrame_Waiting
 	Frame         isServerFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -434,6 +435,15 @@ func (x *ServerFrame) GetUpdate() *CallUpdate {
 	return nil
 }
 
+func (x *ServerFrame) GetWaiting() *Waiting {
+	if x != nil {
+		if x, ok := x.Frame.(*ServerFrame_Waiting); ok {
+			return x.Waiting
+		}
+	}
+	return nil
+}
+
 type isServerFrame_Frame interface {
 	isServerFrame_Frame()
 }
@@ -489,6 +499,11 @@ type ServerFrame_Update struct {
 	Update *CallUpdate `protobuf:"bytes,10,opt,name=update,proto3,oneof"`
 }
 
+type ServerFrame_Waiting struct {
+	// Messages of the session still wait for their receivers. Only a session with Hello.isolation gets it.
+	Waiting *Waiting `protobuf:"bytes,11,opt,name=waiting,proto3,oneof"`
+}
+
 func (*ServerFrame_Welcome) isServerFrame_Frame() {}
 
 func (*ServerFrame_Registered) isServerFrame_Frame() {}
@@ -509,6 +524,46 @@ func (*ServerFrame_Goodbye) isServerFrame_Frame() {}
 
 func (*ServerFrame_Update) isServerFrame_Frame() {}
 
+func (*ServerFrame_Waiting) isServerFrame_Frame() {}
+
+// Waiting is sent every second while casts or abcasts of the session wait in the sidecar. It shows that
+// the sidecar works, although it has not accepted them.
+type Waiting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Waiting) Reset() {
+	*x = Waiting{}
+	mi := &file_starling_v1_session_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Waiting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Waiting) ProtoMessage() {}
+
+func (x *Waiting) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_session_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Waiting.ProtoReflect.Descriptor instead.
+func (*Waiting) Descriptor() ([]byte, []int) {
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{4}
+}
+
 // Hello opens a session.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -525,14 +580,21 @@ type Hello struct {
 	// Sessions without gRPC have no such limit.
 	MessageMax uint32 `protobuf:"varint,4,opt,name=message_max,json=messageMax,proto3" json:"message_max,omitempty"`
 	// The application accepts batches in Event and Request. Otherwise the sidecar unpacks them.
-	Batches       bool `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
+	Batches bool `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
+	// The application keeps its topics apart, so that a slow one delays only itself. From revision 7, this
+	// has three effects. The application returns credit with Credit.topics. It accepts a gap for all its
+	// topics, see Event.topic. And a cast or abcast without confirmation has no timeout: it waits for its
+	// receivers until the application cancels it. The application should then have at most 256 KiB, or one
+	// message, and at most 128 calls open for each topic, method or node that it sends to. These messages
+	// do not count for Welcome.calls_max. The sidecar stops reading the session while 16 MiB wait.
+	Isolation     bool `protobuf:"varint,6,opt,name=isolation,proto3" json:"isolation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_starling_v1_session_proto_msgTypes[4]
+	mi := &file_starling_v1_session_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +606,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[4]
+	mi := &file_starling_v1_session_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +619,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{4}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Hello) GetApplication() string {
@@ -595,6 +657,13 @@ func (x *Hello) GetBatches() bool {
 	return false
 }
 
+func (x *Hello) GetIsolation() bool {
+	if x != nil {
+		return x.Isolation
+	}
+	return false
+}
+
 // Welcome describes the sidecar to the application.
 type Welcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -616,14 +685,17 @@ type Welcome struct {
 	// send no batches.
 	BatchBytes uint32 `protobuf:"varint,7,opt,name=batch_bytes,json=batchBytes,proto3" json:"batch_bytes,omitempty"`
 	// The application can keep the Credit for processed events until it is more than this many bytes.
-	CreditBytes   uint32 `protobuf:"varint,8,opt,name=credit_bytes,json=creditBytes,proto3" json:"credit_bytes,omitempty"`
+	// With Credit.topics, it can keep the credit for at most 16 messages.
+	CreditBytes uint32 `protobuf:"varint,8,opt,name=credit_bytes,json=creditBytes,proto3" json:"credit_bytes,omitempty"`
+	// What a subscription without Subscribe.when_slow does: `wait` or `skip`. It needs revision 7.
+	WhenSlow      string `protobuf:"bytes,9,opt,name=when_slow,json=whenSlow,proto3" json:"when_slow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_starling_v1_session_proto_msgTypes[5]
+	mi := &file_starling_v1_session_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -635,7 +707,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[5]
+	mi := &file_starling_v1_session_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -648,7 +720,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{5}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Welcome) GetNodeId() string {
@@ -707,6 +779,13 @@ func (x *Welcome) GetCreditBytes() uint32 {
 	return 0
 }
 
+func (x *Welcome) GetWhenSlow() string {
+	if x != nil {
+		return x.WhenSlow
+	}
+	return ""
+}
+
 // Register replaces the methods, topics, groups and tags of the session. They are removed when the
 // session ends.
 type Register struct {
@@ -731,7 +810,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_starling_v1_session_proto_msgTypes[6]
+	mi := &file_starling_v1_session_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +822,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[6]
+	mi := &file_starling_v1_session_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +835,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{6}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Register) GetId() uint32 {
@@ -812,15 +891,23 @@ type Subscribe struct {
 	Add []string `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`
 	// The topics to unsubscribe from, at most 1,024. They are removed first.
 	Remove []string `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
-	// The application had these topics in an earlier session. The sidecar sends a gap for each one.
-	Resume        bool `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"`
+	// The application had these topics in an earlier session. The sidecar sends a gap for each one, or
+	// with Hello.isolation one gap for all topics.
+	Resume bool `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"`
+	// What happens if the application is slower than the publishers of the added topics. With `wait`, they
+	// are slowed down. With `skip`, the application gets a gap when its queue is full. The default is
+	// Welcome.when_slow. Adding a topic again changes its setting. It needs revision 7.
+	WhenSlow string `protobuf:"bytes,5,opt,name=when_slow,json=whenSlow,proto3" json:"when_slow,omitempty"`
+	// With resume and Hello.isolation: a further Subscribe with resume follows. The sidecar sends the one
+	// gap after the last of them, and no event before it.
+	More          bool `protobuf:"varint,6,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_starling_v1_session_proto_msgTypes[7]
+	mi := &file_starling_v1_session_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -832,7 +919,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[7]
+	mi := &file_starling_v1_session_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -845,7 +932,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{7}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Subscribe) GetId() uint32 {
@@ -876,6 +963,20 @@ func (x *Subscribe) GetResume() bool {
 	return false
 }
 
+func (x *Subscribe) GetWhenSlow() string {
+	if x != nil {
+		return x.WhenSlow
+	}
+	return ""
+}
+
+func (x *Subscribe) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 // RefusedTopic is a topic of Subscribe that was not added.
 type RefusedTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -889,7 +990,7 @@ type RefusedTopic struct {
 
 func (x *RefusedTopic) Reset() {
 	*x = RefusedTopic{}
-	mi := &file_starling_v1_session_proto_msgTypes[8]
+	mi := &file_starling_v1_session_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -901,7 +1002,7 @@ func (x *RefusedTopic) String() string {
 func (*RefusedTopic) ProtoMessage() {}
 
 func (x *RefusedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[8]
+	mi := &file_starling_v1_session_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -914,7 +1015,7 @@ func (x *RefusedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTopic.ProtoReflect.Descriptor instead.
 func (*RefusedTopic) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{8}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RefusedTopic) GetTopic() string {
@@ -947,7 +1048,7 @@ type Registered struct {
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_starling_v1_session_proto_msgTypes[9]
+	mi := &file_starling_v1_session_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1060,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[9]
+	mi := &file_starling_v1_session_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1073,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{9}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Registered) GetId() uint32 {
@@ -1033,7 +1134,7 @@ type StartCall struct {
 
 func (x *StartCall) Reset() {
 	*x = StartCall{}
-	mi := &file_starling_v1_session_proto_msgTypes[10]
+	mi := &file_starling_v1_session_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1146,7 @@ func (x *StartCall) String() string {
 func (*StartCall) ProtoMessage() {}
 
 func (x *StartCall) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[10]
+	mi := &file_starling_v1_session_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1159,7 @@ func (x *StartCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartCall.ProtoReflect.Descriptor instead.
 func (*StartCall) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{10}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StartCall) GetId() uint32 {
@@ -1390,7 +1491,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_starling_v1_session_proto_msgTypes[11]
+	mi := &file_starling_v1_session_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1503,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[11]
+	mi := &file_starling_v1_session_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1516,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{11}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Cancel) GetId() uint32 {
@@ -1445,7 +1546,7 @@ type CallVerdict struct {
 
 func (x *CallVerdict) Reset() {
 	*x = CallVerdict{}
-	mi := &file_starling_v1_session_proto_msgTypes[12]
+	mi := &file_starling_v1_session_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1558,7 @@ func (x *CallVerdict) String() string {
 func (*CallVerdict) ProtoMessage() {}
 
 func (x *CallVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[12]
+	mi := &file_starling_v1_session_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1571,7 @@ func (x *CallVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallVerdict.ProtoReflect.Descriptor instead.
 func (*CallVerdict) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{12}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CallVerdict) GetId() uint32 {
@@ -1500,7 +1601,7 @@ type MembersUpdate struct {
 
 func (x *MembersUpdate) Reset() {
 	*x = MembersUpdate{}
-	mi := &file_starling_v1_session_proto_msgTypes[13]
+	mi := &file_starling_v1_session_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1613,7 @@ func (x *MembersUpdate) String() string {
 func (*MembersUpdate) ProtoMessage() {}
 
 func (x *MembersUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[13]
+	mi := &file_starling_v1_session_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1626,7 @@ func (x *MembersUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersUpdate.ProtoReflect.Descriptor instead.
 func (*MembersUpdate) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{13}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MembersUpdate) GetId() uint32 {
@@ -1558,7 +1659,7 @@ type CallUpdate struct {
 
 func (x *CallUpdate) Reset() {
 	*x = CallUpdate{}
-	mi := &file_starling_v1_session_proto_msgTypes[14]
+	mi := &file_starling_v1_session_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1671,7 @@ func (x *CallUpdate) String() string {
 func (*CallUpdate) ProtoMessage() {}
 
 func (x *CallUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[14]
+	mi := &file_starling_v1_session_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1684,7 @@ func (x *CallUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallUpdate.ProtoReflect.Descriptor instead.
 func (*CallUpdate) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CallUpdate) GetId() uint32 {
@@ -1667,7 +1768,7 @@ type CallDone struct {
 
 func (x *CallDone) Reset() {
 	*x = CallDone{}
-	mi := &file_starling_v1_session_proto_msgTypes[15]
+	mi := &file_starling_v1_session_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1679,7 +1780,7 @@ func (x *CallDone) String() string {
 func (*CallDone) ProtoMessage() {}
 
 func (x *CallDone) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[15]
+	mi := &file_starling_v1_session_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1692,7 +1793,7 @@ func (x *CallDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallDone.ProtoReflect.Descriptor instead.
 func (*CallDone) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CallDone) GetId() uint32 {
@@ -1984,7 +2085,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_starling_v1_session_proto_msgTypes[16]
+	mi := &file_starling_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2097,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[16]
+	mi := &file_starling_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2110,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Failure) GetCode() int32 {
@@ -2038,14 +2139,18 @@ func (x *Failure) GetMessage() string {
 type Credit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of payload bytes of the processed events. A batch counts with its packed size.
-	EventBytes    uint32 `protobuf:"varint,1,opt,name=event_bytes,json=eventBytes,proto3" json:"event_bytes,omitempty"`
+	EventBytes uint32 `protobuf:"varint,1,opt,name=event_bytes,json=eventBytes,proto3" json:"event_bytes,omitempty"`
+	// With Hello.isolation and revision 7, this replaces event_bytes. The application sends it at the latest
+	// 100 milliseconds after it has processed a message, except for what Welcome.credit_bytes lets it keep.
+	// A subscription that returns no credit for a second while it has a backlog counts as one that hangs.
+	Topics        []*TopicCredit `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_starling_v1_session_proto_msgTypes[17]
+	mi := &file_starling_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2162,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[17]
+	mi := &file_starling_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,12 +2175,74 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Credit) GetEventBytes() uint32 {
 	if x != nil {
 		return x.EventBytes
+	}
+	return 0
+}
+
+func (x *Credit) GetTopics() []*TopicCredit {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+// TopicCredit reports processed messages of one topic.
+type TopicCredit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic. Credit for a topic that the session no longer has is ignored.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The number of messages. Each message of a batch counts, and a gap does not.
+	Messages      uint32 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicCredit) Reset() {
+	*x = TopicCredit{}
+	mi := &file_starling_v1_session_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicCredit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicCredit) ProtoMessage() {}
+
+func (x *TopicCredit) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_session_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicCredit.ProtoReflect.Descriptor instead.
+func (*TopicCredit) Descriptor() ([]byte, []int) {
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *TopicCredit) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *TopicCredit) GetMessages() uint32 {
+	if x != nil {
+		return x.Messages
 	}
 	return 0
 }
@@ -2091,7 +2258,7 @@ type Goodbye struct {
 
 func (x *Goodbye) Reset() {
 	*x = Goodbye{}
-	mi := &file_starling_v1_session_proto_msgTypes[18]
+	mi := &file_starling_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2270,7 @@ func (x *Goodbye) String() string {
 func (*Goodbye) ProtoMessage() {}
 
 func (x *Goodbye) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[18]
+	mi := &file_starling_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2283,7 @@ func (x *Goodbye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Goodbye.ProtoReflect.Descriptor instead.
 func (*Goodbye) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Goodbye) GetFailure() *Failure {
@@ -2143,7 +2310,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\x05reply\x18\x05 \x01(\v2\x12.starling.v1.ReplyH\x00R\x05reply\x12-\n" +
 	"\x06credit\x18\x06 \x01(\v2\x13.starling.v1.CreditH\x00R\x06credit\x126\n" +
 	"\tsubscribe\x18\a \x01(\v2\x16.starling.v1.SubscribeH\x00R\tsubscribeB\a\n" +
-	"\x05frame\"\x90\x04\n" +
+	"\x05frame\"\xc2\x04\n" +
 	"\vServerFrame\x120\n" +
 	"\awelcome\x18\x01 \x01(\v2\x14.starling.v1.WelcomeH\x00R\awelcome\x129\n" +
 	"\n" +
@@ -2157,8 +2324,10 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\amembers\x18\b \x01(\v2\x1a.starling.v1.MembersUpdateH\x00R\amembers\x120\n" +
 	"\agoodbye\x18\t \x01(\v2\x14.starling.v1.GoodbyeH\x00R\agoodbye\x121\n" +
 	"\x06update\x18\n" +
-	" \x01(\v2\x17.starling.v1.CallUpdateH\x00R\x06updateB\a\n" +
-	"\x05frame\"\xa1\x01\n" +
+	" \x01(\v2\x17.starling.v1.CallUpdateH\x00R\x06update\x120\n" +
+	"\awaiting\x18\v \x01(\v2\x14.starling.v1.WaitingH\x00R\awaitingB\a\n" +
+	"\x05frame\"\t\n" +
+	"\aWaiting\"\xbf\x01\n" +
 	"\x05Hello\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\rR\brequests\x12\x1f\n" +
@@ -2166,7 +2335,8 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"eventBytes\x12\x1f\n" +
 	"\vmessage_max\x18\x04 \x01(\rR\n" +
 	"messageMax\x12\x18\n" +
-	"\abatches\x18\x05 \x01(\bR\abatches\"\xee\x01\n" +
+	"\abatches\x18\x05 \x01(\bR\abatches\x12\x1c\n" +
+	"\tisolation\x18\x06 \x01(\bR\tisolation\"\x8b\x02\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2177,7 +2347,8 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\brevision\x18\x06 \x01(\rR\brevision\x12\x1f\n" +
 	"\vbatch_bytes\x18\a \x01(\rR\n" +
 	"batchBytes\x12!\n" +
-	"\fcredit_bytes\x18\b \x01(\rR\vcreditBytes\"\xf3\x01\n" +
+	"\fcredit_bytes\x18\b \x01(\rR\vcreditBytes\x12\x1b\n" +
+	"\twhen_slow\x18\t \x01(\tR\bwhenSlow\"\xf3\x01\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\amethods\x18\x02 \x03(\tR\amethods\x12\x16\n" +
@@ -2188,12 +2359,14 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"keepTopics\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +
 	"\tSubscribe\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x10\n" +
 	"\x03add\x18\x02 \x03(\tR\x03add\x12\x16\n" +
 	"\x06remove\x18\x03 \x03(\tR\x06remove\x12\x16\n" +
-	"\x06resume\x18\x04 \x01(\bR\x06resume\"T\n" +
+	"\x06resume\x18\x04 \x01(\bR\x06resume\x12\x1b\n" +
+	"\twhen_slow\x18\x05 \x01(\tR\bwhenSlow\x12\x12\n" +
+	"\x04more\x18\x06 \x01(\bR\x04more\"T\n" +
 	"\fRefusedTopic\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12.\n" +
 	"\afailure\x18\x02 \x01(\v2\x14.starling.v1.FailureR\afailure\"\x81\x01\n" +
@@ -2271,10 +2444,14 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\aFailure\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\")\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"[\n" +
 	"\x06Credit\x12\x1f\n" +
 	"\vevent_bytes\x18\x01 \x01(\rR\n" +
-	"eventBytes\"9\n" +
+	"eventBytes\x120\n" +
+	"\x06topics\x18\x02 \x03(\v2\x18.starling.v1.TopicCreditR\x06topics\"?\n" +
+	"\vTopicCredit\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
+	"\bmessages\x18\x02 \x01(\rR\bmessages\"9\n" +
 	"\aGoodbye\x12.\n" +
 	"\afailure\x18\x01 \x01(\v2\x14.starling.v1.FailureR\afailureBS\n" +
 	"\x12io.starlingmesh.v1P\x01Z;github.com/starlingmesh/starling/rpc/starling/v1;starlingv1b\x06proto3"
@@ -2291,136 +2468,140 @@ func file_starling_v1_session_proto_rawDescGZIP() []byte {
 	return file_starling_v1_session_proto_rawDescData
 }
 
-var file_starling_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_starling_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_starling_v1_session_proto_goTypes = []any{
 	(*SessionRequest)(nil),        // 0: starling.v1.SessionRequest
 	(*SessionResponse)(nil),       // 1: starling.v1.SessionResponse
 	(*ClientFrame)(nil),           // 2: starling.v1.ClientFrame
 	(*ServerFrame)(nil),           // 3: starling.v1.ServerFrame
-	(*Hello)(nil),                 // 4: starling.v1.Hello
-	(*Welcome)(nil),               // 5: starling.v1.Welcome
-	(*Register)(nil),              // 6: starling.v1.Register
-	(*Subscribe)(nil),             // 7: starling.v1.Subscribe
-	(*RefusedTopic)(nil),          // 8: starling.v1.RefusedTopic
-	(*Registered)(nil),            // 9: starling.v1.Registered
-	(*StartCall)(nil),             // 10: starling.v1.StartCall
-	(*Cancel)(nil),                // 11: starling.v1.Cancel
-	(*CallVerdict)(nil),           // 12: starling.v1.CallVerdict
-	(*MembersUpdate)(nil),         // 13: starling.v1.MembersUpdate
-	(*CallUpdate)(nil),            // 14: starling.v1.CallUpdate
-	(*CallDone)(nil),              // 15: starling.v1.CallDone
-	(*Failure)(nil),               // 16: starling.v1.Failure
-	(*Credit)(nil),                // 17: starling.v1.Credit
-	(*Goodbye)(nil),               // 18: starling.v1.Goodbye
-	nil,                           // 19: starling.v1.Register.TagsEntry
-	(*Reply)(nil),                 // 20: starling.v1.Reply
-	(*Request)(nil),               // 21: starling.v1.Request
-	(*Event)(nil),                 // 22: starling.v1.Event
-	(*MulticallRequest)(nil),      // 23: starling.v1.MulticallRequest
-	(*CallRequest)(nil),           // 24: starling.v1.CallRequest
-	(*CastRequest)(nil),           // 25: starling.v1.CastRequest
-	(*AbcastRequest)(nil),         // 26: starling.v1.AbcastRequest
-	(*ListMembersRequest)(nil),    // 27: starling.v1.ListMembersRequest
-	(*WatchMembersRequest)(nil),   // 28: starling.v1.WatchMembersRequest
-	(*GetOwnerRequest)(nil),       // 29: starling.v1.GetOwnerRequest
-	(*AwaitPeersRequest)(nil),     // 30: starling.v1.AwaitPeersRequest
-	(*GetStatusRequest)(nil),      // 31: starling.v1.GetStatusRequest
-	(*ListEntriesRequest)(nil),    // 32: starling.v1.ListEntriesRequest
-	(*WatchEntriesRequest)(nil),   // 33: starling.v1.WatchEntriesRequest
-	(*HoldEntryRequest)(nil),      // 34: starling.v1.HoldEntryRequest
-	(*DeleteEntryRequest)(nil),    // 35: starling.v1.DeleteEntryRequest
-	(*LeadRequest)(nil),           // 36: starling.v1.LeadRequest
-	(*PutEntryRequest)(nil),       // 37: starling.v1.PutEntryRequest
-	(*AddToEntryRequest)(nil),     // 38: starling.v1.AddToEntryRequest
-	(*ListConflictsRequest)(nil),  // 39: starling.v1.ListConflictsRequest
-	(*NodeVerdict)(nil),           // 40: starling.v1.NodeVerdict
-	(*WatchMembersResponse)(nil),  // 41: starling.v1.WatchMembersResponse
-	(*WatchEntriesResponse)(nil),  // 42: starling.v1.WatchEntriesResponse
-	(*LeadResponse)(nil),          // 43: starling.v1.LeadResponse
-	(*MulticallResponse)(nil),     // 44: starling.v1.MulticallResponse
-	(*MulticallEnd)(nil),          // 45: starling.v1.MulticallEnd
-	(*CallResponse)(nil),          // 46: starling.v1.CallResponse
-	(*CastResponse)(nil),          // 47: starling.v1.CastResponse
-	(*AbcastResponse)(nil),        // 48: starling.v1.AbcastResponse
-	(*ListMembersResponse)(nil),   // 49: starling.v1.ListMembersResponse
-	(*GetOwnerResponse)(nil),      // 50: starling.v1.GetOwnerResponse
-	(*AwaitPeersResponse)(nil),    // 51: starling.v1.AwaitPeersResponse
-	(*GetStatusResponse)(nil),     // 52: starling.v1.GetStatusResponse
-	(*ListEntriesResponse)(nil),   // 53: starling.v1.ListEntriesResponse
-	(*HoldEntryResponse)(nil),     // 54: starling.v1.HoldEntryResponse
-	(*DeleteEntryResponse)(nil),   // 55: starling.v1.DeleteEntryResponse
-	(*PutEntryResponse)(nil),      // 56: starling.v1.PutEntryResponse
-	(*AddToEntryResponse)(nil),    // 57: starling.v1.AddToEntryResponse
-	(*ListConflictsResponse)(nil), // 58: starling.v1.ListConflictsResponse
+	(*Waiting)(nil),               // 4: starling.v1.Waiting
+	(*Hello)(nil),                 // 5: starling.v1.Hello
+	(*Welcome)(nil),               // 6: starling.v1.Welcome
+	(*Register)(nil),              // 7: starling.v1.Register
+	(*Subscribe)(nil),             // 8: starling.v1.Subscribe
+	(*RefusedTopic)(nil),          // 9: starling.v1.RefusedTopic
+	(*Registered)(nil),            // 10: starling.v1.Registered
+	(*StartCall)(nil),             // 11: starling.v1.StartCall
+	(*Cancel)(nil),                // 12: starling.v1.Cancel
+	(*CallVerdict)(nil),           // 13: starling.v1.CallVerdict
+	(*MembersUpdate)(nil),         // 14: starling.v1.MembersUpdate
+	(*CallUpdate)(nil),            // 15: starling.v1.CallUpdate
+	(*CallDone)(nil),              // 16: starling.v1.CallDone
+	(*Failure)(nil),               // 17: starling.v1.Failure
+	(*Credit)(nil),                // 18: starling.v1.Credit
+	(*TopicCredit)(nil),           // 19: starling.v1.TopicCredit
+	(*Goodbye)(nil),               // 20: starling.v1.Goodbye
+	nil,                           // 21: starling.v1.Register.TagsEntry
+	(*Reply)(nil),                 // 22: starling.v1.Reply
+	(*Request)(nil),               // 23: starling.v1.Request
+	(*Event)(nil),                 // 24: starling.v1.Event
+	(*MulticallRequest)(nil),      // 25: starling.v1.MulticallRequest
+	(*CallRequest)(nil),           // 26: starling.v1.CallRequest
+	(*CastRequest)(nil),           // 27: starling.v1.CastRequest
+	(*AbcastRequest)(nil),         // 28: starling.v1.AbcastRequest
+	(*ListMembersRequest)(nil),    // 29: starling.v1.ListMembersRequest
+	(*WatchMembersRequest)(nil),   // 30: starling.v1.WatchMembersRequest
+	(*GetOwnerRequest)(nil),       // 31: starling.v1.GetOwnerRequest
+	(*AwaitPeersRequest)(nil),     // 32: starling.v1.AwaitPeersRequest
+	(*GetStatusRequest)(nil),      // 33: starling.v1.GetStatusRequest
+	(*ListEntriesRequest)(nil),    // 34: starling.v1.ListEntriesRequest
+	(*WatchEntriesRequest)(nil),   // 35: starling.v1.WatchEntriesRequest
+	(*HoldEntryRequest)(nil),      // 36: starling.v1.HoldEntryRequest
+	(*DeleteEntryRequest)(nil),    // 37: starling.v1.DeleteEntryRequest
+	(*LeadRequest)(nil),           // 38: starling.v1.LeadRequest
+	(*PutEntryRequest)(nil),       // 39: starling.v1.PutEntryRequest
+	(*AddToEntryRequest)(nil),     // 40: starling.v1.AddToEntryRequest
+	(*ListConflictsRequest)(nil),  // 41: starling.v1.ListConflictsRequest
+	(*NodeVerdict)(nil),           // 42: starling.v1.NodeVerdict
+	(*WatchMembersResponse)(nil),  // 43: starling.v1.WatchMembersResponse
+	(*WatchEntriesResponse)(nil),  // 44: starling.v1.WatchEntriesResponse
+	(*LeadResponse)(nil),          // 45: starling.v1.LeadResponse
+	(*MulticallResponse)(nil),     // 46: starling.v1.MulticallResponse
+	(*MulticallEnd)(nil),          // 47: starling.v1.MulticallEnd
+	(*CallResponse)(nil),          // 48: starling.v1.CallResponse
+	(*CastResponse)(nil),          // 49: starling.v1.CastResponse
+	(*AbcastResponse)(nil),        // 50: starling.v1.AbcastResponse
+	(*ListMembersResponse)(nil),   // 51: starling.v1.ListMembersResponse
+	(*GetOwnerResponse)(nil),      // 52: starling.v1.GetOwnerResponse
+	(*AwaitPeersResponse)(nil),    // 53: starling.v1.AwaitPeersResponse
+	(*GetStatusResponse)(nil),     // 54: starling.v1.GetStatusResponse
+	(*ListEntriesResponse)(nil),   // 55: starling.v1.ListEntriesResponse
+	(*HoldEntryResponse)(nil),     // 56: starling.v1.HoldEntryResponse
+	(*DeleteEntryResponse)(nil),   // 57: starling.v1.DeleteEntryResponse
+	(*PutEntryResponse)(nil),      // 58: starling.v1.PutEntryResponse
+	(*AddToEntryResponse)(nil),    // 59: starling.v1.AddToEntryResponse
+	(*ListConflictsResponse)(nil), // 60: starling.v1.ListConflictsResponse
 }
 var file_starling_v1_session_proto_depIdxs = []int32{
 	2,  // 0: starling.v1.SessionRequest.frames:type_name -> starling.v1.ClientFrame
 	3,  // 1: starling.v1.SessionResponse.frames:type_name -> starling.v1.ServerFrame
-	4,  // 2: starling.v1.ClientFrame.hello:type_name -> starling.v1.Hello
-	6,  // 3: starling.v1.ClientFrame.register:type_name -> starling.v1.Register
-	10, // 4: starling.v1.ClientFrame.start:type_name -> starling.v1.StartCall
-	11, // 5: starling.v1.ClientFrame.cancel:type_name -> starling.v1.Cancel
-	20, // 6: starling.v1.ClientFrame.reply:type_name -> starling.v1.Reply
-	17, // 7: starling.v1.ClientFrame.credit:type_name -> starling.v1.Credit
-	7,  // 8: starling.v1.ClientFrame.subscribe:type_name -> starling.v1.Subscribe
-	5,  // 9: starling.v1.ServerFrame.welcome:type_name -> starling.v1.Welcome
-	9,  // 10: starling.v1.ServerFrame.registered:type_name -> starling.v1.Registered
-	12, // 11: starling.v1.ServerFrame.verdict:type_name -> starling.v1.CallVerdict
-	15, // 12: starling.v1.ServerFrame.done:type_name -> starling.v1.CallDone
-	21, // 13: starling.v1.ServerFrame.request:type_name -> starling.v1.Request
-	11, // 14: starling.v1.ServerFrame.cancel:type_name -> starling.v1.Cancel
-	22, // 15: starling.v1.ServerFrame.event:type_name -> starling.v1.Event
-	13, // 16: starling.v1.ServerFrame.members:type_name -> starling.v1.MembersUpdate
-	18, // 17: starling.v1.ServerFrame.goodbye:type_name -> starling.v1.Goodbye
-	14, // 18: starling.v1.ServerFrame.update:type_name -> starling.v1.CallUpdate
-	19, // 19: starling.v1.Register.tags:type_name -> starling.v1.Register.TagsEntry
-	16, // 20: starling.v1.RefusedTopic.failure:type_name -> starling.v1.Failure
-	16, // 21: starling.v1.Registered.failure:type_name -> starling.v1.Failure
-	8,  // 22: starling.v1.Registered.refused:type_name -> starling.v1.RefusedTopic
-	23, // 23: starling.v1.StartCall.multicall:type_name -> starling.v1.MulticallRequest
-	23, // 24: starling.v1.StartCall.multicall_stream:type_name -> starling.v1.MulticallRequest
-	24, // 25: starling.v1.StartCall.call:type_name -> starling.v1.CallRequest
-	25, // 26: starling.v1.StartCall.cast:type_name -> starling.v1.CastRequest
-	26, // 27: starling.v1.StartCall.abcast:type_name -> starling.v1.AbcastRequest
-	27, // 28: starling.v1.StartCall.list_members:type_name -> starling.v1.ListMembersRequest
-	28, // 29: starling.v1.StartCall.watch_members:type_name -> starling.v1.WatchMembersRequest
-	29, // 30: starling.v1.StartCall.get_owner:type_name -> starling.v1.GetOwnerRequest
-	30, // 31: starling.v1.StartCall.await_peers:type_name -> starling.v1.AwaitPeersRequest
-	31, // 32: starling.v1.StartCall.get_status:type_name -> starling.v1.GetStatusRequest
-	32, // 33: starling.v1.StartCall.list_entries:type_name -> starling.v1.ListEntriesRequest
-	33, // 34: starling.v1.StartCall.watch_entries:type_name -> starling.v1.WatchEntriesRequest
-	34, // 35: starling.v1.StartCall.hold_entry:type_name -> starling.v1.HoldEntryRequest
-	35, // 36: starling.v1.StartCall.delete_entry:type_name -> starling.v1.DeleteEntryRequest
-	36, // 37: starling.v1.StartCall.lead:type_name -> starling.v1.LeadRequest
-	37, // 38: starling.v1.StartCall.put_entry:type_name -> starling.v1.PutEntryRequest
-	38, // 39: starling.v1.StartCall.add_to_entry:type_name -> starling.v1.AddToEntryRequest
-	39, // 40: starling.v1.StartCall.list_conflicts:type_name -> starling.v1.ListConflictsRequest
-	40, // 41: starling.v1.CallVerdict.verdict:type_name -> starling.v1.NodeVerdict
-	41, // 42: starling.v1.MembersUpdate.update:type_name -> starling.v1.WatchMembersResponse
-	42, // 43: starling.v1.CallUpdate.entries:type_name -> starling.v1.WatchEntriesResponse
-	43, // 44: starling.v1.CallUpdate.lead:type_name -> starling.v1.LeadResponse
-	44, // 45: starling.v1.CallDone.multicall:type_name -> starling.v1.MulticallResponse
-	45, // 46: starling.v1.CallDone.multicall_stream:type_name -> starling.v1.MulticallEnd
-	46, // 47: starling.v1.CallDone.call:type_name -> starling.v1.CallResponse
-	47, // 48: starling.v1.CallDone.cast:type_name -> starling.v1.CastResponse
-	48, // 49: starling.v1.CallDone.abcast:type_name -> starling.v1.AbcastResponse
-	49, // 50: starling.v1.CallDone.list_members:type_name -> starling.v1.ListMembersResponse
-	50, // 51: starling.v1.CallDone.get_owner:type_name -> starling.v1.GetOwnerResponse
-	51, // 52: starling.v1.CallDone.await_peers:type_name -> starling.v1.AwaitPeersResponse
-	52, // 53: starling.v1.CallDone.get_status:type_name -> starling.v1.GetStatusResponse
-	53, // 54: starling.v1.CallDone.list_entries:type_name -> starling.v1.ListEntriesResponse
-	54, // 55: starling.v1.CallDone.hold_entry:type_name -> starling.v1.HoldEntryResponse
-	55, // 56: starling.v1.CallDone.delete_entry:type_name -> starling.v1.DeleteEntryResponse
-	16, // 57: starling.v1.CallDone.failure:type_name -> starling.v1.Failure
-	56, // 58: starling.v1.CallDone.put_entry:type_name -> starling.v1.PutEntryResponse
-	57, // 59: starling.v1.CallDone.add_to_entry:type_name -> starling.v1.AddToEntryResponse
-	58, // 60: starling.v1.CallDone.list_conflicts:type_name -> starling.v1.ListConflictsResponse
-	16, // 61: starling.v1.Goodbye.failure:type_name -> starling.v1.Failure
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	5,  // 2: starling.v1.ClientFrame.hello:type_name -> starling.v1.Hello
+	7,  // 3: starling.v1.ClientFrame.register:type_name -> starling.v1.Register
+	11, // 4: starling.v1.ClientFrame.start:type_name -> starling.v1.StartCall
+	12, // 5: starling.v1.ClientFrame.cancel:type_name -> starling.v1.Cancel
+	22, // 6: starling.v1.ClientFrame.reply:type_name -> starling.v1.Reply
+	18, // 7: starling.v1.ClientFrame.credit:type_name -> starling.v1.Credit
+	8,  // 8: starling.v1.ClientFrame.subscribe:type_name -> starling.v1.Subscribe
+	6,  // 9: starling.v1.ServerFrame.welcome:type_name -> starling.v1.Welcome
+	10, // 10: starling.v1.ServerFrame.registered:type_name -> starling.v1.Registered
+	13, // 11: starling.v1.ServerFrame.verdict:type_name -> starling.v1.CallVerdict
+	16, // 12: starling.v1.ServerFrame.done:type_name -> starling.v1.CallDone
+	23, // 13: starling.v1.ServerFrame.request:type_name -> starling.v1.Request
+	12, // 14: starling.v1.ServerFrame.cancel:type_name -> starling.v1.Cancel
+	24, // 15: starling.v1.ServerFrame.event:type_name -> starling.v1.Event
+	14, // 16: starling.v1.ServerFrame.members:type_name -> starling.v1.MembersUpdate
+	20, // 17: starling.v1.ServerFrame.goodbye:type_name -> starling.v1.Goodbye
+	15, // 18: starling.v1.ServerFrame.update:type_name -> starling.v1.CallUpdate
+	4,  // 19: starling.v1.ServerFrame.waiting:type_name -> starling.v1.Waiting
+	21, // 20: starling.v1.Register.tags:type_name -> starling.v1.Register.TagsEntry
+	17, // 21: starling.v1.RefusedTopic.failure:type_name -> starling.v1.Failure
+	17, // 22: starling.v1.Registered.failure:type_name -> starling.v1.Failure
+	9,  // 23: starling.v1.Registered.refused:type_name -> starling.v1.RefusedTopic
+	25, // 24: starling.v1.StartCall.multicall:type_name -> starling.v1.MulticallRequest
+	25, // 25: starling.v1.StartCall.multicall_stream:type_name -> starling.v1.MulticallRequest
+	26, // 26: starling.v1.StartCall.call:type_name -> starling.v1.CallRequest
+	27, // 27: starling.v1.StartCall.cast:type_name -> starling.v1.CastRequest
+	28, // 28: starling.v1.StartCall.abcast:type_name -> starling.v1.AbcastRequest
+	29, // 29: starling.v1.StartCall.list_members:type_name -> starling.v1.ListMembersRequest
+	30, // 30: starling.v1.StartCall.watch_members:type_name -> starling.v1.WatchMembersRequest
+	31, // 31: starling.v1.StartCall.get_owner:type_name -> starling.v1.GetOwnerRequest
+	32, // 32: starling.v1.StartCall.await_peers:type_name -> starling.v1.AwaitPeersRequest
+	33, // 33: starling.v1.StartCall.get_status:type_name -> starling.v1.GetStatusRequest
+	34, // 34: starling.v1.StartCall.list_entries:type_name -> starling.v1.ListEntriesRequest
+	35, // 35: starling.v1.StartCall.watch_entries:type_name -> starling.v1.WatchEntriesRequest
+	36, // 36: starling.v1.StartCall.hold_entry:type_name -> starling.v1.HoldEntryRequest
+	37, // 37: starling.v1.StartCall.delete_entry:type_name -> starling.v1.DeleteEntryRequest
+	38, // 38: starling.v1.StartCall.lead:type_name -> starling.v1.LeadRequest
+	39, // 39: starling.v1.StartCall.put_entry:type_name -> starling.v1.PutEntryRequest
+	40, // 40: starling.v1.StartCall.add_to_entry:type_name -> starling.v1.AddToEntryRequest
+	41, // 41: starling.v1.StartCall.list_conflicts:type_name -> starling.v1.ListConflictsRequest
+	42, // 42: starling.v1.CallVerdict.verdict:type_name -> starling.v1.NodeVerdict
+	43, // 43: starling.v1.MembersUpdate.update:type_name -> starling.v1.WatchMembersResponse
+	44, // 44: starling.v1.CallUpdate.entries:type_name -> starling.v1.WatchEntriesResponse
+	45, // 45: starling.v1.CallUpdate.lead:type_name -> starling.v1.LeadResponse
+	46, // 46: starling.v1.CallDone.multicall:type_name -> starling.v1.MulticallResponse
+	47, // 47: starling.v1.CallDone.multicall_stream:type_name -> starling.v1.MulticallEnd
+	48, // 48: starling.v1.CallDone.call:type_name -> starling.v1.CallResponse
+	49, // 49: starling.v1.CallDone.cast:type_name -> starling.v1.CastResponse
+	50, // 50: starling.v1.CallDone.abcast:type_name -> starling.v1.AbcastResponse
+	51, // 51: starling.v1.CallDone.list_members:type_name -> starling.v1.ListMembersResponse
+	52, // 52: starling.v1.CallDone.get_owner:type_name -> starling.v1.GetOwnerResponse
+	53, // 53: starling.v1.CallDone.await_peers:type_name -> starling.v1.AwaitPeersResponse
+	54, // 54: starling.v1.CallDone.get_status:type_name -> starling.v1.GetStatusResponse
+	55, // 55: starling.v1.CallDone.list_entries:type_name -> starling.v1.ListEntriesResponse
+	56, // 56: starling.v1.CallDone.hold_entry:type_name -> starling.v1.HoldEntryResponse
+	57, // 57: starling.v1.CallDone.delete_entry:type_name -> starling.v1.DeleteEntryResponse
+	17, // 58: starling.v1.CallDone.failure:type_name -> starling.v1.Failure
+	58, // 59: starling.v1.CallDone.put_entry:type_name -> starling.v1.PutEntryResponse
+	59, // 60: starling.v1.CallDone.add_to_entry:type_name -> starling.v1.AddToEntryResponse
+	60, // 61: starling.v1.CallDone.list_conflicts:type_name -> starling.v1.ListConflictsResponse
+	19, // 62: starling.v1.Credit.topics:type_name -> starling.v1.TopicCredit
+	17, // 63: starling.v1.Goodbye.failure:type_name -> starling.v1.Failure
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_session_proto_init() }
@@ -2452,8 +2633,9 @@ func file_starling_v1_session_proto_init() {
 		(*ServerFrame_Members)(nil),
 		(*ServerFrame_Goodbye)(nil),
 		(*ServerFrame_Update)(nil),
+		(*ServerFrame_Waiting)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[10].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[11].OneofWrappers = []any{
 		(*StartCall_Multicall)(nil),
 		(*StartCall_MulticallStream)(nil),
 		(*StartCall_Call)(nil),
@@ -2473,11 +2655,11 @@ func file_starling_v1_session_proto_init() {
 		(*StartCall_AddToEntry)(nil),
 		(*StartCall_ListConflicts)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[14].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[15].OneofWrappers = []any{
 		(*CallUpdate_Entries)(nil),
 		(*CallUpdate_Lead)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[15].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[16].OneofWrappers = []any{
 		(*CallDone_Multicall)(nil),
 		(*CallDone_MulticallStream)(nil),
 		(*CallDone_Call)(nil),
@@ -2501,7 +2683,7 @@ func file_starling_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_session_proto_rawDesc), len(file_starling_v1_session_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
