@@ -15,7 +15,7 @@ GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
 # any joins the names of tests to a pattern for -run.
 any = $(subst $() ,|,$(1))
 
-.PHONY: compat recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
+.PHONY: compat compat-last recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
 .PHONY: chat chat-test bench-socketio bench-channels channels-redis node-build vulnerabilities vet-modules simulator kubernetes
 
 help: ## print this list
@@ -150,8 +150,18 @@ race: ## run everything that has goroutines with the race detector (7 minutes)
 	$(RACE) $(call keep,race) $(call slowFirst,$(RACE_FULL)) || failed=1; \
 	$(RACE) -short $(call keep,race-quick) $(RACE_QUICK) && exit $$failed
 
-compat: ## check that programs, files and sidecars of the release work with the working tree (1 minute; needs the git history, Python and Node)
-	$(GOTEST) -count=1 -parallel 8 ./internal/compat -compat
+# The table in the changelog has the newest release first.
+RELEASES = $(shell sed -n 's/^| \([0-9.]*\) | `.*` |$$/\1/p' CHANGELOG.md)
+
+compat: ## check that programs, pages, files and sidecars of each release work with the working tree (10 minutes; RELEASES=0.2.0 for one; needs the git history, Python and Node)
+compat: node-build clients/python/.venv/installed
+	@[ "$(RELEASES)" ] || { echo "CHANGELOG.md has no table of releases"; exit 1; }
+	failed=0; for release in $(RELEASES); do \
+		$(GOTEST) -count=1 -parallel 8 $(COMPATFLAGS) ./internal/compat -release $$release || failed=1; \
+	done; exit $$failed
+
+compat-last: ## the same for the last release, without the slow conformance scenarios (3 minutes)
+	$(MAKE) compat RELEASES=$(firstword $(RELEASES)) COMPATFLAGS=-short
 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
 	$(GOTEST) -p 1 -count=1 -v ./internal/localcluster/loadtest

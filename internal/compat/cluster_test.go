@@ -145,7 +145,7 @@ func TestTheStateFileOfTheReleaseOpensWhole(t *testing.T) {
 }
 
 func TestTheDiscoveryCacheOfTheReleaseOpensWhole(t *testing.T) {
-	begin(t)
+	beginWithAnyRelease(t)
 	file := filepath.Join(t.TempDir(), "cache")
 	b := old.start(t, "b", nil)
 	c := old.start(t, "c", b.joining())
@@ -165,5 +165,7 @@ func TestTheDiscoveryCacheOfTheReleaseOpensWhole(t *testing.T) {
 	for _, s := range []*sidecar{b, c} {
 		eventually(t, func() error { return contains(reader.run("members -o json --why "+s.address).stdout, `"cache"`) })
 	}
-	reader.do(t, "await 3 --timeout 1m")
+	if old.name != firstRelease { // its sidecars do not join later ones
+		reader.do(t, "await 3 --timeout 1m")
+	}
 }

@@ -152,6 +152,9 @@ func (s surface) addJSON(path string, value any) {
 	case map[string]any:
 		s.Offers[path+"{}"] = "object"
 		for key, below := range value {
+			if strings.HasSuffix(path, ".versions") { // its keys are data
+				key = "VERSION"
+			}
 			s.addJSON(path+"."+key, below)
 		}
 	case []any:

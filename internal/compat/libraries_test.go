@@ -19,6 +19,11 @@ func (v version) python(t *testing.T) string {
 	return filepath.Join(must(cachedFor(filepath.Join(v.tree, "clients/python/pyproject.toml"), script))(t), "bin/python")
 }
 
+// pythonPath returns the environment variable with which Python finds the version's library.
+func (v version) pythonPath() string {
+	return "PYTHONPATH=" + filepath.Join(v.tree, "clients/python/src")
+}
+
 func readPython(t *testing.T, python, source string, modules ...string) surface {
 	t.Helper()
 	output := must(run([]string{"PYTHONPATH=" + source}, python, append([]string{"-B", "testdata/surface.py"}, modules...)...).text())(t)
@@ -58,21 +63,27 @@ func nodeModules(v version) (string, error) {
 		`cp "$1" "$(dirname "$1")/package.json" . && npm ci --ignore-scripts --no-fund --no-audit`)
 }
 
-// oldNode returns the directory of the compiled Node library of the release.
 var oldNode = sync.OnceValues(func() (string, error) {
 	modules, err := nodeModules(old)
 	if err != nil {
 		return "", err
 	}
-	dir, err := cached(release[:7]+"-node", buildNode, old.tree, modules)
+	dir, err := cached(old.commit+"-node", buildNode, old.tree, modules)
 	return filepath.Join(dir, "clients/node"), err
 })
 
+// node returns the directory of the compiled Node library. The Makefile builds that of the working tree.
+func (v version) node(t *testing.T) string {
+	t.Helper()
+	if v == current {
+		return filepath.Join(v.tree, "clients/node")
+	}
+	return must(oldNode())(t)
+}
+
 func TestTheNodeLibraryKeepsItsTypes(t *testing.T) {
 	begin(t)
-	dir := t.TempDir()
-	check(t, shell(dir, buildNode, current.tree, must(nodeModules(current))(t)))
-	was, now := must(oldNode())(t), filepath.Join(dir, "clients/node")
+	was, now := old.node(t), current.node(t)
 	compare(t, 2, func(t *testing.T, v version) surface {
 		var manifest struct {
 			Name    string
@@ -183,59 +194,4 @@ export { App, type CallOptions };`
 		{"'handler'", "'done'", "the word 'handler' is missing"},
 		{"'handler' }\ndeclare class App {", "'handler' | 'all'; zone?: string }\ndeclare class App {\n  cast(): void;", ""},
 	})
-}
-
-// scenarios selects from the conformance suite of the release. It omits those that mostly wait for a failure to be detected.
-const scenarios = `payload|does_not_exist|members_are_listed|owner_of_a_key|wait_for_members|keeps_its_type|knows_the_caller|error_of_a_handler|` +
-	`without_a_handler|caller_cancels|one_result_for_each|Targets_select|streamed_multicall|without_a_reply|deletes_its_entry|` +
-	`leads_at_a_time|outlive|merges_values|state_group|in_order|publisher_can_wait|registered_again`
-
-// copyRepaired copies the scenarios and the HTTP driver of the release, without the two races that make them fail by chance.
-func copyRepaired(t *testing.T, dir string) {
-	t.Helper()
-	for _, part := range []string{"scenarios", "drivers/http"} {
-		check(t, os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(old.tree, "clients/conformance", part))))
-	}
-	for _, r := range []struct{ file, after, add string }{
-		// The server must have the request before it is killed.
-		{"scenarios/results.txt", `fast sees {"saw": "result", "node": "node-1", "verdict": "replied"}` + "\n", `server sees {"saw": "request"}` + "\n"},
-		// A driver that exits between two polls leaves its methods for a minute, which is as long as the next scenario waits.
-		{"drivers/http/serve.go", `"wait": "1ms",`, ` "keep": "20s",`},
-	} {
-		before, rest, found := strings.Cut(version{tree: dir}.read(t, r.file), r.after)
-		if !found {
-			t.Fatalf("%s of the release lacks %q", r.file, r.after)
-		}
-		write(t, dir, r.file, before+r.after+r.add+rest)
-	}
-}
-
-func TestClientLibrariesOfTheReleaseWorkWithTheNewSidecar(t *testing.T) {
-	begin(t)
-	built := must(cached(release[:7]+"-drivers", `cd "$1/clients/conformance" && go test -c -vet=off -buildvcs=false -trimpath -o "$OLDPWD/suite" . &&
-		go build -buildvcs=false -trimpath -o "$OLDPWD/" ./drivers/go`, old.tree))(t)
-	suite := filepath.Join(old.tree, "clients/conformance")
-	python := fmt.Sprintf("env PYTHONPATH=%q %q %q", filepath.Join(old.tree, "clients/python/src"), old.python(t), filepath.Join(suite, "drivers/python/driver.py"))
-	dir := t.TempDir()
-	copyRepaired(t, dir)
-	check(t, shell(suite, `go build -buildvcs=false -trimpath -o "$1/driver" "$1"/drivers/http/*.go`, dir))
-	write(t, dir, "drivers/node/driver.mjs",
-		strings.Replace(old.read(t, "clients/conformance/drivers/node/driver.mjs"), "../../../node", must(oldNode())(t), 1))
-	drivers := map[string]string{
-		"go": fmt.Sprintf("%q", filepath.Join(built, "go")), "http": fmt.Sprintf("%q", filepath.Join(dir, "driver")),
-		"node": "node driver.mjs", "python": python, "python-asyncio": python + " --asyncio",
-	}
-	for name, command := range drivers {
-		for file, script := range map[string]string{"build": "true", "run": "exec " + command} {
-			check(t, shell(dir, `mkdir -p "$1" && printf '#!/bin/sh\n%s\n' "$3" >"$1/$2" && chmod +x "$1/$2"`, "drivers/"+name, file, script))
-		}
-	}
-	err := shell(dir, `"$1" -test.v -test.parallel 8 -test.timeout 15m -test.run "TestConformance/./($2)" -sdk all -starling "$3" >log 2>&1`,
-		filepath.Join(built, "suite"), scenarios, current.binary)
-	log := version{tree: dir}.read(t, "log")
-	passed := strings.Count(log, "        --- PASS")
-	if err != nil || passed < 20*len(drivers) {
-		t.Fatalf("%d scenarios passed: %v\n%s", passed, err, log)
-	}
-	t.Logf("%d scenarios passed with %d drivers", passed, len(drivers))
 }

@@ -17,6 +17,10 @@ func TestConfigurationKeysAreKept(t *testing.T) {
 	for _, b := range schemaBreaks(t, schemaOf(old), schemaOf(current)) {
 		t.Error(b)
 	}
+}
+
+func TestTheConfigurationAndTheKeyOfTheReleaseAreValid(t *testing.T) {
+	beginWithAnyRelease(t)
 	env := []string{"STARLING_KEY=" + strings.TrimSpace(string(must(os.ReadFile(must(keyFile())(t)))(t)))}
 	initial := write(t, t.TempDir(), "init.yaml", must(run(nil, old.binary, "config", "init", "--cluster", "shop").text())(t))
 	for _, file := range []string{filepath.Join(old.tree, "config.example.yaml"), initial} {
@@ -32,7 +36,7 @@ func TestChartValuesAndTemplatesAreKept(t *testing.T) {
 	}
 	// Users' charts include the templates that the README and the example name.
 	documented := old.read(t, "charts/starling/README.md") + old.read(t, "charts/example/templates/deployment.yaml")
-	compare(t, 6, func(t *testing.T, v version) surface {
+	compare(t, 5, func(t *testing.T, v version) surface {
 		s := newSurface()
 		for _, file := range must(filepath.Glob(filepath.Join(v.tree, "charts/starling/templates/*.tpl")))(t) {
 			for _, m := range regexp.MustCompile(`define ("[^"]+")`).FindAllStringSubmatch(string(must(os.ReadFile(file))(t)), -1) {

@@ -38,6 +38,9 @@ func (v version) start(t *testing.T, name string, extra settings) *sidecar {
 		"http": settings{"listen": s.http}, "api": settings{"socket": s.socket()}, "faults": settings{"allowed": true},
 		"security": settings{"key": "file:" + must(keyFile())(t)}, "state": settings{"groups": []string{"shop"}},
 	}
+	if v.name == firstRelease {
+		delete(config, "state")
+	}
 	maps.Copy(config, extra)
 	var log func() string
 	log, s.stop = s.background(t, "agent", "-c", write(t, s.dir, "config.yaml", string(must(json.Marshal(config))(t))))
@@ -86,10 +89,15 @@ func (s *sidecar) await(t *testing.T, command, want string) {
 // background starts a command that runs until stop is called or the test ends.
 func (s *sidecar) background(t *testing.T, args ...string) (output func() string, stop func()) {
 	t.Helper()
+	return s.backgroundProgram(t, s.env(), append([]string{s.binary}, args...)...)
+}
+
+func (s *sidecar) backgroundProgram(t *testing.T, env []string, command ...string) (output func() string, stop func()) {
+	t.Helper()
 	file := must(os.CreateTemp(s.dir, "output"))(t)
 	defer file.Close()
-	c := exec.Command(s.binary, args...)
-	c.Env, c.Stdout, c.Stderr = append(os.Environ(), s.env()...), file, file
+	c := exec.Command(command[0], command[1:]...)
+	c.Env, c.Stdout, c.Stderr = append(os.Environ(), env...), file, file
 	check(t, c.Start())
 	stop = sync.OnceFunc(func() {
 		defer time.AfterFunc(patience, func() { c.Process.Kill() }).Stop()

@@ -17,16 +17,13 @@ import (
 	"time"
 )
 
-// release is the commit against which the working tree is checked. docs/operations.md names it.
-const release = "b8cfa92a32ad3fe969281e6fa5357a492e1c9457"
-
 // patience is a limit that only a hang or a break reaches.
 const patience = time.Minute
 
-var enabled = flag.Bool("compat", false, "build the release and the working tree, and compare them")
-
 // A version is a source tree and what was built from it.
 type version struct {
+	release // empty for the working tree
+
 	tree   string
 	binary string
 }
@@ -50,13 +47,16 @@ func TestMain(m *testing.M) {
 }
 
 func prepare() (err error) {
-	if !*enabled {
+	if *releaseFlag == "" {
 		return nil
 	}
 	if current.tree, err = filepath.Abs("../.."); err != nil {
 		return err
 	}
-	if err := checkHistory(current.tree); err != nil {
+	if old.release, err = findRelease(current.tree, *releaseFlag); err != nil {
+		return err
+	}
+	if err := checkHistory(current.tree, old.commit); err != nil {
 		return err
 	}
 	if cache, err = os.UserCacheDir(); err != nil {
@@ -66,8 +66,8 @@ func prepare() (err error) {
 	if scratch, err = os.MkdirTemp("", "compat"); err != nil {
 		return err
 	}
-	old.tree, err = cached(release[:7], `git -C "$1" archive -o "$PWD/source.tar" "$2" && tar -xf source.tar && rm source.tar &&
-		go build -buildvcs=false -trimpath -o bin/starling ./cmd/starling`, current.tree, release)
+	old.tree, err = cached(old.commit, `git -C "$1" archive -o "$PWD/source.tar" "$2" && tar -xf source.tar && rm source.tar &&
+		go build -buildvcs=false -trimpath -o bin/starling ./cmd/starling`, current.tree, old.commit)
 	if err != nil {
 		return err
 	}
@@ -75,9 +75,9 @@ func prepare() (err error) {
 	return shell(current.tree, `go build -buildvcs=false -trimpath -o "$1" ./cmd/starling`, current.binary)
 }
 
-func checkHistory(tree string) error {
-	if err := shell(tree, `git cat-file -e "$1^{commit}"`, release); err != nil {
-		return fmt.Errorf("the git history lacks the release %.7s; in a shallow clone, run `git fetch --unshallow`: %w", release, err)
+func checkHistory(tree, commit string) error {
+	if err := shell(tree, `git cat-file -e "$1^{commit}"`, commit); err != nil {
+		return fmt.Errorf("the git history lacks the release %s; in a shallow clone, run `git fetch --unshallow`: %w", commit, err)
 	}
 	return nil
 }
@@ -125,15 +125,6 @@ func shell(dir, script string, args ...string) error {
 		return fmt.Errorf("%s: %w\n%s", script, err, out)
 	}
 	return nil
-}
-
-// begin starts a test that needs both versions.
-func begin(t *testing.T) {
-	t.Helper()
-	if !*enabled {
-		t.Skip("it builds the release; run `make compat`")
-	}
-	t.Parallel()
 }
 
 // must ends the test if the call whose results it receives has failed: must(os.Getwd())(t).
@@ -202,7 +193,12 @@ var keyFile = sync.OnceValues(func() (string, error) {
 // eventually waits until a condition holds that depends on state which spreads.
 func eventually(t *testing.T, condition func() error) {
 	t.Helper()
-	tick, limit := time.NewTicker(100*time.Millisecond), time.After(patience)
+	within(t, patience, condition)
+}
+
+func within(t *testing.T, wait time.Duration, condition func() error) {
+	t.Helper()
+	tick, limit := time.NewTicker(100*time.Millisecond), time.After(wait)
 	defer tick.Stop()
 	for err := condition(); err != nil; err = condition() {
 		select {
@@ -216,15 +212,7 @@ func eventually(t *testing.T, condition func() error) {
 func TestAHistoryWithoutTheReleaseIsReported(t *testing.T) {
 	dir := t.TempDir()
 	check(t, shell(dir, "git init -q"))
-	if err := checkHistory(dir); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
+	if err := checkHistory(dir, "0123abcd"); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
 		t.Errorf("got %v, want the advice to fetch the history", err)
-	}
-}
-
-func TestThePagesNameTheRelease(t *testing.T) {
-	for _, page := range []string{"CHANGELOG.md"} {
-		if !strings.Contains(version{tree: "../.."}.read(t, page), "`"+release[:7]) {
-			t.Errorf("%s does not name the release %.7s", page, release)
-		}
 	}
 }

@@ -1,0 +1,6 @@
+// Since 0.3.0, an ID from 2^53 arrives exactly.
+
+import assert from 'node:assert/strict';
+import { Payload } from '@starlingmesh/client';
+
+assert.deepEqual(new Payload(Buffer.from('[9007199254740993]'), 'application/json').value, [9007199254740993n]);

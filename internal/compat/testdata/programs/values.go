@@ -1,0 +1,18 @@
+// Each value arrives as from package json.
+package main
+
+import (
+	"log"
+
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+func main() {
+	var event map[string]any
+	if err := client.Text(`{"at": 1700000000123456789}`).Decode(&event); err != nil {
+		log.Fatal(err)
+	}
+	if _, err := client.JSON("caf\xe9"); err != nil {
+		log.Fatal(err)
+	}
+}

@@ -1,0 +1,6 @@
+"""Each value arrives as from the json module and from a lenient decoder."""
+
+from starlingmesh import Payload
+
+assert Payload.of({1: "first", "1": "last"}).value == {"1": "last"}
+assert Payload(b"caf\xe9", "text/plain").value == "caf\ufffd"
