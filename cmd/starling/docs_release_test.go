@@ -12,6 +12,9 @@ import (
 
 var releaseTree = flag.String("release-tree", "", "run the pages in this `directory`, which has the source of a release")
 
+// otherMachines matches a discovery section with example addresses, to which a test must not connect.
+var otherMachines = regexp.MustCompile(`(?m)^discovery:\n(  .*\n)*? +contacts: \["192\.168\..*\n`)
+
 // TestPagesOfARelease runs the pages of a release, as [TestDocs] runs the present ones. Text for people can change, and
 // all output can grow, so it requires only the words that a program can depend on. `make compat` runs it.
 func TestPagesOfARelease(t *testing.T) {
@@ -24,7 +27,7 @@ func TestPagesOfARelease(t *testing.T) {
 			return err
 		}
 		text, err := fs.ReadFile(tree, name)
-		p := parsePage(string(text))
+		p := parsePage(otherMachines.ReplaceAllString(string(text), ""))
 		// These steps compare a page with the source code.
 		p.steps = slices.DeleteFunc(p.steps, func(s step) bool { return strings.HasPrefix(s.command, "cat <<") })
 		if len(p.steps) > 0 {
