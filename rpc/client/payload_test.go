@@ -2,7 +2,7 @@ package client
 
 import (
 	"bytes"
-	"log"
+	"log" //nolint:depguard // the default logger of slog writes to it
 	"strings"
 	"testing"
 )
