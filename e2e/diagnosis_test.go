@@ -22,7 +22,8 @@ func TestCheckNamesTheMTUIfLargePacketsVanish(t *testing.T) {
 				"add rule inet f in meta length > 1450 drop")
 			w := v.start("10.80.0.1:7827")
 			w.Await("check names the MTU", heal, func() error {
-				if said, _ := w.Run("check", "--socket", w.Node(2).Socket()); !strings.Contains(said, "points to a wrong MTU") {
+				said, _ := w.Run("check", "--socket", w.Node(2).Socket())
+				if !strings.Contains(said, "points to a wrong MTU") {
 					return fmt.Errorf("it says: %s", said)
 				}
 				return nil
@@ -34,12 +35,13 @@ func TestCheckNamesTheMTUIfLargePacketsVanish(t *testing.T) {
 // In Docker Swarm, the default route leads to a bridge that has no other node.
 func TestGossipAdvertisesTheAddressThatReachesItsSeed(t *testing.T) {
 	t.Parallel()
-	for name, seedJoins := range map[string]string{"the seed lists itself": "'10.81.0.1:7946'", "the seed lists nothing": ""} {
+	for name, seedJoins := range map[string]string{"seed lists itself": "'10.81.0.1:7946'", "seed lists nothing": ""} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			v := newVillage(t, 3, "10.81.0.%d/24")
 			for i := 1; i <= 3; i++ {
-				v.run(i, "sh", "-ec", fmt.Sprintf(`ip link add eth1 type veth peer name end; ip link set eth1 up; ip link set end up
+				v.run(i, "sh", "-ec", fmt.Sprintf(`ip link add eth1 type veth peer name end
+					ip link set eth1 up; ip link set end up
 					ip addr add 172.18.0.1%d/16 dev eth1; ip route add default via 172.18.0.1`, i))
 			}
 			w := clustertest.Start(t, localcluster.Options{

@@ -25,8 +25,8 @@ type machineAddrs struct {
 }
 
 // best returns the addresses to advertise, the preferred one first. These are the addresses that had a connection with
-// another node, or else the source addresses of packets to seeds, or to contacts. The one that is used for most contacts comes
-// first. Without contacts, it is one address: that of the default route, or the first global one.
+// another node, or else the source addresses of packets to seeds, or to contacts. The one that is used for most
+// contacts comes first. Without contacts, it is one address: that of the default route, or the first global one.
 func (w machineAddrs) best() []netip.Addr {
 	used := map[netip.Addr]int{}
 	for _, a := range append(w.defaultRoute, w.contacts...) {

@@ -30,7 +30,7 @@ func (c Config) finding() Finding {
 	}
 	switch {
 	case c.Refused != nil:
-		f.Fix = "correct the file; the sidecar ignores all changes, also those of keys and tokens, and would not start again"
+		f.Fix = "correct the file; the sidecar ignores all changes, also of keys and tokens, and would not start again"
 	case c.NextStart != nil:
 		f.Fix = "correct the configuration or provide the file; the sidecar would not start again"
 	case c.Skipped != nil:

@@ -77,7 +77,7 @@ func (p *Pod) sideEffects(spec *yaml.Node) (notes []string) {
 	}
 	completes := slices.Contains([]string{"Never", "OnFailure"}, word(spec, "restartPolicy"))
 	if completes && len(p.Spec.Containers.Content) > 0 {
-		notes = append(notes, "the pod never completes, because the sidecar keeps running: set sidecar.native=true in the chart")
+		notes = append(notes, "the pod never completes while the sidecar runs: set sidecar.native=true in the chart")
 	}
 	return notes
 }

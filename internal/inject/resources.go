@@ -32,7 +32,8 @@ func (p *Pod) fitResources(pod, sidecar *yaml.Node) (notes []string) {
 		case shared:
 			notes = append(notes, fmt.Sprintf("the annotation %s is ignored, because the pod sets spec.resources", name))
 		case compare(v, least) < 0:
-			notes = append(notes, fmt.Sprintf("the annotation %s is ignored: %.40q is not a quantity of at least %s", name, v, least))
+			notes = append(notes,
+				fmt.Sprintf("the annotation %s is ignored: %.40q is not a quantity of at least %s", name, v, least))
 		default:
 			return v
 		}
@@ -59,7 +60,8 @@ func (p *Pod) fitResources(pod, sidecar *yaml.Node) (notes []string) {
 	case shared:
 		remove(sidecar, "resources") // its share is not in the limits of the whole pod
 	case guaranteed:
-		notes = append(notes, fmt.Sprintf("to keep the pod Guaranteed, the sidecar requests its limits: %s of CPU and %s of memory",
+		notes = append(notes, fmt.Sprintf(
+			"to keep the pod Guaranteed, the sidecar requests its limits: %s of CPU and %s of memory",
 			word(sidecar, "resources", "limits", "cpu"), word(sidecar, "resources", "limits", "memory")))
 	}
 	return notes

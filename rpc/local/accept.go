@@ -138,8 +138,8 @@ type listener struct {
 	log   *slog.Logger
 	count func(why string)
 	open  *connections
-	// refused are the connections of users that may not use the socket, or have too many. They stay open until the user has read the reason, and do not
-	// count against the limit of the others.
+	// refused are the connections of users that may not use the socket, or have too many. They stay open until the
+	// user has read the reason, and do not count against the limit of the others.
 	refused *connections
 }
 

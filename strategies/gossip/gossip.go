@@ -138,7 +138,8 @@ func (g *Gossip) start(ctx context.Context, sink discovery.Sink) (*session, erro
 	if g.self.ID == "" { // a command: the sidecar of this machine can use the port
 		bind = netip.AddrPortFrom(bind.Addr(), 0)
 	}
-	t, err := listen(ctx, bind, g.log, func(port uint16) (netip.AddrPort, error) { return g.advertise(ctx, bind.Addr(), port) })
+	advertise := func(port uint16) (netip.AddrPort, error) { return g.advertise(ctx, bind.Addr(), port) }
+	t, err := listen(ctx, bind, g.log, advertise)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}

@@ -44,7 +44,9 @@ type transport struct {
 func listen(
 	ctx context.Context, bind netip.AddrPort, log *slog.Logger, advertise func(port uint16) (netip.AddrPort, error),
 ) (*transport, error) {
-	t := &transport{log: log, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), open: map[*stream]struct{}{}}
+	t := &transport{
+		log: log, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), open: map[*stream]struct{}{},
+	}
 	host := bind.Addr().String()
 	if bind.Addr() == netip.IPv6Unspecified() {
 		host = "" // all addresses, also on a machine without IPv6

@@ -151,13 +151,16 @@ func TestThePolicyKeepsAPodValidAndGuaranteed(t *testing.T) {
 	} {
 		for resources, class := range map[string]string{"": "Burstable", guaranteed: "Guaranteed"} {
 			pod := "apiVersion: v1\nkind: Pod\nmetadata: {name: a, labels: {" + memberLabel + "}, annotations: {" +
-				prefixed.Replace(annotations) + "}}\nspec:\n" + podSpec("web") + "          resources: {" + resources + "}\n"
+				prefixed.Replace(annotations) + "}}\nspec:\n" + podSpec("web") +
+				"          resources: {" + resources + "}\n"
 			out, err := w.shell(`set +x
-				stored() { kubectl create --dry-run=server -f - -o 'jsonpath={.status.qosClass} {.spec.initContainers[0].resources}'; }
+				fields='{.status.qosClass} {.spec.initContainers[0].resources}'
+				stored() { kubectl create --dry-run=server -f - -o "jsonpath=$fields"; }
 				stored <cart.yaml; echo; starling inject -f cart.yaml 2>/dev/null | stored`, pod)
 			byPolicy, byInject, _ := strings.Cut(out, "\n")
 			if err != nil || byPolicy != byInject || !strings.HasPrefix(byPolicy, class+" {") {
-				t.Errorf("%q with %q: %v; want %s, and the same from the policy and from inject:\n%s", annotations, resources, err, class, out)
+				t.Errorf("%q with %q: %v; want %s, and the same from the policy and from inject:\n%s",
+					annotations, resources, err, class, out)
 			}
 		}
 	}

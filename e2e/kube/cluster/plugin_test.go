@@ -58,7 +58,8 @@ func TestANewUserCallsEveryPodFromTheLaptop(t *testing.T) {
 	w.wantOutput("echo -n 'a b' >f; kubectl starling state put s k @f; kubectl starling state get s k", "a b")
 	w.wantOutput("kubectl starling multicall nothing --tag a=b --tag c=d -- -x || echo code $?", "code 4")
 	w.wantOutput("kubectl starling debug --cpu 0 --pod "+pods[1]+"; tar tzf starling-debug-*.tar.gz", pods[1], "log.txt")
-	w.wantOutput("kubectl create deployment a --image a --dry-run=client -o yaml | kubectl starling inject", "starling-config-")
+	w.wantOutput("kubectl create deployment a --image a --dry-run=client -o yaml | kubectl starling inject",
+		"starling-config-")
 	w.wantOutput("kubectl starling members -n default || echo code $?", "has no pods of Starling", "code 1")
 	t.Log(w.wantOutput("kubectl starling check --wait 1m", "every pod has a sidecar", "every sidecar replies to a ping"))
 
@@ -72,7 +73,8 @@ func TestANewUserCallsEveryPodFromTheLaptop(t *testing.T) {
 	response, err := http.Get(strings.TrimSpace(address))
 	w.must("get the web UI", err)
 	defer response.Body.Close()
-	if body, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusOK || !strings.Contains(string(body), "<html") {
+	body, _ := io.ReadAll(response.Body)
+	if response.StatusCode != http.StatusOK || !strings.Contains(string(body), "<html") {
 		t.Errorf("the web UI has the status %d: %.200s", response.StatusCode, body)
 	}
 }

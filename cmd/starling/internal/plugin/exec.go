@@ -98,7 +98,8 @@ func (n *namespace) execOnTerminal(ctx context.Context, pod string, args []strin
 	sizes.changed <- syscall.SIGWINCH // for the first size
 	signal.Notify(sizes.changed, syscall.SIGWINCH)
 	defer signal.Stop(sizes.changed)
-	return n.exec(ctx, pod, args, remotecommand.StreamOptions{Stdin: t.In, Stdout: t.Out, Tty: true, TerminalSizeQueue: sizes})
+	streams := remotecommand.StreamOptions{Stdin: t.In, Stdout: t.Out, Tty: true, TerminalSizeQueue: sizes}
+	return n.exec(ctx, pod, args, streams)
 }
 
 type terminalSizes struct {

@@ -167,7 +167,7 @@ func (n *namespace) awaitRollouts(ctx context.Context, workloads []workload, end
 			continue
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("%s is changed, but its new pods are not ready yet; run `kubectl starling check%s`", w, n.flags())
+			return fmt.Errorf("%s is changed, but its pods are not ready; run `kubectl starling check%s`", w, n.flags())
 		}
 		select {
 		case <-ctx.Done():

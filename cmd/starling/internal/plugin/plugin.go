@@ -25,8 +25,8 @@ func Configure(root *cobra.Command, line []string) {
 	root.Use = Name
 	root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl starling"}
 	root.Short = "Operate Starling on Kubernetes"
-	root.Long = `Operates the Starling cluster in a namespace, with the permissions of your kubeconfig. Most commands choose a
-pod, and run the command of the same name in its sidecar.`
+	root.Long = `Operates the Starling cluster in a namespace, with the permissions of your kubeconfig. Most commands
+choose a pod, and run the command of the same name in its sidecar.`
 	root.Example = `  kubectl starling inject deployment/cart      # add the sidecar
   kubectl starling check -n shop               # find pods that need attention
   kubectl starling multicall cache.clear       # call a method on every pod

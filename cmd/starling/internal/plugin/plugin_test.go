@@ -26,12 +26,13 @@ func TestTheSidecarGetsTheCommandLineWithoutTheFlagsOfThePlugin(t *testing.T) {
 		t.Fatal(err)
 	}
 	for line, want := range map[string]string{
-		"-n shop multicall --pod a m @f --tag a=b --tag c=d -ojson": "[multicall --tag=a=b --tag=c=d --output=json -- m @-] data",
-		"multicall @m -- -x": "[multicall -- @m -x] ",
+		"-n shop multicall --pod a m @f -ojson":              "[multicall --output=json -- m @-] data",
+		"multicall m --tag a=b --tag c=d":                    "[multicall --tag=a=b --tag=c=d -- m] ",
+		"multicall @m -- -x":                                 "[multicall -- @m -x] ",
 		"state --context k put b @k v --sibling-context abc": "[state put --context=abc -- b @k v] ",
-		"state restore f":        "[state restore -- /dev/stdin] data",
-		"multicall m @missing":   "no such file",
-		"state put b k v --hold": "unknown flag",
+		"state restore f":                                    "[state restore -- /dev/stdin] data",
+		"multicall m @missing":                               "no such file",
+		"state put b k v --hold":                             "unknown flag",
 	} {
 		p, root, got := &plugin{line: strings.Fields(line)}, &cobra.Command{SilenceErrors: true, SilenceUsage: true}, ""
 		root.PersistentFlags().StringP("namespace", "n", "", "")
@@ -66,8 +67,10 @@ func spec(image, configMap string) string {
 // runCheck runs the check against an API server with one pod and its workload.
 func runCheck(t *testing.T, autoInject bool, owner, pod, workload string) string {
 	t.Helper()
-	definition, _ := json.Marshal("metadata: {labels: {" + clusterLabel + ": starling}}\nspec: " + spec("new", "starling-config-2"))
-	metadata := "{name: p, labels: {" + clusterLabel + ": starling, pod-template-hash: h}, ownerReferences: [" + owner + "]}"
+	definition, _ := json.Marshal("metadata: {labels: {" + clusterLabel + ": starling}}\n" +
+		"spec: " + spec("new", "starling-config-2"))
+	metadata := "{name: p, labels: {" + clusterLabel + ": starling, pod-template-hash: h}, " +
+		"ownerReferences: [" + owner + "]}"
 	objects := map[string]string{
 		"/api/v1/namespaces/shop/configmaps": fmt.Sprintf(`items: [{metadata: {name: starling, annotations: {%s: "%t"}},
   data: {config.yaml: a, latest.yaml: b, pod.yaml: %s}}]`, autoInjectAnnotation, autoInject, definition),
@@ -84,7 +87,8 @@ func runCheck(t *testing.T, autoInject bool, owner, pod, workload string) string
 	}))
 	defer server.Close()
 	config := filepath.Join(t.TempDir(), "config")
-	text := "clusters: [{name: c, cluster: {server: " + server.URL + "}}]\ncontexts: [{name: a;b, context: {cluster: c, namespace: shop}}]"
+	text := "clusters: [{name: c, cluster: {server: " + server.URL + "}}]\n" +
+		"contexts: [{name: a;b, context: {cluster: c, namespace: shop}}]"
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +111,8 @@ func TestCheckPrintsTheRepairThatFitsThePod(t *testing.T) {
 		set        = "{apiVersion: apps/v1, kind: StatefulSet, name: cart, controller: true}"
 		job        = "{apiVersion: batch/v1, kind: Job, name: cart, controller: true}"
 		inject     = "kubectl starling inject deployment/cart --release starling -n shop --context 'a;b'"
-		crashed    = ", status: {initContainerStatuses: [{name: starling, lastState: {terminated: {exitCode: 137, reason: OOMKilled}}}]}"
+		crashed    = ", status: {initContainerStatuses: [{name: starling, " +
+			"lastState: {terminated: {exitCode: 137, reason: OOMKilled}}}]}"
 	)
 	none, old, current := "spec: {}", "spec: "+spec("old", "starling-config-1"), "spec: "+spec("new", "starling-config-2")
 	stale, shared := "spec: "+spec("new", "starling-config-1"), "spec: "+spec("new", "starling")

@@ -106,11 +106,14 @@ func (r *release) hasConfigOf(pod *corev1.PodTemplateSpec) bool {
 	}
 	// The pod reads the ConfigMap of the release. That can be behind the values, and the pod can be older than it.
 	shared, checksum := r.Data["config.yaml"], r.pod.Annotations[configAnnotation]
-	return cmp.Or(r.Data["latest.yaml"], shared) == shared && cmp.Or(pod.Annotations[configAnnotation], checksum) == checksum
+	latest := cmp.Or(r.Data["latest.yaml"], shared)
+	return latest == shared && cmp.Or(pod.Annotations[configAnnotation], checksum) == checksum
 }
 
 // checkPods returns a finding for each check, or one for each group of pods that need the same repair.
-func (r *release) checkPods(ctx context.Context, pods []*corev1.Pod, stats map[string]health.Stats, fix *repairs) []*finding {
+func (r *release) checkPods(
+	ctx context.Context, pods []*corev1.Pod, stats map[string]health.Stats, fix *repairs,
+) []*finding {
 	type group struct{ why, repair string }
 	failed := map[string]map[group][]string{hasSidecar: {}, hasImage: {}, hasConfig: {}, isReady: {}}
 	for _, pod := range pods {

@@ -24,7 +24,8 @@ func (r *repairs) replace(ctx context.Context, pod *corev1.Pod) string {
 	w, isWorkload := workloadOf(pod)
 	switch {
 	case owner == nil:
-		return fmt.Sprintf("kubectl get pod %s -o yaml%s | %s | kubectl replace --force -f -%[2]s", pod.Name, flags, r.inject("-f -"))
+		return fmt.Sprintf("kubectl get pod %s -o yaml%s | %s | kubectl replace --force -f -%[2]s",
+			pod.Name, flags, r.inject("-f -"))
 	case !isWorkload && r.release.autoInjects(pod):
 		return r.restart(pod)
 	case !isWorkload:
