@@ -9,6 +9,15 @@ import (
 	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
 )
 
+// options describes one node on each host. sources returns the discovery sources of a node.
+func (v *village) options(sources func(name string) string) localcluster.Options {
+	return localcluster.Options{
+		Nodes: len(v.hosts), NoApps: true,
+		Wrap:   func(name string) []string { return v.hosts[number(v.t, name)-1].Enter() },
+		Change: func(name string, s *localcluster.Settings) { s.Listen, s.Sources = ":7827", sources(name) },
+	}
+}
+
 func TestCheckNamesTheMTUIfLargePacketsVanish(t *testing.T) {
 	t.Parallel()
 	for name, node := range map[string]int{"to the contact": 1, "from the contact": 2} {
@@ -20,7 +29,10 @@ func TestCheckNamesTheMTUIfLargePacketsVanish(t *testing.T) {
 			}
 			v.run(node, "nft", "add table inet f; add chain inet f in { type filter hook input priority 0; }; "+
 				"add rule inet f in meta length > 1450 drop")
-			w := v.start("10.80.0.1:7827")
+			w := clustertest.New(t, v.options(func(string) string { return "[{kind: static, contacts: ['10.80.0.1:7827']}]" }))
+			if err := w.Start(w.WaitContext(heal)); err != nil {
+				t.Fatal(err)
+			}
 			w.Await("check names the MTU", heal, func() error {
 				said, _ := w.Run("check", "--socket", w.Node(2).Socket())
 				if !strings.Contains(said, "points to a wrong MTU") {
@@ -44,16 +56,12 @@ func TestGossipAdvertisesTheAddressThatReachesItsSeed(t *testing.T) {
 					ip link set eth1 up; ip link set end up
 					ip addr add 172.18.0.1%d/16 dev eth1; ip route add default via 172.18.0.1`, i))
 			}
-			w := clustertest.Start(t, localcluster.Options{
-				Nodes: 3, NoApps: true,
-				Wrap: func(name string) []string { return v.hosts[number(t, name)-1].Enter() },
-				Change: func(name string, s *localcluster.Settings) {
-					s.Listen, s.Sources = ":7827", "[{kind: gossip, join: ['10.81.0.1:7946']}]"
-					if name == "node-1" {
-						s.Sources = "[{kind: gossip, join: [" + seedJoins + "]}]"
-					}
-				},
-			})
+			w := clustertest.Start(t, v.options(func(name string) string {
+				if name == "node-1" {
+					return "[{kind: gossip, join: [" + seedJoins + "]}]"
+				}
+				return "[{kind: gossip, join: ['10.81.0.1:7946']}]"
+			}))
 			awaitAddresses(t, w, "10.81.0.%d:7827", 1)
 		})
 	}
