@@ -82,8 +82,9 @@ func TestSidecarsStartAgainAfterAnUpgradeAndARollback(t *testing.T) {
 	}
 	w.restartSidecars(pods, "second")
 	w.await("the Service of the gateway has only the new pod", func() error {
-		const path = "jsonpath={range .items[?(@.ports)]}{.endpoints[*].targetRef.name}{end}"
-		got := w.kubectl("get", "endpointslices", "-l", "kubernetes.io/service-name=starling-gateway", "-o", path)
+		const withPorts = "go-template={{range .items}}{{if .ports}}" +
+			"{{range .endpoints}}{{.targetRef.name}}{{end}}{{end}}{{end}}"
+		got := w.kubectl("get", "endpointslices", "-l", "kubernetes.io/service-name=starling-gateway", "-o", withPorts)
 		if got != pods[0].Name {
 			return fmt.Errorf("it has %q", got)
 		}
