@@ -39,7 +39,7 @@ func (w *world) follow(page, section, cart string, replace ...string) {
 	if script.Len() == 0 {
 		w.t.Fatalf("%s has no commands in the section %q", page, section)
 	}
-	out, err := w.shell(script.String(), cart)
+	out, err := w.shell("set -x\n"+script.String(), cart)
 	w.t.Logf("%s, %q:\n%s", page, section, out)
 	w.must("follow the documentation", err)
 }
@@ -61,7 +61,7 @@ func (w *world) shellCommand(script, cart string) *exec.Cmd {
 	config := filepath.Join(dir, "kubeconfig")
 	admin := api.AuthInfo{ClientCertificate: it.File("admin.crt"), ClientKey: it.File("admin.key")}
 	w.must("write a kubeconfig", it.WriteKubeconfig(config, it.URL(), admin, w.ns))
-	c := exec.CommandContext(w.t.Context(), "bash", "-eux", "-o", "pipefail", "-c", script)
+	c := exec.CommandContext(w.t.Context(), "bash", "-eu", "-o", "pipefail", "-c", script)
 	c.Dir, c.Env = dir, append(os.Environ(), "KUBECONFIG="+config, "HOME="+dir, "PATH="+built(bin)+":"+os.Getenv("PATH"))
 	return c
 }

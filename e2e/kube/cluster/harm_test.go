@@ -154,8 +154,7 @@ func TestThePolicyKeepsAPodValidAndGuaranteed(t *testing.T) {
 			pod := "apiVersion: v1\nkind: Pod\nmetadata: {name: a, labels: {" + memberLabel + "}, annotations: {" +
 				prefixed.Replace(annotations) + "}}\nspec:\n" + podSpec("web") +
 				"          resources: {" + resources + "}\n"
-			out, err := w.shell(`set +x
-				fields='{.status.qosClass} {.spec.initContainers[0].resources}'
+			out, err := w.shell(`fields='{.status.qosClass} {.spec.initContainers[0].resources}'
 				stored() { kubectl create --dry-run=server -f - -o "jsonpath=$fields"; }
 				stored <cart.yaml; echo; starling inject -f cart.yaml 2>/dev/null | stored`, pod)
 			byPolicy, byInject, _ := strings.Cut(out, "\n")

@@ -31,7 +31,7 @@ const memberLabel = "starlingmesh.github.io/cluster: starling"
 // wantOutput runs commands, and checks that their output has the words.
 func (w *world) wantOutput(script string, words ...string) string {
 	w.t.Helper()
-	out, err := w.shell("set +x; "+script, "")
+	out, err := w.shell(script, "")
 	w.must(script+"\n"+out, err)
 	for _, word := range words {
 		if !strings.Contains(out, word) {
