@@ -11,7 +11,7 @@ import (
 )
 
 // A fallbackSocket replaces the default socket for a user who cannot write to /run. Only `starling run` has one, because
-// it tells its application the path.
+// it passes the path to its application.
 type fallbackSocket struct {
 	path      string // chosen once, so that a reload finds no change
 	temporary string // the directory to remove

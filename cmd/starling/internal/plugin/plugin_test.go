@@ -2,13 +2,13 @@ package plugin
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -67,7 +67,7 @@ func spec(image, configMap string) string {
 // runCheck runs the check against an API server with one pod and its workload.
 func runCheck(t *testing.T, autoInject bool, owner, pod, workload string) string {
 	t.Helper()
-	definition, _ := json.Marshal("metadata: {labels: {" + clusterLabel + ": starling}}\n" +
+	definition := strconv.Quote("metadata: {labels: {" + clusterLabel + ": starling}}\n" +
 		"spec: " + spec("new", "starling-config-2"))
 	metadata := "{name: p, labels: {" + clusterLabel + ": starling, pod-template-hash: h}, " +
 		"ownerReferences: [" + owner + "]}"

@@ -21,7 +21,7 @@ const (
 	namedMax = 20
 )
 
-// A release is what the ConfigMap of a Helm release says about its pods.
+// A release is the ConfigMap of a Helm release, with its definition of a pod.
 type release struct {
 	*corev1.ConfigMap
 

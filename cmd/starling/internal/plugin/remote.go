@@ -37,7 +37,7 @@ func (p *plugin) makeRemote(c *cobra.Command) {
 		if f.Name == "context" {
 			f.Name = siblingContext
 		}
-		// Kubernetes does not end a command whose connection is lost, so --hold could keep its entry for ever.
+		// Kubernetes does not end a command whose connection is lost, so --hold could keep its entry forever.
 		if !slices.Contains([]string{"socket", "admin-socket", "hold"}, f.Name) {
 			c.Flags().AddFlag(f)
 		}
