@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math"
 	"net"
@@ -245,3 +246,7 @@ func (s *Socket) denied(u User) string {
 		return fmt.Sprintf("uid %d, gid %d is not allowed to use %s; check api.allowed_uids and api.allowed_gids", u.UID, u.GID, s.Path)
 	}
 }
+
+// discard reads what a refused client sends, up to 64 KiB. If the connection were closed before the client has written
+// its request, the client would report a broken pipe instead of the reason.
+func discard(r io.Reader) { _, _ = io.CopyN(io.Discard, r, 64<<10) }

@@ -233,6 +233,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		err = s.check(r)
 	} else {
 		w.Header().Set("Connection", "close") // a new connection can be within the limit
+		if r.ProtoMajor == 1 && r.ContentLength > 0 {
+			discard(r.Body)
+		}
 	}
 	if err != nil {
 		s.fail(w, r, err)
