@@ -27,17 +27,24 @@ type script struct {
 	t    *testing.T
 	conn *rawsession.Conn
 
-	mu     sync.Mutex
-	frames []*starlingv1.ClientFrame // that the test has not seen
+	mu       sync.Mutex
+	frames   []*starlingv1.ClientFrame // that the test has not seen
+	whenSlow string                    // of the last Subscribe
 }
 
 // scripted runs a test with a sidecar that accepts batches of this size.
 func scripted(t *testing.T, batchBytes uint32, test func(t *testing.T, s *script)) {
 	t.Helper()
+	scriptedAt(t, 5, batchBytes, test)
+}
+
+// scriptedAt is like scripted, with a sidecar of this revision.
+func scriptedAt(t *testing.T, revision, batchBytes uint32, test func(t *testing.T, s *script)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		s := &script{t: t, conn: rawsession.New(there, 1<<20)}
-		go s.serve(&starlingv1.Welcome{MessageMax: 1 << 20, CallsMax: 512, Revision: 5, BatchBytes: batchBytes, CreditBytes: 8})
+		go s.serve(&starlingv1.Welcome{MessageMax: 1 << 20, CallsMax: 512, Revision: revision, BatchBytes: batchBytes, CreditBytes: 8})
 		var err error
 		s.Client, err = client.Dial(t.Context(), client.Options{Handlers: 3, Dial: func(context.Context) (net.Conn, error) { return here, nil }})
 		succeeds(t, err)
@@ -54,6 +61,9 @@ func (s *script) serve(welcome *starlingv1.Welcome) {
 		case f.GetHello().GetBatches():
 			s.send(&starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Welcome{Welcome: welcome}})
 		case f.GetRegister() != nil || f.GetSubscribe() != nil:
+			s.mu.Lock()
+			s.whenSlow = f.GetSubscribe().GetWhenSlow()
+			s.mu.Unlock()
 			s.send(&starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: &starlingv1.Registered{Id: f.GetRegister().GetId() + f.GetSubscribe().GetId()}}})
 		default:
 			s.mu.Lock()
@@ -81,6 +91,10 @@ func (s *script) want(want ...string) (ids []uint32) {
 		switch {
 		case f.GetReply() != nil:
 			got = append(got, fmt.Sprint("reply ", f.GetReply().GetId()))
+		case len(f.GetCredit().GetTopics()) > 0:
+			for _, credit := range f.GetCredit().GetTopics() {
+				got = append(got, fmt.Sprint("credit ", credit.GetTopic(), " ", credit.GetMessages()))
+			}
 		case f.GetCredit() != nil:
 			got = append(got, fmt.Sprint("credit ", f.GetCredit().GetEventBytes()))
 		case f.GetCancel() != nil:
@@ -175,9 +189,11 @@ func TestOnlyMessagesWithTheSameAddressShareABatchAndAllKeepTheirOrder(t *testin
 		s.post("9", client.ExceptSelf(), client.Metadata("k", "b"))
 		s.post("a b c", client.Sample(1))
 		cast("n", "1 2 3")
-		cast("", "4 5 6", client.OwnerOf("n"))
+		cast("n", "4 5 6", client.Metadata("k", "a"))
+		cast("", "7", client.OwnerOf("n"))
 		s.publish(t.Context(), "waits")
-		s.end("", s.want("t 1", "t[2 3]", "t 4", "t[5 6]", "t 7", "t 8", "t 9", "t a", "t b", "t c", "n 1", "n[2 3]", "n 4", "n[5 6]", "t waits"))
+		s.end("", s.want("t 1", "t[2 3]", "t 4", "t[5 6]", "t 7", "t 8", "t 9", "t a", "t b", "t c", "n 1", "n[2 3]", "n 4", "n 7", "t waits"))
+		s.end("", s.want("n[5 6]"))
 	})
 }
 

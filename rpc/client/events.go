@@ -1,12 +1,15 @@
 package client
 
 import (
+	"cmp"
 	"sync/atomic"
+	"time"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// Limits of the events that wait for the subscriptions of a client. The sidecar counts only their payloads, which is no limit for tiny ones.
+// Limits of the events that wait for the subscriptions of a client. waitingMax does not apply to a subscription
+// that waits, because the window of the sidecar limits it.
 const (
 	eventBytes = 16 << 20 // of payloads; the limit of the sidecar can be lower
 	waitingMax = 32 << 20 // bytes of memory; if it is too small, a burst causes a gap
@@ -16,53 +19,92 @@ const (
 
 // subscription has the events that wait for one loop over the messages of a topic.
 type subscription struct {
-	client *Client
-	topic  string
-	events queue[*delivery]
-	size   atomic.Int64 // bytes in events
+	client    *Client
+	topic     *topic
+	whenSlow  string // empty selects the default of the sidecar
+	events    queue[*delivery]
+	size      atomic.Int64 // bytes in events
+	processed atomic.Int64 // the part of held that the loop has processed
 
 	// Client.mu guards the rest.
-	sent       bool     // a session has had it
-	session    *session // in which it was last in effect
-	overflowed bool     // events are dropped until the queue is empty; otherwise each free place would cause another gap
-	endsInGap  bool     // the last event that was queued is a gap of the client
+	sent       bool      // a session has had it
+	session    *session  // in which it was last in effect
+	overflowed bool      // events are dropped until the queue is empty; otherwise each free place would cause another gap
+	endsInGap  bool      // the last event that was queued is a gap of the client
+	held       int64     // credit for all events that it has had to process first
+	seen       int64     // the value of processed at the last credit
+	idleSince  time.Time // since when it has events and makes no progress; can be zero
+	hangs      bool      // the other subscriptions to the topic no longer wait for it
+}
+
+// waits reports whether the subscription keeps the credit for an event of the session until it has processed it.
+func (sub *subscription) waits(s *session) bool {
+	return cmp.Or(sub.whenSlow, s.welcome.GetWhenSlow()) != skip
 }
 
 // handleEvent passes an event to all subscriptions to its topic.
 func (c *Client) handleEvent(s *session, e *starlingv1.Event) {
-	d := &delivery{event: event(e), id: e.GetId(), count: e.GetCount(), session: s, size: int64(eventSize + len(e.GetTopic()) + len(e.GetPayload().GetData()))}
-	for key, value := range e.GetMetadata() {
-		d.size += int64(pairSize + len(key) + len(value))
+	if e.GetTopic() == "" {
+		c.handleGapOfAll(e)
+		return
 	}
+	d := newDelivery(s, e)
 	d.unread.Store(1) // until all subscriptions have it
-	c.mu.Lock()       // otherwise a subscription that has ended could get the event, and would never return its credit
-	for _, sub := range c.subs[e.GetTopic()] {
+	c.mu.Lock()       // otherwise a subscription that has ended could get the event, and would never confirm it
+	t := c.topics[e.GetTopic()]
+	if t == nil {
+		t = &topic{name: e.GetTopic()} // an older sidecar still needs the credit
+	}
+	if t.session != s {
+		t.session, t.owed = s, 0
+	}
+	t.owed += d.credit
+	held := false
+	for _, sub := range t.subs {
 		sub.resumeLocked(s)
 		sub.addLocked(d)
+		held = held || sub.waits(s) && !sub.hangs && !sub.overflowed
 	}
+	c.creditSoonLocked(t)
 	c.mu.Unlock()
-	if d.unread.Load() > 1 {
-		c.account(d)
+	if !held {
+		c.creditIfDue(t, d, false)
 	}
-	d.processed(false)
+	d.confirm()
+}
+
+func (c *Client) handleGapOfAll(e *starlingv1.Event) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, t := range c.topics {
+		for _, sub := range t.subs {
+			if sub.sent && (!sub.endsInGap || sub.size.Load() == 0) {
+				sub.pushGapLocked(int(e.GetGap()), e.GetReason())
+			}
+		}
+	}
 }
 
 // addLocked queues an event, or a gap if too many events wait. A subscription can use its share of the limit, whatever the others use.
 func (sub *subscription) addLocked(d *delivery) {
-	c, size := sub.client, sub.size.Load()
+	c, size, waits := sub.client, sub.size.Load(), sub.waits(d.session)
 	full := c.waiting.Load() > waitingMax && size > waitingMax/max(c.backlogs.Load(), 1)
-	sub.overflowed = size > 0 && (sub.overflowed || full)
+	limitedBySidecar := waits && d.session.isolates() && !sub.hangs
+	sub.overflowed = size > 0 && (sub.overflowed || full && !limitedBySidecar)
 	switch {
 	case !sub.overflowed || d.id != 0: // the sidecar limits the number of events whose senders wait
+		if waits {
+			sub.held += d.credit
+		}
 		d.unread.Add(1)
 		sub.pushLocked(d)
 	case !sub.endsInGap:
-		sub.pushGapLocked("the subscription was too slow; messages were dropped")
+		sub.pushGapLocked(1, "the subscription was too slow; messages were dropped")
 	}
 }
 
-func (sub *subscription) pushGapLocked(reason string) {
-	sub.pushLocked(&delivery{event: Event{Topic: sub.topic, Gap: 1, Reason: reason}, size: eventSize})
+func (sub *subscription) pushGapLocked(missed int, reason string) {
+	sub.pushLocked(&delivery{event: Event{Topic: sub.topic.name, Gap: missed, Reason: reason}, size: eventSize})
 }
 
 func (sub *subscription) pushLocked(d *delivery) {
@@ -93,7 +135,7 @@ func (sub *subscription) count(size int64) {
 // registration, so that no message is missed after the gap, and before the first message.
 func (sub *subscription) resumeLocked(s *session) {
 	if sub.session != nil && sub.session != s && !s.knowsSubscribe() {
-		sub.pushGapLocked("the connection to the sidecar was lost; messages may have been missed")
+		sub.pushGapLocked(1, "the connection to the sidecar was lost; messages may have been missed")
 	}
 	sub.session = s
 }
@@ -104,9 +146,16 @@ func (c *Client) subscribed(s *session, parts []part) {
 	defer c.mu.Unlock()
 	for _, p := range parts {
 		if p.kind == topicPart && c.session == s {
-			for _, sub := range c.subs[p.name] {
+			for _, sub := range c.subsLocked(p.name) {
 				sub.resumeLocked(s)
 			}
 		}
 	}
+}
+
+func (c *Client) subsLocked(name string) []*subscription {
+	if t := c.topics[name]; t != nil {
+		return t.subs
+	}
+	return nil
 }

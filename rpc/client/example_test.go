@@ -114,7 +114,7 @@ func ExampleClient_Subscribe() {
 	defer c.Close()
 
 	cache := map[string]string{"user:42": "Ada", "user:43": "Grace"}
-	for e, err := range c.Subscribe(ctx, "cache.invalidate") {
+	for e, err := range c.SubscribeWith(ctx, "cache.invalidate", client.SkipWhenSlow()) {
 		if err != nil {
 			fmt.Println(err)
 			return

@@ -71,13 +71,15 @@ func TestCallsKeepTheirDeadlineWhileTheSidecarHangs(t *testing.T) {
 				size = 4 << 20
 			}
 			payload := bytes.Repeat([]byte{byte(i)}, size)
-			sent[string(payload)] = true
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 			began := time.Now()
 			_, err := app.Publish(ctx, "t", client.Bytes(payload))
 			cancel()
 			if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took > 40*time.Millisecond {
 				t.Fatalf("message %d: %v after %v", i, err, took)
+			}
+			if !hasCode(err, "CASTS_TOO_FAST") { // otherwise it has waited behind a full window, and was not sent
+				sent[string(payload)] = true
 			}
 		}
 		began := time.Now()
@@ -94,7 +96,7 @@ func TestCallsKeepTheirDeadlineWhileTheSidecarHangs(t *testing.T) {
 				t.Errorf("a message of %d bytes arrived that was not sent", len(payload))
 			}
 		}
-		if len(got) < 39 || got[len(got)-1] != "last" {
+		if len(got) != len(sent) || len(got) < 10 || got[len(got)-1] != "last" {
 			t.Errorf("%d messages arrived", len(got))
 		}
 	})
@@ -218,7 +220,7 @@ func TestASubscriptionThatIsNotReadKeepsALimitedNumberOfMessages(t *testing.T) {
 	onNode(t, "", func(t *testing.T, c *nodetest.Cluster, n *nodetest.Node) {
 		const count, pairs, size = 1500, 30, 1000 // the sidecar counts neither metadata nor the memory of a tiny message
 		app := n.Connect(client.Options{})
-		events, err := app.Listen(t.Context(), "stuck")
+		events, err := app.ListenWith(t.Context(), "stuck", client.SkipWhenSlow())
 		succeeds(t, err)
 		other := record(t, c, app, "other")
 		var metadata []client.CallOption

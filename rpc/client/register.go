@@ -33,7 +33,7 @@ func (c *Client) parts(s *session) []part {
 	defer c.mu.Unlock()
 	var all []part
 	if !s.knowsSubscribe() {
-		for name := range c.subs {
+		for name := range c.topics {
 			all = append(all, part{topicPart, name})
 		}
 	}

@@ -31,12 +31,18 @@ have been missed. With -o json, it prints one JSON object per line.`,
 	socket := c.Flags().String("socket", "", socketHelp)
 	topic := c.Flags().String("topic", "", "print the messages of this `topic` instead of the changes of the member list")
 	count := c.Flags().Int("count", 0, "exit after this `number` of lines (0: run until Ctrl-C)")
+	whenSlow := c.Flags().String("when-slow", "",
+		"`mode` if the output is slower than the topic: wait slows down the publishers, skip misses messages")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		p := eventPrinter{w: c.OutOrStdout(), json: *output == "json", left: *count}
+		opts, known := slowOptions[*whenSlow]
+		if !known {
+			return term.Usagef("--when-slow must be wait or skip, not %q", *whenSlow)
+		}
 		var err error
 		if *topic != "" {
-			err = p.messages(c.Context(), *socket, *topic)
+			err = p.messages(c.Context(), *socket, *topic, opts)
 		} else {
 			err = p.changes(c.Context(), *socket)
 		}
@@ -46,6 +52,11 @@ have been missed. With -o json, it prints one JSON object per line.`,
 		return err
 	}
 	return c
+}
+
+// slowOptions has the values of --when-slow.
+var slowOptions = map[string][]client.SubscribeOption{
+	"": nil, "wait": {client.WaitWhenSlow()}, "skip": {client.SkipWhenSlow()},
 }
 
 // eventPrinter prints lines until their number is reached.
@@ -94,13 +105,13 @@ func (p *eventPrinter) update(u *starlingv1.WatchMembersResponse) (more bool, er
 	return true, nil
 }
 
-func (p *eventPrinter) messages(ctx context.Context, socket, topic string) error {
+func (p *eventPrinter) messages(ctx context.Context, socket, topic string, opts []client.SubscribeOption) error {
 	sidecar, err := client.Dial(ctx, client.Options{Socket: socket, Application: "starling events"})
 	if err != nil {
 		return dialError(err)
 	}
 	defer func() { _ = sidecar.Close() }() // never fails
-	for e, err := range sidecar.Subscribe(ctx, topic) {
+	for e, err := range sidecar.SubscribeWith(ctx, topic, opts...) {
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,345 @@
+package client
+
+import (
+	"errors"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+const (
+	// windowBytes and windowCalls limit what the sidecar has of one destination, and has not accepted yet. The last
+	// packet can exceed the bytes. If they are too small, a publisher waits for round trips.
+	windowBytes, windowCalls = 256 << 10, 128
+	// sessionBytes and sessionCalls are the same for all destinations together. If they are too large, the sidecar
+	// stops reading the session, and so gets no calls, replies and credit. Before revision 7, it stops earlier.
+	sessionBytes, sessionCalls, oldSessionBytes = 10 << 20, 4096, 2 << 20
+	// confirmBytes limits the messages of one destination that wait for confirmations, so that they leave room for
+	// other calls. Each counts at least confirmMin. They are not in the window, because their confirmations can depend
+	// on further messages.
+	confirmBytes, confirmMin = 4 << 20, 16 << 10
+	// smallBytes is the size up to which a packet of an idle destination ignores sessionBytes.
+	smallBytes = 4 << 10
+	// busyMin and busyMax limit the pause before a packet is sent again to a busy sidecar.
+	busyMin, busyMax = 4 * time.Millisecond, 200 * time.Millisecond
+)
+
+// outbox has the messages and writes until the sidecar has accepted them. Each destination has a lane, so that a slow
+// one delays no other.
+type outbox struct {
+	alive atomic.Pointer[time.Time] // when the sidecar last accepted a packet or sent Waiting
+
+	mu        sync.Mutex // guards the rest; not held while writing to the connection
+	session   *session   // nil while disconnected
+	lanes     map[destination]*lane
+	ready     []*lane // those with a queue that do not wait for their own window
+	last      uint64  // the number of the newest packet
+	openBytes int     // of the messages that the sidecar has
+	openCalls int
+
+	postedBytes int   // of the packets with NoWait
+	failed      int   // messages with NoWait that were not accepted, since the last call of takeErrorLocked
+	failure     error // of the first of them
+
+	// join uses these fields, so that it allocates nothing and mostly needs no lookup.
+	newest  *packet // can be nil
+	options callOptions
+	targets starlingv1.Selector
+}
+
+// lane has the packets of one destination. It exists while it has any.
+type lane struct {
+	to          destination
+	queue, open []*packet // before and after they were sent, oldest first
+	openBytes   int
+	postedBytes int
+	confirming  int           // bytes of the messages that wait for confirmations
+	accepted    uint64        // the number of the newest packet that the sidecar has accepted
+	listed      bool          // it is in outbox.ready
+	paused      bool          // the sidecar was busy, or the senders of a batch are about to send again
+	pause       time.Duration // the last one
+}
+
+func (l *lane) hasWrites() bool { return l.to == destination{} }
+
+// tail returns the last packet of the queue, or nil. The lane can be nil.
+func (l *lane) tail() *packet {
+	if l == nil || len(l.queue) == 0 {
+		return nil
+	}
+	return l.queue[len(l.queue)-1]
+}
+
+func (l *lane) oldest() *packet {
+	if len(l.open) > 0 {
+		return l.open[0]
+	}
+	return l.queue[0]
+}
+
+// blocked reports whether the lane has nothing to send until one of its own packets or its pause ends.
+func (l *lane) blocked(s *session) bool {
+	switch {
+	case len(l.queue) == 0 || l.paused:
+		return true
+	case l.queue[0].confirmed && l.confirming >= confirmBytes:
+		return true
+	case len(l.open) == 0:
+		return false
+	case l.queue[0].refusal != nil && !l.hasWrites():
+		return true // the sidecar may still accept a later message
+	case s.welcome.GetRevision() < 4 && !l.hasWrites():
+		return true // such a sidecar can refuse one message and accept the next one
+	}
+	return l.openBytes >= windowBytes || len(l.open) >= windowCalls
+}
+
+// gathers reports whether the next packet stays open for further messages. They would wait for the previous one anyway.
+func (l *lane) gathers() bool {
+	if len(l.queue) > 1 || l.queue[0].room == 0 || len(l.open) == 0 {
+		return false
+	}
+	next, previous := l.queue[0], l.open[len(l.open)-1]
+	return next.posted == previous.posted && next.to == previous.to
+}
+
+// hasRoomLocked reports whether the limits of the session allow the next packet of a lane.
+func (b *outbox) hasRoomLocked(l *lane) bool {
+	if l.hasWrites() || l.queue[0].confirmed {
+		return true
+	}
+	bytes, calls := sessionBytes, sessionCalls
+	if !b.session.isolates() { // half of the open calls are for others
+		bytes, calls = oldSessionBytes, max(1, int(b.session.welcome.GetCallsMax())/2)
+	}
+	return b.openCalls < calls && (b.openBytes < bytes || len(l.open) == 0 && l.queue[0].size <= smallBytes)
+}
+
+// addLocked puts a packet at the end of the queue of its destination.
+func (b *outbox) addLocked(p *packet) {
+	to := p.to.destination()
+	if b.lanes[to] == nil {
+		b.lanes[to] = &lane{to: to}
+	}
+	b.last++
+	p.lane, p.number, p.ended = b.lanes[to], b.last, make(chan struct{})
+	p.lane.queue, b.newest = append(p.lane.queue, p), p
+	if p.posted {
+		b.countPostedLocked(p, p.size+packetBytes)
+	}
+}
+
+func (b *outbox) countPostedLocked(p *packet, bytes int) {
+	p.lane.postedBytes += bytes
+	b.postedBytes += bytes
+}
+
+// updateLocked removes a lane without packets, and leaves one that has work to the writer of the session.
+func (b *outbox) updateLocked(l *lane) {
+	if len(l.queue) == 0 && len(l.open) == 0 && l.confirming == 0 && !l.paused {
+		delete(b.lanes, l.to)
+	}
+	if b.session == nil {
+		return
+	}
+	if !l.listed && !l.blocked(b.session) {
+		l.listed, b.ready = true, append(b.ready, l)
+	}
+	if len(b.ready) > 0 {
+		b.session.wakeWriter()
+	}
+}
+
+// sendReady gives the connection what the windows allow. With all, that includes the batches that are not full.
+func (b *outbox) sendReady(all bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.ready) == 0 {
+		return
+	}
+	lanes := b.ready
+	b.ready = nil
+	var served []*lane // they come last in the next turn
+	for _, l := range lanes {
+		sent := b.sendLocked(l, all)
+		switch {
+		case l.blocked(b.session):
+			l.listed = false
+		case sent:
+			served = append(served, l)
+		default:
+			b.ready = append(b.ready, l)
+		}
+		if sent && all {
+			b.session.wakeWriter()
+		}
+	}
+	b.ready = append(b.ready, served...)
+}
+
+// sendLocked gives the connection the next packets of a lane, and reports whether there were any.
+func (b *outbox) sendLocked(l *lane, all bool) (sent bool) {
+	for b.session != nil && !l.blocked(b.session) && b.hasRoomLocked(l) && (all || !l.gathers()) {
+		p := l.queue[0]
+		l.queue[0], l.queue = nil, l.queue[1:]
+		sent = true
+		if err := b.startLocked(p); err != nil {
+			b.endLocked(p, nil, err)
+		}
+	}
+	return sent
+}
+
+func (b *outbox) startLocked(p *packet) error {
+	if p.posted && p.number < p.lane.accepted {
+		return p.refusal // it would arrive after a later message
+	}
+	s, start := b.session, p.request()
+	if err := supported(s.welcome, start); err != nil {
+		return err
+	}
+	c := &call{session: s, packet: p}
+	s.add(c)
+	start.Id = c.id
+	if err := s.queue(&starlingv1.ClientFrame{Frame: &starlingv1.ClientFrame_Start{Start: start}}); err != nil {
+		s.forget(c)
+		return newError("BAD_REQUEST", err.Error())
+	}
+	p.call = c
+	if !p.confirmed {
+		p.lane.open = append(p.lane.open, p)
+	}
+	b.countOpenLocked(p, 1)
+	return nil
+}
+
+func (b *outbox) countOpenLocked(p *packet, sign int) {
+	if p.confirmed {
+		p.lane.confirming += sign * max(p.size, confirmMin)
+		return
+	}
+	p.lane.openBytes += sign * p.size
+	if !p.lane.hasWrites() {
+		b.openBytes += sign * p.size
+		b.openCalls += sign
+	}
+}
+
+// answered is called when the sidecar has ended the call of a packet, or the connection was lost.
+func (b *outbox) answered(p *packet, done *starlingv1.CallDone, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	l := p.lane
+	p.call = nil
+	if !p.confirmed {
+		l.open = remove(l.open, p)
+	}
+	b.countOpenLocked(p, -1)
+	if err == nil {
+		b.noteLife()
+		l.accepted, l.pause = max(l.accepted, p.number), 0
+	}
+	if busy(err) && p.count > 0 {
+		b.repeatLocked(p, err)
+		return
+	}
+	gather := len(p.senders) > 1 && !l.paused
+	l.paused = l.paused || gather
+	b.endLocked(p, done, err)
+	if gather { // otherwise the first of the senders would send its next message alone
+		go func() {
+			runtime.Gosched()
+			b.resume(l)
+		}()
+	}
+}
+
+// repeatLocked puts a packet back to its place, and pauses its lane.
+func (b *outbox) repeatLocked(p *packet, refusal error) {
+	l := p.lane
+	i, _ := slices.BinarySearchFunc(l.queue, p, byNumber)
+	p.refusal, l.queue = refusal, slices.Insert(l.queue, i, p)
+	if l.paused {
+		return
+	}
+	l.paused, l.pause = true, min(max(2*l.pause, busyMin), busyMax)
+	time.AfterFunc(l.pause, func() { b.resume(l) })
+}
+
+func (b *outbox) resume(l *lane) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	l.paused = false
+	b.updateLocked(l)
+}
+
+// endLocked sets the result of a packet that is no longer in its lane.
+func (b *outbox) endLocked(p *packet, done *starlingv1.CallDone, err error) {
+	p.done, p.err, p.room = done, err, 0
+	close(p.ended)
+	if b.newest == p {
+		b.newest = nil
+	}
+	if p.posted {
+		b.countPostedLocked(p, -p.size-packetBytes)
+	}
+	if p.posted && err != nil {
+		b.failed += p.count
+		if b.failure == nil {
+			b.failure = err
+		}
+	}
+	b.updateLocked(p.lane)
+}
+
+func (b *outbox) noteLife() { b.alive.Store(new(time.Now())) }
+
+// connect begins to send to a new session.
+func (b *outbox) connect(s *session) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.session = s
+	for _, l := range b.lanes {
+		b.updateLocked(l)
+	}
+}
+
+// disconnect is called when a session has ended. It is not known whether the sidecar has accepted the open packets.
+// The messages with NoWait that follow them fail too. The others wait for the next session.
+func (b *outbox) disconnect(s *session) {
+	b.mu.Lock()
+	b.session, b.ready = nil, nil
+	for _, l := range b.lanes {
+		queue := l.queue
+		l.queue, l.listed = slices.DeleteFunc(slices.Clone(queue), func(p *packet) bool { return p.posted }), false
+		for _, p := range queue {
+			if p.posted {
+				b.endLocked(p, nil, ErrConnectionLost)
+			}
+		}
+	}
+	b.mu.Unlock()
+	for _, p := range s.takePackets() {
+		b.answered(p, nil, ErrConnectionLost)
+	}
+}
+
+// remove is fast for the first packet, which is the usual one.
+func remove(packets []*packet, p *packet) []*packet {
+	i := slices.Index(packets, p)
+	if i == 0 {
+		packets[0] = nil
+		return packets[1:]
+	}
+	return slices.Delete(packets, i, i+1)
+}
+
+// busy reports whether the sidecar has not started a call, and will accept it later.
+func busy(err error) bool {
+	refused, ok := errors.AsType[*Error](err)
+	return ok && slices.Contains([]string{"TOO_MANY_CALLS", "CASTS_TOO_FAST", "WRITES_TOO_FAST"}, refused.Code)
+}

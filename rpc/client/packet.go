@@ -1,0 +1,153 @@
+package client
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/starlingmesh/starling/internal/batch"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// batchMessages is the maximum number of messages in a batch.
+const batchMessages = 1024
+
+// message has the arguments of Publish, Abcast or Cast. A write has none.
+type message struct {
+	cast                bool
+	node, method, topic string
+	payload             Payload
+}
+
+// destination names the messages that have one order and one window. At most one field is set. Writes have none.
+type destination struct{ topic, method, node string }
+
+// address is what the messages of a batch have in common.
+type address struct {
+	cast, byKey, exceptSelf bool
+	method, topic           string
+	node, group             string // of a cast; node can be a key
+	contentType, metadata   string
+}
+
+// destination returns the method for a cast by key, because only the sidecar knows the node.
+func (a *address) destination() destination {
+	if a.cast && !a.byKey {
+		return destination{node: a.node}
+	}
+	return destination{topic: a.topic, method: a.method}
+}
+
+func (a *address) isValid() bool {
+	return utf8.ValidString(a.method) && utf8.ValidString(a.topic) && utf8.ValidString(a.node) && utf8.ValidString(a.group)
+}
+
+// address stores the address of a message in to. It returns false if the options exclude a batch.
+func (o *callOptions) address(m *message, to *address) bool {
+	*to = address{cast: m.cast, method: m.method, topic: m.topic, node: m.node, contentType: m.payload.ContentType}
+	if len(o.metadata) > 0 {
+		var text []byte
+		for _, key := range slices.Sorted(maps.Keys(o.metadata)) {
+			text = batch.Append(batch.Append(text, []byte(key)), []byte(o.metadata[key]))
+		}
+		to.metadata = string(text)
+	}
+	if !m.cast {
+		to.exceptSelf = o.targets.GetExcludeSelf()
+		validTimeout := o.timeout <= callTimeoutMax || o.timeout >= forever
+		return o.abcast.GetConfirm() == "" && selectsAll(o.targets) && validTimeout
+	}
+	if o.key != "" {
+		to.byKey, to.node, to.group = true, o.key, o.targets.GetGroup()
+	}
+	return true
+}
+
+func selectsAll(t *starlingv1.Selector) bool {
+	return len(t.GetNodes()) == 0 && len(t.GetTags()) == 0 && t.GetZone() == "" && t.GetGroup() == "" &&
+		t.GetHandler() == "" && t.GetSample() == 0 && !selectsInstances(t)
+}
+
+// packet is one call of the session: a message, a batch of messages, or a write. outbox.mu guards it.
+type packet struct {
+	to        address
+	start     *starlingv1.StartCall // without the payloads, if the packet can be a batch
+	posted    bool                  // it was sent with NoWait
+	confirmed bool                  // it ends with the confirmations of its receivers
+	timeout   time.Duration         // for the sidecar
+	deadline  time.Time             // of a caller that waits for confirmations; zero if it has set none
+
+	room    int       // bytes that further messages can add
+	packed  []byte    // the payloads of a batch with NoWait
+	senders []*[]byte // the payloads of the goroutines that wait for the packet
+	count   int       // messages
+	size    int       // bytes
+
+	lane    *lane
+	number  uint64    // increases with each packet
+	call    *call     // set while the sidecar has it
+	due     time.Time // when the sidecar must have ended it, if it is confirmed
+	refusal error     // set if the sidecar was too busy for it
+
+	ended chan struct{} // closed when done and err are set
+	done  *starlingv1.CallDone
+	err   error
+}
+
+// accepts reports whether a message can join the packet, which is in a queue.
+func (p *packet) accepts(to *address, posted bool, data []byte) bool {
+	return p.posted == posted && batch.Size(len(data)) <= p.room && p.count < batchMessages && p.to == *to
+}
+
+// grow counts a further message, and returns its bytes. The timeout of one message must not end the others.
+func (p *packet) grow(data []byte, timeout time.Duration) int {
+	size := batch.Size(len(data))
+	p.count++
+	p.size += size
+	p.room -= size
+	p.timeout = max(p.timeout, timeout)
+	return size
+}
+
+// request returns the call for the packet. No further message can join it.
+func (p *packet) request() *starlingv1.StartCall {
+	p.room = 0
+	switch {
+	case p.packed != nil && p.count == 1:
+		data, _, _ := batch.Cut(p.packed)
+		p.setData(data, 0)
+	case p.packed != nil:
+		p.setData(p.packed, p.count)
+	case len(p.senders) > 1:
+		packed := make([]byte, 0, p.size)
+		for _, data := range p.senders {
+			packed = batch.Append(packed, *data)
+		}
+		p.setData(packed, len(p.senders))
+	case len(p.senders) == 1:
+		p.setData(*p.senders[0], 0)
+	}
+	timeout := p.timeout
+	if !p.deadline.IsZero() {
+		timeout = max(time.Until(p.deadline), time.Millisecond)
+	}
+	setTimeout(p.start, timeout)
+	if p.confirmed {
+		p.due = time.Now().Add(timeout + grace/2)
+	}
+	return p.start
+}
+
+func (p *packet) setData(data []byte, count int) {
+	p.start.Count = uint32(count)
+	payload := toPayload(Payload{Data: data, ContentType: p.to.contentType})
+	if cast := p.start.GetCast(); cast != nil {
+		cast.Payload = payload
+	} else if abcast := p.start.GetAbcast(); abcast != nil {
+		abcast.Payload = payload
+	}
+}
+
+func byNumber(a, b *packet) int { return cmp.Compare(a.number, b.number) }

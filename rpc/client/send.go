@@ -1,0 +1,295 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/batch"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+const (
+	// laneBytes limits the messages with NoWait of one destination that the sidecar has not accepted, and postedBytes
+	// those of all destinations. A further message waits. Each packet counts packetBytes in addition to its content.
+	laneBytes, postedBytes, packetBytes = 1 << 20, 32 << 20, 2 << 10
+	// flushPatience is how long Flush waits for a sidecar that shows no sign of life.
+	flushPatience = 10 * time.Second
+
+	tooSlow = "the sidecar did not accept the earlier messages in time"
+)
+
+// send sends a message or a write. Without NoWait, it waits until the sidecar has accepted or confirmed it.
+func (c *Client) send(
+	ctx context.Context, o *callOptions, m *message, start *starlingv1.StartCall,
+) (*starlingv1.CallDone, error) {
+	began := time.Now()
+	s, err := c.sessionFor(ctx, o.timeout, start)
+	if err != nil {
+		return nil, err
+	}
+	if err := supported(s.welcome, start); err != nil {
+		return nil, err
+	}
+	size, err := c.checkSize(start)
+	if err != nil {
+		return nil, err
+	}
+	p := &packet{start: start, count: 1, size: size, timeout: o.timeout}
+	p.confirmed = start.GetAbcast().GetConfirm() != ""
+	if p.confirmed && !o.patient {
+		p.deadline = began.Add(o.timeout)
+	}
+	first, most := batch.Size(len(m.payload.Data)), int(s.welcome.GetBatchBytes())
+	isWrite := start.GetCast() == nil && start.GetAbcast() == nil
+	p.posted = o.noWait && !p.confirmed && !isWrite
+	if !isWrite && o.address(m, &p.to) && first <= most/2 {
+		p.room = most - first
+	}
+	if !p.to.isValid() { // NoWait would report it only later
+		return nil, newError("BAD_REQUEST", "the name of a topic, method, node, key or group is not valid UTF-8")
+	}
+	if p.posted {
+		return nil, c.post(ctx, o, began, p, m.payload.Data)
+	}
+	sender := new(m.payload.Data)
+	p = c.outbox.submit(p, sender)
+	return c.awaitPacket(ctx, o, began, p, sender)
+}
+
+// submit adds the message of a waiting goroutine to the last batch of its destination, or else queues its own packet.
+// It returns the packet that has the message.
+func (b *outbox) submit(own *packet, sender *[]byte) *packet {
+	b.mu.Lock()
+	p := b.lanes[own.to.destination()].tail()
+	if p != nil && own.room > 0 && p.accepts(&own.to, false, *sender) {
+		p.senders = append(p.senders, sender)
+		p.grow(*sender, own.timeout)
+		b.mu.Unlock()
+		return p
+	}
+	own.senders = []*[]byte{sender}
+	b.addLocked(own)
+	s, sent, others := b.session, b.sendLocked(own.lane, false), b.openCalls > 1
+	if len(own.lane.queue) > 0 {
+		b.updateLocked(own.lane)
+	}
+	b.mu.Unlock()
+	if sent {
+		_ = s.Flush(others) // after an error the session ends, and with it the packet
+	}
+	return own
+}
+
+// awaitPacket waits for the result of a packet, and withdraws the message of the caller if that takes too long.
+func (c *Client) awaitPacket(
+	ctx context.Context, o *callOptions, began time.Time, p *packet, sender *[]byte,
+) (*starlingv1.CallDone, error) {
+	gaveUp := c.await(ctx, o, began, p.ended)
+	for errors.Is(gaveUp, errNoResponse) && ctx.Err() == nil && c.outbox.collects(p) {
+		gaveUp = c.await(ctx, &callOptions{timeout: grace}, time.Now(), p.ended)
+	}
+	if gaveUp == nil {
+		return p.done, p.err
+	}
+	if err := c.outbox.withdraw(p, sender, gaveUp); err != nil {
+		return nil, err
+	}
+	if ctx.Err() == nil && !p.confirmed { // the sidecar can still report whether it has sent the message
+		_ = c.await(ctx, &callOptions{timeout: grace}, time.Now(), p.ended)
+	}
+	select {
+	case <-p.ended:
+		return p.done, p.err
+	default:
+		return nil, gaveUp
+	}
+}
+
+// withdraw removes a sender from its packet. It returns an error if the message was not sent, and never will be.
+func (b *outbox) withdraw(p *packet, sender *[]byte, why error) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p.done != nil || p.err != nil {
+		return nil
+	}
+	p.senders = slices.DeleteFunc(p.senders, func(other *[]byte) bool { return other == sender })
+	p.count--
+	if p.call != nil {
+		if p.count == 0 {
+			_ = p.call.session.sendSoon(cancelFrame(p.call.id)) // fails only if the session has ended
+		}
+		return nil
+	}
+	err := p.refusal
+	switch {
+	case errors.Is(why, ErrClosed):
+		err = ErrClosed
+	case b.session == nil:
+		err = newError("NO_SIDECAR", "no connection to the sidecar, nothing was sent")
+	case err == nil:
+		err = tooSlowError(why)
+	}
+	if p.count == 0 {
+		p.lane.queue = remove(p.lane.queue, p)
+		b.endLocked(p, nil, err)
+	}
+	return err
+}
+
+// collects reports whether the sidecar still has time to collect the confirmations of a packet.
+func (b *outbox) collects(p *packet) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return p.confirmed && p.call != nil && time.Now().Before(p.due)
+}
+
+func tooSlowError(why error) error {
+	err := newError("CASTS_TOO_FAST", tooSlow+", nothing was sent")
+	err.cause = why
+	return err
+}
+
+// await waits until ended is closed. It gives up after the timeout of the caller. Without one, it waits for as long as
+// the sidecar shows signs of life.
+func (c *Client) await(ctx context.Context, o *callOptions, began time.Time, ended <-chan struct{}) error {
+	timeout := time.NewTimer(o.timeout - time.Since(began))
+	defer timeout.Stop()
+	for {
+		select {
+		case <-ended:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-c.closed.Done():
+			return ErrClosed
+		case <-timeout.C:
+		}
+		alive := c.outbox.alive.Load()
+		if !o.patient || alive == nil || time.Since(*alive) >= o.timeout {
+			return errNoResponse
+		}
+		timeout.Reset(o.timeout - time.Since(*alive))
+	}
+}
+
+// post queues a packet with NoWait. It waits while too many earlier ones wait.
+func (c *Client) post(ctx context.Context, o *callOptions, began time.Time, p *packet, data []byte) error {
+	if p.room > 0 { // the caller can change its bytes before they are sent
+		p.packed, p.timeout = batch.Append(nil, data), max(p.timeout, callTimeout)
+	} else {
+		p.setData(bytes.Clone(data), 0)
+	}
+	for {
+		earlier, err := c.outbox.tryPost(p)
+		if earlier == nil {
+			return err
+		}
+		if err := c.await(ctx, o, began, earlier.ended); err != nil {
+			return tooSlowError(err)
+		}
+	}
+}
+
+// tryPost queues a packet with NoWait, or returns a packet that must end first.
+func (b *outbox) tryPost(p *packet) (earlier *packet, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err := b.takeErrorLocked(); err != nil {
+		return nil, fmt.Errorf("nothing was sent, because %w", err)
+	}
+	if l := b.lanes[p.to.destination()]; l != nil && l.postedBytes >= laneBytes {
+		return l.oldest(), nil
+	}
+	if b.postedBytes >= postedBytes {
+		for _, l := range b.lanes {
+			if l.postedBytes > 0 {
+				return l.oldest(), nil
+			}
+		}
+	}
+	b.addLocked(p)
+	b.updateLocked(p.lane)
+	return nil, nil
+}
+
+// join adds a message with NoWait to the last batch of its destination. It returns false if that is not possible.
+func (b *outbox) join(ctx context.Context, m *message, opts []CallOption) bool {
+	if len(opts) == 0 || ctx.Err() != nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.postedBytes == 0 || b.failed > 0 {
+		return false
+	}
+	o := &b.options // only the fields that apply to messages are reset
+	b.targets = starlingv1.Selector{}
+	o.timeout, o.targets, o.metadata, o.key, o.noWait, o.abcast.Confirm = 0, &b.targets, nil, "", false, ""
+	for _, set := range opts {
+		set(o)
+	}
+	var to address
+	if !o.noWait || !o.address(m, &to) {
+		return false
+	}
+	p, data := b.newest, m.payload.Data
+	if p == nil || !p.accepts(&to, true, data) {
+		p = b.lanes[to.destination()].tail()
+		if p == nil || !p.accepts(&to, true, data) || b.postedBytes >= postedBytes {
+			return false
+		}
+	}
+	if p.count == 1 && p.lane.postedBytes > 2*(p.size+packetBytes) { // it will fill, and append would copy it many times
+		p.packed = slices.Grow(p.packed, p.room)
+	}
+	p.packed = batch.Append(p.packed, data)
+	b.countPostedLocked(p, p.grow(data, min(o.timeout, callTimeoutMax)))
+	return true
+}
+
+// takeErrorLocked returns the error of the messages with NoWait that were not accepted. It returns each error once.
+func (b *outbox) takeErrorLocked() error {
+	if b.failed == 0 {
+		return nil
+	}
+	err := fmt.Errorf("%d earlier messages were not accepted: %w", b.failed, b.failure)
+	b.failed, b.failure = 0, nil
+	return err
+}
+
+// Flush waits until the local sidecar has accepted all messages that were sent with NoWait. It returns an error if the
+// sidecar refused some of them, or if the connection to the sidecar was lost before it had accepted them. If ctx has no
+// deadline, Flush gives up when the sidecar has shown no sign of life for 10 seconds. The messages then still wait.
+func (c *Client) Flush(ctx context.Context) error {
+	if err := c.drain(ctx); err != nil {
+		return fmt.Errorf("wait until the sidecar has accepted all messages: %w", err)
+	}
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	return c.outbox.takeErrorLocked()
+}
+
+// drain waits until the sidecar has responded to all earlier messages with NoWait.
+func (c *Client) drain(ctx context.Context) error {
+	c.outbox.sendReady(true)
+	o, began := collect(ctx, flushPatience, forever, nil), time.Now()
+	for _, p := range c.outbox.posted() {
+		if err := c.await(ctx, o, began, p.ended); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *outbox) posted() (all []*packet) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, l := range b.lanes {
+		all = append(append(all, l.open...), l.queue...)
+	}
+	return slices.DeleteFunc(all, func(p *packet) bool { return !p.posted })
+}
