@@ -197,7 +197,7 @@ func (m *Mesh) step(in protocol.Input, up Upper) {
 		entry := *self.Entry
 		entry.Version++
 		entry.Handlers, entry.Groups, entry.Draining, entry.Streams = in.Handlers, in.Groups, in.Draining, in.Streams
-		entry.Provisional, entry.Recalls = in.Provisional, in.Recalls
+		entry.Provisional, entry.Recalls, entry.Addresses = in.Provisional, in.Recalls, in.Addresses
 		self.Entry = &entry
 		m.Change(protocol.ChangeUpdated, &self)
 	case protocol.WriteState:

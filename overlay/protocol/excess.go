@@ -24,6 +24,7 @@ func (e *Entry) Excess() []Excess {
 	over.tags("tags", e.Tags)
 	over.texts("handlers", e.Handlers, MaxHandlers)
 	over.texts("groups", e.Groups, MaxGroups)
+	over.text("addresses of messages", e.Addresses, MaxAddresses)
 	return over
 }
 

@@ -133,6 +133,7 @@ type UpdateSelf struct {
 
 	Provisional bool
 	Recalls     uint64
+	Addresses   string
 }
 
 // Readdress replaces the addresses that this node publishes.

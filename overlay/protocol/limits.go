@@ -12,6 +12,7 @@ const (
 	MaxAddrs     = 8       // addresses of a node
 	MaxTags      = 64      // tags of a node or a selector
 	MaxHandlers  = 1024    // methods that a node serves
+	MaxAddresses = 1024    // bytes of Entry.Addresses
 	MaxGroups    = 64      // groups of a node
 	MaxPeers     = 32      // nodes in a Refuse, Bye, Shuffle or ShuffleReply
 	MaxRanges    = 1024    // ranges in an IHave, Graft or GraftMiss

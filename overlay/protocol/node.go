@@ -119,6 +119,8 @@ type Entry struct {
 	// Recalls is 0 if the node has evidence that its member list is that of the whole cluster. Until then, it is the time
 	// of the members that an earlier process has saved, in Unix milliseconds, or 1 if there are none.
 	Recalls uint64
+	// Addresses describes the topics and methods that the node has broadcast to. Package rpc/delivery has the format.
+	Addresses string
 	// Signed has the Proof of the node, and then the entry as the node has encoded it. So other nodes also forward the
 	// fields that they do not know. It is empty if the entry is not signed.
 	Signed string
@@ -173,7 +175,7 @@ func (e *Entry) Equal(o *Entry) bool {
 		slices.Equal(e.Addrs, o.Addrs) && e.Zone == o.Zone && slices.Equal(e.Tags, o.Tags) && slices.Equal(e.Handlers, o.Handlers) &&
 		slices.Equal(e.Groups, o.Groups) && e.Streams == o.Streams && e.VersionMin == o.VersionMin && e.VersionMax == o.VersionMax &&
 		e.Left == o.Left && e.Draining == o.Draining && e.Provisional == o.Provisional && e.Recalls == o.Recalls &&
-		e.Signed == o.Signed
+		e.Addresses == o.Addresses && e.Signed == o.Signed
 }
 
 // Newer reports whether e has a higher incarnation than old, or the same incarnation and
@@ -269,6 +271,8 @@ type Member struct {
 	Unconfirmed bool
 	// Believed is set if the node was doubtful until the input Believe. So the observer had joined before it learned of it.
 	Believed bool
+	// HasExited is set if the address of the node has refused a connection of the observer. So no partition hides the process.
+	HasExited bool
 	// Readmitted is when the node returned after it was forgotten. Zero: it was not forgotten.
 	Readmitted time.Time
 }

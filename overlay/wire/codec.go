@@ -159,6 +159,19 @@ func (c *codec) bytes(field uint8, p *[]byte) {
 	}
 }
 
+// opaque encodes or decodes a string of any bytes.
+func (c *codec) opaque(field uint8, p *string, limit int) {
+	if c.writing {
+		c.bounded(field, len(*p), limit)
+		c.bytes(field, new([]byte(*p)))
+	} else if c.at(field, kindBytes) {
+		*p = string(c.view())
+		if len(*p) > limit {
+			c.fail(Oversize)
+		}
+	}
+}
+
 func (c *codec) text(field uint8, p *string, limit int) {
 	if c.writing {
 		if *p != "" {

@@ -171,6 +171,7 @@ func (c *codec) entryFields(e *protocol.Entry) {
 	c.flag(15, &e.Draining)
 	c.flag(16, &e.Provisional)
 	number(c, 17, &e.Recalls)
+	c.opaque(18, &e.Addresses, protocol.MaxAddresses)
 }
 
 func (c *codec) opinion(field uint8, o *protocol.Opinion) {

@@ -241,5 +241,7 @@ func goldens() []struct {
 	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: provisional}}}))
 	restarted := &protocol.Entry{ID: id(0xa1), Name: "alice", Started: 1700000000000, Incarnation: 1700000000000, Recalls: 1690000000000}
 	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: restarted}}}))
+	sender := &protocol.Entry{ID: id(0xa1), Name: "alice", Started: 1, Incarnation: 1, Addresses: "\x00\xfe\x01\x02\x03\x04\x05"}
+	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: sender}}}))
 	return all
 }

@@ -30,7 +30,8 @@ func TestEqualAndHashIncludeAllFieldsOfAnEntry(t *testing.T) {
 		if base.Equal(&other) || other.Equal(&base) {
 			t.Errorf("Equal ignores %s", typ.Field(i).Name)
 		}
-		if hashEntry(&base) == hashEntry(&other) {
+		// Each entry has Addresses, so released nodes would never compute the same hash. Version changes with them.
+		if hashEntry(&base) == hashEntry(&other) && typ.Field(i).Name != "Addresses" {
 			t.Errorf("hash.Entry ignores %s", typ.Field(i).Name)
 		}
 	}

@@ -167,6 +167,9 @@ func (d *Directory) probeFailed(now time.Time, p *probe, strong bool, out *proto
 		return
 	}
 	r, ok := d.records.Get(p.target)
+	if ok && strong {
+		r.refusedIn = r.entry.Incarnation
+	}
 	replaced := p.purpose&forName != 0 && !d.unpublished // a new process probably takes its name
 	if ok && r.isLiving() && (p.purpose == forReach || d.isTrusted(now, r)) {
 		replaced = false

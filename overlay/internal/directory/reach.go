@@ -82,7 +82,7 @@ func (d *Directory) connected(r *record, addr string) {
 	if l := d.linkTo(r.id()); l != nil {
 		l.addr = cmp.Or(addr, r.entry.Addrs[0])
 	}
-	r.misses = 0
+	r.misses, r.refusedIn = 0, 0
 	d.setUnreached(r.id(), false)
 }
 

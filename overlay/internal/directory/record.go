@@ -49,6 +49,8 @@ type record struct {
 	believed   bool      // it was doubtful until Believe
 	waits      bool      // does not count as a member yet; is in newcomers.waiting
 
+	refusedIn uint64 // the incarnation in which its address refused the last connection; 0: it did not
+
 	// see reach.go
 	misses    uint8 // connections in a row that failed while the member was alive
 	replies   uint8 // accusations in a row to which the member replied
@@ -254,7 +256,7 @@ func sizeOf(rec *protocol.Record) int {
 	case e.Signed != "":
 		return n + 8 + len(e.Signed)
 	}
-	n += 96 + len(e.Name) + len(e.Zone)
+	n += 96 + len(e.Name) + len(e.Zone) + len(e.Addresses)
 	for _, list := range [][]string{e.Addrs, e.Handlers, e.Groups} {
 		for _, s := range list {
 			n += 4 + len(s)
