@@ -12,6 +12,8 @@ import (
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/delivery"
+	"github.com/starlingmesh/starling/rpc/flow"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -29,6 +31,7 @@ type App struct {
 	updates chan *starlingv1.ServerFrame // of open calls; they wait until the application reads them
 
 	eventBatches, requestBatches bool // it accepts them
+	isolates                     bool // see Hello.isolation
 
 	heldBack heldBack
 
@@ -41,10 +44,11 @@ type App struct {
 	handed int               // bytes in Config.Memory of the frames that the last Take returned
 	lastID uint32            // of requests and confirmed events
 
-	delays delays
+	delays  delays
+	sending int // started messages that do not count as open calls
 
-	eventLoad, taskLoad appLoad
-	registering         int // calls of Register that wait for routes
+	eventLoad, taskLoad delivery.Queue
+	taskAccount         flow.Account // of one-way requests
 
 	idle      bool // the application does not wait for requests
 	credit    int  // number of requests that it handles at the same time
@@ -53,19 +57,21 @@ type App struct {
 	waiting   []*task // requests that it has not received, oldest first
 	taskBytes int
 
-	topics subscriptions
+	topics        subscriptions
+	registerSkips bool // the setting for the topics of Register
+	registering   int  // subscriptions that are not in effect yet, and before which no event may be sent
+	isResuming    bool // more of them follow
 
-	events         []*starlingv1.Event
-	eventBytes     int
-	window         int                 // number of bytes of events that it receives before it confirms them with Credit
-	slack          int                 // number of unconfirmed bytes that never delay an event
-	unacknowledged int                 // bytes of events that it has received and not confirmed
-	unprocessed    int                 // about how many events these are
-	missed         map[string]uint32   // dropped messages that were not reported in a gap yet, by topic
-	overflows      []overflow          // the keys of missed, the oldest first
-	taken          uint64              // number of events that have left the queue
-	covered        streams             // the end of the queue has a gap for each topic of these streams
-	confirms       map[uint32]*confirm // events that the sender wants to be confirmed
+	backlogs    map[string]*backlog // by topic; the one that all topics share has an empty name
+	turns       []*backlog          // one for each event, so that they keep their order while there is credit
+	eventBytes  int
+	window      int                          // number of bytes of events that it receives before it confirms them with Credit
+	slack       int                          // number of unconfirmed bytes that never delay an event
+	unconfirmed int                          // bytes of events that it has received and not confirmed
+	missed      map[string]*starlingv1.Event // the queued gap that counts the dropped messages of a topic
+	gapForAll   string                       // the reason of a gap for all topics that is the next event
+	covered     delivery.Streams             // the end of the queue has a gap for each topic of these streams
+	confirms    map[uint32]*confirm          // events that the sender wants to be confirmed
 }
 
 // registration is what an application serves, and what the node publishes for it. Its lists are sorted.
@@ -87,21 +93,30 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 	}
 	a := &App{
 		svc: s, name: truncate(hello.GetApplication(), protocol.MaxName), uid: uid, memory: s.cfg.Memory.User(uid), entries: s.Entries.NewHolder(uid),
-		inbox: newInbox(), updates: make(chan *starlingv1.ServerFrame, 1), calls: map[uint32]func(){}, tasks: map[uint32]*task{}, missed: map[string]uint32{}, confirms: map[uint32]*confirm{},
-		credit: min(int(cmp.Or(hello.GetRequests(), requestsDefault)), s.cfg.HandlersMax),
-		window: min(int(cmp.Or(hello.GetEventBytes(), math.MaxInt32)), s.cfg.EventBytes),
+		inbox: newInbox(), updates: make(chan *starlingv1.ServerFrame, 1), calls: map[uint32]func(){}, tasks: map[uint32]*task{},
+		backlogs: map[string]*backlog{}, missed: map[string]*starlingv1.Event{}, confirms: map[uint32]*confirm{},
+		isolates: hello.GetIsolation(), taskAccount: flow.Account{ProgressMin: sharedProgress},
+		// The libraries of release 0.2.0 know no batches, and promise that a subscriber slows down nobody.
+		registerSkips: s.cfg.WhenSlow == WhenSlowSkip || !hello.GetBatches() && !hello.GetIsolation(),
+		credit:        min(int(cmp.Or(hello.GetRequests(), requestsDefault)), s.cfg.HandlersMax),
+		window:        min(int(cmp.Or(hello.GetEventBytes(), math.MaxInt32)), s.cfg.EventBytes),
 	}
 	// The handlers of a batch would exceed a limit that the application does not know.
 	a.eventBatches, a.requestBatches = hello.GetBatches(), hello.GetBatches() && int(hello.GetRequests()) <= s.cfg.HandlersMax
 	if hello.GetBatches() { // older libraries return all credit at once
 		a.slack = min(a.window/8, slackMax)
 	}
+	a.eventLoad.Limit, a.eventLoad.Application = s.cfg.EventBytes, a.name
+	a.taskLoad.Limit, a.taskLoad.Application = s.cfg.QueueBytes/waitingFactor, a.name
+	if !a.isolates {
+		a.backlogs[""] = &backlog{Account: flow.Account{ProgressMin: sharedProgress}}
+	}
 	a.ctx, a.end = context.WithCancel(api.WithUser(context.Background(), uid))
 	s.apps = append(s.apps, a)
 	a.put(item{size: frameSize, frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Welcome{Welcome: &starlingv1.Welcome{
 		NodeId: roster.Self.String(), Name: nodeName(roster, roster.Self), Version: s.cfg.Version,
 		MessageMax: uint32(s.cfg.MessageMax), CallsMax: uint32(s.cfg.AppCallsMax), Revision: Revision, BatchBytes: uint32(s.batchBytes()),
-		CreditBytes: uint32(a.slack),
+		CreditBytes: uint32(a.slack), WhenSlow: s.cfg.WhenSlow,
 	}}}})
 	return a, nil
 }
@@ -199,7 +214,7 @@ func (a *App) put(it item) {
 	s := a.svc
 	if a.gone == nil && a.inbox.bytes > 0 && a.inbox.bytes+it.size > s.cfg.ReplyBytes {
 		s.count("refused", string(api.TooSlow))
-		s.detach(a, api.Errorf(api.TooSlow, "connection closed: the application did not read its results, and %s are waiting", sizeText(a.inbox.bytes)))
+		a.detach(api.Errorf(api.TooSlow, "connection closed: the application did not read its results, and %s are waiting", sizeText(a.inbox.bytes)))
 	}
 	if a.gone != nil {
 		a.memory.Give(it.held)
@@ -268,10 +283,11 @@ func (a *App) Take(dst []*starlingv1.ServerFrame, most int) ([]*starlingv1.Serve
 func (a *App) Detach(why *api.Error) {
 	a.svc.mu.Lock()
 	defer a.svc.mu.Unlock()
-	a.svc.detach(a, why)
+	a.detach(why)
 }
 
-func (s *Service) detach(a *App, why *api.Error) {
+func (a *App) detach(why *api.Error) {
+	s := a.svc
 	if a.gone != nil {
 		return
 	}
@@ -287,10 +303,12 @@ func (s *Service) detach(a *App, why *api.Error) {
 	}
 	a.calls = nil
 	a.entries.Close()
-	s.returnTasks(a)
-	a.memory.Give(a.eventBytes + a.handed)
-	s.eventBytes -= a.eventBytes
-	a.events, a.eventBytes, a.handed, a.missed, a.overflows = nil, 0, 0, nil, nil
+	if shared := a.backlogs[""]; shared != nil {
+		a.closeBacklog(shared)
+	}
+	a.returnTasks()
+	a.memory.Give(a.handed)
+	a.handed, a.turns, a.gapForAll = 0, nil, ""
 	a.inbox.clear(a.memory)
 	if len(old.methods)+topics+len(old.groups)+len(old.tags) > 0 && !s.closed {
 		s.announce()
@@ -299,8 +317,9 @@ func (s *Service) detach(a *App, why *api.Error) {
 }
 
 // returnTasks ends the requests and the confirmed events of an application that was detached.
-func (s *Service) returnTasks(a *App) {
-	waiting, tasks := a.waiting, a.tasks
+func (a *App) returnTasks() {
+	s, waiting, tasks := a.svc, a.waiting, a.tasks
+	a.notify(&a.taskLoad, a.taskLoad.SetSkips(&a.taskAccount, true))
 	a.waiting, a.tasks, a.taskBytes, a.open = nil, map[uint32]*task{}, 0, 0
 	for _, t := range waiting {
 		delete(tasks, t.id)
@@ -321,7 +340,7 @@ func (s *Service) returnTasks(a *App) {
 		}
 	}
 	for _, c := range a.confirms {
-		s.confirmed(c, gone)
+		a.confirmed(c, gone)
 	}
 	a.confirms = nil
 }

@@ -1,9 +1,7 @@
 package rpc
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/batch"
@@ -112,25 +110,6 @@ func (p *split) ended(done *starlingv1.CallDone) {
 	if done != nil && p.failure != nil {
 		done.Result = &starlingv1.CallDone_Failure{Failure: p.failure}
 	}
-}
-
-// withCountAttribute moves the count of a request into its metadata, because an old node that forwards the request drops unknown fields.
-func withCountAttribute(start protocol.StartCall) protocol.StartCall {
-	if r := &start.Request; r.Count > 0 {
-		r.Meta, r.Count = append(slices.Clip(r.Meta), protocol.Tag{Key: countKey, Value: strconv.Itoa(int(r.Count))}), 0
-	}
-	return start
-}
-
-// restoreCount undoes withCountAttribute. It returns an error if the request is no valid batch.
-func restoreCount(r *protocol.Request) error {
-	if n := numberAttribute(r, countKey); n > 0 {
-		r.Count = uint32(min(n, batch.MaxCount+1))
-	}
-	if r.Count > 0 && (r.Mode != protocol.ModeCast && r.Mode != protocol.ModeDeliver || attribute(r, applicationsKey) != "") {
-		return fmt.Errorf("a request of the kind %v cannot be a batch", r.Mode)
-	}
-	return batch.Check(r.Payload, r.Count)
 }
 
 // placeSingly places the messages of a batch one by one, and reports whether an application got any.

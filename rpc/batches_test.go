@@ -110,7 +110,7 @@ func TestABatchOfEventsIsUnpackedOnlyForApplicationsThatNeedThat(t *testing.T) {
 	s.receiveBatch("t", "dd")
 	s.wantReceived(recent, "?aa++bb+cc dd")
 	s.wantReceived(old, "?aa  bb")
-	old.Acknowledge(4)
+	old.addCredit(&starlingv1.Credit{EventBytes: 4})
 	s.wantReceived(old, "cc dd")
 	if s.eventBytes != 0 {
 		t.Errorf("the empty queues have %d bytes", s.eventBytes)
@@ -118,7 +118,9 @@ func TestABatchOfEventsIsUnpackedOnlyForApplicationsThatNeedThat(t *testing.T) {
 }
 
 func TestGapsAndCountersCountTheMessagesOfABatch(t *testing.T) {
-	s := batchService(t, func(c *Config) { c.EventBytes, c.QueueBytes, c.MessageMax = 1024, 1024, 1024 })
+	s := batchService(t, func(c *Config) {
+		c.EventBytes, c.QueueBytes, c.MessageMax, c.WhenSlow = 1024, 1024, 1024, WhenSlowSkip
+	})
 	a, large := s.batchApp(0), strings.Repeat("x", 900)
 	for _, topic := range []string{"t", "/m"} {
 		s.receiveBatch(topic, large)

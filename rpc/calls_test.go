@@ -248,7 +248,7 @@ func TestAnAbcastWhoseCallerIsGoneIsSentAnyway(t *testing.T) {
 		if err := <-result; !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
-		p, _ := s.inputs[0].(protocol.Publish)
+		p, _ := s.inputs[len(s.inputs)-2].(protocol.Publish) // before the cancellation
 		s.Handle(protocol.Published{Ref: p.Ref})
 		if g := s.Gauges(); g.Calls != 0 {
 			t.Errorf("after the end: %+v", g)

@@ -39,8 +39,10 @@ type Config struct {
 	// `overloaded`.
 	QueueBytes int
 	// EventBytes limits the messages of topics that wait for one application, and also those that it has received and not confirmed.
-	// Further messages are dropped, and the application receives a gap.
+	// Further messages are dropped, and the application receives a gap. Subscriptions that wait can have three times as much.
 	EventBytes int
+	// WhenSlow is what a subscription does by default if its application is too slow: WhenSlowWait or WhenSlowSkip.
+	WhenSlow string
 	// ReplyBytes limits the replies to one call. Further ones get the verdict `result_lost`. It also limits the results that wait for
 	// one application. An application that exceeds the limit is disconnected.
 	ReplyBytes int
@@ -79,7 +81,7 @@ type Listing = members.Listing
 func Defaults() Config {
 	return Config{
 		MessageMax: protocol.MaxPayload, CallsMax: 1024, AppCallsMax: 512, AppsMax: 256,
-		HandlersMax: 1024, QueueBytes: 32 << 20, EventBytes: 8 << 20, ReplyBytes: 64 << 20,
+		HandlersMax: 1024, QueueBytes: 32 << 20, EventBytes: 8 << 20, ReplyBytes: 64 << 20, WhenSlow: WhenSlowWait,
 	}
 }
 
@@ -106,7 +108,7 @@ func (c *Config) Check() error {
 
 // Revision is the revision of the API. Increase it when a request gets a field that an older sidecar must not ignore, and let the client
 // libraries check it.
-const Revision = 6
+const Revision = 7
 
 const (
 	// MetadataMax is the maximum number of key-value pairs that an application can add to a request.

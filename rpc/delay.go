@@ -1,118 +1,164 @@
 package rpc
 
 import (
+	"math"
 	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// A session sends casts and abcasts without waiting for the earlier ones. If one were refused because a limit is reached, the next one could
-// overtake it. So they wait in their order until they can start, and the sessions take turns. A message that waits for its receivers lets
-// messages for others pass.
+// A session sends casts and abcasts without waiting for the earlier ones. If one were refused because a limit is reached,
+// the next one could overtake it. So they wait until they can start, in a lane for each destination. The lanes of a session
+// take turns, and so do the sessions.
 
 const (
-	// delayedMax limits the bytes of the delayed messages of a session; the last one can exceed it. Then the session is not read until
-	// some have started. If it is too small, that also delays the replies of an application that publishes.
-	delayedMax = 4 << 20
+	// delayedMax limits the bytes of the delayed messages of a session; the last one can exceed it. Then the session is not
+	// read until some have started. An application with Hello.isolation limits each lane itself, and can have more.
+	delayedMax, delayedMaxIsolated = 4 << 20, 16 << 20
 	// delayedSize is the memory that a delayed message needs in addition to its content, in bytes.
 	delayedSize = 1024
-	// pairSize is the same for a pair of its metadata.
-	pairSize = 16
-	// lanesMax is the number of waiting topics, methods and nodes that a message of the same session can pass.
-	lanesMax = 8
+	// waitingEvery is the time between two frames Waiting.
+	waitingEvery = time.Second
+	// untilCallEnds is how long a message waits for the limit of calls. The end of a call ends it earlier.
+	untilCallEnds = time.Duration(math.MaxInt64)
 )
 
-// delays has the messages of a session that wait for a limit. Service.mu guards it.
+// delays has the messages of a session that wait. Service.mu guards it.
 type delays struct {
-	messages []*delayed // oldest first
+	lanes    []*lane // in the order of their turns
+	blocked  int     // the first lanes, which cannot start a message in this round
+	laneTo   map[destination]*lane
+	messages int
 	bytes    int
 	movedAt  time.Time     // when the last one started
 	room     chan struct{} // closed when one is removed; nil if nothing waits for that
+	waiting  *time.Timer   // sends Waiting; nil if it is not set
+}
+
+// destination is the node of a cast, or the address of an abcast.
+type destination struct {
+	node    peer.ID
+	address string
+}
+
+// lane has the delayed messages to one destination, the oldest first.
+type lane struct {
+	to       destination
+	messages []*delayed
+	movedAt  time.Time
 }
 
 type delayed struct {
 	*order
+
 	id    uint32
-	lane  castTarget // messages keep their order within it: a node for casts, and an address for abcasts
+	lane  *lane // nil when it no longer waits
 	since time.Time
 	bytes int
-	timer *time.Timer // for its timeout
-}
-
-// size returns the bytes of the content of a request.
-func (o *order) size() int {
-	r := &o.call.Request
-	n := len(r.Method) + len(r.ContentType) + len(r.Payload)
-	for _, pair := range r.Meta {
-		n += pairSize + len(pair.Key) + len(pair.Value)
-	}
-	return n
+	timer *time.Timer // nil if it has no timeout
 }
 
 // openCalls returns the number of calls that count for Config.AppCallsMax. The caller holds Service.mu.
-func (a *App) openCalls() int { return len(a.calls) - len(a.delays.messages) }
+func (a *App) openCalls() int { return len(a.calls) - a.delays.messages - a.sending }
 
-// obstacle reports whether a limit keeps a message from starting now, and how long that lasts. Zero means until a call has ended. The
-// caller holds Service.mu.
-func (a *App) obstacle(o *order) (lasts time.Duration, exists bool) {
-	s := a.svc
-	if a.openCalls() >= s.cfg.AppCallsMax || s.callsOf.Full(a.uid) {
-		return 0, true
+// isUnlimited reports whether a message has no timeout, and does not count as an open call.
+func (a *App) isUnlimited(o *order) bool { return a.isolates && o.oneWay }
+
+// wait returns 0 if a message can start now, and otherwise when to ask again at the latest. The caller holds Service.mu.
+func (a *App) wait(now time.Time, o *order) time.Duration {
+	s, open := a.svc, a.openCalls()
+	if a.isUnlimited(o) {
+		open = 2 * a.sending // so the user has calls left for other requests
 	}
-	if o.oneWay && s.casts != nil {
-		lasts = s.casts.Ahead(time.Now(), a.uid)
+	if open >= s.cfg.AppCallsMax || s.callsOf.Full(a.uid) {
+		return untilCallEnds
 	}
-	return lasts, lasts > 0
+	if pace := s.outbox.pace; o.oneWay && pace != nil && pace.Ahead(now, a.uid) > 0 {
+		return pace.Ahead(now, a.uid)
+	}
+	o.urgency.HasBacklog = a.eventLoad.Congested() || a.taskLoad.Congested()
+	return s.outbox.flowWait(now, o)
 }
 
 // mustWait reports whether a new call is a message that cannot start now. The caller holds Service.mu.
 func (a *App) mustWait(o *order) bool {
-	if o.kind != kindCast && o.kind != kindAbcast {
-		return false
-	}
-	_, exists := a.obstacle(o)
-	return exists || o.split != nil || len(a.svc.turns) > 0 || a.svc.flowWait(o, a) > 0
+	return o.isMessage() && (o.split != nil || len(a.svc.outbox.turns) > 0 || a.wait(time.Now(), o) > 0)
 }
 
 // delay adds a message to the waiting ones. The caller holds Service.mu.
 func (a *App) delay(o *order, id uint32) *api.Error {
-	s, d := a.svc, &delayed{order: o, id: id, since: time.Now(), bytes: delayedSize + o.size()}
+	d := &delayed{order: o, id: id, since: time.Now(), bytes: delayedSize + o.size()}
 	if err := a.checkID(id); err != nil {
 		return err
 	}
 	if !a.memory.Begin(d.bytes) {
 		return api.Errorf(api.Overloaded, "no memory for a message of %s: %v", sizeText(o.size()), a.memory)
 	}
-	if d.lane.method = o.address(); o.kind == kindCast {
-		d.lane = castTarget{node: o.call.Select.IDs[0]}
-	}
-	if n := len(a.delays.messages); n == 0 {
-		s.turns = append(s.turns, a)
-		s.resumeIn(0)
-	} else if a.delays.messages[n-1].lane != d.lane {
-		s.resumeIn(0)
-	}
-	a.delays.messages, a.delays.bytes = append(a.delays.messages, d), a.delays.bytes+d.bytes
+	d.lane = a.laneOf(o)
+	d.lane.messages = append(d.lane.messages, d)
+	a.delays.messages, a.delays.bytes = a.delays.messages+1, a.delays.bytes+d.bytes
 	a.calls[id] = func() { a.giveUp(d, "the call was canceled") }
-	d.timer = s.after(o.timeout-margin(o.timeout), func() {
-		// Without a confirmation, it waits as long as the messages before it make progress.
-		if left := o.timeout - margin(o.timeout) - time.Since(a.delays.movedAt); o.oneWay && left > 0 && d.timer != nil {
-			d.timer.Reset(left)
-			return
-		}
-		a.giveUp(d, "slow receivers, api.calls_max, api.app_calls_max or api.casts_per_second delayed the message until its timeout")
-	})
+	if !a.isUnlimited(o) {
+		d.timer = a.svc.after(o.timeout-margin(o.timeout), func() { a.timeOut(d) })
+	}
+	a.reportWaiting()
 	return nil
+}
+
+// laneOf returns the lane of a message, or adds it.
+func (a *App) laneOf(o *order) *lane {
+	w, to := &a.delays, destination{address: o.outgoing().Address()}
+	if o.kind == kindCast {
+		to = destination{node: o.call.Select.IDs[0]}
+	}
+	if l := w.laneTo[to]; l != nil {
+		return l
+	}
+	if len(w.lanes) == 0 {
+		w.laneTo, a.svc.outbox.turns = map[destination]*lane{}, append(a.svc.outbox.turns, a)
+		a.eventLoad.IsBlocked, a.taskLoad.IsBlocked = true, true
+	}
+	l := &lane{to: to}
+	w.laneTo[to], w.lanes = l, append(w.lanes, l)
+	a.svc.outbox.resumeIn(0)
+	return l
+}
+
+// reportWaiting sends Waiting while messages are delayed.
+func (a *App) reportWaiting() {
+	if !a.isolates || a.delays.waiting != nil {
+		return
+	}
+	a.delays.waiting = a.svc.after(waitingEvery, func() {
+		a.delays.waiting = nil
+		if a.delays.messages > 0 {
+			waiting := &starlingv1.ServerFrame_Waiting{Waiting: &starlingv1.Waiting{}}
+			a.put(item{frame: &starlingv1.ServerFrame{Frame: waiting}, size: frameSize})
+			a.reportWaiting()
+		}
+	})
+}
+
+// timeOut ends a message. Without a confirmation, it waits as long as the messages before it make progress.
+func (a *App) timeOut(d *delayed) {
+	left := d.timeout - margin(d.timeout) - time.Since(a.delays.movedAt)
+	if d.oneWay && left > 0 && d.lane != nil {
+		d.timer.Reset(left)
+		return
+	}
+	a.giveUp(d, "slow receivers, api.calls_max, api.app_calls_max or api.casts_per_second delayed the message until its timeout")
 }
 
 // giveUp ends a message if it still waits. Its error is not one after which client libraries send it again, behind later ones.
 func (a *App) giveUp(d *delayed, why string) {
-	if d.timer != nil {
+	if d.lane != nil {
 		a.undelay(d)
 		a.refuse(d.id, d.split.explain(api.Errorf(api.CallRefused, "nothing was sent: %s", why)))
-		a.svc.resumeIn(0)
+		a.svc.outbox.resumeIn(0)
 	}
 }
 
@@ -126,95 +172,92 @@ func (a *App) refuse(id uint32, err *api.Error) {
 
 // undelay removes a message from the waiting ones.
 func (a *App) undelay(d *delayed) {
-	w := &a.delays
-	if i := slices.Index(w.messages, d); i == 0 {
-		w.messages[0], w.messages = nil, w.messages[1:]
-	} else {
-		w.messages = slices.Delete(w.messages, i, i+1)
+	w, l := &a.delays, d.lane
+	d.lane, l.messages = nil, without(l.messages, d)
+	if len(l.messages) == 0 {
+		w.lanes = without(w.lanes, l)
+		delete(w.laneTo, l.to)
 	}
-	if len(w.messages) == 0 {
-		w.messages, a.svc.turns = nil, slices.DeleteFunc(a.svc.turns, func(b *App) bool { return b == a })
+	if len(w.lanes) == 0 {
+		w.laneTo, a.svc.outbox.turns = nil, without(a.svc.outbox.turns, a)
+		a.eventLoad.IsBlocked, a.taskLoad.IsBlocked = false, false
 	}
-	d.timer.Stop()
-	d.timer = nil
+	if d.timer != nil {
+		d.timer.Stop()
+	}
 	delete(a.calls, d.id)
 	a.memory.Give(d.bytes)
-	if w.bytes -= d.bytes; w.room != nil {
+	w.messages, w.bytes = w.messages-1, w.bytes-d.bytes
+	if w.room != nil {
 		close(w.room)
 		w.room = nil
 	}
 }
 
-// resumeIn sets the time at which delayed messages are tried again, if there are any. The caller holds s.mu.
-func (s *Service) resumeIn(wait time.Duration) {
-	switch {
-	case len(s.turns) == 0:
-	case s.resume == nil:
-		s.resume = s.after(wait, s.startDelayed)
+// without removes an element of a list. That is fast for the first and the last one.
+func without[T any](list []*T, element *T) []*T {
+	switch last := len(list) - 1; {
+	case last == 0:
+		return nil
+	case list[0] == element:
+		list[0] = nil
+		return list[1:]
+	case list[last] == element:
+		return slices.Delete(list, last, last+1)
 	default:
-		s.resume.Reset(wait)
+		i := slices.Index(list, element)
+		return slices.Delete(list, i, i+1)
 	}
 }
 
-// nextDelayed returns the first message that can start, or else how long that lasts. Zero means until a call has ended.
+// nextDelayed returns a message that can start, or nil. It also returns when to ask again for the lanes that it has passed.
 func (a *App) nextDelayed() (_ *delayed, soonest time.Duration) {
-	waiting := make([]castTarget, 0, lanesMax)
-	for _, d := range a.delays.messages {
-		if slices.Contains(waiting, d.lane) {
-			continue
+	w, now := &a.delays, time.Now()
+	for soonest = untilCallEnds; w.blocked < len(w.lanes); w.blocked++ {
+		l := w.lanes[w.blocked]
+		d := l.messages[0]
+		d.urgency.IsOverdue = !a.isUnlimited(d.order) && d.isOverdue(now.Sub(d.waitsSince()))
+		wait := a.wait(now, d.order)
+		if wait == 0 && d.lane != nil {
+			w.lanes, w.movedAt, l.movedAt = append(without(w.lanes, l), l), now, now
+			return d, soonest
 		}
-		lasts, limited := a.obstacle(d.order)
-		if !limited {
-			if lasts = a.svc.flowWait(d.order, a); lasts == 0 {
-				return d, 0
-			}
-		}
-		if lasts > 0 && (soonest == 0 || lasts < soonest) {
-			soonest = lasts
-		}
-		if waiting = append(waiting, d.lane); limited || len(waiting) == lanesMax {
-			break
-		}
+		soonest = min(soonest, wait)
 	}
 	return nil, soonest
 }
 
-// startDelayed starts delayed messages, one of each session in turn, until none can start.
-func (s *Service) startDelayed() {
-	var soonest time.Duration
-	for i := 0; i < len(s.turns); {
-		a := s.turns[i]
-		d, lasts := a.nextDelayed()
-		if d == nil {
-			if i++; lasts > 0 && (soonest == 0 || lasts < soonest) {
-				soonest = lasts
-			}
-			continue
-		}
-		s.turns = append(slices.Delete(s.turns, i, i+1), a)
-		a.delays.movedAt = time.Now()
-		if d.split != nil && a.startPart(d) {
-			continue
-		}
-		a.undelay(d)
-		if !d.oneWay {
-			d.timeout = max(d.timeout-time.Since(d.since), time.Millisecond)
-		}
-		if err := a.begin(d.order, d.id); err != nil {
-			a.refuse(d.id, d.split.explain(err))
-		}
+// waitsSince returns the time from which the timeout of a message counts.
+func (d *delayed) waitsSince() time.Time {
+	if d.oneWay {
+		return deadline.Later(d.since, d.lane.movedAt)
 	}
-	if soonest > 0 {
-		s.resumeIn(soonest)
+	return d.since
+}
+
+// startDelayed starts a message, or the next one of a batch that is split.
+func (a *App) startDelayed(d *delayed) {
+	if d.split != nil && a.startPart(d) {
+		return
+	}
+	a.undelay(d)
+	if !d.oneWay {
+		d.timeout = max(d.timeout-time.Since(d.since), time.Millisecond)
+	}
+	if err := a.begin(d.order, d.id); err != nil {
+		a.refuse(d.id, d.split.explain(err))
 	}
 }
 
 // awaitRoom waits while the session has too many delayed messages. They end with the session.
 func (a *App) awaitRoom() {
-	s := a.svc
+	s, limit := a.svc, delayedMax
+	if a.isolates { // a quarter of the memory leaves room for other sessions
+		limit = max(min(delayedMaxIsolated, int(s.cfg.Memory.Max()/4)), delayedMax)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for a.delays.bytes >= delayedMax {
+	for a.delays.bytes >= limit {
 		if a.delays.room == nil {
 			a.delays.room = make(chan struct{})
 		}

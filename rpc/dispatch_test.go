@@ -299,7 +299,7 @@ func TestBroadcastsReachSubscribersAndHandlers(t *testing.T) {
 	id := protocol.MsgID{Origin: nodeID(2), Seq: 1}
 	s.Handle(protocol.Deliver{ID: id, Body: protocol.CastBody{Method: "t", Payload: []byte("x")}})
 	s.Handle(protocol.Deliver{ID: id, Body: protocol.CastBody{Method: "other"}})
-	s.Handle(protocol.Deliver{ID: id, Body: protocol.CastBody{Method: methodTopic("m"), Payload: []byte("y")}})
+	s.Handle(protocol.Deliver{ID: id, Body: protocol.CastBody{Method: "/m", Payload: []byte("y")}})
 	s.Handle(protocol.Gap{Origin: nodeID(3), Stream: protocol.TopicStream("t"), Count: 4})
 	for _, app := range []*App{a, b} {
 		frames := s.take(app)
@@ -333,7 +333,7 @@ func TestASubscriberReceivesAGapWhenItsNodeJoins(t *testing.T) {
 	s.Handle(protocol.NeighborDown{Peer: nodeID(2), Link: 1})
 	s.Handle(protocol.NeighborDown{Peer: nodeID(3), Link: 2})
 	connect(2, 3)
-	wantGaps("after a new connection", 1)
+	wantGaps("after a new connection, on which the overlay learns what it has missed", 0)
 }
 
 func TestTheNodeAnnouncesWhatItServes(t *testing.T) {

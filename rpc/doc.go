@@ -1,6 +1,7 @@
 // Package rpc connects the local applications with the overlay. It makes the calls of applications, gives requests and messages
 // from other nodes to the applications that serve them, and limits what all of this costs. Its requests, results and frames are the
-// messages of package starlingv1. Package rpc/local transports them. Package rpc does not open sockets, does not store anything on
+// messages of package starlingv1. Package rpc/local transports them, and package rpc/delivery has the protocol of casts and abcasts
+// between nodes. Package rpc does not open sockets, does not store anything on
 // disk, and never makes the overlay wait for an application.
 //
 // An application's call goes to the overlay through [Mesh.Submit]. Results and requests arrive in [Service.Handle], on the event

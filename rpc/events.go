@@ -2,86 +2,182 @@ package rpc
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/flow"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// slackMax limits the bytes of processed events for which an application needs to send no Credit. A frame for each event would cost as
-// much as the event.
-const slackMax = 1 << 10
+// The events of an application wait in backlogs. With Hello.isolation, each topic has its own, so that a slow one delays,
+// slows down and loses only its own messages. Otherwise all topics share one. credit.go hands the events out.
 
-// overflow is a topic of which messages did not fit into the queue of an application. Its gap follows the events that were queued then.
-type overflow struct {
-	topic string
-	due   uint64 // a value of App.taken
+// backlog has the events that an application has not processed.
+type backlog struct {
+	flow.Account
+
+	topic  string              // empty if it is shared
+	events []*starlingv1.Event // that the application has not received
+	bytes  int                 // of these
+	passed int                 // turns that it has not used, because it had no credit
+
+	receipts []receipt // of the events that the application has received, the oldest first
+	handed   receipt   // their sum
+}
+
+const (
+	// sharedProgress is what an application must process within flow.Patience if its topics or methods share a backlog, in
+	// bytes. With less, one of them would stall the others, so its senders are no longer slowed down.
+	sharedProgress = 32 << 10
+	// waitingFactor multiplies the limit of a queue for messages that must not be lost, see flow.Load.
+	waitingFactor = 3
+)
+
+// backlogOf returns the backlog for the events of a topic, or adds it.
+func (a *App) backlogOf(topic string) *backlog {
+	if !a.isolates {
+		return a.backlogs[""]
+	}
+	b := a.backlogs[topic]
+	if b == nil {
+		b = &backlog{topic: topic}
+		a.backlogs[topic] = b
+		a.eventLoad.SetSkips(&b.Account, a.topics.of(topic)[topic].skips)
+	}
+	return b
 }
 
 // addEvent queues an event. It returns false if the event was dropped. A gap then reports the loss.
-func (a *App) addEvent(e *starlingv1.Event) bool {
-	s, size := a.svc, eventSize(e)
+func (a *App) addEvent(e *starlingv1.Event, from peer.ID) bool {
+	s, b, size := a.svc, a.backlogOf(e.GetTopic()), eventSize(e)
 	if e.GetGap() == 0 {
 		a.covered = 0
 		s.rates.add(e.GetTopic(), rateReceived, batch.Messages(e.GetCount()))
 	}
-	full := a.eventBytes > 0 && a.eventBytes+size > s.cfg.EventBytes
-	if a.missed[e.GetTopic()] > 0 || full || !s.makeRoom(a, size) || !a.memory.Take(size) {
-		a.miss(e)
+	if a.missed[e.GetTopic()] != nil || a.isFull(b, size) || !a.makeRoom(b, size) || !a.memory.Take(size) {
+		a.miss(b, e)
 		return false
 	}
-	a.events = append(a.events, e)
-	a.eventBytes += size
-	s.eventBytes += size
-	a.inbox.wake()
+	a.push(b, e)
+	if e.GetGap() == 0 {
+		s.courier.machine.Queued(time.Now(), &a.eventLoad, &b.Account, flow.Source{Node: from, Address: e.GetTopic()}, size)
+	}
 	return true
+}
+
+// addGap queues an event that reports lost messages.
+func (a *App) addGap(e *starlingv1.Event) { a.addEvent(e, peer.ID{}) }
+
+// isFull reports whether an event exceeds the limit of the application. Each backlog can always have its share of it.
+func (a *App) isFull(b *backlog, size int) bool {
+	limit := a.svc.cfg.EventBytes
+	if b.IsWaitedFor() {
+		limit *= waitingFactor
+	}
+	return b.bytes > 0 && a.eventBytes+size > limit && b.bytes+size > limit/len(a.backlogs)
+}
+
+func (a *App) push(b *backlog, e *starlingv1.Event) {
+	b.events, a.turns = append(b.events, e), append(a.turns, b)
+	a.countEvent(b, eventSize(e))
+	a.inbox.wake()
+}
+
+func (a *App) countEvent(b *backlog, bytes int) {
+	b.bytes += bytes
+	a.eventBytes += bytes
+	a.svc.eventBytes += bytes
 }
 
 func eventSize(e *starlingv1.Event) int { return len(e.GetPayload().GetData()) + frameSize }
 
-// miss counts a dropped event for the next gap of its topic.
-func (a *App) miss(e *starlingv1.Event) {
+// miss counts a dropped event in a gap. Further messages of the topic are dropped until the application has that gap.
+func (a *App) miss(b *backlog, e *starlingv1.Event) {
 	a.svc.countMany("dropped", "event_queue_full", batch.Messages(e.GetCount()))
 	if e.GetGap() == 0 {
 		a.svc.rates.add(e.GetTopic(), rateDropped, batch.Messages(e.GetCount()))
 	}
-	if a.missed[e.GetTopic()] == 0 {
-		a.overflows = append(a.overflows, overflow{e.GetTopic(), a.taken + uint64(len(a.events))})
-		a.inbox.wake()
+	gap := a.missed[e.GetTopic()]
+	if gap == nil {
+		gap = &starlingv1.Event{Topic: e.GetTopic(), Reason: "the application's event queue was full"}
+		a.missed[e.GetTopic()] = gap
+		a.memory.Add(frameSize)
+		a.push(b, gap)
 	}
-	a.missed[e.GetTopic()] = gapOf(uint64(a.missed[e.GetTopic()]) + uint64(max(e.GetGap(), e.GetCount(), 1)))
+	gap.Gap = gapOf(uint64(gap.GetGap()) + uint64(max(e.GetGap(), e.GetCount(), 1)))
 }
 
-// makeRoom keeps the events of all applications within a quarter of Config.Memory. Otherwise a few applications that do not read
-// theirs would use the memory for all calls. It drops the latest events of the applications with the longest queues, and returns
-// false if a is one of them.
-func (s *Service) makeRoom(a *App, size int) bool {
+// makeRoom keeps the events of all applications within a quarter of Config.Memory. Otherwise a few applications that do not
+// read theirs would use the memory for all calls. It drops the latest messages of the longest backlogs, and returns false
+// if b is one of them.
+func (a *App) makeRoom(b *backlog, size int) bool {
+	s := a.svc
 	share := int(s.cfg.Memory.Max() / 4)
 	for share > 0 && s.eventBytes > 0 && s.eventBytes+size > share {
-		longest := slices.MaxFunc(s.apps, func(b, c *App) int { return cmp.Compare(b.eventBytes, c.eventBytes) })
-		if longest.eventBytes <= a.eventBytes {
+		owner := slices.MaxFunc(s.apps, func(x, y *App) int { return cmp.Compare(x.eventBytes, y.eventBytes) })
+		longest := slices.MaxFunc(slices.Collect(maps.Values(owner.backlogs)), func(x, y *backlog) int {
+			return cmp.Compare(x.bytes, y.bytes)
+		})
+		if longest.bytes <= b.bytes || !owner.dropLastMessage(longest) {
 			return false
 		}
-		longest.dropLastEvent()
 	}
 	return true
 }
 
-func (a *App) dropLastEvent() {
-	s, last := a.svc, len(a.events)-1
-	e := a.events[last]
-	a.events[last] = nil
-	a.events = a.events[:last]
-	a.eventBytes -= eventSize(e)
-	s.eventBytes -= eventSize(e)
+// dropLastMessage returns false if the backlog has only gaps.
+func (a *App) dropLastMessage(b *backlog) bool {
+	for i, e := range slices.Backward(b.events) {
+		if e.GetGap() == 0 {
+			b.events = slices.Delete(b.events, i, i+1)
+			a.miss(b, e)
+			a.discard(b, e, queueFull(a))
+			return true
+		}
+	}
+	return false
+}
+
+// discard releases an event that has left its backlog without reaching the application.
+func (a *App) discard(b *backlog, e *starlingv1.Event, why protocol.Result) {
+	a.countEvent(b, -eventSize(e))
 	a.memory.Give(eventSize(e))
-	a.miss(e)
+	if e.GetGap() == 0 {
+		a.notify(&a.eventLoad, a.eventLoad.Remove(&b.Account, eventSize(e)))
+	}
 	if c := a.confirms[e.GetId()]; c != nil {
 		delete(a.confirms, e.GetId())
-		s.confirmed(c, queueFull(a))
+		a.confirmed(c, why)
 	}
+}
+
+// closeBacklog discards the events of a backlog, and releases its publishers.
+func (a *App) closeBacklog(b *backlog) {
+	events := b.events
+	b.events = nil
+	delete(a.backlogs, b.topic)
+	delete(a.missed, b.topic)
+	a.unconfirmed -= b.handed.bytes
+	a.notify(&a.eventLoad, a.eventLoad.SetSkips(&b.Account, true))
+	for _, e := range events {
+		a.discard(b, e, notExecuted(protocol.NoHandler, "the application "+a.name+" no longer subscribes to "+e.GetTopic()))
+	}
+}
+
+// missAll reports that messages of any topic may have been missed. The cost does not depend on the number of topics.
+func (a *App) missAll(reason string) {
+	a.gapForAll = reason
+	for topic, b := range a.backlogs {
+		if len(b.events) > 0 { // the gap for all topics overtakes these
+			a.addGap(&starlingv1.Event{Topic: topic, Gap: 1, Reason: reason})
+		}
+	}
+	a.inbox.wake()
 }
 
 func queueFull(a *App) protocol.Result {
@@ -89,74 +185,3 @@ func queueFull(a *App) protocol.Result {
 }
 
 func gapOf(n uint64) uint32 { return uint32(min(n, math.MaxUint32)) }
-
-// nextEvent returns the oldest event if the application has confirmed enough of the earlier ones, and otherwise nil.
-func (a *App) nextEvent() *starlingv1.Event {
-	if a.registering > 0 {
-		return nil
-	}
-	e := a.takeEvent()
-	if e == nil {
-		return nil
-	}
-	a.covered = 0
-	if topics := a.topics[protocol.TopicStream(e.GetTopic())]; topics[e.GetTopic()] {
-		topics[e.GetTopic()], e.EarlierUnknown = false, true
-	}
-	return e
-}
-
-// takeEvent returns the oldest event of the queue, or the gap for messages that did not fit into it.
-func (a *App) takeEvent() *starlingv1.Event {
-	if len(a.overflows) > 0 && (len(a.events) == 0 || a.overflows[0].due <= a.taken) {
-		topic := a.overflows[0].topic
-		gap := &starlingv1.Event{Topic: topic, Gap: a.missed[topic], Reason: "the application's event queue was full"}
-		delete(a.missed, topic)
-		if a.overflows = a.overflows[1:]; len(a.overflows) == 0 {
-			a.overflows = nil
-		}
-		return gap
-	}
-	if len(a.events) == 0 {
-		return nil
-	}
-	queued := a.events[0]
-	data, unpack := queued.GetPayload().GetData(), queued.GetCount() > 0 && !a.eventBatches
-	if unpack {
-		data, _, _ = batch.Cut(data)
-	}
-	if a.unacknowledged > a.slack && a.unacknowledged+len(data) > a.window {
-		return nil
-	}
-	e, freed := queued, eventSize(queued)
-	if unpack {
-		e = cutEvent(queued)
-	}
-	if unpack && queued.GetCount() > 0 {
-		freed -= eventSize(queued)
-	} else {
-		a.taken++
-		a.events[0] = nil
-		if a.events = a.events[1:]; len(a.events) == 0 {
-			a.events = nil
-		}
-	}
-	a.eventBytes -= freed
-	a.svc.eventBytes -= freed
-	a.handed += freed
-	a.unacknowledged += len(data)
-	a.unprocessed += min(len(data), 1) // there is no credit for an empty one
-	return e
-}
-
-// Acknowledge allows more events after the application has processed some. bytes is the size of their payloads.
-func (a *App) Acknowledge(bytes int) {
-	a.svc.mu.Lock()
-	defer a.svc.mu.Unlock()
-	before, left := a.eventBacklog(), max(0, a.unacknowledged-max(bytes, 0))
-	a.unprocessed, a.unacknowledged = int(int64(a.unprocessed)*int64(left)/int64(max(a.unacknowledged, 1))), left
-	a.notify(&a.eventLoad, a.eventLoad.Processed(before-a.eventBacklog(), a.eventBacklog()))
-	if len(a.events) > 0 || len(a.missed) > 0 {
-		a.inbox.wake()
-	}
-}

@@ -37,7 +37,7 @@ func (a *App) receive(f *starlingv1.ClientFrame) *api.Error {
 	case *starlingv1.ClientFrame_Cancel:
 		a.cancel(f.Cancel.GetId())
 	case *starlingv1.ClientFrame_Credit:
-		a.Acknowledge(int(f.Credit.GetEventBytes()))
+		a.addCredit(f.Credit)
 	case *starlingv1.ClientFrame_Register:
 		r := &starlingv1.Registered{Id: f.Register.GetId()}
 		if err := a.Register(f.Register); err != nil {
@@ -137,7 +137,11 @@ func (a *App) startCall(f *starlingv1.StartCall) *api.Error {
 // begin gives a call of the application to the overlay. The caller holds Service.mu.
 func (a *App) begin(o *order, id uint32) *api.Error {
 	s := a.svc
-	if err := a.admit(id); err != nil {
+	check := a.admit
+	if o.isMessage() { // it has waited for the limits
+		check = a.checkID
+	}
+	if err := check(id); err != nil {
 		return err
 	}
 	c, err := s.start(o, a, id, &a.inbox)
@@ -203,7 +207,7 @@ func (a *App) run(id uint32, method func(ctx context.Context, done *starlingv1.C
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(a.calls, id)
-		s.resumeIn(0)
+		s.outbox.resumeIn(0)
 		a.put(item{frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Done{Done: done}}, size: responseSize + codec.Size(done), held: taken()})
 	})
 	return nil

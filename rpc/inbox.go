@@ -87,7 +87,7 @@ func (s *Service) HoldResponse(ctx context.Context, uid uint32) (_ context.Conte
 
 // put queues a frame for the caller. A session is ended if its application does not read its results, because they must not be
 // dropped silently.
-func (s *Service) put(c *call, it item) {
+func (c *call) put(it item) {
 	if c.split != nil {
 		c.split.ended(it.frame.GetDone())
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -50,6 +51,16 @@ func (s *Service) membersChanged(out protocol.MembersChanged) {
 		}
 	}
 	s.Members.Changed(out.Changes)
+	if s.outbox.hasOld != s.courier.machine.HasOldMember() {
+		s.outbox.setPace()
+	}
+}
+
+func nodeName(roster *protocol.Roster, id peer.ID) string {
+	if m := roster.Get(id); m != nil {
+		return m.Entry.Name
+	}
+	return ""
 }
 
 // ListMembers returns the selected members.

@@ -207,7 +207,7 @@ func TestApplicationsThatHangLeaveMemoryForOthers(t *testing.T) {
 		return protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(2)}, Body: protocol.CastBody{Method: "t", Payload: []byte(large)}}
 	}
 	oneWay := func(protocol.CallID) protocol.Output {
-		return protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(2)}, Body: protocol.CastBody{Method: methodTopic("m"), Payload: []byte(large)}}
+		return protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(2)}, Body: protocol.CastBody{Method: "/m", Payload: []byte(large)}}
 	}
 	confirmed := func(id protocol.CallID) protocol.Output {
 		return protocol.Dispatch{ID: id, Budget: time.Second, Request: protocol.Request{Mode: protocol.ModeDeliverHandler, Method: "t", Payload: []byte(large)}}

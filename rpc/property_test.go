@@ -93,7 +93,7 @@ func (c *appsModel) cast(*rapid.T) {
 	c.casts++
 	c.Handle(protocol.Deliver{
 		ID:   protocol.MsgID{Origin: nodeID(2), Stream: 1, Seq: c.casts},
-		Body: protocol.CastBody{Method: methodTopic("m"), Payload: []byte{byte(c.casts >> 16), byte(c.casts >> 8), byte(c.casts)}},
+		Body: protocol.CastBody{Method: "/m", Payload: []byte{byte(c.casts >> 16), byte(c.casts >> 8), byte(c.casts)}},
 	})
 }
 

@@ -20,7 +20,7 @@ func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *api.Error) {
 	defer s.mu.Unlock()
 	if c := a.confirms[r.GetId()]; c != nil {
 		delete(a.confirms, r.GetId())
-		s.confirmed(c, result)
+		a.confirmed(c, result)
 		return false, nil
 	}
 	t := a.tasks[r.GetId()]

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"maps"
-	"strconv"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -11,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/flow"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -42,8 +42,8 @@ type order struct {
 	isPart   bool                  // it is one of them, and not the last
 	listing  bool                  // listTopics has made it
 
-	congested bool // its application has a backlog, see flow.Message
-	slowed    bool // flow control has made it wait
+	urgency flow.Urgency
+	slowed  bool // flow control has made it wait
 }
 
 // order checks a request and translates it.
@@ -164,6 +164,7 @@ func (s *Service) newOrder(kind string, r interface {
 	o := &order{kind: kind, timeout: DefaultTimeout, call: protocol.StartCall{Request: protocol.Request{
 		Mode: protocol.ModeCall, Method: name, ContentType: contentType, Payload: data, Meta: protocol.TagList(r.GetMetadata()),
 	}}}
+	o.call.Direct = s.cfg.Permit.ConcernsNodes(name)
 	o.call.Select.Draining = true // the target decides, because a terminating one accepts calls
 	if t, ok := r.(interface{ GetTimeout() string }); ok {
 		o.timeout, err = api.Duration("timeout", t.GetTimeout(), DefaultTimeout, MaxTimeout)
@@ -171,27 +172,9 @@ func (s *Service) newOrder(kind string, r interface {
 	return o, err
 }
 
-// Some fields of requests are only for package rpc on the target. They travel in the metadata, with names that applications cannot use.
-// So the overlay and the format of its messages stay the same when the API gets such a field.
-const (
-	// applicationsKey has the value of Selector.applications.
-	applicationsKey = api.BuiltInPrefix + "applications"
-	// othersKey is set in a broadcast that is not for the node of its sender.
-	othersKey = api.BuiltInPrefix + "others"
-	// placeKey has the number of an abcast, in its header and in its call.
-	placeKey = api.BuiltInPrefix + "place"
-	// sizeKey has the size of the payload of an abcast, in its header.
-	sizeKey = api.BuiltInPrefix + "size"
-	// castKey has the number of a cast, and afterKey that of the cast that it must not overtake.
-	castKey  = api.BuiltInPrefix + "cast"
-	afterKey = api.BuiltInPrefix + "after"
-	// afterCountKey has the number of messages of that cast, if it is a batch.
-	afterCountKey = api.BuiltInPrefix + "after_count"
-	// droppedKey has the number of earlier casts to the method that the sender has dropped.
-	droppedKey = api.BuiltInPrefix + "dropped"
-	// countKey has Request.Count of a call.
-	countKey = api.BuiltInPrefix + "count"
-)
+// applicationsKey has the value of Selector.applications. It travels in the metadata, with a name that applications cannot
+// use, because only package rpc on the target needs it.
+const applicationsKey = api.BuiltInPrefix + "applications"
 
 // set adds a field that travels in the metadata.
 func (o *order) set(key, value string) {
@@ -206,16 +189,6 @@ func attribute(r *protocol.Request, key string) string {
 		}
 	}
 	return ""
-}
-
-// numberAttribute returns a number that the caller's sidecar has set, or 0.
-func numberAttribute(r *protocol.Request, key string) uint64 {
-	if text := attribute(r, key); text != "" {
-		if n, err := strconv.ParseUint(text, 10, 64); err == nil {
-			return n
-		}
-	}
-	return 0
 }
 
 // metadata returns the metadata for the application.

@@ -64,7 +64,7 @@ func (s *Service) addVerdict(c *call, v *protocol.CallVerdict, nv *starlingv1.No
 	switch {
 	case c.kind == kindStream:
 		frame := &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Verdict{Verdict: &starlingv1.CallVerdict{Id: c.id, Verdict: nv}}}
-		s.put(c, item{frame: frame, size: frameSize + len(nv.GetPayload().GetData()), held: held})
+		c.put(item{frame: frame, size: frameSize + len(nv.GetPayload().GetData()), held: held})
 		held = 0
 	case nv.Extra:
 		c.extra = append(c.extra, nv)

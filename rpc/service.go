@@ -17,6 +17,7 @@ import (
 	"github.com/starlingmesh/starling/internal/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -54,14 +55,13 @@ type Service struct {
 	lastRef uint64
 	calls   map[uint64]*call
 	callsOf *quota.Users // open calls
-	casts   *quota.Pace  // nil: no limit
-	turns   []*App       // the applications with delayed messages; the first one is next
-	resume  *time.Timer  // starts delayed messages
+	courier *courier
+	outbox  outbox
 
 	apps    []*App // in the order in which they connected
 	appsOf  *quota.Users
 	methods map[string][]*App // the applications that serve a method
-	topics  map[string][]*App // the applications that subscribe to a topic
+	topics  topicIndex
 	tasks   map[protocol.CallID]*task
 	fanOuts map[protocol.CallID]*fanOut
 	missed  map[string]uint32 // see miss
@@ -70,10 +70,6 @@ type Service struct {
 	eventBytes int
 	expiry     *time.Timer
 	expires    time.Time // when expiry fires; zero if it is not set
-
-	ordering
-	backpressure
-	routing
 
 	counts       map[Counter]uint64
 	rates        rates
@@ -93,11 +89,12 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	}
 	s := &Service{
 		cfg: cfg, mesh: mesh, started: time.Now(),
-		calls: map[uint64]*call{}, backpressure: newBackpressure(mesh.Roster().Self), routing: newRouting(),
+		calls:   map[uint64]*call{},
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax),
-		methods: map[string][]*App{}, topics: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
-		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{}, ordering: newOrdering(),
+		methods: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
+		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{},
 	}
+	s.courier, s.outbox = newCourier(s), outbox{svc: s, slowed: slowdowns{}}
 	s.Members = members.New(mesh, members.Config{
 		Life: cfg.Life, Expected: cfg.Expected, Listing: cfg.Listing, MembersFile: cfg.MembersFile, Cluster: cfg.Cluster,
 		Announce: func() {
@@ -114,11 +111,8 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		Life: cfg.Life, Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags), Majority: s.Members.HasMajority,
 		Pauses: cfg.Pauses, AskAll: s.askForTurns, Panics: cfg.Panics,
 	})
-	s.setPace()
-	s.flowMembersChanged(nil)
-	if cfg.Listing != nil {
-		s.announce() // the first entry must show that the node is not established
-	}
+	s.outbox.setPace()
+	s.announce() // the first entry must show that the node has sent nothing, and whether it is established
 	return s, nil
 }
 
@@ -128,7 +122,8 @@ func (s *Service) Handle(out protocol.Output) {
 	s.Entries.Handle(out)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.followFlight(out) {
+	defer s.courier.run()
+	if s.courier.machine.Handle(time.Now(), out) {
 		return
 	}
 	switch out := out.(type) {
@@ -140,30 +135,14 @@ func (s *Service) Handle(out protocol.Output) {
 		s.callDone(out)
 	case protocol.CallRefused:
 		s.callRefused(out)
-	case protocol.Published:
-		s.published(out)
 	case protocol.Dispatch:
 		s.dispatch(&out)
 	case protocol.CancelDispatch:
 		s.cancelDispatch(out)
-	case protocol.Deliver:
-		s.receive(&out)
-		s.received(out.ID, out.Body.Count)
-	case protocol.Gap:
-		s.gap(out)
-		s.suspendFeeds(out)
-		s.skipped(out)
-	case protocol.Finished:
-		s.senderFinished(out)
 	case protocol.MembersChanged:
 		s.membersChanged(out)
-		s.sendersChanged(out.Changes)
-		s.flowMembersChanged(out.Changes)
 	case protocol.NeighborUp:
-		first := s.Members.NeighborUp(out)
-		if first {
-			s.connected()
-		}
+		s.Members.NeighborUp(out)
 	case protocol.NeighborDown:
 		s.Members.NeighborDown(out)
 	default:
@@ -179,9 +158,9 @@ func (s *Service) Close() {
 		s.finish(c, err)
 	}
 	for _, a := range slices.Clone(s.apps) {
-		s.detach(a, err)
+		a.detach(err)
 	}
-	s.moved()
+	s.courier.moved()
 	if s.expiry != nil {
 		s.expiry.Stop()
 	}
@@ -211,6 +190,18 @@ func (s *Service) Terminate() int {
 	return len(s.tasks) + len(s.fanOuts)
 }
 
+// after runs f with the lock after some time, unless the service is closed then.
+func (s *Service) after(wait time.Duration, f func()) *time.Timer {
+	return time.AfterFunc(wait, func() {
+		defer s.cfg.Panics.Recover()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if !s.closed {
+			f()
+		}
+	})
+}
+
 // observed reports whether the observer needs the steps of calls now. The caller holds s.mu.
 func (s *Service) observed() bool { return s.cfg.Observer != nil && s.cfg.Observer.Active() }
 
@@ -230,12 +221,13 @@ func (s *Service) announce() {
 	maps.DeleteFunc(s.missed, func(method string, _ uint32) bool { return len(s.methods[method]) == 0 })
 	groups, tags := s.profile(nil)
 	up := protocol.UpdateSelf{Zone: s.cfg.Zone, Tags: tags, Draining: s.draining || s.terminating, Handlers: sortedKeys(s.methods), Groups: groups}
+	up.Addresses = string(s.courier.machine.Addresses())
 	s.Members.Describe(&up)
 	for _, a := range s.apps {
 		up.Streams |= uint16(a.topics.streams())
 	}
 	for m := range s.methods {
-		up.Streams |= 1 << protocol.TopicStream(methodTopic(m))
+		up.Streams |= 1 << protocol.TopicStream(delivery.MethodAddress(m))
 	}
 	s.mesh.Submit(up)
 }

@@ -1,11 +1,13 @@
 package rpc
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/delivery"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -13,18 +15,29 @@ import (
 const topicsMax = 250_000
 
 // topicCost returns the memory for a subscription, in bytes.
-func topicCost(topic string) int { return 144 + len(topic) }
+func topicCost(topic string) int { return 160 + len(topic) }
 
-// streams is a set of broadcast streams. Bit i stands for stream i.
-type streams uint32
+// The values of Subscribe.when_slow.
+const (
+	WhenSlowWait = "wait"
+	WhenSlowSkip = "skip"
+)
 
-const allStreams streams = 1<<protocol.Streams - 1
+// subscriptions has the topics of an application, by stream.
+type subscriptions [protocol.Streams]map[string]subscription
 
-// subscriptions has the topics of an application, by stream. A value is true until the topic has had an event.
-type subscriptions [protocol.Streams]map[string]bool
+type subscription struct {
+	isNew bool // it has had no event
+	skips bool // it never slows down publishers
+}
+
+// of returns the topics in the stream of a topic.
+func (s *subscriptions) of(topic string) map[string]subscription {
+	return s[protocol.TopicStream(topic)]
+}
 
 func (s *subscriptions) has(topic string) bool {
-	_, ok := s[protocol.TopicStream(topic)][topic]
+	_, ok := s.of(topic)[topic]
 	return ok
 }
 
@@ -36,7 +49,7 @@ func (s *subscriptions) len() (n int) {
 }
 
 // streams returns the streams that have a topic.
-func (s *subscriptions) streams() (set streams) {
+func (s *subscriptions) streams() (set delivery.Streams) {
 	for i, topics := range s {
 		if len(topics) > 0 {
 			set |= 1 << i
@@ -59,17 +72,22 @@ func (s *subscriptions) list(most int) (names []string) {
 	return names
 }
 
-func (a *App) subscribe(topic string) {
-	if a.topics.has(topic) {
-		return
-	}
+// subscribe adds a topic, or changes whether it skips. Without Hello.isolation, that applies to all topics.
+func (a *App) subscribe(topic string, skips bool) {
 	stream := protocol.TopicStream(topic)
 	if a.topics[stream] == nil {
-		a.topics[stream] = map[string]bool{}
+		a.topics[stream] = map[string]subscription{}
 	}
-	a.topics[stream][topic], a.covered = true, 0
-	a.memory.Add(topicCost(topic))
-	updateIndex(a.svc.topics, a, nil, []string{topic})
+	old, exists := a.topics[stream][topic]
+	a.topics[stream][topic] = subscription{isNew: old.isNew || !exists, skips: skips}
+	if b := cmp.Or(a.backlogs[topic], a.backlogs[""]); b != nil {
+		a.notify(&a.eventLoad, a.eventLoad.SetSkips(&b.Account, skips))
+	}
+	if !exists {
+		a.covered = 0
+		a.memory.Add(topicCost(topic))
+		a.svc.topics.add(a, topic)
+	}
 }
 
 func (a *App) unsubscribe(topic string) {
@@ -77,14 +95,32 @@ func (a *App) unsubscribe(topic string) {
 		return
 	}
 	stream := protocol.TopicStream(topic)
-	if delete(a.topics[stream], topic); len(a.topics[stream]) == 0 {
+	delete(a.topics[stream], topic)
+	if len(a.topics[stream]) == 0 {
 		a.topics[stream] = nil
 	}
 	a.memory.Give(topicCost(topic))
-	updateIndex(a.svc.topics, a, []string{topic}, nil)
-	if len(a.svc.topics) == 0 {
-		a.svc.topics = map[string][]*App{} // a map does not shrink
+	a.svc.topics.remove(a, topic)
+	if b := a.backlogs[topic]; b != nil {
+		a.closeBacklog(b)
 	}
+}
+
+// skipsWith returns whether a value of when_slow means that messages are skipped.
+func (c *Config) skipsWith(whenSlow string) (bool, *api.Error) {
+	whenSlow = cmp.Or(whenSlow, c.WhenSlow)
+	if whenSlow != WhenSlowWait && whenSlow != WhenSlowSkip {
+		return false, api.Errorf(api.BadRequest, "when_slow is %.40q; it must be wait or skip", whenSlow)
+	}
+	return whenSlow == WhenSlowSkip, nil
+}
+
+// SetWhenSlow sets what the topics of Register do if the application is too slow. An empty value selects the default.
+func (a *App) SetWhenSlow(whenSlow string) (err *api.Error) {
+	a.svc.mu.Lock()
+	defer a.svc.mu.Unlock()
+	a.registerSkips, err = a.svc.cfg.skipsWith(whenSlow)
+	return err
 }
 
 // setTopics replaces all subscriptions.
@@ -92,7 +128,7 @@ func (a *App) setTopics(names []string) {
 	wanted := make(map[string]bool, len(names))
 	for _, topic := range names {
 		wanted[topic] = true
-		a.subscribe(topic)
+		a.subscribe(topic, a.registerSkips)
 	}
 	for _, topics := range a.topics {
 		for topic := range topics {
@@ -133,67 +169,97 @@ func (a *App) checkRoom(total int, names ...string) *api.Error {
 	return nil
 }
 
+// sessionLost is the reason of the gap for a resumed subscription.
+const sessionLost = "the connection to the sidecar was lost; messages may have been missed"
+
 // changeTopics handles the frame Subscribe.
 func (a *App) changeTopics(f *starlingv1.Subscribe) {
 	s, r := a.svc, &starlingv1.Registered{Id: f.GetId()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch n := max(len(f.GetAdd()), len(f.GetRemove())); {
-	case a.gone != nil:
+	if a.gone != nil {
 		return
-	case n > namesMax:
-		s.count("refused", string(api.BadRequest))
-		r.Failure = api.Errorf(api.BadRequest, "Subscribe has %d topics; the maximum for one frame is %d", n, namesMax).Failure()
-	default:
-		before := a.topics.streams()
-		for _, topic := range f.GetRemove() {
-			a.unsubscribe(topic)
-		}
-		for _, topic := range f.GetAdd() {
-			if err := a.addTopic(topic, f.GetResume()); err != nil {
-				s.count("refused", string(err.Reason))
-				r.Refused = append(r.Refused, &starlingv1.RefusedTopic{Topic: topic, Failure: err.Failure()})
-			}
-		}
-		if a.topics.streams() != before {
-			s.announce()
-		}
 	}
-	s.afterJoining(f.GetAdd(), f.GetResume(), func() {
+	if err := a.applyTopics(f, r); err != nil {
+		s.count("refused", string(err.Reason))
+		r.Failure = err.Failure()
+	}
+	// The one gap for all topics follows when they are in effect, so it covers everything before.
+	hasOneGap := f.GetResume() && a.isolates
+	if hasOneGap {
+		a.gapForAll, a.isResuming = sessionLost, f.GetMore()
+		a.registering++
+	}
+	s.courier.subscribe(f.GetAdd(), f.GetResume() && !hasOneGap, func() {
+		if hasOneGap {
+			a.endRegistering()
+		}
 		if r.GetId() != 0 {
-			a.put(item{frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: r}}, size: 4*frameSize + codec.Size(r)})
+			frame := &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: r}}
+			a.put(item{frame: frame, size: 4*frameSize + codec.Size(r)})
 		}
 	})
 }
 
-func (a *App) addTopic(topic string, resume bool) *api.Error {
-	if !a.topics.has(topic) {
-		if err := a.checkTopic(topic); err != nil {
-			return err
-		}
-		if err := a.checkRoom(a.topics.len()+1, topic); err != nil {
-			return err
-		}
-		a.subscribe(topic)
+// applyTopics removes and adds topics. It adds those that it refuses to the response.
+func (a *App) applyTopics(f *starlingv1.Subscribe, response *starlingv1.Registered) *api.Error {
+	if n := max(len(f.GetAdd()), len(f.GetRemove())); n > namesMax {
+		return api.Errorf(api.BadRequest, "Subscribe has %d topics; the maximum for one frame is %d", n, namesMax)
 	}
-	if resume {
-		a.addEvent(&starlingv1.Event{Topic: topic, Gap: 1, Reason: "the connection to the sidecar was lost; messages may have been missed"})
+	skips, err := a.svc.cfg.skipsWith(f.GetWhenSlow())
+	if err != nil {
+		return err
+	}
+	before := a.topics.streams()
+	for _, topic := range f.GetRemove() {
+		a.unsubscribe(topic)
+	}
+	for _, topic := range f.GetAdd() {
+		if err := a.checkNewTopic(topic); err != nil {
+			a.svc.count("refused", string(err.Reason))
+			response.Refused = append(response.Refused, &starlingv1.RefusedTopic{Topic: topic, Failure: err.Failure()})
+			continue
+		}
+		a.subscribe(topic, skips)
+		if f.GetResume() && !a.isolates {
+			a.addGap(&starlingv1.Event{Topic: topic, Gap: 1, Reason: sessionLost})
+		}
+	}
+	if a.topics.streams() != before {
+		a.svc.announce()
 	}
 	return nil
 }
 
-// updateIndex removes the application from the lists of the old names and adds it to those of the new ones. It replaces the lists,
-// because an application can be detached while another function iterates over one of them.
-func updateIndex(index map[string][]*App, a *App, old, names []string) {
-	for _, n := range old {
-		rest := slices.DeleteFunc(slices.Clone(index[n]), func(b *App) bool { return b == a })
-		if len(rest) == 0 {
-			delete(index, n)
-		} else {
-			index[n] = rest
-		}
+func (a *App) checkNewTopic(topic string) *api.Error {
+	if a.topics.has(topic) {
+		return nil
 	}
-	for _, n := range names {
-		index[n] = append(slices.Clip(index[n]), a)
+	if err := a.checkTopic(topic); err != nil {
+		return err
+	}
+	return a.checkRoom(a.topics.len()+1, topic)
+}
+
+// awaitRoutes waits until the topics of a Register are in effect. The application gets no events meanwhile, because old
+// client libraries report the gap after a lost connection before the first event.
+func (a *App) awaitRoutes(topics []string) {
+	joined := make(chan struct{})
+	a.svc.mu.Lock()
+	a.svc.courier.subscribe(topics, false, func() {
+		a.endRegistering()
+		close(joined)
+	})
+	a.svc.mu.Unlock()
+	select {
+	case <-joined:
+	case <-a.ctx.Done():
+	}
+}
+
+func (a *App) endRegistering() {
+	a.registering--
+	if len(a.turns) > 0 || a.gapForAll != "" {
+		a.inbox.wake()
 	}
 }

@@ -73,8 +73,8 @@ func TestAnApplicationCanHaveATopicForEachRoom(t *testing.T) {
 		t.Errorf("the status lists %d of %d topics", len(app.GetTopics()), app.GetTopicCount())
 	}
 	a.Detach(api.ErrShuttingDown())
-	if len(s.topics) != 0 || s.cfg.Memory.Used() != 0 {
-		t.Errorf("%d topics and %d bytes remain", len(s.topics), s.cfg.Memory.Used())
+	if len(s.topics.apps) != 0 || s.cfg.Memory.Used() != 0 {
+		t.Errorf("%d topics and %d bytes remain", len(s.topics.apps), s.cfg.Memory.Used())
 	}
 }
 

@@ -241,17 +241,17 @@ func (s *Service) ownTopics(r *topicsQuestion) *starlingv1.ListTopicsResponse {
 	}
 	if names := r.Topics; len(names) > 0 {
 		for _, name := range unique(names[:min(len(names), listMax)]) {
-			consider(name, len(s.topics[name]), s.rates[name])
+			consider(name, len(s.topics.apps[name]), s.rates[name])
 		}
 		return out
 	}
 	measured := make(map[string]bool, len(s.rates))
 	for name, m := range s.rates {
 		measured[name] = true
-		consider(name, len(s.topics[name]), m)
+		consider(name, len(s.topics.apps[name]), m)
 	}
 	n := 0
-	for name, subscribers := range s.topics {
+	for name, subscribers := range s.topics.apps {
 		if !measured[name] {
 			consider(name, len(subscribers), nil)
 		}

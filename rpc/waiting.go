@@ -73,7 +73,7 @@ func (a *App) Reject(id uint32, why string) {
 	result := notExecuted(protocol.Rejected, why)
 	if c := a.confirms[id]; c != nil {
 		delete(a.confirms, id)
-		s.confirmed(c, result)
+		a.confirmed(c, result)
 	}
 	if t := a.tasks[id]; t != nil {
 		s.endTask(t)

@@ -202,8 +202,12 @@ type API struct {
 	// verdict overloaded. Must not be less than message_max.
 	QueueBytes Size `yaml:"queue_bytes" range:"1MiB..4GiB"`
 	// Maximum total size of the topic messages that wait for one application. Further messages are dropped, and the application
-	// is notified how many it missed.
+	// is notified how many it missed. Subscriptions that wait can have three times as much.
 	EventBytes Size `yaml:"event_bytes" range:"1KiB..4GiB"`
+	// What happens if an application is slower than the publishers of its topic, unless its subscription decides that. With
+	// wait, the publishers are slowed down, and it loses nothing. With skip, it slows down nobody, and gets a gap when its
+	// queue is full.
+	SlowSubscribers string `yaml:"slow_subscribers" oneof:"wait,skip"`
 	// Maximum total size of the replies to one call. Further replies are dropped and get the verdict result_lost. An
 	// application that leaves more than this unread is disconnected. Must not be less than message_max.
 	ReplyBytes Size `yaml:"reply_bytes" range:"1MiB..4GiB"`
@@ -301,6 +305,7 @@ func Default() Config {
 			MessageMax: Size(calls.MessageMax), CallsMax: calls.CallsMax, AppCallsMax: calls.AppCallsMax,
 			CastsPerSecond: calls.CastsPerSecond, ApplicationsMax: calls.AppsMax, HandlersMax: calls.HandlersMax,
 			QueueBytes: Size(calls.QueueBytes), EventBytes: Size(calls.EventBytes), ReplyBytes: Size(calls.ReplyBytes),
+			SlowSubscribers: calls.WhenSlow,
 		},
 		Log:     Log{Level: "info", Format: "text"},
 		Tracing: Tracing{Sample: 1},

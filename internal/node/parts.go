@@ -104,6 +104,7 @@ func rpcConfig(c config.Config, version string, budget *memory.Budget, expected 
 		MessageMax: int(a.MessageMax), CallsMax: a.CallsMax, AppCallsMax: a.AppCallsMax, CastsPerSecond: a.CastsPerSecond,
 		AppsMax: a.ApplicationsMax, HandlersMax: a.HandlersMax,
 		QueueBytes: int(a.QueueBytes), EventBytes: int(a.EventBytes), ReplyBytes: int(a.ReplyBytes),
+		WhenSlow: a.SlowSubscribers,
 	}
 }
 

@@ -3,7 +3,7 @@
 //
 //	Window    on the sender     limits the broadcasts that some node has not received yet
 //	Targets   on the sender     limits the messages in open calls to each node
-//	Load      on the receiver   watches the backlog of an application, and holds back its senders
+//	Load      on the receiver   watches the backlog of each topic of an application, and holds back its senders
 //	Holds     on the sender     has what the Loads of all nodes allow
 //
 // Window and Targets protect sidecars and the network. They also limit what still arrives after a Load has sent a hold. Load and Holds

@@ -180,36 +180,70 @@ const mark = 1 << 20
 
 var busy = Source{fast, "busy"}
 
+// congestedLoad returns a Load in which one account has just held back the source busy.
+func congestedLoad(t *testing.T, progressMin int) (*Load, *Account) {
+	t.Helper()
+	l, a := &Load{Limit: 8 * mark}, &Account{ProgressMin: progressMin}
+	wantNotices(t, "below the mark", l.Add(a, busy, mark))
+	wantNotices(t, "above the mark", l.Add(a, busy, mark/4), Notice{Source: busy, HasRoom: true})
+	return l, a
+}
+
 func TestALoadHoldsBackBusySourcesWhileItIsCongested(t *testing.T) {
-	l := Load{Mark: mark}
-	wantNotices(t, "below the mark", l.Add(busy, chunk, mark))
-	wantNotices(t, "above the mark", l.Add(busy, chunk, mark+1), Notice{Source: busy})
-	wantNotices(t, "held back", l.Add(busy, chunk, 2*mark))
-	wantNotices(t, "a quiet topic", l.Add(Source{fast, "quiet"}, 100, 2*mark))
+	l, a := congestedLoad(t, 0)
+	wantNotices(t, "held back", l.Add(a, busy, chunk))
+	wantNotices(t, "a quiet topic", l.Add(a, Source{fast, "quiet"}, 100))
+	wantNotices(t, "another account", l.Add(&Account{}, Source{fast, "other"}, mark/2))
 	for range 3 * patienceTicks {
-		l.Processed(chunk, mark)
-		wantNotices(t, "with progress", l.Tick(), Notice{Source: busy, Allow: chunk / 2})
+		l.Add(a, busy, chunk)
+		l.Processed(a, chunk)
+		wantNotices(t, "with progress", l.Tick(), Notice{Source: busy, Allow: chunk / 2, HasRoom: true})
 	}
-	wantNotices(t, "drained", l.Processed(chunk, mark/2-1), Notice{Source: busy, Release: true})
+	wantNotices(t, "drained", l.Processed(a, mark), Notice{Source: busy, Release: true})
+}
+
+func TestAnAccountThatSkipsHoldsBackNobody(t *testing.T) {
+	l, a := congestedLoad(t, 0)
+	wantNotices(t, "it begins to skip", l.SetSkips(a, true), Notice{Source: busy, Release: true})
+	wantNotices(t, "it is full", l.Add(a, busy, 8*mark))
+	wantNotices(t, "its backlog does not count for others", l.Add(&Account{}, Source{fast, "other"}, mark))
 }
 
 func TestALoadHoldsBackANodeThatSpreadsItsMessagesOverManyTopics(t *testing.T) {
-	l, notices := Load{Mark: mark}, []Notice(nil)
-	for i := range 10 * addressesMax {
-		notices = append(notices, l.Add(Source{fast, fmt.Sprint(i)}, 100, 2*mark)...)
+	l, a := congestedLoad(t, 0)
+	l.Add(a, busy, mark)
+	var notices []Notice
+	for i := range 10 * sourcesMax {
+		notices = append(notices, l.Add(a, Source{fast, fmt.Sprint(i)}, 100)...)
 	}
-	if wantNotices(t, "many topics", notices, Notice{Source: Source{Node: fast}}); len(l.fed) > addressesMax+1 {
-		t.Errorf("%d sources are counted", len(l.fed))
+	if len(notices) != sourcesMax || notices[sourcesMax-1].Source != (Source{Node: fast}) {
+		t.Errorf("there are %d notices; want %d, and the last one for the whole node", len(notices), sourcesMax)
 	}
 }
 
+func TestOnlyAnApplicationWithoutProgressOffersItsReserve(t *testing.T) {
+	l, a := congestedLoad(t, 0)
+	l.IsBlocked = true
+	for range patienceTicks*blockedFactor - 1 {
+		notices := l.Tick()
+		if len(notices) != 1 || notices[0].Reserve <= 0 || a.Backlog()+notices[0].Reserve > 2*l.Limit {
+			t.Fatalf("with a backlog of %d, the notices are %v", a.Backlog(), notices)
+		}
+		l.Add(a, busy, notices[0].Reserve-1)
+		l.Remove(a, notices[0].Reserve/2)
+	}
+	wantNotices(t, "it hangs", l.Tick(), Notice{Source: busy, Release: true})
+}
+
 func TestAnApplicationThatCrawlsStallsItsSourcesOnceAndCanRecover(t *testing.T) {
-	l := Load{Mark: mark}
+	const progressMin = 32 << 10
+	l, a := congestedLoad(t, progressMin)
 	held := func(ticks, processed int) (n int) {
 		for range ticks {
-			l.Add(busy, chunk, 2*mark)
-			l.Processed(processed, 2*mark)
-			n += len(l.held)
+			l.Add(a, busy, max(processed, quietBytes))
+			l.Remove(a, max(quietBytes-processed, 0))
+			l.Processed(a, processed)
+			n += len(a.held)
 			l.Tick()
 		}
 		return n
@@ -244,17 +278,21 @@ func TestAHoldPassesWhatIsAllowedAndExpires(t *testing.T) {
 		t.Error("an allowed message waits")
 	}
 	h.Send(now, m, chunk)
-	if now = now.Add(cycleEvery); !waits(m) || waits(Message{Address: "busy", Congested: true}) {
-		t.Error("only a sender with a backlog may pass")
+	handler, overdue := m, m
+	handler.HasBacklog, overdue.IsOverdue = true, true
+	if !waits(m) || !waits(handler) || !waits(overdue) {
+		t.Error("a message passes although the receiver has offered no room")
 	}
-	for range trickleEvery / TickEvery {
-		now = now.Add(TickEvery)
-		h.Notice(now, by, Notice{Source: busy})
+	h.Notice(now, by, Notice{Source: busy, Reserve: 1, HasRoom: true})
+	for _, urgent := range []Message{handler, overdue} {
+		if !waits(m) || waits(urgent) {
+			t.Errorf("only %+v may use the room", urgent)
+		}
+		h.Send(now, urgent, chunk)
+		if !waits(urgent) {
+			t.Errorf("%+v passes twice", urgent)
+		}
 	}
-	if waits(m) {
-		t.Error("a renewed hold lets nothing pass")
-	}
-	h.Send(now, m, chunk)
 	if now = now.Add(Patience); waits(m) || h.Expire(now) {
 		t.Error("the hold has not expired")
 	}

@@ -24,9 +24,10 @@ type Holder struct {
 
 type hold struct {
 	Holder
-	allowed  int // bytes; negative after a large message
-	until    time.Time
-	passedAt time.Time // of the last message
+	allowed int // bytes; negative after a large message
+	reserve int // see Notice; negative after a large message
+	hasRoom bool
+	until   time.Time
 }
 
 const (
@@ -34,11 +35,8 @@ const (
 	holdsMax = 4096
 	// allowedMax limits the bytes that a source can save up.
 	allowedMax = windowMin
-	// trickleEvery is the time after which one message passes any hold, so that senders do not time out.
-	trickleEvery = 2 * time.Second
-	// A sender that has a backlog itself may publish from its handler, and so wait for itself, or for an application that waits for it.
-	// It can send cycleBytes every cycleEvery, so that it does not count as one that hangs.
-	cycleEvery, cycleBytes = Patience / 10, 64 << 10
+	// OverdueAfter is the time without progress after which a message that would fail at its timeout is overdue.
+	OverdueAfter = 2 * time.Second
 )
 
 // Notice handles a notice of a holder.
@@ -49,15 +47,17 @@ func (h *Holds) Notice(now time.Time, by Holder, n Notice) {
 	case i >= 0 && n.Release:
 		list[i].until = now
 	case i >= 0 && now.Before(list[i].until):
-		list[i].allowed, list[i].until = min(list[i].allowed+n.Allow, allowedMax), now.Add(Patience)
+		o := list[i]
+		o.allowed, o.reserve = min(o.allowed+n.Allow, allowedMax), min(o.reserve, 0)+n.Reserve
+		o.hasRoom, o.until = n.HasRoom, now.Add(Patience)
 	case n.Release:
 	case i >= 0:
-		*list[i] = hold{by, n.Allow, now.Add(Patience), now}
+		*list[i] = hold{by, n.Allow, n.Reserve, n.HasRoom, now.Add(Patience)}
 	case h.count < holdsMax:
 		if h.byAddress == nil {
 			h.byAddress = map[string][]*hold{}
 		}
-		h.byAddress[n.Address] = append(list, &hold{by, n.Allow, now.Add(Patience), now})
+		h.byAddress[n.Address] = append(list, &hold{by, n.Allow, n.Reserve, n.HasRoom, now.Add(Patience)})
 		h.count++
 	}
 }
@@ -75,9 +75,15 @@ func (h *Holds) Expire(now time.Time) bool {
 
 // Message describes a message for Holds.
 type Message struct {
-	Address   string
-	To        []peer.ID // nil: any node
-	Congested bool      // the sending application has a backlog itself
+	Address string
+	To      []peer.ID // nil: any node
+	Urgency
+}
+
+// Urgency has the reasons for which a message can use the spare room of a receiver.
+type Urgency struct {
+	HasBacklog bool // the sending application has one, so a handler may wait for the message
+	IsOverdue  bool // see OverdueAfter
 }
 
 // each calls f with the holds that concern a message.
@@ -96,12 +102,9 @@ func (h *Holds) each(now time.Time, m Message, f func(*hold)) {
 
 // Wait returns how long a message must wait at most unless a notice arrives, and for which holder.
 func (h *Holds) Wait(now time.Time, m Message) (wait time.Duration, by Holder) {
-	every := trickleEvery
-	if m.Congested {
-		every = cycleEvery
-	}
 	h.each(now, m, func(o *hold) {
-		if left := min(o.until.Sub(now), o.passedAt.Add(every).Sub(now)); o.allowed <= 0 && left > wait {
+		passes := o.allowed > 0 || m.HasBacklog && o.reserve > 0 || m.IsOverdue && o.hasRoom
+		if left := o.until.Sub(now); !passes && left > wait {
 			wait, by = left, o.Holder
 		}
 	})
@@ -111,11 +114,13 @@ func (h *Holds) Wait(now time.Time, m Message) (wait time.Duration, by Holder) {
 // Send counts a message that did not have to wait.
 func (h *Holds) Send(now time.Time, m Message, bytes int) {
 	h.each(now, m, func(o *hold) {
-		if o.allowed <= 0 {
-			if o.allowed = 0; m.Congested {
-				o.allowed = cycleBytes
-			}
+		switch {
+		case o.allowed > 0:
+			o.allowed -= bytes
+		case m.HasBacklog && o.reserve > 0:
+			o.reserve -= bytes
+		default: // it is overdue, and the next notice shows whether there is still room
+			o.hasRoom = false
 		}
-		o.allowed, o.passedAt = o.allowed-bytes, now
 	})
 }

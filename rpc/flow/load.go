@@ -6,22 +6,40 @@ import (
 	"github.com/starlingmesh/starling/overlay/peer"
 )
 
-// Load watches the backlog of one queue of an application. Above a mark, it holds back the sources that fill the queue, and lets them
-// send half of what the application processes. Below half of the mark, it releases them. It also releases them if the application hangs.
+// Load watches the backlog of one queue of an application. The backlog is divided into accounts, usually one for each topic.
+// If an account has too much, the Load holds back the sources that fill it, and lets them send half of what the application
+// processes there. It releases them when the backlog has shrunk, or if the account hangs.
 type Load struct {
-	// Mark is the backlog in bytes above which sources are held back.
-	Mark int
+	// Limit is the size of the queue in bytes. The queue must be able to take three times as much from sources that are
+	// waited for, because messages are on their way when a hold begins.
+	Limit int
+	// IsBlocked means that a message of the application waits for its receivers. Its handlers may wait for that message.
+	IsBlocked bool
 
+	// all is the sum of the accounts that are waited for. It holds back whole nodes, if there are too many sources.
+	all       Account
+	accounts  int        // those of them that have a backlog
+	congested []*Account // the oldest first
+	sources   int        // that the congested accounts hold back
+	ticks     int
+}
+
+// Account is the backlog of one topic, or of all topics or methods of an application that does not keep them apart.
+type Account struct {
+	// ProgressMin is the number of bytes that must be processed within Patience. With less, the account hangs.
+	ProgressMin int
+
+	backlog   int
+	skips     bool
 	congested bool
-	fed       map[Source]int // recent bytes of the sources that are not held back
+	recent    map[Source]int // bytes of the sources that are not held back
 	held      []Source
 	processed int // bytes since the last tick
 	progress  int // bytes since idle was reset
 	idle      int // ticks without enough progress
-	ticks     int
 
 	hangs   bool
-	penalty int // ticks until an application that hangs again can slow down its senders
+	penalty int // ticks until an account that hangs again can slow down its sources
 	rest    int // what is left of the penalty
 }
 
@@ -34,96 +52,197 @@ type Source struct {
 // Notice is a message for a source: it may send Allow more bytes, or any number if Release is set.
 type Notice struct {
 	Source
+
 	Allow   int
 	Release bool
+	// Reserve is the number of further bytes that applications with a backlog may send until the next notice.
+	Reserve int
+	// HasRoom means that a message may pass instead of running into its timeout.
+	HasRoom bool
 }
 
 const (
+	// MessageSize is what a message counts in addition to its payload, in bytes.
+	MessageSize = 64
 	// TickEvery is the time between two calls of Load.Tick.
 	TickEvery = Patience / patienceTicks
 	// The patience is counted in ticks, so that it does not pass while the sidecar itself stands still.
 	patienceTicks = 5
-	// progressMin is the number of bytes that an application must process within Patience. A slower one counts as one that hangs.
-	progressMin = 32 << 10
-	// penaltyMax limits the penalty, in ticks.
+	// blockedFactor multiplies the patience with an application that waits for its own receivers. It is not infinite,
+	// because that would allow a deadlock of applications that wait for each other.
+	blockedFactor = 10
+	// penaltyMax limits the penalty and the patience, in ticks.
 	penaltyMax = 60 * patienceTicks
 
-	// busyAddress and busyNode are the bytes within Patience from which a source is held back. So quiet topics are not.
-	busyAddress, busyNode = 16 << 10, 256 << 10
-	// addressesMax limits the addresses that are counted, and heldMax those that are held back. Beyond that, only whole nodes are.
-	addressesMax, heldMax = 1024, 64
+	// markMax limits the backlog above which sources are held back, in bytes. If it is too small, a fast application runs
+	// out of messages while its sources wait. If it is too large, the messages of a slow one are old.
+	markMax = 1 << 20
+	// quietBytes is the number of bytes within Patience below which a source is held back only at twice the mark.
+	quietBytes = 16 << 10
+	// recentMax limits the sources that are counted, and sourcesMax those that are held back. Beyond that, whole nodes are.
+	recentMax, sourcesMax = 1024, 256
 )
 
-// Congested reports whether the backlog has exceeded the mark and has not fallen below half of it. Tick must be called while it is true.
-func (l *Load) Congested() bool { return l.congested }
+// Backlog returns the bytes that the application has not processed.
+func (a *Account) Backlog() int { return a.backlog }
 
-// Hangs reports whether the application is congested and too slow to be waited for.
-func (l *Load) Hangs() bool { return l.hangs }
+// IsWaitedFor reports whether the account slows down its sources. Otherwise its messages are dropped when the queue is full.
+func (a *Account) IsWaitedFor() bool { return !a.skips && !a.hangs }
 
-// Add handles a message that has arrived for the application. The backlog includes it.
-func (l *Load) Add(from Source, bytes, backlog int) []Notice {
-	if !l.congested && backlog > l.Mark {
-		l.congested, l.fed = true, map[Source]int{}
+// Congested reports whether an account has too much backlog. Tick must be called while it is true.
+func (l *Load) Congested() bool { return len(l.congested) > 0 }
+
+func (l *Load) mark() int { return min(markMax, l.Limit/4) }
+
+// share returns the backlog above which an account is congested. All shares together are at most half of the queue.
+func (l *Load) share() int { return min(l.mark(), l.Limit/2/max(l.accounts, 1)) }
+
+// count adds an account to the sums, or with a negative sign removes it.
+func (l *Load) count(a *Account, sign int) {
+	if a.IsWaitedFor() && a.backlog > 0 {
+		l.all.backlog += sign * a.backlog
+		l.accounts += sign
 	}
-	node := Source{Node: from.Node}
-	if !l.congested || l.hangs || slices.Contains(l.held, from) || slices.Contains(l.held, node) {
-		return nil
-	}
-	if l.fed[from]+bytes < busyAddress || len(l.held) >= heldMax {
-		if len(l.fed) < addressesMax {
-			l.fed[from] += bytes
-		}
-		if l.fed[node] += bytes; l.fed[node] < busyNode {
-			return nil
-		}
-		from = node
-	}
-	l.held = append(l.held, from)
-	return []Notice{{Source: from}}
 }
 
-// Processed handles bytes that have left the backlog.
-func (l *Load) Processed(bytes, backlog int) []Notice {
-	if !l.congested {
+// Add handles a message that has arrived for the application.
+func (l *Load) Add(a *Account, from Source, bytes int) []Notice {
+	l.count(a, -1)
+	a.backlog += bytes
+	l.count(a, 1)
+	if !a.congested && !a.skips && l.all.backlog > l.mark() && a.backlog > l.share() {
+		a.congested, a.recent, l.congested = true, map[Source]int{}, append(l.congested, a)
+		a.processed = 0
+	}
+	node := Source{Node: from.Node}
+	if !a.congested || a.hangs || slices.Contains(a.held, from) || slices.Contains(l.all.held, node) {
 		return nil
 	}
-	if backlog < l.Mark/2 {
-		notices := l.Release()
-		*l = Load{Mark: l.Mark}
-		return notices
+	if a.recent[from]+bytes < quietBytes && l.all.backlog < 2*l.mark() && len(a.recent) < recentMax {
+		a.recent[from] += bytes
+		return nil
 	}
-	l.processed += bytes
-	if l.progress += bytes; l.progress >= progressMin {
-		l.hangs = l.hangs && (l.idle >= patienceTicks || l.rest > 0)
-		l.progress, l.idle = 0, 0
+	if l.sources < sourcesMax {
+		a.held = append(a.held, from)
+		l.sources++
+	} else {
+		from, l.all.held = node, append(l.all.held, node)
+	}
+	return []Notice{{Source: from, HasRoom: l.all.backlog < l.Limit}}
+}
+
+// Processed handles bytes that the application has processed.
+func (l *Load) Processed(a *Account, bytes int) []Notice {
+	l.count(a, -1)
+	a.processed, a.progress = a.processed+bytes, a.progress+bytes
+	if a.progress >= max(a.ProgressMin, 1) {
+		a.hangs = a.hangs && (a.idle >= patienceTicks || a.rest > 0) // it must work twice in a row
+		a.progress, a.idle, l.all.idle = 0, 0, 0
+	}
+	if a.IsWaitedFor() && len(l.all.held) > 0 {
+		l.all.processed += bytes
+	}
+	l.count(a, 1)
+	return l.Remove(a, bytes)
+}
+
+// Remove handles bytes that have left the backlog, whether or not the application has processed them.
+func (l *Load) Remove(a *Account, bytes int) (notices []Notice) {
+	l.count(a, -1)
+	a.backlog -= bytes
+	l.count(a, 1)
+	// A release allows a burst, so it needs room in the whole queue.
+	if a.congested && a.backlog < l.share()/2 && (l.all.backlog < l.Limit || a.hangs) {
+		return l.relieve(a)
 	}
 	return nil
 }
 
-// Tick renews the holds, or ends them if the application hangs.
-func (l *Load) Tick() []Notice {
-	processed := l.processed
-	l.processed, l.rest = 0, max(0, l.rest-1)
-	if l.ticks++; l.ticks%patienceTicks == 0 {
-		clear(l.fed)
+// SetSkips sets whether an account never slows down its sources. An account that is no longer used must skip.
+func (l *Load) SetSkips(a *Account, skips bool) []Notice {
+	l.count(a, -1)
+	a.skips = skips
+	l.count(a, 1)
+	if a.congested && skips {
+		return l.relieve(a)
 	}
-	if l.idle++; l.idle >= patienceTicks && !l.hangs {
-		l.hangs, l.rest, l.penalty = true, l.penalty, min(2*l.penalty+patienceTicks, penaltyMax)
-		return l.Release()
-	}
-	notices := make([]Notice, len(l.held))
-	for i, source := range l.held {
-		notices[i] = Notice{Source: source, Allow: processed / 2 / len(l.held)}
+	return nil
+}
+
+// relieve ends the congestion of an account.
+func (l *Load) relieve(a *Account) []Notice {
+	l.sources -= len(a.held)
+	notices := a.release()
+	l.count(a, -1)
+	*a = Account{ProgressMin: a.ProgressMin, backlog: a.backlog, skips: a.skips}
+	l.count(a, 1)
+	l.congested = slices.DeleteFunc(l.congested, func(other *Account) bool { return other == a })
+	if len(l.congested) == 0 {
+		notices = append(notices, l.all.release()...)
+		l.all.idle = 0
 	}
 	return notices
 }
 
-// Release ends all holds.
-func (l *Load) Release() []Notice {
-	notices := make([]Notice, len(l.held))
-	for i, source := range l.held {
+func (a *Account) release() []Notice {
+	notices := make([]Notice, len(a.held))
+	for i, source := range a.held {
 		notices[i] = Notice{Source: source, Release: true}
 	}
-	l.held = nil
+	a.held = nil
+	return notices
+}
+
+// Tick renews the holds, and ends those of the accounts that hang.
+func (l *Load) Tick() (notices []Notice) {
+	l.ticks++
+	l.all.idle++
+	patience, working := patienceTicks, 0
+	if l.IsBlocked {
+		patience *= blockedFactor
+	}
+	for _, a := range l.congested {
+		if !a.hangs {
+			working++
+		}
+	}
+	for _, a := range slices.Clone(l.congested) {
+		a.idle, a.rest = a.idle+1, max(0, a.rest-1)
+		if l.ticks%patienceTicks == 0 {
+			clear(a.recent)
+		}
+		// The accounts may share one thread. So while the application works, each one has time for a turn of the others.
+		if !a.hangs && (l.all.idle >= patience || a.idle >= min(patience*working, penaltyMax)) {
+			l.count(a, -1)
+			a.hangs, a.rest, a.penalty = true, a.penalty, min(2*a.penalty+patienceTicks, penaltyMax)
+			l.sources -= len(a.held)
+			notices = append(notices, a.release()...)
+		}
+		notices = append(notices, l.Remove(a, 0)...) // the backlog of the others may have shrunk
+		notices = l.renew(notices, a, l.share())
+	}
+	if l.all.backlog < l.mark() {
+		notices = append(notices, l.all.release()...)
+	}
+	return l.renew(notices, &l.all, 0)
+}
+
+// renew appends the notices for the sources that an account holds back.
+func (l *Load) renew(notices []Notice, a *Account, share int) []Notice {
+	allow, reserve := a.processed/2, 0
+	if a.backlog == 0 { // it is only held back because of the others
+		allow = share
+	}
+	// A handler that publishes can wait for its own queue, or for an application that waits for it. Such an application
+	// makes no progress, so only then does it offer the rest of its room to applications that have a backlog.
+	if a.processed == 0 {
+		reserve = max(2*l.Limit-l.all.backlog, 0) / 2 / max(l.sources+len(l.all.held), 1)
+	}
+	a.processed = 0
+	for _, source := range a.held {
+		notices = append(notices, Notice{
+			Source: source, Allow: allow / len(a.held), Reserve: reserve, HasRoom: l.all.backlog < l.Limit,
+		})
+	}
 	return notices
 }

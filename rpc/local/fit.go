@@ -55,7 +55,7 @@ func (g *grpcStream) shrink(f *starlingv1.ServerFrame) *starlingv1.ServerFrame {
 		return nil
 	case *starlingv1.ServerFrame_Event:
 		e := f.Event
-		g.app.Acknowledge(len(e.GetPayload().GetData()))
+		g.app.Acknowledge(e)
 		g.app.Reject(e.GetId(), "the message is too large for the application: "+tooLargeForClient)
 		return &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Event{Event: &starlingv1.Event{
 			Topic: e.GetTopic(), OriginId: e.GetOriginId(), Origin: e.GetOrigin(), Gap: max(e.GetCount(), 1), EarlierUnknown: e.GetEarlierUnknown(),

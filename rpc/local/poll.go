@@ -113,7 +113,7 @@ func setWork(app *rpc.App, f *starlingv1.ServerFrame, out *starlingv1.PollRespon
 		}
 		out.Work = &starlingv1.PollResponse_Request{Request: f.Request}
 	case *starlingv1.ServerFrame_Event:
-		app.Acknowledge(len(f.Event.GetPayload().GetData()))
+		app.Acknowledge(f.Event)
 		out.Work = &starlingv1.PollResponse_Event{Event: f.Event}
 	default:
 		return false
@@ -176,7 +176,11 @@ func (l *leases) create(ctx context.Context, r *starlingv1.PollRequest, register
 	if err != nil {
 		return nil, err
 	}
-	if err := app.Register(register); err != nil {
+	err = app.SetWhenSlow(r.GetWhenSlow())
+	if err == nil {
+		err = app.Register(register)
+	}
+	if err != nil {
 		app.Detach(err)
 		return nil, err
 	}

@@ -171,7 +171,7 @@ func TestAnotherApplicationGetsConfirmationsOnABusyTopic(t *testing.T) {
 	})
 }
 
-// After a pause, a node reads its connections in any order. So a mark of the route can overtake messages.
+// After a pause, a node reads its connections in any order. So a checkpoint of the route can overtake messages.
 func TestASubscriberOfABusyTopicMissesNothingAfterAShortPause(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		r := w.count(w.Node(2).Client(), "t", 0)
@@ -185,7 +185,7 @@ func TestASubscriberOfABusyTopicMissesNothingAfterAShortPause(t *testing.T) {
 			w.awaitAll(n+40, false, r)
 			w.Sleep(time.Second)
 		}
-		if w.metric(w.Node(1), "rpc_routed_total") < 60 {
+		if w.metric(w.Node(1), "rpc_routed_total") < 40 { // after the first pause, the topic is broadcast
 			t.Error("the messages took no route")
 		}
 	})

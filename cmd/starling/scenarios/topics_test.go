@@ -154,6 +154,8 @@ func TestTheLastMessagesOfASenderThatEndsHaveAGap(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := nodetest.Start(t, nodetest.Options{Nodes: 3, NoApps: true})
 					r := readTopic(c, c.Node(1), "prices")
+					publishText(t, c.Node(3), "before")
+					c.Sleep(time.Second)
 					c.Partition(c.Node(3))
 					c.Sleep(apart)
 					r.take()

@@ -67,7 +67,7 @@ func compare(from, to *List) []*starlingv1.MemberChange {
 			old = &protocol.Member{Entry: m.Entry, Status: protocol.StatusAlive}
 		}
 		switch {
-		case !isAlive(m) || m.Status == old.Status && m.Entry == old.Entry:
+		case !isAlive(m) || m.Status == old.Status && (m.Entry == old.Entry || hasOnlySent(old.Entry, m.Entry)):
 		case m.Status != old.Status && m.Status == protocol.StatusSuspect:
 			add(protocol.ChangeSuspect, to.Members[i])
 		default:
@@ -75,4 +75,11 @@ func compare(from, to *List) []*starlingv1.MemberChange {
 		}
 	}
 	return changes
+}
+
+// hasOnlySent reports whether the only change of an entry is that its node has sent to a new topic or method.
+func hasOnlySent(old, next *protocol.Entry) bool {
+	same := *next
+	same.Version, same.Signed, same.Addresses = old.Version, old.Signed, old.Addresses
+	return old.Addresses != next.Addresses && same.Equal(old)
 }

@@ -91,15 +91,14 @@ func wake(ready chan<- struct{}) {
 	}
 }
 
-// NeighborUp records a link, and reports whether the node had none.
-func (s *Service) NeighborUp(out protocol.NeighborUp) (first bool) {
+// NeighborUp records a link.
+func (s *Service) NeighborUp(out protocol.NeighborUp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	linked := maps.Clone(*s.links.Load())
-	first, s.alone = len(linked) == 0, time.Time{}
+	s.alone = time.Time{}
 	linked[out.Peer.ID] = out.Link
 	s.links.Store(&linked)
-	return first
 }
 
 // NeighborDown records the end of a link.

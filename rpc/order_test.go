@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/codec"
 	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/delivery"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -33,8 +35,20 @@ func (s *testService) plain(topic, text string) {
 	s.broadcast(protocol.CastBody{Method: topic, Payload: []byte(text)})
 }
 
+// These tests spell out the bytes of the protocol, because released sidecars send them.
+const (
+	placeKey, castKey, afterKey, countKey = "starling.place", "starling.cast", "starling.after", "starling.count"
+
+	bodyWait, headerWait, senderWait, reviewEvery = 5 * time.Second, 10 * time.Second, time.Second, 2 * time.Second
+	slotSize                                      = 256
+)
+
 func (s *testService) header(ref uint64, sel protocol.Selector) {
-	s.broadcast(headerOf(&call{ref: ref, order: &order{call: protocol.StartCall{Select: sel, Request: protocol.Request{Mode: protocol.ModeDeliver, Method: "t"}}}}, &protocol.Roster{}))
+	targets, _ := codec.MarshalAppend(nil, &starlingv1.Selector{Zone: sel.Zone})
+	s.broadcast(protocol.CastBody{
+		Method: "\x00header0", ContentType: "t", Payload: targets,
+		Meta: []protocol.Tag{{Key: placeKey, Value: strconv.FormatUint(ref, 10)}},
+	})
 }
 
 // numbered passes a request of node "b" to the service. Its payload is its number.
@@ -100,7 +114,7 @@ func TestABodyIsDeliveredInThePlaceOfItsHeader(t *testing.T) { // T1
 			s.header(1, protocol.Selector{})
 			s.header(2, protocol.Selector{})
 			s.plain("t", "3")
-			s.broadcast(protocol.CastBody{Method: endTopics[protocol.TopicStream("t")], Payload: []byte{2, 1}})
+			s.broadcast(protocol.CastBody{Method: "\x00end0", Payload: []byte{2, 1}})
 			late := s.body(1)
 			elapse(headerWait)
 			s.wantResult(late, protocol.TimedOut, protocol.ExecutedNo)
@@ -131,7 +145,7 @@ func TestABodyIsDeliveredInThePlaceOfItsHeader(t *testing.T) { // T1
 		},
 		"too many messages wait": func(s *testService, a *App) {
 			s.header(1, protocol.Selector{})
-			for range s.cfg.EventBytes / placeSize {
+			for range s.cfg.EventBytes / slotSize {
 				s.plain("t", "")
 			}
 			if frames := s.take(a); len(frames) == 0 || frames[0].GetEvent().GetGap() != 1 {
@@ -145,8 +159,8 @@ func TestABodyIsDeliveredInThePlaceOfItsHeader(t *testing.T) { // T1
 				a := s.subscriber("app", "t", "other")
 				run(s, a)
 				a.Detach(api.ErrShuttingDown())
-				if n := len(s.lines) + len(s.places) + len(s.bodies) + s.lineBytes; n != 0 || s.cfg.Memory.Used() != 0 {
-					t.Errorf("%d bytes remain, and %+v", s.cfg.Memory.Used(), s.ordering)
+				if s.cfg.Memory.Used() != 0 {
+					t.Errorf("%d bytes remain", s.cfg.Memory.Used())
 				}
 			})
 		})
@@ -200,7 +214,7 @@ func TestAMemberThatIsDownHasAGapAndAnotherOneWhenItIsForgotten(t *testing.T) { 
 		s.rosterMu.Lock()
 		s.roster = &protocol.Roster{Self: nodeID(1), Members: s.roster.Members[:2]}
 		s.rosterMu.Unlock()
-		elapse(downEvery)
+		elapse(reviewEvery)
 		s.wantTexts(a, "gap 1")
 	})
 }
@@ -213,7 +227,7 @@ func TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor(t *testing.T) 
 	s.wantTexts(a, "1")
 	successor := newTestMember(4, "b", func(m *protocol.Member) { m.Entry.Started, m.Entry.Incarnation = 2, 2 })
 	s.roster.Members[1].Status, s.roster.Members[1].Since, s.roster.Members[1].Superseded = protocol.StatusLeft, time.Now().Add(time.Hour), true
-	s.Handle(protocol.Finished{Origin: nodeID(2), Streams: uint32(allStreams)})
+	s.Handle(protocol.Finished{Origin: nodeID(2), Streams: uint32(delivery.AllStreams)})
 	s.roster.Members = append(s.roster.Members, successor)
 	s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeUp, Member: successor}}})
 	s.plain("t", "2")
@@ -264,25 +278,25 @@ func TestMessagesOfAProcessThatBecomesKnownLateDoNotFollowThoseOfItsSuccessor(t 
 	s.wantTexts(a, "2")
 	s.roster.Members = all
 	s.plain("t", "1")
-	s.wantTexts(a, "gap 1", "gap 1")
+	s.wantTexts(a, "gap 1")
 }
 
 func TestAnOrderlyRestartHasAGapUnlessAllMessagesHaveArrived(t *testing.T) { // T2
-	finish := func(s *testService, in streams) {
+	finish := func(s *testService, in delivery.Streams) {
 		s.Handle(protocol.Finished{Origin: nodeID(2), Streams: uint32(in)})
 	}
-	stream := streams(1) << protocol.TopicStream("t")
+	stream := delivery.Streams(1) << protocol.TopicStream("t")
 	for name, c := range map[string]struct {
 		run  func(s *testService)
 		want []string
 	}{
 		"the stream is finished":    {func(s *testService) { finish(s, stream) }, []string{"next"}},
-		"only other streams are":    {func(s *testService) { finish(s, allStreams&^stream) }, []string{"gap 1", "next"}},
+		"only other streams are":    {func(s *testService) { finish(s, delivery.AllStreams&^stream) }, []string{"gap 1", "next"}},
 		"no farewell has arrived":   {func(*testService) {}, []string{"gap 1", "next"}},
 		"it left before this start": {func(s *testService) { s.roster.Members[1].Since = s.Service.started.Add(-time.Second) }, []string{"next"}},
 		"a body is missing": {func(s *testService) {
 			s.header(1, protocol.Selector{})
-			finish(s, allStreams)
+			finish(s, delivery.AllStreams)
 		}, []string{"gap 1", "next"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -314,7 +328,7 @@ func TestASenderThatStaysUnknownFollowsAGapIfAMemberIsDown(t *testing.T) { // T2
 				s.wantTexts(a, "gap 1")
 			}
 			s.plainOfSuccessor("1")
-			elapse(originWait)
+			elapse(senderWait)
 			s.wantTexts(a, want...)
 		})
 	}
@@ -331,7 +345,7 @@ func TestAMemberThatLeavesWhileItIsDownHasAnotherGap(t *testing.T) { // T2
 		s.rosterMu.Lock()
 		m.Status = protocol.StatusLeft
 		s.rosterMu.Unlock()
-		elapse(downEvery)
+		elapse(reviewEvery)
 		s.wantTexts(a, "gap 1")
 	})
 }
@@ -341,8 +355,9 @@ func TestNoMessageOfARestartedSenderOvertakesTheGap(t *testing.T) { // T2
 	for _, earlier := range []protocol.Status{protocol.StatusAlive, protocol.StatusDown, protocol.StatusLeft} {
 		s := newTestService(t)
 		a := s.subscriber("app", "t")
-		s.roster.Members[2] = newTestMember(3, "b", func(m *protocol.Member) { m.Status, m.Since = earlier, time.Now() })
-		s.down[nodeID(3)] = earlier == protocol.StatusLeft // it has left behind a partition
+		s.roster.Members[2] = newTestMember(3, "b", func(m *protocol.Member) {
+			m.Status, m.Since, m.Entry.Started = earlier, time.Now(), 0
+		})
 		s.plain("t", "1")
 		s.wantTexts(a, "gap 1", "1")
 		s.Handle(protocol.MembersChanged{Changes: []protocol.MemberChange{{Kind: protocol.ChangeUp, Member: s.roster.Get(nodeID(2))}}})

@@ -1,0 +1,153 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/quota"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/rpc/delivery"
+	"github.com/starlingmesh/starling/rpc/flow"
+)
+
+// outbox decides when the casts and abcasts of all applications start. Service.mu guards it.
+type outbox struct {
+	svc    *Service
+	pace   *quota.Pace // nil: no limit
+	hasOld bool        // the pace is that for old members
+	turns  []*App      // the applications with delayed messages; the first one is next
+	resume *time.Timer // starts delayed messages
+	slowed slowdowns
+}
+
+// Old nodes have no flow control. While one is a member, one-way messages keep to the rates that they are built for.
+const (
+	broadcastsPerSecond = 50_000
+	castBytesPerSecond  = 12 << 20
+)
+
+// setPace sets the fixed limits of one-way messages.
+func (b *outbox) setPace() {
+	b.hasOld = b.svc.courier.machine.HasOldMember()
+	switch limit := b.svc.cfg.CastsPerSecond; {
+	case b.hasOld:
+		b.pace = quota.NewPace(cmp.Or(limit, broadcastsPerSecond), castBytesPerSecond)
+	case limit > 0:
+		b.pace = quota.NewPace(limit, math.MaxInt)
+	default:
+		b.pace = nil
+	}
+}
+
+// weight returns the bytes that a message counts for castBytesPerSecond. For abcasts, that includes broadcastsPerSecond.
+func (o *order) weight() int {
+	if o.kind == kindAbcast {
+		return max(o.size()+frameSize, o.messages()*(castBytesPerSecond/broadcastsPerSecond+1))
+	}
+	return o.size() + frameSize
+}
+
+// size returns the bytes of the content of a request.
+func (o *order) size() int { return delivery.Size(&o.call.Request) }
+
+func (o *order) isMessage() bool { return o.kind == kindCast || o.kind == kindAbcast }
+
+// outgoing describes a cast or an abcast for package delivery.
+func (o *order) outgoing() *delivery.Outgoing {
+	// The call can name its targets because an instance is missing. If that one is running after all, it needs its gap.
+	expected := &o.selector.Selector
+	if o.selector.NeedsTable() {
+		expected = &o.call.Select
+	}
+	return &delivery.Outgoing{Call: &o.call, IsCast: o.kind == kindCast, OneWay: o.oneWay, Expected: expected, Urgency: o.urgency}
+}
+
+// flowWait returns 0 if the receivers of a message can take it now. Otherwise it returns when to ask again at the latest.
+func (b *outbox) flowWait(now time.Time, o *order) time.Duration {
+	message := o.outgoing()
+	wait, by := b.svc.courier.machine.Wait(now, message)
+	b.svc.courier.run()
+	if wait == 0 || by.Node == (peer.ID{}) {
+		return wait
+	}
+	cause, label := slowdown{Blocker: by}, "node"
+	if by.IsApplication {
+		cause.address, label = message.Address(), "application"
+	}
+	b.slowed.add(now, cause)
+	if !o.slowed {
+		o.slowed = true
+		b.svc.countMany("slowed", label, o.messages())
+	}
+	return wait
+}
+
+// isOverdue reports whether a message with a timeout has waited so long that it should use the spare room of its receivers.
+func (o *order) isOverdue(waited time.Duration) bool {
+	return waited >= min(flow.OverdueAfter, o.timeout/2)
+}
+
+// await makes a unary call wait until its receivers can take it. It releases Service.mu meanwhile.
+func (b *outbox) await(ctx context.Context, o *order) *api.Error {
+	if !o.isMessage() {
+		return nil
+	}
+	began := time.Now()
+	var waited time.Duration
+	for !b.svc.closed {
+		o.urgency.IsOverdue = o.isOverdue(waited)
+		wait, left := b.flowWait(began.Add(waited), o), o.timeout-margin(o.timeout)-waited
+		if wait == 0 {
+			break
+		}
+		if left <= 0 || ctx.Err() != nil {
+			return api.Errorf(api.CastsTooFast, "nothing was sent, because the receivers did not take earlier messages until "+
+				"the timeout; `starling check` names them")
+		}
+		b.svc.courier.awaitMove(ctx, min(wait, left))
+		waited = time.Since(began)
+	}
+	if !o.oneWay && waited > 0 {
+		o.timeout = max(o.timeout-waited, time.Millisecond)
+	}
+	return nil
+}
+
+// resumeIn sets the time at which delayed messages are tried again, if there are any.
+func (b *outbox) resumeIn(wait time.Duration) {
+	switch {
+	case len(b.turns) == 0:
+	case b.resume == nil:
+		b.resume = b.svc.after(wait, b.startDelayed)
+	default:
+		b.resume.Reset(wait)
+	}
+}
+
+// startDelayed starts delayed messages, one of each session in turn, until none can start.
+func (b *outbox) startDelayed() {
+	soonest := time.Duration(math.MaxInt64)
+	b.resume.Reset(soonest)
+	for _, a := range b.turns {
+		a.delays.blocked = 0
+	}
+	for i := 0; i < len(b.turns); {
+		a := b.turns[i]
+		d, lasts := a.nextDelayed()
+		soonest = min(soonest, lasts)
+		if d == nil {
+			i++
+			continue
+		}
+		b.turns = append(slices.Delete(b.turns, i, i+1), a)
+		a.startDelayed(d)
+	}
+	if !b.resume.Stop() { // something has happened meanwhile that lets messages start
+		soonest = 0
+	}
+	b.resumeIn(soonest)
+}
