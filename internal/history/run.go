@@ -49,10 +49,11 @@ const (
 	Partition     Fault = "partition"
 	PartitionKill Fault = "partition-kill" // with a restart during the partition
 	PartitionStop Fault = "partition-stop"
-	Rollout       Fault = "rollout" // replace each node, as soon as the previous one has joined
+	Rollout       Fault = "rollout"  // replace each node, as soon as the previous one has joined
+	Overload      Fault = "overload" // it needs virtual time, because a busy machine makes applications hang
 )
 
-// Faults are all faults.
+// Faults are all faults except Overload.
 var Faults = []Fault{Kill, Stop, KillReplace, StopReplace, KillTwo, StopTwo, Pause, Delay, Partition, PartitionKill, PartitionStop, Rollout}
 
 // A Plan describes a run.
@@ -285,6 +286,8 @@ func (r *run) cause(f Fault) {
 			r.restart(Stopped, true, name)
 			r.joining.Wait()
 		}
+	case Overload:
+		r.overload()
 	case Pause:
 		r.stir()
 		e := Event{Kind: Paused, Node: order[0], Begin: r.now()}

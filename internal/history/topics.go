@@ -74,6 +74,9 @@ func (c *checker) checkMissed(p, sub Event, until time.Duration, stream []Event)
 	if s := c.sidecarAt(p.Node, p.End); c.apart(s.Begin, s.End) && c.had(p.Node, p.End, c.connectedFor(0, s.Begin), Killed, Stopped) {
 		return // the sender may have started and ended without reaching another node
 	}
+	if c.hasEndedUnannounced(p) {
+		return
+	}
 	for _, e := range stream {
 		switch {
 		case e.End < p.Begin || e.End > min(due, until):
@@ -87,4 +90,19 @@ func (c *checker) checkMissed(p, sub Event, until time.Duration, stream []Event)
 	if due < min(c.end, until) && !c.had(sub.Node, 0, due, Removed) {
 		c.violate("a message was missed without a gap", p, sub)
 	}
+}
+
+// announceTime is how long a connected node needs to announce that it sends to a topic.
+const announceTime = time.Second
+
+// hasEndedUnannounced reports whether the sidecar that sent a message ended before any node could know that it sends to the
+// topic. Then its failure looks like that of an unrelated node, which must cause no gap.
+func (c *checker) hasEndedUnannounced(p Event) bool {
+	began := c.sidecarAt(p.Node, p.End).Begin
+	for _, first := range c.Of(Published) {
+		if first.Node == p.Node && first.Subject == p.Subject && first.Begin >= began && first.Outcome == OK {
+			return c.had(p.Node, p.End, c.connectedFor(announceTime, first.End), Killed, Stopped)
+		}
+	}
+	return false
 }

@@ -92,7 +92,7 @@ func (v virtual) check(t *testing.T, p Plan) History {
 }
 
 func TestPromisesHoldUnderRandomFaults(t *testing.T) {
-	kinds := Faults
+	kinds := append(slices.Clip(Faults), Overload)
 	if *only != "" {
 		kinds = nil
 		for kind := range strings.SplitSeq(*only, ",") {
@@ -104,6 +104,10 @@ func TestPromisesHoldUnderRandomFaults(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newVirtual(t).check(t, RandomPlan(seed, 4, kinds)) })
 		})
 	}
+}
+
+func TestLastingOverloadLosesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { newVirtual(t).check(t, Plan{Nodes: 3, Faults: []Fault{Overload}}) })
 }
 
 // With -short, there are fewer rollouts.

@@ -3,9 +3,9 @@ package mutations
 // topics has mutations of the order and the gaps of topics.
 var topics = []mutation{
 	{
-		"T1", "a broadcast overtakes a message whose body is missing", "rpc/topics.go",
-		"case s.queueBehind(d):",
-		"",
+		"T1", "a broadcast overtakes a message whose body is missing", "rpc/delivery/order.go",
+		"case s != nil:",
+		"case s != nil && false:",
 		test("rpc", "TestABodyIsDeliveredInThePlaceOfItsHeader"), "",
 	},
 	{
@@ -15,21 +15,21 @@ var topics = []mutation{
 		test("cmd/starling/scenarios", "TestARestartedReceiverDeliversNoMessageAgain"), "",
 	},
 	{
-		"T1", "messages of a replaced process follow those of its successor", "rpc/origins.go",
-		"return m != nil && m.Superseded",
-		"return m == nil",
+		"T1", "messages of a replaced process follow those of its successor", "rpc/delivery/senders.go",
+		"return member != nil && member.Superseded",
+		"return member == nil",
 		test("rpc", "TestMessagesOfAReplacedProcessDoNotFollowThoseOfItsSuccessor"), "",
 	},
 	{
-		"T2", "a new process overtakes the gap of one that has left", "rpc/origins.go",
-		"missed |= allStreams &^ s.finished[id]",
-		"missed |= 0",
+		"T2", "a new process overtakes the gap of one that has left", "rpc/delivery/gaps.go",
+		"if m.endedBeforeStart(member) {",
+		"if member.Status == protocol.StatusLeft {",
 		test("rpc", "TestAnOrderlyRestartHasAGapUnlessAllMessagesHaveArrived"), "",
 	},
 	{
-		"T2", "a member that is down causes no gap", "rpc/gaps.go",
-		`if reason != "" {`,
-		`if false {`,
+		"T2", "a member that is down causes no gap", "rpc/delivery/gaps.go",
+		"m.senderDown(s, c.Member)",
+		"",
 		test("rpc", "TestAMemberThatIsDownHasAGapAndAnotherOneWhenItIsForgotten"), "",
 	},
 	{
@@ -45,8 +45,38 @@ var topics = []mutation{
 		test("cmd/starling/scenarios", "TestMessagesOfANodeThatStartedBehindAPartitionHaveAGap"), "",
 	},
 	{
-		"M10", "a cast does not wait for the previous one", "rpc/casts.go",
-		"if c.after <= from.last {",
+		"T1", "a new reader delivers a repeated message again", "rpc/delivery/reader.go",
+		"if e.number < r.repeatsFrom {",
+		"if false {",
+		test("overlay/internal/sim", "TestTopicsKeepTheirOrderWithRandomFaults"), "",
+	},
+	{
+		"T3", "a failure causes a gap in all topics", "rpc/delivery/gaps.go",
+		"if !s.publishes {",
+		"if true {",
+		test("overlay/internal/explore", "TestMessagesOfATopicArriveInOrderOrHaveAGap"), "",
+	},
+	{
+		"T4", "a route that fails repeats nothing", "rpc/delivery/route.go",
+		"len(t.pending) > 0 {\n\t\t\tm.publish",
+		"len(t.pending) < 0 {\n\t\t\tm.publish",
+		test("overlay/internal/explore", "TestMessagesOfATopicArriveInOrderOrHaveAGap"), "",
+	},
+	{
+		"T5", "a publisher with a backlog passes each hold", "rpc/flow/holds.go",
+		"o.allowed > 0 || m.HasBacklog && o.reserve > 0",
+		"o.allowed > 0 || m.HasBacklog",
+		test("overlay/internal/sim", "TestLastingOverloadLosesNothingAndEnds"), "",
+	},
+	{
+		"T6", "a handler that publishes waits for its own queue", "rpc/flow/load.go",
+		"if a.processed == 0 {",
+		"if false {",
+		test("overlay/internal/sim", "TestHandlersThatPublishToEachOtherMakeProgress"), "",
+	},
+	{
+		"M10", "a cast does not wait for the previous one", "rpc/delivery/casts.go",
+		"if c.after <= from.lastCast {",
 		"if true {",
 		test("cmd/starling/scenarios", "TestCastsOfAnySizeKeepTheirOrder"), "",
 	},

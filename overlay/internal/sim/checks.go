@@ -54,6 +54,9 @@ func (c *checks) after(n *Node, in protocol.Input, out []protocol.Output) {
 	c.directory.after(n, in, out)
 	c.views.after(n, in, out)
 	for _, o := range out {
+		if _, isChange := o.(protocol.MembersChanged); n.above != nil && !isChange {
+			continue
+		}
 		switch o := o.(type) {
 		case protocol.Published:
 			c.broadcasts.published(n, o)

@@ -25,6 +25,8 @@ type Node struct {
 	host  *Host
 	core  *core.Core           // nil: a hostile process
 	react func(protocol.Input) // of a hostile process, instead of a core
+	// above gets the outputs for applications, which then have their own checks; nil: the applications of apps.go
+	above func(protocol.Output)
 	// lie sends the messages of a node that lies; nil: a correct node
 	lie func(protocol.LinkID, protocol.Message)
 
@@ -91,6 +93,9 @@ func (w *World) StartOn(h *Host) *Node {
 	entry := protocol.Entry{
 		ID: n.ID, Name: n.Name, Addrs: []string{h.addr}, Zone: h.zone, Streams: 0xffff,
 		Handlers: []string{method}, VersionMin: 1, VersionMax: 1, Tags: n.groupTags(),
+	}
+	if w.cfg.PublishVersions {
+		entry.VersionMax = h.version()
 	}
 	rng := rand.New(rand.NewPCG(w.cfg.Seed, binary.BigEndian.Uint64(n.ID[:])))
 	cfg := w.cfg.Core
@@ -247,6 +252,10 @@ func (n *Node) step(in protocol.Input) {
 // perform carries out an output, as the runtime does in production.
 func (n *Node) perform(out protocol.Output) {
 	w := n.world
+	if n.above != nil && isForApplications(out) {
+		n.above(out)
+		return
+	}
 	switch o := out.(type) {
 	case protocol.Send:
 		if n.lie != nil {
@@ -294,6 +303,17 @@ func (n *Node) perform(out protocol.Output) {
 		w.Fail("%v: the core returned an internal output: %T", n, o)
 	default:
 		w.Fail("%v: unknown output %T", n, o)
+	}
+}
+
+// isForApplications reports whether an output belongs to calls, broadcasts or the member list.
+func isForApplications(out protocol.Output) bool {
+	switch out.(type) {
+	case protocol.Dispatch, protocol.CancelDispatch, protocol.CallStarted, protocol.CallVerdict, protocol.CallDone,
+		protocol.CallRefused, protocol.Published, protocol.Deliver, protocol.Gap, protocol.Finished, protocol.MembersChanged:
+		return true
+	default:
+		return false
 	}
 }
 

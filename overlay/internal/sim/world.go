@@ -19,6 +19,9 @@ var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Config has the parameters of a simulation. Start with LAN.
 type Config struct {
+	// PublishVersions puts the version of each node into its entry. Otherwise all entries have the first one.
+	PublishVersions bool
+
 	Seed uint64
 	Core core.Config
 	// Latency is the minimum time that a message needs. Jitter is the maximum random addition.
