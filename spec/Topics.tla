@@ -24,7 +24,7 @@ Gap(numbers) == [message |-> 0, gap |-> numbers]
 Range(s) == {s[i] : i \in DOMAIN s}
 IsReady(i) == kinds[i] = "plain" \/ i \in bodies
 
-\* rpc/lines.go, flush
+\* rpc/delivery/order.go, flush
 Flushed == log \o [k \in DOMAIN line |-> IF IsReady(line[k]) THEN Message(line[k]) ELSE Gap({line[k]})]
 
 Init ==
@@ -38,7 +38,7 @@ Publish(kind) ==
   /\ calls' = IF kind = "header" THEN calls \cup {Len(kinds')} ELSE calls
   /\ UNCHANGED <<sender, next, line, bodies, born, restarts, log>>
 
-\* rpc/lines.go, orderAbcast
+\* rpc/delivery/order.go, orderBody
 BodyArrives(i) ==
   /\ calls' = calls \ {i} /\ bodies' = bodies \cup {i}
   /\ UNCHANGED <<kinds, sender, next, line, born, restarts, log>>
@@ -51,13 +51,13 @@ NumberArrives ==
        [] OTHER -> line' = Append(line, next) /\ UNCHANGED log
   /\ UNCHANGED <<kinds, sender, calls, bodies, born, restarts>>
 
-\* rpc/gaps.go, gap
+\* rpc/delivery/gaps.go, broadcastsLost
 NumberIsLost ==
   /\ next <= Len(kinds) /\ next' = next + 1
   /\ log' = Append(Flushed, Gap({next})) /\ line' = <<>>
   /\ UNCHANGED <<kinds, sender, calls, bodies, born, restarts>>
 
-\* rpc/lines.go, advance. The waiting for a body can end at any moment.
+\* rpc/delivery/order.go, advance. The waiting for a body can end at any moment.
 Advance ==
   /\ line # <<>> /\ line' = Tail(line)
   /\ log' = CASE IsReady(Head(line)) -> Append(log, Message(Head(line)))
@@ -69,13 +69,13 @@ SenderEnds ==
   /\ sender = "up" /\ sender' = "ended"
   /\ UNCHANGED <<kinds, calls, next, line, bodies, born, restarts, log>>
 
-\* rpc/gaps.go, sendersChanged; plumtree/farewell.go
+\* rpc/delivery/gaps.go, sendersChanged; plumtree/farewell.go
 Notice ==
   /\ sender = "ended" /\ sender' = "noticed" /\ line' = <<>>
   /\ log' = IF Fault = "tail" THEN Flushed ELSE Append(Flushed, Gap(next..Len(kinds)))
   /\ UNCHANGED <<kinds, calls, next, bodies, born, restarts>>
 
-\* rpc/gaps.go, connected. Other nodes can still send the new process all messages.
+\* rpc/delivery/gaps.go, linked. Other nodes can still send the new process all messages.
 ReceiverRestarts ==
   /\ restarts < Restarts /\ restarts' = restarts + 1
   /\ next' = 1 /\ line' = <<>> /\ bodies' = {} /\ calls' = {} /\ born' = Len(kinds)
