@@ -59,7 +59,7 @@ const (
 )
 
 // repeat is a routed message that a subscriber has not confirmed.
-type repeat struct{ routed }
+type repeat routed
 
 func (*plain) broadcast()      {}
 func (header) broadcast()      {}

@@ -73,7 +73,7 @@ func (m *Machine) deliverBroadcast(d *protocol.Deliver) {
 			m.receiveCheckpoint(from, c)
 		}
 	case repeat:
-		m.receiveRouted(from, protocol.CallID{}, b.routed)
+		m.receiveRouted(from, protocol.CallID{}, routed(b))
 	}
 }
 

@@ -52,7 +52,8 @@ type reader struct {
 
 // earlyMessage is a routed message that may have to wait for earlier ones, or for its checkpoint.
 type earlyMessage struct {
-	routed
+	epoch, number, settled uint64 // see routed
+	request                protocol.Request
 
 	call   protocol.CallID // zero if it was repeated in a broadcast
 	room   int             // bytes that it has taken, because no open call limits it
@@ -161,7 +162,9 @@ func (m *Machine) returnTickets(r *reader) {
 func (m *Machine) receiveRouted(from peer.ID, call protocol.CallID, message routed) {
 	topic := message.request.Method
 	r := m.readerOf(routeKey{from, message.route}, topic)
-	e := &earlyMessage{routed: message, call: call, reader: r}
+	e := &earlyMessage{
+		epoch: message.epoch, number: message.number, settled: message.settled, request: message.request, call: call, reader: r,
+	}
 	if r == nil || r.topic != topic {
 		m.endMessage(e, notExecuted(protocol.Overloaded, "the node knows too many routes"))
 		return

@@ -321,7 +321,7 @@ func (m *Machine) settle(r *route) (wait time.Duration) {
 func (m *Machine) failRoute(r *route) {
 	for _, t := range r.open {
 		if message, _ := t.request.(routed); len(t.pending) > 0 {
-			m.publish(&transfer{ref: ownRefs | m.newID(), weight: t.callWeight}, repeat{message})
+			m.publish(&transfer{ref: ownRefs | m.newID(), weight: t.callWeight}, repeat(message))
 			m.add(Submit{protocol.CancelCall{Ref: t.ref}})
 		}
 	}

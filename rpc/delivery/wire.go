@@ -257,7 +257,7 @@ func encodeBroadcast(b broadcast) protocol.CastBody {
 		}
 		return protocol.CastBody{Method: checkpointTopics[b.stream], Payload: payload}
 	case repeat:
-		body := protocol.CastBody(encodeSignal(b.routed))
+		body := protocol.CastBody(encodeSignal(routed(b)))
 		body.Meta = append(body.Meta, protocol.Tag{Key: topicKey, Value: body.Method})
 		body.Mode, body.Method = 0, repeatTopics[protocol.TopicStream(body.Method)]
 		return body
@@ -296,7 +296,7 @@ func decodeBroadcast(body *protocol.CastBody) broadcast {
 			return nil
 		}
 		if message, ok := decodeSignal(&request).(routed); ok {
-			return repeat{message}
+			return repeat(message)
 		}
 	}
 	return nil
