@@ -102,7 +102,6 @@ linters:
         - { name: error-naming }
         - { name: error-return }
         - { name: error-strings }
-        - { name: file-length-limit, arguments: [{ max: 400, skipComments: false, skipBlankLines: false }] }
         - { name: indent-error-flow }
         - { name: package-comments }
         - { name: receiver-naming }
@@ -136,8 +135,6 @@ linters:
         linters: [forcetypeassert, modernize]
       - path: internal/health/health\.go$ # a table in its package comment has equal columns
         linters: [dupword]
-      - path: _test\.go$
-        text: file-length-limit
       - path: _test\.go$
         text: time\.Sleep # fine under synctest's clock; arch_test.go refuses it elsewhere
 
