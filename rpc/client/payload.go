@@ -87,7 +87,7 @@ func warnOnce(warned *atomic.Bool, change error, strict string) {
 	first := warned.CompareAndSwap(false, true)
 	if first {
 		//nolint:forbidigo // a payload has no logger
-		slog.Warn("starling: JSON has changed a value; "+strict+" makes this an error", "why", change)
+		slog.Warn("starling: JSON has changed a value", "why", change, "fix", strict+" makes this an error")
 	}
 }
 
