@@ -215,8 +215,8 @@ type Record struct {
 	DownProof Proof  // of the Tombstone with this incarnation
 	Opinions  []Opinion
 	Tombstone *Tombstone
-	// EndedFor is the time for which the sender has known that the node is down or has left. 0: not sent. It is not signed,
-	// and not a part of the digest.
+	// EndedFor is the time for which the sender has known that the node is down or has left, or the age of the tombstone.
+	// 0: not sent. It is not signed, and not a part of the digest.
 	EndedFor time.Duration
 }
 

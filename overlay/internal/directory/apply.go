@@ -27,9 +27,9 @@ func (d *Directory) Delivered(now time.Time, origin peer.ID, body protocol.Direc
 
 // apply merges one received record. It reports whether the record changed anything, and
 // returns the tombstone if the record is older than that.
-func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out *protocol.Out) (changed bool, newer *protocol.Tombstone) {
+func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out *protocol.Out) (changed bool, newer *tombstone) {
 	if rec.Tombstone != nil {
-		changed = d.applyTombstone(now, *rec.Tombstone, from, out)
+		changed = d.applyTombstone(now, rec, from, out)
 	}
 	if rec.Entry == nil || d.stopped {
 		return changed, nil
@@ -52,7 +52,7 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 	r, known := d.records.Get(id)
 	t, returns := d.tombstones.Get(id)
 	if returns && rec.Entry.Incarnation <= t.Incarnation {
-		return changed, &t.Tombstone
+		return changed, &t
 	}
 	if known {
 		returns = rec.Entry.Incarnation > r.entry.Incarnation

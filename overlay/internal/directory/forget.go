@@ -39,7 +39,7 @@ func (d *Directory) ForgetUnknown(now time.Time, processes []protocol.Tombstone,
 			continue
 		}
 		t := d.newTombstone(&protocol.Entry{ID: p.ID, Name: p.Name, Started: p.Started}, p.Started)
-		d.putTombstone(now, t)
+		d.putTombstone(now, t, 0)
 		forgotten = append(forgotten, protocol.Record{Tombstone: &t})
 	}
 	for _, chunk := range d.chunks(forgotten) {

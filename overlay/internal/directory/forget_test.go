@@ -121,3 +121,26 @@ func TestANewNodeEndsOnlyForAnOlderProcessWithItsName(t *testing.T) {
 		}
 	}
 }
+
+func TestANewNodeContinuesTheAgeOfRecordsAndTombstones(t *testing.T) {
+	d := newDirectory(idOf(0), nil)
+	ended := protocol.Record{Entry: entryOf(1, "old", 1000), Down: 1000, EndedFor: d.cfg.PurgeAfter - time.Hour}
+	deleted := protocol.Record{
+		Tombstone: &protocol.Tombstone{ID: idOf(2), Name: "older", Started: 1000, Incarnation: 1000},
+		EndedFor:  d.cfg.TombstoneFor - time.Hour,
+	}
+	ended.Entry.Left = true
+	d.unpublished = false
+	for _, rec := range []*protocol.Record{&ended, &deleted} {
+		d.apply(noon, rec, idOf(3), &protocol.Out{})
+	}
+	for _, after := range []time.Duration{time.Hour - purgeEvery, time.Hour} {
+		d.purgeDue(noon.Add(after))
+		if want := after < time.Hour; d.records.Has(idOf(1)) != want || d.tombstones.Has(idOf(2)) != want {
+			t.Errorf("after %v: record %t, tombstone %t", after, d.records.Has(idOf(1)), d.tombstones.Has(idOf(2)))
+		}
+	}
+	if passed, _ := d.tombstones.Get(idOf(1)); passed.exportAt(noon.Add(3*time.Hour)).EndedFor != 2*time.Hour {
+		t.Errorf("the new tombstone is passed on as %+v", passed.exportAt(noon.Add(3*time.Hour)))
+	}
+}

@@ -97,7 +97,7 @@ func (d *Directory) syncRecords(now time.Time, id protocol.LinkID, from peer.ID,
 		}
 		anyChange = anyChange || changed
 		if newer != nil {
-			tombstones = append(tombstones, protocol.Record{Tombstone: newer})
+			tombstones = append(tombstones, newer.exportAt(now))
 		} else if rec.Entry != nil {
 			have[rec.Entry.ID] = rec
 		}
@@ -138,7 +138,7 @@ func (d *Directory) compareSoon(now time.Time, except protocol.LinkID) {
 func (d *Directory) sendTombstones(id protocol.LinkID, out *protocol.Out) {
 	var all []protocol.Record
 	for _, t := range d.tombstones.All() {
-		all = append(all, protocol.Record{Tombstone: &t.Tombstone})
+		all = append(all, t.exportAt(d.last))
 	}
 	d.sendRecords(id, all, out)
 }

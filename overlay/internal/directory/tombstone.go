@@ -14,13 +14,19 @@ const purgeEvery = time.Minute
 // tombstone replaces the record of a member that was down for a long time.
 type tombstone struct {
 	protocol.Tombstone
-	since time.Time // when this node created or received it
+	since time.Time // when it replaced the record, on the first node
+}
+
+// exportAt returns the record that carries a tombstone and its age.
+func (t tombstone) exportAt(now time.Time) protocol.Record {
+	return protocol.Record{Tombstone: &t.Tombstone, EndedFor: now.Sub(t.since)}
 }
 
 // applyTombstone merges a received tombstone, and reports whether it is new. The tombstone
 // deletes records with the same or a lower incarnation. If the member is alive after all, it
 // replies with its next incarnation.
-func (d *Directory) applyTombstone(now time.Time, t protocol.Tombstone, from peer.ID, out *protocol.Out) bool {
+func (d *Directory) applyTombstone(now time.Time, rec *protocol.Record, from peer.ID, out *protocol.Out) bool {
+	t := *rec.Tombstone
 	if t.ID.IsZero() || !validIncarnation(t.Started, t.Incarnation) || t.Incarnation > t.Started+endedMax {
 		d.ignore("record_invalid_incarnation", from, out)
 		return false
@@ -49,7 +55,7 @@ func (d *Directory) applyTombstone(now time.Time, t protocol.Tombstone, from pee
 		out.Add(protocol.PublishRecords{Records: []protocol.Record{{Tombstone: &t}}}) // all nodes must know that it is readmitted
 		return d.returnAfter(now, t.Incarnation, t.Proof, out)
 	}
-	d.putTombstone(now, t)
+	d.putTombstone(now, t, rec.EndedFor)
 	if r, ok := d.records.Get(t.ID); ok && r.entry.Incarnation <= t.Incarnation {
 		d.remove(now, r)
 	} else if ok {
@@ -68,7 +74,9 @@ func (d *Directory) sameProcess(id peer.ID, name string, started uint64) bool {
 	return !ok || t.Name == name && t.Started == started
 }
 
-func (d *Directory) putTombstone(now time.Time, t protocol.Tombstone) {
+// putTombstone adds a tombstone. It continues the age that it has on other nodes. Otherwise it would never expire in a
+// cluster whose nodes are replaced more often than that.
+func (d *Directory) putTombstone(now time.Time, t protocol.Tombstone, age time.Duration) {
 	if d.tombstones.Len() >= d.cfg.TombstonesMax {
 		var oldest peer.ID
 		var since time.Time
@@ -79,7 +87,7 @@ func (d *Directory) putTombstone(now time.Time, t protocol.Tombstone) {
 		}
 		d.deleteTombstone(oldest)
 	}
-	d.tombstones.Put(t.ID, tombstone{t, now})
+	d.tombstones.Put(t.ID, tombstone{t, now.Add(-min(max(age, 0), d.cfg.TombstoneFor))})
 	d.addClaim(now, t.Name, claim{t.Started, t.ID})
 }
 
@@ -130,7 +138,7 @@ func (d *Directory) purge(now time.Time, r *record) {
 	if r.down < e.Incarnation || r.down > e.Started+endedMax {
 		t = d.newTombstone(e, min(e.Incarnation, e.Started+endedMax))
 	}
-	d.putTombstone(now, t)
+	d.putTombstone(now, t, 0)
 	d.remove(now, r)
 }
 
@@ -153,6 +161,8 @@ func (d *Directory) purgeDue(now time.Time) {
 		keep := d.cfg.PurgeAfter
 		if r.isDoubtful() {
 			keep = d.forgetAfter()
+		} else if !d.unpublished { // before that, it may not know yet that it is in a minority
+			keep -= r.earlier
 		}
 		switch {
 		case r == d.self || r.isLiving(), minority && d.isMissing(r):
