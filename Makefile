@@ -104,7 +104,7 @@ soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name 
 	.ci/soak $(PART)
 
 # BENCHFLAGS="-workloads publish -starling ..,../../other" compares two source trees in one workload. BENCHFLAGS=-help prints all options.
-bench: ## compare Starling with NATS, Erlang, Serf and dskit (14 minutes; N=10 for one size; as root; needs erlang-base, iproute2, Python and Node)
+bench: ## compare Starling with NATS, Erlang, Serf, dskit and Redis (15 minutes; N=10 for one size; as root; needs erlang-base, redis-server, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
 bench-socketio: ## compare the Socket.IO adapter with the Redis adapter (2 minutes; ROUNDS=9; needs Node 20 and redis-server)

@@ -56,6 +56,16 @@ func (b *builder) prepare(ctx context.Context, w workload, c *cluster) (err erro
 		}
 		c.version, err = b.run(ctx, ".", "erl", "-noshell", "-eval", `io:put_chars("Erlang/OTP " ++ erlang:system_info(otp_release)), halt().`)
 		return err
+	case c.program == "redis":
+		version, missing := b.run(ctx, ".", "redis-server", "--version")
+		if missing != nil {
+			return fmt.Errorf("%w; install Debian's redis-server, or omit redis in -systems", missing)
+		}
+		_, version, _ = strings.Cut(version, "v=")
+		version, _, _ = strings.Cut(version, " ")
+		c.version = "Redis " + version
+		_, err = b.run(ctx, "apps/redis", "go", "build", "-buildvcs=false", "-o", c.app, ".")
+		return err
 	case c.module != "":
 		dir := filepath.Join("apps", c.program)
 		if c.version, err = b.run(ctx, dir, "go", "list", "-m", "-f", "{{.Version}}", c.module); err != nil {

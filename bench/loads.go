@@ -13,8 +13,9 @@ import (
 // A sample is the result of one measurement.
 type sample struct {
 	figure     float64
-	operations int // calls, messages or writes
-	lost       int // calls without all replies, or deliveries that are missing
+	operations int     // calls, messages or writes
+	lost       int     // calls without all replies, or deliveries that are missing
+	p99        float64 // of the times whose median is the figure, if there are any
 	facts      []Fact
 }
 
@@ -166,6 +167,25 @@ func singleMessages(c *cluster, during time.Duration) (sample, error) {
 	return s, err
 }
 
+// besideSlow measures single messages while their publisher also sends 2 MiB per second to a subscriber that takes 100 KiB.
+// Before that, it measures them alone.
+func besideSlow(c *cluster, during time.Duration) (sample, error) {
+	const pause, fillTime = 5 * time.Millisecond, 2 * time.Second
+	if c.runs == 0 {
+		if _, err := c.apps[0].do("slow", 100*kib); err != nil {
+			return sample{}, err
+		}
+	}
+	publisher := c.lastApp()[0]
+	alone, _, err := c.put(during, pause)
+	_, err2 := publisher.do("flood", 4)
+	time.Sleep(fillTime)
+	s, _, err3 := c.put(during, pause)
+	_, err4 := publisher.do("flood", 0)
+	s.figure, s.facts = s.p99, []Fact{{"without the flood, ms", alone.p99}}
+	return s, errors.Join(err, err2, err3, err4)
+}
+
 // writes puts entries with pauses, so that the system has no other work, and then reads one of them again and again.
 func writes(c *cluster, during time.Duration) (sample, error) {
 	s, acknowledged, err := c.put(during, 50*time.Millisecond)
@@ -204,7 +224,7 @@ func arrivalTime(sent []int64, received []load.Result) sample {
 		}
 		times = append(times, 1000*took.Seconds())
 	}
-	s.figure = quantile(times, 0.5)
+	s.figure, s.p99 = quantile(times, 0.5), quantile(times, 0.99)
 	return s
 }
 

@@ -25,7 +25,7 @@ type system struct {
 	ready   func(c *cluster) error
 }
 
-var products = []string{"nats", "erlang", "serf", "dskit", "http"}
+var products = []string{"nats", "erlang", "serf", "dskit", "http", "redis"}
 
 const natsServer = "github.com/nats-io/nats-server/v2"
 
@@ -40,6 +40,7 @@ var (
 	plain    = &system{name: "Starling without HTTP", product: "http", program: "starling", start: sidecars("app"), ready: answers}
 	nats     = &system{name: "NATS", product: "nats", program: "nats", module: natsServer, start: servers("server", "app", 0), ready: answers}
 	natsKV   = &system{name: "NATS KV", product: "nats", program: "nats", module: natsServer, start: servers("store", "state", 3), ready: replicates}
+	redis    = &system{name: "Redis", product: "redis", program: "redis", start: startRedis, ready: func(*cluster) error { return nil }}
 	erlang   = &system{name: "Erlang", product: "erlang", program: "erlang", start: startErlang, ready: answers}
 	serf     = &system{name: "Serf", product: "serf", program: "serf", module: "github.com/hashicorp/serf", most: 10, start: startSerf, ready: answers}
 	dskit    = &system{name: "dskit", product: "dskit", program: "dskit", module: "github.com/grafana/dskit", most: 10, start: startDskit, ready: replicates}
@@ -159,6 +160,20 @@ func servers(server, role string, count int) func(*cluster) error {
 		}
 		return err
 	}
+}
+
+// startRedis starts one server, and an application on each node.
+func startRedis(c *cluster) (err error) {
+	socket := c.file(0, ".sock")
+	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--save", "")
+	if c.nodes[0].process, err = c.lab.start(c.file(0, ".log"), server); err != nil {
+		return err
+	}
+	err = c.nodes[0].process.listens(socket)
+	for range c.nodes {
+		err = errors.Join(err, c.startApp(c.app, socket))
+	}
+	return err
 }
 
 // startApps starts a system that has one process on each node.

@@ -77,6 +77,8 @@ var workloads = []workload{
 	{name: "beside-bulk", about: "a call during calls of 1 MiB, at 100 Mbit/s", unit: milliseconds, sizes: []int{2}, systems: withNATS,
 		guest: secondApp, shaped: true, measure: besideBulk, rounds: 3, cell: 1500 * time.Millisecond},
 	{name: "message", about: "a message reaches all nodes", unit: milliseconds, sizes: ten, systems: withNATS, topic: load.Timed, measure: singleMessages},
+	{name: "beside-slow", about: "a message beside a topic with a slow subscriber, p99", unit: milliseconds, sizes: []int{3},
+		systems: []*system{starling, redis}, topic: load.Timed, measure: besideSlow, rounds: 5, cell: 2 * time.Second},
 	{name: "write", about: "a write reaches all nodes", unit: milliseconds, sizes: []int{10, 64}, systems: []*system{starlingState, natsKV, dskit},
 		measure: writes, rounds: 5, cell: time.Second},
 

@@ -28,6 +28,8 @@ const (
 	All = "all"
 	// Timed is the topic whose messages belong into the Inbox. The Counter gets those of other topics, and casts.
 	Timed = "timed"
+	// Slow is the topic whose subscriber is slower than its publisher.
+	Slow = "slow"
 	// Guest is the name of a further application on a node. It has no handlers.
 	Guest = "guest"
 )
@@ -47,7 +49,8 @@ type Application struct {
 	Inbox   Inbox
 	Counter Counter
 
-	callers []Call
+	callers   []Call
+	stopFlood context.CancelFunc // nil before the first flood
 }
 
 // A Result is the response to an order.
@@ -81,6 +84,8 @@ func (a *Application) Serve(ctx context.Context) error {
 //	ready NODES                                 wait until a call reaches this number of nodes
 //	call TARGET REPLIES CALLERS SIZE TIME PAUSE call a node or all nodes again and again, at least once
 //	subscribe TOPIC
+//	slow RATE                                   subscribe to the topic Slow, and process this many bytes per second
+//	flood PAUSE                                 keep publishing to the topic Slow; without a pause, stop that
 //	publish TOPIC RUN SIZE TIME PAUSE MOST      publish messages in which each byte is RUN; MOST 0 is no limit
 //	cast NODE RUN SIZE TIME PAUSE MOST          send such messages to one node
 //	await RUN COUNT                             wait until this many messages of the run have arrived, or no more arrive
@@ -104,6 +109,12 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 			return Result{}, a.Subscribe(ctx, Timed, a.Inbox.Add)
 		}
 		return Result{}, a.Subscribe(ctx, words[1], a.Counter.Add)
+	case "slow":
+		work := func(m []byte) { time.Sleep(time.Duration(len(m)) * time.Second / time.Duration(number(1))) }
+		return Result{}, a.Subscribe(ctx, Slow, work)
+	case "flood":
+		a.flood(ctx, ms(1))
+		return Result{}, nil
 	case "publish", "cast":
 		send := a.Publish
 		if words[0] == "cast" {
@@ -122,6 +133,22 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 		return Result{}, profile(words[1])
 	}
 	return Result{}, fmt.Errorf("unknown order: %s", words[0])
+}
+
+// flood publishes to the topic Slow beside other orders, until it is called without a pause.
+func (a *Application) flood(ctx context.Context, pause time.Duration) {
+	if pause == 0 {
+		a.stopFlood()
+		return
+	}
+	ctx, a.stopFlood = context.WithCancel(ctx)
+	go func() {
+		for payload := make([]byte, 8<<10); ctx.Err() == nil; time.Sleep(pause) {
+			if err := a.Publish(ctx, Slow, payload); err != nil && ctx.Err() == nil {
+				Exit(err)
+			}
+		}
+	}()
 }
 
 func burst(send func() error, size int, during, pause time.Duration, most int) (count int, err error) {
