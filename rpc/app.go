@@ -96,7 +96,7 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 		inbox: newInbox(), updates: make(chan *starlingv1.ServerFrame, 1), calls: map[uint32]func(){}, tasks: map[uint32]*task{},
 		backlogs: map[string]*backlog{}, missed: map[string]*starlingv1.Event{}, confirms: map[uint32]*confirm{},
 		isolates: hello.GetIsolation(), taskAccount: flow.Account{ProgressMin: sharedProgress},
-		// The libraries of release 0.2.0 know no batches, and promise that a subscriber slows down nobody.
+		// The libraries of release 0.2.0 know no batches, and promise that a subscriber slows down no publisher.
 		registerSkips: s.cfg.WhenSlow == WhenSlowSkip || !hello.GetBatches() && !hello.GetIsolation(),
 		credit:        min(int(cmp.Or(hello.GetRequests(), requestsDefault)), s.cfg.HandlersMax),
 		window:        min(int(cmp.Or(hello.GetEventBytes(), math.MaxInt32)), s.cfg.EventBytes),

@@ -86,7 +86,7 @@ func (b *outbox) flowWait(now time.Time, o *order) time.Duration {
 	return wait
 }
 
-// isOverdue reports whether a message with a timeout has waited so long that it should use the spare room of its receivers.
+// isOverdue reports whether a message with a timeout has waited long enough to use the spare room of its receivers.
 func (o *order) isOverdue(waited time.Duration) bool {
 	return waited >= min(flow.OverdueAfter, o.timeout/2)
 }

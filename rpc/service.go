@@ -49,7 +49,7 @@ type Service struct {
 	mu       sync.Mutex
 	closed   bool
 	draining bool
-	// terminating means that the instance was told to stop. Other nodes see this one as draining, but it accepts calls.
+	// terminating means that the instance was asked to stop. Other nodes see this one as draining, but it accepts calls.
 	terminating bool
 
 	lastRef uint64
@@ -180,7 +180,7 @@ func (s *Service) Drain(on bool) int {
 	return len(s.tasks) + len(s.fanOuts)
 }
 
-// Terminate announces that the instance was told to stop. Unlike after Drain, requests are accepted, because the applications
+// Terminate announces that the instance was asked to stop. Unlike after Drain, requests are accepted, because the applications
 // serve users until they exit. It returns the same as Drain.
 func (s *Service) Terminate() int {
 	s.mu.Lock()

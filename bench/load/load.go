@@ -135,7 +135,7 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 	return Result{}, fmt.Errorf("unknown order: %s", words[0])
 }
 
-// flood publishes to the topic Slow beside other orders, until it is called without a pause.
+// flood publishes to the topic Slow during other orders, until it is called without a pause.
 func (a *Application) flood(ctx context.Context, pause time.Duration) {
 	if pause == 0 {
 		a.stopFlood()

@@ -205,7 +205,7 @@ type API struct {
 	// is notified how many it missed. Subscriptions that wait can have three times as much.
 	EventBytes Size `yaml:"event_bytes" range:"1KiB..4GiB"`
 	// What happens if an application is slower than the publishers of its topic, unless its subscription decides that. With
-	// wait, the publishers are slowed down, and it loses nothing. With skip, it slows down nobody, and gets a gap when its
+	// wait, the publishers are slowed down, and it loses nothing. With skip, it slows down no publisher, and gets a gap when its
 	// queue is full.
 	SlowSubscribers string `yaml:"slow_subscribers" oneof:"wait,skip"`
 	// Maximum total size of the replies to one call. Further replies are dropped and get the verdict result_lost. An

@@ -24,7 +24,7 @@ type Route struct {
 	Headers map[string]Secret `yaml:"headers" secret:"values" eg:"{X-Api-Key: \"file:/run/secrets/api-key\"}"`
 	// Headers that callers can set. The sidecar drops all others, except Content-Type and the trace context.
 	PassHeaders []string `yaml:"pass_headers" eg:"[Host]"`
-	// Which instances must succeed if a caller does not say it. members, the default: also the members that start or
+	// Which instances must succeed if a caller does not choose. members, the default: also the members that start or
 	// terminate. serving: only the instances that serve users.
 	Require string `yaml:"require" eg:"serving"`
 }

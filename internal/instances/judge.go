@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// TerminatingTag is published by a node whose instance was told to stop, and which serves until its applications exit.
+	// TerminatingTag is published by a node whose instance was asked to stop, and which serves until its applications exit.
 	TerminatingTag = "starling.terminating"
 	// ServingGroup, followed by a method, is published by a node whose route sets RequireServing.
 	ServingGroup = "starling.forward::serving:"

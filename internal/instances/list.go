@@ -14,7 +14,7 @@ type State string
 const (
 	Starting    State = "starting"    // it does not serve users yet, or its readiness probe fails
 	Serving     State = "serving"     // it serves users
-	Terminating State = "terminating" // it was told to stop, and can still serve users
+	Terminating State = "terminating" // it was asked to stop, and can still serve users
 )
 
 // List is what the sources with a complete list report. It is never changed.

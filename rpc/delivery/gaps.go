@@ -12,7 +12,7 @@ import (
 // is known to use (invariant T3): those in its entry, those of its messages, and those of its earlier processes.
 //
 // So there is no gap for the very first message of a node to an address, if that is lost together with the node and the
-// update of its entry. No node can tell this from the crash of a node that has never sent there.
+// update of its entry. No node can distinguish this from the crash of a node that has never sent there.
 
 // gaps is what this node knows about the losses of one sender.
 type gaps struct {

@@ -1,5 +1,5 @@
 // Command redis is the benchmark application for publish and subscribe with Redis. Each subscription has its own connection,
-// which is the best case for a topic beside a slow one.
+// which is the best case for a topic next to a slow one.
 //
 //	redis SOCKET
 package main

@@ -56,7 +56,7 @@ func (s *Service) standingNow() standing {
 // current for the next process, until the node leaves or ctx ends.
 func (s *Service) Establish(ctx context.Context, d Discovery, log *slog.Logger) {
 	if err := s.standingNow().fileErr; err != nil {
-		log.Warn("cannot read the saved members; only discovery tells the size of the cluster", "path", s.cfg.MembersFile, "why", err)
+		log.Warn("cannot read the saved members; only discovery shows the size of the cluster", "path", s.cfg.MembersFile, "why", err)
 	}
 	file := membersFile{path: s.cfg.MembersFile, written: s.standingNow().saved}
 	var absent []voter
@@ -171,7 +171,7 @@ func (s *Service) save(f *membersFile, log *slog.Logger) {
 	}
 	err := writeVoters(f.path, saved)
 	if err != nil && f.path != "" && f.retryAt.IsZero() {
-		log.Warn("cannot save the members; after a restart, only discovery tells the size of the cluster", "path", f.path, "why", err)
+		log.Warn("cannot save the members; after a restart, only discovery shows the size of the cluster", "path", f.path, "why", err)
 	}
 	if err == nil {
 		f.written, f.retryAt = saved, time.Time{}

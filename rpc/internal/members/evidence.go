@@ -156,7 +156,7 @@ func riskOf(c census, l Listing, unsaved error) string {
 		return ""
 	case l.All == 0 && members > l.Seeds:
 		return fmt.Sprintf("discovery does not list all %d members, so nodes that are new or have lost their saved "+
-			"members cannot tell that they are a minority; list all nodes in discovery.sources", members)
+			"members cannot know that they are a minority; list all nodes in discovery.sources", members)
 	case unsaved != nil:
 		return fmt.Sprintf("this node cannot save its members (%v), so after a restart it counts only the nodes "+
 			"that discovery lists then; set state.folder to a writable directory", unsaved)

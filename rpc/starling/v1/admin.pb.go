@@ -30,7 +30,7 @@ type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// End draining and accept new calls again.
 	Undo bool `protobuf:"varint,1,opt,name=undo,proto3" json:"undo,omitempty"`
-	// The instance was told to stop. The node reports that, owns no keys and is not ready, but accepts
+	// The instance was asked to stop. The node reports that, owns no keys and is not ready, but accepts
 	// calls for as long as its applications serve them.
 	Terminating   bool `protobuf:"varint,2,opt,name=terminating,proto3" json:"terminating,omitempty"`
 	unknownFields protoimpl.UnknownFields
