@@ -36,7 +36,7 @@ func TestReferencesAreCurrent(t *testing.T) {
 // TestEveryCounterOfRPCIsAMetric compares the names that package rpc counts with the metrics, in both directions.
 func TestEveryCounterOfRPCIsAMetric(t *testing.T) {
 	counted := map[string]bool{}
-	for _, pattern := range []string{"../../rpc/*.go", "../../rpc/local/*.go"} {
+	for _, pattern := range []string{"../../rpc/*.go", "../../rpc/local/*.go", "../../rpc/delivery/*.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: no files (%v)", pattern, err)
@@ -46,7 +46,7 @@ func TestEveryCounterOfRPCIsAMetric(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, found := range regexp.MustCompile(`(?:[cC]ount(?:Many)?\(|Counter\{)"(\w+)", `).FindAllStringSubmatch(string(text), -1) {
+			for _, found := range regexp.MustCompile(`(?:[cC]ount(?:Many)?\(|Count(?:er)?\{)"(\w+)", `).FindAllStringSubmatch(string(text), -1) {
 				counted[found[1]] = true
 			}
 		}

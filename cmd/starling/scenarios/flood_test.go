@@ -96,9 +96,13 @@ func flood(t *testing.T, w world) {
 	}
 	w.Sleep(spread) // all messages arrive
 	close(blocked)
+	w.Sleep(spread)
+	if _, err := w.Node(1).Client().Abcast(ctx, "flood", client.Text("last")); err != nil { // it reports the last missed ones
+		t.Fatal(err)
+	}
 	for i, n := range w.Nodes() {
 		w.Await(n.Name+" has an account of all messages", 10*time.Second, func() error { return topic[i].check(publishers * each) })
-		w.Await(n.Name+" has an account of all requests", 10*time.Second, func() error { return method[i].check(publishers * each) })
+		w.Await(n.Name+" has an account of all requests", 10*time.Second, func() error { return method[i].check(publishers*each + 1) })
 		if topic[i].missed == 0 || method[i].missed == 0 {
 			t.Errorf("%s has missed %d messages and %d requests; the test needs full queues", n.Name, topic[i].missed, method[i].missed)
 		}

@@ -125,6 +125,7 @@ func decode(t *testing.T, text string) any {
 
 func TestTheJSONOfACommandIsTheResponseOfTheAPI(t *testing.T) {
 	socket := newSidecar(t)
+	post(t, socket, "RpcService/Abcast", `{"method": "m"}`) // the first one to a method changes the revision of the members
 	for _, c := range []struct{ command, method, request, kind string }{
 		{"members --node a,b", "MembershipService/ListMembers", `{"select": {"nodes": ["a", "b"]}}`, "ListMembersResponse"},
 		{"status", "MembershipService/GetStatus", `{}`, "GetStatusResponse"},
