@@ -131,9 +131,9 @@ linters:
         linters: [gomoddirectives, gosec, noctx]
       - path: ^bench/ # it measures in real time
         text: time\.Sleep
-      - path: internal/inject/injecttest/ # generates manifests for tests
+      - path: internal/commands/inject/injecttest/ # generates manifests for tests
         linters: [forcetypeassert, modernize]
-      - path: internal/health/health\.go$ # a table in its package comment has equal columns
+      - path: internal/node/health/health\.go$ # a table in its package comment has equal columns
         linters: [dupword]
       - path: _test\.go$
         text: time\.Sleep # fine under synctest's clock; arch_test.go refuses it elsewhere

@@ -43,9 +43,9 @@ keep = -ldflags='-s -w' -o bin/tests/$(1)/
 TWINS := . ./clients/conformance/drivers/http
 PACKAGES = $(filter-out $(TWINS),$(patsubst github.com/starlingmesh/starling%,.%,$(shell go list -e -find ./...)))
 # Packages start in the given order. These take longest, by waiting or by computing, and would leave a core idle at the end.
-SLOW := ./strategies/kubernetes ./cmd/starling/scenarios ./cmd/starling ./internal/localcluster ./overlay/overlaytest ./strategies/gossip \
+SLOW := ./strategies/kubernetes ./cmd/starling/scenarios ./cmd/starling ./internal/commands/localcluster ./overlay/overlaytest ./strategies/gossip \
 	./strategies/exec ./strategies/announce ./strategies/static ./strategies/file ./strategies/http ./strategies/dns ./rpc/client ./rpc/local \
-	./overlay ./internal/history ./overlay/internal/sim ./overlay/internal/directory ./strategies/kubernetes/delegate
+	./overlay ./internal/testing/history ./overlay/internal/sim ./overlay/internal/directory ./strategies/kubernetes/delegate
 slowFirst = $(filter $(1),$(SLOW)) $(filter-out $(SLOW),$(1))
 
 QUICK = failed=0; \
@@ -123,7 +123,7 @@ vulnerabilities: ## search for known vulnerabilities in the code and its librari
 
 # These run in virtual time or without time. The race detector would find nothing in them: one goroutine runs each world. .ci/run
 # gives them almost no processor time for minutes, so a package whose nodes use real sockets belongs into the target race.
-SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/overlaytest) ./internal/history ./internal/inject ./strategies/announce ./strategies/kubernetes/delegate
+SIMULATED = $$(go list ./overlay/... | grep -v -e '/overlay$$' -e /overlay/overlaytest) ./internal/testing/history ./internal/commands/inject ./strategies/announce ./strategies/kubernetes/delegate
 # These tests of strategies/announce use the real clock. The targets test and race run them.
 REAL_TIME := ^(TestContract|TestSidecarsOnOneMachineShareThePort|TestTheErrorNamesAMissingInterface)$$
 
@@ -131,17 +131,17 @@ all: ## run the simulator, the state explorer, the figures, the scenarios and th
 	$(GOTEST) -skip '$(REAL_TIME)' $(SIMULATED) ./cmd/starling/scenarios
 
 simulator: ## run in full only the simulator (random clusters with faults, members that lie) and the injection into random manifests
-	$(GOTEST) ./overlay/internal/sim ./internal/inject
+	$(GOTEST) ./overlay/internal/sim ./internal/commands/inject
 
 # By default, each process that was built with -race sleeps for a second before it exits, and maps new pages for each large buffer.
 race: export GORACE := atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824
 # The arithmetic of handshakes and signatures shares no memory, and is not instrumented. clustertest builds sidecars with the same flags.
 race: export RACE_FLAGS := $(patsubst %,-gcflags=crypto/%=-race=false,ecdh $(addprefix internal/fips140/,edwards25519/... mlkem nistec/...))
 # These packages and tests have no goroutines, and are slow with the race detector. The targets test and simulator run them in full.
-SEQUENTIAL       := ./internal/config ./internal/inject
+SEQUENTIAL       := ./internal/config ./internal/commands/inject
 SEQUENTIAL_TESTS := TestAWatcherHasAllEntriesAfterEachRead TestFaultsOfSourcesLoseNoLiveMember TestLinksOfPages TestCommandsInTheTextExist
-RACE_QUICK := . ./internal/history ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
-RACE_FULL = $(filter-out ./overlay/% ./internal/localcluster/loadtest $(RACE_QUICK) $(SEQUENTIAL),$(PACKAGES)) ./overlay/overlaytest ./overlay/keys ./overlay/internal/link
+RACE_QUICK := . ./internal/testing/history ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
+RACE_FULL = $(filter-out ./overlay/% ./internal/commands/localcluster/loadtest $(RACE_QUICK) $(SEQUENTIAL),$(PACKAGES)) ./overlay/overlaytest ./overlay/keys ./overlay/internal/link
 # -cpu 1: the race detector of Go 1.26 can crash if two threads fire timers in virtual time at once (go.dev/issue/78156). It finds races by the order of events, also on one core.
 RACE = $(GOTEST) -race $(RACE_FLAGS) -p 4 -parallel 4 -cpu 1 -skip '^($(call any,$(SEQUENTIAL_TESTS)))$$'
 
@@ -157,14 +157,14 @@ compat: ## check that programs, pages, files and sidecars of each release work w
 compat: node-build clients/python/.venv/installed
 	@[ "$(RELEASES)" ] || { echo "CHANGELOG.md has no table of releases"; exit 1; }
 	failed=0; for release in $(RELEASES); do \
-		$(GOTEST) -count=1 -parallel 8 $(COMPATFLAGS) ./internal/compat -release $$release || failed=1; \
+		$(GOTEST) -count=1 -parallel 8 $(COMPATFLAGS) ./internal/testing/compat -release $$release || failed=1; \
 	done; exit $$failed
 
 compat-last: ## the same for the last release, without the slow conformance scenarios (3 minutes)
 	$(MAKE) compat RELEASES=$(firstword $(RELEASES)) COMPATFLAGS=-short
 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
-	$(GOTEST) -p 1 -count=1 -v ./internal/localcluster/loadtest
+	$(GOTEST) -p 1 -count=1 -v ./internal/commands/localcluster/loadtest
 
 spec: ## check the TLA+ models in spec/ and their mutations (7 minutes; needs Java 17)
 	spec/run
@@ -206,8 +206,8 @@ conformance: ## run the same scenarios with each client library and with plain H
 python: ## lint and test the Python library in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed
 	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy
-	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml release internal/compat
-	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir bin/mypy release/package.py release/registries.py internal/compat/testdata/surface.py
+	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml release internal/testing/compat
+	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir bin/mypy release/package.py release/registries.py internal/testing/compat/testdata/surface.py
 	go build -buildvcs=false -o bin/starling ./cmd/starling
 	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -k 'not with_redis' $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 

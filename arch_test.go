@@ -33,8 +33,8 @@ type layer struct {
 
 // leaves import nothing of this module, so that every package may import them.
 var leaves = []string{
-	"internal/atomicfile", "internal/batch", "internal/blocks", "internal/cgroup", "internal/closest", "internal/deadline", "internal/histogram", "internal/human", "internal/life", "internal/panics",
-	"internal/rendezvous", "internal/sock", "internal/userfile/...",
+	"internal/base/atomicfile", "internal/base/batch", "internal/base/blocks", "internal/base/cgroup", "internal/base/closest", "internal/base/deadline", "internal/base/histogram", "internal/base/human", "internal/base/life", "internal/base/panics",
+	"internal/base/rendezvous", "internal/base/sock", "internal/base/userfile/...",
 }
 
 // layers are ordered: the first one that has a package counts. A package without a layer may import all that reserved does not name.
@@ -46,17 +46,17 @@ var layers = []layer{
 		[]string{"overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory", "overlay/internal/state/...", "overlay/internal/multicall/..."},
 		[]string{"overlay/peer", "overlay/protocol"},
 	},
-	{"the comparison of members and instances is pure", []string{"internal/instances"}, []string{"overlay/peer", "overlay/protocol"}},
-	{"the overlay knows neither discovery nor applications", []string{"overlay/..."}, []string{"internal/memory"}},
+	{"the comparison of members and instances is pure", []string{"internal/api/instances"}, []string{"overlay/peer", "overlay/protocol"}},
+	{"the overlay knows neither discovery nor applications", []string{"overlay/..."}, []string{"internal/base/memory"}},
 	{"discovery knows only addresses", []string{"discovery/..."}, nil},
 	{"the list of strategies", []string{"strategies"}, []string{"discovery", "strategies/..."}},
 	{"strategies do not know each other", []string{"strategies/kubernetes/...", "strategies/*"}, []string{"discovery/..."}},
 	{"clienttest runs whole nodes", []string{"rpc/client/clienttest"}, []string{"discovery", "internal/...", "overlay/...", "strategies/static"}},
-	{"the client library does not link the node", []string{"rpc/client"}, []string{"rpc/starling/v1", "internal/codec", "internal/rawsession"}},
+	{"the client library does not link the node", []string{"rpc/client"}, []string{"rpc/starling/v1", "internal/api/codec", "internal/api/rawsession"}},
 	{
 		"rpc knows only the vocabulary of the overlay",
 		[]string{"rpc/..."},
-		[]string{"overlay/peer", "overlay/protocol", "overlay/wire", "internal/api", "internal/codec", "internal/instances", "internal/memory", "internal/permit", "internal/quota", "internal/rawsession"},
+		[]string{"overlay/peer", "overlay/protocol", "overlay/wire", "internal/api", "internal/api/codec", "internal/api/instances", "internal/base/memory", "internal/api/permit", "internal/base/quota", "internal/api/rawsession"},
 	},
 }
 
@@ -84,20 +84,20 @@ var theirs = map[string][]string{
 	"github.com/spf13/pflag":               {"cmd/starling/internal/plugin"},
 	"github.com/hashicorp/memberlist":      {"strategies/gossip"},
 	"github.com/hashicorp/serf":            {"strategies/gossip"},
-	"go.opentelemetry.io/otel":             {"internal/tracing"},
-	"go.opentelemetry.io/proto/otlp":       {"internal/tracing/tracingtest"},
+	"go.opentelemetry.io/otel":             {"internal/node/tracing"},
+	"go.opentelemetry.io/proto/otlp":       {"internal/node/tracing/tracingtest"},
 	"go.uber.org/goleak":                   {"discovery/discoverytest"},
 	"golang.org/x/net":                     {"rpc/local", "strategies/announce"},
 	"golang.org/x/sync":                    {"..."},
 	"golang.org/x/term":                    {"cmd/starling/internal/term"},
-	"golang.org/x/sys":                     {"overlay", "rpc/local", "cmd/starling/...", "internal/localcluster"},
+	"golang.org/x/sys":                     {"overlay", "rpc/local", "cmd/starling/...", "internal/commands/localcluster"},
 	"google.golang.org/genproto":           {"rpc/local", "cmd/starling/internal/cli"},
 	"google.golang.org/grpc":               {"rpc/client", "rpc/local"}, // only for the deprecated function Connect, and for the messages of health checks
 	"google.golang.org/protobuf":           {"rpc/...", "internal/...", "cmd/starling/..."},
 	"k8s.io":                               {"strategies/kubernetes", "cmd/starling/internal/plugin"},
-	"k8s.io/apimachinery/pkg/api/resource": {"internal/inject"},
+	"k8s.io/apimachinery/pkg/api/resource": {"internal/commands/inject"},
 	"k8s.io/client-go/kubernetes":          {}, // the typed clientset, 15 MB
-	"gopkg.in/yaml.v3":                     {"internal/config", "internal/inject", "internal/userfile/yamlfile", "discovery/targets"},
+	"gopkg.in/yaml.v3":                     {"internal/config", "internal/commands/inject", "internal/base/userfile/yamlfile", "discovery/targets"},
 }
 
 // A source is one parsed .go file. Parsing means opening: `go test` caches a pass by the files the test opened, so a
@@ -124,7 +124,7 @@ func TestTheLayersRefuseWrongImports(t *testing.T) {
 	for pkg, what := range map[string]string{
 		"overlay/internal/plumtree": module + "/overlay/internal/directory", "overlay": module + "/rpc", "rpc/buckets": module + "/overlay",
 		"strategies/dns": module + "/strategies/file", "internal/node": module + "/strategies", "rpc/client": module + "/rpc",
-		"internal/sock": module + "/overlay", "rpc": "k8s.io/api/core/v1",
+		"internal/base/sock": module + "/overlay", "rpc": "k8s.io/api/core/v1",
 	} {
 		if refusal(pkg, what) == "" {
 			t.Errorf("%s may import %s", pkg, what)

@@ -23,7 +23,7 @@ import (
 // pure are the packages that only decide. The same inputs at the same times give the same outputs, under the simulator
 // and in production, because there is nothing in them that could know the difference.
 var pure = []string{
-	"internal/batch", "internal/deadline", "internal/histogram", "internal/rendezvous", "rpc/flow", "rpc/delivery",
+	"internal/base/batch", "internal/base/deadline", "internal/base/histogram", "internal/base/rendezvous", "rpc/flow", "rpc/delivery",
 	"overlay/peer", "overlay/protocol", "overlay/wire",
 	"overlay/internal/core", "overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory",
 	"overlay/internal/state", "overlay/internal/state/shared", "overlay/internal/multicall",

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
 )
 
 // recentlyDialed is how long a contact stays behind the others after a connection to it.

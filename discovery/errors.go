@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"net"
 
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // Class is the kind of a failure of a source, for output and metrics.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 )
 
 // tick does what depends only on the time: it withdraws expired candidates and forgets withdrawn ones. It returns the sources to

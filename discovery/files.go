@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"io"
 
-	"github.com/starlingmesh/starling/internal/atomicfile"
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/atomicfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // ReadFile returns the content of a file without a byte order mark, which Windows editors write. A file with more than limit

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/localcluster"
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster/clustertest"
 )
 
 // A village has one switch, and a host for each node. The nodes select their advertised addresses themselves.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/localcluster"
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster/clustertest"
 )
 
 // halfSize is the number of sidecars in each half.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
 )
 
 // A network has one host for each node, and two switches that are connected by a trunk.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/sock"
+	"github.com/starlingmesh/starling/internal/base/sock"
 	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/internal/core"
 	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/keys"

@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/blocks"
+	"github.com/starlingmesh/starling/internal/base/blocks"
 	"github.com/starlingmesh/starling/overlay/internal/link"
 )
 

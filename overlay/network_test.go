@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/memnet"
+	"github.com/starlingmesh/starling/internal/base/memnet"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

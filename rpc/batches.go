@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -3,7 +3,7 @@ package rpc
 import (
 	"time"
 
-	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/flow"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

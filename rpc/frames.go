@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/codec"
-	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/api/codec"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

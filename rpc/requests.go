@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/instances"
-	"github.com/starlingmesh/starling/internal/life"
-	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/flow"

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/histogram"
-	"github.com/starlingmesh/starling/internal/instances"
-	"github.com/starlingmesh/starling/internal/quota"
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/internal/base/histogram"
+	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/buckets"
 	"github.com/starlingmesh/starling/rpc/delivery"

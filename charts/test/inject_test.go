@@ -13,10 +13,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
-	"github.com/starlingmesh/starling/internal/inject"
+	"github.com/starlingmesh/starling/internal/commands/inject"
 )
 
-const podFile = "../../internal/inject/pod.yaml"
+const podFile = "../../internal/commands/inject/pod.yaml"
 
 // TestThePodThatInjectKnowsIsCurrent renders the template of the chart for a release with a placeholder as its name. It omits the
 // checksums of the configuration, which depend on the release, so the pod reads config.yaml in the release's ConfigMap.

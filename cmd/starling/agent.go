@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
+	"github.com/starlingmesh/starling/internal/base/sock"
 	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/sock"
 
 	"github.com/spf13/cobra"
 

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"slices"
 
-	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/internal/base/human"
 
 	"github.com/spf13/cobra"
 

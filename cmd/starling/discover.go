@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/internal/base/human"
 
 	"github.com/spf13/cobra"
 

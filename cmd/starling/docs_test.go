@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/freeport"
+	"github.com/starlingmesh/starling/internal/testing/freeport"
 )
 
 // TestDocs runs the commands of every Markdown page of the repository and compares what they print with the page. To write the

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

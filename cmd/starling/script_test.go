@@ -19,7 +19,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/starlingmesh/starling/internal/freeport"
+	"github.com/starlingmesh/starling/internal/testing/freeport"
 )
 
 func TestMain(m *testing.M) {

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // KeyLen is the length of a key in bytes.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/userfile/userfiletest"
+	"github.com/starlingmesh/starling/internal/base/userfile/userfiletest"
 )
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, KeyLen) }

@@ -14,8 +14,8 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/userfile"
-	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile/yamlfile"
 )
 
 // The formats of a list.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/userfile/userfiletest"
+	"github.com/starlingmesh/starling/internal/base/userfile/userfiletest"
 )
 
 func TestErrorsContainTheLine(t *testing.T) {

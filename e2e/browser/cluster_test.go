@@ -8,8 +8,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/starlingmesh/starling/internal/localcluster"
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster/clustertest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/commands/localcluster/clustertest"
 )
 
 func TestMain(m *testing.M) {

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/freeport"
-	"github.com/starlingmesh/starling/internal/localcluster"
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/testing/freeport"
 )
 
 func TestMain(m *testing.M) {

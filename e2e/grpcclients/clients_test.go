@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/localcluster"
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster/clustertest"
 )
 
 func TestMain(m *testing.M) { clustertest.Main(m) }

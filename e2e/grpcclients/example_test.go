@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/localcluster"
-	"github.com/starlingmesh/starling/internal/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster/clustertest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/internal/api/codec"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

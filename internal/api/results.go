@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/internal/base/human"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

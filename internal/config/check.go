@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 	"github.com/starlingmesh/starling/overlay/keys"
 )
 

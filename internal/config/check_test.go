@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/userfile/userfiletest"
+	"github.com/starlingmesh/starling/internal/base/userfile/userfiletest"
 	"github.com/starlingmesh/starling/overlay/keys"
 )
 

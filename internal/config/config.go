@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/permit"
+	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/rpc"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
+	"github.com/starlingmesh/starling/internal/base/userfile/yamlfile"
 )
 
 // A successor describes what replaces a deprecated key. The zero value means that the sidecar chooses the value itself.

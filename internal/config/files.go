@@ -4,7 +4,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // Files are the files that a configuration was read from: the configuration file, and the files of its secrets.

@@ -78,7 +78,7 @@ func mustRead(name string) string {
 func readComments(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
-	for _, pattern := range []string{"*.go", "../../strategies/*/*.go", "../../internal/permit/*.go"} {
+	for _, pattern := range []string{"*.go", "../../strategies/*/*.go", "../../internal/api/permit/*.go"} {
 		names, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/userfile"
-	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile/yamlfile"
 )
 
 // A Problem is one error or warning in a configuration file.

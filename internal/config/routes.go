@@ -9,9 +9,9 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/starlingmesh/starling/internal/base/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile/yamlfile"
 	"github.com/starlingmesh/starling/internal/forward"
-	"github.com/starlingmesh/starling/internal/userfile"
-	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
 )
 
 // This file reads the lists of routes. It reads each route alone, so that a mistake costs only the route that has it.

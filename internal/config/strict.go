@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/userfile"
-	"github.com/starlingmesh/starling/internal/userfile/yamlfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile/yamlfile"
 )
 
 // These limits keep the checks fast that compare each entry with all others.

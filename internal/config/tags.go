@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/closest"
+	"github.com/starlingmesh/starling/internal/base/closest"
 )
 
 // isScalar reports whether values of type t are written as one YAML scalar.

@@ -15,7 +15,7 @@ import (
 	"unicode"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/permit"
+	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

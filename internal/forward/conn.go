@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/sock"
+	"github.com/starlingmesh/starling/internal/base/sock"
 )
 
 // idleFor is how long a connection is kept for the next request. It is less than servers wait, because a request on a connection that the

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/forward"
-	"github.com/starlingmesh/starling/internal/memory"
 	"github.com/starlingmesh/starling/internal/node"
 	"github.com/starlingmesh/starling/rpc/client"
 )

@@ -19,7 +19,7 @@ import (
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/instances"
+	"github.com/starlingmesh/starling/internal/api/instances"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/memory"
-	"github.com/starlingmesh/starling/internal/panics"
+	"github.com/starlingmesh/starling/internal/base/memory"
+	"github.com/starlingmesh/starling/internal/base/panics"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

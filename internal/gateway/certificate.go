@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // certificateFor is the time after which the files are read again.

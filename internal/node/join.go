@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/health"
-	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/node/health"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/internal/base/histogram"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

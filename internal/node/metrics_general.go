@@ -1,8 +1,8 @@
 package node
 
 import (
-	"github.com/starlingmesh/starling/internal/health"
-	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/internal/base/histogram"
+	"github.com/starlingmesh/starling/internal/node/health"
 )
 
 //nolint:funlen // a table

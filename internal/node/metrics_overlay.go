@@ -1,7 +1,7 @@
 package node
 
 import (
-	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/internal/base/histogram"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )

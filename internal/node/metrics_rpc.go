@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/internal/base/histogram"
 )
 
 // counted returns a function that reads a counter of package rpc. The name is the first argument of its method count.

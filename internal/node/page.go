@@ -5,8 +5,8 @@ import (
 	"math"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/health"
-	"github.com/starlingmesh/starling/internal/page"
+	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/internal/node/page"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

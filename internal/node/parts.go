@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/memory"
-	"github.com/starlingmesh/starling/internal/tracing"
+	"github.com/starlingmesh/starling/internal/node/tracing"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/overlay/protocol"

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/sock"
+	"github.com/starlingmesh/starling/internal/base/sock"
 )
 
 // probes serves the HTTP endpoints for health checks and metrics. Liveness depends on this process only, not on other nodes.

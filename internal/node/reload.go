@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/node/health"
 )
 
 // filesEvery is the interval at which the files of the configuration are checked for changes.

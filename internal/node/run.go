@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/starlingmesh/starling/internal/panics"
+	"github.com/starlingmesh/starling/internal/base/panics"
 )
 
 // Run runs the node until ctx ends, a part fails or panics, or an operator requests the end. If ctx ends, the node leaves the cluster

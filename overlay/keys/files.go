@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // Identity describes what a certificate from files proves in addition to membership.

@@ -3,7 +3,7 @@ package overlaytest
 import (
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/memory"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )

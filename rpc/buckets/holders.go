@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/deadline"
-	"github.com/starlingmesh/starling/internal/quota"
+	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/internal/base/life"
 )
 
 // What requests do while the node has not joined, see package life.

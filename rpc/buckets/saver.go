@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/atomicfile"
+	"github.com/starlingmesh/starling/internal/base/atomicfile"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

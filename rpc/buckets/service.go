@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/life"
-	"github.com/starlingmesh/starling/internal/memory"
-	"github.com/starlingmesh/starling/internal/panics"
-	"github.com/starlingmesh/starling/internal/permit"
-	"github.com/starlingmesh/starling/internal/quota"
+	"github.com/starlingmesh/starling/internal/api/permit"
+	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/base/memory"
+	"github.com/starlingmesh/starling/internal/base/panics"
+	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

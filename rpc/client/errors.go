@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/internal/base/life"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

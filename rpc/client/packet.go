@@ -7,7 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

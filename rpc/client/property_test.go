@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/sock"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
-	"github.com/starlingmesh/starling/internal/sock"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

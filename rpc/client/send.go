@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

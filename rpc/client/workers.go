@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

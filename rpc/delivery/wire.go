@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/batch"
-	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/internal/api/codec"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/flow"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

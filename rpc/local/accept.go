@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/quota"
-	"github.com/starlingmesh/starling/internal/sock"
+	"github.com/starlingmesh/starling/internal/base/quota"
+	"github.com/starlingmesh/starling/internal/base/sock"
 )
 
 // User is the user and the primary group of the process at the other end of a connection, as the kernel reported them when it connected.

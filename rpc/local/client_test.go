@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/starlingmesh/starling/internal/rawsession"
+	"github.com/starlingmesh/starling/internal/api/rawsession"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

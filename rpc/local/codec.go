@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/codec"
+	"github.com/starlingmesh/starling/internal/api/codec"
 )
 
 // jsonCodec reads and writes messages as JSON. Its errors name the fields that exist.

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"pgregory.net/rapid"
 
-	"github.com/starlingmesh/starling/internal/rawsession"
+	"github.com/starlingmesh/starling/internal/api/rawsession"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

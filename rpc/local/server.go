@@ -11,14 +11,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/panics"
+	"github.com/starlingmesh/starling/internal/base/panics"
 
 	"connectrpc.com/connect"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/memory"
-	"github.com/starlingmesh/starling/internal/quota"
-	"github.com/starlingmesh/starling/internal/rawsession"
+	"github.com/starlingmesh/starling/internal/api/rawsession"
+	"github.com/starlingmesh/starling/internal/base/memory"
+	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )

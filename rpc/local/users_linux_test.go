@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/memory"
-	"github.com/starlingmesh/starling/internal/permit"
+	"github.com/starlingmesh/starling/internal/api/permit"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
 	"github.com/starlingmesh/starling/discovery/keyring"
-	"github.com/starlingmesh/starling/internal/freeport"
+	"github.com/starlingmesh/starling/internal/testing/freeport"
 )
 
 func ring(t *testing.T, keys ...byte) *keyring.Ring {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/race"
+	"github.com/starlingmesh/starling/internal/testing/race"
 )
 
 // segment simulates nodes on one network segment in virtual time. All other nodes receive each packet after the time cable.

@@ -11,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // kind is the type of the records in a query.

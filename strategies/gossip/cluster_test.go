@@ -14,7 +14,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/keyring"
-	"github.com/starlingmesh/starling/internal/freeport"
+	"github.com/starlingmesh/starling/internal/testing/freeport"
 )
 
 // fast makes the timers of the library much shorter.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/starlingmesh/starling/internal/sock"
+	"github.com/starlingmesh/starling/internal/base/sock"
 )
 
 const (

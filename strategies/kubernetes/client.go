@@ -28,7 +28,7 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/node/nodetest"
-	"github.com/starlingmesh/starling/internal/race"
+	"github.com/starlingmesh/starling/internal/testing/race"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/node/health"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )

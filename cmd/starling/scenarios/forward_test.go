@@ -18,8 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/memnet"
 	"github.com/starlingmesh/starling/internal/gateway"
-	"github.com/starlingmesh/starling/internal/memnet"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )

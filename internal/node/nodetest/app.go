@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/memnet"
+	"github.com/starlingmesh/starling/internal/base/memnet"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

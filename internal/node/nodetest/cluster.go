@@ -28,9 +28,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/memnet"
+	"github.com/starlingmesh/starling/internal/base/sock"
 	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/memnet"
-	"github.com/starlingmesh/starling/internal/sock"
 	"github.com/starlingmesh/starling/overlay/keys"
 )
 

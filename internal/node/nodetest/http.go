@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/starlingmesh/starling/internal/memnet"
+	"github.com/starlingmesh/starling/internal/base/memnet"
 )
 
 // ServeHTTP starts a process with an HTTP server, which the routes of the node reach at 127.0.0.1. Its Kill closes the port.

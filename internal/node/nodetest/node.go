@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/base/memnet"
 	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/memnet"
 	"github.com/starlingmesh/starling/internal/node"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/rpc/client"

@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
-	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/internal/base/histogram"
 	"github.com/starlingmesh/starling/overlay/internal/directory"
 	"github.com/starlingmesh/starling/overlay/internal/hyparview"
 	"github.com/starlingmesh/starling/overlay/internal/multicall"

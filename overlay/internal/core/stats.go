@@ -1,7 +1,7 @@
 package core
 
 import (
-	"github.com/starlingmesh/starling/internal/histogram"
+	"github.com/starlingmesh/starling/internal/base/histogram"
 	"github.com/starlingmesh/starling/overlay/internal/multicall"
 	"github.com/starlingmesh/starling/overlay/internal/state"
 	"github.com/starlingmesh/starling/overlay/peer"

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/multicall"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/caller"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"

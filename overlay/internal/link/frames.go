@@ -3,7 +3,7 @@ package link
 import (
 	"io"
 
-	"github.com/starlingmesh/starling/internal/blocks"
+	"github.com/starlingmesh/starling/internal/base/blocks"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/panics"
+	"github.com/starlingmesh/starling/internal/base/panics"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 )

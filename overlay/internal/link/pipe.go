@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/blocks"
+	"github.com/starlingmesh/starling/internal/base/blocks"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )

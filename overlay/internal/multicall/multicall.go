@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/caller"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

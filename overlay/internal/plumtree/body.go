@@ -3,7 +3,7 @@ package plumtree
 import (
 	"bytes"
 
-	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

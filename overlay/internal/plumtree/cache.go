@@ -6,7 +6,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/batch"
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/batch"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/sim/eventqueue"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"

@@ -3,7 +3,7 @@ package plumtree
 import (
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 )
 
 // An announcement is small and overtakes a broadcast that is large or waits in a queue. A request would then cause a second copy, and more

@@ -3,8 +3,8 @@ package plumtree
 import (
 	"time"
 
-	"github.com/starlingmesh/starling/internal/batch"
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/batch"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/race"
+	"github.com/starlingmesh/starling/internal/testing/race"
 	"github.com/starlingmesh/starling/overlay/internal/quick"
 )
 

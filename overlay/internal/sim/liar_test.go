@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/race"
+	"github.com/starlingmesh/starling/internal/testing/race"
 	"github.com/starlingmesh/starling/overlay/internal/core"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/batch"
+	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"

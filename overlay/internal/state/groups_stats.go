@@ -1,7 +1,7 @@
 package state
 
 import (
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 )
 

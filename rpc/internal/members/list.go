@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/closest"
-	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/internal/base/closest"
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/atomicfile"
-	"github.com/starlingmesh/starling/internal/userfile"
+	"github.com/starlingmesh/starling/internal/base/atomicfile"
+	"github.com/starlingmesh/starling/internal/base/userfile"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/deadline"
-	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/race"
-	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
+	"github.com/starlingmesh/starling/internal/testing/race"
 )
 
 // hundred is the size of a cluster in which only some nodes watch. The nodes share no memory, so more of them show no more data races.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/internal/base/human"
 
 	"github.com/spf13/cobra"
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/localcluster"
+	"github.com/starlingmesh/starling/internal/commands/localcluster"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/starlingmesh/starling/internal/userfile/userfiletest"
+	"github.com/starlingmesh/starling/internal/base/userfile/userfiletest"
 )
 
 func TestOnlyTextWithAByteOrderMarkIsConverted(t *testing.T) {

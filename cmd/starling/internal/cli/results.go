@@ -6,8 +6,8 @@ import (
 	"io"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/human"
-	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/internal/base/life"
 
 	"google.golang.org/protobuf/proto"
 

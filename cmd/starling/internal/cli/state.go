@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/life"
+	"github.com/starlingmesh/starling/internal/base/life"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/health"
-	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/internal/node/health"
 
 	"github.com/spf13/cobra"
 

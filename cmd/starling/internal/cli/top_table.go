@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/internal/base/human"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/node/health"
 )
 
 // topSummary describes the cluster in one line.

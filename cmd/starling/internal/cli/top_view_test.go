@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/health"
+	"github.com/starlingmesh/starling/internal/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/human"
+	"github.com/starlingmesh/starling/internal/base/human"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

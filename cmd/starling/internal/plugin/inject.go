@@ -15,7 +15,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/inject"
+	"github.com/starlingmesh/starling/internal/commands/inject"
 )
 
 // A workload is a Deployment, a StatefulSet or a DaemonSet. These replace their pods when their template changes.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"

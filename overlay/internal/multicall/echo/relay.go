@@ -3,7 +3,7 @@ package echo
 import (
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"

@@ -4,7 +4,7 @@ import (
 	"container/list"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/once"
 	"github.com/starlingmesh/starling/overlay/peer"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/deadline"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 )
 
 // stampAfter returns the stamp some time after another one, or 0 if the time is 0.

@@ -6,8 +6,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/starlingmesh/starling/internal/deadline"
-	"github.com/starlingmesh/starling/internal/rendezvous"
+	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )

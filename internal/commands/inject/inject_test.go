@@ -1,0 +1,158 @@
+package inject
+
+import (
+	"errors"
+	"io"
+	"reflect"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	yaml "gopkg.in/yaml.v3"
+
+	"github.com/starlingmesh/starling/internal/commands/inject/injecttest"
+)
+
+// injected returns the result for manifests with the default pod definition.
+func injected(t *testing.T, manifests string, only ...string) (string, []Change) {
+	t.Helper()
+	p, err := ForRelease("starling")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	changes, err := p.Inject(strings.NewReader(manifests), &out, only)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, manifests)
+	}
+	return out.String(), changes
+}
+
+// values returns the documents of a stream.
+func values(t *testing.T, text string) []any {
+	t.Helper()
+	var all []any
+	for _, doc := range split(strings.TrimPrefix(text, "\ufeff")) {
+		if isJSON(doc) {
+			doc = strings.ReplaceAll(doc, "\t", " ")
+		}
+		var v any
+		if err := yaml.Unmarshal([]byte(doc), &v); err != nil && !errors.Is(err, io.EOF) {
+			t.Fatalf("%v\n%s", err, text)
+		}
+		all = append(all, v)
+	}
+	return all
+}
+
+// without returns a value without what the sidecar adds, and without empty values.
+func without(v any) any {
+	switch v := v.(type) {
+	case map[string]any:
+		m := map[string]any{}
+		for key, value := range v {
+			if value = without(value); value != nil && !strings.HasPrefix(key, "starlingmesh.github.io/") {
+				m[key] = value
+			}
+		}
+		name, _ := m["name"].(string)
+		if sleep, ok := m["sleep"].(map[string]any); ok && sleep["seconds"] == 2 || name == "starling" || strings.HasPrefix(name, "starling-") || name == "STARLING_SOCKET" || len(m) == 0 {
+			return nil
+		}
+		return m
+	case []any:
+		var l []any
+		for _, item := range v {
+			if item = without(item); item != nil {
+				l = append(l, item)
+			}
+		}
+		if len(l) == 0 {
+			return nil
+		}
+		return l
+	default:
+		return v
+	}
+}
+
+// TestOnlyTheSidecarIsAdded checks 500 manifests that are written in many ways: what they mean does not change otherwise, comments
+// stay in their order, and a second time changes nothing.
+func TestOnlyTheSidecarIsAdded(t *testing.T) {
+	comment := regexp.MustCompile(`# comment \d+`)
+	manifests := uint64(500)
+	if testing.Short() {
+		manifests = 50
+	}
+	for seed := range manifests {
+		before := injecttest.Manifests(seed)
+		after, changes := injected(t, before)
+		was, is := values(t, before), values(t, after)
+		for i := range was {
+			if !reflect.DeepEqual(without(was[i]), without(is[i])) {
+				t.Fatalf("seed %d: document %d means something else\n%s\n=== after\n%s", seed, i, before, after)
+			}
+		}
+		if a, b := comment.FindAllString(before, -1), comment.FindAllString(after, -1); !slices.Equal(a, b) {
+			t.Fatalf("seed %d: the comments were %v, are %v\n%s\n=== after\n%s", seed, a, b, before, after)
+		}
+		if again, _ := injected(t, after); again != after {
+			t.Fatalf("seed %d: a second time changes the result\n%s\n=== again\n%s", seed, after, again)
+		}
+		if count := strings.Count(after, "/livez"); count != len(changes) {
+			t.Fatalf("seed %d: %d sidecars for %d pods\n%s", seed, count, len(changes), after)
+		}
+	}
+}
+
+// TestTheWorkIsProportionalToTheLength: ten times the text takes about ten times the memory, and not a hundred times. The amount that is
+// allocated does not depend on the speed of the machine.
+func TestTheWorkIsProportionalToTheLength(t *testing.T) {
+	pod := "---\nkind: Pod\nspec:\n  containers:\n    - name: a\n      env:\n" + strings.Repeat("        - {name: A, value: b}\n", 500)
+	config := "---\nkind: ConfigMap\ndata:\n  a: |\n" + strings.Repeat("    text\n", 3000)
+	allocated := func(n int) uint64 {
+		text := strings.Repeat(pod, n) + strings.Repeat(config, n)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		injected(t, text)
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	if small, large := allocated(1), allocated(10); large > 20*small {
+		t.Errorf("3,500 lines took %d bytes, 35,000 took %d", small, large)
+	}
+}
+
+func TestThePodFitsTheVersionOfKubernetes(t *testing.T) {
+	for version, want := range map[string]string{
+		"1.30": "sleep", "v1.36.7-eks-1": "sleep", "1.29": "no sleep", "v1.29.0": "no sleep", "1.28": "sidecar.native=false", "29": "not a version",
+	} {
+		p, err := ForRelease("starling")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := p.SetKubeVersion(version); err != nil {
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %s", version, err, want)
+			}
+			continue
+		}
+		var out strings.Builder
+		if _, err := p.Inject(strings.NewReader("kind: Pod\nspec: {containers: [{name: a}]}\n"), &out, nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := map[bool]string{true: "sleep", false: "no sleep"}[strings.Contains(out.String(), "sleep")]; got != want {
+			t.Errorf("%s: %s, want %s", version, got, want)
+		}
+	}
+}
+
+func TestTheNameOfAReleaseCannotChangeThePod(t *testing.T) {
+	for _, name := range []string{"", "Cart", `a"}`, "a\nb: c"} {
+		if _, err := ForRelease(name); err == nil || !strings.Contains(err.Error(), "not the name of a Helm release") {
+			t.Errorf("%q: %v", name, err)
+		}
+	}
+}

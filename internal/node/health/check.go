@@ -1,0 +1,167 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/starlingmesh/starling/internal/base/human"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// Findings returns the results of all checks of the node and the cluster. pinged is the response to a ping of all members. expect is the
+// expected number of members; 0 stands for the number that discovery finds.
+func Findings(s *starlingv1.GetStatusResponse, members []*starlingv1.Member, pinged *starlingv1.MulticallResponse, expect uint32) []*starlingv1.Finding {
+	first, cluster := checkName(s.GetSelf(), members), []*starlingv1.Finding{checkDiscovery(s, expect), checkLinks(s)}
+	rest := []*starlingv1.Finding{checkSuspects(s), checkDraining(s), checkPings(pinged)}
+	if queues := checkApplications(s); !slices.ContainsFunc(s.GetFindings(), func(f *starlingv1.Finding) bool { return f.GetWhat() == queues.GetWhat() }) {
+		rest = append(rest, queues) // otherwise the sidecar has found the problem
+	}
+	for _, f := range append(slices.Concat(cluster, rest), first) {
+		if f.GetOk() {
+			f.Fix = ""
+		}
+	}
+	return slices.Concat([]*starlingv1.Finding{first}, s.GetFindings(), cluster, checkMajority(s), rest)
+}
+
+func checkName(self *starlingv1.Member, members []*starlingv1.Member) *starlingv1.Finding {
+	f := &starlingv1.Finding{
+		Ok: true, What: "no other node has the name of this node", Saw: fmt.Sprintf("%s is at %s", self.GetName(), strings.Join(self.GetAddresses(), ", ")),
+		Fix: "give one of the two nodes another name (`name` in the configuration; the default is the host name)",
+	}
+	for _, m := range members {
+		if !m.GetSelf() && m.GetName() == self.GetName() && slices.Contains([]string{"alive", "suspect"}, m.GetStatus()) {
+			f.Ok, f.Saw = false, fmt.Sprintf("%s, and also at %s", f.GetSaw(), strings.Join(m.GetAddresses(), ", "))
+		}
+	}
+	return f
+}
+
+// namesRevision is the first revision of the API whose sidecars name the missing instances in a finding of their own.
+const namesRevision = 6
+
+func checkDiscovery(s *starlingv1.GetStatusResponse, expect uint32) *starlingv1.Finding {
+	alive, list := s.GetAlive()+s.GetSuspect(), s.GetSnapshot()
+	f := &starlingv1.Finding{
+		What: "all expected members are in the cluster",
+		Fix:  "compare `starling discover` with `starling members` to find the missing node, then look for rejected connections in its log; on Kubernetes, restart its pod if it has no container named starling",
+	}
+	switch {
+	case expect > 0:
+		f.Ok, f.Saw = alive == expect, fmt.Sprintf("%d alive, %d expected", alive, expect)
+	case list.GetDiscovery() == "differs" && s.GetApiRevision() < namesRevision:
+		f.Saw = fmt.Sprintf("%d alive, discovery lists %d", alive, list.GetExpected())
+	default:
+		f.Ok, f.Saw = true, fmt.Sprintf("%d alive", alive)
+	}
+	return f
+}
+
+func checkLinks(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
+	others := max(int(s.GetAlive()+s.GetSuspect())-1, 0)
+	return &starlingv1.Finding{
+		Ok: int(s.GetLinks()) >= min(others, 2), What: "the node is connected to other members",
+		Saw: fmt.Sprintf("connected to %d of %d other members", s.GetLinks(), others),
+		Fix: "check that this machine can connect to the addresses in `starling members`; the usual causes are a firewall and a wrong `advertise` in the configuration",
+	}
+}
+
+func checkSuspects(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
+	return &starlingv1.Finding{
+		Ok: s.GetSuspect() == 0, What: "no member is suspect", Saw: fmt.Sprintf("%d suspect", s.GetSuspect()),
+		Fix: "run `starling members` to find them; the usual causes are a machine without free CPU time and packet loss",
+	}
+}
+
+func checkDraining(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
+	f := &starlingv1.Finding{
+		Ok: !s.GetDraining(), What: "the node accepts calls", Saw: "not draining",
+		Fix: "run `starling drain --undo` to accept calls again, or stop the sidecar",
+	}
+	if s.GetDraining() {
+		f.Saw = "draining"
+	}
+	return f
+}
+
+func checkPings(r *starlingv1.MulticallResponse) *starlingv1.Finding {
+	s := r.GetSummary()
+	f := &starlingv1.Finding{
+		Ok: true, What: "every sidecar replies to a ping", Saw: fmt.Sprintf("%d of %d replied in %s", s.GetReplied(), s.GetAsked(), human.Duration(s.GetElapsedSeconds())),
+	}
+	var failed []string
+	for _, v := range r.GetVerdicts() {
+		if v.GetVerdict() == "replied" || v.GetExcused() {
+			continue
+		}
+		if f.GetOk() {
+			f.Ok, f.Fix = false, fmt.Sprintf("%s: %s, %s; run `starling ping` for all results", v.GetName(), v.GetVerdict(), v.GetReason())
+		}
+		failed = append(failed, v.GetName())
+	}
+	if !f.GetOk() {
+		f.Saw += ", but not " + human.ShortList(failed)
+	}
+	return f
+}
+
+func checkApplications(s *starlingv1.GetStatusResponse) *starlingv1.Finding {
+	f := &starlingv1.Finding{
+		Ok: true, What: "applications keep up with their requests", Saw: fmt.Sprintf("%d connected", len(s.GetApplications())),
+		Fix: "the handlers are slower than the callers: raise the handler concurrency or send fewer calls",
+	}
+	for _, a := range s.GetApplications() {
+		if a.GetQueued() > 0 && a.GetOpen() > 0 {
+			f.Ok, f.Saw = false, fmt.Sprintf("%s: %d requests running, %d queued", a.GetName(), a.GetOpen(), a.GetQueued())
+		}
+	}
+	return f
+}
+
+// SourceFindings returns a finding for each discovery source of a node.
+func SourceFindings(sources []*starlingv1.SourceEvidence) []*starlingv1.Finding {
+	if len(sources) == 0 {
+		return []*starlingv1.Finding{{Ok: true, What: "discovery sources work", Saw: "none configured; other nodes must connect to this node"}}
+	}
+	findings := make([]*starlingv1.Finding, 0, len(sources))
+	for _, s := range sources {
+		findings = append(findings, checkKnownSource(s))
+	}
+	return findings
+}
+
+func checkKnownSource(s *starlingv1.SourceEvidence) *starlingv1.Finding {
+	f := &starlingv1.Finding{
+		Ok: true, What: "discovery source " + s.GetSource() + " works", Saw: fmt.Sprintf("%s, last success %s", human.Count(s.GetListed(), "address", "addresses"), human.Ago(s.GetLastSuccess())),
+	}
+	failed := func(saw, fix string) { f.Ok, f.Saw, f.Fix = false, saw, fix }
+	switch {
+	case s.GetState() == "failing":
+		failed(fmt.Sprintf("failing for %s: %s", human.Since(s.GetFailingSince()), s.GetLastError()), sourceRemedies[s.GetLastClass()])
+		if s.GetLastClass() == "auth" && len(s.GetPermissions()) > 0 {
+			f.Fix += "; required permissions: " + strings.Join(s.GetPermissions(), ", ")
+		}
+	case s.GetState() == "suspicious":
+		failed(fmt.Sprintf("%s; the removal of %d addresses is delayed", s.GetHeldReason(), s.GetHeld()),
+			"run `starling discover` to see what the source returns; if that is correct, the removal takes effect after discovery.grace")
+	case s.GetSelfMissing():
+		failed(f.GetSaw()+", but this node is missing",
+			"check the selector, name and port of the source; `starling discover` shows which addresses it lists and skips")
+	case s.GetState() == "starting":
+		failed("no result yet", "repeat the check in a few seconds; if there is still no result, run `starling discover` to see the reason")
+	case s.GetListed() == 0:
+		failed("lists no address", "run `starling discover` to see which addresses the source skips, and why")
+	}
+	return f
+}
+
+// sourceRemedies has a remedy for each class of errors of a discovery source.
+var sourceRemedies = map[string]string{
+	"unavailable": "check that the server of this source is running and reachable from this machine; until then its last addresses stay in use",
+	"auth":        "access was denied: check the credentials and permissions of the source",
+	"not_found":   "the requested object does not exist: check the options of the source in the configuration",
+	"timeout":     "the server did not respond in time: check the network path to it and its load",
+	"throttled":   "the server limits the request rate: set a longer refresh interval, or let fewer nodes query it",
+	"config":      "the options of the source, or the data that it reads, are invalid: see the error",
+}

@@ -1,0 +1,213 @@
+package page
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/node/health"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// View is what the node knows. The page may change the messages.
+type View struct {
+	Cluster  string
+	Status   *starlingv1.GetStatusResponse
+	Findings []*starlingv1.Finding
+	Members  []*starlingv1.MemberEvidence // all, sorted by name
+	Sources  []*starlingv1.SourceEvidence
+	Faults   []*starlingv1.Fault
+	// Unreached has pairs of node IDs: the first node cannot connect to the second, although it is alive.
+	Unreached [][2]string
+}
+
+// state has the facts that the page shows, as JSON by key. A key that begins with "member/", "source/" or "call/" stands for one row. The
+// values contain no ages, so that they stay the same until something happens. A state is never changed after it was described.
+type state map[string]json.RawMessage
+
+// add adds a fact. encoding/json replaces invalid UTF-8, so that one bad name does not hide the other members. It encodes the messages of
+// the API by their field names, and times as seconds and nanos.
+func (s state) add(key string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return fmt.Errorf("encode %s for the page: %w", key, err)
+	}
+	s[key] = text
+	return nil
+}
+
+// summary describes the local node and the size of the cluster.
+type summary struct {
+	Cluster string `json:"cluster"`
+	Name    string `json:"name"`
+	Version string `json:"version"`
+	Alive   uint32 `json:"alive"`
+	Suspect uint32 `json:"suspect"`
+}
+
+// describe returns what a browser needs to know, without calls.
+func describe(v *View, nodes map[string]*health.NodeSample) (state, error) {
+	s := state{}
+	facts := map[string]any{
+		"node": summary{v.Cluster, v.Status.GetSelf().GetName(), v.Status.GetVersion(), v.Status.GetAlive(), v.Status.GetSuspect()},
+		// The node has the same findings for `starling check`. A node that is down is the most important one.
+		"findings":  slices.Concat(downFindings(v.Members, time.Now()), v.Findings, nodeFindings(nodes, v.Status.GetSelf().GetNodeId())),
+		"faults":    v.Faults,
+		"unreached": v.Unreached,
+		"verdicts":  explanations(),
+	}
+	for _, m := range v.Members {
+		if m.GetMember().GetLinked() {
+			m.Heard = nil // it changes with each ping
+		}
+		facts["member/"+m.GetMember().GetNodeId()] = m
+	}
+	for i, source := range v.Sources {
+		if source.GetState() == "ok" {
+			source.LastSuccess = nil // it changes with each refresh
+		}
+		facts[fmt.Sprintf("source/%03d", i)] = source
+	}
+	for id, n := range nodes {
+		facts["stats/"+id] = n
+	}
+	for key, value := range facts {
+		if err := s.add(key, value); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// explanations returns for each verdict what it means and what to do.
+func explanations() map[string][2]string {
+	all := map[string][2]string{}
+	for _, v := range api.ExplainedVerdicts() {
+		all[v.Verdict] = [2]string{v.Means, v.Do}
+	}
+	return all
+}
+
+// round keeps two digits, so that a time that hardly changes is not sent again.
+func round(seconds float64) float64 {
+	if seconds <= 0 {
+		return 0
+	}
+	unit := math.Pow(10, math.Floor(math.Log10(seconds))-1)
+	return math.Round(seconds/unit) * unit
+}
+
+const (
+	// downFor is how long a member that is down is a problem. After that it was probably replaced by another one. The list of members
+	// shows it for a day.
+	downFor = time.Hour
+	// namesMax is the maximum number of names in a finding.
+	namesMax = 5
+	// nodeFindingsMax is the maximum number of different problems that the headline takes from the replies of other nodes.
+	nodeFindingsMax = 10
+)
+
+// downFindings returns a finding about the members that went down.
+func downFindings(members []*starlingv1.MemberEvidence, now time.Time) []*starlingv1.Finding {
+	var names []string
+	reason := ""
+	for _, m := range members {
+		if m.GetMember().GetStatus() == "down" && now.Sub(m.GetSince().AsTime()) < downFor {
+			names = append(names, m.GetMember().GetName())
+			reason = m.GetReason()
+		}
+	}
+	f := &starlingv1.Finding{Ok: len(names) == 0, What: "no member is down", Saw: "all members respond"}
+	switch {
+	case len(names) == 1:
+		f.Saw = names[0] + " is down: " + reason
+	case len(names) > 1:
+		f.Saw = fmt.Sprintf("%d members are down: %s", len(names), shorten(names))
+	}
+	if !f.GetOk() {
+		f.Fix = "check the machine and the log of the node, and start its sidecar again; if the node was removed, ignore this: it disappears after an hour"
+	}
+	return []*starlingv1.Finding{f}
+}
+
+// statistics returns what the members have replied, by node ID.
+func statistics(view *health.View, members []*starlingv1.MemberEvidence, replies *starlingv1.MulticallResponse) map[string]*health.NodeSample {
+	list := make([]*starlingv1.Member, 0, len(members))
+	for _, m := range members {
+		list = append(list, m.GetMember())
+	}
+	sample, nodes := view.Add(list, replies.GetVerdicts()), map[string]*health.NodeSample{}
+	for i := range sample.Nodes {
+		n := &sample.Nodes[i]
+		n.RoundTrip = round(n.RoundTrip)
+		nodes[n.ID] = n
+	}
+	return nodes
+}
+
+// nodeFindings returns a finding for each problem that other nodes have replied. This node has findings of its own.
+func nodeFindings(nodes map[string]*health.NodeSample, self string) []*starlingv1.Finding {
+	names := map[string][]string{} // by problem
+	for _, n := range nodes {
+		for _, p := range n.Problems {
+			if n.Replied && n.ID != self {
+				names[p] = append(names[p], n.Name)
+			}
+		}
+	}
+	var findings []*starlingv1.Finding
+	for _, p := range slices.Sorted(maps.Keys(names)) {
+		if len(findings) < nodeFindingsMax {
+			slices.Sort(names[p])
+			findings = append(findings, &starlingv1.Finding{
+				What: "no other node reports a problem", Saw: shorten(names[p]) + ": " + p, Fix: "run `starling check` on the node, and read its log",
+			})
+		}
+	}
+	if len(findings) == 0 {
+		findings = append(findings, &starlingv1.Finding{Ok: true, What: "no other node reports a problem", Saw: fmt.Sprintf("%d nodes", len(nodes))})
+	}
+	return findings
+}
+
+// shorten returns the first names, and how many more there are.
+func shorten(names []string) string {
+	if more := len(names) - namesMax; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesMax], ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
+
+// event is one message to a browser.
+type event struct {
+	Now  int64                      `json:"now"`            // the clock of the node, in milliseconds since 1970
+	All  bool                       `json:"all,omitempty"`  // the event has the whole state
+	Set  map[string]json.RawMessage `json:"set,omitempty"`  // new and changed facts
+	Drop []string                   `json:"drop,omitempty"` // keys of removed facts
+}
+
+// changes returns the event that leads from one state to another. If old is nil, it contains everything.
+func changes(old, now state) ([]byte, error) {
+	e := event{Now: time.Now().UnixMilli(), All: old == nil, Set: map[string]json.RawMessage{}}
+	for key, value := range now {
+		if before, known := old[key]; !known || !bytes.Equal(before, value) {
+			e.Set[key] = value
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(old)) {
+		if _, known := now[key]; !known {
+			e.Drop = append(e.Drop, key)
+		}
+	}
+	text, err := json.Marshal(e)
+	if err != nil {
+		return nil, fmt.Errorf("encode an event for the page: %w", err)
+	}
+	return text, nil
+}
