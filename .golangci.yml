@@ -55,7 +55,7 @@ linters:
   settings:
     depguard:
       rules:
-        everywhere: # who may import whom among our own packages is arch_test.go's table
+        everywhere: # who may import whom among our own packages is internal/testing/repocheck/arch_test.go's table
           deny:
             - { pkg: 'io/ioutil', desc: "use io and os" }
             - { pkg: 'math/rand$', desc: "use math/rand/v2, given at birth" }
@@ -136,7 +136,7 @@ linters:
       - path: internal/node/health/health\.go$ # a table in its package comment has equal columns
         linters: [dupword]
       - path: _test\.go$
-        text: time\.Sleep # fine under synctest's clock; arch_test.go refuses it elsewhere
+        text: time\.Sleep # fine under synctest's clock; internal/testing/repocheck/arch_test.go refuses it elsewhere
 
 formatters:
   enable:

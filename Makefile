@@ -69,7 +69,7 @@ lint: $(LINT) prose
 prose: $(VALE)
 	$(VALE) --output line $(TEXT)
 	$(VALE) --output line $$(git ls-files '*.go' ':!e2e/kube/servers') # comments; a change in e2e/kube/servers builds Kubernetes again
-	mkdir -p bin && go test -vet=off -count=1 . -run TestMessagesAreListed -messages bin/messages.txt
+	mkdir -p bin && go test -vet=off -count=1 ./internal/testing/repocheck -run TestMessagesAreListed -messages $(CURDIR)/bin/messages.txt
 	grep -v '^\[' bin/messages.txt | $(VALE) --output line --ext .txt
 TEXT := README.md SECURITY.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md config.example.yaml docs charts/starling overlay/wire rpc/client/README.md rpc/starling/v1 spec
 

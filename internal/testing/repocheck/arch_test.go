@@ -1,25 +1,17 @@
 //go:build !race
 
-package starling
+package repocheck
 
 import (
 	"fmt"
 	"go/ast"
-	"go/parser"
-	"go/token"
-	"io/fs"
-	"os"
-	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 )
-
-const module = "github.com/starlingmesh/starling"
 
 // The tests in this file check what ARCHITECTURE.md promises about all packages. In the tables, a name stands for one package, and
 // "name/..." for this package and all below it.
@@ -31,15 +23,12 @@ type layer struct {
 	may      []string
 }
 
-// leaves import nothing of this module, so that every package may import them.
-var leaves = []string{
-	"internal/base/atomicfile", "internal/base/batch", "internal/base/blocks", "internal/base/cgroup", "internal/base/closest", "internal/base/deadline", "internal/base/histogram", "internal/base/human", "internal/base/life", "internal/base/panics",
-	"internal/base/rendezvous", "internal/base/sock", "internal/base/userfile/...",
-}
+// base imports nothing else of this module, so that every package may import it.
+var base = []string{"internal/base/..."}
 
 // layers are ordered: the first one that has a package counts. A package without a layer may import all that reserved does not name.
 var layers = []layer{
-	{"these packages are the bottom layer", leaves, nil},
+	{"these packages are the bottom layer", base, nil},
 	{"these packages are the vocabulary of the overlay", []string{"overlay/peer", "overlay/protocol", "overlay/wire"}, []string{"overlay/peer", "overlay/protocol"}},
 	{
 		"the state machines do not know each other",
@@ -47,7 +36,7 @@ var layers = []layer{
 		[]string{"overlay/peer", "overlay/protocol"},
 	},
 	{"the comparison of members and instances is pure", []string{"internal/api/instances"}, []string{"overlay/peer", "overlay/protocol"}},
-	{"the overlay knows neither discovery nor applications", []string{"overlay/..."}, []string{"internal/base/memory"}},
+	{"the overlay knows neither discovery nor applications", []string{"overlay/..."}, nil},
 	{"discovery knows only addresses", []string{"discovery/..."}, nil},
 	{"the list of strategies", []string{"strategies"}, []string{"discovery", "strategies/..."}},
 	{"strategies do not know each other", []string{"strategies/kubernetes/...", "strategies/*"}, []string{"discovery/..."}},
@@ -56,8 +45,14 @@ var layers = []layer{
 	{
 		"rpc knows only the vocabulary of the overlay",
 		[]string{"rpc/..."},
-		[]string{"overlay/peer", "overlay/protocol", "overlay/wire", "internal/api", "internal/api/codec", "internal/api/instances", "internal/base/memory", "internal/api/permit", "internal/base/quota", "internal/api/rawsession"},
+		[]string{"overlay/peer", "overlay/protocol", "overlay/wire", "internal/api/..."},
 	},
+	{
+		"the API layer knows only the definition of the API and the vocabulary of the overlay",
+		[]string{"internal/api/..."},
+		[]string{"overlay/peer", "overlay/protocol", "rpc/starling/v1"},
+	},
+	{"the commands use a node only as its clients do", []string{"internal/commands/*"}, []string{"rpc/client"}},
 }
 
 // reserved lists packages that only few others may import. The first pattern that matches counts.
@@ -69,6 +64,7 @@ var reserved = []struct {
 	{"strategies/file", []string{"strategies", "internal/node/nodetest"}},
 	{"strategies/...", []string{"cmd/starling", "strategies/..."}}, // they link Kubernetes and Serf
 	{"overlay/overlaytest", nil},
+	{"internal/testing/...", []string{"internal/testing/...", "internal/commands/localcluster/clustertest"}},
 }
 
 // theirs lists for each external module which of our packages may import it, so that replacing it stays a small change. The
@@ -98,15 +94,6 @@ var theirs = map[string][]string{
 	"k8s.io/apimachinery/pkg/api/resource": {"internal/commands/inject"},
 	"k8s.io/client-go/kubernetes":          {}, // the typed clientset, 15 MB
 	"gopkg.in/yaml.v3":                     {"internal/config", "internal/commands/inject", "internal/base/userfile/yamlfile", "discovery/targets"},
-}
-
-// A source is one parsed .go file. Parsing means opening: `go test` caches a pass by the files the test opened, so a
-// test that asked `go list` instead would keep saying ok about imports it never looked at.
-type source struct {
-	path, pkg string
-	test      bool
-	generated bool
-	ast       *ast.File
 }
 
 func TestImportsFollowTheLayers(t *testing.T) {
@@ -162,7 +149,7 @@ func ownRefusal(pkg, other string) string {
 	}
 	for _, l := range layers {
 		if own, found := find(l.packages, pkg); found {
-			if has([]string{own}, other) || has(l.may, other) || has(leaves, other) && !has(leaves, pkg) {
+			if has([]string{own}, other) || has(l.may, other) || has(base, other) {
 				return ""
 			}
 			return l.why
@@ -193,7 +180,7 @@ func refusal(pkg, what string) string {
 
 // TestTheTypedClientsetIsNotInTheBinary: it costs 15 MB, and another's import may bring it.
 func TestTheTypedClientsetIsNotInTheBinary(t *testing.T) {
-	out, err := exec.Command("go", "list", "-deps", "./cmd/starling").Output()
+	out, err := command(t, "go", "list", "-deps", "./cmd/starling").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +190,7 @@ func TestTheTypedClientsetIsNotInTheBinary(t *testing.T) {
 }
 
 func TestAProgramThatRunsANodeLinksNeitherKubernetesNorSerf(t *testing.T) {
-	out, err := exec.Command("go", "list", "-deps", ".", "./rpc/client/clienttest").Output()
+	out, err := command(t, "go", "list", "-deps", ".", "./rpc/client/clienttest").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -256,75 +243,4 @@ func TestNothingNamesAPathOutsideTheProject(t *testing.T) {
 			}
 		}
 	})
-}
-
-// allSources has the result of sources. The tests that use it do not run in parallel, and do not change it.
-var allSources []source
-
-func sources(t *testing.T) []source {
-	t.Helper()
-	if allSources != nil {
-		return allSources
-	}
-	var all []source
-	walk(t, func(name string, text []byte) {
-		if !strings.HasSuffix(name, ".go") {
-			return
-		}
-		f, err := parser.ParseFile(fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
-		if err != nil {
-			t.Errorf("parse: %v", err)
-			return
-		}
-		all = append(all, source{
-			path: name, pkg: filepath.ToSlash(filepath.Dir(name)), test: strings.HasSuffix(name, "_test.go"),
-			generated: ast.IsGenerated(f), ast: f,
-		})
-	})
-	if len(all) < 2 {
-		t.Fatal("found no source: is the test run in the module's root?")
-	}
-	allSources = all
-	return all
-}
-
-var fset = token.NewFileSet()
-
-// walk reads every text file of the product's module: no binaries, no other modules, nothing hidden but .ci.
-func walk(t *testing.T, visit func(name string, text []byte)) {
-	t.Helper()
-	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if d.IsDir() {
-			if name != "." && skipped(name) {
-				return filepath.SkipDir
-			}
-			return nil
-		}
-		if name == ".git" { // in a worktree it is a file
-			return nil
-		}
-		text, err := os.ReadFile(name)
-		if err != nil {
-			return fmt.Errorf("read %s: %w", name, err)
-		}
-		if !slices.Contains(text, 0) {
-			visit(filepath.ToSlash(name), text)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func skipped(dir string) bool {
-	base := filepath.Base(dir)
-	if base == "bin" || base == "node_modules" || (strings.HasPrefix(base, ".") && base != ".ci") {
-		return true
-	}
-	_, err := os.Stat(filepath.Join(dir, "go.mod"))
-	return err == nil
 }

@@ -1,6 +1,6 @@
 //go:build !race
 
-package starling
+package repocheck
 
 import (
 	"flag"

@@ -1,20 +1,16 @@
 //go:build !race
 
-package starling
+package repocheck
 
 import (
 	"go/ast"
-	"os"
 	"regexp"
 	"testing"
 )
 
 // TestTheTestsOfTheSecurityPageExist checks the names in docs/security.md.
 func TestTheTestsOfTheSecurityPageExist(t *testing.T) {
-	page, err := os.ReadFile("docs/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := read(t, "docs/security.md")
 	exists := map[string]bool{}
 	for _, s := range sources(t) {
 		for _, d := range s.ast.Decls {
@@ -23,9 +19,9 @@ func TestTheTestsOfTheSecurityPageExist(t *testing.T) {
 			}
 		}
 	}
-	names := regexp.MustCompile("`(Test[A-Za-z0-9]+)`").FindAllSubmatch(page, -1)
+	names := regexp.MustCompile("`(Test[A-Za-z0-9]+)`").FindAllStringSubmatch(page, -1)
 	for _, name := range names {
-		if !exists[string(name[1])] {
+		if !exists[name[1]] {
 			t.Errorf("there is no test %s", name[1])
 		}
 	}

@@ -1,10 +1,8 @@
 //go:build !race
 
-package starling
+package repocheck
 
 import (
-	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -26,7 +24,7 @@ func TestMessagesAndPagesNameKeysThatExist(t *testing.T) {
 		t.Fatalf("%s has no key api.socket: does this test still read its form?", reference)
 	}
 	key := regexp.MustCompile(`(?:^|[\s(\x60"])((?:api|discovery|security|bootstrap|tuning|overlay|detection|limits)\.[a-z_]+)\b`)
-	files, err := exec.CommandContext(t.Context(), "git", "ls-files", "*.md", ":!charts", ":!docs/reference/chart.md").Output() // the chart has values of its own
+	files, err := command(t, "git", "ls-files", "*.md", ":!charts", ":!docs/reference/chart.md").Output() // the chart has values of its own
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,15 +39,6 @@ func TestMessagesAndPagesNameKeysThatExist(t *testing.T) {
 			}
 		}
 	}
-}
-
-func read(t *testing.T, file string) string {
-	t.Helper()
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }
 
 // A new machine needs only these two commands, see .ci/run.

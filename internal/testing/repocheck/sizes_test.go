@@ -1,6 +1,6 @@
 //go:build !race
 
-package starling_test
+package repocheck
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 	"go/types"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,7 +20,7 @@ import (
 // TestConstantsFitInto32Bits checks the types of the binary and the public packages with the sizes of a 32-bit machine. That takes seconds,
 // and a build for such a machine minutes.
 func TestConstantsFitInto32Bits(t *testing.T) {
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles", ".", "./cmd/starling", "./rpc/client/...").Output()
+	out, err := command(t, "go", "list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles", ".", "./cmd/starling", "./rpc/client/...").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

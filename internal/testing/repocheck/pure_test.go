@@ -1,6 +1,6 @@
 //go:build !race
 
-package starling
+package repocheck
 
 import (
 	"bytes"
@@ -13,7 +13,6 @@ import (
 	"go/types"
 	"io"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -189,7 +188,7 @@ func typecheck(t *testing.T, pkg string, files []source, exports map[string]stri
 func exportData(t *testing.T, pkgs ...string) map[string]string {
 	t.Helper()
 	args := append([]string{"list", "-e", "-export", "-deps", "-json=ImportPath,Export"}, pkgs...)
-	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd := command(t, "go", args...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -1,6 +1,6 @@
 //go:build !race
 
-package starling
+package repocheck
 
 import (
 	"go/ast"
@@ -19,7 +19,7 @@ const patience = 30 * time.Second
 // a test needs a limit to expire, whatever the machine does, it has a comment with the word "expires" in the same line.
 func TestNoTestDependsOnTheSpeedOfTheMachine(t *testing.T) {
 	for _, s := range sources(t) {
-		if !s.test && !strings.HasSuffix(s.pkg, "test") || onFakeClock(s) || s.path == "speed_test.go" {
+		if !s.test && !strings.HasSuffix(s.pkg, "test") || onFakeClock(s) || s.path == "internal/testing/repocheck/speed_test.go" {
 			continue
 		}
 		for _, n := range shortLimits(s.ast) {
@@ -31,7 +31,7 @@ func TestNoTestDependsOnTheSpeedOfTheMachine(t *testing.T) {
 
 func TestShortLimitsAreFound(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.path != "speed_test.go" {
+		if s.path != "internal/testing/repocheck/speed_test.go" {
 			continue
 		}
 		found := map[int]bool{}

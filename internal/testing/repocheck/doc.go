@@ -1,0 +1,3 @@
+// Package repocheck has the tests that check the repository as a whole: the layers of imports, the purity of the state
+// machines, the form of tests, and the names that pages and messages mention. They read the source and run none of it.
+package repocheck
