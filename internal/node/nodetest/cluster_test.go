@@ -43,7 +43,7 @@ func TestBothSidesOfAPartitionWorkAndJoinAgain(t *testing.T) {
 	})
 }
 
-// The limits are those of "What happens when a part fails" in docs/concepts.md.
+// The limits are those of "What happens when a part fails" in docs/reference/guarantees.md.
 func TestAFailedNodeIsDownInThePromisedTimeAndReturns(t *testing.T) {
 	for _, f := range []struct {
 		name         string

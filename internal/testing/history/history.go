@@ -1,4 +1,4 @@
-// Package history checks the promises of docs/concepts.md from outside. Run lets applications call, publish, write and lead through the
+// Package history checks the promises of docs/reference/guarantees.md from outside. Run lets applications call, publish, write and lead through the
 // public client while it causes random faults, and records what they see. Check reads only that record. It never asks a node.
 //
 // The tests of this package run whole nodes in virtual time. A seed selects the faults, but not the order of goroutines, so repeat a

@@ -637,7 +637,7 @@ type GetStatusResponse struct {
 	// Results of the sidecar's own checks.
 	Findings []*Finding `protobuf:"bytes,18,rep,name=findings,proto3" json:"findings,omitempty"`
 	// The phase of the node: `starting`, `syncing`, `isolated`, `joined` or `leaving`.
-	// docs/concepts.md#life-cycle-of-a-node explains them.
+	// docs/reference/guarantees.md#life-cycle-of-a-node explains them.
 	Phase string `protobuf:"bytes,19,opt,name=phase,proto3" json:"phase,omitempty"`
 	// The revision of the API, as in Welcome. It is 0 before revision 4.
 	ApiRevision uint32 `protobuf:"varint,20,opt,name=api_revision,json=apiRevision,proto3" json:"api_revision,omitempty"`
