@@ -15,7 +15,7 @@ GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
 # any joins the names of tests to a pattern for -run.
 any = $(subst $() ,|,$(1))
 
-.PHONY: compat compat-last recipes release release-test help demo test check lint prose verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
+.PHONY: compat compat-last recipes release release-test help demo test check lint prose style verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
 .PHONY: chat chat-test bench-socketio bench-channels channels-redis node-build vulnerabilities vet-modules simulator kubernetes
 
 help: ## print this list
@@ -62,8 +62,11 @@ check: lint
 	@echo ok
 
 lint: ## run golangci-lint for code and Vale for text, which are built once into ~/.cache (20 seconds)
-lint: $(LINT) prose
+lint: $(LINT) prose style
 	$(LINT) run --allow-serial-runners ./...
+
+style: ## check that new Go lines have at most 120 columns, and no side effect in the head of an if (5 seconds)
+	go test -vet=off -count=1 ./internal/testing/repocheck -run TestNewLinesArePlain -style
 
 # Vale cannot read Go strings. A test writes them to bin/messages.txt, with file names as headings.
 prose: $(VALE)
