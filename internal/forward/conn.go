@@ -23,13 +23,12 @@ type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 // conn is an HTTP/1.1 connection. The client of net/http is not used, because it repeats requests when a reused connection breaks.
 type conn struct {
 	net.Conn
-	to          *endpoint
-	isQuiet     func() bool      // reports whether it is open and has no unread data
-	abort       func()           // closes it
-	limited     io.LimitedReader // of the connection
-	in          *bufio.Reader    // of limited
-	contentType string           // of the last short response
-	idleUntil   time.Time
+	to        *endpoint
+	isQuiet   func() bool      // reports whether it is open and has no unread data
+	abort     func()           // closes it
+	limited   io.LimitedReader // of the connection
+	in        *bufio.Reader    // of limited
+	idleUntil time.Time
 }
 
 // pool keeps the idle connections of a route. They are at most as many as the route has requests at the same time.

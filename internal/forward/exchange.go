@@ -1,7 +1,6 @@
 package forward
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -81,7 +80,7 @@ func (s *server) exchange(w *worker, r *starlingv1.Request) {
 	sent, writeErr := c.send(head, body)
 	var a answer
 	if sent > 0 { // after an error, too: a server can respond before it has read the body
-		a = s.receive(w, c, verb)
+		a = s.receive(c, verb)
 	}
 	canceled := s.release(w)
 	if !canceled && writeErr == nil && a.reusable {
@@ -98,7 +97,6 @@ func (s *server) exchange(w *worker, r *starlingv1.Request) {
 	default:
 		s.app.Fail(r.GetId(), s.failure(a, canceled))
 	}
-	w.success.data.Data = nil
 	s.memory.Give(a.held)
 }
 
@@ -139,36 +137,13 @@ type answer struct {
 	reusable bool // the connection can take another request
 }
 
-// success is a reply with a payload. It is reused, because package rpc keeps only the bytes.
-type success struct {
-	reply   starlingv1.Reply
-	outcome starlingv1.Reply_Payload
-	payload starlingv1.Payload
-	data    starlingv1.Payload_Data
-}
-
-func (s *success) with(contentType string, body []byte) *starlingv1.Reply {
-	s.reply.Outcome, s.outcome.Payload, s.payload.Body = &s.outcome, &s.payload, &s.data
-	s.payload.ContentType, s.data.Data = contentType, body
-	return &s.reply
-}
-
 // receive reads the response to a request.
-func (s *server) receive(w *worker, c *conn, verb string) (a answer) {
+func (s *server) receive(c *conn, verb string) (a answer) {
 	c.limited.N = headMax
 	if _, err := c.in.Peek(1); errors.Is(err, io.EOF) {
 		return answer{err: io.ErrUnexpectedEOF}
 	} else if err != nil {
 		return answer{err: err}
-	}
-	arrived, _ := c.in.Peek(c.in.Buffered()) // does not read
-	if contentType, body, ok := parseShort(arrived); ok && verb != http.MethodHead && len(body) <= s.bodyMax {
-		if string(contentType) != c.contentType {
-			c.contentType = string(contentType)
-		}
-		a.reply, a.reusable = w.success.with(c.contentType, bytes.Clone(body)), true
-		_, _ = c.in.Discard(len(arrived)) // does not read
-		return a
 	}
 	r, err := c.response(verb) //nolint:bodyclose // the connection is closed unless the body was read
 	if err != nil {

@@ -39,9 +39,7 @@ type worker struct {
 	canceled  bool
 	interrupt func() // ends what the request waits for; it can be nil
 
-	// Only the goroutine uses these.
-	success success
-	buffer  [512]byte // for short requests
+	buffer [512]byte // for short requests; only the goroutine uses it
 }
 
 // run starts the requests until the route is removed or the sidecar stops.
