@@ -71,6 +71,12 @@ gateway:
   # Methods that callers can reach. If empty, they can reach all forwarded methods.
   # @schema {"items": {"type": "string"}}
   methods: []
+  # Method that gets each request whose path does not begin with /all/ and a method, so that the Service can replace one instance.
+  defaultMethod: ""
+  # Networks or IP addresses from which callers need no token. The address of the connection counts. Behind an Ingress, a service mesh
+  # or a load balancer, that is not the address of the caller. Limit the callers with networkPolicy.gatewayFrom.
+  # @schema {"items": {"type": "string"}}
+  trustedNetworks: []
   service:
     # Type of the Service.
     # @schema {"enum": ["ClusterIP", "NodePort", "LoadBalancer"]}

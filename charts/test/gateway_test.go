@@ -80,3 +80,14 @@ func TestRandomNamesWorkWithTheGateway(t *testing.T) {
 		})
 	}
 }
+
+func TestTheNetworksAndTheDefaultMethodChangeWithoutNewPods(t *testing.T) {
+	render := func(keys string) []runtime.Object {
+		files, _ := newWorld(t, "{gateway: {enabled: true, existingSecret: given"+keys+"}}").mustRender(t)
+		return objects(t, files)
+	}
+	before, after := render(""), render(", defaultMethod: varnish, trustedNetworks: [10.1.0.0/16]")
+	wantEqual(t, "method", readConfig(t, after).Gateway.DefaultMethod, "varnish")
+	wantEqual(t, "networks", readConfig(t, after).Gateway.TrustedNetworks, []string{"10.1.0.0/16"})
+	wantEqual(t, "pods", one[*appsv1.Deployment](t, after).Spec.Template, one[*appsv1.Deployment](t, before).Spec.Template)
+}

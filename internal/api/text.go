@@ -177,11 +177,17 @@ func (c *cutter) skip() {
 //
 // Marshal does not give payloads to protojson, which copies them each time its buffer becomes too small. Protojson writes a mark for each
 // payload, and Marshal replaces the marks.
-func MarshalJSON(m proto.Message) ([]byte, error) {
+func MarshalJSON(m proto.Message) ([]byte, error) { return marshalJSON(m, false) }
+
+// MarshalHTTPResult is MarshalJSON, except that a content type with the suffix +json gets `json` in addition to `data`,
+// where existing programs expect it. So the result is not valid for protojson.
+func MarshalHTTPResult(m proto.Message) ([]byte, error) { return marshalJSON(m, true) }
+
+func marshalJSON(m proto.Message, withSuffix bool) ([]byte, error) {
 	var bodies []body
 	size := 0
 	payloads(m, func(p *starlingv1.Payload) {
-		b := body{data: p.GetData(), form: formOf(p)}
+		b := body{data: p.GetData(), form: formOf(p, withSuffix)}
 		mark := binary.BigEndian.AppendUint32(bytes.Clone(marks[:]), uint32(len(bodies)))
 		switch {
 		case b.form == asJSON:
@@ -218,19 +224,23 @@ const (
 	asData form = iota // base64
 	asText
 	asJSON
+	asDataAndJSON
 )
 
 // formOf returns the form for the content type and the bytes of a payload.
-func formOf(p *starlingv1.Payload) form {
+func formOf(p *starlingv1.Payload, withSuffix bool) form {
 	if _, ok := p.GetBody().(*starlingv1.Payload_Data); !ok || p.GetContentType() == "" || !utf8.Valid(p.GetData()) {
 		return asData
 	}
 	kind, _, _ := mime.ParseMediaType(p.GetContentType())
+	isJSON := func() bool { return json.Valid(p.GetData()) && isPortable(p.GetData()) }
 	switch {
 	case strings.HasPrefix(kind, "text/"):
 		return asText
-	case kind == JSONContentType && json.Valid(p.GetData()) && isPortable(p.GetData()):
+	case kind == JSONContentType && isJSON():
 		return asJSON
+	case withSuffix && strings.HasSuffix(kind, "+json") && isJSON():
+		return asDataAndJSON
 	default:
 		return asData
 	}
@@ -261,6 +271,9 @@ func (b *body) append(out []byte) []byte {
 	switch b.form {
 	case asJSON:
 		return append(out, b.data...)
+	case asDataAndJSON:
+		out = base64.StdEncoding.AppendEncode(append(out, '"'), b.data)
+		return append(append(out, `","json":`...), b.data...)
 	case asText:
 		out = append(out, '"')
 		plain := 0

@@ -28,6 +28,9 @@ func (c *Config) CheckFiles(file string, known Problems) Problems {
 			v.add("gateway", "%v", err)
 		}
 	}
+	for _, r := range c.Forward {
+		v.pemFiles(routeKey(r), "ca_file", r.CAFile, "pinned_certificate_file", r.PinnedCertificateFile)
+	}
 	for i, source := range c.Discovery.Sources {
 		key := fmt.Sprintf("discovery.sources[%d]", i)
 		checker, ok := source.Options.(fileChecker)
@@ -42,6 +45,10 @@ func (c *Config) CheckFiles(file string, known Problems) Problems {
 	}
 	return v.problems
 }
+
+// routeKey begins the key of a problem with the files of a route. It has no index, because the route can come from
+// forward_file.
+func routeKey(r Route) string { return "forward[" + r.Method + "]." }
 
 // CheckCertificates returns an error if the certificates that the configuration names would keep a sidecar from
 // starting. It adds them to c.Files, so that their next change is noticed.

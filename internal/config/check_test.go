@@ -86,7 +86,11 @@ func TestEveryFileThatAKeyNamesIsChecked(t *testing.T) {
 	source := func(keys string) string { return "discovery: {sources: [{" + keys + "}]}" }
 	http, pair := "kind: http, url: 'https://localhost', ", "certificate_file: /dev/zero, key_file: /dev/zero"
 	certificates := "security: {" + pair + ", authority_file: /dev/zero}"
+	route := func(key string) string {
+		return "forward: [{method: m, url: 'https://localhost', " + key + ": /dev/zero}]"
+	}
 	texts := map[string]string{
+		"forward.ca_file": route("ca_file"), "forward.pinned_certificate_file": route("pinned_certificate_file"),
 		"security.certificate_file": certificates, "security.key_file": certificates, "security.authority_file": certificates,
 		"gateway.certificate_file": "gateway: {listen: ':1', " + pair + "}", "gateway.key_file": "gateway: {listen: ':1', " + pair + "}",
 		"forward_file":          "forward_file: /dev/zero",

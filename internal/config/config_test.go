@@ -294,7 +294,7 @@ func readFile(t *testing.T, name string) string {
 func TestKeysThatCanHaveSecretsAreMarked(t *testing.T) {
 	suspicious := regexp.MustCompile(`(^|_)(key|token|password|secret|credentials?|headers|environment|url|endpoint|command)$`)
 	for _, k := range Keys() {
-		if k.Path == "forward.pass_headers" { // it has only names
+		if k.Path == "forward.pass_headers" || k.Path == "forward.return_headers" { // they have only names
 			continue
 		}
 		if suspicious.MatchString(k.Name) && k.Type != "secret" && k.field.Tag.Get("secret") == "" {

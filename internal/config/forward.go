@@ -2,7 +2,9 @@ package config
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
+	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/forward"
@@ -12,31 +14,57 @@ import (
 type Route struct {
 	// Name of the method that callers use. Required.
 	Method string `yaml:"method" eg:"cache.clear"`
-	// URL of the endpoint. Required. The host must be 127.0.0.1, [::1] or localhost, unless socket is set.
+	// URL of the endpoint. Required. The scheme is http or https. Unless socket is set, the host must be localhost, an
+	// IP address of this machine, or self, which stands for the address of the pod or machine.
 	URL string `yaml:"url" secret:"url" eg:"http://127.0.0.1:8080/cache/clear"`
 	// Path of a unix socket on which the application listens. The host in url is then only the header Host.
 	Socket string `yaml:"socket" eg:"/run/app/http.sock"`
 	// HTTP verbs that callers can choose. The first one is the default. Without a list, the verb is POST.
 	Verbs []string `yaml:"verbs" eg:"[PURGE, BAN]"`
-	// Allows callers to append a path and a query to url, at most 1,024 bytes.
+	// Allows callers to append a path and a query to url.
 	Subpaths bool `yaml:"subpaths"`
 	// Headers that the sidecar adds to each request. A value can come from a file (file:/path).
 	Headers map[string]Secret `yaml:"headers" secret:"values" eg:"{X-Api-Key: \"file:/run/secrets/api-key\"}"`
-	// Headers that callers can set. The sidecar drops all others, except Content-Type and the trace context.
+	// Headers that callers can set. "*" allows all. Content-Type and the trace context are always passed. The sidecar
+	// drops other headers. A request with a verb such as PURGE or BAN then does not count as a success.
 	PassHeaders []string `yaml:"pass_headers" eg:"[Host]"`
 	// Which instances must succeed if a caller does not choose. members, the default: also the members that start or
 	// terminate. serving: only the instances that serve users.
 	Require string `yaml:"require" eg:"serving"`
+	// Maximum time for a request and its health checks. It is also the default timeout of calls through a gateway,
+	// which otherwise is 5s, or 30s with health_url.
+	Timeout time.Duration `yaml:"timeout" range:"0s..10m" eg:"30s"`
+	// Statuses that count as success in addition to 2xx.
+	SuccessStatuses []int `yaml:"success_statuses" eg:"[404]"`
+	// Headers of the response that a gateway returns in addition to Location.
+	ReturnHeaders []string `yaml:"return_headers" eg:"[X-Purged]"`
+	// URL that responds to GET with 2xx while the application is healthy. A request succeeds only when the application
+	// is healthy afterwards, so a rolling call waits for that. The rules for url apply.
+	HealthURL string `yaml:"health_url" secret:"url" eg:"http://127.0.0.1:8080/health"`
+	// How long health_url must succeed without interruption. 0 selects the default, which is 2s.
+	HealthyFor time.Duration `yaml:"healthy_for" range:"0s..5m" eg:"5s"`
+	// For https: PEM file with the CAs that can sign the application's certificate. Defaults to those of the system.
+	CAFile string `yaml:"ca_file" eg:"/etc/app/ca.crt"`
+	// For https: name that the application's certificate must have. Defaults to the host in url.
+	ServerName string `yaml:"server_name" eg:"shop.example"`
+	// For https, instead of ca_file: PEM file with the application's own certificate. Its names and dates are ignored.
+	PinnedCertificateFile string `yaml:"pinned_certificate_file" eg:"/etc/app/tls.crt"`
 }
 
 // Gateway configures the port for callers without a sidecar.
 type Gateway struct {
 	// Address (host:port) on which the gateway listens. If empty, there is no gateway.
 	Listen string `yaml:"listen" eg:":7829"`
-	// Token that callers send in the header `Authorization: Bearer TOKEN`, at least 16 characters. Required. Changes need no restart.
+	// Token of at least 16 characters. Callers send it as a bearer token or as the password of Basic authentication, or
+	// use it as the secret of a GitHub or GitLab webhook. Required without trusted_networks. Changes need no restart.
 	Token Secret `yaml:"token" eg:"file:/run/secrets/gateway-token"`
 	// Second valid token, for the time in which callers change to a new one. If its file is empty or missing, there is none.
 	AcceptToken Secret `yaml:"accept_token" eg:"file:/run/secrets/old-gateway-token"`
+	// Networks or IP addresses from which callers need no token. The address of the connection counts, so do not list a
+	// proxy that others can use. Changes need no restart.
+	TrustedNetworks []string `yaml:"trusted_networks" eg:"[10.1.2.0/24]"`
+	// Method that gets each request whose path does not begin with /all/ and a method. Changes need no restart.
+	DefaultMethod string `yaml:"default_method" eg:"cache.clear"`
 	// Methods that callers can reach. A * at the end matches any rest. Defaults to the methods that a member forwards. For
 	// api.rules, the caller is the user of the sidecar. Changes need no restart.
 	Methods []string `yaml:"methods" eg:"[cache.*]"`
@@ -68,8 +96,22 @@ func (r *Route) reveal() forward.Route {
 	}
 	return forward.Route{
 		Method: r.Method, URL: r.URL, Socket: r.Socket, Verbs: r.Verbs, Subpaths: r.Subpaths, Headers: headers, PassHeaders: r.PassHeaders,
-		Require: r.Require,
+		Require: r.Require, Timeout: r.Timeout, SuccessStatuses: r.SuccessStatuses, ReturnHeaders: r.ReturnHeaders,
+		HealthURL: r.HealthURL, HealthyFor: r.HealthyFor,
+		CAFile: r.CAFile, ServerName: r.ServerName, PinnedFile: r.PinnedCertificateFile,
 	}
+}
+
+// Networks returns TrustedNetworks. An item with a mistake contains no address.
+func (g *Gateway) Networks() (networks []netip.Prefix) {
+	for _, text := range g.TrustedNetworks {
+		network, _ := netip.ParsePrefix(text) // validate reports it
+		if ip, err := netip.ParseAddr(text); err == nil {
+			network = netip.PrefixFrom(ip, ip.BitLen())
+		}
+		networks = append(networks, network)
+	}
+	return networks
 }
 
 func (g *Gateway) validate(v *validation) {
@@ -82,7 +124,19 @@ func (g *Gateway) validate(v *validation) {
 			v.add(key, "must have at least %d ASCII characters and no spaces; create one with `openssl rand -hex 32`", tokenMin)
 		}
 	}
-	if token("gateway.token", g.Token); g.AcceptToken != "" {
+	if g.Token != "" || len(g.TrustedNetworks) == 0 {
+		token("gateway.token", g.Token)
+	}
+	for i, network := range g.Networks() {
+		if network.Bits() <= 0 {
+			v.add(fmt.Sprintf("gateway.trusted_networks[%d]", i),
+				"must be an IP address or a network such as 10.1.2.0/24, and must not include all addresses")
+		}
+	}
+	if wrong := api.CheckName(g.DefaultMethod); wrong != "" && g.DefaultMethod != "" {
+		v.add("gateway.default_method", "%.40q %s", g.DefaultMethod, wrong)
+	}
+	if g.AcceptToken != "" {
 		token("gateway.accept_token", g.AcceptToken)
 	}
 	if (g.CertificateFile == "") != (g.KeyFile == "") {

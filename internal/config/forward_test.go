@@ -25,8 +25,12 @@ func TestMistakesInRoutesAndGatewayAreErrors(t *testing.T) {
 	for route, want := range map[string]string{
 		`{url: "http://localhost/"}`:                        "[0].method",
 		`{method: starling.ping, url: "http://localhost/"}`: "[0].method",
-		`{method: m}`:                                                                  "[0].url",
-		`{method: m, url: "https://localhost/"}`:                                       "https",
+		`{method: m}`: "[0].url",
+		`{method: m, url: "http://localhost/", health_url: "http://a.invalid/"}`:       "[0].health_url",
+		`{method: m, url: "http://localhost/", ca_file: a}`:                            "https",
+		`{method: m, url: "http://localhost/", healthy_for: 1s}`:                       "needs health_url",
+		`{method: m, url: "http://localhost/", success_statuses: [4]}`:                 "between 200",
+		`{method: m, url: "ftp://localhost/"}`:                                         "https",
 		`{method: m, url: "http://10.0.0.1/"}`:                                         "the host must be",
 		`{method: m, url: "http://localhost.example/"}`:                                "the host must be",
 		`{method: m, url: "http://localhost:0/"}`:                                      "port",
@@ -46,6 +50,8 @@ func TestMistakesInRoutesAndGatewayAreErrors(t *testing.T) {
 	}
 	for keys, want := range map[string]string{
 		`{listen: ":1"}`: "gateway.token", `{listen: ":1", token: hush}`: "at least 16", `{listen: ":1", token: 0123456789abcdef, key_file: a}`: "together",
+		`{listen: ":1", trusted_networks: [0.0.0.0/0]}`: "all addresses",
+		`{listen: ":1", trusted_networks: [a]}`:         "networks[0]",
 	} {
 		if _, err := loadWith(t, "gateway: "+keys, ""); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%s: %v, want %q", keys, err, want)

@@ -19,8 +19,8 @@ const (
 	envLogLevel = "STARLING_LOG_LEVEL"
 )
 
-// followLatest replaces security.deny, forward and gateway.methods in root with those of the latest configuration. If
-// that has no gateway, it removes the gateway.
+// followLatest replaces security.deny, forward, and the methods and networks of the gateway in root with those of the
+// latest configuration. If that has no gateway, it removes the gateway.
 func (c *Config) followLatest(root *node) Problems {
 	for _, file := range filepath.SplitList(os.Getenv(envLatestConfig)) {
 		latest, err := c.readOptional(file)
@@ -32,7 +32,9 @@ func (c *Config) followLatest(root *node) Problems {
 		}
 		copyKey(root, latest, "forward")
 		copyKey(child(root, "security"), child(latest, "security"), "deny")
-		copyKey(child(root, "gateway"), child(latest, "gateway"), "methods")
+		for _, key := range []string{"methods", "default_method", "trusted_networks"} {
+			copyKey(child(root, "gateway"), child(latest, "gateway"), key)
+		}
 		if child(latest, "gateway") == nil {
 			copyKey(root, latest, "gateway")
 		}

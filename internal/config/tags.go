@@ -92,6 +92,8 @@ func NeedRestart(running, next Config) []string {
 	running.Skipped = next.Skipped
 	running.Warnings, running.Forward, running.ForwardFile = next.Warnings, next.Forward, next.ForwardFile
 	running.Gateway.Token, running.Gateway.AcceptToken, running.Gateway.Methods = next.Gateway.Token, next.Gateway.AcceptToken, next.Gateway.Methods
+	running.Gateway.TrustedNetworks = next.Gateway.TrustedNetworks
+	running.Gateway.DefaultMethod = next.Gateway.DefaultMethod
 	if running.Security.Key != "" && next.Security.Key != "" {
 		running.Security.Key, running.Security.AcceptKey = next.Security.Key, next.Security.AcceptKey
 	}

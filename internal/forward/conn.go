@@ -3,6 +3,7 @@ package forward
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -57,7 +58,12 @@ func (p *pool) open(ctx context.Context, e *endpoint) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: sock.New(raw), to: e, isQuiet: quietCheck(raw), abort: func() { _ = raw.Close() }}
+	c := &conn{Conn: raw, to: e, isQuiet: quietCheck(raw), abort: func() { _ = raw.Close() }}
+	if secure, ok := raw.(*tls.Conn); ok { // it is used once, because quietCheck cannot see its buffer
+		c.abort = func() { _ = secure.NetConn().Close() } // closing a TLS connection can wait for the server
+	} else {
+		c.Conn = sock.New(raw)
+	}
 	c.limited.R = c.Conn
 	c.in = bufio.NewReader(&c.limited)
 	return c, nil
@@ -67,8 +73,16 @@ func (p *pool) open(ctx context.Context, e *endpoint) (*conn, error) {
 func (e *endpoint) connect(ctx context.Context, dial Dialer) (_ net.Conn, first error) {
 	for _, address := range e.addresses {
 		c, err := dial(ctx, e.network, address)
-		if err == nil {
+		if err == nil && e.serverName == "" {
 			return c, nil
+		}
+		if err == nil {
+			secure, err := e.handshake(ctx, c)
+			if err != nil {
+				_ = c.Close() // no request was sent
+				return nil, err
+			}
+			return secure, nil
 		}
 		if op, ok := errors.AsType[*net.OpError](err); ok {
 			err = op.Err // the caller names the address

@@ -8,6 +8,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -58,11 +59,16 @@ func ReadBody(r io.Reader, size int64, limit int, take func(int) bool) (data []b
 
 // exchange sends a request to the application once, and gives its result to the caller.
 func (s *server) exchange(w *worker, r *starlingv1.Request) {
-	e, body := s.endpoint.Load(), r.GetPayload().GetData()
+	e := s.endpoint.Load()
 	notSent := func(outcome protocol.Verdict, reason string) {
 		s.app.Fail(r.GetId(), protocol.Result{Outcome: outcome, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived, Reason: reason})
 	}
-	verb, head, err := e.appendHead(w.buffer[:0], r)
+	var verb string
+	var head []byte
+	metadata, body, err := unpack(r)
+	if err == nil {
+		verb, head, err = e.appendHead(w.buffer[:0], metadata, r.GetPayload().GetContentType(), len(body))
+	}
 	if err != nil {
 		s.release(w)
 		notSent(protocol.Rejected, err.Error())
@@ -82,20 +88,30 @@ func (s *server) exchange(w *worker, r *starlingv1.Request) {
 	if sent > 0 { // after an error, too: a server can respond before it has read the body
 		a = s.receive(c, verb)
 	}
-	canceled := s.release(w)
-	if !canceled && writeErr == nil && a.reusable {
+	isOpen := s.onCancel(w, nil)
+	if isOpen && writeErr == nil && a.reusable && e.serverName == "" {
 		s.pool.put(c)
 	} else {
 		c.abort()
 	}
+	if a.accepted && a.err == nil && e.health != nil {
+		a.unhealthy = s.awaitHealth(w, e, watchOf(r))
+	}
+	if a.accepted && NeedsHeaders(verb) {
+		_, a.dropped = e.headersFor(metadata)
+	}
+	canceled := s.release(w)
 	switch {
 	case sent == 0:
 		notSent(protocol.NoHandler, "the connection to the application at "+e.addresses[0]+" was closed before the request was sent")
-	case a.reply != nil:
-		a.reply.Id = r.GetId()
-		_, _ = s.app.Reply(a.reply) // it fails only for JSON values
-	default:
+	case a.Status == 0 || a.accepted && a.err != nil:
 		s.app.Fail(r.GetId(), s.failure(a, canceled))
+	default:
+		payload := a.payload
+		if metadata[ResponseKey] != "" {
+			payload = a.wrap(payload, s.bodyMax)
+		}
+		_, _ = s.app.Reply(a.reply(r.GetId(), payload)) // it fails only for JSON values
 	}
 	s.memory.Give(a.held)
 }
@@ -130,32 +146,43 @@ func (c *conn) send(head, body []byte) (int, error) {
 
 // answer is what was read after a request.
 type answer struct {
-	reply    *starlingv1.Reply // if it is nil, err is the reason
-	err      error
-	status   int  // 0 if none has arrived
-	held     int  // bytes that were taken from the budget
-	reusable bool // the connection can take another request
+	Response // its status is 0 if none has arrived
+	payload  *starlingv1.Payload
+	err      error // why the response is not complete
+	accepted bool  // the route counts the status as success
+	held     int   // bytes that were taken from the budget
+	reusable bool  // the connection can take another request
+
+	// These make an accepted response a failure.
+	unhealthy error
+	dropped   []string // names of headers
 }
 
 // receive reads the response to a request.
 func (s *server) receive(c *conn, verb string) (a answer) {
-	c.limited.N = headMax
-	if _, err := c.in.Peek(1); errors.Is(err, io.EOF) {
-		return answer{err: io.ErrUnexpectedEOF}
-	} else if err != nil {
-		return answer{err: err}
-	}
 	r, err := c.response(verb) //nolint:bodyclose // the connection is closed unless the body was read
 	if err != nil {
 		return answer{err: err}
 	}
-	a.reply, a.held, a.err = s.read(r)
-	a.status, a.reusable = r.StatusCode, a.err == nil && !r.Close && r.StatusCode >= http.StatusOK && c.in.Buffered() == 0
+	a.Response = Response{Status: r.StatusCode, Headers: map[string]string{}}
+	for _, name := range append([]string{location}, c.to.ReturnHeaders...) {
+		if values := r.Header.Values(name); values != nil {
+			a.Headers[http.CanonicalHeaderKey(name)] = strings.Join(values, ", ")
+		}
+	}
+	var data []byte
+	if r.Body != http.NoBody {
+		data, a.held, a.err = ReadBody(r.Body, r.ContentLength, s.bodyMax, s.memory.Take)
+	}
+	a.payload = newPayload(strings.ToValidUTF8(r.Header.Get(contentType), ""), data)
+	a.accepted = r.StatusCode/100 == 2 || slices.Contains(c.to.SuccessStatuses, r.StatusCode)
+	a.reusable = a.err == nil && !r.Close && r.StatusCode >= http.StatusOK && c.in.Buffered() == 0
 	return a
 }
 
 // response reads the status and the headers of the final response.
 func (c *conn) response(verb string) (*http.Response, error) {
+	c.limited.N = headMax
 	for {
 		r, err := http.ReadResponse(c.in, &http.Request{Method: verb})
 		switch {
@@ -170,28 +197,31 @@ func (c *conn) response(verb string) (*http.Response, error) {
 	}
 }
 
-// read reads the body of a response, and returns the bytes that it took from the budget. After an error, the reply is nil unless the
-// status is an error, which is worth more than its body.
-func (s *server) read(r *http.Response) (_ *starlingv1.Reply, held int, err error) {
-	var data []byte
-	if r.Body != http.NoBody {
-		data, held, err = ReadBody(r.Body, r.ContentLength, s.bodyMax, s.memory.Take)
+// location is the header that each result keeps, because a redirect is not followed.
+const location = "Location"
+
+// reply returns the reply for a response. An error status is worth more than its body, which can be incomplete.
+func (a *answer) reply(id uint32, payload *starlingv1.Payload) *starlingv1.Reply {
+	if a.accepted && a.unhealthy == nil && len(a.dropped) == 0 {
+		return &starlingv1.Reply{Id: id, Outcome: &starlingv1.Reply_Payload{Payload: payload}}
 	}
-	payload := &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: data}, ContentType: strings.ToValidUTF8(r.Header.Get("Content-Type"), "")}
-	switch ok := r.StatusCode/100 == 2; {
-	case ok && err == nil:
-		return &starlingv1.Reply{Outcome: &starlingv1.Reply_Payload{Payload: payload}}, held, nil
-	case ok || err != nil && !isLimit(err):
-		return nil, held, err
+	data := a.payload.GetData()
+	code, message := "http_"+strconv.Itoa(a.Status), strings.TrimSpace(string(data[:min(len(data), protocol.MaxValue)]))
+	switch {
+	case a.unhealthy != nil:
+		code = "unhealthy"
+		message = fmt.Sprintf("the application responded with status %d, but is not healthy: %v", a.Status, a.unhealthy)
+	case len(a.dropped) > 0:
+		code, message = "dropped_headers", DescribeDropped(a.dropped)
+	case a.err != nil:
+		message = a.err.Error()
+	case message == "" && a.Headers[location] != "":
+		message = http.StatusText(a.Status) + ": " + a.Headers[location]
+	case message == "":
+		message = http.StatusText(a.Status)
 	}
-	message := strings.TrimSpace(strings.ToValidUTF8(string(data[:min(len(data), protocol.MaxValue)]), "?"))
-	if err != nil {
-		message = err.Error()
-	} else if message == "" {
-		message = http.StatusText(r.StatusCode)
-	}
-	failure := &starlingv1.AppError{Code: "http_" + strconv.Itoa(r.StatusCode), Message: message, Details: payload}
-	return &starlingv1.Reply{Outcome: &starlingv1.Reply_Error{Error: failure}}, held, err
+	failure := &starlingv1.AppError{Code: code, Message: strings.ToValidUTF8(message, "?"), Details: payload}
+	return &starlingv1.Reply{Id: id, Outcome: &starlingv1.Reply_Error{Error: failure}}
 }
 
 func isLimit(err error) bool { return errors.Is(err, ErrTooLarge) || errors.Is(err, ErrNoMemory) }
@@ -202,7 +232,11 @@ func (s *server) failure(a answer, canceled bool) protocol.Result {
 	switch {
 	case isLimit(a.err):
 		result.Outcome, result.Executed, result.Stage = protocol.ResultLost, protocol.ExecutedYes, protocol.StageFinished
-		result.Reason = fmt.Sprintf("the application responded with status %d, but %v; the maximum is %d bytes (api.message_max)", a.status, a.err, s.bodyMax)
+		result.Reason = fmt.Sprintf("the application responded with status %d, but %v; "+
+			"the maximum is %d bytes (api.message_max)", a.Status, a.err, s.bodyMax)
+	case a.Status != 0:
+		result.Outcome, result.Executed, result.Stage = protocol.ResultLost, protocol.ExecutedYes, protocol.StageFinished
+		result.Reason = fmt.Sprintf("the application responded with status %d, but its body is incomplete", a.Status)
 	case canceled:
 		result.Outcome, result.Reason = protocol.TimedOut, "the application did not respond in time"
 	default:

@@ -2,10 +2,13 @@ package forward_test
 
 import (
 	"bufio"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -97,20 +100,24 @@ const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 func TestEachResponseHasATrueResultAndNoRequestIsRepeated(t *testing.T) {
 	large := "\r\nContent-Length: 9000\r\n\r\n" + strings.Repeat("x", 9000)
 	cases := map[string][2]string{
-		"/ok":        {ok, "replied yes ok"},
-		"/empty":     {"HTTP/1.1 204 No Content\r\n\r\n", "replied yes "},
-		"/chunked":   {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", "replied yes ok"},
-		"/old":       {"HTTP/1.0 200 OK\r\n\r\nok<close>", "replied yes ok"},
-		"/hints":     {"HTTP/1.1 103 Early Hints\r\n\r\n" + ok, "replied yes ok"},
-		"/two":       {ok + "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n", "replied yes ok"},
-		"/error":     {"HTTP/1.1 500 No\r\nContent-Length: 4\r\n\r\nbad\xff", "app_error yes http_500: bad?"},
-		"/redirect":  {"HTTP/1.1 307 No\r\nLocation: /ok\r\nContent-Length: 0\r\n\r\n", "app_error yes http_307"},
+		"/ok":      {ok, "replied yes ok"},
+		"/empty":   {"HTTP/1.1 204 No Content\r\n\r\n", "replied yes "},
+		"/chunked": {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", "replied yes ok"},
+		"/old":     {"HTTP/1.0 200 OK\r\n\r\nok<close>", "replied yes ok"},
+		"/hints":   {"HTTP/1.1 103 Early Hints\r\n\r\n" + ok, "replied yes ok"},
+		"/two":     {ok + "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n", "replied yes ok"},
+		"/error":   {"HTTP/1.1 500 No\r\nContent-Length: 4\r\n\r\nbad\xff", "app_error yes http_500: bad?"},
+		"/redirect": {
+			"HTTP/1.1 307 No\r\nLocation: /ok\r\nContent-Length: 0\r\n\r\n",
+			"app_error yes http_307: Temporary Redirect: /ok",
+		},
 		"/large":     {"HTTP/1.1 200 OK" + large, "result_lost yes"},
 		"/endless":   {"HTTP/1.0 200 OK\r\n\r\n" + strings.Repeat("x", 9000), "result_lost yes"},
 		"/largefail": {"HTTP/1.1 503 No" + large, "app_error yes http_503"},
 		"/headers":   {"HTTP/1.1 200 OK\r\n" + strings.Repeat("A: b\r\n", 20_000), "handler_gone maybe"},
 		"/closed":    {"", "handler_gone maybe"},
-		"/cut":       {"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok<close>", "handler_gone maybe"},
+		"/cut":       {"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok<close>", "result_lost yes"},
+		"/miss":      {"HTTP/1.1 404 No\r\nContent-Length: 2\r\n\r\nno", "replied yes no"},
 		"/other":     {"SSH-2.0-\xff\r\n", "handler_gone maybe"},
 	}
 	responses := map[string]string{}
@@ -118,7 +125,10 @@ func TestEachResponseHasATrueResultAndNoRequestIsRepeated(t *testing.T) {
 		responses[path] = c[0]
 	}
 	s := serve(t, "tcp", "127.0.0.1:0", responses)
-	call := start(t, config.Route{URL: "http://" + s.Addr().String(), Verbs: []string{"GET"}, Subpaths: true}) // net/http would repeat a GET
+	call := start(t, config.Route{
+		URL: "http://" + s.Addr().String(), Subpaths: true, SuccessStatuses: []int{404},
+		Verbs: []string{"GET"}, // net/http would repeat a GET
+	})
 	for path, c := range cases {
 		if v := call(forward.PathKey, "/ok"); !v.OK() { // leaves a connection to reuse
 			t.Fatalf("before %s: %+v", path, v)
@@ -154,19 +164,32 @@ func TestAConnectionThatTheApplicationHasClosedIsNotUsed(t *testing.T) {
 	}
 }
 
-func TestAPathCannotLeaveTheRoute(t *testing.T) {
-	for _, path := range []string{
-		"/..", "/a/../../b", "/.", "/%2e%2E/b", "/.%2e", "/%252e%252e/b", "/%25%32%65%25%32%65", "/..;/b", "/..%3b", "/..%20", "/..%00", "/%c0%ae%c0%ae",
-		"/a%2fb", "/a%252Fb", "/a%5cb", `/a\b`, "//host/a", "@host", ".host", "x", "http://host/", "/a b", "/a\r\nX: y", "/a%0d%0aX:y", "?a\nb", "/a#b",
-		"/%252525252e%252525252e",
-	} {
-		if forward.CheckPath(path) == nil {
-			t.Errorf("%q is accepted", path)
+func TestHTTPSNeedsATrustedCertificate(t *testing.T) {
+	s := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer s.Close()
+	write := func(der []byte) string {
+		file := filepath.Join(t.TempDir(), "tls.crt")
+		if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600); err != nil {
+			t.Fatal(err)
 		}
+		return file
 	}
-	for _, path := range []string{"", "/", "/a/b/", "/a..b/.c", "/100%25.txt", "/a%20b", "/%C3%BC", "?next=../x%2f%0a", "/a?b=//c", "/a;b=c", "/.*"} {
-		if err := forward.CheckPath(path); err != nil {
-			t.Errorf("%q: %v", path, err)
+	own, other := write(s.Certificate().Raw), write([]byte("another certificate"))
+	for _, c := range []struct {
+		route  config.Route
+		reason string
+	}{
+		{config.Route{CAFile: own}, ""},
+		{config.Route{PinnedCertificateFile: own, ServerName: "other.invalid"}, ""},
+		{config.Route{}, "certificate"},
+		{config.Route{CAFile: own, ServerName: "other.invalid"}, "other.invalid"},
+		{config.Route{CAFile: own + ".missing"}, "ca_file"},
+		{config.Route{PinnedCertificateFile: other}, "not in pinned_certificate_file"},
+	} {
+		c.route.URL = s.URL
+		v := start(t, c.route)()
+		if v.OK() != (c.reason == "") || !strings.Contains(v.Reason, c.reason) || !v.OK() && v.Executed != client.No {
+			t.Errorf("%+v: %+v", c.route, v)
 		}
 	}
 }

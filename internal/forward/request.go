@@ -9,9 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
+	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -20,7 +19,46 @@ const (
 	VerbKey   = "http.method"  // the default is the first verb of the route
 	PathKey   = "http.path"    // a path, a query or both, which are appended to the URL of the route
 	HeaderKey = "http.header." // followed by the name of a header in lower case
+
+	// ResponseKey asks for the status and the headers in the result, see CutResponse.
+	ResponseKey = "http.response"
+	// WatchKey has the least time for which a route with a health URL checks the application before it replies.
+	WatchKey = "http.watch"
 )
+
+// IsRefusal reports whether the route of a node did not accept the verb, the path or a header of the caller.
+func IsRefusal(v *starlingv1.NodeVerdict) bool {
+	return v.GetVerdict() == protocol.Rejected.String() && strings.HasPrefix(v.GetReason(), "the route ")
+}
+
+// IsFraming reports whether a header belongs to one connection, so that it is never passed.
+func IsFraming(name string) bool { return slices.Contains(framing, http.CanonicalHeaderKey(name)) }
+
+// standardVerbs have their subject in the path and the body.
+var standardVerbs = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
+
+// NeedsHeaders reports whether a request with this verb fails if it loses a header. Verbs such as PURGE and BAN often
+// have their subject there, and a cache responds with 200 also if it has purged nothing.
+func NeedsHeaders(verb string) bool { return !slices.Contains(standardVerbs, verb) }
+
+// incidental begins the names of the headers that HTTP libraries, proxies and tracers add on their own.
+var incidental = []string{
+	"accept", "user-agent", "cookie", "cache-control", "pragma", "referer", "sec-", "via", "forwarded", "proxy-",
+	"x-forwarded-", "x-real-ip", "x-request-id", "x-scheme", "x-envoy-", "x-amzn-", "x-cloud-trace-", "l5d-",
+	"x-b3-", "b3", "baggage", "sentry-trace", "x-datadog-", "newrelic", "x-hub-signature",
+	"traceparent", "tracestate", "content-type", // these are passed in another way
+}
+
+// IsIncidental reports whether the loss of a header, whose name is in lower case, is not worth a report.
+func IsIncidental(name string) bool {
+	return IsFraming(name) || slices.ContainsFunc(incidental, func(p string) bool { return strings.HasPrefix(name, p) })
+}
+
+// DescribeDropped returns the reason why a request that has lost these headers is no success.
+func DescribeDropped(names []string) string {
+	return fmt.Sprintf("the request was sent without the headers %.200s, so it may have had no effect; "+
+		"add them to pass_headers of the route", strings.Join(names, ", "))
+}
 
 // header is a header that the requests of a route can have. It is omitted if it has no value, unless it is configured.
 type header struct {
@@ -46,6 +84,9 @@ func headersOf(r Route, host string) []header {
 		return &list[i]
 	}
 	for _, name := range r.PassHeaders {
+		if name == AllHeaders {
+			continue
+		}
 		h := find(name)
 		h.keys = append(h.keys, HeaderKey+strings.ToLower(name))
 	}
@@ -56,9 +97,34 @@ func headersOf(r Route, host string) []header {
 	return list
 }
 
-// appendHead appends the request up to its body, and returns its verb. The error is for the caller.
-func (e *endpoint) appendHead(head []byte, r *starlingv1.Request) (verb string, _ []byte, _ error) {
-	metadata := r.GetMetadata()
+// headersFor returns the headers of the route, with the further ones of a caller, and the names of the dropped ones.
+func (e *endpoint) headersFor(metadata map[string]string) (list []header, dropped []string) {
+	list = slices.Clone(e.headers)
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		name, isHeader := strings.CutPrefix(key, HeaderKey)
+		if !isHeader {
+			continue
+		}
+		i := slices.IndexFunc(list, func(h header) bool { return strings.EqualFold(h.name, name) })
+		switch {
+		case i >= 0 && (list[i].configured || slices.Contains(list[i].keys, key)):
+		case !slices.Contains(e.PassHeaders, AllHeaders) || !isToken(name) || IsFraming(name):
+			if !IsIncidental(name) {
+				dropped = append(dropped, http.CanonicalHeaderKey(name))
+			}
+		case i >= 0:
+			list[i].keys = append(slices.Clip(list[i].keys), key)
+		default:
+			list = append(list, header{name: http.CanonicalHeaderKey(name), keys: []string{key}})
+		}
+	}
+	return list, dropped
+}
+
+// appendHead appends a request up to its body of size bytes, and returns its verb. The error is for the caller.
+func (e *endpoint) appendHead(
+	head []byte, metadata map[string]string, mediaType string, size int,
+) (verb string, _ []byte, _ error) {
 	verb = cmp.Or(metadata[VerbKey], e.Verbs[0])
 	if !slices.Contains(e.Verbs, verb) {
 		return "", nil, fmt.Errorf("the route allows %s, not the verb %.20q", strings.Join(e.Verbs, " and "), verb)
@@ -67,24 +133,25 @@ func (e *endpoint) appendHead(head []byte, r *starlingv1.Request) (verb string, 
 	if err != nil {
 		return "", nil, err
 	}
+	headers, _ := e.headersFor(metadata)
 	head = append(append(append(append(head, verb...), ' '), target...), " HTTP/1.1\r\n"...)
-	for i := range e.headers {
-		h := &e.headers[i]
-		value := h.value
+	for _, h := range headers {
+		value, isSet := h.value, h.configured
 		if h.name == contentType && !h.configured {
-			value = r.GetPayload().GetContentType()
+			value = mediaType
 		}
 		for _, key := range h.keys {
-			value = cmp.Or(metadata[key], value)
+			given, isGiven := metadata[key]
+			value, isSet = cmp.Or(given, value), isSet || isGiven
 		}
 		if !isFieldValue(value) {
-			return "", nil, fmt.Errorf("the header %s contains a line break or another control character", h.name)
+			return "", nil, fmt.Errorf("the route accepts no line break or other control character in the header %s", h.name)
 		}
-		if value != "" || h.configured {
+		if value != "" || isSet {
 			head = append(append(append(append(head, h.name...), ": "...), value...), "\r\n"...)
 		}
 	}
-	if size := len(r.GetPayload().GetData()); size > 0 || verb != http.MethodGet && verb != http.MethodHead {
+	if size > 0 || verb != http.MethodGet && verb != http.MethodHead {
 		head = append(strconv.AppendInt(append(head, "Content-Length: "...), int64(size), 10), "\r\n"...)
 	}
 	return verb, append(head, "\r\n"...), nil
@@ -93,45 +160,61 @@ func (e *endpoint) appendHead(head []byte, r *starlingv1.Request) (verb string, 
 // join appends the path and the query of a caller to those of the route.
 func (e *endpoint) join(sub string) (string, error) {
 	switch {
-	case sub == "":
+	case sub == "" || !e.Subpaths && (sub == "/" || sub == "?"): // a request to a gateway always has a path
 		return e.target, nil
 	case !e.Subpaths:
 		return "", fmt.Errorf("the route accepts no path or query (subpaths), but the call has %.60q", sub)
-	case sub[0] == '?':
-		return e.target + sub, CheckPath(sub)
 	}
-	return strings.TrimSuffix(e.target, "/") + sub, CheckPath(sub)
+	if err := CheckPath(sub); err != nil {
+		return "", fmt.Errorf("the route does not accept the path: %w", err)
+	}
+	if sub[0] == '?' {
+		return e.target + sub, nil
+	}
+	prefix := strings.TrimSuffix(e.target, "/")
+	if prefix != "" && canLeave(sub) { // without a prefix, every path belongs to the route
+		return "", errors.New("the route has a path, so it accepts no segments of dots or control characters behind it")
+	}
+	return prefix + sub, nil
 }
 
-// decodings is how often CheckPath replaces escapes. Each proxy in front of an application can do that once.
+// decodings is how often canLeave replaces escapes. Each proxy in front of an application can do that once.
 const decodings = 4
 
-// CheckPath returns an error if a path with an optional query could lead outside of the path that it is appended to.
+// CheckPath returns an error if a path with an optional query cannot be a part of a request line.
 func CheckPath(sub string) error {
-	path, _, _ := strings.Cut(sub, "?")
 	switch {
-	case path != "" && path[0] != '/':
+	case sub != "" && sub[0] != '/' && sub[0] != '?':
 		return errors.New("the path must begin with / or ?")
-	case !isVisible(sub) || strings.Contains(sub, "#"):
-		return errors.New("the path contains a space, # or another character that needs an escape such as %20")
-	case strings.Contains(path, "//"):
-		return errors.New("the path must not contain //")
-	}
-	for segment := range strings.SplitSeq(path, "/") {
-		for range decodings {
-			segment = unescape(segment)
-		}
-		name := segment[:strings.IndexAny(segment+";", ";?#")] // some servers ignore the rest
-		switch {
-		case unescape(segment) != segment || !utf8.ValidString(segment) || strings.ContainsFunc(segment, unicode.IsControl):
-			return errors.New("the path must not contain escapes of line breaks, other control characters or invalid UTF-8")
-		case strings.ContainsAny(segment, `/\`):
-			return errors.New("the path must not contain a backslash or an encoded slash")
-		case segment != "" && strings.Trim(name, ". ") == "":
-			return errors.New("the path must not contain the segments . and ..") //nolint:revive,staticcheck // the dots are no punctuation
-		}
+	case strings.ContainsFunc(sub, func(r rune) bool { return r <= ' ' || r == 0x7f }):
+		return errors.New("the path contains a space or a control character, which needs an escape such as %20")
 	}
 	return nil
+}
+
+// overlong has invalid encodings of dots and slashes, which some servers decode all the same.
+var overlong = strings.NewReplacer(
+	"\xc0\xae", ".", "\xe0\x80\xae", ".", "\xf0\x80\x80\xae", ".", "%u002e", ".", "%u002E", ".",
+	"\xc0\xaf", "/", "\xe0\x80\xaf", "/", "\xf0\x80\x80\xaf", "/", "%u002f", "/", "%u002F", "/",
+	"\xc1\x9c", "/", "\xe0\x81\x9c", "/", "\xf0\x80\x81\x9c", "/", "%u005c", "/", "%u005C", "/", `\`, "/",
+)
+
+// canLeave reports whether any server could resolve a path to one outside of the path that it is appended to.
+func canLeave(sub string) bool {
+	path, _, _ := strings.Cut(sub, "?")
+	for range decodings {
+		path = unescape(path)
+	}
+	if unescape(path) != path || strings.ContainsFunc(path, func(r rune) bool { return r < ' ' }) {
+		return true
+	}
+	for segment := range strings.SplitSeq(overlong.Replace(path), "/") {
+		name := segment[:strings.IndexAny(segment+";", ";?#")] // some servers ignore the rest
+		if strings.Contains(name, ".") && strings.Trim(name, ". ") == "" {
+			return true
+		}
+	}
+	return false
 }
 
 // unescape replaces the valid escapes, and keeps the others.

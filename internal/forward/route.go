@@ -17,9 +17,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 const (
@@ -37,6 +39,12 @@ type Route struct {
 	Verbs, PassHeaders  []string
 	Subpaths            bool
 	Headers             map[string]string
+
+	CAFile, PinnedFile, ServerName string
+	Timeout, HealthyFor            time.Duration
+	HealthURL                      string
+	SuccessStatuses                []int
+	ReturnHeaders                  []string
 }
 
 var (
@@ -50,7 +58,7 @@ func (r *Route) Check(report func(key, what string)) {
 	if !methodName.MatchString(r.Method) || len(r.Method) > 80 || api.BuiltIn(r.Method) {
 		report("method", fmt.Sprintf("must be a name such as cache.clear, not %.90q: at most 80 letters, digits, dots, hyphens and underscores, without %q at the start", r.Method, api.BuiltInPrefix))
 	}
-	if what := r.checkURL(); what != "" {
+	if what := r.checkURL(r.URL, r.Subpaths); what != "" {
 		report("url", what)
 	}
 	if !slices.Contains([]instances.Require{"", instances.RequireMembers, instances.RequireServing}, instances.Require(r.Require)) {
@@ -78,57 +86,101 @@ func (r *Route) Check(report func(key, what string)) {
 	}
 	if len(r.PassHeaders) > passedMax || len(strings.Join(r.PassHeaders, ",")) > passedBytes {
 		report("pass_headers", fmt.Sprintf("the limit is %d headers, whose names have %d bytes together", passedMax, passedBytes))
+	} else if len(r.Method) <= 80 && len(r.groups()[0]) > protocol.MaxName {
+		report("pass_headers", `the names are too long for a route with this method and a timeout; use "*"`)
+	}
+	r.checkOptions(report)
+}
+
+// checkOptions checks the keys for TLS, health and results.
+func (r *Route) checkOptions(report func(key, what string)) {
+	isSecure := func(address string) bool { return strings.HasPrefix(strings.ToLower(address), "https:") }
+	if r.CAFile+r.PinnedFile+r.ServerName != "" && !isSecure(r.URL) && !isSecure(r.HealthURL) {
+		report("url", "must begin with https if ca_file, pinned_certificate_file or server_name is set")
+	}
+	if r.CAFile != "" && r.PinnedFile != "" {
+		report("ca_file", "must not be set together with pinned_certificate_file")
+	}
+	if what := r.checkURL(r.HealthURL, false); what != "" && r.HealthURL != "" {
+		report("health_url", what)
+	}
+	if r.HealthURL == "" && r.HealthyFor != 0 {
+		report("healthy_for", "needs health_url")
+	}
+	if r.HealthURL != "" && cmp.Or(r.Timeout, healthTimeout) <= cmp.Or(r.HealthyFor, healthyForDefault)+reportTime {
+		report("timeout", "must be longer than healthy_for, because it includes the health checks")
+	}
+	for _, status := range r.SuccessStatuses {
+		if status < 200 || status > 599 {
+			report("success_statuses", fmt.Sprintf("%d is not between 200 and 599", status))
+		}
+	}
+	for _, name := range r.ReturnHeaders {
+		if !isToken(name) {
+			report("return_headers", fmt.Sprintf("%.40q is not the name of a header", name))
+		}
 	}
 }
 
-func (r *Route) checkURL() string {
-	u, err := url.Parse(r.URL)
-	if err != nil || u.Scheme != "http" || u.Hostname() == "" {
-		return "must be a URL such as http://127.0.0.1:8080/reload; https is not supported"
+// ownHost is the host in a URL that stands for the addresses of this machine or pod, except loopback.
+const ownHost = "self"
+
+// interfaceAddrs is replaced in tests.
+var interfaceAddrs = net.InterfaceAddrs
+
+// addressesOf returns the IP addresses for the host of a URL, or none if the host is not this machine. It asks no name
+// server, which could return any address.
+func addressesOf(host string) (own []string) {
+	if host == "localhost" {
+		return []string{"127.0.0.1", "::1"}
 	}
-	ip, err := netip.ParseAddr(u.Hostname())
+	ip, err := netip.ParseAddr(host)
+	if err == nil && ip.IsLoopback() {
+		return []string{host}
+	}
+	all, _ := interfaceAddrs() // without a list, no address is known to be local
+	for _, a := range all {
+		network, err := netip.ParsePrefix(a.String())
+		if err == nil && (network.Addr() == ip || host == ownHost && network.Addr().IsGlobalUnicast()) {
+			own = append(own, network.Addr().String())
+		}
+	}
+	return own
+}
+
+var defaultPorts = map[string]string{"http": "80", "https": "443"}
+
+func (r *Route) checkURL(address string, subpaths bool) string {
+	u, err := url.Parse(address)
+	if err != nil || defaultPorts[u.Scheme] == "" || u.Hostname() == "" {
+		return "must be a URL with http or https, such as http://127.0.0.1:8080/reload"
+	}
 	port, wrongPort := strconv.ParseUint(cmp.Or(u.Port(), "80"), 10, 16)
 	switch {
-	case r.Socket == "" && u.Hostname() != "localhost" && (err != nil || !ip.IsLoopback()):
-		return fmt.Sprintf("the host must be 127.0.0.1, [::1] or localhost, not %.80q; for a unix socket, set socket", u.Hostname())
+	case r.Socket == "" && u.Hostname() != ownHost && len(addressesOf(u.Hostname())) == 0:
+		return fmt.Sprintf("the host must be localhost, self or an IP address of this machine, not %.80q; "+
+			"for a unix socket, set socket", u.Hostname())
 	case wrongPort != nil || port == 0:
 		return "must have a port between 1 and 65535"
 	case u.User != nil:
 		return "must not contain a user or password; set the header Authorization in headers"
 	case u.Fragment != "" || !isVisible(u.RequestURI()):
 		return "must not contain spaces, # or other characters that need an escape such as %20"
-	case r.Subpaths && u.RawQuery != "":
+	case subpaths && u.RawQuery != "":
 		return "must not contain a query if subpaths is true, because callers could override it"
 	}
 	return ""
 }
 
-// groups returns the groups in which a node publishes the route. They let each caller know the routes of all nodes.
-func (r *Route) groups() []string {
-	groups := []string{api.ForwardGroup + r.Method + ":" + strings.ToLower(strings.Join(r.PassHeaders, ","))}
-	if r.Require == string(instances.RequireServing) {
-		groups = append(groups, instances.ServingGroup+r.Method)
-	}
-	return groups
-}
-
-// ParseGroup reports whether a group stands for a route of the method, and returns the headers that the route passes.
-func ParseGroup(group, method string) (headers []string, ok bool) {
-	rest, ok := strings.CutPrefix(group, api.ForwardGroup)
-	name, list, _ := strings.Cut(rest, ":")
-	if !ok || name != method {
-		return nil, false
-	}
-	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' }), true
-}
-
 // endpoint is a route in the form that requests need. It is never changed.
 type endpoint struct {
 	Route
-	network   string
-	addresses []string // tried in this order
-	target    string   // path and query of the URL
-	headers   []header
+	network    string
+	addresses  []string // tried in this order
+	target     string   // path and query of the URL
+	headers    []header
+	serverName string    // empty without TLS
+	health     *endpoint // nil without a health URL
 }
 
 // newEndpoint prepares a route that has passed Check.
@@ -137,14 +189,31 @@ func newEndpoint(r Route) (*endpoint, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the route %s has an invalid url", r.Method)
 	}
-	e := &endpoint{Route: r, network: "tcp", target: u.RequestURI(), headers: headersOf(r, u.Host)}
-	switch port := cmp.Or(u.Port(), "80"); {
-	case r.Socket != "":
+	e := &endpoint{Route: r, network: "tcp", target: u.RequestURI()}
+	if r.Socket != "" {
 		e.network, e.addresses = "unix", []string{r.Socket}
-	case u.Hostname() == "localhost": // a name server could return any address
-		e.addresses = []string{"127.0.0.1:" + port, "[::1]:" + port}
-	default:
-		e.addresses = []string{net.JoinHostPort(u.Hostname(), port)}
+	} else {
+		for _, ip := range addressesOf(u.Hostname()) {
+			e.addresses = append(e.addresses, net.JoinHostPort(ip, cmp.Or(u.Port(), defaultPorts[u.Scheme])))
+		}
+	}
+	if len(e.addresses) == 0 {
+		return nil, fmt.Errorf("this machine has no address for the host %s", u.Hostname())
+	}
+	if r.Socket == "" && u.Hostname() == ownHost {
+		u.Host = e.addresses[0]
+	}
+	e.headers = headersOf(r, u.Host)
+	if u.Scheme == "https" {
+		e.serverName = cmp.Or(r.ServerName, u.Hostname())
+	}
+	if r.HealthURL != "" {
+		check := r
+		check.URL, check.HealthURL, check.Verbs = r.HealthURL, "", []string{http.MethodGet}
+		e.health, err = newEndpoint(check)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if len(r.Verbs) == 0 {
 		e.Verbs = []string{http.MethodPost}

@@ -87,6 +87,9 @@ func (s *server) start(r *starlingv1.Request) {
 	w := s.workers[i]
 	w.id, w.canceled = r.GetId(), false
 	w.deadline = time.Now().Add(time.Duration(math.Round(r.GetRemainingSeconds() * float64(time.Second))))
+	if e := s.endpoint.Load(); e != nil && e.Timeout > 0 {
+		w.deadline = time.Now().Add(min(time.Until(w.deadline), e.Timeout+watchOf(r)))
+	}
 	if s.expiry.isLater(w.deadline) {
 		s.expiry.set(w.deadline, s.expire)
 	}

@@ -2,66 +2,76 @@
 //
 //	curl -X PURGE -H "Authorization: Bearer $TOKEN" http://shop:7829/all/varnish/products/7
 //
-// It checks the token, translates the request, and returns all results. It offers nothing else of the API, and sends no HTTP request
-// itself: package forward does that on each target.
+// It checks the caller, translates the request, and returns all results. It offers nothing else of the API, and
+// sends no HTTP request itself: package forward does that on each target.
 package gateway
 
 import (
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/base/memory"
+	"github.com/starlingmesh/starling/internal/forward"
 	"github.com/starlingmesh/starling/rpc"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 const (
-	// RequestsMax is the number of requests with a valid token that can be open. Further ones get the status 429.
-	RequestsMax = 64
-	// ConnectionsMax is the number of open connections. For a further one, the oldest one without such a request is closed.
-	ConnectionsMax = 2 * RequestsMax
-	// HeaderBytes limits the request line and the headers.
-	HeaderBytes = 16 << 10
+	// CallsMax is the number of calls that run at the same time. An instance that hangs keeps each call open until its
+	// timeout. So with too few, that instance delays the others. Each one needs about 50 KiB.
+	CallsMax = 768
+	// RequestsMax is the number of admitted requests, including those that wait for a call. Further ones get status 429.
+	RequestsMax = 1024
+	// HeaderBytes limits the request line and the headers. Varnish has the same default.
+	HeaderBytes = 32 << 10
 	// headerTime limits the time for the TLS handshake and the headers. TransferTime limits the time for the whole request, and for
 	// each part of the response.
 	headerTime   = 10 * time.Second
 	TransferTime = 30 * time.Second
+	// healthPath is for load balancers. It needs no token.
+	healthPath = "/healthz"
 )
 
 // Settings can change while the gateway runs.
 type Settings struct {
 	// Tokens are the valid tokens. Empty ones are ignored.
 	Tokens []string
+	// Networks have the callers that need no token.
+	Networks []netip.Prefix
 	// Methods are the allowed methods, with an optional * at the end. If it is empty, those that a member forwards are allowed.
 	Methods []string
+	// DefaultMethod gets the requests that name no method. It can be empty.
+	DefaultMethod string
 }
 
 // A Gateway serves one port.
 type Gateway struct {
-	calls    *rpc.Service
-	uid      uint32
-	log      *slog.Logger
-	settings atomic.Pointer[Settings]
-
-	mu    sync.Mutex // guards the rest
-	conns []net.Conn // the oldest first
-	busy  map[net.Conn]bool
+	calls      *rpc.Service
+	uid        uint32
+	log        *slog.Logger
+	settings   atomic.Pointer[Settings]
+	conns      connections
+	running    chan struct{}  // has an item for each call; requests wait for it in the order of their arrival
+	unverified *memory.Budget // for bodies whose signature is not checked yet
 }
 
 // New returns a gateway that makes its calls as the user uid.
 func New(calls *rpc.Service, uid uint32, s Settings, log *slog.Logger) *Gateway {
-	g := &Gateway{calls: calls, uid: uid, log: log, busy: map[net.Conn]bool{}}
+	g := &Gateway{calls: calls, uid: uid, log: log, unverified: memory.New(unverifiedBytes)}
+	g.conns.changed = make(chan struct{}, 1)
+	g.running = make(chan struct{}, min(CallsMax, max(calls.Limits().CallsMax*3/4, 1))) // the rest is for applications
 	g.Set(s)
 	return g
 }
@@ -69,18 +79,21 @@ func New(calls *rpc.Service, uid uint32, s Settings, log *slog.Logger) *Gateway 
 // Set replaces the settings for further requests.
 func (g *Gateway) Set(s Settings) { g.settings.Store(&s) }
 
-type connKey struct{}
-
 // Serve serves the listener until ctx ends. If certificate is nil, it does not use TLS.
 func (g *Gateway) Serve(ctx context.Context, l net.Listener, certificate *Certificate) error {
 	server := &http.Server{
 		Handler: g, ReadHeaderTimeout: headerTime, ReadTimeout: TransferTime, WriteTimeout: TransferTime, IdleTimeout: time.Minute,
-		MaxHeaderBytes: HeaderBytes, ConnState: g.track, ErrorLog: slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
+		MaxHeaderBytes: HeaderBytes, ErrorLog: slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
+		ConnState: func(c net.Conn, state http.ConnState) {
+			expectRequest(c, state)
+			g.conns.track(ctx, c, state)
+		},
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 	}
 	if certificate != nil {
 		l = tls.NewListener(l, &tls.Config{GetCertificate: certificate.get, MinVersion: tls.VersionTLS12})
 	}
+	l = tolerantListener{l}
 	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(stopped)
@@ -100,56 +113,6 @@ func (g *Gateway) Serve(ctx context.Context, l net.Listener, certificate *Certif
 	return fmt.Errorf("serve the gateway: %w", err)
 }
 
-// track limits the connections. Clients without a token cannot interrupt a call, and cannot keep others out.
-func (g *Gateway) track(c net.Conn, state http.ConnState) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if state == http.StateClosed {
-		g.conns = slices.DeleteFunc(g.conns, func(o net.Conn) bool { return o == c })
-	}
-	if state != http.StateNew {
-		return
-	}
-	if g.conns = append(g.conns, c); len(g.conns) > ConnectionsMax {
-		i := slices.IndexFunc(g.conns, func(o net.Conn) bool { return !g.busy[o] })
-		victim := g.conns[i]
-		g.log.Warn("gateway: too many connections; the oldest idle one is closed", "limit", ConnectionsMax)
-		if secure, ok := victim.(*tls.Conn); ok {
-			victim = secure.NetConn() // closing a TLS connection can wait for the client
-		}
-		_ = victim.Close()
-		g.conns = slices.Delete(g.conns, i, i+1)
-	}
-}
-
-// admit counts a request as open until release is called. It returns nil if there are too many.
-func (g *Gateway) admit(r *http.Request) (release func()) {
-	c, _ := r.Context().Value(connKey{}).(net.Conn)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.busy) >= RequestsMax {
-		return nil
-	}
-	g.busy[c] = true
-	return func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		delete(g.busy, c)
-	}
-}
-
-// token returns the token of a request if it is valid. The time depends neither on the content nor on the length of a wrong one.
-func (s *Settings) token(r *http.Request) (_ string, valid bool) {
-	scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	given = strings.TrimSpace(given)
-	sum, matches := sha256.Sum256([]byte(given)), 0
-	for _, token := range s.Tokens {
-		want := sha256.Sum256([]byte(token))
-		matches |= subtle.ConstantTimeCompare(sum[:], want[:])
-	}
-	return given, matches == 1 && given != "" && strings.EqualFold(scheme, "Bearer")
-}
-
 // allows reports whether the gateway may call a method.
 func (s *Settings) allows(method string, forwarded bool) bool {
 	if len(s.Methods) == 0 {
@@ -161,43 +124,95 @@ func (s *Settings) allows(method string, forwarded bool) bool {
 	})
 }
 
-// ServeHTTP makes the call of one request.
+// ServeHTTP makes the call of one request, and logs it. The log has no path, query or header, which can be secret.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	restoreTarget(r)
 	out := newResponse(w, r)
-	settings := g.settings.Load()
-	token, valid := settings.token(r)
-	if !valid {
-		w.Header().Set("WWW-Authenticate", "Bearer")
-		g.refuse(out, refusef(http.StatusUnauthorized, api.NotAllowed, "the token is missing or wrong; send the header `Authorization: Bearer TOKEN` with the value of gateway.token"))
+	if r.URL.Path == healthPath && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+		g.reportHealth(out)
 		return
 	}
-	release := g.admit(r)
+	began := time.Now()
+	if refused := g.serve(out, r); refused != nil {
+		g.calls.Count("refused", string(refused.err.Reason))
+		out.refuse(refused)
+	}
+	facts := []any{"addr", r.RemoteAddr, "status", out.status, "elapsed", time.Since(began)}
+	facts = append(facts, out.facts...)
+	// The logger keeps only a few warnings, and limits each message. So a flood of one kind must not hide the others.
+	switch {
+	case !out.isSent:
+		g.log.Info("gateway request refused", facts...)
+	case out.isRolling:
+		g.log.Info("gateway request ran in batches", facts...)
+	case out.succeeded:
+		g.log.Info("gateway request succeeded", facts...)
+	default:
+		g.log.Info("gateway request failed", facts...)
+	}
+}
+
+// reportHealth responds with 200 if the node knows the members and does not leave.
+func (g *Gateway) reportHealth(out *response) {
+	state := g.calls.Limits().Life.State()
+	status := http.StatusOK
+	if !state.Has(life.Members) || state.Phase() == life.Leaving {
+		status = http.StatusServiceUnavailable
+	}
+	out.table = true
+	out.begin(status)
+	fmt.Fprintln(out, state.Phase())
+}
+
+// serve makes the call and writes its results, or returns why nothing was sent.
+func (g *Gateway) serve(out *response, r *http.Request) *refusal {
+	settings, limits := g.settings.Load(), g.calls.Limits()
+	if refused := g.checkCaller(out, r, settings); refused != nil {
+		return refused
+	}
+	release, isCrowded := g.conns.admit(r)
 	if release == nil {
-		g.refuse(out, refusef(http.StatusTooManyRequests, api.TooManyCalls, "the gateway has %d open requests, which is the maximum; retry later", RequestsMax))
-		return
+		return refusef(http.StatusTooManyRequests, api.TooManyCalls,
+			"the gateway has %d open requests, which is the maximum; retry later", RequestsMax)
 	}
 	defer release()
-	ctx, written := g.calls.HoldResponse(r.Context(), g.uid)
-	defer written()
-	c, refused := g.translate(r, settings, token)
+	if isCrowded {
+		out.Header().Set("Connection", "close")
+	}
+	c, refused := g.translate(r, settings)
 	if refused != nil {
-		g.refuse(out, refused)
-		return
+		return refused
 	}
 	out.table = c.table
-	budget := g.calls.Limits().Memory.User(g.uid)
-	held, refused := c.readBody(r, g.calls.Limits().MessageMax, budget)
+	out.note("method", c.GetMethod(), "verb", r.Method)
+	budget := limits.Memory.User(g.uid)
+	body, held, refused := readBody(r, limits.MessageMax, budget)
 	defer budget.Give(held)
 	if refused != nil {
-		g.refuse(out, refused)
-		return
+		return refused
 	}
-	err := out.call(ctx, g.calls, c)
+	c.Payload = forward.Pack(c.Metadata, &starlingv1.Payload{
+		Body: &starlingv1.Payload_Data{Data: body}, ContentType: r.Header.Get("Content-Type"),
+	})
+	ctx := r.Context()
+	if c.GetRolling() == nil {
+		ctx = context.WithoutCancel(ctx) // purgers close the connection without waiting for the response
+	}
+	select {
+	case g.running <- struct{}{}:
+	case <-ctx.Done():
+		return refusef(http.StatusServiceUnavailable, api.TooManyCalls, "the caller disconnected in the queue")
+	}
+	ctx, written := g.calls.HoldResponse(ctx, g.uid)
+	defer written()
+	results, err := g.call(ctx, c, out)
+	<-g.running // before the response, which a slow caller can delay
 	if e, ok := errors.AsType[*api.Error](err); ok {
-		g.refuse(out, &refusal{statusOf(e.Reason), e})
-	} else if err != nil {
-		out.fail(http.StatusBadGateway, "", err.Error())
+		return &refusal{statusOf(e.Reason), e}
 	}
+	defer budget.Give(results.held)
+	out.finish(c, results)
+	return nil
 }
 
 // refusal is the reason why a request was not sent to any node.
@@ -208,12 +223,6 @@ type refusal struct {
 
 func refusef(status int, reason api.Reason, format string, args ...any) *refusal {
 	return &refusal{status, api.Errorf(reason, format, args...)}
-}
-
-func (g *Gateway) refuse(out *response, r *refusal) {
-	g.calls.Count("refused", string(r.err.Reason))
-	out.Header().Set("Connection", "close") // the body may be unread
-	out.fail(r.status, string(r.err.Reason), r.err.Text)
 }
 
 func statusOf(reason api.Reason) int {

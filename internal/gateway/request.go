@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,12 +10,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/forward"
-	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -28,7 +28,9 @@ type call struct {
 	*starlingv1.MulticallRequest
 	expect        uint32
 	table, stream bool
-	hasServing    bool // the caller has set the option
+	hasServing    bool     // the caller has set the option
+	dropped       []string // names of the headers that no route passes
+	isExact       bool     // the call fails if it has dropped a header
 }
 
 // options has the options by name. They have the names and the meaning of the flags of `starling multicall`.
@@ -98,18 +100,18 @@ func badRequest(format string, args ...any) *refusal {
 
 // translate checks a request and returns its call without the payload. It uses the URL as it was sent, so that the application gets the
 // same escapes.
-func (g *Gateway) translate(r *http.Request, s *Settings, token string) (*call, *refusal) {
-	path, query, _ := strings.Cut(r.RequestURI, "?")
-	rest, ok := strings.CutPrefix(path, "/all/")
-	end := strings.IndexByte(rest+"/", '/')
-	method, err := url.PathUnescape(rest[:end])
-	if !ok || err != nil || method == "" {
-		return nil, refusef(http.StatusNotFound, api.APIMethodUnknown, "the path must be /all/METHOD or /all/METHOD/PATH")
-	}
-	if strings.Contains(r.RequestURI, token) {
+func (g *Gateway) translate(r *http.Request, s *Settings) (*call, *refusal) {
+	if s.isSecret(r.RequestURI) {
 		return nil, badRequest("the URL contains the token, which must not reach the applications; send it only in the header Authorization")
 	}
-	passed, forwarded := g.route(method)
+	path, query, hasQuery := strings.Cut(targetOf(r), "?")
+	method, path, isDefault := g.methodOf(path, s)
+	if method == "" {
+		return nil, refusef(http.StatusNotFound, api.APIMethodUnknown,
+			"the path must be /all/METHOD or /all/METHOD/PATH, unless gateway.default_method is set")
+	}
+	offer := g.offer(method)
+	forwarded := offer.Forwarded
 	if !forwarded && s.allows(method, true) { // a node that this one has not reached may forward it
 		if why := g.calls.Status().GetSnapshot().GetIncomplete(); why != "" {
 			return nil, refusef(http.StatusServiceUnavailable, api.NotJoined, "it is not known which nodes forward the method %.80q: %s", method, why)
@@ -127,7 +129,7 @@ func (g *Gateway) translate(r *http.Request, s *Settings, token string) (*call, 
 		Method: method, Metadata: map[string]string{forward.VerbKey: r.Method},
 		Targets: &starlingv1.Selector{Tags: map[string]string{}, Labels: map[string]string{}},
 	}}
-	query, refused := c.readOptions(r.Header, query)
+	others, refused := c.readOptions(r.Header, query)
 	if refused != nil {
 		return nil, refused
 	}
@@ -136,20 +138,66 @@ func (g *Gateway) translate(r *http.Request, s *Settings, token string) (*call, 
 	if t := c.Targets; forwarded && !c.hasServing && t.GetWorkload() == "" && len(t.GetLabels()) == 0 {
 		t.Handler, t.WholeWorkloads = method, true
 	}
-	if refused := c.setPath(rest[end:], query); refused != nil {
-		return nil, refused
+	if others != "" || hasQuery && query == "" { // for a cache, /a? is not /a
+		path += "?" + others
 	}
-	return c, c.passHeaders(r, passed, token)
+	if err := forward.CheckPath(path); err != nil {
+		return nil, badRequest("%v", err)
+	}
+	if path != "" {
+		c.Metadata[forward.PathKey] = path
+	}
+	if forwarded {
+		c.Metadata[forward.ResponseKey] = "true"
+		c.isExact = isDefault || forward.NeedsHeaders(r.Method)
+		c.fitTimes(offer)
+	}
+	c.passHeaders(r, offer, s)
+	return c, nil
 }
 
-// route reports whether a member forwards the method, and returns the headers that the routes pass.
-func (g *Gateway) route(method string) (passed []string, forwarded bool) {
-	for _, group := range g.calls.GroupsOf(method) {
-		if headers, ok := forward.ParseGroup(group, method); ok {
-			passed, forwarded = append(passed, headers...), true
+// targetOf returns the path and the query as they were sent. The client of a proxy sends a whole URL.
+func targetOf(r *http.Request) string {
+	if !r.URL.IsAbs() {
+		return r.RequestURI
+	}
+	_, rest, _ := strings.Cut(r.RequestURI, "://")
+	return "/" + strings.TrimPrefix(rest[strings.IndexAny(rest+"/", "/?"):], "/")
+}
+
+// methodOf returns the method for a path, or an empty string, and the path for the application.
+func (g *Gateway) methodOf(path string, s *Settings) (method, rest string, isDefault bool) {
+	if rest, ok := strings.CutPrefix(path, "/all/"); ok {
+		end := strings.IndexByte(rest+"/", '/')
+		method, _ = url.PathUnescape(rest[:end]) // an invalid one is empty
+		// The application can have pages below /all/ too.
+		if s.DefaultMethod == "" || g.offer(method).Forwarded || s.allows(method, false) {
+			return method, rest[end:], false
 		}
 	}
-	return passed, forwarded
+	return s.DefaultMethod, path, true
+}
+
+func (g *Gateway) offer(method string) forward.Offer {
+	return forward.OfferOf(g.calls.GroupsOf(method), method)
+}
+
+// resultTime is added to the timeout of a route, so that its results arrive before the call ends.
+const resultTime = 500 * time.Millisecond
+
+// fitTimes gives the call the timeout of its routes. If they check health, they also take over the pause of a rolling
+// call, so that an instance that dies during the pause stops the call.
+func (c *call) fitTimes(offer forward.Offer) {
+	if c.Timeout == "" && offer.Timeout > 0 {
+		c.Timeout = min(offer.Timeout+resultTime, rpc.MaxTimeout).String()
+	}
+	// The call reports invalid values.
+	timeout, _ := time.ParseDuration(c.Timeout)
+	pause, _ := time.ParseDuration(c.GetRolling().GetPause())
+	if offer.Watched && timeout > 0 && pause > 0 && pause <= rpc.MaxTimeout-timeout {
+		c.Metadata[forward.WatchKey] = pause.String()
+		c.Timeout, c.Rolling.Pause = (timeout + pause).String(), ""
+	}
 }
 
 // readOptions applies the options, and returns the query without them.
@@ -197,59 +245,23 @@ func isOption(name string) bool {
 	return len(name) > n && strings.EqualFold(name[:n], optionPrefix[:n]) && strings.Contains("-_.", name[n:n+1])
 }
 
-func (c *call) setPath(path, query string) *refusal {
-	if query != "" {
-		path += "?" + query
-	}
-	if len(path) > protocol.MaxValue {
-		return refusef(http.StatusRequestURITooLong, api.BadRequest, "path and query have %d bytes; the maximum is %d", len(path), protocol.MaxValue)
-	}
-	if err := forward.CheckPath(path); err != nil {
-		return badRequest("%v", err)
-	}
-	if path != "" {
-		c.Metadata[forward.PathKey] = path
-	}
-	return nil
-}
-
-// passHeaders adds the listed headers and the trace context to the metadata, except those that have the token.
-func (c *call) passHeaders(r *http.Request, passed []string, token string) *refusal {
-	for _, name := range append(passed, "traceparent", "tracestate") {
-		key, value := forward.HeaderKey+name, strings.Join(r.Header.Values(name), ", ")
-		switch name {
-		case "host":
-			value = r.Host
-		case "traceparent", "tracestate":
-			if key = name; len(value) > protocol.MaxValue { // tracing must not make a call fail
-				continue
-			}
-		}
-		switch {
-		case value == "" || name == "authorization" || strings.Contains(value, token):
-		case len(value) > protocol.MaxValue || !utf8.ValidString(value):
-			return refusef(http.StatusRequestHeaderFieldsTooLarge, api.BadRequest, "the header %s must be valid UTF-8 of at most %d bytes", name, protocol.MaxValue)
-		default:
-			c.Metadata[key] = value
-		}
-	}
-	return nil
-}
-
-// readBody sets the payload. It returns the bytes that it took from the budget, also with a refusal.
-func (c *call) readBody(r *http.Request, limit int, budget *memory.Budget) (int, *refusal) {
+// readBody returns the body, and the bytes that it took from the budget, also with a refusal.
+func readBody(r *http.Request, limit int, budget *memory.Budget) ([]byte, int, *refusal) {
 	data, held, err := forward.ReadBody(r.Body, r.ContentLength, limit, budget.Begin)
 	contentType := r.Header.Get("Content-Type")
 	switch {
 	case errors.Is(err, forward.ErrTooLarge):
-		return held, refusef(http.StatusRequestEntityTooLarge, api.PayloadTooLarge, "the body has more than %d bytes (api.message_max)", limit)
+		return nil, held, refusef(http.StatusRequestEntityTooLarge, api.PayloadTooLarge,
+			"the body has more than %d bytes (api.message_max)", limit)
 	case errors.Is(err, forward.ErrNoMemory):
-		return held, refusef(http.StatusServiceUnavailable, api.Overloaded, "%v: %v", err, budget)
+		return nil, held, refusef(http.StatusServiceUnavailable, api.Overloaded, "%v: %v", err, budget)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return held, refusef(http.StatusRequestTimeout, api.TooSlow, "the request did not arrive within %v", TransferTime)
-	case err != nil || !utf8.ValidString(contentType):
-		return held, badRequest("read the body: %v", cmp.Or(err, errors.New("the header Content-Type is not valid UTF-8")))
+		return nil, held, refusef(http.StatusRequestTimeout, api.TooSlow,
+			"the request did not arrive within %v", TransferTime)
+	case err != nil:
+		return nil, held, badRequest("read the body: %v", err)
+	case !utf8.ValidString(contentType):
+		return nil, held, badRequest("the header Content-Type is not valid UTF-8")
 	}
-	c.Payload = &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: data}, ContentType: contentType}
-	return held, nil
+	return data, held, nil
 }

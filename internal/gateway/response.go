@@ -3,12 +3,12 @@ package gateway
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
-	"io"
+	"mime"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -18,38 +18,53 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/base/human"
-	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/internal/forward"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// response writes results as JSON or as a table. Errors of writing are ignored: the client is gone, which cancels the call.
+// response writes results as JSON or as a table. Errors of writing are ignored: the client is gone.
 type response struct {
 	http.ResponseWriter
-	table bool
-	began bool // the status was sent
+	table  bool
+	status int // 0 until it is sent
+
+	// These are for the log.
+	isSent, isRolling, succeeded bool
+	facts                        []any
 }
 
 func newResponse(w http.ResponseWriter, r *http.Request) *response {
 	return &response{ResponseWriter: w, table: wantsTable(r)}
 }
 
-func wantsTable(r *http.Request) bool { return strings.HasPrefix(r.Header.Get("Accept"), "text/plain") }
+// wantsTable reports whether the caller prefers text to JSON.
+func wantsTable(r *http.Request) bool {
+	accept := r.Header.Get("Accept")
+	quality := map[string]float64{}
+	for item := range strings.SplitSeq(accept, ",") {
+		kind, parameters, _ := mime.ParseMediaType(item)                        // an invalid item has no type
+		quality[kind], _ = strconv.ParseFloat(cmp.Or(parameters["q"], "1"), 64) // an invalid number is 0
+	}
+	return strings.HasPrefix(accept, "text/plain") && quality["text/plain"] > quality[api.JSONContentType]
+}
+
+func (w *response) note(facts ...any) { w.facts = append(w.facts, facts...) }
 
 // outcome is the beginning of each JSON response, and of the last line of a stream.
 type outcome struct {
-	OK      bool   `json:"ok"`
-	Problem string `json:"problem"`
-	Code    string `json:"code,omitempty"` // set if nothing was sent
+	OK      bool     `json:"ok"`
+	Problem string   `json:"problem"`
+	Code    string   `json:"code,omitempty"` // set if nothing was sent
+	Dropped []string `json:"dropped_headers,omitempty"`
 }
 
 // begin sends the status unless it was sent, and gives the client time for the next part.
 func (w *response) begin(status int) {
 	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(TransferTime))
-	if w.began {
+	if w.status != 0 {
 		return
 	}
-	w.began = true
+	w.status = status
 	h := w.Header()
 	h.Set("X-Content-Type-Options", "nosniff") // a browser must not treat a reply as a page
 	h.Set("Cache-Control", "no-store")
@@ -64,101 +79,134 @@ func (w *response) begin(status int) {
 	w.WriteHeader(status)
 }
 
-func (w *response) fail(status int, code, problem string) {
-	w.begin(status)
+func (w *response) refuse(r *refusal) {
+	w.note("code", r.err.Reason)          // the text can quote the request
+	w.Header().Set("Connection", "close") // the body may be unread
+	if r.status == http.StatusTooManyRequests || r.status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", "1")
+	}
+	w.begin(r.status)
 	if w.table {
-		fmt.Fprintln(w, "failed:", visible(problem)) //nolint:gosec // it is text/plain with nosniff
+		fmt.Fprintln(w, "failed:", visible(r.err.Text)) //nolint:gosec // it is text/plain with nosniff
 		return
 	}
-	_ = json.NewEncoder(w).Encode(outcome{Problem: problem, Code: code}) //nolint:errchkjson // see response
+	o := outcome{Problem: r.err.Text, Code: string(r.err.Reason)}
+	_ = json.NewEncoder(w).Encode(o) //nolint:errchkjson // see response
 }
 
-// call makes the call and writes its results.
-func (w *response) call(ctx context.Context, calls *rpc.Service, c *call) error {
+// stream writes one result. The status is sent before the outcome is known, so it is never 200.
+func (w *response) stream(v *starlingv1.NodeVerdict) {
+	isFirst := w.status == 0
+	w.begin(http.StatusAccepted)
+	if isFirst && w.table {
+		fmt.Fprintln(w, api.AlignResult(api.ResultColumns))
+	}
+	if w.table {
+		forward.CutResponse(v)
+		fmt.Fprintln(w, visible(api.AlignResult(api.ResultRow(v))))
+	} else {
+		fmt.Fprintf(w, "{\"verdict\":%s}\n", encodeResult(v))
+	}
+	_ = http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// finish writes the outcome, and the results unless they were streamed.
+//
+//nolint:gosec // begin has set a content type that no browser runs
+func (w *response) finish(c *call, r *results) {
+	status, problem := c.judge(r)
+	w.isSent, w.isRolling, w.succeeded = true, c.GetRolling() != nil, problem == ""
+	w.note(r.facts(c)...)
+	o := outcome{OK: w.succeeded, Problem: problem, Dropped: c.dropped}
 	if c.stream {
-		return calls.MulticallStream(ctx, c.MulticallRequest, func(r *starlingv1.MulticallStreamResponse) error { return w.stream(c, r) })
+		status = http.StatusAccepted
 	}
-	r, err := calls.Multicall(ctx, c.MulticallRequest)
-	if err != nil {
-		return err
-	}
-	status, problem := c.judge(r.GetSummary(), r.GetSnapshot())
 	w.begin(status)
-	if !w.table {
-		return w.json(&outcome{OK: problem == "", Problem: problem}, r)
+	switch {
+	case w.table:
+		if !c.stream {
+			w.writeTable(slices.Concat(r.GetVerdicts(), r.GetExtra()))
+		}
+		w.summarize(r, o)
+	case c.stream:
+		end := &starlingv1.MulticallEnd{Snapshot: r.GetSnapshot(), Summary: r.GetSummary()}
+		fmt.Fprintf(w, "%s,\"end\":%s}\n", openObject(o), encode(end))
+	default:
+		fmt.Fprintf(w, "%s,", openObject(o))
+		w.writeList("verdicts", r.GetVerdicts())
+		w.writeList("extra", r.GetExtra())
+		fmt.Fprintf(w, "\"snapshot\":%s,\"summary\":%s}\n", encode(r.GetSnapshot()), encode(r.GetSummary()))
 	}
+}
+
+func (w *response) writeTable(list []*starlingv1.NodeVerdict) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "NODE\tVERDICT\tEXECUTED\tSTAGE\tTIME\tREPLY OR REASON")
-	for _, v := range slices.Concat(r.GetVerdicts(), r.GetExtra()) {
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", visible(v.GetName()), visible(v.GetVerdict()), visible(v.GetExecuted()), visible(v.GetStage()),
-			human.Duration(v.GetElapsedSeconds()), visible(api.DescribeResult(v)))
+	fmt.Fprintln(t, strings.Join(api.ResultColumns, "\t"))
+	for _, v := range list {
+		forward.CutResponse(v)
+		row := api.ResultRow(v)
+		for i := range row {
+			row[i] = visible(row[i])
+		}
+		fmt.Fprintln(t, strings.Join(row, "\t"))
 	}
 	_ = t.Flush()
-	summarize(w, r.GetSummary(), r.GetSnapshot(), problem)
-	return nil
 }
 
-// stream writes one result, or the end. The status is sent before the outcome is known, so it is never 200.
-func (w *response) stream(c *call, r *starlingv1.MulticallStreamResponse) (err error) {
-	w.begin(http.StatusAccepted)
-	end, problem := r.GetEnd(), ""
-	if end != nil {
-		_, problem = c.judge(end.GetSummary(), end.GetSnapshot())
+//nolint:gosec // begin has set a content type that no browser runs
+func (w *response) summarize(r *results, o outcome) {
+	fmt.Fprintf(w, "\n%s\n", api.DescribeSummary(r.GetSummary()))
+	if stale := api.DescribeStale(r.GetSnapshot()); stale != "" {
+		fmt.Fprintln(w, stale)
 	}
-	switch v := r.GetVerdict(); {
-	case v != nil && w.table:
-		fmt.Fprintln(w, visible(fmt.Sprintf("%-9s %-20s %-13s %-6s %s", human.Duration(v.GetElapsedSeconds()), v.GetName(), v.GetVerdict(), v.GetExecuted(), api.DescribeResult(v))))
-	case v != nil:
-		err = w.json(nil, r)
-	case w.table:
-		summarize(w, end.GetSummary(), end.GetSnapshot(), problem)
-	default:
-		err = w.json(&outcome{OK: problem == "", Problem: problem}, r)
+	if len(o.Dropped) > 0 {
+		fmt.Fprintln(w, "dropped headers:", strings.Join(o.Dropped, ", "))
 	}
-	return cmp.Or(err, http.NewResponseController(w.ResponseWriter).Flush())
+	if o.Problem != "" {
+		fmt.Fprintln(w, "failed:", visible(o.Problem))
+	}
 }
 
-// json writes one line with the fields of the outcome, if there is one, and those of the message.
-func (w *response) json(o *outcome, m proto.Message) error {
-	text, err := api.MarshalJSON(m)
-	if err != nil {
-		return fmt.Errorf("encode the results: %w", err)
+//nolint:gosec // begin has set a content type that no browser runs
+func (w *response) writeList(name string, list []*starlingv1.NodeVerdict) {
+	fmt.Fprintf(w, "%q:[", name)
+	for i, v := range list {
+		if i > 0 {
+			fmt.Fprint(w, ",")
+		}
+		_, _ = w.Write(encodeResult(v))
+	}
+	fmt.Fprint(w, "],")
+}
+
+// encodeResult returns a result as JSON, with the field http if the application has responded.
+func encodeResult(v *starlingv1.NodeVerdict) []byte {
+	response := forward.CutResponse(v)
+	text := encode(v)
+	if response == nil {
+		return text
+	}
+	return slices.Concat(openObject(map[string]any{"http": response}), []byte(","), text[1:])
+}
+
+// openObject returns a JSON object without its closing brace.
+func openObject(v any) []byte {
+	text, _ := json.Marshal(v) //nolint:errchkjson // it has only text, numbers and booleans
+	return bytes.TrimSuffix(text, []byte("}"))
+}
+
+// encode returns a message as one line of JSON.
+func encode(m proto.Message) []byte {
+	text, err := api.MarshalHTTPResult(m)
+	if err != nil { // the status is sent already
+		return append(openObject(map[string]string{"problem": "encode the result: " + err.Error()}), '}')
 	}
 	for i, c := range text { // they can only be white space, in the JSON of a reply
 		if c == '\n' || c == '\r' {
 			text[i] = ' '
 		}
 	}
-	if o != nil {
-		first, _ := json.Marshal(o) //nolint:errchkjson // it has only text and a boolean
-		fmt.Fprintf(w, "%s,", bytes.TrimSuffix(first, []byte("}")))
-		text = text[1:]
-	}
-	_, _ = w.Write(append(text, '\n'))
-	return nil
-}
-
-func summarize(w io.Writer, s *starlingv1.Summary, list *starlingv1.Snapshot, problem string) {
-	fmt.Fprintf(w, "\n%s\n", api.DescribeSummary(s))
-	if stale := api.DescribeStale(list); stale != "" {
-		fmt.Fprintln(w, stale)
-	}
-	if problem != "" {
-		fmt.Fprintln(w, "failed:", visible(problem))
-	}
-}
-
-// judge returns the status of the response, and the reason if it is not 200.
-func (c *call) judge(s *starlingv1.Summary, list *starlingv1.Snapshot) (status int, problem string) {
-	outcome, problem := api.Outcome(s, list, c.expect)
-	switch {
-	case outcome == api.OutcomeAll:
-		return http.StatusOK, ""
-	case outcome == api.OutcomeUnknown, s.GetAsked() == 0:
-		return http.StatusServiceUnavailable, problem
-	default:
-		return http.StatusBadGateway, problem
-	}
+	return text
 }
 
 // visible replaces the characters with which a reply could change a terminal or the table.

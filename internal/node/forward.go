@@ -49,7 +49,10 @@ func (n *Node) wireHTTP(ctx context.Context, o Options) (err error) {
 }
 
 func gatewaySettings(g config.Gateway) gateway.Settings {
-	return gateway.Settings{Tokens: []string{g.Token.Reveal(), g.AcceptToken.Reveal()}, Methods: g.Methods}
+	return gateway.Settings{
+		Tokens: []string{g.Token.Reveal(), g.AcceptToken.Reveal()}, Networks: g.Networks(),
+		Methods: g.Methods, DefaultMethod: g.DefaultMethod,
+	}
 }
 
 // configureHTTP applies the routes, tokens and methods. If the configuration no longer has a gateway, no token is valid.

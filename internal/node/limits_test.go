@@ -49,8 +49,20 @@ func limitsReference() string {
 		{"received messages that are not processed yet", size(links.Inbox), fmt.Sprintf("connection: %d KiB", links.Inbox/overlay.LinkShare>>10), "The node reads no further messages."},
 		{"messages that wait until a peer reads them", "-", "connection: " + size(links.Link.ControlQueue+links.Link.EchoQueue+links.Link.BulkQueue), "The connection is closed."},
 		{"connections to other nodes", count(links.Links), "address: " + count(links.Links/2), "Further ones are refused."},
-		{"open requests to the gateway", count(gateway.RequestsMax), fmt.Sprintf("request: %d KiB of headers, a body of `api.message_max`, %v to arrive", gateway.HeaderBytes>>10, gateway.TransferTime), "The status is 429, 431, 413 or 408."},
-		{"connections to the gateway", count(gateway.ConnectionsMax), "-", "The oldest one is closed that has no open request with a valid token."},
+		{
+			"calls of the gateway", count(gateway.CallsMax), "-",
+			"Further requests wait in a queue. The limit is at most three quarters of `api.calls_max`.",
+		},
+		{
+			"open requests to the gateway, including its queue", count(gateway.RequestsMax),
+			fmt.Sprintf("request: %d KiB of headers, a body of `api.message_max`, %v to arrive",
+				gateway.HeaderBytes>>10, gateway.TransferTime),
+			"The status is 429 with `Retry-After`, 431, 413 or 408.",
+		},
+		{
+			"connections to the gateway without an admitted request", count(gateway.SpareMax), "-",
+			"Further ones wait until the oldest one has been silent for 2s, which is then closed.",
+		},
 		{"connections without a completed handshake", count(links.Handshakes), "address: its share", "The oldest one is closed, from the address that has the most."},
 	} {
 		b.WriteString("| " + strings.Join(r[:], " | ") + " |\n")

@@ -38,6 +38,12 @@ starling.config is the configuration of the sidecar: the keys that the chart set
       "token" "file:/etc/starling/gateway_token"
       "accept_token" "file:/etc/starling/gateway_accept_token"
       "methods" (default list $g.methods)) -}}
+{{- with $g.defaultMethod -}}
+{{- $_ := set $ours.gateway "default_method" . -}}
+{{- end -}}
+{{- with $g.trustedNetworks -}}
+{{- $_ := set $ours.gateway "trusted_networks" . -}}
+{{- end -}}
 {{- if $g.tlsSecret -}}
 {{- $_ := merge $ours.gateway (dict "certificate_file" "/etc/starling/gateway.crt" "key_file" "/etc/starling/gateway.key") -}}
 {{- end -}}

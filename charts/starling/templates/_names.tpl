@@ -125,13 +125,15 @@ starling.podLabels are the labels that every pod with a sidecar needs.
 
 {{/*
 starling.podAnnotations are annotations that change with the configuration, so that Kubernetes replaces the pods. Running sidecars read
-security.deny, the routes and the methods of the gateway again, so that they do not count.
+security.deny, the routes, and the methods and networks of the gateway again, so that they do not count.
 */}}
 {{- define "starling.podAnnotations" -}}
 {{- $config := include "starling.config" . | fromYaml -}}
 {{- $_ := unset $config.security "deny" -}}
 {{- $_ := unset $config "forward" -}}
-{{- $_ := unset (default dict $config.gateway) "methods" -}}
+{{- range list "methods" "default_method" "trusted_networks" -}}
+{{- $_ := unset (default dict $config.gateway) . -}}
+{{- end -}}
 starlingmesh.github.io/config: {{ toYaml $config | sha256sum | trunc 16 | quote }}
 {{- end -}}
 

@@ -1,7 +1,8 @@
 {{/*
 An upgrade does not replace most pods, and their sidecars can restart at any time. So each pod keeps the configuration
-with which it was created, in a ConfigMap of its own (starling.podConfig). Only security.deny, the routes and the
-methods of the gateway follow the release: the sidecar takes them from latest.yaml in the ConfigMap of the release.
+with which it was created, in a ConfigMap of its own (starling.podConfig). Only security.deny, the routes, and the
+methods and networks of the gateway follow the release: the sidecar takes them from latest.yaml in the ConfigMap of the
+release.
 */}}
 
 {{/*
@@ -42,6 +43,10 @@ file keeps its content, except for the keys that revoke access.
 {{- with $config.security.deny }}{{ $_ := set $kept.security "deny" . }}{{ end -}}
 {{- if and $kept.gateway $config.gateway -}}
 {{- $_ := set $kept.gateway "methods" $config.gateway.methods -}}
+{{- /* Older sidecars do not know this key, so it is never added. */ -}}
+{{- if hasKey $kept.gateway "trusted_networks" -}}
+{{- $_ := set $kept.gateway "trusted_networks" (default list $config.gateway.trusted_networks) -}}
+{{- end -}}
 {{- else -}}
 {{- $_ := unset $kept "gateway" -}}
 {{- end -}}

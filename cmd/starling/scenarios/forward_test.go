@@ -82,6 +82,9 @@ func (w world) exchange(c net.Conn, line, headers, body string) (status int, tex
 	r, err := http.ReadResponse(bufio.NewReader(c), nil)
 	check(w.t, err)
 	defer r.Body.Close()
+	if r.StatusCode == http.StatusTooManyRequests && r.Header.Get("Retry-After") == "" {
+		w.t.Error("the status 429 has no Retry-After")
+	}
 	all, err := io.ReadAll(r.Body)
 	check(w.t, err)
 	return r.StatusCode, oneLine(string(all))
@@ -102,16 +105,24 @@ func TestForwardedCallsHaveTrueResults(t *testing.T) {
 		}
 		w.awaitOutput(w.Node(4), spread, "check", 6, "127.0.0.1:8080", "connection refused")
 
-		said := w.must(w.Node(1), "multicall site --node node-2 --verb ban --path /a%20b?c=d --header X-Tag:t --header X-Other:o --header X-Key:mine")
+		said := w.must(w.Node(1),
+			"multicall site --node node-2 --verb ban --path /a%20b?c=d --header X-Tag:t --header X-Key:mine")
 		wantWords(t, "the request", said, "BAN 127.0.0.1:8080/site/a%20b?c=d map[X-Key:[key] X-Tag:[t]]")
 		for _, wrong := range [][3]string{
 			{"site", "http.method", "DELETE"}, {"site", "http.path", "/../admin"}, {"site", "http.header.x-tag", "a\r\nX-Admin: 1"}, {"clear", "http.path", "?all"},
+			{"site", "http.method", "(too long) 9"},
 		} {
 			v, err := w.Node(1).Client().Call(t.Context(), "node-2", wrong[0], client.Payload{}, client.Metadata(wrong[1], wrong[2]))
 			if check(t, err); v.Verdict != client.Rejected || v.Executed != client.No || requests.Load() != 4 {
 				t.Errorf("%q: %+v", wrong, v)
 			}
 		}
+
+		// A header that the route does not pass never keeps the request from being sent.
+		said = w.must(w.Node(1), "multicall clear --node node-2 --header X-Other:o")
+		wantWords(t, "a POST", oneLine(said), "node-2 replied", "map[]", "drop the header X-Other")
+		said, _ = w.run(w.Node(1), "multicall site --node node-2 --header X-Other:o")
+		wantWords(t, "a PURGE", oneLine(said), "node-2 app_error yes", "without the headers X-Other")
 	})
 }
 
@@ -188,38 +199,45 @@ func TestTheGatewayCallsAllInstances(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 4, ConfigOf: routesExceptOnNode1}, func(t *testing.T, w world) {
 		_, requests := serveSites(w)
 		const table = "Accept: text/plain\n"
+		long := strings.Repeat("a", 8<<10)
 		for _, c := range []struct {
 			line, headers, body string
 			status, requests    int
 			text                string
 		}{
-			{"POST /all/clear", "", "", 200, 3, `{"ok":true,"problem":"","verdicts"`},
+			{"POST /all/clear?starling-batch=1&starling-stream=true", table, "", 202, 3, "NODE VERDICT EXECUTED STAGE"},
 			{
 				"PURGE /all/site/a%20b?x=1&starling-node=node-2&y", table + "Host: shop\nX-Tag: t\nCookie: c\n", "body", 200, 1,
 				"PURGE shop/site/a%20b?x=1&y map[X-Key:[key] X-Tag:[t]] body",
 			},
-			{"PURGE /all/site", table + "X-Tag: " + token + "\n", "", 200, 3, "map[X-Key:[key]]"},
+			{"PURGE /all/site", table + "X-Tag: " + token + "\n", "", 422, 3, "map[X-Key:[key]]"},
 			{"POST /all/clear", table, "fail node-3", 502, 3, "http_500: <b>\ufffd[2Jwrong"},
 			{"POST /all/clear", "Starling-Timeout: 1s\n", "hang node-3", 502, 3, "1 of 3 nodes did not succeed"},
 			{"POST /all/clear?starling-batch=34%&starling-pause=1m", table, "fail node-3", 502, 2, "node-4 not_attempted no"},
-			{"POST /all/clear?starling-batch=1&starling-stream=true", "", "fail node-2", 202, 1, `{"ok":false,"problem":"3 of 3 nodes did not succeed","end"`},
+			{
+				"POST /all/clear?starling-batch=1&starling-stream=true", "Host: localhost\n", "fail node-2", 202, 1,
+				`{"ok":false,"problem":"3 of 3 nodes did not succeed","end"`,
+			},
 			{"POST /all/clear?starling-expect=4", "", "", 503, 3, "3 of 4 expected"},
 			{"POST /all/clear?starling-serving=*", table, "", 502, 3, "node-1 no_handler no"},
 			{"POST /all/clear?starling-zone=none", "", "", 503, 0, "no node was called"},
-			{"GET /all/clear", "", "", 502, 0, "the route allows POST"},
+			{"GET /all/clear", "", "", 400, 0, "the route allows POST"},
 			{"POST /all/clear", "Authorization: Bearer \n", "", 401, 0, "NOT_ALLOWED"},
 			{"POST /all/clear", "Authorization: Bearer " + token + "x\n", "", 401, 0, "NOT_ALLOWED"},
 			{"POST /all/demo.echo", "", "", 403, 0, "no member forwards"},
 			{"POST /all/starling.ping", "", "", 403, 0, "no member forwards"},
 			{"POST /starling.v1.RpcService/Multicall", "", "", 404, 0, "/all/METHOD"},
 			{"PURGE /all/site/../clear", "", "", 400, 0, "segments"},
-			{"PURGE /all/site/a%2Fb", "", "", 400, 0, "slash"},
+			{"PURGE /all/site/a%2Fb//%e9?", "", "", 200, 3, "/site/a%2Fb//%e9? "},
+			{"PURGE /all/site/", "X-Other: o\n", "", 422, 3, `"dropped_headers":["X-Other"]`},
+			{"POST /all/clear", "X-Other: o\n", "", 200, 3, `"dropped_headers":["Host","X-Other"]`},
+			{"POST /all/clear", "Host: gateway:7829\n", "", 200, 3, `"problem":"","verdicts":[{"http":{"status":200`},
 			{"PURGE /all/site/?t=" + token, "", "", 400, 0, "contains the token"},
 			{"PURGE /all/site/?starling_batch=1", "", "", 400, 0, "unknown option"},
 			{"PURGE /all/site/?starling-zone=", "", "", 400, 0, "empty"},
 			{"PURGE /all/site/?starling-pause=1s", "", "", 400, 0, "rolling.batch"},
-			{"PURGE /all/site/" + strings.Repeat("a", 1024), "", "", 414, 0, "maximum"},
-			{"PURGE /all/site", "X-Tag: " + strings.Repeat("a", 1025) + "\n", "", 431, 0, "x-tag"},
+			{"PURGE /all/site/" + long, "", "", 200, 3, "/site/" + long + " "},
+			{"PURGE /all/site", "X-Tag: " + long + "\n", "body", 200, 3, "X-Tag:[" + long + "]] body"},
 			{"PURGE /all/site", "X: " + strings.Repeat("a", 2*gateway.HeaderBytes) + "\n", "", 431, 0, ""},
 			{"POST /all/clear", "Content-Length: 99000000\n", "", 413, 0, "api.message_max"},
 			{"POST /all/clear", "Content-Length: 10\n", "slow", 408, 0, "did not arrive"},
@@ -242,15 +260,18 @@ func TestClientsCannotOverloadTheGateway(t *testing.T) {
 		n.ServeHTTP(8080, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))
 		for range gateway.RequestsMax {
 			w.Go(func() { status, _ := w.send(n, "POST /all/clear?starling-timeout=1m", "", ""); statuses <- status })
+			synctest.Wait()
 		}
 		w.Sleep(time.Second)
 		var open atomic.Int32
-		for range 2 * gateway.ConnectionsMax {
+		for range gateway.SpareMax + 20 {
 			c := w.dialGateway(n)
 			open.Add(1)
 			w.Go(func() { _, _ = io.Copy(io.Discard, c); open.Add(-1) })
 		}
-		if status, text := w.send(n, "POST /all/clear", "", ""); status != http.StatusTooManyRequests || open.Load() > gateway.ConnectionsMax-gateway.RequestsMax {
+		w.Sleep(3 * time.Second)
+		status, text := w.send(n, "POST /all/clear", "", "")
+		if status != http.StatusTooManyRequests || open.Load() > gateway.SpareMax {
 			t.Errorf("status %d with %d silent connections: %s", status, open.Load(), text)
 		}
 		if w.Sleep(11 * time.Second); open.Load() > 0 {

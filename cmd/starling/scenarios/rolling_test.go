@@ -159,7 +159,7 @@ func TestTheCommandMakesRollingCalls(t *testing.T) {
 		}{
 			"--batch 1 --pause 20s":         {0, "3 of 3 replied"},
 			"--batch 1 --pause 20s -o json": {0, `"replied": 3`},
-			"node-2 --batch 34%":            {3, "node-3 not_attempted no the rolling call has stopped: it failed on node-2"},
+			"node-2 --batch 34%":            {3, "node-3 not_attempted no not_sent 2s the rolling call has stopped"},
 			"--batch 0":                     {2, "rolling.batch"},
 			"--batch 101%":                  {2, "rolling.batch"},
 			"--batch=":                      {2, "rolling.batch"},

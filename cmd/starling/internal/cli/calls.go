@@ -6,6 +6,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/internal/forward"
 
 	"github.com/spf13/cobra"
 
@@ -50,6 +51,7 @@ func Multicall() *cobra.Command {
 		if r.Payload, err = payload(args[1:]); err != nil {
 			return err
 		}
+		r.Payload = forward.Pack(r.Metadata, r.Payload)
 		if r.Rolling, err = rolling(); err != nil {
 			return err
 		}
@@ -63,6 +65,7 @@ func Multicall() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		warnOfDroppedHeaders(c, sidecar, r.GetMethod())
 		if *stream || r.GetRolling() != nil && *output != "json" {
 			return streamResults(c, *output, sidecar, r, *expect)
 		}
@@ -84,13 +87,18 @@ func streamResults(c *cobra.Command, format string, sidecar API, r *starlingv1.M
 	}
 	defer func() { _ = stream.Close() }() // the response is complete, or an error is returned
 	end := &starlingv1.MulticallEnd{Summary: &starlingv1.Summary{}}
-	for stream.Receive() {
+	for isFirst := true; stream.Receive(); isFirst = false {
 		end = cmp.Or(stream.Msg().GetEnd(), end)
 		v := stream.Msg().GetVerdict()
 		if format == "json" {
 			if err := WriteJSON(c.OutOrStdout(), stream.Msg(), true); err != nil {
 				return err
 			}
+		} else if v != nil && r.GetRolling() != nil {
+			if isFirst {
+				term.Fprintf(c.OutOrStdout(), "%s\n", api.AlignResult(api.ResultColumns))
+			}
+			term.Fprintf(c.OutOrStdout(), "%s\n", api.AlignResult(api.ResultRow(v)))
 		} else if v != nil {
 			term.Fprintf(c.OutOrStdout(), "%-9s %-20s %-13s %-6s %s\n", human.Duration(v.GetElapsedSeconds()), v.GetName(), v.GetVerdict(), v.GetExecuted(), api.DescribeResult(v))
 		} else if r.GetRolling() != nil {
@@ -126,7 +134,8 @@ func Call() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		r.Method, r.Payload, r.Target = t.method, t.payload, &starlingv1.CallRequest_Node{Node: t.node}
+		r.Method, r.Payload = t.method, forward.Pack(r.Metadata, t.payload)
+		r.Target = &starlingv1.CallRequest_Node{Node: t.node}
 		if t.key != nil {
 			r.Target = &starlingv1.CallRequest_Key{Key: t.key}
 		}
@@ -134,6 +143,7 @@ func Call() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		warnOfDroppedHeaders(c, sidecar, r.GetMethod())
 		response, err := sidecar.Call(c.Context(), r)
 		if err != nil {
 			return err
@@ -197,7 +207,8 @@ func Cast() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		r.Method, r.Payload, r.Target = t.method, t.payload, &starlingv1.CastRequest_Node{Node: t.node}
+		r.Method, r.Payload = t.method, forward.Pack(r.Metadata, t.payload)
+		r.Target = &starlingv1.CastRequest_Node{Node: t.node}
 		if t.key != nil {
 			r.Target = &starlingv1.CastRequest_Key{Key: t.key}
 		}
@@ -249,6 +260,7 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 		if r.Payload, err = payload(args); err != nil {
 			return err
 		}
+		r.Payload = forward.Pack(r.Metadata, r.Payload)
 		sidecar, err := connect()
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/forward"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // httpFlags adds the flags that describe the request to a forwarded method. They are added to the metadata when the command runs. Call it
@@ -34,5 +35,26 @@ func httpFlags(c *cobra.Command, metadata *map[string]string) {
 		maps.Copy(all, *metadata)
 		*metadata = all
 		return run(c, args)
+	}
+}
+
+// warnOfDroppedHeaders names each --header that no route of the method passes.
+func warnOfDroppedHeaders(c *cobra.Command, sidecar API, method string) {
+	headers, _ := c.Flags().GetStringArray("header") // httpFlags has added it
+	if len(headers) == 0 {
+		return
+	}
+	serving := &starlingv1.ListMembersRequest{Select: &starlingv1.Selector{Handler: method}}
+	list, _ := sidecar.ListMembers(c.Context(), serving) // the call reports errors
+	var groups []string
+	for _, m := range list.GetMembers() {
+		groups = append(groups, m.GetGroups()...)
+	}
+	offer := forward.OfferOf(groups, method)
+	for _, header := range headers {
+		name, _, _ := strings.Cut(header, ":")
+		if key := strings.ToLower(name); offer.Forwarded && !offer.Passes(key) && !forward.IsIncidental(key) {
+			term.Fprintf(c.ErrOrStderr(), "warning: the routes drop the header %s, or replace it; see pass_headers\n", name)
+		}
 	}
 }

@@ -1,0 +1,79 @@
+package forward
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/api/instances"
+)
+
+// A node publishes each route as a group, so that every gateway knows it. The name of the group ends with a list of the
+// passed headers. Further items of the list begin with @, which an older gateway takes for headers that no request has.
+const (
+	timeoutItem = "@t"
+	healthItem  = "@h"
+)
+
+// healthTimeout is the timeout that a route with a health URL asks for, unless it has its own.
+const healthTimeout = 30 * time.Second
+
+// AllHeaders in Route.PassHeaders stands for every header.
+const AllHeaders = "*"
+
+// groups returns the groups in which a node publishes the route.
+func (r *Route) groups() []string {
+	items := slices.Clone(r.PassHeaders)
+	isHost := func(name string) bool { return strings.EqualFold(name, "host") }
+	if slices.ContainsFunc(slices.Collect(maps.Keys(r.Headers)), isHost) {
+		items = append(items, "host") // the route replaces it on purpose, so it is not lost
+	}
+	timeout := r.Timeout
+	if r.HealthURL != "" {
+		items, timeout = append(items, healthItem), cmp.Or(timeout, healthTimeout)
+	}
+	if timeout > 0 {
+		items = append(items, timeoutItem+timeout.String())
+	}
+	groups := []string{api.ForwardGroup + r.Method + ":" + strings.ToLower(strings.Join(items, ","))}
+	if r.Require == string(instances.RequireServing) {
+		groups = append(groups, instances.ServingGroup+r.Method)
+	}
+	return groups
+}
+
+// An Offer is what the members have published about their routes for one method.
+type Offer struct {
+	Forwarded bool          // at least one member has a route
+	Watched   bool          // each route has a health URL
+	Timeout   time.Duration // the longest one, or 0
+	headers   []string
+}
+
+// OfferOf reads the groups of the members that serve a method.
+func OfferOf(groups []string, method string) Offer {
+	var o Offer
+	for _, group := range groups {
+		list, ok := strings.CutPrefix(group, api.ForwardGroup+method+":")
+		if !ok {
+			continue
+		}
+		items := strings.Split(list, ",")
+		o.Watched = slices.Contains(items, healthItem) && (o.Watched || !o.Forwarded)
+		o.Forwarded = true
+		o.headers = append(o.headers, items...)
+		if text, ok := strings.CutPrefix(items[len(items)-1], timeoutItem); ok {
+			timeout, _ := time.ParseDuration(text) // an invalid one is 0
+			o.Timeout = max(o.Timeout, timeout)
+		}
+	}
+	return o
+}
+
+// Passes reports whether a route passes a header, whose name is in lower case.
+func (o *Offer) Passes(name string) bool {
+	return slices.Contains(o.headers, name) || slices.Contains(o.headers, AllHeaders)
+}

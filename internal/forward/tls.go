@@ -1,0 +1,44 @@
+package forward
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/starlingmesh/starling/internal/base/userfile"
+)
+
+// handshake starts TLS. It reads the files each time, so that a renewed certificate needs no restart.
+func (e *endpoint) handshake(ctx context.Context, raw net.Conn) (net.Conn, error) {
+	config := &tls.Config{ServerName: e.serverName, MinVersion: tls.VersionTLS12}
+	switch {
+	case e.CAFile != "":
+		authorities, _, err := userfile.ReadAuthorities(e.CAFile)
+		if err != nil {
+			return nil, fmt.Errorf("read ca_file: %w", err)
+		}
+		config.RootCAs = authorities
+	case e.PinnedFile != "":
+		pinned, err := userfile.ReadPEM(e.PinnedFile)
+		if err != nil {
+			return nil, fmt.Errorf("read pinned_certificate_file: %w", err)
+		}
+		config.InsecureSkipVerify = true // the comparison replaces the checks of issuer, name and time
+		config.VerifyConnection = func(s tls.ConnectionState) error { return checkPin(pinned, s.PeerCertificates[0].Raw) }
+	}
+	c := tls.Client(raw, config)
+	return c, c.HandshakeContext(ctx)
+}
+
+func checkPin(pinned, certificate []byte) error {
+	for block, rest := pem.Decode(pinned); block != nil; block, rest = pem.Decode(rest) {
+		if bytes.Equal(block.Bytes, certificate) {
+			return nil
+		}
+	}
+	return errors.New("its certificate is not in pinned_certificate_file")
+}
