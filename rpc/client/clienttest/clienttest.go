@@ -23,6 +23,8 @@ import (
 	"github.com/starlingmesh/starling/internal/node"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/strategies/static"
 )
 
@@ -63,6 +65,9 @@ func Start(t testing.TB, nodes int, stateGroups ...string) *Cluster {
 		c.run(fmt.Sprintf("node-%d", i+1))
 	}
 	c.await(nodes)
+	for name := range c.nodes {
+		c.introduce(name)
+	}
 	return c
 }
 
@@ -77,6 +82,7 @@ func (c *Cluster) Start(node string) {
 	}
 	c.run(node)
 	c.await(len(c.nodes))
+	c.introduce(node)
 }
 
 // Kill ends a node as if its process had crashed. Applications lose their connection to it. The other nodes notice it after about a second.
@@ -169,5 +175,19 @@ func (c *Cluster) await(alive int) {
 		if err != nil {
 			c.t.Fatalf("%s: %v", name, err)
 		}
+	}
+}
+
+// introduce lets a node call each other node over a connection of their own. Otherwise a node that is killed at once
+// could look like one that never existed, and have no result in later calls.
+func (c *Cluster) introduce(name string) {
+	c.t.Helper()
+	app, err := c.nodes[name].Client(c.t.Context(), client.Options{Application: "clienttest"})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer app.Close()
+	for other := range c.nodes {
+		_, _ = app.Call(c.t.Context(), other, rpc.PingMethod, client.Payload{}) // it can fail if the test has cut them
 	}
 }

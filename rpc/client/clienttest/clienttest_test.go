@@ -47,7 +47,9 @@ func TestAClusterFailsAndRecovers(t *testing.T) {
 
 	until := func(what string, reached func(map[string]client.Verdict) bool) {
 		t.Helper()
-		for ctx, got := t.Context(), results(t, app); !reached(got); got = results(t, app) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		for got := results(t, app); !reached(got); got = results(t, app) {
 			select {
 			case <-ctx.Done():
 				t.Fatalf("%s: the last results are %v", what, got)
