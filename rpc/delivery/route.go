@@ -230,6 +230,7 @@ func (m *Machine) waitForRoute(r *route) (time.Duration, Blocker) {
 		}
 		wait := m.inCalls.Wait(m.now, id)
 		if wait == 0 {
+			m.window.NoteSilent(m.now, id)
 			m.failRoute(r)
 		}
 		return wait, Blocker{Node: id}
@@ -308,7 +309,11 @@ func (m *Machine) settle(r *route) (wait time.Duration) {
 	}
 	wait = routedTimeout
 	for _, id := range r.open[0].pending {
-		wait = min(wait, m.inCalls.SilentIn(m.now, id))
+		left := m.inCalls.SilentIn(m.now, id)
+		if left == 0 {
+			m.window.NoteSilent(m.now, id)
+		}
+		wait = min(wait, left)
 	}
 	if wait == 0 {
 		m.failRoute(r)

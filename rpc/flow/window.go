@@ -170,6 +170,15 @@ func (w *Window) Answer(now time.Time, from peer.ID, a Answer) []Question {
 	return w.ask(now)
 }
 
+// NoteSilent is called if a member has not responded to other messages within Patience. The sender then does not wait for
+// it a second time.
+func (w *Window) NoteSilent(now time.Time, id peer.ID) {
+	if m := w.find(id); m != nil {
+		m.lagging = true
+		w.update(now)
+	}
+}
+
 // ask returns a question for each member that lacks half a window.
 func (w *Window) ask(now time.Time) (questions []Question) {
 	w.resize(now)
