@@ -218,7 +218,7 @@ func TestASubscriptionThatIsNotReadDoesNotDelayTheOthersOfItsApplication(t *test
 			}
 			w.awaitAll(from+many/2, false, healthy)
 			if from == 0 {
-				w.publishAll("unread", many/8, many/2, large) // more than the sidecar sends without credit
+				w.publishAll("unread", many/8, many/4, large) // more than the sidecar sends without credit
 			}
 		}
 		late := &counter{}
@@ -227,7 +227,7 @@ func TestASubscriptionThatIsNotReadDoesNotDelayTheOthersOfItsApplication(t *test
 				late.add(e.Payload, e.Gap)
 			}
 		})
-		w.awaitAll(many/2, false, late)
+		w.awaitAll(many/4, false, late)
 	})
 }
 

@@ -138,7 +138,9 @@ func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
 		t.Helper()
 		w.Await("the command has printed "+strconv.Quote(text), 2*time.Second, func() error {
 			if !out.has(text) {
-				return errors.New("it has not")
+				first, _ := w.Run("status", "--socket", w.Node(1).Socket())
+				second, _ := w.Run("status", "--socket", w.Node(2).Socket())
+				return fmt.Errorf("it has not:\n%s\n%s", first, second)
 			}
 			return nil
 		})
@@ -147,6 +149,14 @@ func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
 	for _, b := range w.Except(w.Node(1)) {
 		w.Meet(w.Node(1), b)
 	}
+	// With only node-3 in its file, the next process of node-2 would rightly wait for that node.
+	w.Await("node-2 has saved all members", time.Second, func() error {
+		saved, err := os.ReadFile(w.Node(2).Socket() + ".members")
+		if err != nil || bytes.Count(saved, []byte(`"name"`)) != 3 {
+			return fmt.Errorf("the file has %s: %w", saved, err)
+		}
+		return nil
+	})
 	w.Node(2).Kill()
 	w.Node(3).Kill()
 	want("leads\nstops\n")
