@@ -175,7 +175,8 @@ spec: ## check the TLA+ models in spec/ and their mutations (7 minutes; needs Ja
 chart-test: ## render the Helm chart and validate it against the Kubernetes types (1 minute)
 	cd charts/test && go vet . && $(GOTEST) .
 
-vet-modules: $(LINT) ## vet the modules of the end-to-end tests; lint and test those of the benchmark
+vet-modules: $(LINT) ## vet the Go libraries for Windows and macOS, and the modules of the end-to-end tests; lint and test those of the benchmark
+	for system in windows darwin; do GOOS=$$system go vet . ./rpc/client/clienttest || exit; done
 	go build -tags starling_nogrpc ./rpc/client
 	for module in e2e e2e/kube; do go vet -C $$module ./... || exit; done
 	for module in bench bench/apps/dskit; do (cd $$module && $(LINT) run --allow-serial-runners ./...) || exit; done

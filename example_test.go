@@ -9,33 +9,43 @@ import (
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
-// Three nodes form a cluster in one process. Each serves a method, and one of them calls all three.
+// A program starts a node, serves a method, and calls this method on all nodes.
 func Example() {
 	ctx := context.Background()
-	cfg := starling.Config{Cluster: "shop", Key: starling.NewKey(), Listen: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)}
-	var n *starling.Node
-	var c *client.Client
-	for _, cfg.Name = range []string{"a", "b", "c"} {
-		n = must(starling.Start(ctx, cfg))
-		defer n.Close()
-		cfg.Contacts = append(cfg.Contacts, n.Addr())
-		c = must(n.Client(ctx, client.Options{}))
-		defer c.Close()
-		must(0, c.Handle(ctx, "hello", func(context.Context, *client.Request) (client.Payload, error) { return client.Text("hi"), nil }))
-	}
-	must(0, n.Ready(ctx))
-	for _, v := range must(c.Multicall(ctx, "hello", client.Payload{})).Verdicts {
-		fmt.Println(v.Name, v.Verdict, v.Payload)
-	}
-	// Unordered output:
-	// a replied hi
-	// b replied hi
-	// c replied hi
-}
-
-func must[T any](v T, err error) T {
+	node, err := starling.Start(ctx, starling.Config{
+		Cluster: "shop",
+		Key:     starling.NewKey(), // all nodes of a cluster need the same key
+		Name:    "cart-0",
+		Listen:  "127.0.0.1:0",
+		Log:     slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		panic(err)
 	}
-	return v
+	defer node.Close()
+
+	app, err := node.Client(ctx, client.Options{})
+	if err != nil {
+		panic(err)
+	}
+	defer app.Close()
+
+	hello := func(context.Context, *client.Request) (client.Payload, error) {
+		return client.Text("hi"), nil
+	}
+	if err := app.Handle(ctx, "hello", hello); err != nil {
+		panic(err)
+	}
+	if err := node.Ready(ctx); err != nil {
+		panic(err)
+	}
+
+	results, err := app.Multicall(ctx, "hello", client.Payload{})
+	if err != nil {
+		panic(err)
+	}
+	for _, result := range results.Verdicts {
+		fmt.Println(result.Name, result.Verdict, result.Payload)
+	}
+	// Output: cart-0 replied hi
 }

@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -39,6 +40,13 @@ type Config struct {
 	Name string
 	// Listen is the address for connections from other nodes. The default is ":7827". Port 0 selects a free port.
 	Listen string
+	// Advertise is the address (host:port) at which other nodes reach this one, for example behind NAT. The default is
+	// the address of Listen.
+	Advertise string
+	// Zone in which this node runs, for example an availability zone. Calls can select nodes by zone.
+	Zone string
+	// Tags describe this node. Calls can select nodes by tag. If there are any, they replace all tags of File.
+	Tags map[string]string
 	// Contacts are the addresses (host:port) of some nodes of the cluster.
 	Contacts []string
 	// Sources find further addresses. Each is the configuration of a strategy, for example dns.Default() with its Names set.
@@ -49,7 +57,7 @@ type Config struct {
 	// File is the path of a configuration file for all other keys. The fields above replace its values. The node reloads it when it
 	// changes. It must have no discovery.sources. Its keys cores and log have no effect.
 	File string
-	// Log receives the log of the node. The default is slog.Default().
+	// Log receives the log of the node and of its clients, with the panics of handlers. The default is slog.Default().
 	Log *slog.Logger
 }
 
@@ -60,15 +68,25 @@ func NewKey() string { return keys.New().Reveal() }
 func (c Config) load() (config.Config, error) {
 	cfg := config.Default()
 	cfg.API.Socket = ""
-	override := func(cfg *config.Config) {
-		cfg.Cluster, cfg.Name, cfg.Listen = cmp.Or(c.Cluster, cfg.Cluster), cmp.Or(c.Name, cfg.Name), cmp.Or(c.Listen, cfg.Listen)
-		cfg.Security.Key, cfg.API.Socket = cmp.Or(config.Secret(c.Key), cfg.Security.Key), cmp.Or(c.Socket, cfg.API.Socket)
-	}
 	if c.File != "" {
-		return config.Tolerate(config.LoadOver(cfg, c.File, override))
+		return config.Tolerate(config.LoadOver(cfg, c.File, c.override))
 	}
-	override(&cfg)
+	c.override(&cfg)
 	return cfg, cfg.Validate("starling.Config")
+}
+
+// override copies the fields that are set into cfg.
+func (c Config) override(cfg *config.Config) {
+	cfg.Cluster = cmp.Or(c.Cluster, cfg.Cluster)
+	cfg.Security.Key = cmp.Or(config.Secret(c.Key), cfg.Security.Key)
+	cfg.Name = cmp.Or(c.Name, cfg.Name)
+	cfg.Listen = cmp.Or(c.Listen, cfg.Listen)
+	cfg.Advertise = cmp.Or(c.Advertise, cfg.Advertise)
+	cfg.Zone = cmp.Or(c.Zone, cfg.Zone)
+	cfg.API.Socket = cmp.Or(c.Socket, cfg.API.Socket)
+	if len(c.Tags) > 0 {
+		cfg.Tags = c.Tags
+	}
 }
 
 func (c Config) sources() ([]config.Source, error) {
@@ -84,6 +102,7 @@ func (c Config) sources() ([]config.Source, error) {
 // A Node is a running member of a cluster. Its methods are safe for concurrent use.
 type Node struct {
 	node    *node.Node
+	log     *slog.Logger
 	leave   context.CancelFunc
 	stopped context.Context // ends when err is set
 	err     error
@@ -95,6 +114,7 @@ var ErrStopped = errors.New("the node has stopped")
 // Start opens the port of a node and runs the node until [Node.Close] is called. It does not wait for other nodes; [Node.Ready] does.
 // ctx limits only Start itself.
 func Start(ctx context.Context, c Config) (*Node, error) {
+	c.Tags = maps.Clone(c.Tags) // each reload of File reads them again
 	cfg, err := c.load()
 	if err != nil {
 		return nil, err
@@ -110,7 +130,7 @@ func Start(ctx context.Context, c Config) (*Node, error) {
 	}
 	life, leave := context.WithCancel(context.WithoutCancel(ctx))
 	stopped, stop := context.WithCancel(context.WithoutCancel(ctx))
-	n := &Node{node: inner, leave: leave, stopped: stopped}
+	n := &Node{node: inner, log: log, leave: leave, stopped: stopped}
 	go func() {
 		defer stop()
 		n.err = inner.Run(life)
@@ -136,9 +156,10 @@ func (n *Node) Ready(ctx context.Context) error {
 }
 
 // Client returns a new client that is connected to the node in memory. The options Socket, Dial and Wait have no effect. The caller must
-// close the client.
+// close the client. Without the option Log, the client writes to the log of the node.
 func (n *Node) Client(ctx context.Context, o client.Options) (*client.Client, error) {
 	o.Wait = false
+	o.Log = cmp.Or(o.Log, n.log)
 	c, err := n.node.Client(ctx, o)
 	if err != nil {
 		return nil, n.orStopped(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -19,6 +20,13 @@ import (
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/strategies/static"
 )
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
 
 func configOf(name string) starling.Config {
 	return starling.Config{Cluster: "c", Key: starling.NewKey(), Name: name, Listen: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)}
@@ -64,6 +72,52 @@ func TestANodeLeavesNothingBehindInTheProcess(t *testing.T) {
 	}
 }
 
+func TestOtherNodesSeeTheAddressZoneAndTagsOfTheConfig(t *testing.T) {
+	cfg := configOf("a")
+	first := start(t, cfg)
+	cfg.Name, cfg.Contacts = "b", []string{first.Addr()}
+	cfg.Advertise = "127.0.0.1:1" // b connects to a, so this address need not work
+	cfg.Zone, cfg.Tags = "eu-1a", map[string]string{"role": "cart"}
+	cfg.File = fileWith(t, "zone: replaced\ntags: {role: replaced, other: replaced}\n")
+	second := start(t, cfg)
+	if err := second.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if second.Addr() != cfg.Advertise {
+		t.Errorf("the address is %s, want %s", second.Addr(), cfg.Advertise)
+	}
+	c := must(first.Client(t.Context(), client.Options{}))
+	defer c.Close()
+	poll := time.NewTicker(time.Millisecond)
+	defer poll.Stop()
+	for end := time.Now().Add(time.Minute); len(must(c.Members(t.Context()))) < 2 && time.Now().Before(end); {
+		<-poll.C
+	}
+	members := must(c.Members(t.Context()))
+	b := members[len(members)-1]
+	if b.Name != "b" || b.Zone != cfg.Zone || !maps.Equal(b.Tags, cfg.Tags) {
+		t.Errorf("a sees %+v, want the zone and the tags of the Config", b)
+	}
+}
+
+func TestThePanicOfAHandlerIsInTheLogOfTheNode(t *testing.T) {
+	file := must(os.Create(filepath.Join(t.TempDir(), "log")))
+	defer file.Close()
+	cfg := configOf("a")
+	cfg.Log = slog.New(slog.NewTextHandler(file, nil))
+	c := must(start(t, cfg).Client(t.Context(), client.Options{}))
+	defer c.Close()
+	broken := func(context.Context, *client.Request) (client.Payload, error) { panic("bug in a handler") }
+	if err := c.Handle(t.Context(), "m", broken); err != nil {
+		t.Fatal(err)
+	}
+	must(c.Multicall(t.Context(), "m", client.Payload{}, client.Timeout(time.Minute)))
+	log := string(must(os.ReadFile(file.Name())))
+	if !strings.Contains(log, "bug in a handler") || !strings.Contains(log, "starling_test.go") {
+		t.Errorf("the log lacks the panic or its stack:\n%s", log)
+	}
+}
+
 func TestOtherProcessesCanUseASocket(t *testing.T) {
 	t.Chdir(t.TempDir()) // paths of sockets must be short
 	cfg := configOf("a")
@@ -84,6 +138,8 @@ func TestStartExplainsAMistake(t *testing.T) {
 		"security: set key":  func(c *starling.Config) { c.Key = "" },
 		"security.key":       func(c *starling.Config) { c.Key = "secret" },
 		"contacts[0]":        func(c *starling.Config) { c.Contacts = []string{"a:b:c"} },
+		"advertise":          func(c *starling.Config) { c.Advertise = "a:b:c" },
+		"tags":               func(c *starling.Config) { c.Tags = map[string]string{"a": strings.Repeat("x", 9999)} },
 		"source 0 is nil":    func(c *starling.Config) { c.Sources = []discovery.Options{nil} },
 		"function Default":   func(c *starling.Config) { c.Sources = []discovery.Options{static.Config{Contacts: []string{"a:1"}}} },
 		"set Config.Sources": func(c *starling.Config) { c.File = fileWith(t, "discovery: {sources: [{kind: dns}]}") },

@@ -12,7 +12,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -175,16 +174,6 @@ func (s *Socket) withoutPeers(self int, log *slog.Logger) error {
 		return errors.New("the kernel does not report the user of a connection, which api.allowed_uids, api.allowed_gids and user IDs in api.rules require; " +
 			"use api.mode and api.group instead, or update gVisor if you use it")
 	}
-}
-
-// connectionsLimit returns how many connections one user can have. Together, the applications of all users can use a third of the file
-// descriptors of the process. The others are for connections to other nodes.
-func connectionsLimit() int {
-	var files syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-		return connectionsMax
-	}
-	return min(connectionsMax, max(int(min(files.Cur, 4*connectionsMax))/4, 1))
 }
 
 // Accept waits for a connection.
