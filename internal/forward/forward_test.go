@@ -19,6 +19,7 @@ import (
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/forward"
 	"github.com/starlingmesh/starling/internal/node"
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -149,7 +150,7 @@ func TestEachResponseHasATrueResultAndNoRequestIsRepeated(t *testing.T) {
 }
 
 func TestAConnectionThatTheApplicationHasClosedIsNotUsed(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "s")
+	socket := filepath.Join(socketdir.New(t), "s")
 	s := serve(t, "unix", socket, map[string]string{"/": ok + "<close>"})
 	call := start(t, config.Route{URL: "http://app/", Socket: socket})
 	for range 3 {

@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
@@ -32,7 +33,8 @@ type sidecar struct {
 
 func newSidecar(t *testing.T, others overlaytest.Others) *sidecar {
 	t.Helper()
-	s := &sidecar{t: t, mesh: overlaytest.NewMesh(others, "a", "b", "c"), socket: filepath.Join(t.TempDir(), "api.sock")}
+	socket := filepath.Join(socketdir.New(t), "api.sock")
+	s := &sidecar{t: t, mesh: overlaytest.NewMesh(others, "a", "b", "c"), socket: socket}
 	s.start()
 	t.Cleanup(func() { s.stop() })
 	return s

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -28,7 +29,7 @@ func TestDeprecatedNamesHaveTheValuesOfTheirSuccessors(t *testing.T) {
 }
 
 func TestAPathErrorListsTheSockets(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "none.sock")
+	socket := filepath.Join(socketdir.New(t), "none.sock")
 	_, err := client.Dial(t.Context(), client.Options{Socket: socket})
 	if e, ok := errors.AsType[*client.PathError](err); !ok || len(e.Tried) != 1 || e.Tried[0].Path != socket || !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %#v", err)

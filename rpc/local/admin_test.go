@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
@@ -28,7 +29,7 @@ func (fakeAdmin) SetFault(context.Context, *starlingv1.SetFaultRequest) (*starli
 }
 
 func TestOperatorsHaveTheirOwnSocket(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "admin.sock")
+	path := filepath.Join(socketdir.New(t), "admin.sock")
 	srv, err := ListenAdmin(t.Context(), path, fakeAdmin{}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

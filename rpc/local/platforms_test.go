@@ -12,10 +12,12 @@ import (
 	"testing"
 
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
 func TestASocketThatCannotBeLinkedIsRenamed(t *testing.T) {
-	dir := t.TempDir()
+	dir := socketdir.New(t)
 	temp, s := filepath.Join(dir, "t"), &Socket{Path: filepath.Join(dir, "s"), Mode: 0o640}
 	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: temp, Net: "unix"})
 	if err != nil {
@@ -60,7 +62,7 @@ func TestAccessByUserIsRefusedIfTheKernelDoesNotNamePeers(t *testing.T) {
 }
 
 func TestASocketThatIsGivenToItsUserAdmitsNoOther(t *testing.T) {
-	s := &Socket{Path: filepath.Join(t.TempDir(), "s"), AllowedUIDs: []uint32{uint32(os.Getuid())}}
+	s := &Socket{Path: filepath.Join(socketdir.New(t), "s"), AllowedUIDs: []uint32{uint32(os.Getuid())}}
 	if os.Getuid() == 0 {
 		s.AllowedUIDs[0] = 1000
 	}

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -47,7 +48,8 @@ func newSidecar(tb testing.TB, change ...func(*rpc.Config, *Socket)) *sidecar {
 // prepareSidecar returns a sidecar that does not run yet.
 func prepareSidecar(tb testing.TB, change ...func(*rpc.Config, *Socket)) *sidecar {
 	tb.Helper()
-	s := &sidecar{t: tb, mesh: overlaytest.NewMesh(overlaytest.Echo, "a", "b", "c"), socket: filepath.Join(tb.TempDir(), "api.sock")}
+	socket := filepath.Join(socketdir.New(tb), "api.sock")
+	s := &sidecar{t: tb, mesh: overlaytest.NewMesh(overlaytest.Echo, "a", "b", "c"), socket: socket}
 	cfg, sock := rpc.Defaults(), Socket{Path: s.socket}
 	for _, f := range change {
 		f(&cfg, &sock)

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
 func wantError(t *testing.T, err error, contains ...string) {
@@ -36,7 +38,7 @@ func TestASocketThatIsInUseIsNotReplaced(t *testing.T) {
 }
 
 func TestAnUnusedSocketIsReplaced(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "api.sock")
+	path := filepath.Join(socketdir.New(t), "api.sock")
 	unused, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +71,7 @@ func TestUsersWhoMayUseTheSocketMayEnterItsDirectory(t *testing.T) {
 		{Socket{Mode: 0o660, GID: &gid}, 0o710},
 		{Socket{Mode: 0o600}, 0o700},
 	} {
-		c.socket.Path = filepath.Join(t.TempDir(), "some", "new", "directory", "api.sock")
+		c.socket.Path = filepath.Join(socketdir.New(t), "some", "new", "directory", "api.sock")
 		ln, err := listen(t.Context(), &c.socket)
 		if err != nil {
 			t.Fatal(err)
@@ -83,7 +85,7 @@ func TestUsersWhoMayUseTheSocketMayEnterItsDirectory(t *testing.T) {
 }
 
 func TestOtherFilesAreNeverReplaced(t *testing.T) {
-	dir := t.TempDir()
+	dir := socketdir.New(t)
 	file, link := filepath.Join(dir, "file"), filepath.Join(dir, "link")
 	if err := os.WriteFile(file, []byte("data"), 0o600); err != nil {
 		t.Fatal(err)
@@ -109,7 +111,7 @@ func TestTheErrorForALongPathHasTheLimit(t *testing.T) {
 }
 
 func TestCloseDoesNotRemoveTheSocketOfAnotherProcess(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "api.sock")
+	path := filepath.Join(socketdir.New(t), "api.sock")
 	first, err := listen(t.Context(), &Socket{Path: path})
 	if err != nil {
 		t.Fatal(err)
@@ -190,7 +192,7 @@ func TestANewConnectionReplacesTheOldestWithoutARequest(t *testing.T) {
 
 func TestTheNumberOfConnectionsIsLimited(t *testing.T) {
 	counted := make(chan string, 8)
-	path := filepath.Join(t.TempDir(), "api.sock")
+	path := filepath.Join(socketdir.New(t), "api.sock")
 	ln, err := newListener(t.Context(), &Socket{Path: path}, slog.New(slog.DiscardHandler), func(why string) { counted <- why })
 	if err != nil {
 		t.Fatal(err)

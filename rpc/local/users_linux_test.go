@@ -28,7 +28,7 @@ func (s *sidecar) asUser(what string) string {
 	if os.Getuid() != 0 {
 		s.t.Skip("only root can start a process of another user")
 	}
-	if err := os.Chmod(filepath.Dir(filepath.Dir(s.socket)), 0o711); err != nil { // others can enter it
+	if err := os.Chmod(filepath.Dir(s.socket), 0o711); err != nil { // others can enter it
 		s.t.Fatal(err)
 	}
 	cmd := exec.Command("/proc/self/exe", "-test.run=^TestProcessOfAnotherUser$")

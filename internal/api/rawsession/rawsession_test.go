@@ -19,6 +19,8 @@ import (
 
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -52,7 +54,7 @@ func pair(t *testing.T) (app, sidecar *Conn) {
 func dial(t *testing.T, h http.Handler) net.Conn {
 	t.Helper()
 	var lc net.ListenConfig
-	l, err := lc.Listen(t.Context(), "unix", filepath.Join(t.TempDir(), "s"))
+	l, err := lc.Listen(t.Context(), "unix", filepath.Join(socketdir.New(t), "s"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/sock"
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
 // pair returns the two ends of a connection. Only the first one uses this package.
@@ -19,7 +20,7 @@ func pair(t *testing.T, network string) (wrapped, plain net.Conn) {
 	t.Helper()
 	addr := "127.0.0.1:0"
 	if network == "unix" {
-		addr = filepath.Join(t.TempDir(), "s")
+		addr = filepath.Join(socketdir.New(t), "s")
 	}
 	var lc net.ListenConfig
 	ln, err := lc.Listen(t.Context(), network, addr)

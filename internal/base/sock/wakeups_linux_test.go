@@ -9,10 +9,12 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
 func TestABusyUnixSocketDoesNotWakeItsWriter(t *testing.T) {
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "s"), Net: "unix"})
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(socketdir.New(t), "s"), Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -232,6 +232,16 @@ func TestNoTestSleeps(t *testing.T) {
 	}
 }
 
+// TestSedWorksOnMacOS finds the option -i without a suffix for the old file, which only GNU's sed accepts.
+func TestSedWorksOnMacOS(t *testing.T) {
+	inPlace := regexp.MustCompile(`\bsed( -\w+)* -[a-zA-Z]*i\s.*`)
+	walk(t, func(name string, text []byte) {
+		if found := inPlace.Find(text); found != nil {
+			t.Errorf("%s: write -i.old in %s", name, found)
+		}
+	})
+}
+
 // elsewhere matches paths that exist on one machine only. The repository must not depend on its location.
 var elsewhere = regexp.MustCompile(`(^|[^\w.$}])/(work|root|home|Users)/|\.\./shared`)
 

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -38,7 +39,7 @@ func newSidecar(t *testing.T) string {
 
 func newSidecarOf(t *testing.T, nodes ...string) string {
 	t.Helper()
-	socket, log := filepath.Join(t.TempDir(), "api.sock"), slog.New(slog.DiscardHandler)
+	socket, log := filepath.Join(socketdir.New(t), "api.sock"), slog.New(slog.DiscardHandler)
 	mesh := overlaytest.NewMesh(overlaytest.Echo, nodes...)
 	svc, err := rpc.New(mesh, rpc.Defaults())
 	if err != nil {
