@@ -184,10 +184,12 @@ type API struct {
 	// Maximum size of the payload of a request, a reply or a broadcast. Use the same value on all nodes. With a high value, a
 	// few messages can fill the queues (see queue_bytes).
 	MessageMax Size `yaml:"message_max" range:"1KiB..4MiB"`
-	// Maximum number of calls that the applications of one user can have in progress on this node. Further calls fail before
-	// anything is sent. If one user has all of them, the applications of others can have some in addition, together about a third.
+	// Maximum number of calls that the applications of one user can have in progress on this node. The client libraries
+	// let further calls wait within their timeout. Other clients get TOO_MANY_CALLS, and nothing is sent. If one user has
+	// all calls, the applications of others can have some in addition, together about a third.
 	CallsMax int `yaml:"calls_max" range:"1..100000"`
-	// Maximum number of calls that one application can have in progress. Further calls fail before anything is sent.
+	// Maximum number of calls that one application can have in progress. The client libraries let further calls wait
+	// within their timeout. Other clients get TOO_MANY_CALLS, and nothing is sent.
 	AppCallsMax int `yaml:"app_calls_max" range:"1..100000"`
 	// Maximum number of casts and unconfirmed abcasts per second on this node, for all applications together. An application
 	// that sends faster is slowed down. Users who send at the same time have equal shares. With 0, applications can send as fast
@@ -201,8 +203,9 @@ type API struct {
 	// Maximum total size of the requests that one application has received or that wait for it. Further requests get the
 	// verdict overloaded. Must not be less than message_max.
 	QueueBytes Size `yaml:"queue_bytes" range:"1MiB..4GiB"`
-	// Maximum total size of the topic messages that wait for one application. Further messages are dropped, and the application
-	// is notified how many it missed. Subscriptions that wait can have three times as much.
+	// Maximum total size of the topic messages that wait for one application. A subscription that skips (see
+	// slow_subscribers) loses further messages, and gets a gap with their number. For a subscription that waits, the
+	// publishers slow down first. It can have three times as much, and loses messages only beyond that.
 	EventBytes Size `yaml:"event_bytes" range:"1KiB..4GiB"`
 	// What happens if an application is slower than the publishers of its topic, unless its subscription decides that. With
 	// wait, the publishers are slowed down, and it loses nothing. With skip, it slows down no publisher, and gets a gap when its
