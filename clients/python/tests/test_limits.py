@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from support import PATIENCE, ignore, until
 
-from starlingmesh import App, Event, _engine_threads, _following, _topics, aio
+from starlingmesh import App, Event, _engine_threads, _following, _state, _topics, aio
 from starlingmesh._schema import message
 
 
@@ -20,7 +20,7 @@ def test_a_slow_subscriber_gets_a_gap_in_place_of_small_messages(
     release = threading.Event()
     seen: list[str] = []
 
-    @app.subscribe("slow", on_gap=lambda: seen.append("gap"))
+    @app.subscribe("slow", on_gap=lambda: seen.append("gap"), when_slow="skip")
     def slow(event: Event) -> None:
         release.wait(PATIENCE)
         seen.append("event")
@@ -88,11 +88,13 @@ def test_a_loop_over_changes_that_is_not_read_forgets_keys_that_came_and_went(mo
     assert [next(changes), next(changes)] == ["k0", "k99"]
 
 
-def test_fast_callers_are_slowed_down(path: str) -> None:
+def test_fast_callers_are_slowed_down(path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_state, "TIMEOUT", PATIENCE)
+
     async def flood(count: int) -> None:
         async with aio.App(socket=path) as app:
-            calls: list[Any] = [app.publish("t", i) for i in range(count)]
-            calls += [app.publish("large", bytes(1 << 20)) for _ in range(6)]
+            calls: list[Any] = [app.publish("t", i, timeout=PATIENCE) for i in range(count)]
+            calls += [app.publish("large", bytes(1 << 20), timeout=PATIENCE) for _ in range(6)]
             calls += [app.bucket("b").put(f"k{i}") for i in range(count // 4)]
             calls += [app.call("slow", node="node-1", timeout=PATIENCE) for _ in range(600)]
             results = await asyncio.gather(*calls)

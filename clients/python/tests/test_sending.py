@@ -4,6 +4,7 @@ import asyncio
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,7 +14,7 @@ from test_session import UPGRADED, frames, written
 
 from starlingmesh import App, Error, Event, Request, _sending, aio
 from starlingmesh._calls import Route
-from starlingmesh._outbox import Outbox
+from starlingmesh._outbox import Outbox, Ticket
 from starlingmesh._packing import pack, unpack
 from starlingmesh._session import Session
 from starlingmesh.testing import Mesh, Sidecars
@@ -28,7 +29,7 @@ def collect(app: App | aio.App, *topics: str) -> list[Any]:
 
 def queued(payloads: list[bytes], route: Route, **welcome: int) -> tuple[Outbox, Session]:
     """Return an outbox that has sent what it can to a session."""
-    outbox, session = Outbox(ignore), Session()
+    outbox, session = Outbox(lambda _, resume: resume()), Session()
     list(session.receive(UPGRADED + frames({"welcome": {"message_max": 1000, **welcome}})))
     outbox.queue += [(None, route, data) for data in payloads]
     outbox.send(session)
@@ -63,7 +64,6 @@ def test_no_message_overtakes_one_that_an_old_sidecar_has_refused() -> None:
         (frame,) = written(session)
         sent.append(frame.start.abcast.payload.data)
         list(session.receive(frames({"done": {"id": frame.start.id, **result}})))
-        outbox.paused = False
         outbox.send(session)
     assert (sent, outbox.take_failure()) == ([b"1", b"1", b"2"], None)
 
@@ -76,10 +76,24 @@ def test_after_a_disconnection_only_unwritten_messages_are_sent_again() -> None:
     outbox.send(session)
     outbox.queue.append((None, route, b"4"))
     session.end(Error("NO_SIDECAR"))
-    assert [data for _, _, data in outbox.queue] == [b"2", b"3", b"4"]
+    outbox.send(None)
+    assert [data for _, _, data in outbox.lanes[route.destination].queue] == [b"2", b"3", b"4"]
     failure = outbox.take_failure()
     assert failure
     assert (failure.code, failure.executed) == ("CONNECTION_LOST", "maybe")
+
+
+def test_a_full_window_delays_only_its_own_topic() -> None:
+    slow, other = Route("publish", "slow", "", {}), Route("publish", "other", "", {})
+    outbox, session = queued([bytes(200_000)] * 10, slow, revision=7, message_max=1 << 20)
+    first, _ = written(session)
+    outbox.queue += [(None, other, b"small"), (None, other, bytes(300_000))]
+    outbox.send(session)
+    assert [frame.start.abcast.topic for frame in written(session)] == ["other"] * 2
+    assert outbox.full == {slow.destination}
+    list(session.receive(frames({"done": {"id": first.start.id, "abcast": {}}})))
+    outbox.send(session)
+    assert [frame.start.abcast.topic for frame in written(session)] == ["slow"]
 
 
 @pytest.mark.parametrize("kind", [Sidecars, Mesh])
@@ -91,6 +105,20 @@ def test_all_kinds_of_publishes_have_one_order(kind: Any) -> None:
             app.publish("t", value, no_wait=i % 500 != 7)
         assert app.publish("t", "last", confirm="handler", no_wait=True, timeout=PATIENCE)[0].ok
         assert seen == [*values, "last"]
+
+
+def test_only_a_message_without_a_timeout_waits_while_the_sidecar_shows_life(monkeypatch: pytest.MonkeyPatch) -> None:
+    outbox, now = Outbox(lambda _, resume: resume()), 0.0
+    engine: Any = SimpleNamespace(outbox=outbox, alive_at=0.0, check=ignore)
+    monkeypatch.setattr(_sending, "monotonic", lambda: now)
+    ended = []
+    for patience in (0, 5):
+        now = engine.alive_at = 0.0
+        for _ in _sending._has_outcome(engine, Ticket(ignore), engine, 5, patience):
+            now += 1
+            engine.alive_at = min(now, 60)
+        ended.append(now)
+    assert ended == [6, 66]
 
 
 def test_a_message_keeps_the_content_that_it_had_at_the_call(app: App) -> None:

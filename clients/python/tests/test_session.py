@@ -178,12 +178,12 @@ def test_a_request_is_canceled_at_the_deadline_of_the_caller() -> None:
 
 def test_processed_events_are_confirmed() -> None:
     session = connected()
-    session.processed(0, 0)
-    session.processed(7, 5)
+    session.confirm(7, None)
+    session.add_credit("t", 1, 5)
     session.return_credit()
     reply, credit = written(session)
     assert (reply.reply.id, reply.reply.WhichOneof("outcome"), credit.credit.event_bytes) == (7, "payload", 5)
-    session.processed(7, 0, ValueError())
+    session.confirm(7, ValueError())
     assert written(session)[0].reply.error.code == "error"
 
 

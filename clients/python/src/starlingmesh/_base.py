@@ -5,7 +5,7 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 from ._engine import Engine
 from ._exchange import NO_RESPONSE
@@ -61,7 +61,7 @@ class Base(ABC):
         return decorate
 
     def subscribe(
-        self, topic: str, *, on_gap: Callable[[], object]
+        self, topic: str, *, on_gap: Callable[[], object], when_slow: Literal["wait", "skip"] | None = None
     ) -> Callable[[Callable[[Event], T]], Callable[[Event], T]]:
         """Call the decorated function with each Event of a topic, one after the other.
 
@@ -69,12 +69,18 @@ class Base(ABC):
         application that builds state from the messages, such as a cache, must discard the state there. Later events
         wait until on_gap returns.
 
+        when_slow selects what happens if the function is slower than the publishers of the topic. With "wait", they are
+        slowed down. With "skip", on_gap is called in place of the messages that do not fit into the queue. The default
+        is that of the sidecar, normally "wait".
+
         On a running App, the decorator waits until this is in effect, and raises an Error if the sidecar refuses it.
         With aio.App, await registered() for that.
         """
+        if when_slow not in (None, "wait", "skip"):
+            raise ValueError(f'when_slow must be "wait" or "skip", not {when_slow!r}')
 
         def decorate(function: Callable[[Event], T]) -> Callable[[Event], T]:
-            self._add(Item(topic=topic, function=function, on_gap=on_gap))
+            self._add(Item(topic=topic, function=function, on_gap=on_gap, when_slow=when_slow or ""))
             return function
 
         return decorate

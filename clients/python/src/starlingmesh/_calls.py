@@ -219,6 +219,7 @@ class Route:
 
     __slots__ = (
         "content_type",
+        "destination",
         "head",
         "kind",
         "kind_of_name",
@@ -242,6 +243,7 @@ class Route:
             ask = abcast(method, topic, empty, **self.options)
             ask.message.timeout = limit(ask.timeout)
         self.kind, self.timeout, self.selects_instances = ask.kind, ask.timeout, selects_instances(ask.message)
+        self.destination = destination(ask)
         self.weight = MESSAGE_OVERHEAD + ask.message.ByteSize()  # the bytes that a message counts besides its payload
         ask.message.payload.ClearField("data")
         self.payload_head: bytes = ask.message.payload.SerializeToString()
@@ -249,6 +251,17 @@ class Route:
         self.head: bytes = ask.message.SerializeToString()
         # Whether the sidecar accepts a batch.
         self.shares = ask.kind == "cast" or self.options.keys() <= {"metadata", "timeout", "confirm", "exclude_self"}
+
+
+def destination(ask: Ask) -> str:
+    """Return the name of the messages that have one order with a cast or an abcast.
+
+    For a cast by key that is the method, because only the sidecar knows the node.
+    """
+    request = ask.message
+    if ask.kind == "cast" and not request.HasField("key"):
+        return f"node {request.node}"
+    return f"method {request.method}" if request.method else f"topic {request.topic}"
 
 
 def _copy(option: Any) -> Any:

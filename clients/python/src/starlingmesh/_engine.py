@@ -13,8 +13,7 @@ from typing import Any, Protocol
 from ._calls import Ask, Route, delays
 from ._connection import Connection
 from ._frames import Call
-from ._ledger import HANG_EVERY
-from ._outbox import PASSED, Outbox, Queued, Ticket
+from ._outbox import PASSED, Mark, Outbox, Queued, Ticket
 from ._registry import Item, Registration, Registry
 from ._session import Canceled
 from ._socket import connect
@@ -167,7 +166,13 @@ class Engine(ABC):
     def sending(self) -> bool:
         """Whether the sidecar has not accepted all messages."""
         with self.lock:
-            return bool(self.outbox.queue or (self.opened and self.opened.session.messages))
+            return bool(self.outbox.queue or self.outbox.lanes)
+
+    @property
+    def alive_at(self) -> float:
+        """When the sidecar last accepted a message, or reported that messages wait."""
+        link = self.opened
+        return max(self.outbox.progress, link.session.waiting_at if link else 0)
 
     def push(self) -> None:
         """Send the messages of the outbox that can be sent now."""
@@ -177,6 +182,8 @@ class Engine(ABC):
                     self.outbox.send(link.session)
                 elif not self.running:
                     self.outbox.end(self.why)
+                else:
+                    self.outbox.send(None)
             if link:
                 self.flush(link)
         except BaseException:  # after an interrupt, later messages would wait for the response to an unwritten frame
@@ -196,21 +203,31 @@ class Engine(ABC):
         """Wait until the sidecar has responded to all earlier messages, and return whether it has."""
         if not self.sending:
             return True
-        ticket = Ticket(self.changed)
+        with self.lock:
+            marks = [(Ticket(self.changed), Mark(destination), b"") for destination in self.outbox.destinations()]
+        left = marks[:]
 
         def passed() -> bool:
-            with self.lock:  # without a connection, no message is open, and the outbox passes no mark
-                return ticket.outcome is PASSED or (not self.opened and self.outbox.queue[:1] == [mark])
+            with self.lock:
+                while left and self._has_passed(left[-1]):
+                    left.pop()
+                return not left
 
-        mark = ticket, None, b""
         try:
-            self.outbox.queue.append(mark)
+            self.outbox.queue += marks
             self.push()
             while not (yield from self.until(passed, deadline())) and self.running and time.monotonic() < deadline():
                 pass
             return passed()
         finally:
-            self.withdraw(mark)
+            for mark in marks:
+                if mark[0].outcome is not PASSED:
+                    self.withdraw(mark)
+
+    def _has_passed(self, mark: tuple[Ticket, Mark, bytes]) -> bool:
+        """Without a connection, no message is open, and the outbox passes no mark."""
+        lane = None if self.opened else self.outbox.lanes.get(mark[1].destination)
+        return mark[0].outcome is PASSED or bool(lane and lane.queue[:1] == [mark])
 
     def add(self, item: Item) -> None:
         """Begin to serve a method or a topic."""
@@ -241,9 +258,10 @@ class Engine(ABC):
             if not self.opened or not self._read(self.opened):
                 return
 
-    def _push_later(self, seconds: float) -> None:
+    def _push_later(self, seconds: float, prepare: Callable[[], None]) -> None:
         def resume() -> None:
-            self.outbox.paused = False
+            with self.lock:
+                prepare()
             self.push()
 
         self.call_later(seconds, resume)
@@ -287,12 +305,11 @@ class Engine(ABC):
                         self._cancel(item.request)
                     elif isinstance(item, Node):
                         self._welcomed(link)
-                    elif self._topics.put(link, item):
-                        self._consume(item.topic)
-                self._look_later(link)
+                    else:
+                        self._queue_event(link, item)
                 if link.session.backlog:
                     self._serve_backlog(link)
-                if self.outbox.queue and link is self.link:
+                if (self.outbox.queue or self.outbox.ready) and link is self.link:
                     self.outbox.send(link.session)
                 if link.session.outbox:
                     self.flush(link)
@@ -306,24 +323,21 @@ class Engine(ABC):
                     self._broken(error)
             return False
 
-    def _look_later(self, link: Connection) -> None:
-        """Arrange the next look for subscriptions that hang."""
-        ledger = link.session.ledger
-        if ledger.accounts and not ledger.watched:
-            ledger.watched = True
-            self.call_later(HANG_EVERY, partial(self._look, link))
+    def _queue_event(self, link: Connection, event: Any) -> None:
+        if not (topic := event.topic):
+            return self._queue_gap_of_all(link)
+        item = self.registry.topics.get(topic)
+        if self._topics.put(link, event, item.when_slow if item else ""):
+            self._consume(topic)
 
-    def _look(self, link: Connection) -> None:
-        with self.lock:
-            if link is not self.opened:
-                return
-            session = link.session
-            session.ledger.watched = False
-            if credit := session.ledger.look(len(self.registry.topics)):
-                session.processed(0, credit)
-                session.return_credit()
-                self.flush(link)
-            self._look_later(link)
+    def _queue_gap_of_all(self, link: Connection) -> None:
+        once = self.registry.on_gap_of_all
+        topics = self._topics.busy() if once else list(self.registry.topics)
+        for topic in topics:
+            if self._topics.put_gap(link, topic):
+                self._consume(topic)
+        if once:
+            once(topics)
 
     def _welcomed(self, link: Connection) -> None:
         first, self._restoring = not self.node.name, False
@@ -394,13 +408,20 @@ class Engine(ABC):
 
     def _take(self, topic: str) -> Delivery | None:
         with self.lock:
-            if delivery := self._topics.take(topic) if self.running else None:
-                return delivery
-            if link := self.opened:
+            delivery, link = self._topics.take(topic) if self.running else None, self.opened
+            if link and not delivery:
                 link.session.return_credit()
         if link and link.session.outbox:
             self.flush(link)
-        return None
+        return delivery
+
+    def _report(self, delivery: Delivery, left: int) -> None:
+        """Show the sidecar that a subscription makes progress within a batch."""
+        self.check()  # the function may have forked
+        with self.lock:
+            delivery.report(left)
+        if delivery.link is self.opened:
+            self.flush(delivery.link)
 
     def _processed(self, delivery: Delivery, outcome: object) -> None:
         """Confirm a delivery with what the function of the subscription has last returned or raised."""

@@ -263,7 +263,7 @@ class LoopEngine(Engine):
         """Yield the events of a topic, or None if none waits. The consumer stores each outcome before it continues."""
         while True:
             while delivery := self._take(topic):
-                yield from delivery.events()
+                yield from delivery.events(self._report)
                 self._processed(delivery, outcome[0])
             yield None
 

@@ -248,7 +248,7 @@ class ThreadEngine(Engine):
         def consume() -> None:
             while delivery := self._take(topic):
                 outcome = None
-                for event in delivery.events():
+                for event in delivery.events(self._report):
                     outcome = self._call(event)
                     if pid != os.getpid():  # the function has forked
                         break

@@ -46,11 +46,12 @@ class Call:
 class Batch(Call):
     """The casts or abcasts of one open call."""
 
-    __slots__ = ("messages", "size")
+    __slots__ = ("alone", "messages", "size")
 
     def __init__(self, messages: list[Any], size: int) -> None:
         super().__init__(None, 0)
         self.messages, self.size = messages, size
+        self.alone = False  # its frame has only one message
 
 
 def finish(call: Call, response: Any) -> None:

@@ -1,14 +1,17 @@
 """The casts and abcasts without confirmation, from the moment they are made until the sidecar has accepted them.
 
-They have one order, also across reconnections. Messages that wait together are written together, and those in a row
-with the same route form a batch. This module has no I/O, and does not wait.
+Each destination has a lane, so that a slow one delays no other. The messages of a lane have one order, also across
+reconnections. Those that wait together are written together, and those in a row with the same route form a batch. This
+module has no I/O, and does not wait.
 """
 
 import logging
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, NamedTuple
 
 from ._calls import INSTANCE_OPTIONS, Route, delays
 from ._frames import Batch, encode_messages, join
@@ -18,122 +21,222 @@ from ._types import Error
 
 log = logging.getLogger("starlingmesh")
 
-WINDOW = 1 << 20
-"""How many bytes can wait for the response of the sidecar; the last batch can exceed it. If it is too small, a
-publisher waits for round trips."""
+WINDOW_BYTES, WINDOW_CALLS = 256 << 10, 128
+"""How much of one lane can wait for the response of the sidecar; the last batch can exceed the bytes. If it is too
+small, a publisher waits for round trips."""
 
-WRITE_MAX = 256 << 10
-"""Up to this many bytes, batches share one write."""
+SESSION_BYTES, SESSION_CALLS, OLD_SESSION_BYTES = 10 << 20, 4096, 2 << 20
+"""The same for all lanes together. If it is too large, the sidecar stops reading the session, and so gets no calls,
+replies and credit. Before revision 7, it stops earlier."""
+
+SMALL = 4 << 10
+"""A message of up to this many bytes in an idle lane ignores SESSION_BYTES."""
+
+LANE_BYTES, QUEUED_BYTES = 1 << 20, 32 << 20
+"""While this many bytes wait in a lane, or in all of them, no_wait has no effect. That slows the sender down."""
+
+CONFIRM_BYTES, CONFIRM_MIN = 4 << 20, 16 << 10
+"""How many bytes of one lane can wait for confirmations, and what a message counts at least. That leaves room for other
+calls. They are not in the window, because their confirmations can depend on further messages."""
 
 PASSED = object()
-"""The outcome of a mark: the sidecar has responded to all earlier messages."""
+"""The outcome of a mark: the sidecar has responded to all earlier messages of its lane."""
 
 
 class Ticket:
     """The place of a caller that waits: for the response to its message, or for all messages before its mark."""
 
-    __slots__ = ("batch", "holds", "outcome", "ring")
+    __slots__ = ("batch", "gave_up", "holds", "outcome", "ring")
 
     def __init__(self, ring: Callable[[], None], holds: bool = False) -> None:
         self.ring = ring
         self.holds = holds  # later messages wait until the caller has withdrawn the mark
-        self.batch: Batch | None = None  # set if the frame has no other message
+        self.batch: Batch | None = None  # set while the session has the message
+        self.gave_up = False
         self.outcome: Any = None
 
 
-Queued = tuple[Ticket | None, Route | None, bytes]
-"""A message with its payload. It has no ticket if it was sent with no_wait. A mark has no route."""
+class Mark(NamedTuple):
+    """Takes the place of the route in an item that is no message."""
+
+    destination: str
+    weight: int = 0
+
+
+Queued = tuple[Ticket | None, Route | Mark, bytes]
+"""A message with its payload, or a mark. A message has no ticket if it was sent with no_wait."""
+
+
+class Lane:
+    """The messages of one destination. It exists while it has any."""
+
+    def __init__(self, destination: str) -> None:
+        self.destination = destination
+        self.queue: list[Queued] = []
+        self.size = 0  # of the queue, in bytes
+        self.open: dict[int, Batch] = {}  # by ID, the oldest first
+        self.last: Batch | None = None  # that was written
+        self.refusal: Error | None = None  # why the first message of the queue must be sent again
+        self.paused = False
+        self.pauses = delays(most=0.2)
 
 
 class Outbox:
     """The owner holds a lock for all methods. Without it, any thread can append to `queue` and increase `size`."""
 
-    def __init__(self, send_later: Callable[[float], None]) -> None:
-        """send_later must reset `paused` after some seconds, and call send()."""
-        self.queue: list[Queued] = []
+    def __init__(self, send_later: Callable[[float, Callable[[], None]], None]) -> None:
+        """send_later must call its function after some seconds with the lock, and then call send()."""
+        self.queue: list[Queued] = []  # they are not in their lanes yet
         self.size = 0  # of the queue, in bytes
-        self.paused = False
+        self.lanes: dict[str, Lane] = {}
+        self.ready: dict[Lane, None] = {}  # they may have something to send
+        self.full: set[str] = set()  # the destinations whose lanes have more than LANE_BYTES
+        self.waiting = 0  # bytes in the queues of all lanes
+        self.confirming: dict[str, int] = {}  # bytes by destination
         self.sent_at = self.progress = 0.0  # when send() last ran, and when the sidecar last ended a batch
-        self.refusal: Error | None = None  # why the first message of the queue must be sent again
         self.failure: Error | None = None  # of the first message without a ticket that has failed since take_failure()
         self._failed = 0  # how many have failed
-        self._last: Batch | None = None
         self._sending = False
-        self._pauses = delays(most=0.2)
         self._send_later = send_later
 
-    def send(self, session: Session) -> None:
-        """Give the session as many messages as the window allows."""
-        if self._sending or self.paused:  # a signal handler or a finalizer can send in the middle of this method
+    def send(self, session: Session | None) -> None:
+        """Move the new messages to their lanes, and give the session as many as the windows allow."""
+        if self._sending:  # a signal handler or a finalizer can send in the middle of this method
             return
         try:
             self._sending, self.sent_at = True, time.monotonic()
-            while self.queue and self._advance(session):
-                pass
+            self._distribute()
+            while session:
+                for lane in list(self.ready):
+                    self._send_lane(lane, session)
+                if not self.queue:
+                    return
+                self._distribute()
         finally:
             self._sending = False
 
+    def destinations(self) -> set[str]:
+        """Return the destinations with messages that the sidecar has not accepted."""
+        return {route.destination for _, route, _ in self.queue[:]} | self.lanes.keys()
+
+    def count_confirming(self, destination: str, size: int) -> None:
+        """Count a message that begins to wait for confirmations, or with a negative size one that has ended."""
+        self.confirming[destination] = self.confirming.get(destination, 0) + size
+        if self.confirming[destination] <= 0:
+            del self.confirming[destination]
+        if lane := self.lanes.get(destination):
+            self.ready[lane] = None
+
     def withdraw(self, queued: Queued, session: Session | None) -> bool:
         """Remove what has a ticket, or cancel it if possible. Return whether the sidecar may have received it."""
-        ticket = queued[0]
+        ticket, lane = queued[0], self.lanes.get(queued[1].destination)
         assert ticket
-        ticket.outcome = ticket.outcome or PASSED  # it is never sent again
+        again, ticket.gave_up = ticket.gave_up, True  # it is never sent again
         if queued in self.queue:
             self.queue.remove(queued)
-            self.size = self.size - _size([queued]) if self.queue else 0
             return False
-        if (batch := ticket.batch) and session and session.messages.get(batch.id) is batch:
-            session.cancel(batch)
-            return batch.frame.claim(write=False)
+        if lane and queued in lane.queue:
+            lane.queue.remove(queued)
+            self._count(lane, -_size([queued]))
+            return False
+        if again or not lane or not session or not (batch := ticket.batch):
+            return True
+        if batch.alone and session.withdraw(batch):
+            del lane.open[batch.id]
+            self._count(lane, 0)
+            return False
+        if all(other and other.gave_up for other, _, _ in batch.messages):
+            session.send_cancel(batch)
         return True
 
     def end(self, why: Error) -> None:
-        """Fail all messages of the queue."""
-        if left := self.queue[:]:
-            del self.queue[: len(left)]
-            self._settle(left, Error(why.code, why.message), always_log=True)
+        """Fail all messages that wait."""
+        self._distribute()
+        left = [queued for lane in self.lanes.values() for queued in lane.queue]
+        self.lanes, self.ready, self.full, self.waiting = {}, {}, set(), 0
+        self._settle(left, Error(why.code, why.message), always_log=True)
 
     def take_failure(self) -> Error | None:
         """Return the error of the messages without a ticket. Each one is returned once."""
         first, failed, self.failure, self._failed = self.failure, self._failed, None, 0
         return first and Error(first.code, _describe(failed, first), first.executed)
 
-    def _advance(self, session: Session) -> bool:
-        """Pass a mark, or add one frame to the session. Return whether there was something to do."""
-        ticket, route, data = self.queue[0]
-        if route is None:
-            assert ticket
-            if session.messages or ticket.outcome:
-                return False
-            ticket.outcome = PASSED
-            if not ticket.holds:
-                del self.queue[0]
-            ticket.ring()
-            return True
-        if route.weight + len(data) > session.node.message_max + OVERHEAD - 100:  # it would end the session
-            self.size -= _size(self.queue[:1])
-            self._settle([self.queue.pop(0)], Error("PAYLOAD_TOO_LARGE", session.too_large("request", data)))
-            return True
-        if route.selects_instances and session.node.revision < 6:
-            self.size -= _size(self.queue[:1])
-            self._settle([self.queue.pop(0)], session.too_old(INSTANCE_OPTIONS))
-            return True
-        return self._write(session)
+    def _distribute(self) -> None:
+        self.size = 0
+        for route, same in groupby(self.queue[:], itemgetter(1)):
+            run = list(same)
+            if not (lane := self.lanes.get(route.destination)):
+                lane = self.lanes[route.destination] = Lane(route.destination)
+            count, self.ready[lane] = len(run), None
+            # No signal handler runs between these two statements, because they call no function.
+            lane.queue += run
+            del self.queue[:count]
+            self._count(lane, sum(map(len, map(itemgetter(2), run))) + count * route.weight)
 
-    def _write(self, session: Session) -> bool:
-        room = WINDOW - sum([batch.size for batch in session.messages.values()])
-        # Before revision 4, a busy sidecar refuses a message, so that the next one could overtake it.
-        slots = (max(session.calls_max // 2, 1) if session.node.revision >= 4 else 1) - len(session.messages)
-        parts, batches, taken, size = [], {}, 0, 0
-        for _ in range(min(slots, BATCH_MAX)):
-            if taken == len(self.queue) or size >= room:
+    def _count(self, lane: Lane, size: int) -> None:
+        """Note a change of a lane, whose queue has grown by some bytes."""
+        size = size if lane.queue else -lane.size  # an interrupt can skip a change
+        lane.size += size
+        self.waiting += size
+        if lane.size > LANE_BYTES:
+            self.full.add(lane.destination)
+        else:
+            self.full.discard(lane.destination)
+        if lane.queue:
+            self.ready[lane] = None
+            return
+        self.ready.pop(lane, None)
+        if not lane.open:
+            self.lanes.pop(lane.destination, None)
+
+    def _send_lane(self, lane: Lane, session: Session) -> None:
+        """Send until a limit is reached. A lane that waits for the other ones stays ready."""
+        while lane.queue and not lane.paused:
+            ticket, route, data = lane.queue[0]
+            if isinstance(route, Mark):
+                assert ticket
+                if not self._pass(lane, ticket):
+                    break
+            elif error := _check(session, route, data):
+                self._settle([lane.queue.pop(0)], error)
+                self._count(lane, -len(data) - route.weight)
+            elif not _has_room(lane, session):
                 break
-            _, route, data = self.queue[taken]
-            if route is None or (taken and (route.selects_instances or size + route.weight + len(data) > WRITE_MAX)):
+            elif not self._write(lane, session):
+                return
+        self.ready.pop(lane, None)
+
+    def _pass(self, lane: Lane, ticket: Ticket) -> bool:
+        """Pass the mark at the head of a lane if it is due, and return whether it was."""
+        if lane.open or ticket.outcome:
+            return False
+        if ticket.holds and self.confirming.get(lane.destination, 0) >= CONFIRM_BYTES:
+            return False
+        ticket.outcome = PASSED
+        if not ticket.holds:
+            del lane.queue[0]
+            self._count(lane, 0)
+        ticket.ring()
+        return True
+
+    def _write(self, lane: Lane, session: Session) -> bool:
+        """Add one frame to the session. Return False if the limits of the session allow none."""
+        most_bytes, most_calls = SESSION_BYTES, SESSION_CALLS
+        if not session.isolates:  # half of the open calls are for others
+            most_bytes, most_calls = OLD_SESSION_BYTES, max(session.calls_max // 2, 1)
+        if session.message_bytes >= most_bytes and (lane.open or len(lane.queue[0][2]) > SMALL):
+            return False
+        room = WINDOW_BYTES - _open_bytes(lane)
+        slots = min(_calls_max(session) - len(lane.open), most_calls - len(session.messages))
+        batches: dict[int, Batch] = {}
+        queue, parts, taken, size = lane.queue, [], 0, 0
+        while len(batches) < slots and taken < len(queue) and size < room:
+            _, route, data = queue[taken]
+            if isinstance(route, Mark) or (taken and (route.selects_instances or len(data) > WINDOW_BYTES)):
                 break
-            payloads = self._run(taken, route, session.batch_bytes) or [data]
+            payloads = _run(queue, taken, route, session.batch_bytes) or [data]
             count = len(payloads)
-            batch = Batch(self.queue[taken : taken + count], sum(map(len, payloads)) + count * route.weight)
+            batch = Batch(queue[taken : taken + count], sum(map(len, payloads)) + count * route.weight)
             batch.id = session.new_id()
             parts += encode_messages(batch.id, route, pack(payloads) if count > 1 else data, count)
             batches[batch.id], taken, size = batch, taken + count, size + batch.size
@@ -141,52 +244,54 @@ class Outbox:
             return False
         frame = join(parts)
         for batch in batches.values():
-            batch.frame, batch.callback = frame, partial(self._responded, session, batch)
-        if taken == 1 and (ticket := self.queue[0][0]):
-            ticket.batch = batch
+            batch.frame, batch.alone = frame, taken == 1
+            batch.callback = partial(self._responded, session, lane, batch)
+            for ticket in filter(None, map(itemgetter(0), batch.messages)):
+                ticket.batch = batch
         # No signal handler runs between these statements, because they call no function until the last one.
-        self._last = batch
+        lane.last = batch
+        lane.open |= batches
         session.messages |= batches
-        del self.queue[:taken]
-        self.size = self.size - size if self.queue else 0  # an interrupt can skip an addition
+        session.message_bytes += size
+        del queue[:taken]
         session.outbox.append(frame)
+        self.ready.pop(lane, None)  # it comes last in the next turn
+        self._count(lane, -size)
         return True
 
-    def _run(self, first: int, route: Route, room: int) -> list[bytes]:
-        """Return the payloads from a place in the queue that fit into one batch."""
-        payloads = []
-        if route.shares and first + 1 < len(self.queue) and self.queue[first + 1][1] is route:
-            for _, other, data in self.queue[first : first + BATCH_MAX]:
-                room -= len(data) + LENGTH_MAX
-                if room < 0 or other is not route:
-                    break
-                payloads.append(data)
-        return payloads
-
-    def _responded(self, session: Session, batch: Batch, response: Any) -> None:
-        last = batch is self._last
-        if ticket := batch.messages[0][0]:
-            ticket.batch = None
+    def _responded(self, session: Session, lane: Lane, batch: Batch, response: Any) -> None:
+        lane.open.pop(batch.id, None)
+        last = batch is lane.last
         if last:
-            self._last = None
+            lane.last = None
         # If later messages were written, these would arrive after them.
         if isinstance(response, Error) and response.code in BUSY and (last or session.ended):
-            again = [queued for queued in batch.messages if not (queued[0] and queued[0].outcome)]
-            self.queue[:0] = again
-            self.size += _size(again)
-            if not session.ended:
-                self.refusal, self.paused = response, True
-                self._send_later(next(self._pauses))
-            return
-        if self.refusal:
-            self.refusal, self._pauses = None, delays(most=0.2)
+            return self._repeat(lane, batch, None if session.ended else response)
+        if lane.refusal:
+            lane.refusal, lane.pauses = None, delays(most=0.2)
         self.progress = time.monotonic()
+        self._count(lane, 0)
         self._settle(batch.messages, response)
+
+    def _repeat(self, lane: Lane, batch: Batch, refusal: Error | None) -> None:
+        """Put the messages of a batch back to their place. After a refusal, the lane pauses."""
+
+        def resume() -> None:
+            lane.paused, self.ready[lane] = False, None
+
+        for ticket in filter(None, map(itemgetter(0), batch.messages)):
+            ticket.batch = None
+        again = [queued for queued in batch.messages if not (queued[0] and queued[0].gave_up)]
+        lane.queue[:0] = again
+        self._count(lane, _size(again))
+        if refusal:
+            lane.refusal, lane.paused = refusal, True
+            self._send_later(next(lane.pauses), resume)
 
     def _settle(self, messages: list[Queued], outcome: Any, always_log: bool = False) -> None:
         tickets = [queued[0] for queued in messages if queued[0]]
         for ticket in tickets:
-            ticket.outcome = outcome
+            ticket.outcome, ticket.batch = outcome, None
             ticket.ring()
         if isinstance(outcome, Error) and (failed := len(messages) - len(tickets)):
             if always_log or not self.failure:
@@ -194,8 +299,41 @@ class Outbox:
             self.failure, self._failed = self.failure or outcome, self._failed + failed
 
 
+def _check(session: Session, route: Route, data: bytes) -> Error | None:
+    if route.weight + len(data) > session.node.message_max + OVERHEAD - 100:  # it would end the session
+        return Error("PAYLOAD_TOO_LARGE", session.too_large("request", data))
+    if route.selects_instances and session.node.revision < 6:
+        return session.too_old(INSTANCE_OPTIONS)
+    return None
+
+
+def _calls_max(session: Session) -> int:
+    """Before revision 4, a busy sidecar refuses a message, so that the next one could overtake it."""
+    return WINDOW_CALLS if session.node.revision >= 4 else 1
+
+
+def _open_bytes(lane: Lane) -> int:
+    return sum([batch.size for batch in lane.open.values()]) if lane.open else 0
+
+
+def _has_room(lane: Lane, session: Session) -> bool:
+    return not lane.open or (len(lane.open) < _calls_max(session) and _open_bytes(lane) < WINDOW_BYTES)
+
+
+def _run(queue: list[Queued], first: int, route: Route, room: int) -> list[bytes]:
+    """Return the payloads from a place in a queue that fit into one batch."""
+    payloads = []
+    if route.shares and first + 1 < len(queue) and queue[first + 1][1] is route:
+        for _, other, data in queue[first : first + BATCH_MAX]:
+            room -= len(data) + LENGTH_MAX
+            if room < 0 or other is not route:
+                break
+            payloads.append(data)
+    return payloads
+
+
 def _size(messages: list[Queued]) -> int:
-    return sum(len(data) + route.weight for _, route, data in messages if route)
+    return sum(len(data) + route.weight for _, route, data in messages)
 
 
 def _describe(failed: int, first: Error) -> str:

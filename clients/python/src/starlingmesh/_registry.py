@@ -29,6 +29,7 @@ class Item:
     tags: Mapping[str, str] = field(default_factory=dict)
     function: Callable[[Any], Any] | None = None
     on_gap: Callable[[], Any] | None = None
+    when_slow: str = ""  # empty selects the default of the sidecar
     accepted: bool = False  # by any sidecar so far
     missed: bool = False  # the subscription gets a gap when it takes effect
     refusal: Error | None = None
@@ -46,6 +47,9 @@ class Registry:
         self.methods: dict[str, Item] = {}
         self.topics: dict[str, Item] = {}
         self.refused: dict[str, Item] = {}  # by name, the oldest first
+        self.on_gap_of_all: Callable[[list[str]], None] | None = None
+        """If set, it replaces on_gap for a gap of all topics. It gets the topics that still have events: their own
+        on_gap is called after those."""
         self._fixed = [Item(group=group) for group in groups] + ([Item(tags=dict(tags))] if tags else [])
 
     def items(self, topics: bool = True) -> list[Item]:
@@ -116,10 +120,14 @@ class Registration:
 
     def begin(self) -> None:
         """Send everything."""
-        for resume in (True, False) if self._by_topic else ():
-            items = [item for item in self._registry.topics.values() if item.missed == resume]
+        alike: dict[tuple[bool, str], list[Item]] = {}
+        for item in self._registry.topics.values() if self._by_topic else ():
+            alike.setdefault((item.missed, item.when_slow), []).append(item)
+        resuming = sum(len(items) for (resume, _), items in alike.items() if resume)
+        for (resume, _), items in sorted(alike.items(), reverse=True):
             for i in range(0, len(items), TOPICS_AT_ONCE):
-                self._subscribe(items[i : i + TOPICS_AT_ONCE], resume)
+                resuming -= len(chunk := items[i : i + TOPICS_AT_ONCE])
+                self._subscribe(chunk, resume, more=resuming > 0)
         for item in self._registry.topics.values() if self._by_topic else ():
             item.missed = False  # the sidecar sends the gap
         self.update()
@@ -135,10 +143,10 @@ class Registration:
             self._subscribed.discard(item)
             self._session.unsubscribe(item.topic)
 
-    def _subscribe(self, items: list[Item], resume: bool) -> None:
+    def _subscribe(self, items: list[Item], resume: bool, more: bool = False) -> None:
         call = Call(None, 0)
         call.callback = partial(self._subscribe_received, call, items)
-        self._session.subscribe(call, [item.name for item in items], resume)
+        self._session.subscribe(call, [item.name for item in items], items[0].when_slow, resume, more)
         self._subscribing.add(call)
 
     def _subscribe_received(self, call: Call, sent: list[Item], response: Any) -> None:

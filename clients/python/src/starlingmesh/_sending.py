@@ -8,20 +8,17 @@ from typing import Any
 from . import _calls, _exchange
 from ._calls import Route
 from ._engine import Engine
-from ._outbox import Queued, Ticket
+from ._outbox import CONFIRM_BYTES, CONFIRM_MIN, QUEUED_BYTES, WINDOW_BYTES, Mark, Queued, Ticket
 from ._read import read_results
 from ._types import BYTES, Error, Results, encode_value
 from ._wait import Bell, Wait, Waiting
 
-QUEUED_MAX = 1 << 20
-"""While this many bytes wait in the outbox, no_wait has no effect. That slows the sender down."""
-
 GATHER = 0.003
-"""Messages are written when the sidecar responds to earlier ones. After this many seconds, the next sender writes them,
-because it may keep the reader from running."""
+"""Messages are written when the sidecar responds to earlier ones of their destination. After this many seconds, the
+next sender writes them, because it may keep the reader from running."""
 
 PATIENCE = 10
-"""For how many seconds without progress flush() waits by default."""
+"""For how many seconds without a sign of life from the sidecar flush() waits by default."""
 
 ROUTES_MAX = 1024
 """How many routes are kept. Others are encoded again."""
@@ -47,14 +44,15 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
             if failure := engine.outbox.take_failure():
                 raise Error(failure.code, f"nothing was sent, because {failure.message}")
         return _send(engine, route, data)
-    if not link or outbox.size > QUEUED_MAX or size > link.session.node.message_max:
+    destination = route.destination
+    if not link or destination in outbox.full or outbox.waiting > QUEUED_BYTES or size > link.session.node.message_max:
         return _send(engine, route, data)
-    idle = not link.session.messages
-    if due := idle or monotonic() > outbox.sent_at + GATHER:
+    idle = destination not in outbox.lanes
+    if due := idle or outbox.size > WINDOW_BYTES or monotonic() > outbox.sent_at + GATHER:
         engine.check_caller()
     outbox.queue.append((None, route, data))
     outbox.size += size + route.weight
-    if due or not link.session.messages:  # the last response may have arrived meanwhile
+    if due or destination not in outbox.lanes:  # the last response may have arrived meanwhile
         engine.push()
     return due and not idle
 
@@ -63,7 +61,7 @@ def send(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
     """Send a message, and wait for the sidecar. The kind is "cast", "abcast" or "publish"."""
     if kind != "cast" and options.get("confirm", "none") != "none":
         method, topic = ("", name) if kind == "publish" else (name, "")
-        return _send_confirmed(engine, _calls.abcast(method, topic, value, **options))
+        return _send_confirmed(engine, _calls.abcast(method, topic, value, **options), "timeout" not in options)
     data, content_type = encode_value(value)
     route = engine.routes.get(name)
     if not route or route.content_type != content_type or route.kind_of_name != kind or route.options != options:
@@ -77,7 +75,7 @@ def flush(engine: Engine, timeout: float | None) -> Waiting[None]:
     began = monotonic()
 
     def deadline() -> float:
-        return max(began, engine.outbox.progress) + PATIENCE if timeout is None else began + timeout
+        return max(began, engine.alive_at) + PATIENCE if timeout is None else began + timeout
 
     in_time = yield from engine.drain(deadline)
     with engine.lock:
@@ -102,9 +100,9 @@ def _send(engine: Engine, route: Route, data: bytes) -> Waiting[Results]:
     try:
         outbox.queue.append(queued)
         outbox.size += len(data) + route.weight
-        if not (link := engine.link) or not link.session.messages or monotonic() > outbox.sent_at + GATHER:
+        if not engine.link or route.destination not in outbox.lanes or monotonic() > outbox.sent_at + GATHER:
             engine.push()
-        done = yield from _await(engine, queued, bell, route.timeout)
+        done = yield from _await(engine, queued, bell, route.timeout, "timeout" not in route.options)
     except Error:
         raise
     except BaseException:
@@ -113,44 +111,70 @@ def _send(engine: Engine, route: Route, data: bytes) -> Waiting[Results]:
     return read_results(done.abcast) if route.kind == "abcast" else NO_RESULTS
 
 
-def _send_confirmed(engine: Engine, ask: _calls.Ask) -> Waiting[Results]:
-    """Start an abcast after the earlier messages, and before the later ones."""
+def _send_confirmed(engine: Engine, ask: _calls.Ask, patient: bool) -> Waiting[Results]:
+    """Start an abcast after the earlier messages of its destination, and before the later ones."""
     engine.check()
-    if not engine.sending:
-        return read_results((yield from _exchange.make_call(engine, ask)).abcast)
-    bell, began = engine.bell(), monotonic()
-    mark = Ticket(bell.ring, holds=True), None, b""
+    outbox, destination, began = engine.outbox, _calls.destination(ask), monotonic()
+    size, counted, mark = max(len(ask.message.payload.data), CONFIRM_MIN), False, None
+
+    def release() -> None:
+        if mark:
+            engine.withdraw(mark)
+
     try:
-        engine.outbox.queue.append(mark)
-        engine.push()
-        yield from _await(engine, mark, bell, ask.timeout)
-        left = ask.timeout - (monotonic() - max(began, engine.outbox.progress))
-        done = yield from _exchange.make_call(engine, ask._replace(timeout=left), lambda: engine.withdraw(mark))
+        with engine.lock:
+            behind = outbox.queue or destination in outbox.lanes
+            behind = behind or outbox.confirming.get(destination, 0) >= CONFIRM_BYTES
+        if behind:
+            bell = engine.bell()
+            mark = Ticket(bell.ring, holds=True), Mark(destination), b""
+            outbox.queue.append(mark)
+            engine.push()
+            yield from _await(engine, mark, bell, ask.timeout, patient)
+            if not patient:
+                ask = ask._replace(timeout=ask.timeout - (monotonic() - began))
+        with engine.lock:
+            counted = True
+            outbox.count_confirming(destination, size)
+        return read_results((yield from _exchange.make_call(engine, ask, release)).abcast)
     finally:
-        engine.withdraw(mark)
-    return read_results(done.abcast)
-
-
-def _await(engine: Engine, queued: Queued, bell: Bell, timeout: float) -> Waiting[Any]:
-    """Return the outcome of a ticket. It waits for as long as the sidecar makes progress with the earlier messages."""
-    ticket, outbox, began, late = queued[0], engine.outbox, monotonic(), False
-    assert ticket
-    while ticket.outcome is None:
-        grace = _exchange.GRACE if engine.link and not outbox.refusal else 0
-        left = max(began, outbox.progress) + timeout + grace - monotonic()
-        if left <= 0 and late:
+        release()
+        if counted:
+            engine.check()
             with engine.lock:
-                if ticket.outcome is not None:
-                    break
-                if engine.withdraw(queued):
-                    raise Error(*_exchange.NO_RESPONSE.args)
-            raise Error(*((outbox.refusal or _exchange.NOT_SENT) if engine.link else engine.why).args)
+                outbox.count_confirming(destination, -size)
+            if outbox.ready:
+                engine.push()
+
+
+def _await(engine: Engine, queued: Queued, bell: Bell, timeout: float, patient: bool) -> Waiting[Any]:
+    """Return the outcome of a ticket. A patient caller waits for as long as the sidecar shows signs of life."""
+    ticket, outbox, began = queued[0], engine.outbox, monotonic()
+    assert ticket
+    if not (yield from _has_outcome(engine, ticket, bell, began + timeout, timeout if patient else 0)):
+        with engine.lock:
+            lane = outbox.lanes.get(queued[1].destination)
+            if ticket.outcome is None and not engine.withdraw(queued):
+                raise Error(*(((lane and lane.refusal) or _exchange.NOT_SENT) if engine.link else engine.why).args)
+        # The sidecar can still report whether it has sent the message.
+        if not (yield from _has_outcome(engine, ticket, bell, monotonic() + _exchange.GRACE, 0)):
+            raise Error(*_exchange.NO_RESPONSE.args)
+    if isinstance(ticket.outcome, Error):
+        raise Error(*ticket.outcome.args)
+    return ticket.outcome
+
+
+def _has_outcome(engine: Engine, ticket: Ticket, bell: Bell, deadline: float, patience: float) -> Waiting[bool]:
+    """Wait until the deadline, and for `patience` seconds after each sign of life."""
+    outbox, late = engine.outbox, False
+    while ticket.outcome is None:
+        left = max(deadline, engine.alive_at + patience if patience else 0) - monotonic()
+        if left <= 0 and late:
+            return False
         late = left <= 0
         yield Wait(bell, max(left, _exchange.LAST_LOOK))
         if ticket.outcome is None:
             engine.check()
             if outbox is not engine.outbox:  # the process was forked
                 raise Error(engine.why.code, engine.why.message, "maybe")
-    if isinstance(ticket.outcome, Error):
-        raise Error(*ticket.outcome.args)
-    return ticket.outcome
+    return True

@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 
 from ._calls import INSTANCE_OPTIONS, selects_instances
 from ._frames import Batch, Call, Frame, encode, encode_start, finish
-from ._ledger import Ledger
 from ._packing import unpack
 from ._schema import SessionRequest, SessionResponse
 from ._types import AppError, Error, Node, Payload, Request
@@ -55,6 +54,12 @@ NAME_MAX = 256
 CREDIT_AT_ONCE = 16 << 10
 """While a subscription has more events, credit is returned for this many bytes at a time."""
 
+CREDIT_EVERY = 0.05
+"""After this many seconds, a subscription that has more events returns its credit. So it does not seem to hang."""
+
+CREDIT_KEPT = 16
+"""For how many processed messages the sidecar needs no credit, if they are small."""
+
 EVENT_BYTES = 8 << 20
 """How many payload bytes of unprocessed events the sidecar sends. Further events wait in the sidecar."""
 
@@ -80,7 +85,11 @@ class Session:
         self.batch_bytes = 0  # the limit of the sidecar
         self.messages: dict[int, Batch] = {}  # like _calls; the outbox adds them
         self.backlog: deque[Iterator[Request]] = deque()  # waits for handlers, because a batch has many requests
-        self.ledger = Ledger()
+        self.message_bytes = 0  # of `messages`
+        self.isolates = False  # the sidecar keeps the topics apart, see Hello.isolation
+        self.when_slow = ""  # the default of the sidecar
+        self.waiting_at = 0.0  # when the sidecar last reported that messages wait
+        self.credit_due = 0.0  # when a subscription that has more events must return its credit
         self._received = bytearray()
         self._upgraded = False
         self._calls: dict[int, Call] = {}  # until the sidecar has ended them, also after a cancellation
@@ -88,6 +97,7 @@ class Session:
         self._progress = 0.0  # when the sidecar last ended a call
         self._requests: dict[int, Request] = {}  # the single ones without a reply
         self._credit = 0  # bytes of processed events that the sidecar does not know yet
+        self._topic_credit: dict[str, int] = {}  # the same in messages
         self._credit_kept = 0  # the sidecar does not need so little
         self._handlers = 64
         self._running: set[Request] = set()
@@ -98,7 +108,8 @@ class Session:
         request = SessionRequest()
         hello = request.frames.add().hello
         hello.application, hello.requests, hello.event_bytes = _text(application), handlers, EVENT_BYTES
-        hello.batches, self._handlers = True, handlers or self._handlers
+        hello.batches = hello.isolation = True
+        self._handlers = handlers or self._handlers
         self.outbox.append(Frame(UPGRADE + encode(request).data))
 
     def register(
@@ -117,14 +128,16 @@ class Session:
         call.frame = encode(request)
         self._send(call)
 
-    def subscribe(self, call: Call, topics: list[str], resume: bool) -> None:
-        """Add topics. With resume, each begins with a gap. The callback gets one message."""
+    def subscribe(self, call: Call, topics: list[str], when_slow: str, resume: bool, more: bool) -> None:
+        """Add topics. With resume, they begin with a gap, after the last frame. The callback gets one message."""
         call.id = self.new_id()
         names = [topic[:NAME_MAX] for topic in topics]
-        call.frame = encode(SessionRequest(frames=[{"subscribe": {"id": call.id, "add": names, "resume": resume}}]))
+        frame = {"id": call.id, "add": names, "when_slow": when_slow, "resume": resume, "more": more}
+        call.frame = encode(SessionRequest(frames=[{"subscribe": frame}]))
         self._send(call)
 
     def unsubscribe(self, topic: str) -> None:
+        self._topic_credit.pop(topic, None)
         self._put(SessionRequest(frames=[{"subscribe": {"remove": [topic[:NAME_MAX]]}}]))
 
     def start(self, call: Call) -> None:
@@ -160,11 +173,12 @@ class Session:
     def cancel(self, call: Call) -> None:
         """Cancel a call. Its callback is not called any more."""
         if call.callback and not self.withdraw(call):
-            request = SessionRequest()
-            cancel = request.frames.add().cancel
-            cancel.id, cancel.reason = call.id, "the caller canceled the call"
-            self.outbox.append(encode(request))
+            self.send_cancel(call)
         call.callback = None
+
+    def send_cancel(self, call: Call) -> None:
+        """Ask the sidecar to end a call."""
+        self._put(SessionRequest(frames=[{"cancel": {"id": call.id, "reason": "the caller canceled the call"}}]))
 
     def withdraw(self, call: Call) -> bool:
         """Forget a call if the writer has not begun its frame, and return whether it was so."""
@@ -205,24 +219,35 @@ class Session:
                 return request
         return None
 
-    def processed(self, number: int, size: int, outcome: object = None) -> None:
-        """Confirm that a subscription has processed an event. The owner must call return_credit() soon."""
-        if number:
-            message = SessionRequest()
-            reply = message.frames.add().reply
-            reply.id = number
-            self._fill(reply, outcome if isinstance(outcome, BaseException) else None)
-            self._put(message)
+    def confirm(self, number: int, outcome: object) -> None:
+        """Reply to an event whose sender waits."""
+        message = SessionRequest()
+        reply = message.frames.add().reply
+        reply.id = number
+        self._fill(reply, outcome if isinstance(outcome, BaseException) else None)
+        self._put(message)
+
+    def add_credit(self, topic: str, messages: int, size: int) -> None:
+        """Count processed messages and their bytes. The owner must call return_credit() soon."""
         self._credit += size
+        if messages and self.isolates:
+            self._topic_credit[topic] = self._topic_credit.get(topic, 0) + messages
         if self._credit >= CREDIT_AT_ONCE:
             self.return_credit()
 
-    def return_credit(self) -> None:
-        """Allow the sidecar to send more events."""
-        if self._credit > self._credit_kept:
-            message = SessionRequest()
-            message.frames.add().credit.event_bytes, self._credit = self._credit, 0
-            self._put(message)
+    def return_credit(self, due: bool = False) -> None:
+        """Allow the sidecar to send more events. Unless it is due, little credit waits for more."""
+        topics = self._topic_credit
+        if self._credit <= self._credit_kept and sum(topics.values()) <= (0 if due else CREDIT_KEPT):
+            return
+        message = SessionRequest()
+        credit = message.frames.add().credit
+        for topic, messages in topics.items():
+            credit.topics.add(topic=topic, messages=messages)
+        if not self.isolates:
+            credit.event_bytes = self._credit
+        self._credit, self._topic_credit, self.credit_due = 0, {}, time.monotonic() + CREDIT_EVERY
+        self._put(message)
 
     def receive(self, data: bytes) -> Iterator[Any]:
         """Process received bytes and call the callbacks of calls. Yield all that the application must react to: first
@@ -263,7 +288,7 @@ class Session:
             self.outbox.append(encode(message))
 
     def _has_room(self) -> bool:
-        return len(self._calls) + len(self.messages) < self.calls_max
+        return len(self._calls) + (0 if self.isolates else len(self.messages)) < self.calls_max
 
     def _send(self, call: Call) -> None:
         self._calls[call.id], call.sent_at = call, time.monotonic()
@@ -272,6 +297,8 @@ class Session:
     def _forget(self, number: int) -> Call | None:
         """Remove an open call, and send the waiting ones that have room now."""
         ended = self._calls.pop(number, None) or self.messages.pop(number, None)
+        if isinstance(ended, Batch):
+            self.message_bytes = self.message_bytes - ended.size if self.messages else 0
         while self._waiting and self._has_room():
             call = self._waiting.popitem(last=False)[1]
             assert call.ask
@@ -329,10 +356,12 @@ class Session:
                 return Canceled(request)
         elif kind == "event":
             return frame
+        elif kind == "waiting":
+            self.waiting_at = time.monotonic()
         elif kind == "welcome":
             self.node = Node(frame.name, frame.node_id, frame.version, frame.message_max, frame.revision)
             self.calls_max, self.batch_bytes = frame.calls_max or self.calls_max, frame.batch_bytes
-            self._credit_kept = frame.credit_bytes
+            self._credit_kept, self.isolates, self.when_slow = frame.credit_bytes, frame.revision >= 7, frame.when_slow
             return self.node
         elif kind == "goodbye":
             raise _error(frame.failure)

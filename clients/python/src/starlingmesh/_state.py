@@ -12,11 +12,14 @@ from ._types import Conflict, Conflicts, Entries, Entry, Error, Payload
 
 Policy = Literal["lww", "siblings"]
 
+TIMEOUT = 5
+"""How many seconds a read or a write waits for the sidecar."""
+
 
 def put(bucket: str, key: str, value: object, policy: str, replaces: Entry | None, keep: float) -> Plan[None]:
     entry = message("PutEntryRequest")(bucket=bucket, key=key, value=_content(value), policy=policy, keep=_expiry(keep))
     entry.context = replaces.context if replaces else ""
-    yield Ask("put_entry", entry, 5)
+    yield Ask("put_entry", entry, TIMEOUT)
 
 
 def hold(engine: Engine, bucket: str, key: str, value: object) -> Plan[None]:
@@ -37,7 +40,7 @@ def hold(engine: Engine, bucket: str, key: str, value: object) -> Plan[None]:
 
 def add(bucket: str, key: str, number: int, keep: float) -> Plan[int]:
     request = message("AddToEntryRequest")(bucket=bucket, key=key, add=number, keep=_expiry(keep))
-    done = yield Ask("add_to_entry", request, 5)
+    done = yield Ask("add_to_entry", request, TIMEOUT)
     return int(done.add_to_entry.sum)
 
 
@@ -81,7 +84,7 @@ def conflicts(bucket: str) -> Plan[Conflicts]:
 
 def _repeated(kind: str, request: Any) -> Plan[Any]:
     """Make a call that can run twice, and repeat it if the connection is lost."""
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             return (yield Ask(kind, request, deadline - time.monotonic()))

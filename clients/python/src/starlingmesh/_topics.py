@@ -1,7 +1,8 @@
 """The events that wait for the functions of subscriptions."""
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from time import monotonic
 from typing import Any
 
 from ._connection import Connection
@@ -12,7 +13,7 @@ from ._types import Event, Payload
 QUEUED_MAX = 32 << 20
 """How many bytes of events wait in the application. A topic can use as much as it leaves free for the others.
 
-The sidecar limits only the payloads that it has sent, so that this limit is reached by many small messages.
+It does not apply to a subscription that waits, because the window of the sidecar limits that one.
 """
 
 EVENT_OVERHEAD, PAIR_OVERHEAD = 250, 150
@@ -25,14 +26,15 @@ _new = object.__new__
 class Delivery:
     """A message, a batch or a gap. A batch stays packed, because its events are many times larger."""
 
-    __slots__ = ("count", "data", "discarded", "gap", "header", "id", "link", "metadata", "size")
+    __slots__ = ("count", "data", "discarded", "gap", "header", "id", "link", "metadata", "owed", "size")
 
-    def __init__(self, link: Connection, frame: Any, before: "Delivery | None") -> None:
+    def __init__(self, link: Connection, frame: Any, before: "Delivery | None", waits: bool) -> None:
         payload = frame.payload
         self.link, self.id, self.gap, self.count, self.data = link, frame.id, frame.gap, frame.count, payload.data
         self.header: tuple[str, str, str, str] = frame.topic, frame.origin, frame.origin_id, payload.content_type
         self.metadata: dict[str, str] | None = None
         self.discarded = False  # the subscription has ended
+        self.owed = (self.count or 1) if waits and not self.gap else 0  # messages without credit
         self.size = len(self.data) + EVENT_OVERHEAD
         if before and before.header == self.header:
             self.header = before.header
@@ -42,22 +44,28 @@ class Delivery:
             self.metadata = dict(frame.metadata)
             self.size += sum(len(key) + len(value) + PAIR_OVERHEAD for key, value in self.metadata.items())
 
-    def queued(self) -> None:
-        """Count it in the ledger, unless its sender waits: such an event cannot be dropped."""
-        session = self.link.session
-        if self.data and not self.id and (credit := session.ledger.queued(self.header[0], len(self.data))):
-            session.processed(0, credit)
-            session.return_credit()
-
     def processed(self, outcome: object) -> None:
         """Confirm it, once."""
-        session, credit = self.link.session, len(self.data)
-        if credit and not self.id:
-            credit = session.ledger.processed(self.header[0], credit)
-        session.processed(self.id, credit, outcome)
+        session = self.link.session
+        if self.id:
+            session.confirm(self.id, outcome)
+        if self.owed:  # the sidecar has forgotten the messages of a subscription that has ended
+            session.add_credit(self.header[0], 0 if self.discarded else self.owed, len(self.data))
 
-    def events(self) -> Iterator[Event]:
-        """Yield the events, until the delivery is discarded. The constructors would need three times as long."""
+    def report(self, left: int) -> None:
+        """Return the credit that is due, while some messages of the batch are left."""
+        if not self.discarded:
+            self.link.session.add_credit(self.header[0], self.owed - left, 0)
+            self.owed = left
+        self.link.session.return_credit(due=True)
+
+    def events(self, report: "Callable[[Delivery, int], None]") -> Iterator[Event]:
+        """Yield the events, until the delivery is discarded. The constructors would need three times as long.
+
+        It calls report with the number of events that are left, if the sidecar must see the progress.
+        """
+        session = self.link.session
+        left = self.owed if session.isolates else 0
         (topic, origin, origin_id, content_type), metadata = self.header, self.metadata or {}
         for data in unpack(self.data, self.count):
             payload = _new(Payload)
@@ -69,6 +77,9 @@ class Delivery:
             yield event
             if self.discarded:
                 return
+            left -= 1
+            if left > 0 and monotonic() > session.credit_due:
+                report(self, left)
 
 
 class _Queue:
@@ -85,26 +96,33 @@ class Topics:
         self._queues: dict[str, _Queue] = {}
         self._size = 0
 
-    def put(self, link: Connection, frame: Any) -> bool:
+    def put(self, link: Connection, frame: Any, when_slow: str = "") -> bool:
         """Queue an event, or a gap if the queue is full. Return whether the topic needs a consumer."""
         queue = self._queues.get(frame.topic)
         new = queue is None
         if queue is None:
             queue = self._queues[frame.topic] = _Queue()
+        session = link.session
+        waits = (when_slow or session.when_slow) != "skip"
         # An event with an ID stays, because its sender waits for the result. The sidecar limits their number.
-        if queue.size > max(QUEUED_MAX - self._size, 0) and not frame.id:
-            link.session.processed(0, len(frame.payload.data))
-            link.session.return_credit()
+        stays = frame.id or (waits and session.isolates) or queue.size <= max(QUEUED_MAX - self._size, 0)
+        if not (frame.gap or (waits and stays)):
+            session.add_credit(frame.topic, frame.count or 1, len(frame.payload.data))
+            session.return_credit()
+        if not stays:
             frame = _Event(topic=frame.topic, gap=1)
         last = queue.waiting[-1] if queue.waiting else None
         if not (last and last.gap and frame.gap):
-            queue.waiting.append(delivery := Delivery(link, frame, last))
+            queue.waiting.append(delivery := Delivery(link, frame, last, waits))
             self._count(queue, delivery.size)
-            delivery.queued()
         return new
 
     def put_gap(self, link: Connection, topic: str) -> bool:
         return self.put(link, _Event(topic=topic, gap=1))
+
+    def busy(self) -> list[str]:
+        """Return the topics on which a consumer works."""
+        return list(self._queues)
 
     def take(self, topic: str) -> Delivery | None:
         """Return the next delivery for the consumer of a topic. After None, the consumer must stop."""
@@ -112,8 +130,11 @@ class Topics:
         if not queue or not queue.waiting:
             self._queues.pop(topic, None)
             return None
+        worked = queue.taken is not None
         queue.taken = delivery = queue.waiting.popleft()
         self._count(queue, -delivery.size)
+        if worked and monotonic() > delivery.link.session.credit_due:
+            delivery.link.session.return_credit(due=True)
         return delivery
 
     def discard(self, topic: str, outcome: Exception) -> None:

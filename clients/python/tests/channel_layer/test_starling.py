@@ -13,7 +13,7 @@ import pytest
 from channels.exceptions import MessageTooLarge
 from support import PATIENCE, Program, Proxy, until
 
-from starlingmesh import Error
+from starlingmesh import App, Error
 from starlingmesh.channels import StarlingChannelLayer, _mailboxes, _outbox
 from starlingmesh.channels._mailboxes import Mailboxes
 
@@ -165,6 +165,28 @@ async def test_a_gap_stands_where_messages_were_dropped_or_have_expired(alone: S
 
 
 @in_loop
+async def test_a_reconnection_is_one_gap_for_all_groups(alone: Starling, monkeypatch: pytest.MonkeyPatch) -> None:
+    layer = alone.layer(1, gap_type="gap")
+    channel = await layer.new_channel()
+    for group in range(50):
+        await layer.group_add(f"room{group}", channel)
+    boxes, gaps = layer._process().boxes, []
+    put_gap = boxes.put_gap
+
+    def count(**where: Any) -> bool:
+        gaps.append(where)
+        return bool(put_gap(**where))
+
+    monkeypatch.setattr(boxes, "put_gap", count)
+    alone.cluster.kill("node-1")
+    alone.cluster.start("node-1")
+    assert await layer.receive(channel) == {"type": "gap"}
+    await alone.layer(1).group_send("room49", numbered(1))
+    assert await take(layer, channel, 1) == [1]
+    assert len(gaps) == 1
+
+
+@in_loop
 async def test_members_get_a_gap_if_it_is_unknown_whether_a_message_was_sent(
     starling: Starling, directory: Path
 ) -> None:
@@ -222,11 +244,27 @@ async def test_members_on_the_other_side_of_a_partition_get_a_gap(failing: Starl
     members = [(layer, await layer.new_channel()) for layer in (near, far)]
     for layer, channel in members:
         await layer.group_add("room", channel)
+    await sender.group_send("room", numbered(0))  # only a node that has sent to a group causes a gap in it
+    while await take(*members[1], 1) != [0]:
+        pass
     failing.cluster.cut("1,2", "3")
     await sender.group_send("room", numbered(1))
-    assert await take(*members[0], 1) == [1]
+    assert await take(*members[0], 2) == [0, 1]
     assert await take(*members[1], 1) == [None]
     failing.cluster.heal()
+
+
+@in_loop
+async def test_a_first_message_behind_a_partition_arrives_or_is_a_gap_after_it(failing: Starling) -> None:
+    sender, far = failing.layer(1), failing.layer(3, gap_type="gap")
+    channel = await far.new_channel()
+    await far.group_add("room", channel)
+    failing.cluster.cut("1,2", "3")
+    await sender.group_send("room", numbered(1))
+    with App(socket=failing.cluster.sockets["node-3"]) as app:
+        until(lambda: len(app.members()) == 1)
+    failing.cluster.heal()
+    assert await take(far, channel, 1) in ([1], [None])
 
 
 @in_loop

@@ -146,11 +146,15 @@ class Mailboxes:
             log.info("%s of %s channels over capacity in group %s", full, len(boxes), group)
         return DELAY * len(bodies) if behind else 0
 
-    def put_gap(self, *, group: str = "", channel: str = "") -> bool:
-        """Add a gap to the members of a group, to a channel, or to all channels. Return whether there are any."""
+    def put_gap(self, *, group: str = "", channel: str = "", spared: Iterable[str] = ()) -> bool:
+        """Add a gap to the members of a group, to a channel, or to all channels. Return whether there are any.
+
+        The members of the spared groups get none.
+        """
         with self._lock:
             names = list(self._groups.get(group, ()) if group else [channel] if channel else self._boxes)
-            boxes = [self._box(name) for name in names if "!" in name]
+            without = {name for other in spared for name in self._groups.get(other, ())}
+            boxes = [self._box(name) for name in names if "!" in name and name not in without]
             for box in boxes:
                 box.add_gap()
             _wake(boxes, time.monotonic())

@@ -5,6 +5,7 @@ import atexit
 import os
 import threading
 import time
+from collections.abc import Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
@@ -50,6 +51,7 @@ class Process:
         self._warned_at = -1.0
         link.app.subscribe(link.topic("process", link.id), on_gap=self._gap)(self._serve)
         link.app.subscribe(link.topic("flush"), on_gap=lambda: None)(self._serve)  # its sender gets the error
+        link.app._engine.registry.on_gap_of_all = self._gap_of_all
 
     async def start(self, receiving: bool = False) -> None:
         """Connect, unless that is done. Callers share an attempt, so that each waits for one timeout."""
@@ -226,9 +228,17 @@ class Process:
             elif pause := self.boxes.put_group(group, bodies, expiry):
                 self._pauses[group] = self._pauses.get(group, 0) + pause
 
-    def _gap(self, group: str = "", channel: str = "") -> None:
+    def _gap_of_all(self, busy: list[str]) -> None:
+        """Report one gap for all groups. A busy topic reports its own, after the messages that it still has."""
+        if self.link.topic("process", self.link.id) in busy:  # its gap applies to all channels
+            return
+        prefix = self.link.topic("group")
+        self._gap(spared=[topic.removeprefix(prefix) for topic in busy if topic.startswith(prefix)])
+
+    def _gap(self, group: str = "", channel: str = "", spared: Sequence[str] = ()) -> None:
         self._deliver()
-        if self.boxes.put_gap(group=group, channel=channel) and (now := time.monotonic()) > self._warned_at + 1:
+        missed = self.boxes.put_gap(group=group, channel=channel, spared=spared)
+        if missed and (now := time.monotonic()) > self._warned_at + 1:
             self._warned_at = now  # a failure affects many groups at once
             log.warning("channels of this process may have missed messages, because a node or a connection failed")
 

@@ -23,9 +23,6 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
         self._requests: deque[dict[str, Any]] = deque()  # that wait for a free handler
         self._running: set[int] = set()
         self._handlers = 64
-        self._events: deque[tuple[dict[str, Any], int]] = deque()  # that wait for credit, with their payload sizes
-        self._queued = self._unconfirmed = 0  # bytes of events
-        self._missed: set[str] = set()
 
     def connection_made(self, transport: Any) -> None:
         self._transport = transport
@@ -70,8 +67,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
         content = {"payload": r.payload, "metadata": dict(r.metadata)}
         if topic := getattr(r, "topic", ""):
             event = {"topic": topic, "origin": caller.name, "origin_id": caller.id, **content}
-            if not self._queue_event({"id": 0 if timeout is None else number, **event}, len(r.payload.data)):
-                return "overloaded", "no", {"reason": f"the queue of the application {self.name} is full"}
+            self.send(event={"id": 0 if timeout is None else number, **event})
         else:
             request = {"id": number, "method": r.method, "caller": caller.name, "caller_id": caller.id, **content}
             self._requests.append({"one_way": timeout is None, "remaining_seconds": timeout or 5, **request})
@@ -93,26 +89,10 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
             return "timed_out", "no" if waiting else "maybe", {"reason": "the handler did not reply in time"}
         return "replied" if outcome == "payload" else "app_error", "yes", {outcome: getattr(future.result(), outcome)}
 
-    def _queue_event(self, event: dict[str, Any], size: int) -> bool:
-        if event["topic"] in self._missed or self._queued + size > _limits.EVENT_BYTES:
-            self._missed.add(event["topic"])
-            return False
-        self._events.append((event, size))
-        self._queued += size + _limits.EVENT_OVERHEAD
-        self._send_waiting()
-        return True
-
     def _send_waiting(self) -> None:
         while self._requests and len(self._running) < self._handlers:
             self._running.add(self._requests[0]["id"])
             self.send(request=self._requests.popleft())
-        while self._events and self._unconfirmed + self._events[0][1] <= _limits.EVENT_BYTES:
-            event, size = self._events.popleft()
-            self._queued -= size + _limits.EVENT_OVERHEAD
-            self._unconfirmed += size
-            self.send(event=event)
-        while self._missed and not self._events:
-            self.send(event={"topic": self._missed.pop(), "gap": 1, "reason": "the queue was full"})
 
     def _on_hello(self, hello: Any) -> None:
         self.name, self._handlers = hello.application, hello.requests or self._handlers
@@ -143,10 +123,9 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
                 continue
             self.topics.add(topic)
             if r.resume:
-                self._missed.add(topic)
+                self.send(event={"topic": topic, "gap": 1, "reason": "the app was disconnected"})
         if r.id:
             self.send(registered={"id": r.id, "refused": refused})
-        self._send_waiting()
 
     def _on_start(self, start: Any) -> None:
         def ended(task: "asyncio.Task[dict[str, Any]]") -> None:
@@ -167,8 +146,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
         self._send_waiting()
 
     def _on_credit(self, credit: Any) -> None:
-        self._unconfirmed -= credit.event_bytes
-        self._send_waiting()
+        """Events need no credit here. The queues of the app limit them."""
 
     async def _call(self, start: Any) -> dict[str, Any]:
         """Carry out a call of the app. The watches that it wakes send their updates before its response."""

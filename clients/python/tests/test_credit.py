@@ -1,0 +1,82 @@
+"""Credit for each topic, and what a slow subscription costs."""
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from support import PATIENCE, ignore, until
+from test_session import UPGRADED, frames, written
+
+from starlingmesh import App, Event, _session, _topics
+from starlingmesh._packing import pack
+from starlingmesh._registry import Item, Registration, Registry
+from starlingmesh._schema import message
+from starlingmesh._session import Session
+from starlingmesh._topics import Delivery, Topics
+from starlingmesh.testing import Mesh
+
+
+def connect(**welcome: object) -> Any:
+    session = Session()
+    list(session.receive(UPGRADED + frames({"welcome": {"revision": 7, **welcome}})))
+    return SimpleNamespace(session=session)
+
+
+def batch(count: int) -> Any:
+    return message("Event")(topic="t", count=count, payload={"data": pack([b"x"] * count)})
+
+
+def credit(link: Any) -> list[tuple[str, int]]:
+    return [(c.topic, c.messages) for frame in written(link.session) for c in frame.credit.topics]
+
+
+def test_credit_shows_the_progress_within_a_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_session, "CREDIT_EVERY", -1)
+    link, topics = connect(), Topics()
+    topics.put(link, batch(3))
+    delivery = topics.take("t")
+    assert delivery
+    assert [credit(link) for _ in delivery.events(Delivery.report)] == [[], [("t", 1)], [("t", 1)]]
+    delivery.processed(None)
+    link.session.return_credit()
+    assert credit(link) == [("t", 1)]
+
+
+@pytest.mark.parametrize(
+    ("when_slow", "default", "skips"),
+    [("skip", "", True), ("", "skip", True), ("", "", False), ("wait", "skip", False)],
+)
+def test_only_a_subscription_that_skips_drops_messages_and_keeps_no_credit(
+    monkeypatch: pytest.MonkeyPatch, when_slow: str, default: str, skips: bool
+) -> None:
+    monkeypatch.setattr(_topics, "QUEUED_MAX", 0)
+    link, topics = connect(when_slow=default), Topics()
+    for _ in range(3):
+        topics.put(link, batch(2), when_slow)
+    assert credit(link) == ([("t", 2)] * 3 if skips else [])
+    assert [delivery.gap for delivery in iter(lambda: topics.take("t"), None) if delivery] == (
+        [0, 1] if skips else [0, 0, 0]
+    )
+
+
+def test_a_reconnection_asks_for_one_gap() -> None:
+    registry, session = Registry("", "", 1, (), {}), connect().session
+    for i in range(1100):
+        registry.add(Item(topic=str(i), when_slow="" if i else "skip", missed=True))
+    Registration(registry, session, False, ignore).begin()
+    sent = [frame.subscribe for frame in written(session) if frame.HasField("subscribe")]
+    assert [(len(s.add), s.when_slow, s.resume, s.more) for s in sent] == [
+        (1, "skip", True, True),
+        (1024, "", True, True),
+        (75, "", True, False),
+    ]
+
+
+def test_a_mesh_accepts_when_slow() -> None:
+    events: list[Event] = []
+    with Mesh(nodes=1) as mesh, App(socket=mesh.sockets["node-1"]) as app:
+        app.subscribe("t", on_gap=ignore, when_slow="skip")(events.append)
+        app.publish("t", timeout=PATIENCE)
+        until(lambda: events)
+        with pytest.raises(ValueError, match="when_slow"):
+            app.subscribe("u", on_gap=ignore, when_slow="drop")  # type: ignore[arg-type]
