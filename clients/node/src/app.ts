@@ -16,6 +16,7 @@ import {
   type RegistrationOptions,
   Roster,
   type StreamOptions,
+  type SubscribeOptions,
   selector,
   type Targets,
   target,
@@ -125,21 +126,25 @@ export class App {
    *
    * The promise is like that of handle(). A message that is published after it has resolved arrives, or causes a gap.
    */
-  subscribe<T = any>(
-    topic: string,
-    received: (event: Event<T>) => unknown,
-    options: { onGap: () => unknown } & RegistrationOptions,
-  ): Promise<void> {
+  subscribe<T = any>(topic: string, received: (event: Event<T>) => unknown, options: SubscribeOptions): Promise<void> {
     const onGap = options?.onGap; // JavaScript code may have omitted the options
     if (typeof onGap !== 'function') {
       throw new TypeError('subscribe needs onGap: a function that is called when messages may have been missed');
     }
     checkTimeout(options.timeout);
+    const { whenSlow } = options;
+    if (whenSlow !== undefined && whenSlow !== 'wait' && whenSlow !== 'skip') {
+      throw new TypeError(`whenSlow must be 'wait' or 'skip'; it is ${String(whenSlow)}`);
+    }
     if (this.#topics.has(topic)) throw new Error(`the topic ${topic} already has a subscription`);
-    const subscription = new Subscription(topic, received, onGap);
+    const subscription = new Subscription(topic, received, onGap, whenSlow ?? '');
     const part: Part = {
       name: `the topic ${topic}`,
       topic,
+      whenSlow: subscription.whenSlow,
+      interrupted: () => {
+        subscription.interrupted = true;
+      },
       accepted: () => this.#server.resume(subscription),
       dropped: () => {
         this.#topics.delete(topic);

@@ -24,6 +24,7 @@ export type Receive = (response: Outcome<Response>) => void;
 export class Route {
   /** Whether the sidecar accepts a batch. */
   readonly shares: boolean;
+  readonly destination: string;
   readonly metadataSize: number = 0;
   readonly #options: Record<string, unknown> = {};
 
@@ -44,7 +45,7 @@ export class Route {
     }
     for (const key in options.metadata) this.metadataSize += key.length + (options.metadata[key]?.length ?? 0);
     this.shares = shares;
-    this.call(EMPTY);
+    this.destination = destinationOf(this.call(EMPTY)) as string;
   }
 
   is(kind: Kind, name: string, contentType: string, options: Options): boolean {
@@ -61,6 +62,17 @@ export class Route {
     const targets = this.shares && !options.excludeSelf ? undefined : selector(options);
     return { case: 'abcast', value: { method, topic, targets, confirm, payload, metadata } };
   }
+}
+
+/**
+ * Returns the name of the messages that have one order with a cast or an abcast. For a cast by key that is the method,
+ * because only the sidecar knows the node.
+ */
+export function destinationOf(call: Call): string | undefined {
+  if (call.case === 'abcast') return call.value.topic ? `topic ${call.value.topic}` : `method ${call.value.method}`;
+  if (call.case !== 'cast') return undefined;
+  const { target, method } = call.value;
+  return target?.case === 'node' ? `node ${target.value}` : `method ${method}`;
 }
 
 function isData(key: string, value: unknown): value is object {

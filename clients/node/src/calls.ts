@@ -135,6 +135,17 @@ export interface RegistrationOptions extends Cancelable {
   timeout?: number;
 }
 
+export interface SubscribeOptions extends RegistrationOptions {
+  /** Called when messages may have been missed. */
+  onGap: () => unknown;
+  /**
+   * What happens if the subscription is slower than the publishers of its topic. With 'wait', they are slowed down. With
+   * 'skip', onGap is called in place of the messages that do not fit into the queue. The default is that of the sidecar,
+   * normally 'wait'.
+   */
+  whenSlow?: 'wait' | 'skip' | undefined;
+}
+
 /** The names of the options of each method. The compiler reports a name that is missing. */
 type Names<T> = Record<keyof T, true>;
 const CANCELABLE: Names<Cancelable> = { signal: true };

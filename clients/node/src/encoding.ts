@@ -88,8 +88,14 @@ class Writer {
 }
 
 /** Returns a SessionRequest with one Credit, and its length before it. */
-export function encodeCredit(eventBytes: number): Buffer {
-  const w = new Writer(16);
+export function encodeCredit(eventBytes: number, topics: ReadonlyMap<string, number>): Buffer {
+  const w = new Writer(128);
+  for (const [topic, messages] of topics) {
+    const before = w.size;
+    w.number(2, messages);
+    w.text(1, topic);
+    w.enclose(2, before); // Credit.topics
+  }
   w.number(1, eventBytes);
   w.enclose(6, 0); // ClientFrame.credit
   w.enclose(1, 0);

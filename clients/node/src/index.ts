@@ -15,6 +15,7 @@ export type {
   RegistrationOptions,
   RollingOptions,
   StreamOptions,
+  SubscribeOptions,
   Targets,
   WaitOptions,
 } from './calls.js';

@@ -5,8 +5,8 @@
  * also the frames of dropped messages stay for long.
  */
 
+import type { Credit } from './credit.js';
 import type { Event as EventFrame } from './gen/starling/v1/calls_pb.js';
-import type { Account, Ledger } from './ledger.js';
 import { Unpacker } from './packing.js';
 import { Event, Payload } from './types.js';
 import type { Outcome } from './waiting.js';
@@ -21,11 +21,13 @@ type Header = Pick<EventFrame, 'topic' | 'origin' | 'originId'> & { contentType:
 
 /** What the messages of one session share. */
 export class Source {
+  /** The default of the sidecar. */
+  whenSlow = '';
   #last: Header | undefined;
 
   constructor(
-    readonly processed: (id: number, bytes: number, outcome: Outcome) => void,
-    readonly ledger: Ledger,
+    readonly confirm: (id: number, outcome: Outcome) => void,
+    readonly credit: Credit,
   ) {}
 
   /** Returns the header of a message. Consecutive messages mostly have the same one. */
@@ -47,7 +49,7 @@ export class Message {
   readonly count: number;
   readonly #id: number;
   #unpacker: Unpacker | undefined;
-  #account: Account | undefined;
+  #credited = 0; // messages
   readonly #packed: boolean;
   readonly #source: Source;
   readonly #header: Header;
@@ -100,15 +102,27 @@ export class Message {
     return typeof this.#data === 'string' ? Buffer.from(this.#data, 'latin1') : this.#data;
   }
 
-  /** Counts it in the ledger, unless its sender waits: such a message cannot be dropped. */
-  queued(): void {
-    const bytes = this.#data.length;
-    if (bytes && !this.awaited) this.#account = this.#source.ledger.queued(this.#header.topic, bytes);
+  /** Returns whether a subscription with this option keeps the credit until it has processed the message. */
+  waitsFor(whenSlow: string): boolean {
+    return (whenSlow || this.#source.whenSlow) !== 'skip';
+  }
+
+  /** Whether the sidecar limits the messages of each topic that have no credit. */
+  get limited(): boolean {
+    return this.#source.credit.byTopic;
+  }
+
+  /** Returns the credit for the first messages, by default for all. The bytes count with the last one. */
+  credit(messages = this.count): void {
+    if (messages <= this.#credited) return;
+    const bytes = messages === this.count ? this.#data.length : 0;
+    this.#source.credit.add(this.#header.topic, messages - this.#credited, bytes);
+    this.#credited = messages;
   }
 
   /** It must be called exactly once. */
   processed(outcome: Outcome): void {
-    const bytes = this.#data.length;
-    this.#source.processed(this.#id, this.#account?.processed(bytes) ?? bytes, outcome);
+    if (this.#id) this.#source.confirm(this.#id, outcome);
+    this.credit();
   }
 }

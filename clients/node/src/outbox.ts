@@ -1,10 +1,11 @@
 /**
  * The calls of an application, from the moment they are made until the sidecar has ended them.
  *
- * A call waits here while there is no connection, and while the sidecar has as many open calls as it allows.
+ * A call waits here while there is no connection, and while the sidecar has as many open calls as it allows. The
+ * messages of each destination have a lane and a window of their own, so that a slow one delays nothing else.
  */
 
-import type { Batch } from './batch.js';
+import { type Batch, destinationOf } from './batch.js';
 import { CALL_MAX, DEFAULT_TIMEOUT, duration } from './calls.js';
 import { type Call, type Callback, failure, type Response, type Session } from './session.js';
 import type { StarlingError } from './types.js';
@@ -17,13 +18,25 @@ export const AWAIT_MAX = 3_600_000;
 const GRACE = 1000;
 
 /**
- * Limits of the batches that the sidecar has not accepted yet. If they are too small, a publisher waits for round trips.
- * If they are too large, the processes of a node together exceed api.calls_max. A single message can be larger.
+ * Limits of the batches of one destination that the sidecar has not accepted yet. The last one can exceed the bytes. If
+ * they are too small, a publisher waits for round trips.
  */
-const WINDOW = { first: 8, most: 32, bytes: 128 << 10 };
+const WINDOW = { calls: 128, bytes: 256 << 10 };
 
-/** The same since revision 4 of the API. Such a sidecar lets a message wait, and does not refuse it. */
-const WIDE_WINDOW = { messages: 256, bytes: 1 << 20 };
+/** The same for writes. If it is too large, the processes of a node together exceed api.calls_max. */
+const WRITE_WINDOW = { calls: 32, bytes: 128 << 10 };
+
+/**
+ * The same for all destinations together. If it is too large, the sidecar stops reading the session, and so gets no calls,
+ * replies and credit. Before revision 7, it stops earlier. A small batch of an idle destination ignores the bytes.
+ */
+const SESSION = { calls: 4096, bytes: 10 << 20, oldBytes: 2 << 20, small: 4 << 10 };
+
+/**
+ * How many bytes of one destination can wait for confirmations, and what a message counts at least. That leaves room for
+ * other calls. They are not in the window, because their confirmations can depend on further messages.
+ */
+const CONFIRMING = { bytes: 4 << 20, least: 16 << 10 };
 
 /** For this many milliseconds after a refusal, messages are sent one by one, so that none overtakes a refused one. */
 const CAREFUL = 10_000;
@@ -36,7 +49,7 @@ const LARGE = 8 << 10;
 
 const UNSEALED: Call = { case: 'cast', value: {} };
 
-const MESSAGES = new Set<Call['case']>(['cast', 'abcast', 'putEntry', 'addToEntry', 'holdEntry', 'deleteEntry']);
+const WRITES = new Set<Call['case']>(['putEntry', 'addToEntry', 'holdEntry', 'deleteEntry']);
 const QUERIES = new Set<Call['case']>(['listMembers', 'getOwner', 'getStatus']); // they never count as open calls
 const STREAMS = new Set<Call['case']>(['watchMembers', 'watchEntries', 'lead']);
 
@@ -52,11 +65,20 @@ export interface Line {
 
 /** Calls that are sent in the order in which they were made. */
 class Lane extends Queue<Operation> {
-  /** When a call was last sent or completed. */
-  movedAt = -Infinity;
+  /** The calls that the sidecar has and that wait for no confirmations, and their bytes. */
+  open = 0;
+  openBytes = 0;
+  /** The bytes of those that do. */
+  confirming = 0;
+  refusedAt = -Infinity;
   /** Set during the pause after a refusal. */
   resume: Stop | undefined;
   pause = backoff(5, 200);
+
+  /** Only a lane of messages has a destination. */
+  constructor(readonly destination?: string) {
+    super();
+  }
 }
 
 interface Operation {
@@ -69,7 +91,7 @@ interface Operation {
   readonly madeAt: number;
   readonly lane: Lane;
   readonly timeout: number;
-  /** A message without a timeout of the caller waits as long as the messages before it make progress. */
+  /** A message without a timeout of the caller waits as long as the sidecar shows signs of life. */
   readonly patient: boolean;
   /** It waits for the response to this change of the registration, so that it reaches a new handler or subscription. */
   readonly change: number;
@@ -77,30 +99,37 @@ interface Operation {
   receive: ((response: Outcome<Response>) => void) | undefined; // undefined after the end
   link: Link<Operation> | undefined; // set while it waits
   cancel: Stop | undefined; // set while the sidecar has it
+  canceled: boolean; // its timeout has passed, and it waits for the response to that
   refusal: Outcome<Response> | undefined;
   stopTimer: Stop;
   stopListening: Stop;
 }
 
 export class Outbox {
-  readonly #messages = new Lane();
+  readonly #writes = new Lane();
   readonly #calls = new Lane();
   readonly #queries = new Lane();
-  readonly #lanes = [this.#queries, this.#messages, this.#calls];
+  readonly #lanes = new Map<string, Lane>(); // by destination, while they have messages
+  readonly #ready = new Set<Lane>(); // they have calls that do not wait for their own window
+  #newest: Operation | undefined; // the last batch
   #lastNumber = 0;
   #open = 0; // calls that count for the limit of the sidecar
   #streams = 0; // those of them that stay open
-  #window = WINDOW.first;
-  #unaccepted = 0; // messages
+  #unaccepted = 0; // batches
   #unacceptedBytes = 0;
-  #refusedAt = -Infinity;
+  #movedAt = -Infinity; // when the sidecar last ended a message or a write
   #gathering = false; // the last batch is sent after the code that is running now
 
   constructor(private readonly line: Line) {}
 
-  /** Whether the sidecar has accepted all messages. */
+  /** Whether the sidecar has accepted all messages and writes. */
   get flushed(): boolean {
-    return !this.#messages.size && !this.#unaccepted;
+    return [this.#writes, ...this.#lanes.values()].every(lane => !lane.size && !lane.open);
+  }
+
+  /** When the sidecar last accepted a message or a write, or reported that messages wait. */
+  get aliveAt(): number {
+    return Math.max(this.#movedAt, this.line.session?.waitingAt ?? -Infinity);
   }
 
   /** Makes a call, and passes each response or an error to receive. The returned function cancels the call. */
@@ -111,33 +140,34 @@ export class Outbox {
     receive: (response: Outcome<Response>) => void,
   ): Stop {
     signal?.throwIfAborted();
+    if (this.#gathering) this.send(); // they were made earlier
     const op = this.#create(call, timeout, signal, receive, undefined, this.line.changes.requested);
     op.link = op.lane.add(op);
-    if (this.#gathering && op.lane !== this.#messages) this.#sendLane(this.#messages); // they were made earlier
     this.#sendLane(op.lane);
     return () => this.#end(op);
   }
 
   /** Like submit(). Behind other messages, it waits for those that the running code sends next. */
   submitBatch(batch: Batch, timeout: number | undefined, signal: AbortSignal | undefined): void {
-    const lane = this.#messages;
-    const op = this.#create(UNSEALED, timeout, signal, batch.receive, batch, this.line.changes.requested);
     // Small batches are written together.
-    if (lane.last?.item.batch && lane.last.item.batch.size > LARGE) this.#sendLane(lane);
-    op.link = lane.add(op);
-    if (!this.#unaccepted) return this.#sendLane(lane);
+    if (this.#newest?.link && (this.#newest.batch?.size ?? 0) > LARGE) this.#sendLane(this.#newest.lane);
+    const op = this.#create(UNSEALED, timeout, signal, batch.receive, batch, this.line.changes.requested);
+    op.link = op.lane.add(op);
+    this.#newest = op;
+    if (!this.#unaccepted) return this.#sendLane(op.lane);
+    this.#ready.add(op.lane);
     if (this.#gathering) return;
     this.#gathering = true;
     process.nextTick(() => {
       this.#gathering = false;
-      this.line.session?.together(() => this.#sendLane(lane));
+      this.line.session?.together(() => this.send());
     });
   }
 
   /** Returns whether a new message can share the place and the timeout of a batch. */
   join(batch: Batch): boolean {
-    const op = this.#messages.last?.item;
-    if (op?.batch !== batch || op.change !== this.line.changes.requested) return false;
+    const op = this.#newest;
+    if (op?.batch !== batch || !op.link || op.link.next || op.change !== this.line.changes.requested) return false;
     if (op.timeout === Infinity) return true;
     const now = performance.now();
     if (now > op.madeAt + op.timeout / 100) return false; // the timeout of the first message would be much longer
@@ -147,12 +177,12 @@ export class Outbox {
 
   /** Sends the calls that can be sent now. */
   send(): void {
-    for (const lane of this.#lanes) this.#sendLane(lane);
+    if (this.#ready.size) for (const lane of [...this.#ready]) this.#sendLane(lane);
   }
 
   /** Ends all calls that have not been sent. */
   fail(error: Outcome<never>): void {
-    for (const lane of this.#lanes) {
+    for (const lane of [this.#queries, this.#writes, this.#calls, ...this.#lanes.values()]) {
       lane.resume?.();
       lane.resume = undefined;
       while (lane.first) this.#end(lane.first.item, error);
@@ -167,8 +197,8 @@ export class Outbox {
     batch: Batch | undefined,
     change: number,
   ): Operation {
-    const lane = MESSAGES.has(call.case) ? this.#messages : QUERIES.has(call.case) ? this.#queries : this.#calls;
-    const patient = timeout === undefined && lane === this.#messages;
+    const lane = this.#laneOf(call, batch);
+    const patient = timeout === undefined && lane !== this.#calls && lane !== this.#queries;
     timeout = (timeout ?? 0) >= FOREVER ? Infinity : (timeout ?? DEFAULT_TIMEOUT);
     const madeAt = performance.now();
     const op: Operation = {
@@ -185,11 +215,29 @@ export class Outbox {
       receive,
       link: undefined,
       cancel: undefined,
+      canceled: false,
       refusal: undefined,
       stopTimer: after(timeout, () => this.#expire(op)),
       stopListening: signal ? onAbort(signal, () => this.#end(op, () => signal.throwIfAborted() as never)) : nothing,
     };
     return op;
+  }
+
+  #laneOf(call: Call, batch: Batch | undefined): Lane {
+    const destination = batch ? batch.route.destination : destinationOf(call);
+    if (destination === undefined) {
+      return WRITES.has(call.case) ? this.#writes : QUERIES.has(call.case) ? this.#queries : this.#calls;
+    }
+    const lane = this.#lanes.get(destination) ?? new Lane(destination);
+    this.#lanes.set(destination, lane);
+    return lane;
+  }
+
+  /** Notes that a call has left a lane. */
+  #changed(lane: Lane): void {
+    if (lane.size) return void this.#ready.add(lane);
+    this.#ready.delete(lane);
+    if (lane.destination !== undefined && !lane.open && !lane.confirming) this.#lanes.delete(lane.destination);
   }
 
   /** Puts the first messages of a batch before it, if the sidecar does not accept it whole. Returns whether it was so. */
@@ -206,7 +254,11 @@ export class Outbox {
     while (lane.first && !lane.resume) {
       const op = lane.first.item;
       const { session, changes } = this.line;
-      if (!session || session.congested || op.change > changes.settled || !this.#hasRoom(op, session)) return;
+      if (session && !this.#fitsWindow(op, session)) break;
+      if (!session || session.congested || op.change > changes.settled || !this.#fitsSession(op, session)) {
+        return void this.#ready.add(lane);
+      }
+      this.#ready.delete(lane); // it comes last in the next turn
       if (this.#split(op, session)) continue;
       lane.shift();
       op.link = undefined;
@@ -218,21 +270,28 @@ export class Outbox {
         });
       }
     }
+    this.#ready.delete(lane);
   }
 
-  #hasRoom({ call, lane, batch }: Operation, { callsMax, node }: Session): boolean {
+  #fitsWindow({ call, lane }: Operation, { node }: Session): boolean {
+    if (lane === this.#queries || lane === this.#calls) return true;
+    if (isConfirmed(call) && lane.confirming >= CONFIRMING.bytes) return false;
+    if (!lane.open) return true;
+    if (performance.now() < lane.refusedAt + CAREFUL) return false;
+    // An older sidecar may refuse a message and accept the next one.
+    if (lane !== this.#writes && node.revision < 4) return false;
+    const { calls, bytes } = lane === this.#writes ? WRITE_WINDOW : WINDOW;
+    return lane.open < calls && lane.openBytes < bytes;
+  }
+
+  #fitsSession({ lane, batch }: Operation, { callsMax, isolates }: Session): boolean {
     if (lane === this.#queries) return true;
-    if (this.#open >= callsMax && this.#streams < callsMax) return false; // waiting for streams would never end
-    if (lane === this.#calls) return true;
-    if (performance.now() < this.#refusedAt + CAREFUL && this.#unaccepted) return false;
-    if (batch && node.revision >= 4) {
-      return (
-        this.#unaccepted < Math.min(WIDE_WINDOW.messages, callsMax / 2) && this.#unacceptedBytes < WIDE_WINDOW.bytes
-      );
-    }
-    // An older sidecar may refuse this message and accept the next one. That must not happen to those with noWait.
-    if (batch && !batch.receivers.length) return !this.#unaccepted;
-    return isConfirmed(call) || (this.#unaccepted < this.#window && this.#unacceptedBytes < WINDOW.bytes);
+    const counts = !batch || !isolates;
+    if (counts && this.#open >= callsMax && this.#streams < callsMax) return false; // waiting for streams would never end
+    if (!batch) return true;
+    if (this.#unaccepted >= (isolates ? SESSION.calls : callsMax / 2)) return false;
+    if (!lane.open && batch.size <= SESSION.small) return true;
+    return this.#unacceptedBytes < (isolates ? SESSION.bytes : SESSION.oldBytes);
   }
 
   #start(op: Operation, session: Session): void {
@@ -243,25 +302,30 @@ export class Outbox {
     if (op.patient) op.deadline = now + op.timeout;
     const rolling = call.value && 'rolling' in call.value && call.value.rolling;
     if (rolling) op.deadline = now + (rolling.totalTimeout ? Number.parseInt(rolling.totalTimeout, 10) : Infinity);
-    if (!op.refusal) lane.movedAt = now;
-    const open = Number(lane !== this.#queries);
+    const open = Number(lane !== this.#queries && !(op.batch && session.isolates));
     const stream = Number(STREAMS.has(call.case));
-    const message = Number(lane === this.#messages && !isConfirmed(call));
     const count = (sign: number) => {
       this.#open += sign * open;
       this.#streams += sign * stream;
-      this.#unaccepted += sign * message;
-      this.#unacceptedBytes += sign * message * size;
+      if (isConfirmed(call)) {
+        lane.confirming += sign * Math.max(size, CONFIRMING.least);
+        return;
+      }
+      lane.open += sign;
+      lane.openBytes += sign * size;
+      if (!op.batch) return;
+      this.#unaccepted += sign;
+      this.#unacceptedBytes += sign * size;
     };
     const respond: Callback = (response, end) => {
       if (end === undefined) return op.receive?.(response);
       count(-1); // also after a cancellation, the sidecar counts the call until now
       op.cancel = undefined;
-      if (BUSY.has(end) && !stream) return this.#refused(op, response, deadline);
-      lane.movedAt = performance.now();
+      if (BUSY.has(end) && !stream && op.receive && !op.canceled) return this.#refused(op, response, deadline);
+      if (op.batch || lane === this.#writes) this.#movedAt = performance.now();
       if (op.refusal) lane.pause = backoff(5, 200);
-      if (message) this.#window = Math.min(this.#window + 1 / this.#window, WINDOW.most);
-      this.#end(op, response);
+      if (op.receive) this.#end(op, response);
+      else this.#changed(lane);
     };
     const { id, size } = session.start(rolling ? call : limit(call, op.deadline - now), respond, op.batch?.count);
     count(1);
@@ -271,8 +335,7 @@ export class Outbox {
   /** Puts a call back to its place, and pauses its lane. */
   #refused(op: Operation, refusal: Outcome<Response>, deadline: number): void {
     const { lane } = op;
-    if (lane === this.#messages) [this.#refusedAt, this.#window] = [performance.now(), 1];
-    if (!op.receive) return;
+    lane.refusedAt = performance.now();
     op.refusal = refusal;
     op.deadline = deadline;
     let next = lane.first;
@@ -287,8 +350,15 @@ export class Outbox {
   #expire(op: Operation): void {
     let end = op.deadline;
     // The sidecar can delay a message as well.
-    if (op.patient && !(op.cancel && isConfirmed(op.call))) end = Math.max(end, op.lane.movedAt + op.timeout);
-    if (op.cancel) end = Math.max(end, op.deadline) + GRACE;
+    if (op.patient && !(op.cancel && isConfirmed(op.call))) end = Math.max(end, this.aliveAt + op.timeout);
+    if (op.cancel && op.batch && !op.canceled && end <= performance.now()) {
+      op.canceled = true; // the response shows whether the message was sent
+      op.cancel();
+      op.stopTimer = after(GRACE, () => this.#expire(op));
+      return;
+    }
+    if (op.canceled) end = -Infinity;
+    else if (op.cancel && !op.batch) end += GRACE;
     const left = end - performance.now();
     if (left > 0) op.stopTimer = after(left, () => this.#expire(op));
     else if (op.cancel) this.#end(op, failure('NO_RESPONSE', 'the sidecar did not respond in time', 'maybe'));
@@ -312,8 +382,11 @@ export class Outbox {
     op.receive = undefined;
     op.stopTimer();
     op.stopListening();
-    op.cancel?.();
+    if (!op.canceled) op.cancel?.();
     if (op.link) op.lane.remove(op.link);
+    op.link = undefined;
+    if (op === this.#newest) this.#newest = undefined;
+    this.#changed(op.lane);
     if (outcome) receive(outcome);
   }
 }

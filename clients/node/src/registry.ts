@@ -12,10 +12,13 @@ import { after, backoff, nothing, Occasion, type Stop } from './waiting.js';
 /** What takes effect or is refused together, for example a method with its group. */
 export interface Part extends Partial<Omit<Registration, 'topics'>> {
   readonly topic?: string;
+  readonly whenSlow?: string;
   /** For the log, for example "the topic prices". */
   readonly name: string;
   /** Called each time that the part takes effect in a session. */
   readonly accepted?: () => void;
+  /** Called when a topic could not be resumed. The sidecar reports no gap when it takes effect later. */
+  readonly interrupted?: () => void;
   /** Called when the part was removed because the sidecar refused it. */
   readonly dropped?: () => void;
 }
@@ -165,17 +168,24 @@ export class Registry {
     // Such a name could make the whole frame invalid.
     const invalid = new StarlingError('BAD_REQUEST', `a topic must be text of at most ${NAME_MAX} bytes`);
     for (const part of added) if (!isName(part.topic)) this.#refused(part, invalid);
-    for (const resume of [true, false]) {
-      const selected = added.filter(part => isName(part.topic) && Boolean(this.#parts.get(part)?.resumes) === resume);
-      for (const chunk of chunks(selected)) {
-        const parts = chunk.filter(part => this.#parts.has(part));
-        const refused = await session.subscribe({ add: parts.map(part => part.topic as string), resume });
-        this.#check(session);
-        for (const part of parts) {
-          const refusal = refused.get(part.topic as string);
-          if (refusal) this.#refused(part, refusal);
-          else this.#accepted(part);
-        }
+    const frames = [true, false].flatMap(resume =>
+      ['', 'wait', 'skip'].flatMap(whenSlow => {
+        const alike = added.filter(
+          part =>
+            isName(part.topic) && part.whenSlow === whenSlow && Boolean(this.#parts.get(part)?.resumes) === resume,
+        );
+        return [...chunks(alike)].map(chunk => ({ chunk, resume, whenSlow }));
+      }),
+    );
+    for (const [i, { chunk, resume, whenSlow }] of frames.entries()) {
+      const parts = chunk.filter(part => this.#parts.has(part));
+      const add = parts.map(part => part.topic as string);
+      const refused = await session.subscribe({ add, resume, whenSlow, more: frames[i + 1]?.resume ?? false });
+      this.#check(session);
+      for (const part of parts) {
+        const refusal = refused.get(part.topic as string);
+        if (refusal) this.#refused(part, refusal);
+        else this.#accepted(part);
       }
     }
     this.#check(session);
@@ -221,6 +231,8 @@ export class Registry {
     if (!state) return;
     if (!state.refusal) this.log.error(`starling: the sidecar refused ${part.name.slice(0, 300)}: ${refusal.message}`);
     state.refusal = refusal;
+    if (state.resumes) part.interrupted?.();
+    state.resumes = false; // otherwise each further attempt would cause a gap in all topics
     if (state.kept) return void this.#pending.add(part);
     this.#parts.delete(part);
     part.dropped?.();

@@ -10,13 +10,21 @@ import { BYTES, type Logger, Payload, Results, StarlingError } from './types.js'
 import { nothing, Occasion, type Outcome, type Stop, within } from './waiting.js';
 
 /**
- * Limits of the messages with noWait that the sidecar has not accepted, in bytes. Above `full`, the promise of a further
- * one waits until they have `resume`. Above `most`, it is refused. A batch counts `batch` in addition to its content.
+ * Limits of the messages with noWait that the sidecar has not accepted, in bytes. Above `full` for one destination, the
+ * promise of a further one waits until they have `resume`. Above `crowded` for all destinations, it waits until those of
+ * its own are accepted. Above `most`, it is refused. A batch counts `batch` in addition to its content.
  */
-const WAITING = { resume: 1 << 20, full: 2 << 20, most: 64 << 20, batch: 1024 };
+const WAITING = { resume: 1 << 20, full: 2 << 20, crowded: 32 << 20, most: 64 << 20, batch: 1024 };
 
-/** Without a timeout, a wait ends when the sidecar has ended no batch for this many milliseconds. */
+/** Without a timeout, a wait ends when the sidecar has shown no sign of life for this many milliseconds. */
 const PATIENCE = 10_000;
+
+/** The messages with noWait of one destination. */
+interface Backlog {
+  size: number;
+  /** Shared by the callers that wait without options. */
+  room?: Promise<unknown> | undefined;
+}
 
 const NO_RESULTS = Object.freeze(new Results([])) as Results;
 const AT_ONCE = { cast: Promise.resolve(), abcast: Promise.resolve(NO_RESULTS) };
@@ -29,7 +37,7 @@ export class Sender implements Owner {
   #route: Route | undefined;
   // The rest is about messages with noWait.
   #size = 0;
-  #room: Promise<unknown> | undefined; // shared by the callers that wait without options
+  readonly #backlogs = new Map<string, Backlog>();
   #failure: StarlingError | undefined; // the first one since it was last thrown
   #failed = 0;
   #unlogged = 0;
@@ -73,7 +81,7 @@ export class Sender implements Owner {
 
   split(part: Batch): void {
     this.#open.add(part);
-    if (!part.receivers.length) this.#size += weight(part.route);
+    if (!part.receivers.length) this.#count(part.route, weight(part.route));
   }
 
   ended(batch: Batch, response: Outcome<Response>): void {
@@ -81,7 +89,7 @@ export class Sender implements Owner {
     if (batch === this.#last) this.#last = undefined;
     this.#progress.happen();
     if (batch.receivers.length) return;
-    this.#size -= batch.size + weight(batch.route);
+    this.#count(batch.route, -batch.size - weight(batch.route));
     if (!this.#size) this.#stopWatchingExit();
     try {
       response();
@@ -103,14 +111,29 @@ export class Sender implements Owner {
       const message = `the payload has ${data.length} bytes; the maximum is ${most} (api.message_max)`;
       throw new StarlingError('PAYLOAD_TOO_LARGE', message);
     }
-    if (this.#size > WAITING.most) {
+    if (this.#size > WAITING.most && this.#isRefused(route)) {
       const message = `nothing was sent, because ${WAITING.most >> 20} MiB of messages wait; await each call with noWait`;
       throw new StarlingError('CASTS_TOO_FAST', message);
     }
     if (!this.#size) this.#stopWatchingExit = onExit(this.#exiting);
     this.#add(route, data, options);
     const result = kind === 'cast' ? AT_ONCE.cast : AT_ONCE.abcast;
-    return this.#size > WAITING.full ? this.#waitForRoom(result, options) : result;
+    const backlog = this.#size > WAITING.full && this.#backlogs.get(route.destination);
+    const waits = backlog && (backlog.size > WAITING.full || this.#size > WAITING.crowded);
+    return waits ? this.#waitForRoom(backlog, result, options) : result;
+  }
+
+  /** A destination with few messages is not refused because of another one, up to twice the limit. */
+  #isRefused({ destination }: Route): boolean {
+    return (this.#backlogs.get(destination)?.size ?? 0) > WAITING.resume || this.#size > 2 * WAITING.most;
+  }
+
+  #count({ destination }: Route, bytes: number): void {
+    const backlog = this.#backlogs.get(destination);
+    this.#size += bytes;
+    if (!backlog) return void this.#backlogs.set(destination, { size: bytes });
+    backlog.size += bytes;
+    if (!backlog.size) this.#backlogs.delete(destination);
   }
 
   /** Adds a message to the last batch if that still waits, and otherwise to a new one. */
@@ -123,7 +146,7 @@ export class Sender implements Owner {
       : new Batch(route, ++this.#lastNumber, this, last && !fits && last.count > 1 ? 2 * last.size : 0);
     const size = batch.add(data);
     if (receive) batch.receivers.push(receive);
-    else this.#size += joins ? size : size + weight(route);
+    else this.#count(route, joins ? size : size + weight(route));
     if (joins) return;
     this.#open.add(batch);
     this.#last = batch;
@@ -132,28 +155,33 @@ export class Sender implements Owner {
   }
 
   /** The message is sent also after a timeout. So a caller that ignores the promise misses no error. */
-  #waitForRoom(result: Promise<unknown>, { timeout, signal }: AbcastOptions): Promise<unknown> {
+  #waitForRoom(backlog: Backlog, result: Promise<unknown>, { timeout, signal }: AbcastOptions): Promise<unknown> {
+    const hasRoom = () => backlog.size <= (this.#size > WAITING.crowded ? 0 : WAITING.resume);
     const wait = () => {
-      const room = this.#until(() => this.#size <= WAITING.resume, timeout, signal).then(() => result);
+      const room = this.#until(hasRoom, timeout, signal).then(() => result);
       room.catch(nothing);
       return room;
     };
     if (timeout !== undefined || signal) return wait();
-    if (!this.#room) {
+    if (!backlog.room) {
       const forget = () => {
-        this.#room = undefined;
+        backlog.room = undefined;
       };
-      this.#room = wait();
-      this.#room.then(forget, forget);
+      backlog.room = wait();
+      backlog.room.then(forget, forget);
     }
-    return this.#room;
+    return backlog.room;
   }
 
   async #until(condition: () => boolean, timeout: number | undefined, signal: AbortSignal | undefined): Promise<void> {
     const deadline = timeout === undefined ? undefined : performance.now() + timeout;
+    const began = performance.now();
     while (!condition()) {
-      const left = deadline === undefined ? PATIENCE : deadline - performance.now();
-      if (left > 0 && (await within(this.#progress.next, left, signal))) continue;
+      const left = (deadline ?? Math.max(began, this.outbox.aliveAt) + PATIENCE) - performance.now();
+      if (left > 0) {
+        await within(this.#progress.next, left, signal);
+        continue;
+      }
       const { session, why } = this.line;
       const { code, message } = session ? { code: 'NO_RESPONSE', message: 'the sidecar does not accept them' } : why;
       throw new StarlingError(code, `the messages still wait: ${message}`, 'maybe');

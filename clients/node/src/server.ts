@@ -10,8 +10,8 @@ import { nothing, Occasion, type Outcome, Queue } from './waiting.js';
 export type Handler<T = any> = (request: Request<T>) => unknown;
 
 /**
- * The memory for messages that wait for subscriptions, in bytes. The sidecar limits only their payloads, which is no limit
- * for tiny messages. If it is too small, a burst causes a gap.
+ * The memory for messages that wait for subscriptions, in bytes. If it is too small, a burst causes a gap. It does not
+ * apply to a subscription that waits, because the window of the sidecar limits that one.
  */
 const WAITING_MAX = 32 << 20;
 
@@ -35,6 +35,8 @@ export class Subscription<T = any> {
     readonly topic: string,
     readonly received: (event: Event<T>) => unknown,
     readonly onGap: () => unknown,
+    /** Empty selects the default of the sidecar. */
+    readonly whenSlow: string,
   ) {}
 }
 
@@ -75,10 +77,17 @@ export class Server implements Receiver {
   }
 
   event(topic: string, message: Message | undefined): void {
+    if (!topic && !message) {
+      for (const subscription of this.subscriptions.values()) this.#add(subscription, GAP);
+      return;
+    }
     const subscription = this.subscriptions.get(topic);
     if (!subscription) return message?.processed(notSubscribed);
     this.resume(subscription);
     if (!message) return this.#add(subscription, GAP);
+    const waits = message.waitsFor(subscription.whenSlow);
+    if (!waits) message.credit();
+    if (waits && message.limited) return this.#add(subscription, message);
     const full = this.#size > WAITING_MAX && subscription.size > WAITING_MAX / this.#working;
     // The sidecar limits the number of messages whose senders wait.
     if (message.awaited || !(full || subscription.overflowed)) return this.#add(subscription, message);
@@ -106,7 +115,6 @@ export class Server implements Receiver {
   #add(subscription: Subscription, item: Message | typeof GAP): void {
     if (item === GAP && subscription.waiting.last?.item === GAP) return;
     subscription.waiting.add(item);
-    if (item !== GAP) item.queued();
     this.#count(subscription, item, 1);
     if (!subscription.working) void this.#work(subscription);
     else if (item !== GAP) item.detach();
@@ -147,6 +155,7 @@ export class Server implements Receiver {
           outcome = this.#failed(name, error);
         }
         if (performance.now() - began < TURN) continue;
+        item.credit(i + 1); // so that a slow subscription does not seem to hang within a batch
         await nextTurn();
         began = performance.now();
       }

@@ -8,8 +8,9 @@
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import { Credit } from './credit.js';
 import { decodeFrames } from './decoding.js';
-import { encodeCredit, encodeMessage } from './encoding.js';
+import { encodeMessage } from './encoding.js';
 import type { Event as EventFrame, ReplySchema, Request as RequestFrame } from './gen/starling/v1/calls_pb.js';
 import {
   type CallDone,
@@ -24,7 +25,6 @@ import {
   SessionRequestSchema,
   type StartCallSchema,
 } from './gen/starling/v1/session_pb.js';
-import { Ledger } from './ledger.js';
 import { Message, Source } from './message.js';
 import { Unpacker } from './packing.js';
 import { AppError, type Executed, type Node, Payload, Request, StarlingError } from './types.js';
@@ -45,12 +45,6 @@ const OVERHEAD = 1 << 20;
 
 /** How many bytes of payloads the sidecar may send before subscriptions have processed them. Its own limit can be lower. */
 const EVENT_BYTES = 16 << 20;
-
-/**
- * Credit of up to this multiple of what can be kept waits a moment for more, because each frame wakes the sidecar. If it
- * waits longer, it delays an event that needs all of the sidecar's window.
- */
-const CREDIT_WAITS = { factor: 8, milliseconds: 20 };
 
 /** The code and the message of an error are cut to this length, because a much too large reply would end the session. */
 const ERROR_MAX = 64 << 10;
@@ -77,15 +71,23 @@ export type Registration = Required<
   Pick<MessageInitShape<typeof RegisterSchema>, 'methods' | 'topics' | 'groups' | 'tags'>
 >;
 
+/** The fields of Subscribe. */
+export interface TopicChange {
+  add?: string[];
+  remove?: string[];
+  resume?: boolean;
+  more?: boolean;
+  whenSlow?: string;
+}
+
 /** Receives each response to a call. With the last one, end is the error code, or empty. */
 export type Callback = (response: Outcome<Response>, end?: string) => void;
 
 /** Reacts to what the sidecar sends without being asked. */
 export interface Receiver {
-  readonly subscriptions?: ReadonlyMap<string, unknown>;
   /** Serves a request. It must call reply exactly once after it has returned, also after the caller gave up. */
   request(request: Request, reply: (outcome: Outcome) => void): void;
-  /** Processes a message or a batch, or a gap if there is none. */
+  /** Processes a message or a batch, or a gap if there is none. A gap without a topic applies to all topics. */
   event(topic: string, message: Message | undefined): void;
 }
 
@@ -106,6 +108,8 @@ export class Session {
   callsMax = Infinity;
   /** How many bytes a batch can have. */
   batchBytes = 0;
+  /** When the sidecar last reported that messages wait. */
+  waitingAt = -Infinity;
   #chunks: Buffer[] = [];
   #size = 0; // of all chunks
   #needed = 0; // no message is complete before this size
@@ -116,15 +120,11 @@ export class Session {
   /** Each call of a function starts a request, and returns whether there is another one. A batch has many. */
   readonly #backlog = new Queue<() => boolean>();
   #lastId = 0;
-  #credit = 0; // bytes of processed events that the sidecar does not know yet
-  #creditKept = 0; // so much credit can wait
-  #creditTimer: NodeJS.Timeout | undefined;
   #ended: Outcome<never> | undefined;
-  readonly #ledger = new Ledger(
-    () => this.receiver.subscriptions?.size ?? 0,
-    bytes => this.#returnCredit(bytes),
-  );
-  readonly #messages = new Source((id, bytes, outcome) => this.#processed(id, bytes, outcome), this.#ledger);
+  readonly #credit = new Credit(frame => {
+    if (!this.#ended) this.transport.write(frame);
+  });
+  readonly #messages = new Source((id, outcome) => this.#confirm(id, outcome), this.#credit);
   #welcomed = (_: boolean) => {};
 
   constructor(
@@ -144,9 +144,14 @@ export class Session {
     return this.node.revision >= 4;
   }
 
+  /** Whether the sidecar keeps the topics apart, see Hello.isolation. */
+  get isolates(): boolean {
+    return this.node.revision >= 7;
+  }
+
   /** Resolves to true when the sidecar has described itself, and to false if the session ends before that. */
   open(application: string, handlers: number): Promise<boolean> {
-    const value = { application, requests: handlers, eventBytes: EVENT_BYTES, batches: true };
+    const value = { application, requests: handlers, eventBytes: EVENT_BYTES, batches: true, isolation: true };
     const hello = encode({ case: 'hello', value });
     this.#free = handlers || this.#free;
     this.transport.write(Buffer.concat([Buffer.from(UPGRADE), hello]));
@@ -175,7 +180,8 @@ export class Session {
   }
 
   /** Adds and removes topics. Returns the error for each topic that was refused. */
-  async subscribe(change: { add?: string[]; remove?: string[]; resume?: boolean }): Promise<Map<string, Error>> {
+  async subscribe(change: TopicChange): Promise<Map<string, Error>> {
+    for (const topic of change.remove ?? []) this.#credit.forget(topic);
     const response = await new Promise<Outcome<Response>>(resolve => {
       this.#begin(id => ({ case: 'subscribe', value: { ...change, id } }), resolve);
     });
@@ -231,7 +237,6 @@ export class Session {
 
   /** Ends all open calls with an error, because the connection is lost. */
   end(failure: Outcome<never>): void {
-    this.#ledger.stop();
     this.#ended = failure;
     this.#welcomed(false);
     for (const callback of this.#calls.values()) callback(failure, 'CONNECTION_LOST');
@@ -281,7 +286,9 @@ export class Session {
         this.node = { name, id: nodeId, version, messageMax, revision };
         this.callsMax = frame.value.callsMax || Infinity;
         this.batchBytes = frame.value.batchBytes;
-        this.#creditKept = frame.value.creditBytes;
+        this.#credit.kept = frame.value.creditBytes;
+        this.#credit.byTopic = this.isolates;
+        this.#messages.whenSlow = frame.value.whenSlow;
         this.#welcomed(true);
         return;
       }
@@ -301,6 +308,9 @@ export class Session {
         return this.#abort(frame.value.id);
       case 'event':
         return this.#event(frame.value);
+      case 'waiting':
+        this.waitingAt = performance.now();
+        return;
       case 'goodbye':
         throw toError(frame.value.failure);
     }
@@ -361,31 +371,10 @@ export class Session {
     this.receiver.event(frame.topic, frame.gap ? undefined : new Message(frame, this.#messages));
   }
 
-  #processed(id: number, bytes: number, outcome: Outcome): void {
+  #confirm(id: number, outcome: Outcome): void {
     // The sender does not get the value of a subscription, which can be anything.
-    if (id) this.#send({ case: 'reply', value: this.#reply(id, () => void outcome()) });
-    this.#returnCredit(bytes);
+    this.#send({ case: 'reply', value: this.#reply(id, () => void outcome()) });
   }
-
-  #returnCredit(bytes: number): void {
-    const before = this.#credit;
-    const kept = this.#creditKept;
-    const due = kept * CREDIT_WAITS.factor;
-    this.#credit += bytes;
-    if (before <= due && this.#credit > due) setImmediate(this.#sendCredit);
-    else if (before <= kept && this.#credit > kept) {
-      this.#creditTimer ??= setTimeout(() => {
-        this.#creditTimer = undefined;
-        this.#sendCredit();
-      }, CREDIT_WAITS.milliseconds).unref();
-    }
-  }
-
-  readonly #sendCredit = () => {
-    if (this.#ended || this.#credit <= this.#creditKept) return;
-    this.transport.write(encodeCredit(this.#credit));
-    this.#credit = 0;
-  };
 
   /** Returns the reply with what a handler returned or threw. */
   #reply(id: number, outcome: Outcome): MessageInitShape<typeof ReplySchema> {

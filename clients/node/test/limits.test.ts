@@ -66,7 +66,7 @@ test('a stuck subscription needs bounded memory, gets a gap, and does not stop o
     `${MEASURING}
     let release, last, messages = 0;
     const stuck = new Promise(resolve => { release = resolve; });
-    await app.subscribe('stuck', () => { messages++; return stuck; }, { onGap: () => last() });
+    await app.subscribe('stuck', () => { messages++; return stuck; }, { onGap: () => last(), whenSlow: 'skip' });
     await app.subscribe('other', onGap, { onGap });
     const metadata = Object.fromEntries(Array.from({ length: 30 }, (_, i) => [i, 'x'.repeat(1000)]));
     const before = used();

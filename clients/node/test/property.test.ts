@@ -111,7 +111,9 @@ for (const seed of process.env.SEED ? [Number(process.env.SEED)] : [1, 2, 3]) {
       cancelable.push(cancel);
       const options = { signal: cancel.signal, timeout: random(5) ? PATIENCE : random(10) };
       const failed = (error: unknown) => {
-        if (error instanceof StarlingError && EXPECTED.includes(error.code)) outcomes.set(id, error.executed);
+        // The sidecar refuses a message that still waits there at its timeout.
+        const expected = options.timeout < PATIENCE ? [...EXPECTED, 'CALL_REFUSED'] : EXPECTED;
+        if (error instanceof StarlingError && expected.includes(error.code)) outcomes.set(id, error.executed);
         else if (error !== 'canceled') unexpected.push(error);
       };
       open.push(Promise.resolve(operations[random(operations.length)]?.(id, options)).catch(failed));

@@ -262,6 +262,24 @@ test('little credit waits for more, but not for long', async t => {
   }
 });
 
+test('credit counts the messages of each topic, also within a batch', async () => {
+  const peer = new Peer();
+  peer.receive({ case: 'welcome', value: { revision: 7 } });
+  const payload = { body: { case: 'data', value: Buffer.alloc(3) } } as const;
+  for (const topic of ['a', 'b']) peer.receive({ case: 'event', value: { topic, count: 3, payload } });
+  const [a, b] = peer.events.map(([, message]) => message);
+  const credits = async () => {
+    await new Promise(setImmediate);
+    const topics = peer.sent.splice(0).flatMap(frame => (frame.case === 'credit' ? frame.value.topics : []));
+    return Object.fromEntries(topics.map(({ topic, messages }) => [topic, messages]));
+  };
+  a?.credit(1);
+  b?.processed(() => undefined);
+  assert.deepEqual(await credits(), { a: 1, b: 3 });
+  a?.processed(() => undefined);
+  assert.deepEqual(await credits(), { a: 2 });
+});
+
 test('a sidecar that is too old for a feature is an error', () => {
   const { session } = new Peer();
   const call: Call = { case: 'multicall', value: { targets: { applications: 'all' } } };

@@ -30,6 +30,9 @@ function noReply(message: string, failures: Failure[]): NoReplyError {
   return new NoReplyError(message, names);
 }
 
+/** The signs of one failure arrive within this many milliseconds: gaps in both topics, and the end of an entry. */
+const GAP_DELAY = 100;
+
 const receive = Symbol('receive');
 
 /** Passes what other servers send to the adapters of the namespaces. */
@@ -74,7 +77,7 @@ export class Hub implements Listener {
   gap(onlySockets: boolean): void {
     if (!onlySockets) this.routes.widenAll(); // the report of a join may be lost
     if (this.#allMissed) return;
-    if (!this.#missed.size) setImmediate(() => this.#report());
+    if (!this.#missed.size) setTimeout(() => this.#report(), GAP_DELAY).unref();
     this.#allMissed = !onlySockets;
     for (const adapter of this.adapters.values()) if (!onlySockets || adapter.sids.size) this.#missed.add(adapter);
   }

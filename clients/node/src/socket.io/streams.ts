@@ -121,7 +121,8 @@ export class Streams {
     private readonly log: Logger,
   ) {
     this.#common = new Outgoing(topic);
-    const options = { onGap: () => receiver.gap() };
+    // An overloaded server must not delay the clients of the others.
+    const options = { onGap: () => receiver.gap(), whenSlow: 'skip' } as const;
     void app.subscribe(topic, event => this.#receive(event, 'common'), options);
     void app.subscribe(`${topic}/${this.id}`, event => this.#receive(event, 'inbox'), options);
   }

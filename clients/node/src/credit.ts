@@ -1,0 +1,57 @@
+/** The credit for processed messages that the sidecar does not know yet. */
+
+import { encodeCredit } from './encoding.js';
+
+/**
+ * Credit of up to this multiple of what can be kept waits a moment for more, because each frame wakes the sidecar. If it
+ * waits longer, it delays an event that needs all of the sidecar's window.
+ */
+const WAITS = { factor: 8, milliseconds: 20 };
+
+/** What the sidecar counts for a message in addition to its payload, in bytes. */
+const MESSAGE_BYTES = 64;
+
+export class Credit {
+  /** The sidecar counts messages for each topic. Before revision 7, it counts the bytes of the session. */
+  byTopic = false;
+  /** The sidecar needs no credit for this many bytes. */
+  kept = 0;
+  readonly #topics = new Map<string, number>();
+  #bytes = 0;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(private readonly write: (frame: Buffer) => void) {}
+
+  add(topic: string, messages: number, bytes: number): void {
+    const before = this.#bytes;
+    const due = this.kept * WAITS.factor;
+    this.#bytes += bytes;
+    if (this.byTopic && messages) {
+      this.#topics.set(topic, (this.#topics.get(topic) ?? 0) + messages);
+      this.#bytes += messages * MESSAGE_BYTES;
+    }
+    if (before <= due && this.#bytes > due) setImmediate(() => this.#send());
+    else if (!this.#timer && this.#needed) {
+      this.#timer = setTimeout(() => {
+        this.#timer = undefined;
+        this.#send();
+      }, WAITS.milliseconds).unref();
+    }
+  }
+
+  /** Drops the credit of a topic that the session leaves. It would count for a later subscription. */
+  forget(topic: string): void {
+    this.#topics.delete(topic);
+  }
+
+  get #needed(): boolean {
+    return this.byTopic ? this.#topics.size > 0 : this.#bytes > this.kept;
+  }
+
+  #send(): void {
+    if (this.#needed) this.write(encodeCredit(this.byTopic ? 0 : this.#bytes, this.#topics));
+    else if (!this.byTopic) return;
+    this.#bytes = 0;
+    this.#topics.clear();
+  }
+}

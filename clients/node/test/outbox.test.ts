@@ -1,0 +1,91 @@
+/** The lanes of the outbox, with a sidecar that responds only when the test wants it. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import {
+  type ServerFrameSchema,
+  SessionRequestSchema,
+  SessionResponseSchema,
+} from '../src/gen/starling/v1/session_pb.js';
+import { Outbox } from '../src/outbox.js';
+import { Sender } from '../src/sender.js';
+import { Server, Subscription } from '../src/server.js';
+import { Session, withLength } from '../src/session.js';
+import { StarlingError } from '../src/types.js';
+import { nothing } from '../src/waiting.js';
+
+const turn = () => new Promise(setImmediate);
+const UNLIMITED = { timeout: Infinity };
+
+function connect() {
+  const sent: { id: number; what: string }[] = [];
+  const write = (data: Uint8Array) => {
+    for (const { frame } of fromBinary(SessionRequestSchema, data.subarray(4)).frames) {
+      if (frame.case === 'cancel') sent.push({ id: frame.value.id, what: 'cancel' });
+      if (frame.case !== 'start') continue;
+      const { id, what } = frame.value;
+      sent.push({ id, what: what.case === 'abcast' ? what.value.topic + what.value.confirm : `${what.case}` });
+    }
+  };
+  const server = new Server(console);
+  const session = new Session({ write, congested: () => false, together: writes => writes(), close: nothing }, server);
+  const line = { session, why: new StarlingError('NO_SIDECAR'), changes: { requested: 0, settled: 0 } };
+  const outbox = new Outbox(line);
+  const receive = (frame: MessageInitShape<typeof ServerFrameSchema>['frame']) => {
+    const response = create(SessionResponseSchema, { frames: [{ frame }] });
+    session.receive(withLength(toBinary(SessionResponseSchema, response)));
+    outbox.send();
+  };
+  session.receive(Buffer.from('HTTP/1.1 101 Switching Protocols\r\n\r\n'));
+  receive({ case: 'welcome', value: { revision: 7, messageMax: 4 << 20, callsMax: 512 } });
+  return { sent, receive, outbox, server, sender: new Sender(line, outbox, console, nothing) };
+}
+
+test('a full window delays only its own topic, which keeps its order', async () => {
+  const { sent, receive, outbox, sender } = connect();
+  const large = Buffer.alloc(300 << 10);
+  void sender.send('publish', 'slow', large, UNLIMITED);
+  const payload = { body: { case: 'data', value: large } } as const;
+  outbox.submit({ case: 'abcast', value: { topic: 'slow', confirm: 'node', payload } }, Infinity, undefined, nothing);
+  void sender.send('publish', 'slow', 'small', UNLIMITED);
+  void sender.send('publish', 'other', large, UNLIMITED);
+  outbox.submit({ case: 'putEntry', value: {} }, Infinity, undefined, nothing);
+  await turn();
+  const names = () => sent.splice(0).map(({ what }) => what);
+  assert.deepEqual(names(), ['slow', 'other', 'putEntry']);
+  receive({ case: 'done', value: { id: 1 } });
+  assert.deepEqual(names(), ['slownode', 'slow']);
+});
+
+test('a message with a timeout is canceled then, although the sidecar shows life', async t => {
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const { sent, receive, sender } = connect();
+  const limited = sender.send('publish', 'limited', 1, { timeout: 2000 }).catch(error => error.code);
+  const patient = sender.send('publish', 'patient', 1, {});
+  await turn();
+  for (let second = 0; second < 60; second++) {
+    now += 1000;
+    receive({ case: 'waiting', value: {} });
+    t.mock.timers.tick(1000);
+    await turn();
+  }
+  assert.equal(await limited, 'NO_RESPONSE');
+  assert.deepEqual(sent.slice(2), [{ id: 1, what: 'cancel' }]);
+  receive({ case: 'done', value: { id: 2 } });
+  await patient;
+});
+
+test('a gap of all topics reaches each subscription in its place', async () => {
+  const { receive, server } = connect();
+  const seen: Record<string, string[]> = { a: [], b: [] };
+  for (const [topic, all] of Object.entries(seen)) {
+    const [received, onGap] = [() => all.push('message'), () => all.push('gap')];
+    server.subscriptions.set(topic, new Subscription(topic, received, onGap, ''));
+  }
+  for (const value of [{ topic: 'a' }, { gap: 1 }, { topic: 'b' }]) receive({ case: 'event', value });
+  while (server.busy) await turn();
+  assert.deepEqual(seen, { a: ['message', 'gap'], b: ['gap', 'message'] });
+});
