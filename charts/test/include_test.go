@@ -69,7 +69,8 @@ func TestASidecarIsNeverHalfNative(t *testing.T) {
 	if len(spec.InitContainers) != 0 || len(spec.Containers) != 2 || spec.Containers[0].RestartPolicy != nil {
 		t.Errorf("got %d and %d containers", len(spec.InitContainers), len(spec.Containers))
 	}
-	if got := strings.Join(spec.Containers[0].Lifecycle.PreStop.Exec.Command, " "); got != "/starling drain --terminating --wait 20s" {
+	preStop := spec.Containers[0].Lifecycle.PreStop.Exec.Command
+	if got := strings.Join(preStop, " "); got != "/starling drain --terminating --wait 20s" {
 		t.Errorf("the preStop command is %q", got)
 	}
 	if spec.Containers[1].Lifecycle != nil {

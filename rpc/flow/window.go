@@ -170,8 +170,8 @@ func (w *Window) Answer(now time.Time, from peer.ID, a Answer) []Question {
 	return w.ask(now)
 }
 
-// NoteSilent is called if a member has not responded to other messages within Patience. The sender then does not wait for
-// it a second time.
+// NoteSilent is called if a member has not responded to other messages within Patience. The sender then does not wait
+// for it a second time.
 func (w *Window) NoteSilent(now time.Time, id peer.ID) {
 	if m := w.find(id); m != nil {
 		m.lagging = true
