@@ -22,7 +22,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/starlingmesh/starling/internal/api/codec"
-	"github.com/starlingmesh/starling/internal/base/blocks"
 	"github.com/starlingmesh/starling/internal/base/sock"
 )
 
@@ -251,7 +250,7 @@ func (c *Conn) nextOwned(n int) ([]byte, error) {
 	if err := c.await(n / trustShare); err != nil {
 		return nil, err
 	}
-	owned := blocks.Raw(n)[:n]
+	owned := make([]byte, n)
 	got := copy(owned, c.unread)
 	if c.unread = c.unread[got:]; len(c.unread) == 0 && len(c.buf) > bufferMax {
 		c.buf, c.unread = nil, nil

@@ -35,7 +35,7 @@ func (f *Frames) allocate(n int) []byte {
 	if f.hold(n); f.refused != nil {
 		return nil
 	}
-	return blocks.Raw(n)
+	return make([]byte, 0, n)
 }
 
 // hold waits for the permission to keep some bytes of incomplete frames.
