@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
-	"github.com/starlingmesh/starling/internal/base/sock"
 	"github.com/starlingmesh/starling/internal/config"
 
 	"github.com/spf13/cobra"
@@ -103,7 +102,6 @@ func prepare(c *cobra.Command, file string, adjust func(*config.Config)) (*sidec
 		return nil, err
 	}
 	useCores(cfg.Cores)
-	sock.TuneAll()
 	log := node.NewLogger(c.ErrOrStderr(), cfg.Log)
 	log.Info("starting the sidecar", "version", version())
 	memory := useMemory(processLimit())

@@ -11,9 +11,6 @@ import (
 func (c *Conn) WriteParts(parts [][]byte) (int, error) {
 	written := 0
 	_ = c.raw.Write(func(fd uintptr) bool { // after an error, Write returns it as well
-		if c.tuned {
-			c.countWrite(fd)
-		}
 		var vector [PartsMax]syscall.Iovec
 		count := min(len(parts), PartsMax)
 		for i, p := range parts[:count] {

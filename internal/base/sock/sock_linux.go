@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -21,10 +20,6 @@ type Conn struct {
 	out transfer
 
 	writeBy time.Time // the deadline for writes; it is set only when a write has to wait
-
-	tuned  bool          // see NewTuned
-	writes int           // since the start, or since a write had to wait
-	room   *registration // see wakeups_linux.go; nil until the socket is busy
 }
 
 // transfer is the state of a read or a write. The function step is created once, so that a transfer allocates no
@@ -39,18 +34,7 @@ type transfer struct {
 
 // New returns a faster connection for a TCP or unix socket. It returns other connections unchanged. Only the writer can
 // set the deadline for writes.
-func New(c net.Conn) net.Conn { return newConn(c, tuneAll.Load()) }
-
-// NewTuned is like New, and also ends the needless wake-ups of a busy unix socket. For this, it changes how the Go runtime has registered
-// the socket.
-func NewTuned(c net.Conn) net.Conn { return newConn(c, true) }
-
-// TuneAll makes New work like NewTuned. Only a main function may call it.
-func TuneAll() { tuneAll.Store(true) }
-
-var tuneAll atomic.Bool
-
-func newConn(c net.Conn, tune bool) net.Conn {
+func New(c net.Conn) net.Conn {
 	sys, ok := c.(syscall.Conn)
 	if !ok {
 		return c
@@ -59,8 +43,7 @@ func newConn(c net.Conn, tune bool) net.Conn {
 	if err != nil {
 		return c
 	}
-	_, unix := c.(*net.UnixConn)
-	s := &Conn{Conn: c, raw: raw, tuned: unix && tune}
+	s := &Conn{Conn: c, raw: raw}
 	s.in.step, s.out.step = s.readSome, s.writeSome
 	return s
 }
@@ -115,18 +98,12 @@ func (c *Conn) Write(p []byte) (int, error) {
 // writeSome writes as much as the kernel takes. It returns false if more must be written later.
 func (c *Conn) writeSome(fd uintptr) bool {
 	t := &c.out
-	if c.tuned && !t.waits {
-		c.countWrite(fd)
-	}
 	for len(t.rest) > 0 {
 		n, errno := transferNow(syscall.SYS_WRITE, fd, t.rest)
 		if errno == syscall.EAGAIN {
 			if !t.waits {
 				t.waits = true
 				_ = c.Conn.SetWriteDeadline(c.writeBy)
-				if c.writes = 0; c.room != nil {
-					c.room.expect(fd, true)
-				}
 			}
 			return false
 		}
@@ -138,19 +115,6 @@ func (c *Conn) writeSome(fd uintptr) bool {
 		t.done += n
 	}
 	return true
-}
-
-// countWrite ends the wake-ups for room to write when the socket has become busy.
-func (c *Conn) countWrite(fd uintptr) {
-	if c.writes++; c.writes != busyFrom {
-		return
-	}
-	if c.room == nil {
-		c.room = registered(fd)
-	}
-	if c.room != nil {
-		c.room.expect(fd, false)
-	}
 }
 
 // SetWriteDeadline sets the deadline for writes that have to wait. It needs no timer until a write waits.

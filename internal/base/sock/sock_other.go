@@ -7,9 +7,3 @@ import "net"
 // New returns the connection unchanged. On other systems, system calls have other rules, and the race detector must see
 // all reads and writes.
 func New(c net.Conn) net.Conn { return c }
-
-// NewTuned is New.
-func NewTuned(c net.Conn) net.Conn { return c }
-
-// TuneAll has no effect.
-func TuneAll() {}

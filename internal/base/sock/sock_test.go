@@ -38,7 +38,7 @@ func pair(t *testing.T, network string) (wrapped, plain net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = a.Close(), b.Close() })
-	return sock.NewTuned(a), b
+	return sock.New(a), b
 }
 
 func both(t *testing.T, test func(t *testing.T, wrapped, plain net.Conn)) {
