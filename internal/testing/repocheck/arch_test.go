@@ -232,6 +232,13 @@ func TestNoTestSleeps(t *testing.T) {
 	}
 }
 
+// onFakeClock reports whether a file runs in virtual time. Package nodetest works only there.
+func onFakeClock(s source) bool {
+	return slices.ContainsFunc(s.ast.Imports, func(i *ast.ImportSpec) bool {
+		return i.Path.Value == `"testing/synctest"` || i.Path.Value == `"`+module+`/internal/node/nodetest"`
+	})
+}
+
 // TestSedWorksOnMacOS finds the option -i without a suffix for the old file, which only GNU's sed accepts.
 func TestSedWorksOnMacOS(t *testing.T) {
 	inPlace := regexp.MustCompile(`\bsed( -\w+)* -[a-zA-Z]*i\s.*`)
