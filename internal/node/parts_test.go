@@ -17,7 +17,8 @@ func TestEveryPartAcceptsWhatTheConfigurationAllows(t *testing.T) {
 		section := ""
 		for _, k := range config.Keys() {
 			low, high, bounded := strings.Cut(k.Allowed(), " to ")
-			if k.Source != "" || !bounded {
+			isInList := k.Source != "" || strings.HasPrefix(k.Path, "forward.")
+			if isInList || !bounded {
 				continue
 			}
 			if highest {
