@@ -93,7 +93,8 @@ func (s *Service) Missing() []*starlingv1.MissingInstance {
 // targets selects the nodes of a call.
 func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	list, table, method := s.members(), s.Instances(), o.call.Request.Method
-	if o.selector, err = selectorOf(list, table, t); err != nil {
+	o.selector, err = selectorOf(list, table, t)
+	if err != nil {
 		return err
 	}
 	o.snapshot, o.call.Select = s.snapshot(list), o.selector.Selector

@@ -67,7 +67,8 @@ func rollingPlan(r *starlingv1.MulticallRequest) (*plan, *api.Error) {
 	p := &plan{isRolling: true, size: size, isPercent: percent, failuresMax: int(max(o.GetMaxFailures(), 1))}
 	var err *api.Error
 	if d, wrong := time.ParseDuration(o.GetPause()); wrong != nil || d != 0 {
-		if p.pause, err = api.Duration("rolling.pause", o.GetPause(), 0, MaxTimeout); err != nil {
+		p.pause, err = api.Duration("rolling.pause", o.GetPause(), 0, MaxTimeout)
+		if err != nil {
 			return nil, err
 		}
 	}

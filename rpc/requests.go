@@ -96,7 +96,8 @@ func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order
 		return nil, api.Errorf(api.BadRequest, "targets.applications is %.40q; it must be one or all", which)
 	}
 	if r.GetRolling() != nil {
-		if o.plan, err = rollingPlan(r); err != nil {
+		o.plan, err = rollingPlan(r)
+		if err != nil {
 			return nil, err
 		}
 	}
