@@ -83,6 +83,7 @@ $(VALE): # it contains parsers in C, which take a few minutes to compile
 	GOBIN=$(@D) go install github.com/vale-cli/vale/v3/cmd/vale@$(VALE_VERSION)
 
 generate: ## write the generated code, configuration reference, and the chart's README and schema
+	go generate ./rpc/starling/v1 # first, because the other generators are tests that compile only with this code
 	go generate ./...
 	cd charts/test && go generate .
 
