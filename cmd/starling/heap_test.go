@@ -7,109 +7,56 @@ import (
 	"time"
 )
 
-const heapMiB = 1 << 20
+const mib = 1 << 20
 
-func busyPacer(use heapUse) *heapPacer {
-	p := &heapPacer{}
-	for i := range busyCollections {
-		p.collected(time.UnixMilli(int64(i)), use)
-	}
-	return p
+// after lets a pacer observe that some bytes were allocated within a time.
+func after(p *heapPacer, d time.Duration, bytes uint64) (hasLoad bool) {
+	return p.observe(p.observedAt.Add(d), p.allocated+bytes)
 }
 
 func TestOnlyABusySidecarWithASmallHeapCollectsLessOften(t *testing.T) {
-	var idle heapPacer
-	for i := range 10 {
-		idle.collected(time.Unix(int64(i), 0), heapUse{live: 2 * heapMiB, resident: 8 * heapMiB})
+	var p heapPacer
+	after(&p, time.Second, 2*mib)
+	if got := p.percent(mib); got != 100 {
+		t.Errorf("with little load, GOGC is %d", got)
 	}
-	if idle.percent() != 100 || idle.watching {
-		t.Errorf("an idle sidecar has %+v", idle)
-	}
-	p := busyPacer(heapUse{})
-	for _, c := range []struct {
-		live, scanned uint64
-		want          int
-	}{{2, 2, 325}, {5, 2, 200}, {10, 2, 50}, {10, 10, 100}, {40, 2, 50}, {40, 45, 100}} {
-		if p.collected(time.Unix(100, 0), heapUse{live: c.live * heapMiB, scanned: c.scanned * heapMiB}); p.percent() != c.want {
-			t.Errorf("%+v: the percentage is %d", c, p.percent())
+	after(&p, 100*time.Millisecond, 4*mib)
+	for live, want := range map[uint64]int{mib: 400, 8 * mib: 200, 100 * mib: 100} {
+		if got := p.percent(live); got != want {
+			t.Errorf("a busy sidecar with %d MiB has GOGC %d, want %d", live/mib, got, want)
 		}
+	}
+	after(&p, time.Second, 2*mib)
+	if got := p.percent(mib); got != 100 {
+		t.Errorf("a little traffic keeps the GOGC %d of a burst", got)
 	}
 }
 
-func TestOnlyLargePayloadsGetALargeHeadroom(t *testing.T) {
-	use := heapUse{live: 4 * heapMiB, resident: 30 * heapMiB}
-	p := busyPacer(use)
-	for i, load := range []struct {
-		ticks        int
-		small, large uint64 // MiB in each tick
-		headroom     int
-	}{{20, 100, 0, 10}, {1, 0, 8, 16}, {1, 0, 100, 20}, {20, 0, 4, 20}, {largeFor - 1, 100, 0, 20}, {1, 100, 0, 10}} {
-		for range load.ticks {
-			use.allocated, use.large = use.allocated+(load.small+load.large)*heapMiB, use.large+load.large*heapMiB
-			if release, last := p.tick(use), i == 5; release != last {
-				t.Errorf("under load %d, release is %v", i, release)
+func TestMemoryIsReturnedRepeatedlyAfterALoadAndThenNoMore(t *testing.T) {
+	for _, load := range []uint64{2 * mib, 100 * mib} {
+		var p heapPacer
+		after(&p, time.Second, load)
+		var seconds []float64
+		for p.pause > 0 && len(seconds) < 100 && !after(&p, p.pause, 10<<10) {
+			seconds = append(seconds, p.pause.Seconds())
+			p.released()
+			if after(&p, time.Millisecond, 10<<10) {
+				t.Fatal("the collection of a release counts as load")
 			}
 		}
-		if got := p.percent() * 4 / 100; got != load.headroom {
-			t.Errorf("after load %d, the headroom is %d MiB, want %d", i, got, load.headroom)
+		if want := []float64{1, 2, 4, 8, 16, 32, 64}; !slices.Equal(seconds, want) || p.busy {
+			t.Errorf("after %d MiB, the pauses are %v and busy is %v, want %v", load/mib, seconds, p.busy, want)
+		}
+		if !after(&p, time.Second, load) || p.pause != pauseMin {
+			t.Errorf("the next load has the pause %v", p.pause)
 		}
 	}
 }
 
-func TestALastingExcessIsReturnedAlsoUnderLoad(t *testing.T) {
-	use := heapUse{live: 4 * heapMiB, resident: 50 * heapMiB}
-	p := busyPacer(use)
-	var released []int
-	for tick, excess := range []uint64{30, 0, 30, 3, 3, 30, 30, 30, 0} {
-		if use.allocated, use.excess = use.allocated+quietBytes, excess*heapMiB; p.tick(use) {
-			released = append(released, tick)
-		}
-	}
-	if !slices.Equal(released, []int{6}) {
-		t.Errorf("memory was returned at the ticks %v", released)
-	}
-}
-
-func TestLargeObjectsAreToldFromSmallOnes(t *testing.T) {
-	read := heapReader()
-	before := read()
-	var kept [][]byte
-	for range 64 {
-		kept = append(kept, make([]byte, 64<<10), make([]byte, 24<<10))
-	}
-	runtime.GC() // it completes the counts
-	after := read()
-	runtime.KeepAlive(kept)
-	large, all := int64(after.large-before.large), int64(after.allocated-before.allocated)
-	if large < 64*64<<10 || all-large < 64*24<<10 {
-		t.Errorf("%d of %d bytes count as large", large, all)
-	}
-}
-
-func TestMemoryIsReturnedWhenTheLoadHasEnded(t *testing.T) {
-	for resident, first := range map[uint64]int{15 * heapMiB: releaseLate, 60 * heapMiB: releaseSoon} {
-		use := heapUse{live: 2 * heapMiB, resident: resident}
-		p := busyPacer(use)
-		for range 2 * releaseUntil {
-			if use.allocated += quietBytes; p.tick(use) || !p.watching {
-				t.Fatalf("under load: %+v", p)
-			}
-		}
-		var released []int
-		for tick := 1; p.watching; tick++ {
-			if p.tick(use) {
-				released = append(released, tick)
-			}
-		}
-		if slices.Index(released, first) != 0 || released[len(released)-1] != releaseUntil || p.percent() != 100 {
-			t.Errorf("with %d bytes, memory was returned after %v ticks; the percentage is %d", resident, released, p.percent())
-		}
-		if first == releaseSoon && !slices.Contains(released, 3*ticksPerSecond) {
-			t.Errorf("memory was returned after %v ticks, and not when the cache of broadcasts had shrunk", released)
-		}
-		if p.collected(time.Unix(1000, 0), use); p.watching {
-			t.Errorf("with %d bytes, a collection of the idle sidecar starts this again", resident)
-		}
+func TestAnIdleSidecarReturnsNoMemory(t *testing.T) {
+	var p heapPacer
+	if after(&p, 2*time.Minute, 4*mib) || p.pause > 0 {
+		t.Error("the periodic collection of the runtime counts as load")
 	}
 }
 
@@ -121,29 +68,7 @@ func TestACollectionIsNoticed(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Error("it was not noticed")
 	}
-}
-
-func TestTheLargeHeadroomOutlastsAShortPause(t *testing.T) {
-	use := heapUse{live: 4 * heapMiB, resident: 30 * heapMiB}
-	p := busyPacer(use)
-	use.allocated, use.large = 100*heapMiB, 100*heapMiB
-	for pause := range releaseSoon + 1 {
-		release := p.tick(use)
-		if ended := pause == releaseSoon; release != ended || (p.large == 0) != ended {
-			t.Errorf("after %d quiet ticks, release is %v and the headroom %d", pause, release, p.large)
-		}
-	}
-}
-
-func TestALittleTrafficDoesNotKeepTheHeadroomOfABurst(t *testing.T) {
-	for perTick, want := range map[uint64]bool{quietBytes: false, busyBytes: true} {
-		use := heapUse{live: 3 * heapMiB, resident: 18 * heapMiB}
-		p := busyPacer(use)
-		for tick := 1; tick <= calmFor; tick++ {
-			use.allocated += perTick
-			if p.tick(use); (p.percent() > 100) != (want || tick < calmFor) {
-				t.Errorf("after %d ticks with %d bytes each, the percentage is %d", tick, perTick, p.percent())
-			}
-		}
+	if heapBytes(liveMetric) == 0 || heapBytes(allocatedMetric) == 0 {
+		t.Error("a metric of the runtime is missing")
 	}
 }
