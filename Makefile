@@ -42,14 +42,12 @@ test check all simulator race: export GOGC ?= 400
 keep = -ldflags='-s -w' -o bin/tests/$(1)/
 TWINS := . ./clients/conformance/drivers/http
 PACKAGES = $(filter-out $(TWINS),$(patsubst github.com/starlingmesh/starling%,.%,$(shell go list -e -find ./...)))
-# Packages start in the given order. These take longest, by waiting or by computing, and would leave a core idle at the end.
-SLOW := ./strategies/kubernetes ./cmd/starling/scenarios ./cmd/starling ./internal/commands/localcluster ./overlay/overlaytest ./strategies/gossip \
-	./strategies/exec ./strategies/announce ./strategies/static ./strategies/file ./strategies/http ./strategies/dns ./rpc/client ./rpc/local \
-	./overlay ./internal/testing/history ./overlay/internal/sim ./overlay/internal/directory ./strategies/kubernetes/delegate
-slowFirst = $(filter $(1),$(SLOW)) $(filter-out $(SLOW),$(1))
+# Packages start in the given order. These mostly wait for the real clock, and would leave the cores idle at the end.
+WAITING := ./strategies/% ./overlay/overlaytest
+waitingFirst = $(filter $(WAITING),$(1)) $(filter-out $(WAITING),$(1))
 
 QUICK = failed=0; \
-	$(GOTEST) -short -p 6 $(QUICKFLAGS) $(call keep,quick) $(call slowFirst,$(PACKAGES)) || failed=1; \
+	$(GOTEST) -short -p 6 $(QUICKFLAGS) $(call keep,quick) $(call waitingFirst,$(PACKAGES)) || failed=1; \
 	$(GOTEST) -short $(QUICKFLAGS) $(call keep,twins) $(TWINS) && exit $$failed
 
 test: ## run the quick tests of every package (2 minutes)
@@ -151,7 +149,7 @@ RACE = $(GOTEST) -race $(RACE_FLAGS) -p 4 -parallel 4 -cpu 1 -skip '^($(call any
 
 race: ## run everything that has goroutines with the race detector (7 minutes)
 	@failed=0; \
-	$(RACE) $(call keep,race) $(call slowFirst,$(RACE_FULL)) || failed=1; \
+	$(RACE) $(call keep,race) $(call waitingFirst,$(RACE_FULL)) || failed=1; \
 	$(RACE) -short $(call keep,race-quick) $(RACE_QUICK) && exit $$failed
 
 # The table in the changelog has the newest release first.
