@@ -1,7 +1,8 @@
 """Writes the wheels and npm packages of a release.
 
 Usage: python3 package.py VERSION DIRECTORY. Each binary starling-VERSION-OS-ARCH in the directory gets a wheel and
-an npm package. The client libraries are packages of their own, and do not depend on these.
+an npm package, and a further npm package has all of them. The client libraries are packages of their own, and do not
+depend on these.
 """
 
 import base64
@@ -89,23 +90,24 @@ def write_npm(directory: Path, manifest: dict[str, object], files: dict[str, byt
 
 
 def package_binaries(version: str, directory: Path) -> None:
+    launcher = {"bin/starling": (ROOT / "release/npm-launcher").read_bytes()}
+    command = {"version": version, "bin": {"starling": "bin/starling"}}
+    binaries = {}
     for platform, (node, tags) in PLATFORMS.items():
         path = directory / f"starling-{version}-{platform}"
         if not path.exists():
             continue
         binary = path.read_bytes()
+        binaries[f"bin/{node}/starling"] = binary
         write_wheel(directory, python_version(version), tags, binary)
         system, cpu = node.split("-")
         manifest = {"name": f"@starlingmesh/cli-{node}", "version": version, "os": [system], "cpu": [cpu]}
         write_npm(directory, {**manifest, "preferUnplugged": True}, {"bin/starling": binary})
     # npm installs only the optional dependency whose os and cpu match.
     choices = {f"@starlingmesh/cli-{node}": version for node, _ in PLATFORMS.values()}
-    write_npm(
-        directory,
-        {"name": "@starlingmesh/cli", "version": version, "bin": {"starling": "bin/starling"}}
-        | {"optionalDependencies": choices},
-        {"bin/starling": (ROOT / "release/npm-launcher").read_bytes()},
-    )
+    write_npm(directory, {"name": "@starlingmesh/cli", **command, "optionalDependencies": choices}, launcher)
+    # Without a registry, a lock file cannot name the packages of other platforms. So this one depends on nothing.
+    write_npm(directory, {"name": "@starlingmesh/cli-all", **command, "preferUnplugged": True}, launcher | binaries)
 
 
 def package_python_library(version: str, directory: Path) -> None:

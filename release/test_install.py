@@ -80,7 +80,7 @@ class User(unittest.TestCase):
 
     def remove_go(self) -> None:
         tools = self.directory()
-        for name in ("bash", "sh", "env", "git", "node", "npm", "npx", "rm", "uname"):
+        for name in ("bash", "sh", "env", "git", "node", "npm", "npx", "cp", "mkdir", "rm", "uname"):
             (tools / name).symlink_to(shutil.which(name) or self.fail(f"{name} is not installed"))
         self.env["PATH"] = f"{self.home}/env/bin:{tools}"
         self.sh("command -v go || command -v starling", fails=True)
@@ -173,11 +173,18 @@ class Node(User):
 
     def test_tarballs(self) -> None:
         (self.home / "dist").symlink_to(DIST)
-        library, binary = block(NODE, "sh tarballs").split("\n", 1)
-        self.sh(library)
+        steps = block(NODE, "sh tarballs")
+        self.sh("\n".join(steps.splitlines()[:-1]))
         self.check_library_alone()
-        self.sh(binary)
+        self.sh(steps)
+        self.sh("rm -r dist node_modules; npm ci --omit=dev")
+        self.check_library_alone()
+        self.sh("npm ci --os darwin --cpu arm64; npm ci")
         self.check_node()
+
+    def test_tarballs_of_one_platform(self) -> None:
+        self.sh(f"npm install {DIST}/starlingmesh-cli-{VERSION}.tgz {DIST}/starlingmesh-cli-linux-*.tgz")
+        self.assertIn(f" v{VERSION}", self.sh("node_modules/.bin/starling version"))
 
     def test_a_missing_binary_is_explained(self) -> None:
         self.sh(f"npm install {DIST}/starlingmesh-cli-{VERSION}.tgz")
@@ -269,6 +276,34 @@ class Publish(User):
         self.remove_go()
         self.sh(f"npm install @starlingmesh/client@{VERSION} @starlingmesh/cli")
         self.check_node()
+
+    def test_pnpm_and_yarn(self) -> None:
+        url = self.use_npm_registry()
+        self.sh(f"{self.publish} --npm {url}")
+        tools = self.directory()
+        self.sh(f"npm install --prefix {tools} pnpm@10 @yarnpkg/cli-dist@4")
+        self.env["PATH"] = f"{tools}/node_modules/.bin:{self.env['PATH']}"
+        self.env |= {"YARN_NPM_REGISTRY_SERVER": url, "YARN_UNSAFE_HTTP_WHITELIST": "127.0.0.1"}
+        self.env |= {"YARN_GLOBAL_FOLDER": str(tools), "YARN_ENABLE_TELEMETRY": "0", "YARN_NPM_MINIMAL_AGE_GATE": "0"}
+        for manager, again in (("pnpm", "--frozen-lockfile"), ("yarn", "--immutable")):
+            for source in ("@starlingmesh/cli", f"{self.dist}/starlingmesh-cli-all-{VERSION}.tgz"):
+                with self.subTest(manager=manager, source=source):
+                    self.home = self.directory()
+                    (self.home / "package.json").write_text("{}")
+                    (self.home / ".npmrc").write_text(f"registry={url}\nstore-dir={tools}/store\n")
+                    self.sh(f"{manager} add -D {source}; rm -rf node_modules .yarn; {manager} install {again}")
+                    self.assertIn(f" v{VERSION}", self.sh(f"{manager} starling version"))
+                    self.sh(f"{manager} starling nonsense || [ $? = 2 ]")
+
+    def test_the_launcher_in_node_forwards_signals(self) -> None:
+        (self.home / "package.json").write_text("{}")
+        self.sh(f"npm install --offline --no-audit ./dist/starlingmesh-cli-all-{VERSION}.tgz")
+        with self.start("node node_modules/.bin/starling dev --nodes 1") as dev:
+            assert dev.stdout
+            next(line for line in dev.stdout if "STARLING_SOCKET=" in line)
+            dev.terminate()
+            dev.stdout.read()  # it returns when the binary has exited
+            self.assertEqual(dev.wait(PATIENCE), 0)
 
     def test_oci(self) -> None:
         address = self.stack.enter_context(registries.oci(self.directory()))
