@@ -16,7 +16,7 @@ GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
 any = $(subst $() ,|,$(1))
 
 .PHONY: compat compat-last recipes release release-test help demo test check lint prose style verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
-.PHONY: chat chat-test bench-socketio bench-channels channels-redis node-build vulnerabilities vet-modules simulator kubernetes
+.PHONY: chat chat-test bench-socketio bench-channels channels-redis node-build node-tools vulnerabilities vet-modules simulator kubernetes
 
 help: ## print this list
 	@awk -F ':.*## ' '/^##@ /{ print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-15s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -195,7 +195,8 @@ e2e: ## test with real networks, name servers and a Kubernetes cluster (32 minut
 servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cache, and print their paths (9 minutes, once)
 	@go run -C e2e/kube ./build/program
 
-release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (5 minutes; as root)
+release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (10 minutes; as root)
+release-test: node-tools
 	release/test
 
 recipes: ## test the client libraries for Python and Node, and run the pages that use them (1 minute)
@@ -238,6 +239,10 @@ node: ## lint and test the Node library, and install it in an empty directory (1
 node: node-build
 	cd clients/node && npm run lint && PATH=$(CURDIR)/bin:$$PATH $(if $(JUNIT),$(NODE_REPORTS)) npm test
 NODE_REPORTS = NODE_OPTIONS='--test-reporter=spec --test-reporter-destination=stdout --test-reporter=junit --test-reporter-destination=$(JUNIT).node.xml'
+
+node-tools: ## test the Node package with TypeScript 5, Jest, NestJS, Next.js and bundlers, which it downloads (4 minutes)
+node-tools: node-build
+	cd clients/node && PATH=$(CURDIR)/bin:$$PATH npm run test:tools
 
 chat-test: ## lint the chat example, and drive it in a browser (15 seconds; needs Node 20 and chromium)
 chat-test: node-build examples/chat/node_modules/.package-lock.json

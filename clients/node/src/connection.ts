@@ -36,7 +36,7 @@ export class Connection implements Line {
   /** When data last arrived from the sidecar, as performance.now(). */
   heardAt = 0;
   /** The entries of this application, by bucket and key. They are written again after a reconnection. */
-  readonly held = new Map<string, MessageInitShape<typeof HoldEntryRequestSchema>>();
+  readonly held: Map<string, MessageInitShape<typeof HoldEntryRequestSchema>> = new Map();
   readonly changes: Registry;
   readonly sender: Sender;
   readonly started = new Occasion();

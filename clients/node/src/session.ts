@@ -6,7 +6,7 @@
  */
 
 import { setMaxListeners } from 'node:events';
-import { inspect } from 'node:util';
+import { inspect, types } from 'node:util';
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { Credit } from './credit.js';
 import { decodeFrames } from './decoding.js';
@@ -424,7 +424,7 @@ export function failure(code: string, message: string, executed?: Executed): Out
 
 /** Returns a text for anything that a handler can throw. */
 function describe(thrown: unknown): string {
-  const plain = typeof thrown !== 'object' || thrown instanceof Error;
+  const plain = typeof thrown !== 'object' || thrown instanceof Error || types.isNativeError(thrown);
   return (plain ? String(thrown) : inspect(thrown)).slice(0, ERROR_MAX);
 }
 

@@ -2,6 +2,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { types } from 'node:util';
+import { shareClass } from './copies.js';
 import { parse, stringify } from './json.js';
 import { changed } from './values.js';
 
@@ -335,6 +336,9 @@ export class Event<T = any> extends Received<T> {
     this.originId = more.originId ?? '';
   }
 }
+
+const shared = { StarlingError, AppError, IncompleteError, Payload, Result, Results, Request, Event };
+for (const [name, type] of Object.entries(shared)) shareClass(type, name);
 
 /** The local node. */
 export interface Node {

@@ -1,5 +1,7 @@
 /** The settings of this process for values that JSON cannot represent exactly. */
 
+import { shareValue } from './copies.js';
+
 export interface ValueOptions {
   /** Throw an error instead of changing a value, for example NaN to null. The default is to log a warning. */
   strict?: boolean;
@@ -10,20 +12,24 @@ export interface ValueOptions {
   largeIntegers?: 'bigint' | 'number';
 }
 
-export const settings = { strict: false, bigInts: true, log: console as Pick<Console, 'warn'> };
+export const settings = shareValue('settings', () => ({
+  strict: false,
+  bigInts: meansBigInts(process.env.STARLING_LARGE_INTEGERS || 'bigint'),
+  log: console as Pick<Console, 'warn'>,
+}));
+
+function meansBigInts(largeIntegers: string): boolean {
+  if (largeIntegers !== 'bigint' && largeIntegers !== 'number') {
+    throw new TypeError(`largeIntegers and STARLING_LARGE_INTEGERS must be bigint or number, not ${largeIntegers}`);
+  }
+  return largeIntegers === 'bigint';
+}
 
 /** Sets how all apps of this process encode and decode values. Options that are not given stay as they are. */
 export function configureValues({ strict, largeIntegers }: ValueOptions): void {
-  if (largeIntegers !== undefined) {
-    if (largeIntegers !== 'bigint' && largeIntegers !== 'number') {
-      throw new TypeError(`largeIntegers and STARLING_LARGE_INTEGERS must be bigint or number, not ${largeIntegers}`);
-    }
-    settings.bigInts = largeIntegers === 'bigint';
-  }
+  if (largeIntegers !== undefined) settings.bigInts = meansBigInts(largeIntegers);
   settings.strict = strict ?? settings.strict;
 }
-
-configureValues({ largeIntegers: (process.env.STARLING_LARGE_INTEGERS || 'bigint') as 'bigint' | 'number' });
 
 const warned = new Set<string>();
 

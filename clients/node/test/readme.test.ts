@@ -125,11 +125,11 @@ test('the web service counts the requests of all workers of the module cluster',
   await web.stop();
 });
 
-test('the first example serves in a worker thread, and CommonJS can import the library', async () => {
+test('the first example serves in a worker thread, and CommonJS can require the library', async () => {
   await using cluster = await Sidecars.start({ nodes: 1 });
   const text = `
     const worker = new (require('node:worker_threads').Worker)('./shop.mjs');
-    import('@starlingmesh/client').then(async ({ App }) => {
+    Promise.resolve(require('@starlingmesh/client')).then(async ({ App }) => {
       const app = new App();
       await app.start();
       const options = { node: 'node-1', retry: 'if_not_executed', timeout: Infinity };

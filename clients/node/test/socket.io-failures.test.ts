@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { after, before, test } from 'node:test';
+import { after, before, type TestContext, test } from 'node:test';
 import { App } from '../src/index.js';
-import { createAdapter, NoReplyError } from '../src/socket.io/index.js';
+import { type AdapterOptions, createAdapter, Emitter, NoReplyError } from '../src/socket.io/index.js';
 import { Sidecars } from '../src/testing/index.js';
 import { Agent, Log, PATIENCE, Program, until } from './helpers.js';
 import { Child, Client, Instance, meet } from './socket.io/helpers.js';
@@ -23,7 +23,7 @@ const newKey = () => randomBytes(4).toString('hex');
 
 test('a request does not wait for a server that has crashed, and the application is told', async () => {
   const key = newKey();
-  await using first = await Instance.starling(socket(1), { key, requestsTimeout: NEVER });
+  await using first = await Instance.starling(socket(1), { key, requestsTimeout: NEVER, restartTimeout: NEVER });
   await using second = await Instance.starling(socket(2), { key });
   await using crashing = await Child.start(SERVER, socket(3), key);
   await meet([first], 3);
@@ -155,7 +155,7 @@ test('a program in CommonJS that closes at once delivers its messages first', as
   const key = newKey();
   await using first = await Instance.starling(socket(1), { key });
   const [client] = await first.connect();
-  const path = JSON.stringify(new URL('../src/socket.io/index.js', import.meta.url).pathname);
+  const path = JSON.stringify(new URL('../cjs/socket.io/index.js', import.meta.url).pathname);
   const text = `
     const io = new (require('socket.io').Server)(require('node:http').createServer());
     io.adapter(require(${path}).createAdapter({ key: '${key}', requestsTimeout: ${PATIENCE} }));
@@ -181,9 +181,125 @@ test('while the sidecar is away, local clients get messages, and afterwards the 
   assert.equal((await client.untilEnd()).length, 1);
 });
 
+test('with the oldest Socket.IO, close() delivers the messages, and the process exits', async () => {
+  const key = newKey();
+  await using first = await Instance.starling(socket(1), { key });
+  const [client] = await first.connect();
+  const path = JSON.stringify(new URL('../cjs/socket.io/index.js', import.meta.url).pathname);
+  for (const close of ['io.close()', 'await io.close(); process.exit()', 'io.close(() => process.exit())']) {
+    const text = `
+      const io = new (require('socket.io-oldest').Server)(require('node:http').createServer());
+      io.adapter(require(${path}).createAdapter({ key: '${key}', requestsTimeout: ${PATIENCE} }));
+      io.emit('end');
+      (async () => { ${close}; })();`;
+    using program = new Program(['-e', text], { STARLING_SOCKET: socket(2) }, new URL('.', import.meta.url).pathname);
+    assert.deepEqual(await program.ended, [0, null], program.output);
+    assert.deepEqual(await client.untilEnd(), []);
+  }
+});
+
+/** Starts two servers with their own sidecars. The second one has a client, and its sidecar has stopped. */
+async function withStoppedSidecar(t: TestContext, signal: NodeJS.Signals, options: AdapterOptions) {
+  const staying = await Agent.start();
+  t.after(() => staying[Symbol.asyncDispose]());
+  await using app = await staying.started();
+  const sources = [{ kind: 'static', contacts: (await app.status()).node.addresses }];
+  const stopping = await Agent.start({}, sources, 'node-2');
+  t.after(() => stopping[Symbol.asyncDispose]());
+  const first = await Instance.starling(staying.socket, options);
+  const second = await Instance.starling(stopping.socket, { requestsTimeout: 100 });
+  await meet([first, second]);
+  const [, remote] = await second.connect();
+  await stopping.kill(signal);
+  await meet([first], 1);
+  return { first, second, id: remote.id, restart: () => stopping.start({}, sources, 'node-2') };
+}
+
+for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
+  test(`a client does not count as offline while its sidecar restarts after ${signal}`, async t => {
+    const world = await withStoppedSidecar(t, signal, { restartTimeout: NEVER });
+    await using first = world.first;
+    await using _ = world.second;
+    await assert.rejects(first.io.timeout(20).fetchSockets(), { servers: [`node-2 (pid ${process.pid})`] });
+    const [sockets] = await Promise.all([first.io.fetchSockets(), world.restart()]);
+    assert.deepEqual(
+      sockets.map(({ id }) => id),
+      [world.id],
+    );
+  });
+}
+
+test('a server whose sidecar does not return is left out after restartTimeout', async t => {
+  const world = await withStoppedSidecar(t, 'SIGTERM', { restartTimeout: 200 });
+  await using first = world.first;
+  await using _ = world.second;
+  assert.deepEqual(await first.io.fetchSockets(), []);
+});
+
+test('an emitter reaches the selected clients in order, and is no server', async t => {
+  const key = newKey();
+  await using first = await Instance.starling(socket(1), { key });
+  await using second = await Instance.starling(socket(2), { key }); // its node then knows the topic of the first one
+  await meet([first, second]);
+  first.io.of('/admin');
+  const [ann, annSocket] = await first.connect();
+  const [bob, bobSocket] = await first.connect();
+  const [admin] = await first.connect('/admin');
+  const heard: unknown[] = [];
+  first.io.on('job', value => heard.push(value));
+  const emitter = new Emitter({ key, socket: socket(2), requestsTimeout: PATIENCE });
+  t.after(() => emitter.close());
+  await emitter.init();
+  emitter.serverSideEmit('job', 7);
+  emitter.in(annSocket.id).socketsJoin('room');
+  emitter
+    .to(['room'])
+    .compress(true)
+    .emit('room', Buffer.from([1]));
+  emitter.except('room').emit('rest');
+  emitter.socketsLeave(['room']);
+  emitter.to('room').emit('nobody');
+  emitter.of('admin').emit('end');
+  emitter.emit('end');
+  const received = await Promise.all([ann, bob, admin].map(client => client.untilEnd()));
+  assert.deepEqual([received, heard], [[[['room', Buffer.from([1])]], [['rest']], []], [7]]);
+  assert.equal(await first.io.of('/').adapter.serverCount(), 2);
+
+  assert.throws(() => emitter.emit('ask', () => {}), /cannot receive acknowledgments/);
+  assert.throws(() => emitter.emit('disconnect'), /reserves the event name/);
+  emitter.in(bobSocket.id).disconnectSockets();
+  await emitter.close();
+  await until(() => bob.socket.disconnected);
+  assert.throws(() => emitter.emit('late'), /the emitter is closed/);
+});
+
+test('an emitter that starts before its sidecar keeps its messages, and reports those that it cannot send', async () => {
+  await using agent = await Agent.start();
+  await agent.kill();
+  const [lost, log] = [new Log(), new Log()];
+  const impatient = new Emitter({ socket: agent.socket, logger: lost, requestsTimeout: 10 });
+  impatient.emit('lost');
+  await impatient.close();
+  await until(() => lost.text.includes('were not sent to other servers'));
+  const emitter = new Emitter({ socket: agent.socket, logger: log, requestsTimeout: PATIENCE });
+  emitter.emit('kept');
+  await until(() => log.text.includes('no connection to the sidecar'));
+  await agent.start();
+  await emitter.close();
+  assert.doesNotMatch(log.text, /not sent/);
+});
+
+test('an option that has no effect causes a warning', async () => {
+  const options = { key: newKey(), publishOnSpecificResponseChannel: true };
+  await using first = await Instance.starling(socket(1), options, { connectionStateRecovery: {} });
+  assert.match(first.log.text, /publishOnSpecificResponseChannel has no effect.*\n.*connectionStateRecovery has no/);
+});
+
 test('wrong options are refused', () => {
   assert.throws(() => createAdapter({ host: 'redis' } as object), /unknown option host; .* no Redis client/);
   assert.throws(() => createAdapter({ requestsTimeout: Infinity }), /requestsTimeout must be/);
+  assert.throws(() => createAdapter({ restartTimeout: -1 }), /restartTimeout must be/);
+  assert.throws(() => new Emitter({ host: 'redis' } as object), /Emitter takes no Redis client/);
   assert.throws(() => createAdapter({ key: 'x'.repeat(201) }), /key must be/);
   assert.throws(() => createAdapter({ onGap: 'log' as never }), /onGap must be/);
 });

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { createRequire } from 'node:module';
 import { after, before, describe, type TestContext, test } from 'node:test';
 import type { Namespace, Server, Socket } from 'socket.io';
 import type { AdapterOptions } from '../src/socket.io/index.js';
@@ -15,12 +16,13 @@ type Options = Pick<AdapterOptions, 'key' | 'parser'>;
 const systems = {
   async Starling() {
     const cluster = await Sidecars.start({ nodes: 2 }); // the second node has two servers
-    const start = (i: number, options: Options) => Instance.starling(cluster.sockets[i ? 'node-2' : 'node-1'], options);
+    const start = (i: number, options: Options, server: object) =>
+      Instance.starling(cluster.sockets[i ? 'node-2' : 'node-1'], options, server);
     return { start, close: () => cluster.close() };
   },
   async Redis() {
     const { address, close } = await startRedis();
-    return { start: (_: number, options: Options) => Instance.redis(address, options), close };
+    return { start: (_: number, options: Options, server: object) => Instance.redis(address, options, server), close };
   },
 };
 
@@ -33,9 +35,9 @@ for (const [name, startSystem] of Object.entries(systems)) {
     after(() => system.close());
 
     /** Starts three servers with one client each. */
-    async function three(t: TestContext, options: Options = {}) {
+    async function three(t: TestContext, options: Options = {}, server = {}) {
       const key = randomBytes(4).toString('hex');
-      const instances = await Promise.all([0, 1, 2].map(i => system.start(i, { key, ...options })));
+      const instances = await Promise.all([0, 1, 2].map(i => system.start(i, { key, ...options }, server)));
       t.after(() => Promise.all(instances.map(instance => instance[Symbol.asyncDispose]())));
       const servers = instances.map(instance => instance.io) as Three<Server>;
       await meet(instances);
@@ -59,6 +61,18 @@ for (const [name, startSystem] of Object.entries(systems)) {
       io.emit('converted', new Date(0), Uint8Array.of(9, 8, 7).subarray(1), Uint8Array.of(1).buffer);
       const converted = ['converted', '1970-01-01T00:00:00.000Z', Buffer.from([8, 7]), Buffer.from([1])];
       assert.deepEqual(await received(), Array(3).fill([['values', ...values], converted]));
+    });
+
+    test('with the msgpack parser, broadcasts and acknowledgments keep dates and all numbers', async t => {
+      const parser = createRequire(import.meta.url)('socket.io-msgpack-parser');
+      const { io, clients, sockets, received } = await three(t, {}, { parser });
+      const values = [new Date(1500), { deep: [new Date(0), Number.NaN, Buffer.from([1])] }, -Infinity, 'NaN'];
+      io.emit('values', ...values);
+      assert.deepEqual(await received(), Array(3).fill([['values', ...values]]));
+      for (const { socket } of clients) socket.on('echo', (value, ack) => ack(value));
+      assert.deepEqual(await io.timeout(PATIENCE).emitWithAck('echo', values), Array(3).fill(values));
+      sockets[1].data = new Date(0);
+      assert.equal((await io.in(sockets[1].id).fetchSockets())[0]?.data, '1970-01-01T00:00:00.000Z');
     });
 
     test('a change of the data after emit is not sent', async t => {
@@ -214,7 +228,7 @@ for (const [name, startSystem] of Object.entries(systems)) {
 
     test('servers with another key are separate', async t => {
       const { io, received } = await three(t);
-      await using other = await system.start(0, { key: 'another app@shop' });
+      await using other = await system.start(0, { key: 'another app@shop' }, {});
       const [client] = await other.connect();
       io.emit('news');
       await received();

@@ -2,13 +2,16 @@
 
 import { inspect } from 'node:util';
 import { Adapter, type BroadcastOptions, type Room, type SocketId } from 'socket.io-adapter';
+import { shareClass } from '../copies.js';
+import type { Settings } from './options.js';
 import { Routes } from './routes.js';
-import { type Failure, type Listener, type Message, type Reply, Servers, type Settings } from './servers.js';
+import { type Failure, type Listener, type Message, type Reply, Servers } from './servers.js';
 
 /** Other servers have not replied to a request. */
 export class NoReplyError extends Error {
   static {
     NoReplyError.prototype.name = 'NoReplyError';
+    shareClass(NoReplyError, 'NoReplyError');
   }
 
   constructor(
@@ -45,11 +48,17 @@ export class Hub implements Listener {
 
   constructor(
     readonly settings: Settings,
+    restartTimeout: number,
     private readonly onGap: (namespace: any) => unknown,
   ) {
-    this.servers = new Servers(settings, this);
+    this.servers = new Servers(settings, restartTimeout, this);
     const hasMembers = (namespace: string, room: Room) => this.adapters.get(namespace)?.rooms.has(room) ?? false;
     this.routes = new Routes(this.servers, hasMembers, () => this.gap(true));
+  }
+
+  close(): Promise<void> {
+    this.adapters.clear();
+    return this.servers.close();
   }
 
   receive(message: Message, from: string, reply: Reply): void {
@@ -289,11 +298,22 @@ export class StarlingAdapter extends Adapter {
     return request.finally(() => this.requests.delete(request));
   }
 
-  /** Joins the lists of the other servers. One that is gone has no sockets that this server can reach. */
-  async #collect(message: Message, timeout?: number): Promise<any[]> {
+  /**
+   * Joins the lists of the other servers. It first waits for those whose sidecar may be restarting, because their clients
+   * are still connected. One that does not return has no sockets that this server can reach.
+   */
+  async #collect(message: Message, timeout = this.requestsTimeout, repeats = 2): Promise<any[]> {
+    const { absences } = this.#hub.servers;
     const lists: unknown[][] = [];
-    const failures = (await this.#request(message, list => lists.push(list), timeout)).filter(f => f.cause !== 'gone');
-    if (!failures.length) return lists.flat();
+    const absent = absences.size ? await absences.wait(timeout) : [];
+    const all: Failure[] = absent.length
+      ? absent.map(({ id, name }) => ({ id, name, cause: 'timeout' }))
+      : await this.#request(message, list => lists.push(list), timeout);
+    const failures = all.filter(({ cause }) => cause !== 'gone');
+    if (!failures.length) {
+      const hasLostServer = all.length > 0 || absences.size > 0;
+      return hasLostServer && repeats ? this.#collect(message, timeout, repeats - 1) : lists.flat();
+    }
     const event = failures.some(({ cause }) => cause === 'timeout') ? 'timeout reached' : 'error';
     throw noReply(`${event} while waiting for ${message.kind} response: ${describe(failures)}`, failures);
   }

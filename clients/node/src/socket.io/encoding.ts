@@ -13,7 +13,7 @@ export interface Parser {
 }
 
 export interface Encoded {
-  /** One or two elements of an array: the message, and the path and length of each binary value. */
+  /** Elements of an array: the message, the path and length of each binary value, and each Lossy value. */
   readonly json: string;
   readonly binaries: readonly Buffer[];
   /** Roughly the memory that it needs, in bytes. */
@@ -22,13 +22,32 @@ export interface Encoded {
 
 type Path = (string | number)[];
 
-/** Returns a copy of a message, because the application can change its data before it is sent. */
-export function encode(message: unknown): Encoded {
+/** A value that JSON changes: the time of a Date, which is null if that is invalid, or the text of NaN or Infinity. */
+type Lossy = [Path, number | null | string];
+
+/** Like encode(), with the parser of the application if there is one. */
+export function encodeMessage(message: object, parser: Parser | undefined, exact: boolean): Encoded {
+  const value = parser ? parser.encode(message) : message;
+  return encode(typeof value === 'string' ? Buffer.from(value) : value, exact);
+}
+
+/**
+ * Returns a copy of a message, because the application can change its data before it is sent.
+ *
+ * With `exact`, it keeps dates, NaN and Infinity, which clients with the msgpack parser can receive. The JSON also has
+ * their usual form, for older servers.
+ */
+export function encode(message: unknown, exact = false): Encoded {
   const binaries: Buffer[] = [];
   const places: [Path, number][] = [];
+  const lossy: Lossy[] = [];
   const extract = (value: any, path: Path): unknown => {
-    value = plain(value);
-    if (typeof value !== 'object' || !value) return value;
+    value = plain(value, exact);
+    if (exact && isLossy(value)) {
+      lossy.push([path, typeof value === 'number' ? String(value) : value.getTime()]);
+      return value;
+    }
+    if (typeof value !== 'object' || !value || types.isBoxedPrimitive(value)) return value;
     if (Array.isArray(value)) return value.map((item, i) => extract(item, [...path, i]));
     if (!isBinary(value)) {
       return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, extract(item, [...path, key])]));
@@ -38,26 +57,33 @@ export function encode(message: unknown): Encoded {
     places.push([path, view.byteLength]);
     return null;
   };
-  const json = hasBinary(message)
-    ? `${JSON.stringify(extract(message, [0]))},${JSON.stringify(places)}`
+  const json = needsPaths(message, exact)
+    ? JSON.stringify([extract(message, [0]), places, lossy]).slice(1, -1)
     : JSON.stringify(message);
   return { json, binaries, size: places.reduce((sum, place) => sum + place[1], json.length + 64) };
+}
+
+/** A Date whose toJSON the application has replaced is not lossy: clients must get what that returns. */
+function isLossy(value: any): value is Date | number {
+  if (typeof value === 'number') return !Number.isFinite(value);
+  return typeof value === 'object' && value?.toJSON === Date.prototype.toJSON && types.isDate(value);
 }
 
 function isBinary(value: unknown): value is ArrayBufferView | ArrayBufferLike {
   return ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value);
 }
 
-function plain(value: any): any {
-  return typeof value?.toJSON === 'function' && !isBinary(value) ? value.toJSON() : value;
+function plain(value: any, exact: boolean): any {
+  const converts = typeof value?.toJSON === 'function' && !isBinary(value) && !(exact && isLossy(value));
+  return converts ? value.toJSON() : value;
 }
 
-function hasBinary(value: any): boolean {
+function needsPaths(value: any, exact: boolean): boolean {
+  if (typeof value === 'object') value = plain(value, exact);
+  if (exact && isLossy(value)) return true;
   if (typeof value !== 'object' || !value) return false;
-  value = plain(value);
-  if (Array.isArray(value)) return value.some(hasBinary);
-  if (typeof value !== 'object' || !value) return false;
-  return isBinary(value) || Object.values(value).some(hasBinary);
+  if (isBinary(value)) return true;
+  return (Array.isArray(value) ? value : Object.values(value)).some(item => needsPaths(item, exact));
 }
 
 /** A message with its place among those of its sender. streams.ts explains the numbers. */
@@ -78,16 +104,24 @@ export function pack(all: Numbered<Encoded>[]): Buffer {
 
 export function unpack(data: Buffer): Numbered<unknown>[] {
   let offset = data.readUInt32BE();
-  return JSON.parse(data.toString('utf8', 4, offset)).map(([number, previous, after, message, places]: any[]) => {
+  const items: any[][] = JSON.parse(data.toString('utf8', 4, offset));
+  return items.map(([number, previous, after, message, places = [], lossy = []]) => {
     const root = [message];
-    for (const [path, length] of (places ?? []) as [Path, number][]) {
-      const parent = path.reduce((value: any, key, i) => {
-        if (!Object.hasOwn(value, key)) throw new Error('the path of a binary value is invalid');
-        return i < path.length - 1 ? value[key] : value;
-      }, root);
-      parent[path.at(-1) as string] = Buffer.from(data.subarray(offset, offset + length));
+    for (const [path, length] of places as [Path, number][]) {
+      replace(root, path, Buffer.from(data.subarray(offset, offset + length)));
       offset += length;
+    }
+    for (const [path, value] of lossy as Lossy[]) {
+      replace(root, path, typeof value === 'string' ? Number(value) : new Date(value ?? Number.NaN));
     }
     return { number, previous, after, message: root[0] };
   });
+}
+
+function replace(root: unknown[], path: Path, replacement: unknown): void {
+  const parent = path.reduce((value: any, key, i) => {
+    if (!Object.hasOwn(value, key)) throw new Error('the path of a binary value is invalid');
+    return i < path.length - 1 ? value[key] : value;
+  }, root);
+  parent[path.at(-1) as string] = replacement;
 }

@@ -1,33 +1,29 @@
 /** An adapter that connects Socket.IO servers through their Starling sidecars. It uses only the public API of the library. */
 
+import { types } from 'node:util';
 import { Hub, StarlingAdapter } from './adapter.js';
-import type { Parser } from './encoding.js';
-import type { Logger } from './streams.js';
+import { type CommonOptions, toSettings } from './options.js';
 
 export { NoReplyError, type StarlingAdapter } from './adapter.js';
+export { type BroadcastOperator, Emitter, type EmitterOptions } from './emitter.js';
 export type { Parser } from './encoding.js';
 
-export interface AdapterOptions {
+export interface AdapterOptions extends CommonOptions {
   /**
    * Called for each namespace whose sockets on this server may have missed messages, with the Namespace of Socket.IO. By
    * default, the adapter logs a warning.
    */
   onGap?: (namespace: any) => unknown;
-  /** Servers with the same key reach each other. Give each application in a cluster its own. The default is "socket.io". */
-  key?: string;
-  /** The milliseconds that fetchSockets(), serverSideEmit() and close() wait for other servers. The default is 5,000. */
-  requestsTimeout?: number;
-  /** Encodes the messages between servers, for values that JSON would change. All servers need the same one. */
-  parser?: Parser;
-  /** The path of the sidecar's socket. The default is STARLING_SOCKET, and then the usual places. */
-  socket?: string;
-  /** Receives warnings and errors. The default is the console. */
-  logger?: Logger;
+  /**
+   * The milliseconds for which fetchSockets() waits for a server whose sidecar has stopped, before it leaves out the
+   * sockets of that server. The default is 5,000, or requestsTimeout if that is less.
+   */
+  restartTimeout?: number;
   /** An option of the Redis adapter. It has no effect, because only the requesting server receives a reply. */
   publishOnSpecificResponseChannel?: boolean;
 }
 
-const OPTIONS = ['onGap', 'key', 'requestsTimeout', 'parser', 'socket', 'logger', 'publishOnSpecificResponseChannel'];
+const OWN_OPTIONS = ['onGap', 'restartTimeout', 'publishOnSpecificResponseChannel'];
 
 /**
  * Returns the adapter for a Socket.IO server: `io.adapter(createAdapter())`.
@@ -35,26 +31,41 @@ const OPTIONS = ['onGap', 'key', 'requestsTimeout', 'parser', 'socket', 'logger'
  * The server connects to its sidecar in the background, and reconnects until `io.close()`. Messages wait meanwhile.
  */
 export function createAdapter(options: AdapterOptions = {}): (namespace: any) => StarlingAdapter {
-  const unknown = Object.keys(options).find(name => !OPTIONS.includes(name));
-  if (unknown) {
-    throw new TypeError(`unknown option ${unknown}; createAdapter takes no Redis client, only ${OPTIONS.join(', ')}`);
-  }
-  const { key = 'socket.io', requestsTimeout: timeout = 5000, socket = '', logger = console, parser } = options;
+  const settings = toSettings('createAdapter', options, OWN_OPTIONS);
+  const { logger } = settings;
   const { onGap = ({ name }) => logger.warn(`starling: the sockets of ${name} may have missed messages`) } = options;
   if (typeof onGap !== 'function') throw new TypeError('onGap must be a function');
-  if (typeof timeout !== 'number' || !(timeout > 0 && timeout < 2 ** 31)) {
-    throw new TypeError(`requestsTimeout must be a positive number of milliseconds below 2^31; it is ${timeout}`);
+  const { restartTimeout = Math.min(settings.timeout, 5000) } = options;
+  if (typeof restartTimeout !== 'number' || !(restartTimeout >= 0 && restartTimeout < 2 ** 31)) {
+    throw new TypeError(`restartTimeout must be a number of milliseconds from 0 to 2^31; it is ${restartTimeout}`);
   }
-  if (typeof key !== 'string' || !key.isWellFormed() || encodeURIComponent(key).length > 200) {
-    throw new TypeError('key must be text of at most 200 characters in URL encoding');
+  if (options.publishOnSpecificResponseChannel !== undefined) {
+    logger.warn('starling: publishOnSpecificResponseChannel has no effect, because a reply always goes to one server');
   }
-  const name = key === 'socket.io' ? key : `socket.io.${encodeURIComponent(key)}`;
   const hubs = new WeakMap<object, Hub>();
   // Socket.IO calls it with new, which an arrow function does not allow.
   return function adapterOf(namespace) {
-    let hub = hubs.get(namespace.server);
-    if (!hub?.adapters.size) hub = new Hub({ name, socket, timeout, parser, logger }, onGap);
-    hubs.set(namespace.server, hub);
+    const { server } = namespace;
+    let hub = hubs.get(server);
+    if (!hub?.adapters.size) {
+      hub = new Hub(settings, restartTimeout, onGap);
+      hubs.set(server, hub);
+      closeWithServer(server, hub);
+      if (server.opts?.connectionStateRecovery) {
+        logger.warn('starling: connectionStateRecovery has no effect with this adapter; clients get a new session');
+      }
+    }
     return new StarlingAdapter(namespace, hub);
+  };
+}
+
+/** Before Socket.IO 4.8, close() is not async. It does not close the adapters, or does not wait for them. */
+function closeWithServer(server: any, hub: Hub): void {
+  if (typeof server.close !== 'function' || types.isAsyncFunction(server.close)) return;
+  const close = server.close.bind(server);
+  server.close = (done?: (error?: Error) => void): Promise<unknown> => {
+    // The server is first, because its handlers of "disconnect" can send messages.
+    const result = close((error?: Error) => void hub.close().then(() => done?.(error)));
+    return Promise.all([result, hub.close()]);
   };
 }

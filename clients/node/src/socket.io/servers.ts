@@ -8,8 +8,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { App, type Mirror } from '../index.js';
-import { encode, type Parser } from './encoding.js';
-import { type Logger, Streams } from './streams.js';
+import { Absences } from './absences.js';
+import { connect } from './connect.js';
+import { encodeMessage } from './encoding.js';
+import type { Settings } from './options.js';
+import { Streams } from './streams.js';
 
 /** How many milliseconds a message of a server is remembered, because it can overtake the server's entry. */
 const MEMORY = 60_000;
@@ -47,15 +50,6 @@ interface Request {
   readonly end: () => void;
 }
 
-export interface Settings {
-  /** Of the common topic and the bucket. */
-  name: string;
-  socket: string;
-  timeout: number;
-  parser: Parser | undefined;
-  logger: Logger;
-}
-
 export interface Listener {
   receive(message: Message, from: string, reply: Reply): void;
   /** A server has appeared or disappeared, or has found this one again. */
@@ -68,12 +62,19 @@ export interface Listener {
   tick(): void;
 }
 
+/** With the Redis adapter, too, only broadcasts and their acknowledgments keep values that JSON changes. */
+function isForClients({ kind }: Message): boolean {
+  return kind === 'emit' || kind === 'emitWithAck';
+}
+
 export class Servers {
   /** The name of each other server, by its ID. */
   readonly others = new Map<string, string>();
   /** Resolves when this server receives all messages and the others know it, or when it is closed. */
   readonly ready: Promise<void>;
+  readonly absences: Absences;
   readonly #app: App;
+  readonly #nodes = new Map<string, string>(); // the ID of the node of each other server
   readonly #streams: Streams;
   readonly #requests = new Map<number, Request>();
   readonly #left = new Set<string>(); // they have closed, but their entry can still exist or arrive
@@ -87,8 +88,10 @@ export class Servers {
 
   constructor(
     private readonly settings: Settings,
+    restartTimeout: number,
     private readonly listener: Listener,
   ) {
+    this.absences = new Absences(restartTimeout);
     const { name, socket, logger } = settings;
     this.#app = new App('socket.io', { socket, logger });
     const receiver = { receive: this.#receive.bind(this), gap: () => listener.gap(false) };
@@ -107,15 +110,14 @@ export class Servers {
     return this.#entries ? Promise.resolve(this.others.size) : this.#firstCount;
   }
 
-  /** Throws an error if the message cannot be encoded. */
-  send(message: Message, to?: Iterable<string>): void {
+  /** Throws an error if the message cannot be encoded. `exact` is as for encode(). */
+  send(message: Message, to?: Iterable<string>, exact = isForClients(message)): void {
     const { parser, logger } = this.settings;
     if (this.#stop.signal.aborted) {
       if (message.nsp) logger.warn(`starling: ${message.kind} reaches no other Socket.IO server after io.close()`);
       return;
     }
-    const value = parser ? parser.encode(message) : message;
-    this.#streams.send(encode(typeof value === 'string' ? Buffer.from(value) : value), to);
+    this.#streams.send(encodeMessage(message, parser, exact), to);
   }
 
   /** Sends a request, and waits until each server has completed it or has failed. The promise is never rejected. */
@@ -148,6 +150,7 @@ export class Servers {
       await Promise.race([done, limit]);
       this.#stop.abort();
       clearInterval(this.#timer);
+      this.absences.endAll();
       for (const request of this.#requests.values()) request.end();
       await this.#app.close({ timeout: 100 });
       this.#streams.start(); // logs the messages that were never sent
@@ -155,25 +158,13 @@ export class Servers {
     return this.#closing;
   }
 
-  async #connect(): Promise<Mirror<number> | undefined> {
+  #connect(): Promise<Mirror<number> | undefined> {
     const { signal } = this.#stop;
     const bucket = this.#app.bucket<number>(this.settings.name);
-    for (let logged = ''; !signal.aborted; ) {
-      try {
-        await this.#app.start({ timeout: Infinity, signal });
-        await bucket.hold(this.#streams.id, process.pid);
-        return await bucket.mirror({ signal });
-      } catch (error) {
-        if (signal.aborted) break;
-        const { message } = error as Error;
-        if (message !== logged)
-          this.settings.logger.error(`starling: Socket.IO cannot start, trying again: ${message}`);
-        logged = message;
-        await this.#app.close({ timeout: 0 });
-        await sleep(1000, undefined, { signal }).catch(() => {});
-      }
-    }
-    return undefined;
+    return connect(this.#app, signal, this.settings.logger, async () => {
+      await bucket.hold(this.#streams.id, process.pid);
+      return bucket.mirror({ signal });
+    });
   }
 
   #begin(entries: Mirror<number>, greetings: Promise<void>[]): number {
@@ -198,17 +189,31 @@ export class Servers {
   async #update(id: string): Promise<void> {
     const entry = this.#entries?.get(id)?.[0];
     if (!entry) {
-      if (this.others.has(id)) this.#remove(id, false);
-      return;
+      if (!this.others.has(id)) return;
+      this.#expectReturn(id);
+      return this.#remove(id, false);
     }
+    if (this.others.has(id)) this.#nodes.set(id, entry.nodeId);
     if (id === this.#streams.id || this.others.has(id) || this.#left.has(id)) return;
     this.others.set(id, `${entry.node} (pid ${entry.value})`);
+    this.#nodes.set(id, entry.nodeId);
     this.listener.changed(id, true);
     this.#greetings.get(id)?.();
     this.#greetings.delete(id);
     const onReply = (selective: boolean) => selective && this.listener.gap(true);
     const failures = await this.request({ kind: 'hello' }, { to: [id], onReply });
     if (failures.length) this.listener.gap(true);
+    if (this.others.has(id)) this.absences.end(id);
+  }
+
+  /** If the node of a lost entry is still a member, its server has exited. Otherwise the server may still run. */
+  #expectReturn(id: string): void {
+    const node = this.#nodes.get(id);
+    const end = this.absences.begin(id, this.others.get(id) ?? id);
+    this.#app.members().then(
+      members => members.some(({ nodeId, status }) => nodeId === node && status === 'alive') && end(),
+      () => {}, // the absence ends with its limit
+    );
   }
 
   #remove(id: string, orderly: boolean): void {
@@ -217,6 +222,7 @@ export class Servers {
       this.listener.gap(false); // its last messages are not known
     }
     this.others.delete(id);
+    this.#nodes.delete(id);
     this.listener.changed(id, false);
     for (const request of this.#requests.values()) this.#complete(request, id, orderly ? undefined : { cause: 'gone' });
   }
@@ -237,7 +243,7 @@ export class Servers {
     };
     const reply: Reply = (value, more) => {
       try {
-        if (message.id) this.send({ kind: 'reply', request: message.id, value, more }, [from]);
+        if (message.id) this.send({ kind: 'reply', request: message.id, value, more }, [from], isForClients(message));
       } catch (error) {
         failed(error);
       }
@@ -261,6 +267,7 @@ export class Servers {
       this.#left.add(from);
       setTimeout(() => this.#left.delete(from), MEMORY).unref();
       this.#greetings.delete(from);
+      this.absences.end(from);
       this.#remove(from, true);
       reply();
     } else if (this.#closing) {

@@ -117,11 +117,13 @@ export class Streams {
   constructor(
     private readonly app: App,
     private readonly topic: string,
-    private readonly receiver: Receiver,
+    /** Without one, the streams only send. */
+    private readonly receiver: Receiver | undefined,
     private readonly log: Logger,
   ) {
     this.#common = new Outgoing(topic);
     // An overloaded server must not delay the clients of the others.
+    if (!receiver) return;
     const options = { onGap: () => receiver.gap(), whenSlow: 'skip' } as const;
     void app.subscribe(topic, event => this.#receive(event, 'common'), options);
     void app.subscribe(`${topic}/${this.id}`, event => this.#receive(event, 'inbox'), options);
@@ -255,7 +257,7 @@ export class Streams {
     this.#senders.set(from, sender);
     for (const item of items) {
       if (item.number <= incoming.last) continue; // the sender has repeated it
-      if (incoming.last && item.previous > incoming.last) this.receiver.gap();
+      if (incoming.last && item.previous > incoming.last) this.receiver?.gap();
       incoming.add(item);
       if (item.message !== PROBE) continue;
       this.send(ENCODED_MARK);
@@ -274,16 +276,16 @@ export class Streams {
       const needed = typeof after === 'number' ? after : (after[this.id] ?? 0);
       if (needed > Math.max(other.last, sender.delivered)) {
         if (!force) return;
-        this.receiver.gap();
+        this.receiver?.gap();
       }
       incoming.removeFirst();
       sender.silent = 0;
       if (number < sender.delivered) {
-        if (message !== MARK) this.receiver.gap(); // it is too late for its place
+        if (message !== MARK) this.receiver?.gap(); // it is too late for its place
         continue;
       }
       sender.delivered = number;
-      if (message !== MARK && message !== PROBE) this.receiver.receive(from, message);
+      if (message !== MARK && message !== PROBE) this.receiver?.receive(from, message);
     }
   }
 }

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import ownDirectory from './directory.cjs';
 
 /** A cluster of real sidecars on this machine. It needs the binary `starling`, in node_modules/.bin or in the PATH. */
 export class Sidecars {
@@ -74,7 +74,7 @@ export class Sidecars {
 
 /** Returns the binary that an npm package has installed for this library or for the current directory, or else its name. */
 function findBinary(): string {
-  for (let directory of [dirname(fileURLToPath(import.meta.url)), process.cwd()]) {
+  for (let directory of [ownDirectory, process.cwd()]) {
     for (let child = ''; directory !== child; [child, directory] = [directory, dirname(directory)]) {
       const binary = join(directory, 'node_modules', '.bin', 'starling');
       if (existsSync(binary)) return binary;

@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createAdapter as createRedisAdapter } from '@socket.io/redis-adapter';
 import { Redis } from 'ioredis';
-import { Server, type Socket } from 'socket.io';
+import { Server, type ServerOptions, type Socket } from 'socket.io';
 import { type Socket as ClientSocket, io } from 'socket.io-client';
 import { type AdapterOptions, createAdapter } from '../../src/socket.io/index.js';
 import { Log, PATIENCE, until } from '../helpers.js';
@@ -64,22 +64,30 @@ export async function meet(instances: Instance[], count = instances.length): Pro
 /** A Socket.IO server in this process. */
 export class Instance {
   readonly http = createServer();
-  readonly io = new Server(this.http, { pingTimeout: 2 * PATIENCE });
+  readonly io: Server;
   readonly log = new Log();
   /** The namespace of each gap. */
   readonly gaps: string[] = [];
   #redis: Redis[] = [];
   #clients: Client[] = [];
 
-  static async starling(socket: string | undefined, options: AdapterOptions = {}): Promise<Instance> {
-    const instance = new Instance();
+  private constructor(private readonly server: Partial<ServerOptions>) {
+    this.io = new Server(this.http, { pingTimeout: 2 * PATIENCE, ...server });
+  }
+
+  static async starling(socket: string | undefined, options: AdapterOptions = {}, server = {}): Promise<Instance> {
+    const instance = new Instance(server);
     const defaults = { requestsTimeout: PATIENCE, logger: instance.log, onGap: (n: any) => instance.gaps.push(n.name) };
     instance.io.adapter(createAdapter({ socket, ...defaults, ...options }));
     return instance.#listen();
   }
 
-  static async redis(address: string, options: Pick<AdapterOptions, 'key' | 'parser'> = {}): Promise<Instance> {
-    const instance = new Instance();
+  static async redis(
+    address: string,
+    options: Pick<AdapterOptions, 'key' | 'parser'> = {},
+    server = {},
+  ): Promise<Instance> {
+    const instance = new Instance(server);
     instance.#redis = [new Redis(address), new Redis(address)];
     await Promise.all(instance.#redis.map(client => once(client, 'ready')));
     const [publisher, subscriber] = instance.#redis;
@@ -104,7 +112,7 @@ export class Instance {
 
   /** Connects a client, and returns it with its socket in the server. */
   async connect(namespace = '/', auth = {}): Promise<[Client, Socket]> {
-    const client = await Client.connect(this.url + namespace, auth);
+    const client = await Client.connect(this.url + namespace, auth, this.server.parser);
     this.#clients.push(client);
     await this.ready();
     return [client, this.io.of(namespace).sockets.get(client.socket.id as string) as Socket];
@@ -131,8 +139,8 @@ export class Client {
     socket.onAny((...event) => this.events.push(event));
   }
 
-  static async connect(url: string, auth = {}): Promise<Client> {
-    const client = new Client(dial(url, auth));
+  static async connect(url: string, auth = {}, parser?: unknown): Promise<Client> {
+    const client = new Client(dial(url, auth, parser));
     await new Promise<void>((resolve, reject) => client.socket.on('connect', resolve).on('connect_error', reject));
     return client;
   }
@@ -145,8 +153,8 @@ export class Client {
   }
 }
 
-export function dial(url: string, auth = {}): ClientSocket {
-  return io(url, { auth, transports: ['websocket'], forceNew: true, reconnection: false, timeout: PATIENCE });
+export function dial(url: string, auth = {}, parser?: unknown): ClientSocket {
+  return io(url, { auth, parser, transports: ['websocket'], forceNew: true, reconnection: false, timeout: PATIENCE });
 }
 
 /** A program in another process. It sends one message when it is ready, and one for each that it receives. */
