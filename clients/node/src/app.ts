@@ -214,9 +214,11 @@ export class App {
    * Starts, serves until the process receives SIGTERM or SIGINT (Ctrl-C), and closes. It also ends when the signal aborts,
    * when the app is closed, and when a worker of the module cluster is disconnected.
    *
+   * It waits for the sidecar without a limit, unless `timeout` sets one.
+   *
    * If the process was told to stop, and a handler still runs one second after the app was closed, the process exits.
    */
-  async run({ signal }: Cancelable = {}): Promise<void> {
+  async run({ signal, timeout = Infinity }: { timeout?: number } & Cancelable = {}): Promise<void> {
     if (signal?.aborted) return;
     const stop = new AbortController();
     let exiting = false;
@@ -226,7 +228,7 @@ export class App {
       stop.abort();
     });
     try {
-      await this.start({ signal: stop.signal });
+      await this.start({ timeout, signal: stop.signal });
       if (this.#connection.running) await within(this.#connection.closed.next, Infinity, stop.signal);
     } catch (error) {
       if (!stop.signal.aborted) throw error;

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Agent } from './helpers.js';
+import { Agent, until } from './helpers.js';
 
 const node = 'node-1';
 
@@ -94,4 +94,18 @@ test('a worker thread keeps its role while the main thread is busy, and loses it
     }`);
   await program.ended;
   assert.equal(program.output, 'worker leads\nmain leads\n');
+});
+
+test('run() waits for its sidecar without a limit, unless it has a timeout', async t => {
+  await using agent = await Agent.start();
+  await agent.kill();
+  await assert.rejects(agent.app().run({ timeout: 10 }), { code: /NO_SIDECAR|NO_RESPONSE/ });
+  const app = agent.app();
+  const start = t.mock.method(app, 'start');
+  const running = app.run();
+  await agent.start();
+  await until(() => app.node.name);
+  await app.close();
+  await running;
+  assert.equal(start.mock.calls[0]?.arguments[0]?.timeout, Infinity);
 });
