@@ -89,12 +89,12 @@ class Node:
                 node_id=node.id,
                 name=node.name,
                 status="alive",
-                self=node is self,
                 linked=node is not self,
                 groups=sorted({g for app in node.apps for g in app.groups}),
                 handlers=sorted({m for app in node.apps for m in app.methods}),
                 tags={key: value for app in reversed(node.apps) for key, value in app.tags.items()},
             )
+            self._known[node.id].self = node is self  # the pure Python protobuf accepts no keyword with this name
         for node_id in self._known.keys() - reachable.keys():
             self._known[node_id].status = "down"
         return sorted(self._known.values(), key=lambda m: (m.name, m.status))
