@@ -16,7 +16,7 @@ GOTEST = go test -vet=off -timeout 60m $(TESTFLAGS)
 any = $(subst $() ,|,$(1))
 
 .PHONY: compat compat-last recipes release release-test help demo test check lint prose style verify test-busy coverage soak generate image bench all race loadtest spec chart-test e2e servers conformance python node
-.PHONY: chat chat-test bench-socketio bench-channels channels-redis node-build node-tools vulnerabilities vet-modules simulator kubernetes
+.PHONY: chat chat-test bench-socketio bench-channels channels-redis python-variants node-build node-tools vulnerabilities vet-modules simulator kubernetes
 
 help: ## print this list
 	@awk -F ':.*## ' '/^##@ /{ print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-15s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -214,6 +214,11 @@ python: clients/python/.venv/installed
 	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir bin/mypy release/package.py release/registries.py internal/testing/compat/testdata/surface.py
 	go build -buildvcs=false -o bin/starling ./cmd/starling
 	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -k 'not with_redis' $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
+
+python-variants: ## test the Python library with the servers and Celery pools that CI has no time for (1 minute)
+python-variants: clients/python/.venv/installed
+	go build -buildvcs=false -o bin/starling ./cmd/starling
+	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -m variant $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
 channels-redis: ## run the tests of the layer for Django Channels with channels_redis, to show that they are fair (20 seconds; needs redis-server)
 channels-redis: clients/python/.venv/installed

@@ -13,8 +13,21 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
 PATIENCE = 60
 """Only a hang takes longer."""
+
+PATCHES = {
+    "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
+    "eventlet": "import warnings; warnings.simplefilter('ignore'); import eventlet; eventlet.monkey_patch()",
+}
+"""Statements that replace threads by greenlets."""
+
+
+def variants(*values: str) -> list[object]:
+    """Return parameters of a test that CI has no time for."""
+    return [pytest.param(value, marks=pytest.mark.variant) for value in values]
 
 
 def until(condition: Callable[[], object]) -> None:

@@ -131,3 +131,19 @@ def test_a_handler_can_close_its_app(app: App) -> None:
     with pytest.raises(Error, match="CONNECTION_LOST"):
         app.call("quit", node="node-1", timeout=PATIENCE)
     assert closed.wait(PATIENCE)
+
+
+def test_an_app_that_does_not_require_its_sidecar_connects_later(path: str, directory: Path) -> None:
+    app, gap = App(socket=str(directory / "late")), threading.Event()
+    app.handle("m")(lambda request: "here")
+    app.subscribe("t", on_gap=gap.set)(ignore)
+    app.subscribe("/refused", on_gap=ignore)(ignore)
+    app.start(0, required=False)
+    try:
+        with pytest.raises(Error):
+            app.call("m", node="node-1", timeout=0.01)
+        (directory / "late").symlink_to(path)
+        assert app.call("m", node="node-1", timeout=PATIENCE).value == "here"
+        assert gap.wait(PATIENCE)
+    finally:
+        app.close()

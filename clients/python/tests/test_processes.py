@@ -4,7 +4,7 @@ import signal
 import time
 
 import pytest
-from support import PATIENCE, Programs, until
+from support import PATCHES, PATIENCE, Programs, until
 
 from starlingmesh import App
 from starlingmesh.testing import Sidecars
@@ -49,6 +49,45 @@ def test_after_a_fork_apps_mirrors_and_roles_work_or_raise(programs: Programs, f
     """)
     assert program.wait() == 0, program.output
     assert program.output == "the child reads new\n"
+
+
+@pytest.mark.parametrize("first", ["", "import starlingmesh; "], ids=["patched first", "imported first"])
+@pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
+def test_an_app_works_with_greenlets(programs: Programs, patch: str, first: str) -> None:
+    code = f"""if True:
+        {first}{patch}
+        import queue, threading, starlingmesh
+        app, received = starlingmesh.App(), queue.Queue()
+        app.handle("echo")(lambda request: request.value)
+        app.subscribe("t", on_gap=print)(received.put)
+
+        def work():
+            for size in (1, 2 << 20):  # the larger one does not fit into the socket
+                assert len(app.call("echo", bytes(size), node="node-1", timeout={PATIENCE}).value) == size
+            app.publish("t", no_wait=True)
+
+        with app, app.lead("role"):
+            for _ in range(5):
+                threading.Thread(target=work).start()
+            print(len([received.get() for _ in range(5)]), "messages")
+    """
+    program = programs.python("-c", code)
+    assert (program.wait(), program.output) == (0, "5 messages\n")
+
+
+def test_mesh_works_with_the_pure_python_protobuf(programs: Programs, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
+    program = programs.code("""
+        from starlingmesh.testing import Mesh
+        with Mesh(nodes=2) as cluster, starlingmesh.App(socket=cluster.sockets["node-1"]) as app:
+            app.handle("m")(lambda request: 1)
+            app.subscribe("t", on_gap=lambda: None)(lambda event: None)
+            app.bucket("b").put("k", 2)
+            with app.lead("role"):
+                print([member.self for member in app.members()], app.multicall("m").values, app.owns("k", method="m"))
+                print(app.publish("t", confirm="handler")[0].ok, app.bucket("b").mirror().value("k"))
+    """)
+    assert (program.wait(), program.output) == (0, "[True, False] [1] True\nTrue 2\n")
 
 
 def test_a_process_serves_after_its_main_thread_has_ended(programs: Programs, app: App) -> None:

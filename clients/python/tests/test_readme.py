@@ -12,7 +12,7 @@ import sysconfig
 from pathlib import Path
 
 import pytest
-from support import PATIENCE, Program, Programs, until
+from support import PATIENCE, Program, Programs, until, variants
 
 from starlingmesh import App
 from starlingmesh.testing import Sidecars
@@ -61,6 +61,7 @@ application = get_wsgi_application()
 @pytest.fixture(autouse=True)
 def examples(directory: Path) -> None:
     for name, text in FILES.items():
+        (directory / name).parent.mkdir(exist_ok=True)
         (directory / name).write_text(text)
 
 
@@ -92,8 +93,9 @@ def stop(server: Program) -> None:
 
 def test_the_types_are_correct(directory: Path) -> None:
     (directory / "snippets.py").write_text(PRELUDE + "\n".join(SNIPPETS))
+    (directory / "mysite" / "__init__.py").touch()
     options = ["--strict", "--ignore-missing-imports"]
-    command = [sys.executable, "-m", "mypy", *options, *map(str, directory.glob("*.py"))]
+    command = [sys.executable, "-m", "mypy", *options, *map(str, directory.glob("*.py")), str(directory / "mysite")]
     checked = subprocess.run(command, capture_output=True, text=True)
     assert checked.returncode == 0, checked.stdout
 
@@ -160,6 +162,18 @@ def test_the_service_in_celery(programs: Programs) -> None:
     """)
     assert server.expect("result:") == "result: 1"
     stop(server)
+
+
+@pytest.mark.parametrize("pool", ["prefork", *variants("threads", "gevent", "eventlet")])
+def test_a_worker_of_celery_connects_to_a_late_sidecar(programs: Programs, app: App, pool: str) -> None:
+    if pool != "prefork":
+        (programs.directory / "tasks.py").write_text(FILES["tasks.py"].replace("worker_process_init", "worker_init"))
+    path, programs.path = programs.path, str(programs.directory / "late")
+    options = ["-A", "tasks", "-b", "memory://", "worker", "--pool", pool, "--concurrency=1", "--hostname=test"]
+    server = programs.python("-m", "celery", *options)
+    server.expect("no connection to the sidecar")
+    Path(programs.path).symlink_to(path)
+    await_workers(server, app, "service.pid", 1)
 
 
 def test_the_service_with_multiprocessing(programs: Programs) -> None:

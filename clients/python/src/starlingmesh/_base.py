@@ -16,6 +16,9 @@ from ._wait import Waiting
 
 T = TypeVar("T")
 
+ATTEMPT_MAX = 2
+"""How many seconds a start waits for a sidecar that is not required. Celery kills a worker that needs four."""
+
 
 class Base(ABC):
     def __init__(
@@ -37,6 +40,7 @@ class Base(ABC):
         """
         name = name or os.path.basename(sys.argv[0]) or "python"
         self._engine = self._new_engine(Registry(name, socket, handlers, groups, tags or {}))
+        self._created()
 
     @property
     def node(self) -> Node:
@@ -89,10 +93,17 @@ class Base(ABC):
         """End the subscription to a topic, if there is one. Its waiting events are discarded."""
         self._engine.unsubscribe(topic)
 
+    def _created(self) -> None:  # noqa: B027
+        """Complete the constructor in a subclass."""
+
+    def _ready(self) -> Engine:
+        """Return the engine for a call."""
+        return self._engine
+
     def _add(self, item: Item) -> None:
         self._engine.add(item)
 
-    def _start(self, timeout: float) -> Waiting[None]:
+    def _start(self, timeout: float, required: bool) -> Waiting[None]:
         old = self._engine
         old.check()
         if old.running:
@@ -102,9 +113,11 @@ class Base(ABC):
         inherited = [follower for follower in old.following if isinstance(follower, Mirror)]
         for mirror in inherited:
             mirror._engine, engine.following[mirror] = engine, None
+        timeout = timeout if required else min(timeout, ATTEMPT_MAX)
         deadline = time.monotonic() + timeout
-        yield from engine.start(timeout)
-        yield from engine.until(lambda: all(mirror._begun or mirror._error for mirror in inherited), deadline)
+        yield from engine.start(timeout, required)
+        if engine.link:
+            yield from engine.until(lambda: all(mirror._begun or mirror._error for mirror in inherited), deadline)
 
     def _registered(self, names: tuple[str, ...], timeout: float) -> Waiting[None]:
         engine, registry, deadline = self._engine, self._engine.registry, time.monotonic() + timeout

@@ -1,10 +1,10 @@
 """The socket of a session. It never blocks."""
 
-import os
+import posix  # eventlet replaces os.read and os.write by functions that wait
 import socket
-import threading
 from contextlib import suppress
 
+from ._green import NativeLock
 from ._session import Session
 from ._types import Error
 
@@ -17,7 +17,7 @@ class Connection:
         self.fd = connected.fileno()
         self._socket = connected
         self.writing = False  # a thread is in flush()
-        self._write_lock = threading.RLock()
+        self._write_lock = NativeLock()
         self._open = True
         self._released = False
 
@@ -53,7 +53,7 @@ class Connection:
                 sent = sum(frame.sent)
                 if frame.claim(write=True) and sent < len(frame.data):
                     # This writes and stores the count without running Python code in between.
-                    frame.sent.extend(map(os.write, (self.fd,), (memoryview(frame.data)[sent:],)))
+                    frame.sent.extend(map(posix.write, (self.fd,), (memoryview(frame.data)[sent:],)))
                     if sent + frame.sent[-1] < len(frame.data):
                         continue
                 outbox.remove(frame)
@@ -63,7 +63,7 @@ class Connection:
     def read(self) -> bytes:
         """Return the bytes that have arrived, which can be none. Raise an Error at the end of the connection."""
         try:
-            data = os.read(self.fd, 1 << 16)
+            data = posix.read(self.fd, 1 << 16)
         except BlockingIOError:
             return b""
         except OSError as error:

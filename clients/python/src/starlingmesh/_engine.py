@@ -27,6 +27,7 @@ NOT_RUNNING = Error("NOT_RUNNING", "the app is not running; use `with app:` or a
 FORKED = Error(
     "NOT_RUNNING", "this process was forked from one with a running app; call app.start() in the new process"
 )
+CONNECTING = Error("NO_RESPONSE", "the sidecar does not respond")
 NOT_SUBSCRIBED = AppError("no_handler", "the application has ended its subscription")
 
 EXIT_TIMEOUT = 5
@@ -53,7 +54,7 @@ class Engine(ABC):
         self.pid = os.getpid()
         # It guards the rest, the sessions and the registry. It is never held while waiting for the sidecar or the
         # application. It is reentrant, because a signal handler or a finalizer can use the app.
-        self.lock = threading.RLock()
+        self.lock = self._new_lock()
         self.running = False
         self.node = Node("", "", "", 0)
         self.why = NOT_RUNNING  # why there is no link
@@ -70,18 +71,38 @@ class Engine(ABC):
         self._bells: dict[Bell, None] = {}  # of those that wait in until()
         self._pauses = delays()
         self._restoring = self._closing = self._starting = False
+        self._awaited = False  # start() waits for the first connection, and raises its errors
 
-    def start(self, timeout: float) -> Waiting[None]:
+    def start(self, timeout: float, required: bool) -> Waiting[None]:
+        """If the sidecar is not required, only the first attempt to connect is awaited."""
         try:
-            self.running, self.why = True, Error("NO_RESPONSE", "the sidecar does not respond")
+            self.running, self.why, self._awaited = True, CONNECTING, required
             _engines.add(self)
             for item in self.registry.items():
                 item.missed = False
             self._launch()
-            yield from self.wait_for_link(time.monotonic() + timeout)
+            deadline = time.monotonic() + timeout
+            if required:
+                yield from self.wait_for_link(deadline)
+            else:
+                yield from self.until(lambda: self.link or self.why is not CONNECTING, deadline)
+                with self.lock:
+                    if not self.link:
+                        self._miss_messages()
         except BaseException:
             self.stop(NOT_RUNNING)
             raise
+
+    def begin_serving(self) -> None:
+        """Register the handlers and subscriptions of an app that has only made calls."""
+        with self.lock:
+            if not self.registry.calls_only:
+                return
+            self.registry.calls_only = False
+            self._miss_messages()
+            if self.registration and (link := self.opened):
+                self.registration.begin()
+                self.flush(link)
 
     def close(self, timeout: float) -> Waiting[None]:
         self.check()
@@ -116,7 +137,7 @@ class Engine(ABC):
     def check(self) -> None:
         """Notice a fork. A hook is not enough, because uWSGI runs none. The parent process keeps the connection."""
         if self.pid != os.getpid():
-            self.pid, self.lock, self.outbox = os.getpid(), threading.RLock(), Outbox(self._push_later)
+            self.pid, self.lock, self.outbox = os.getpid(), self._new_lock(), Outbox(self._push_later)
             if self.running:
                 self.running, self.why, self.node = False, FORKED, Node("", "", "", 0)
                 self._abandon()
@@ -340,8 +361,8 @@ class Engine(ABC):
             once(topics)
 
     def _welcomed(self, link: Connection) -> None:
-        first, self._restoring = not self.node.name, False
-        self.registration = Registration(self.registry, link.session, first, partial(self._registered, link))
+        self._restoring = False
+        self.registration = Registration(self.registry, link.session, self._awaited, partial(self._registered, link))
         self.registration.draining = self._closing
         self.registration.begin()
 
@@ -351,8 +372,9 @@ class Engine(ABC):
                 self._consume(item.topic)
             item.missed = False
         if self.registration and not self._restoring and self.registration.settled:
-            if self.node.name:
-                log.warning("connected to the sidecar again")
+            if not self._awaited and self.why is not CONNECTING:
+                log.warning("connected to the sidecar again" if self.node.name else "connected to the sidecar")
+            self._awaited = False
             self.node, self.registration.strict, self._restoring = link.session.node, False, True
             self._hold_again(link, iter(list(self.held)))
         self.news = True
@@ -376,7 +398,7 @@ class Engine(ABC):
         if not isinstance(error, Error):
             log.error("internal error; please report it", exc_info=error)
             error = Error("INTERNAL", f"internal error of starlingmesh, see its log: {type(error).__name__}: {error}")
-        if not self.node.name and error.code not in ("NO_SIDECAR", "SHUTTING_DOWN"):
+        if self._awaited and error.code not in ("NO_SIDECAR", "SHUTTING_DOWN"):
             return self.stop(error)  # start() raises it
         if self.link or self.why.code != error.code:
             log.warning("no connection to the sidecar, trying again: %s", error)
@@ -390,11 +412,16 @@ class Engine(ABC):
             link.shut_down()
             link.session.end(why)
             self._release(link)
-            for item in self.registry.topics.values():
-                item.missed = bool(self.node.name)
+            if not self._awaited:
+                self._miss_messages()
         for request in list(self.busy):
             self._cancel(request)
         self.changed()
+
+    def _miss_messages(self) -> None:
+        """Let each subscription begin with a gap."""
+        for item in self.registry.topics.values():
+            item.missed = True
 
     def _serve_backlog(self, link: Connection) -> None:
         if self._starting:  # an eager task has already finished
@@ -459,6 +486,9 @@ class Engine(ABC):
             self.flush(link)
         if self._closing:
             self.changed()
+
+    @abstractmethod
+    def _new_lock(self) -> "threading.RLock": ...
 
     @abstractmethod
     def bell(self) -> Bell:

@@ -14,6 +14,7 @@ from typing import Any
 
 from ._connection import Connection
 from ._engine import EXIT_TIMEOUT, Engine, engines, failure
+from ._green import NativeLock
 from ._registry import Registry
 from ._types import Error, Event, Request
 from ._wait import WAIT_MAX, Stream, T, Wait, Waiting
@@ -130,6 +131,9 @@ class LoopEngine(Engine):
         if not self.loop.is_running():
             raise Error(*LOOP_STOPPED.args)
 
+    def _new_lock(self) -> Any:
+        return NativeLock()  # the channel layer runs its loop in a real thread
+
     def bell(self) -> _Bell:
         loop = asyncio.get_running_loop()
         if self.running and loop is not self.loop and not self.loop.is_running():
@@ -139,9 +143,9 @@ class LoopEngine(Engine):
     def call_later(self, seconds: float, function: Callable[[], None]) -> None:
         self.loop.call_later(seconds, function)
 
-    def start(self, timeout: float) -> Waiting[None]:
+    def start(self, timeout: float, required: bool) -> Waiting[None]:
         self.loop, self._context = asyncio.get_running_loop(), copy_context()
-        return super().start(timeout)
+        return super().start(timeout, required)
 
     async def join(self) -> None:
         """Wait a moment for the canceled tasks of a stopped engine."""

@@ -1,7 +1,7 @@
 """The engine for programs with threads.
 
-gevent replaces parts of `threading` and `select`, possibly after this module was imported. Their names are therefore
-looked up at each use.
+gevent and eventlet replace parts of `threading` and `select`, possibly after this module was imported. Their names are
+therefore looked up at each use.
 """
 
 import atexit
@@ -10,6 +10,7 @@ import inspect
 import itertools
 import logging
 import os
+import posix
 import select
 import sys
 import threading
@@ -22,6 +23,7 @@ from typing import Any
 
 from ._connection import Connection
 from ._engine import EXIT_TIMEOUT, Engine, engines, failure
+from ._green import new_poll
 from ._registry import Registry
 from ._types import Event, Request
 from ._wait import WAIT_MAX, Stream, T, Wait, Waiting
@@ -143,6 +145,9 @@ class ThreadEngine(Engine):
         self._blocked = False  # the reader also waits until the socket accepts bytes
         self._reader: threading.Thread | None = None
 
+    def _new_lock(self) -> "threading.RLock":
+        return threading.RLock()
+
     def bell(self) -> _Bell:
         return _Bell()
 
@@ -157,7 +162,7 @@ class ThreadEngine(Engine):
     def _launch(self) -> None:
         self._pipe = os.pipe()
         os.set_blocking(self._pipe[1], False)
-        self._poll = select.poll()
+        self._poll = new_poll()
         self._poll.register(self._pipe[0], select.POLLIN)
         self.call_later(0, self._connect)
         reader = threading.Thread(target=self._run, name="starlingmesh", daemon=True)
@@ -203,7 +208,7 @@ class ThreadEngine(Engine):
     def _wake(self) -> None:
         if self._pipe:
             with suppress(BlockingIOError):  # the reader has enough reasons to wake
-                os.write(self._pipe[1], b"\0")
+                posix.write(self._pipe[1], b"\0")
 
     def _halt(self) -> None:
         self._wake()

@@ -50,9 +50,12 @@ class Registry:
         self.on_gap_of_all: Callable[[list[str]], None] | None = None
         """If set, it replaces on_gap for a gap of all topics. It gets the topics that still have events: their own
         on_gap is called after those."""
+        self.calls_only = False  # the sidecar learns of no item
         self._fixed = [Item(group=group) for group in groups] + ([Item(tags=dict(tags))] if tags else [])
 
     def items(self, topics: bool = True) -> list[Item]:
+        if self.calls_only:
+            return []
         return [*self._fixed, *self.methods.values(), *(self.topics.values() if topics else ())]
 
     def find(self, name: str) -> list[Item]:
@@ -121,20 +124,21 @@ class Registration:
     def begin(self) -> None:
         """Send everything."""
         alike: dict[tuple[bool, str], list[Item]] = {}
-        for item in self._registry.topics.values() if self._by_topic else ():
+        topics = list(self._registry.topics.values()) if self._by_topic and not self._registry.calls_only else []
+        for item in topics:
             alike.setdefault((item.missed, item.when_slow), []).append(item)
         resuming = sum(len(items) for (resume, _), items in alike.items() if resume)
         for (resume, _), items in sorted(alike.items(), reverse=True):
             for i in range(0, len(items), TOPICS_AT_ONCE):
                 resuming -= len(chunk := items[i : i + TOPICS_AT_ONCE])
                 self._subscribe(chunk, resume, more=resuming > 0)
-        for item in self._registry.topics.values() if self._by_topic else ():
+        for item in topics:
             item.missed = False  # the sidecar sends the gap
         self.update()
 
     def update(self, item: Item | None = None) -> None:
         """Send a change, so that it precedes later calls. A search sends it with its next step."""
-        if not item or item.topic is None or not self._by_topic:
+        if not item or item.topic is None or not self._by_topic or self._registry.calls_only:
             if not self._batch or not self._last:
                 self._send(self._wanted())
         elif self._registry.topics.get(item.topic) is item:

@@ -64,7 +64,7 @@ class Bucket:
         writes it again. If several processes on a node hold the same key, the last value counts, and the key stays
         until all of them have ended.
         """
-        self._carry_out(_state.hold(self._app._engine, self.name, key, value))
+        self._carry_out(_state.hold(self._app._ready(), self.name, key, value))
 
     def add(self, key: str, number: int = 1, *, keep: float = 0) -> int:
         """Add a number to a counter, and return the sum that this node knows. Additions of several nodes all count.
@@ -75,7 +75,7 @@ class Bucket:
 
     def delete(self, key: str) -> None:
         """Delete an entry that this app holds, or one that belongs to no node. An entry of another process stays."""
-        self._carry_out(_state.delete(self._app._engine, self.name, key))
+        self._carry_out(_state.delete(self._app._ready(), self.name, key))
 
     def entries(self, prefix: str = "") -> Entries:
         """Return the entries of all nodes whose keys begin with a text, sorted by key. To read often, use mirror()."""
@@ -83,12 +83,12 @@ class Bucket:
 
     def mirror(self, timeout: float = 5) -> Mirror:
         """Return a copy of the bucket in this process, as soon as it is complete. The app keeps it current."""
-        mirror = Mirror(self._app._engine, self.name)
+        mirror = Mirror(self._app._ready(), self.name)
         carry_out(mirror._begin(timeout))
         return mirror
 
     def _carry_out(self, plan: Plan[T]) -> T:
-        return carry_out(perform(self._app._engine, plan))
+        return carry_out(perform(self._app._ready(), plan))
 
 
 class Role(_following.Role):
@@ -107,7 +107,7 @@ class Role(_following.Role):
         return self._lost
 
     def __enter__(self) -> "Self":
-        carry_out(self._apply(self._app._engine))
+        carry_out(self._apply(self._app._ready()))
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -35,11 +35,14 @@ class App(Base):
 
     _engine: ThreadEngine
 
-    def start(self, timeout: float = 30) -> None:
+    def start(self, timeout: float = 30, *, required: bool = True) -> None:
         """Wait for the sidecar, and register the handlers and subscriptions. The app then reconnects until
         close().
+
+        With required=False, it returns also if there is no sidecar, and the app connects when one starts. Until then,
+        calls behave as during a restart of the sidecar. Errors of the start are logged instead of raised.
         """
-        carry_out(self._start(timeout))
+        carry_out(self._start(timeout, required))
 
     def close(self, timeout: float = 5) -> None:
         """Accept no more requests, wait up to `timeout` seconds for handlers and messages, and disconnect."""
@@ -86,7 +89,7 @@ class App(Base):
         """Like multicall(), but yield each result as soon as it is known. If the loop ends early, the rest is
         canceled.
         """
-        yield from iterate(_exchange.results(self._engine, _calls.multicall_stream(method, value, **options)))
+        yield from iterate(_exchange.results(self._ready(), _calls.multicall_stream(method, value, **options)))
 
     def cast(
         self, method: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.CastOptions]"
@@ -95,7 +98,7 @@ class App(Base):
 
         publish() explains no_wait.
         """
-        step = (post if no_wait else send)(self._engine, "cast", method, value, options)
+        step = (post if no_wait else send)(self._ready(), "cast", method, value, options)
         if step:
             _complete(step)
 
@@ -105,7 +108,7 @@ class App(Base):
         """Send a message to a method on all nodes, or on selected ones. There are results only with the option
         confirm. publish() explains no_wait.
         """
-        step = (post if no_wait else send)(self._engine, "abcast", method, value, options)
+        step = (post if no_wait else send)(self._ready(), "abcast", method, value, options)
         return _complete(step) if step else NO_RESULTS
 
     def publish(
@@ -117,7 +120,7 @@ class App(Base):
         waits. Call flush() after the last one. If the sidecar did not accept a message, the next call with no_wait
         raises the error and sends nothing, or flush() raises it. no_wait has no effect together with confirm.
         """
-        step = (post if no_wait else send)(self._engine, "publish", topic, value, options)
+        step = (post if no_wait else send)(self._ready(), "publish", topic, value, options)
         return _complete(step) if step else NO_RESULTS
 
     def flush(self, timeout: float | None = None) -> None:
@@ -127,7 +130,7 @@ class App(Base):
         lost before the sidecar had accepted them. After the timeout it raises an Error, and the messages still wait.
         By default, it waits until the sidecar has shown no sign of life for 10 seconds.
         """
-        carry_out(flush(self._engine, timeout))
+        carry_out(flush(self._ready(), timeout))
 
     def members(self, *, include_gone: bool = False, **targets: "Unpack[_calls.Targets]") -> Members:
         """Return the alive and suspect members, sorted by name. include_gone adds those that are down or left."""
@@ -135,7 +138,7 @@ class App(Base):
 
     def watch(self) -> Iterator[MemberChange]:
         """Yield the change "up" for each member, and then every change, until the app is closed."""
-        yield from iterate(_exchange.member_changes(self._engine))
+        yield from iterate(_exchange.member_changes(self._ready()))
 
     def owner(self, key: str, *, group: str = "", method: str = "") -> Member:
         """Return the member that owns a key, among those in the group and those that serve the method, if these
@@ -187,7 +190,7 @@ class App(Base):
         return self._carry_out(_calls.status())
 
     def _carry_out(self, plan: Plan[T]) -> T:
-        return carry_out(_exchange.perform(self._engine, plan))
+        return carry_out(_exchange.perform(self._ready(), plan))
 
     def _new_engine(self, registry: Registry) -> ThreadEngine:
         return ThreadEngine(registry)

@@ -32,11 +32,14 @@ class App(Base):
 
     _engine: LoopEngine
 
-    async def start(self, timeout: float = 30) -> None:
+    async def start(self, timeout: float = 30, *, required: bool = True) -> None:
         """Wait for the sidecar, and register the handlers and subscriptions. The app then reconnects until
         close().
+
+        With required=False, it returns also if there is no sidecar, and the app connects when one starts. Until then,
+        calls behave as during a restart of the sidecar. Errors of the start are logged instead of raised.
         """
-        await carry_out(self._start(timeout))
+        await carry_out(self._start(timeout, required))
 
     async def close(self, timeout: float = 5) -> None:
         """Accept no more requests, wait up to `timeout` seconds for handlers and messages, and disconnect."""
