@@ -67,12 +67,16 @@ def redis_server(directory: Path) -> Iterator[str]:
 
 
 class Server:
-    """The project under Daphne or Uvicorn."""
+    """The project under Daphne, Uvicorn or gunicorn."""
 
     def __init__(self, backend: "Backend", node: int, kind: str, **config: object) -> None:
         self.path = str(backend.directory / f"web-{len(backend.programs)}")
-        option = {"daphne": "--unix-socket", "uvicorn": "--uds"}[kind]
-        self.program = backend.module(node, kind, option, self.path, "channel_layer.project.asgi:application", **config)
+        options = {
+            "daphne": ["--unix-socket", self.path],
+            "uvicorn": ["--uds", self.path],
+            "gunicorn": ["-b", f"unix:{self.path}", "-k", "uvicorn_worker.UvicornWorker"],
+        }[kind]
+        self.program = backend.module(node, kind, *options, "channel_layer.project.asgi:application", **config)
 
     def connect(self) -> tuple[ClientConnection, str]:
         """Return a client that is in the room, and the name of its channel."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import inspect
 import os
 import subprocess
 import threading
@@ -11,7 +12,9 @@ from typing import Any
 
 import pytest
 from channels.exceptions import MessageTooLarge
-from support import PATIENCE, Program, Proxy, until
+from channels_redis.core import RedisChannelLayer
+from channels_redis.pubsub import RedisPubSubLoopLayer
+from support import PATCHES, PATIENCE, Program, Proxy, until
 
 from starlingmesh import App, Error
 from starlingmesh.channels import StarlingChannelLayer, _mailboxes, _outbox
@@ -64,6 +67,8 @@ def test_a_forked_process_has_its_own_channels(starling: Starling) -> None:
 channel = async_to_sync(layer.new_channel)()
 async_to_sync(layer.group_add)("room", channel)
 if not (child := os.fork()):
+    import signal
+    assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
     assert async_to_sync(layer.new_channel)().split("!")[0] != channel.split("!")[0]
     async_to_sync(send)(["child"])
     sys.exit()
@@ -73,7 +78,8 @@ print("received", async_to_sync(layer.receive)(channel)["number"])
     assert starling.code(1, SENDER + code).expect("received") == "received child"
 
 
-def test_the_layer_works_with_gevent(starling: Starling) -> None:
+@pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
+def test_the_layer_works_with_greenlets(starling: Starling, patch: str) -> None:
     code = """
 channel = async_to_sync(layer.new_channel)()
 async_to_sync(layer.group_add)("room", channel)
@@ -81,9 +87,25 @@ async_to_sync(layer.send)("jobs", {"type": "test"})
 async_to_sync(send)(range(100))
 print("received", async_to_sync(layer.receive)(channel)["number"], async_to_sync(layer.receive)("jobs"))
 """
-    program = starling.code(1, "import gevent.monkey; gevent.monkey.patch_all()" + SENDER + code)
+    program = starling.code(1, patch + SENDER + code)
     assert program.expect("received") == "received 0 {'type': 'test'}"
     assert program.wait() == 0
+
+
+@pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
+def test_with_greenlets_the_layer_logs_and_survives_a_restart_of_the_sidecar(alone: Starling, patch: str) -> None:
+    code = """
+channel = async_to_sync(layer.new_channel)()
+print("ready")
+print("received", async_to_sync(layer.receive)(channel))
+async_to_sync(layer.receive)(channel)
+"""
+    program = alone.code(1, patch + SENDER + code, gap_type="gap")
+    program.expect("ready")
+    alone.cluster.kill("node-1")
+    program.expect("no connection to the sidecar")
+    alone.cluster.start("node-1")
+    assert program.expect("received") == "received {'type': 'gap'}"
 
 
 @pytest.mark.parametrize("normal", [False, True])
@@ -135,6 +157,14 @@ async def test_messages_of_a_normal_channel_outlive_the_process_that_has_them(
     await alone.send("jobs", numbered(0))
     await alone.close()
     assert "1 messages of the channel jobs are lost" in caplog.text
+
+
+@in_loop
+async def test_a_process_that_only_sends_keeps_messages_until_another_one_can(starling: Starling) -> None:
+    sender, keeper = starling.layer(1), starling.layer(2)
+    await sender.send("jobs", numbered(0))
+    await keeper.new_channel()
+    until(lambda: keeper._process().boxes.count("jobs"))
 
 
 @in_loop
@@ -310,6 +340,27 @@ async def test_bad_messages_and_settings_get_clear_errors(starling: Starling) ->
     for key, value in {"prefix": "a@b", "capacity": 0, "expiry": "60", "channel_capacity": {"a": None}}.items():
         with pytest.raises(ValueError, match=key):
             starling.layer(1, **{key: value})
+
+
+@in_loop
+async def test_each_option_of_channels_redis_works_or_names_its_remedy(
+    starling: Starling, caplog: pytest.LogCaptureFixture
+) -> None:
+    known = inspect.signature(StarlingChannelLayer).parameters
+    for redis in (RedisChannelLayer, RedisPubSubLoopLayer):
+        assert inspect.signature(redis).parameters.keys() - known.keys() <= {"channel_layer", "kwargs"}
+    refused = {"symmetric_encryption_keys": ["key"], "on_reconnect": print, "serializer_format": "pickle"}
+    for key, value in refused.items():
+        with pytest.raises(ValueError, match=key):
+            starling.layer(1, **{key: value})
+
+    layer = starling.layer(1, serializer_format="json", random_prefix_length=0, symmetric_encryption_keys=None)
+    await layer.send("jobs", numbered({1: "é"}))
+    assert await take(layer, "jobs", 1) == [{"1": "é"}]
+    assert "hosts" not in caplog.text
+    starling.layer(1, hosts=["redis://:secret@127.0.0.1/1"])
+    assert "give each project its own prefix" in caplog.text
+    assert "secret" not in caplog.text
 
 
 def test_a_layer_that_is_not_used_any_more_ends_its_thread(starling: Starling) -> None:

@@ -2,10 +2,10 @@
 
     CHANNEL_LAYERS = {"default": {"BACKEND": "starlingmesh.channels.StarlingChannelLayer"}}
 
-Messages wait in the memory of the process that receives them. A group is a topic, and so is each process. This package
-uses only the public API of the library.
+Messages wait in the memory of the process that receives them. A group is a topic, and so is each process.
 """
 
+import json
 import os
 import re
 import uuid
@@ -20,7 +20,8 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(f"{error}; install starlingmesh[channels]", name=error.name) from None
 
-from ._link import Settings, owner
+from . import _sigterm
+from ._link import Settings, log, owner
 from ._process import Process
 
 __all__ = ["StarlingChannelLayer"]
@@ -50,6 +51,11 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
         socket: str = "",
         timeout: float = 10,
         hosts: object = None,
+        serializer_format: str = "msgpack",
+        random_prefix_length: int = 12,
+        symmetric_encryption_keys: object = None,
+        on_disconnect: object = None,
+        on_reconnect: object = None,
     ) -> None:
         """The arguments are the keys of CONFIG. Times are in seconds.
 
@@ -61,8 +67,24 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
         gap_type          a process-specific channel receives {"type": gap_type} where it may have missed messages
         socket            the path of the sidecar's socket; the default is STARLING_SOCKET, and then the usual places
         timeout           how long a method waits for the sidecar
-        hosts             is ignored, so that the settings for channels_redis can stay
+        serializer_format "msgpack" or "json"
+
+        The others are those of channels_redis. hosts causes a warning, random_prefix_length is not needed, and the rest
+        is refused.
         """
+        if symmetric_encryption_keys:
+            raise ValueError("remove symmetric_encryption_keys: sidecars connect with TLS, and store no messages")
+        if on_disconnect or on_reconnect:
+            raise ValueError("remove on_disconnect and on_reconnect: with gap_type, consumers learn of a reconnection")
+        if serializer_format not in ("msgpack", "json"):
+            remedy = 'use "msgpack" or "json", or override serialize and deserialize in a subclass'
+            raise ValueError(f"serializer_format is {serializer_format!r}; {remedy}")
+        if hosts:  # its value can contain a password
+            log.warning(
+                "hosts in CHANNEL_LAYERS has no effect: all projects in this cluster with the prefix %r share their "
+                "groups and channels; give each project its own prefix, and remove hosts",
+                prefix,
+            )
         if not isinstance(prefix, str) or not re.fullmatch(r"[!-?A-~]{0,64}", prefix):
             raise ValueError(f"prefix is {prefix!r}; use up to 64 ASCII characters without spaces and @")
         numbers = {"expiry": expiry, "group_expiry": group_expiry, "capacity": capacity, "timeout": timeout}
@@ -76,6 +98,8 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
         self.prefix, self.group_expiry, self.gap_type = prefix, group_expiry, gap_type
         self._settings = Settings(f"channels.{prefix}", os.fspath(socket), timeout, bool(gap_type))
         self._processes: dict[int, Process] = {}  # by process ID, because a forked process must not use its parent's
+        self._is_json = serializer_format == "json"
+        _sigterm.watch()  # async_to_sync runs the methods outside of the main thread
 
     @property
     def client_prefix(self) -> str:
@@ -152,13 +176,13 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
             await process.close()
 
     def serialize(self, message: Any) -> bytes:
-        """Encode a message with MessagePack. A subclass can replace this and deserialize()."""
-        body: bytes = msgpack.packb(message)
+        """Encode a message in the serializer_format. A subclass can replace this and deserialize()."""
+        body: bytes = json.dumps(message).encode() if self._is_json else msgpack.packb(message)
         return body
 
     def deserialize(self, body: bytes) -> Any:
         """Decode a message."""
-        return msgpack.unpackb(body, strict_map_key=False)
+        return json.loads(body) if self._is_json else msgpack.unpackb(body, strict_map_key=False)
 
     async def _prepare(self, message: object, text: bool = False) -> tuple[Process, bytes]:
         if not isinstance(message, dict) and not (text and isinstance(message, str)):

@@ -4,9 +4,10 @@ The messages to a channel have numbers. When the receiver confirms one, it can g
 It accepts those also if other senders have filled the channel meanwhile, so credit never causes a loss.
 """
 
-import threading
 import time
 from dataclasses import dataclass
+
+from starlingmesh._green import NativeLock
 
 MESSAGES_MAX, BYTES_MAX = 100, 200 << 10
 """How much one grant allows at most. Each sender can exceed the capacity of a channel by this much.
@@ -34,7 +35,7 @@ class Credit:
     """All threads can use it."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = NativeLock()
         self._accounts: dict[str, _Account] = {}
         self._highest = 0  # of all numbers
 

@@ -1,11 +1,8 @@
 """The connection of a layer to the sidecar, and the thread in which it runs."""
 
 import asyncio
-import concurrent.futures
 import enum
 import logging
-import sys
-import threading
 import time
 import uuid
 from collections.abc import Coroutine
@@ -14,6 +11,9 @@ from typing import Any, NamedTuple, TypeVar
 import msgpack
 
 from starlingmesh import Error, Results, aio
+from starlingmesh._green import NativeLock
+
+from ._loop import Future, Thread, wait
 
 T = TypeVar("T")
 
@@ -119,19 +119,23 @@ class Link:
         self.namespace = settings.namespace
         self.directory = Index(self.app, f"{self.namespace}.receivers")
         """The processes that receive from each normal channel, and under PROCESSES those that receive at all."""
-        self.loop: asyncio.AbstractEventLoop | None = None
+        self.thread: Thread | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        self._lock = threading.Lock()
+        self._lock = NativeLock()
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop | None:
+        return self.thread.loop if self.thread else None
 
     def topic(self, kind: str, name: str = "") -> str:
         return f"{self.namespace}.{kind}/{name}"
 
-    def submit(self, work: Coroutine[Any, Any, T]) -> "concurrent.futures.Future[T]":
+    def submit(self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Begin work in the loop of the link. All threads can call it."""
         with self._lock:
-            if not self.loop:
-                self.loop = _start_loop()
-        return asyncio.run_coroutine_threadsafe(work, self.loop)
+            if not self.thread:
+                self.thread = Thread()
+        return self.thread.submit(work)
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Do work in the loop of the link. It continues if the caller is canceled."""
@@ -185,37 +189,3 @@ class Link:
         if any(result.executed != "no" for result in doubts):
             return Outcome.UNKNOWN
         return Outcome.REFUSED if doubts else Outcome.GONE
-
-
-async def wait(future: "concurrent.futures.Future[T]") -> T:
-    """Wait for a future of another thread, and do not cancel it."""
-    return await asyncio.shield(asyncio.wrap_future(future))
-
-
-def _start_loop() -> asyncio.AbstractEventLoop:
-    """Start an event loop in a new thread."""
-    # With gevent, a thread is a greenlet. Its loop would run in the caller's thread, which async_to_sync refuses.
-    monkey = sys.modules.get("gevent.monkey")
-    gevent = monkey if monkey and monkey.is_module_patched("threading") else None
-    created = (gevent.get_original("_thread", "allocate_lock") if gevent else threading.Lock)()
-    loops: list[asyncio.AbstractEventLoop] = []
-
-    def run() -> None:
-        try:
-            loops.append(loop := asyncio.SelectorEventLoop())
-        finally:
-            created.release()
-        loop.run_forever()
-        if tasks := asyncio.all_tasks(loop):  # they fail, because the app is closed
-            loop.run_until_complete(asyncio.wait(tasks))
-        loop.close()
-
-    created.acquire()
-    if gevent:
-        gevent.get_original("_thread", "start_new_thread")(run, ())
-    else:
-        threading.Thread(target=run, name="starlingmesh-channels", daemon=True).start()
-    created.acquire()
-    if not loops:
-        raise RuntimeError("cannot create an event loop for the channel layer; check the limit of open files")
-    return loops[0]

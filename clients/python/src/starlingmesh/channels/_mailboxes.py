@@ -2,11 +2,12 @@
 
 import asyncio
 import math
-import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+
+from starlingmesh._green import NativeLock
 
 from ._link import log
 
@@ -80,7 +81,7 @@ class Mailboxes:
     def __init__(self, gaps: bool, subscribe: Callable[[str], None], unsubscribe: Callable[[str], None]) -> None:
         """The functions are called when a group gets its first member, and when it loses its last one."""
         self._gaps, self._subscribe, self._unsubscribe = gaps, subscribe, unsubscribe
-        self._lock = threading.RLock()  # guards the rest; a finalizer can end a receive() in a thread that holds it
+        self._lock = NativeLock()  # guards the rest; a finalizer can end a receive() in a thread that holds it
         self._boxes: dict[str, Mailbox] = {}
         self._groups: dict[str, dict[str, tuple[float, int]]] = {}  # when each member expires, and its capacity
         self.flushes = 0

@@ -7,17 +7,17 @@ Topics have no common order. So a message to a group waits until the earlier one
 """
 
 import asyncio
-import threading
 import time
 import weakref
 from collections import deque
-from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass, field
 
 from starlingmesh import Error
+from starlingmesh._green import NativeLock
 
-from ._link import ASK, PROCESSES, Link, log, owner, wait
+from ._link import ASK, PROCESSES, Link, log, owner
+from ._loop import Future, wait
 
 LOOP_AFTER = 8
 """After how many messages of one task in a row it can run ahead. async_to_sync has a new task for each call."""
@@ -61,9 +61,10 @@ class _Batch:
 class Outbox:
     def __init__(self, link: Link) -> None:
         self._link = link
+        self.leaving = False  # the process can end at any moment, so no task runs ahead
         self._sender = _Sender(None)
         self._guards: set[asyncio.Task[None]] = set()
-        self._lock = threading.Lock()  # guards the rest
+        self._lock = NativeLock()  # guards the rest
         self._batches: deque[_Batch] = deque()
         self._last: _Batch | None = None  # set while the loop of the link publishes batches
         self._direct = False  # a caller publishes its message itself
@@ -84,7 +85,7 @@ class Outbox:
             sender.ahead + 1,
             sender.ahead_bytes + len(body),
         )
-        in_loop = sender.sent > LOOP_AFTER and now - sender.returned_at < LOOP_PAUSE
+        in_loop = sender.sent > LOOP_AFTER and now - sender.returned_at < LOOP_PAUSE and not self.leaving
         ahead = in_loop and sender.ahead < AHEAD_MAX and sender.ahead_bytes < BYTES_MAX
         with self._lock:
             self._stamp = stamp = max(self._stamp + 1, time.time_ns())

@@ -3,10 +3,8 @@
 import asyncio
 import atexit
 import os
-import threading
 import time
 from collections.abc import Sequence
-from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from operator import itemgetter
@@ -14,15 +12,21 @@ from operator import itemgetter
 import msgpack
 
 from starlingmesh import AppError, Error, Event
+from starlingmesh._green import NativeLock
 
+from . import _sigterm
 from ._credit import Credit
-from ._link import GONE, PROCESSES, Index, Link, Outcome, Settings, log, owner, wait
+from ._link import GONE, PROCESSES, Index, Link, Outcome, Settings, log, owner
+from ._loop import Future, block, wait
 from ._mailboxes import Mailboxes
 from ._outbox import Outbox
 from ._workers import Workers
 
 SWEEP_EVERY = 10
 """The seconds between two searches for expired messages and members."""
+
+LEAVE_TIMEOUT = 5
+"""For how many seconds the hand-over can delay SIGTERM."""
 
 IDLE, IDLE_WITH_GAP = 60, 3600
 """After how many seconds without receive() an empty channel is forgotten, and one that has only a gap."""
@@ -42,19 +46,23 @@ class Process:
         self._credit = Credit()
         self._pid = os.getpid()
         self._receiving = False  # the directory lists this process
-        self._lock = threading.RLock()  # guards the next two
+        self._lock = NativeLock()  # guards the next two
         self._starts: dict[bool, Future[None]] = {}
         self._closed: Future[None] | None = None
         self._starting = asyncio.Lock()
         self._arrived: list[tuple[int, str, float, list[bytes]]] = []
         self._pauses: dict[str, float] = {}  # by group
         self._warned_at = -1.0
+        self._watches_sigterm = self._handing_over = False
+        _sigterm.leavers.add(self)
         link.app.subscribe(link.topic("process", link.id), on_gap=self._gap)(self._serve)
         link.app.subscribe(link.topic("flush"), on_gap=lambda: None)(self._serve)  # its sender gets the error
         link.app._engine.registry.on_gap_of_all = self._gap_of_all
 
     async def start(self, receiving: bool = False) -> None:
         """Connect, unless that is done. Callers share an attempt, so that each waits for one timeout."""
+        if not self._watches_sigterm:  # a server installs its handler after it has loaded the application
+            self._watches_sigterm = _sigterm.watch()
         if not (self._receiving if receiving else self.message_max):
             with self._lock:
                 if not (attempt := self._starts.get(receiving)) or attempt.done():
@@ -132,13 +140,37 @@ class Process:
 
     def abandon(self) -> "Future[None] | None":
         """Begin to close. A finalizer can call it."""
-        if self._pid != os.getpid() or not (loop := self.link.loop):
+        if self._pid != os.getpid() or not (thread := self.link.thread):
             return None
         with self._lock:
             if not self._closed:
-                self._closed = asyncio.run_coroutine_threadsafe(self._close(), loop)
-                self._closed.add_done_callback(lambda _: loop.call_soon_threadsafe(loop.stop))
+                self._closed = thread.submit(self._close())
+                self._closed.add_done_callback(lambda _: thread.stop())
             return self._closed
+
+    def leave(self) -> Future[None] | None:
+        """Hand over the waiting messages. The layer still works, because a server closes its connections later."""
+        if self._pid != os.getpid() or self._closed or not self.message_max or not self.link.thread:
+            return None
+        self.outbox.leaving = True
+        return self.link.thread.submit(self._leave())
+
+    async def _leave(self) -> None:
+        with suppress(asyncio.TimeoutError):
+            await asyncio.wait_for(self._hand_over(), LEAVE_TIMEOUT)
+
+    async def _hand_over(self) -> None:
+        try:
+            self._handing_over = True
+            await self.outbox.drain()
+            await self._workers.hand_over()
+        finally:
+            self._handing_over = False
+
+    def _accepts(self, channel: str) -> bool:
+        if self._closed or "!" in channel:
+            return not self._closed
+        return not self._handing_over and (not self._workers.leaving or self.boxes.is_read(channel))
 
     async def _tell(self, process: str, *request: object) -> Outcome:
         """Send a request to the process of a channel, after the earlier messages of groups."""
@@ -184,14 +216,13 @@ class Process:
 
     async def _close(self) -> None:
         async with self._starting:
-            await self.outbox.drain()
-            await self._workers.hand_over()
+            await self._hand_over()
             await self.link.stop()
             atexit.unregister(self._exit)
 
     def _exit(self) -> None:
         if closed := self.abandon():
-            closed.result()
+            block(closed)
 
     async def _sweep(self) -> None:
         while True:
@@ -253,7 +284,7 @@ class Process:
             case ["credited", channel, expiry, bodies] if bodies:
                 self.boxes.put_credited(channel, bodies, expiry)
             case ["send", channel, body, expiry, capacity, sender, number]:
-                if self._closed:
+                if not self._accepts(channel):
                     raise AppError("closing")
                 put = self.boxes.put if "!" in channel else self._workers.accept
                 if not put(channel, (time.monotonic() + expiry, body), capacity):

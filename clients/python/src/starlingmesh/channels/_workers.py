@@ -36,6 +36,7 @@ class Workers:
 
     def __init__(self, link: Link, boxes: Mailboxes) -> None:
         self._link, self._boxes = link, boxes
+        self.leaving = False  # the process keeps no messages for others any more
         self._channels: dict[str, _Channel] = {}
         self._listed: set[str] = set()  # the directory has this process as a reader, or will have it
         self._turns: dict[str, int] = {}  # of the channels with several readers
@@ -61,13 +62,13 @@ class Workers:
 
     async def hand_over(self) -> None:
         """Give all messages to other processes, because this one ends."""
+        self.leaving = True
         for channel in list(self._channels):
             with suppress(Error):
-                await self._forward(channel, leaving=True)
+                await self._forward(channel, everything=True)
             if count := self._boxes.count(channel):
-                log.warning(
-                    "%d messages of the channel %s are lost: no other process has accepted them", count, channel
-                )
+                text = "%d messages of the channel %s are lost at the exit: no other process has accepted them"
+                log.warning(text, count, channel)
 
     def _channel(self, channel: str) -> _Channel:
         if channel not in self._channels:
@@ -95,13 +96,13 @@ class Workers:
                 await asyncio.sleep(self._link.timeout / 10)
             await asyncio.sleep(CHECK_EVERY)
 
-    async def _forward(self, channel: str, leaving: bool = False) -> bool:
+    async def _forward(self, channel: str, everything: bool = False) -> bool:
         """Give the messages that this process does not read to others, and return whether none is left."""
         if not (state := self._channels.get(channel)):
             return True
         async with state.forwarding:
-            while self._boxes.count(channel) and (leaving or not self._boxes.is_read(channel)):
-                processes = self._readers(channel) + (self._keepers(channel) if leaving else [])
+            while self._boxes.count(channel) and (everything or not self._boxes.is_read(channel)):
+                processes = self._readers(channel) + ([] if self._is_keeper() else self._keepers(channel))
                 processes = [process for process in processes if process != self._link.id]
                 flushes, outcome = self._boxes.flushes, Outcome.GONE
                 if not processes or not (letter := self._boxes.take(channel)):
@@ -150,8 +151,14 @@ class Workers:
         turn = self._turns[channel] = (self._turns.get(channel, random.randrange(len(readers))) + 1) % len(readers)
         return readers[turn:] + readers[:turn]
 
+    def _is_keeper(self) -> bool:
+        """A process that only sends is none. It can be a worker of Celery, which exits without a hand-over."""
+        return not self.leaving and bool(self._link.directory.node(PROCESSES, self._link.id))
+
     def _keepers(self, channel: str) -> list[str]:
         """Return the processes that keep the messages of a channel. All senders get the same order."""
         processes = self._link.directory.get(PROCESSES)
         processes.sort(key=lambda process: hashlib.sha256(f"{channel}/{process}".encode()).digest())
+        if self.leaving:  # the first ones may be leaving, too
+            return [process for process in processes if process != self._link.id]
         return processes[:KEEPERS_MAX]

@@ -1,0 +1,86 @@
+"""A process passes on its waiting messages at SIGTERM, and then ends as it would without the layer."""
+
+import asyncio
+import signal
+
+import pytest
+from support import PATIENCE, Program, until, variants
+
+from .backends import Server, Starling, numbered, take
+
+
+def hand_over(starling: Starling, keeper: Program) -> None:
+    """Let the only process that receives keep some jobs, terminate it, and find the jobs in its successor."""
+
+    async def test() -> None:
+        sender, successor = starling.layer(2), starling.layer(3)
+        await sender.group_send("connect", numbered(0))
+        processes = sender._process().link.directory
+        until(lambda: processes.get("*"))
+        for number in range(20):
+            await sender.send("unread", numbered(number))
+        await successor.new_channel()
+        until(lambda: len(processes.get("*")) == 2)
+        # The keeper is on node-1, and learns of the successor from there.
+        witness = starling.layer(1)
+        await witness.group_send("connect", numbered(0))
+        until(lambda: len(witness._process().link.directory.get("*")) == 2)
+        for process in processes.get("*"):
+            await witness._process().link.ask(process, "settle")
+        assert not successor._process().boxes.count("unread")
+        keeper.process.terminate()
+        assert keeper.wait() in (0, -signal.SIGTERM), keeper.output
+        assert await asyncio.wait_for(take(successor, "unread", 20), PATIENCE) == list(range(20))
+
+    asyncio.run(test())
+    assert "Traceback" not in keeper.output
+
+
+@pytest.mark.parametrize("kind", ["uvicorn", *variants("daphne", "gunicorn")])
+def test_a_server_hands_over(starling: Starling, kind: str) -> None:
+    server = Server(starling, 1, kind)
+    client, _ = server.connect()
+    with client:
+        hand_over(starling, server.program)
+
+
+def test_runworker_hands_over(starling: Starling) -> None:
+    worker = starling.module(1, "django", "runworker", "jobs")
+    hand_over(starling, worker)
+    assert worker.wait() == -signal.SIGTERM
+
+
+HANDLERS = {
+    "before": "signal.signal(signal.SIGTERM, handle); layer = get_channel_layer()",
+    "chained": "layer = get_channel_layer(); previous = signal.signal(signal.SIGTERM, handle)",
+    "loop": "loop.add_signal_handler(signal.SIGTERM, handle); layer = get_channel_layer()",
+}
+
+
+@pytest.mark.parametrize("install", HANDLERS.values(), ids=HANDLERS)
+def test_the_handler_of_a_program_runs_once_and_the_layer_still_works(starling: Starling, install: str) -> None:
+    code = f"""
+        import signal
+        from channels.layers import get_channel_layer
+
+        async def main():
+            loop, signals, previous = asyncio.get_running_loop(), asyncio.Queue(), None
+
+            def handle(*arguments):
+                if callable(previous):
+                    previous(*arguments)
+                loop.call_soon_threadsafe(signals.put_nowait, 1)
+
+            {install}
+            await layer.new_channel()
+            os.kill(os.getpid(), signal.SIGTERM)
+            await signals.get()
+            await layer.send("jobs", {{"type": "test"}})
+            print(await layer.receive("jobs"))
+            await layer.close()
+            print(signals.qsize())
+
+        asyncio.run(main())
+    """
+    program = starling.code(1, code)
+    assert (program.wait(), program.output) == (0, "{'type': 'test'}\n0\n")
