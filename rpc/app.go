@@ -31,6 +31,7 @@ type App struct {
 	updates chan *starlingv1.ServerFrame // of open calls; they wait until the application reads them
 
 	eventBatches, requestBatches bool // it accepts them
+	ownMetadata                  bool // see Hello.own_metadata
 	isolates                     bool // see Hello.isolation
 
 	heldBack heldBack
@@ -102,6 +103,7 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 		window:        min(int(cmp.Or(hello.GetEventBytes(), math.MaxInt32)), s.cfg.EventBytes),
 	}
 	// The handlers of a batch would exceed a limit that the application does not know.
+	a.ownMetadata = hello.GetOwnMetadata()
 	a.eventBatches, a.requestBatches = hello.GetBatches(), hello.GetBatches() && int(hello.GetRequests()) <= s.cfg.HandlersMax
 	if hello.GetBatches() { // older libraries return all credit at once
 		a.slack = min(a.window/8, slackMax)

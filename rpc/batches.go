@@ -43,10 +43,17 @@ func (s *Service) checkBatch(o *order, f *starlingv1.StartCall) *api.Error {
 		return api.Errorf(api.PayloadTooLarge, "the batch has %d messages and %d bytes; the maximum is %d messages and %d bytes",
 			f.GetCount(), len(r.Payload), batchMessages, s.batchBytes())
 	}
-	if err := batch.Check(r.Payload, f.GetCount()); err != nil {
+	r.Count = f.GetCount()
+	if f.GetOwnMetadata() {
+		if r.Mode != protocol.ModeDeliver || len(f.GetAbcast().GetMetadata()) > 0 {
+			return api.Errorf(api.BadRequest, "own_metadata needs a topic, and excludes metadata for the whole batch")
+		}
+		o.set(protocol.OwnMetaKey, "1")
+	}
+	if err := r.CheckBatch(); err != nil {
 		return api.Errorf(api.BadRequest, "payload: %v", err)
 	}
-	if r.Count = f.GetCount(); !s.travelsWhole(o) {
+	if !s.travelsWhole(o) {
 		o.split = &split{}
 	}
 	return nil
@@ -61,8 +68,19 @@ func (s *Service) travelsWhole(o *order) bool {
 	} else if s.cfg.Permit.ConcernsNodes(o.call.Request.Method) { // each message needs its own header
 		return false
 	}
+	if o.call.Request.HasOwnMeta() && !s.keepsOwnMeta() {
+		return false
+	}
 	m, limit := roster.Get(reader), s.cfg.CastsPerSecond
 	return m != nil && m.Entry.HasBatches() && (limit == 0 || o.messages() <= limit/10) // a low limit would allow it only in bursts
+}
+
+// keepsOwnMeta reports whether a batch in which each message has its own metadata can stay whole. The overlay unpacks
+// it for an old member only slowly, and the observer needs the trace context of each message.
+func (s *Service) keepsOwnMeta() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.courier.machine.AllReadOwnMeta() && !s.observed()
 }
 
 // split belongs to a batch whose messages are sent one by one. The batch waits among the delayed messages until only its last message is
@@ -74,21 +92,22 @@ type split struct {
 
 // startPart starts the first message of a batch that is split. It returns false if that is the last one, which the order then consists of.
 func (a *App) startPart(d *delayed) bool {
-	r := &d.call.Request
-	first, rest, _ := batch.Cut(r.Payload)
-	if r.Count == 1 {
-		r.Payload, r.Count = first, 0
+	rest := d.call.Request
+	first := rest.CutBatch()
+	if rest.Count == 0 {
+		d.call.Request = first
 		return false
 	}
 	part := *d.order
-	part.call.Request.Payload, part.call.Request.Count, part.call.Request.Meta = first, 0, slices.Clone(r.Meta)
+	part.call.Request = first
+	part.call.Request.Meta = slices.Clone(first.Meta) // the observer can change it
 	part.snapshot, part.isPart = &starlingv1.Snapshot{}, true
 	if _, err := a.svc.start(&part, nil, 0, &a.inbox); err != nil {
 		a.undelay(d)
 		a.refuse(d.id, d.split.explain(err))
 		return true
 	}
-	r.Payload, r.Count = rest, r.Count-1
+	d.call.Request = rest
 	d.split.started++
 	return true
 }
@@ -153,11 +172,23 @@ func (a *App) cutTask(t *task) *task {
 	return first
 }
 
+// needsSingles reports whether an event is a batch that the application does not accept.
+func (a *App) needsSingles(e *starlingv1.Event) bool {
+	return e.GetCount() > 0 && (!a.eventBatches || e.GetOwnMetadata() && !a.ownMetadata)
+}
+
 // cutEvent removes the first message from an event that is a batch, and returns it.
 func cutEvent(e *starlingv1.Event) *starlingv1.Event {
 	first, rest, _ := batch.Cut(e.GetPayload().GetData())
 	e.Payload.Body, e.Count = &starlingv1.Payload_Data{Data: rest}, e.GetCount()-1
-	return &starlingv1.Event{Topic: e.GetTopic(), OriginId: e.GetOriginId(), Origin: e.GetOrigin(), Metadata: e.GetMetadata(), Payload: withData(e.GetPayload(), first)}
+	metadata := e.GetMetadata()
+	if e.GetOwnMetadata() {
+		metadata, first = batch.CutPairs(first)
+	}
+	return &starlingv1.Event{
+		Topic: e.GetTopic(), OriginId: e.GetOriginId(), Origin: e.GetOrigin(),
+		Metadata: metadata, Payload: withData(e.GetPayload(), first),
+	}
 }
 
 func withData(p *starlingv1.Payload, data []byte) *starlingv1.Payload {

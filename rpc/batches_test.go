@@ -273,3 +273,76 @@ func TestALongQueueKeepsBatchesWhole(t *testing.T) {
 		}
 	}
 }
+
+// ownBatch returns a batch for the topic t. Each message has one of the maps as its metadata, and the payload x.
+func ownBatch(metadata ...map[string]string) *starlingv1.StartCall {
+	var packed []byte
+	for _, pairs := range metadata {
+		packed = batch.AppendWithPairs(packed, string(batch.PackPairs(pairs)), []byte("x"))
+	}
+	f := abcast(1, &starlingv1.AbcastRequest{Topic: "t", Payload: payload(string(packed))})
+	f.Count, f.OwnMetadata = uint32(len(metadata)), true
+	return f
+}
+
+func TestTheMetadataInABatchHasTheRulesOfAllMetadata(t *testing.T) {
+	s := batchService(t)
+	a, many := s.batchApp(0), map[string]string{}
+	for i := range MetadataMax + 1 {
+		many[fmt.Sprint(i)] = ""
+	}
+	incomplete, shared, cast := ownBatch(nil), ownBatch(nil), castBatch("b", "\x00")
+	incomplete.GetAbcast().Payload = payload(string(pack("\x02\x01k")))
+	shared.GetAbcast().Metadata = map[string]string{"k": "v"}
+	cast.OwnMetadata = true
+	calls := []*starlingv1.StartCall{incomplete, shared, cast}
+	for _, pairs := range []map[string]string{
+		many, {"": "v"}, {applicationsKey: "all"}, {"k": "\xff"},
+		{strings.Repeat("k", protocol.MaxName+1): ""}, {"k": strings.Repeat("v", protocol.MaxValue+1)},
+	} {
+		calls = append(calls, ownBatch(nil, pairs))
+	}
+	for i, f := range calls {
+		if got := s.refusal(a, f); got != api.BadRequest {
+			t.Errorf("call %d ended with %q", i, got)
+		}
+	}
+}
+
+func TestAnApplicationThatDoesNotKnowOwnMetadataGetsSingleMessages(t *testing.T) {
+	s := batchService(t)
+	a, sent := s.batchApp(0), ownBatch(map[string]string{"k": "1"}, nil)
+	s.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(2)}, Body: protocol.CastBody{
+		Method: "t", Payload: sent.GetAbcast().GetPayload().GetData(), Count: 2,
+		Meta: []protocol.Tag{{Key: protocol.OwnMetaKey, Value: "1"}},
+	}})
+	var got []string
+	for _, f := range s.take(a) {
+		e := f.GetEvent()
+		got = append(got, fmt.Sprint(string(e.GetPayload().GetData()), e.GetMetadata(), e.GetCount(), e.GetOwnMetadata()))
+	}
+	if want := []string{"xmap[k:1] 0 false", "xmap[] 0 false"}; !slices.Equal(got, want) {
+		t.Errorf("the application received %q, want %q", got, want)
+	}
+}
+
+func TestOwnMetadataIsSentSinglyWhileAMemberIsOld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := batchService(t)
+		if err := s.app("app").start(ownBatch(map[string]string{"k": "1"}, map[string]string{"k": "2"})); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		var got []string
+		for _, in := range s.inputs {
+			if p, ok := in.(protocol.Publish); ok {
+				got = append(got, fmt.Sprint(string(p.Body.Payload), p.Body.Meta, p.Body.Count))
+			}
+		}
+		if want := []string{"x[{k 1}] 0", "x[{k 2}] 0"}; !slices.Equal(got, want) {
+			t.Errorf("the overlay got %q, want %q", got, want)
+		}
+	})
+}

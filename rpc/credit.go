@@ -35,7 +35,7 @@ func (a *App) nextEvent() *starlingv1.Event {
 	for len(a.turns) > 0 {
 		b := a.turns[0]
 		hasCredit := len(b.events) > 0 && b.passed == 0 && a.hasCredit(b)
-		if hasCredit && b.events[0].GetCount() > 1 && !a.eventBatches { // the turn lasts for the whole batch
+		if hasCredit && b.events[0].GetCount() > 1 && a.needsSingles(b.events[0]) { // the turn lasts for the whole batch
 			return a.handOut(b)
 		}
 		a.turns = without(a.turns, b)
@@ -51,7 +51,7 @@ func (a *App) nextEvent() *starlingv1.Event {
 func (a *App) hasCredit(b *backlog) bool {
 	e := b.events[0]
 	data := e.GetPayload().GetData()
-	if e.GetCount() > 0 && !a.eventBatches {
+	if a.needsSingles(e) {
 		data, _, _ = batch.Cut(data)
 	}
 	if !a.isolates {
@@ -65,7 +65,7 @@ func (a *App) hasCredit(b *backlog) bool {
 func (a *App) handOut(b *backlog) *starlingv1.Event {
 	queued := b.events[0]
 	e, freed := queued, eventSize(queued)
-	if queued.GetCount() > 0 && !a.eventBatches {
+	if a.needsSingles(queued) {
 		e = cutEvent(queued)
 	}
 	if e != queued && queued.GetCount() > 0 {

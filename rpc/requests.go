@@ -223,6 +223,7 @@ func newEvent(r *protocol.Request, from protocol.PeerInfo) *starlingv1.Event {
 	e.data.Data, e.payload.Body, e.payload.ContentType = r.Payload, &e.data, r.ContentType
 	e.event.Topic, e.event.OriginId, e.event.Origin = r.Method, from.ID.String(), from.Name
 	e.event.Payload, e.event.Metadata, e.event.Count = &e.payload, metadata(r), r.Count
+	e.event.OwnMetadata = r.HasOwnMeta()
 	return &e.event
 }
 

@@ -37,6 +37,8 @@ const (
 	VersionGroups = 5
 	// VersionBatches is the first protocol version with batches, and with a broadcast tree for each origin.
 	VersionBatches = 6
+	// VersionOwnMeta is the first protocol version in which each message of a batch can have metadata of its own.
+	VersionOwnMeta = 7
 
 	// MaxBudget is the longest timeout of a call.
 	MaxBudget = 24 * time.Hour

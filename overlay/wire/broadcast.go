@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -89,7 +88,8 @@ func (c *codec) beaconBody() { c.end(c.begin(bodyBeacon, 0)) }
 func (c *codec) castBody(b *protocol.CastBody) {
 	s := c.begin(bodyCast, len(b.Payload))
 	c.content(1, (*protocol.Request)(b))
-	if number(c, 5, &b.Count); !c.writing && batch.Check(b.Payload, b.Count) != nil {
+	number(c, 5, &b.Count)
+	if !c.writing && (*protocol.Request)(b).CheckBatch() != nil {
 		c.fail(BadCount)
 	}
 	c.end(s)

@@ -79,6 +79,9 @@ func supported(sidecar *starlingv1.Welcome, start *starlingv1.StartCall) error {
 	if start.GetCount() > 0 && sidecar.GetBatchBytes() == 0 { // the sidecar was replaced after the messages were packed
 		return tooOld(sidecar, "batches")
 	}
+	if start.GetOwnMetadata() && sidecar.GetRevision() < 7 {
+		return tooOld(sidecar, "batches with different metadata")
+	}
 	if asksAll := start.GetMulticall().GetTargets().GetApplications() + start.GetMulticallStream().GetTargets().GetApplications(); asksAll != "" && sidecar.GetRevision() < 1 {
 		return tooOld(sidecar, "AllApplications")
 	}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -24,7 +23,7 @@ type message struct {
 // destination names the messages that have one order and one window. At most one field is set. Writes have none.
 type destination struct{ topic, method, node string }
 
-// address is what the messages of a batch have in common.
+// address is what the messages of a batch have in common. In a topic, their metadata can differ.
 type address struct {
 	cast, byKey, exceptSelf bool
 	method, topic           string
@@ -44,15 +43,22 @@ func (a *address) isValid() bool {
 	return utf8.ValidString(a.method) && utf8.ValidString(a.topic) && utf8.ValidString(a.node) && utf8.ValidString(a.group)
 }
 
+func (a *address) differsOnlyInMetadata(other *address) bool {
+	same := *a
+	same.metadata = other.metadata
+	return same == *other
+}
+
+// hasValidMetadata reports whether the sidecar accepts the metadata. Otherwise it would refuse a whole batch.
+func (a *address) hasValidMetadata() bool {
+	return batch.CheckPairs([]byte(a.metadata), batch.MaxPairs) == nil
+}
+
 // address stores the address of a message in to. It returns false if the options exclude a batch.
 func (o *callOptions) address(m *message, to *address) bool {
 	*to = address{cast: m.cast, method: m.method, topic: m.topic, node: m.node, contentType: m.payload.ContentType}
 	if len(o.metadata) > 0 {
-		var text []byte
-		for _, key := range slices.Sorted(maps.Keys(o.metadata)) {
-			text = batch.Append(batch.Append(text, []byte(key)), []byte(o.metadata[key]))
-		}
-		to.metadata = string(text)
+		to.metadata = string(batch.PackPairs(o.metadata))
 	}
 	if !m.cast {
 		to.exceptSelf = o.targets.GetExcludeSelf()
@@ -82,6 +88,8 @@ type packet struct {
 	room    int       // bytes that further messages can add
 	packed  []byte    // the payloads of a batch with NoWait
 	senders []*[]byte // the payloads of the goroutines that wait for the packet
+	mixes   bool      // its messages can differ in their metadata
+	pairs   []string  // the packed metadata of each message; nil while all have that of the address
 	count   int       // messages
 	size    int       // bytes
 
@@ -96,25 +104,71 @@ type packet struct {
 	err   error
 }
 
-// accepts reports whether a message can join the packet, which is in a queue.
-func (p *packet) accepts(to *address, posted bool, data []byte) bool {
-	return p.posted == posted && batch.Size(len(data)) <= p.room && p.count < batchMessages && p.to == *to
+// growth returns the bytes that a message would add to the packet, which is in a queue. It is 0 if the message cannot
+// join it. p can be nil.
+func (p *packet) growth(to *address, posted bool, data []byte) (bytes int) {
+	switch {
+	case p == nil || p.posted != posted || p.count >= batchMessages:
+	case p.pairs == nil && p.to == *to:
+		bytes = batch.Size(len(data))
+	case p.mixes && p.to.differsOnlyInMetadata(to) && to.hasValidMetadata():
+		bytes = batch.SizeWithPairs(len(to.metadata), len(data))
+		if p.pairs == nil { // the earlier messages get their metadata too, and their lengths can need two more bytes
+			bytes += p.count * (batch.Size(len(p.to.metadata)) + 2)
+		}
+	}
+	if bytes == 0 || bytes > p.room {
+		return 0
+	}
+	return bytes
 }
 
-// grow counts a further message, and returns its bytes. The timeout of one message must not end the others.
-func (p *packet) grow(data []byte, timeout time.Duration) int {
-	size := batch.Size(len(data))
+// grow counts a further message. The timeout of one message must not end the others.
+func (p *packet) grow(to *address, bytes int, timeout time.Duration) {
+	if p.pairs == nil && to.metadata != p.to.metadata {
+		p.pairs = slices.Repeat([]string{p.to.metadata}, p.count)
+	}
+	if p.pairs != nil {
+		p.pairs = append(p.pairs, to.metadata)
+	}
 	p.count++
-	p.size += size
-	p.room -= size
+	p.size += bytes
+	p.room -= bytes
 	p.timeout = max(p.timeout, timeout)
-	return size
+}
+
+// removeSender removes the message of a goroutine that no longer waits.
+func (p *packet) removeSender(sender *[]byte) {
+	i := slices.Index(p.senders, sender)
+	p.senders = slices.Delete(p.senders, i, i+1)
+	if p.pairs != nil {
+		p.pairs = slices.Delete(p.pairs, i, i+1)
+	}
+	p.count--
+}
+
+// packWithPairs returns the messages of a batch whose metadata differs.
+func (p *packet) packWithPairs() []byte {
+	packed, rest := make([]byte, 0, p.size), p.packed
+	for i, pairs := range p.pairs {
+		var data []byte
+		if p.posted {
+			data, rest, _ = batch.Cut(rest)
+		} else {
+			data = *p.senders[i]
+		}
+		packed = batch.AppendWithPairs(packed, pairs, data)
+	}
+	return packed
 }
 
 // request returns the call for the packet. No further message can join it.
 func (p *packet) request() *starlingv1.StartCall {
 	p.room = 0
 	switch {
+	case p.pairs != nil:
+		p.setData(p.packWithPairs(), p.count)
+		p.start.OwnMetadata, p.start.GetAbcast().Metadata = true, nil
 	case p.packed != nil && p.count == 1:
 		data, _, _ := batch.Cut(p.packed)
 		p.setData(data, 0)

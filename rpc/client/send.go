@@ -48,6 +48,7 @@ func (c *Client) send(
 	p.posted = o.noWait && !p.confirmed && !isWrite
 	if !isWrite && o.address(m, &p.to) && first <= most/2 {
 		p.room = most - first
+		p.mixes = m.topic != "" && s.isolates() && p.to.hasValidMetadata()
 	}
 	if !p.to.isValid() { // NoWait would report it only later
 		return nil, newError("BAD_REQUEST", "the name of a topic, method, node, key or group is not valid UTF-8")
@@ -65,9 +66,9 @@ func (c *Client) send(
 func (b *outbox) submit(own *packet, sender *[]byte) *packet {
 	b.mu.Lock()
 	p := b.lanes[own.to.destination()].tail()
-	if p != nil && own.room > 0 && p.accepts(&own.to, false, *sender) {
+	if bytes := p.growth(&own.to, false, *sender); bytes > 0 && own.room > 0 {
 		p.senders = append(p.senders, sender)
-		p.grow(*sender, own.timeout)
+		p.grow(&own.to, bytes, own.timeout)
 		b.mu.Unlock()
 		return p
 	}
@@ -116,8 +117,7 @@ func (b *outbox) withdraw(p *packet, sender *[]byte, why error) error {
 	if p.done != nil || p.err != nil {
 		return nil
 	}
-	p.senders = slices.DeleteFunc(p.senders, func(other *[]byte) bool { return other == sender })
-	p.count--
+	p.removeSender(sender)
 	if p.call != nil {
 		if p.count == 0 {
 			_ = p.call.session.sendSoon(cancelFrame(p.call.id)) // fails only if the session has ended
@@ -237,9 +237,11 @@ func (b *outbox) join(ctx context.Context, m *message, opts []CallOption) bool {
 		return false
 	}
 	p, data := b.newest, m.payload.Data
-	if p == nil || !p.accepts(&to, true, data) {
+	added := p.growth(&to, true, data)
+	if added == 0 {
 		p = b.lanes[to.destination()].tail()
-		if p == nil || !p.accepts(&to, true, data) || b.postedBytes >= postedBytes {
+		added = p.growth(&to, true, data)
+		if added == 0 || b.postedBytes >= postedBytes {
 			return false
 		}
 	}
@@ -247,7 +249,8 @@ func (b *outbox) join(ctx context.Context, m *message, opts []CallOption) bool {
 		p.packed = slices.Grow(p.packed, p.room)
 	}
 	p.packed = batch.Append(p.packed, data)
-	b.countPostedLocked(p, p.grow(data, min(o.timeout, callTimeoutMax)))
+	p.grow(&to, added, min(o.timeout, callTimeoutMax))
+	b.countPostedLocked(p, added)
 	return true
 }
 

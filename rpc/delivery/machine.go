@@ -51,6 +51,8 @@ type Machine struct {
 	reviewAt  time.Time // see reviewSenders
 	reviewTo  time.Time
 
+	lacksOwnMeta bool // a living member has a version before protocol.VersionOwnMeta
+
 	// Sending.
 	addresses AddressSet // that this node has sent abcasts to
 	transfers map[uint64]*transfer
@@ -116,6 +118,9 @@ func (m *Machine) Deadline() time.Time { return m.due }
 
 // HasOldMember reports whether a member gives no feedback, so that the driver must limit the rate of messages.
 func (m *Machine) HasOldMember() bool { return m.hasOld }
+
+// AllReadOwnMeta reports whether all members understand batches in which each message has metadata of its own.
+func (m *Machine) AllReadOwnMeta() bool { return !m.lacksOwnMeta }
 
 // Addresses returns the addresses that this node has sent abcasts to.
 func (m *Machine) Addresses() AddressSet { return m.addresses }

@@ -92,6 +92,9 @@ func (m *Machine) routeOf(o *Outgoing) (_ *route, wait time.Duration) {
 		m.surveyIfDue(o)
 	}
 	r := m.routes[o.topic()]
+	if r != nil && o.Call.Request.HasOwnMeta() && slices.ContainsFunc(r.subscribers, m.mayLackOwnMeta) {
+		m.closeRoute(r) // only a broadcast is unpacked for such a node
+	}
 	switch {
 	case r == nil || r.state == routeUnused:
 		return nil, 0
@@ -109,6 +112,11 @@ func (m *Machine) routeOf(o *Outgoing) (_ *route, wait time.Duration) {
 		return r, 0
 	}
 	return nil, wait
+}
+
+func (m *Machine) mayLackOwnMeta(id peer.ID) bool {
+	member := m.host.Roster().Get(id)
+	return member == nil || member.Entry.VersionMax < protocol.VersionOwnMeta
 }
 
 func (m *Machine) surveyIfDue(o *Outgoing) {

@@ -147,10 +147,13 @@ func (m *Machine) isReplaced(id peer.ID) bool {
 func (m *Machine) countMembers() {
 	roster := m.host.Roster()
 	ids := make([]peer.ID, 0, len(roster.Members))
-	m.hasOld = false
+	m.hasOld, m.lacksOwnMeta = false, false
 	for _, member := range roster.Members {
+		if member.Status != protocol.StatusAlive && member.Status != protocol.StatusSuspect {
+			continue
+		}
+		m.lacksOwnMeta = m.lacksOwnMeta || member.Entry.VersionMax < protocol.VersionOwnMeta
 		switch {
-		case member.Status != protocol.StatusAlive && member.Status != protocol.StatusSuspect:
 		case !member.Entry.HasBatches():
 			m.hasOld = true
 		case member.TakesPart() && !member.Doubtful:

@@ -127,7 +127,7 @@ func UnpackCount(r *protocol.Request) error {
 	if r.Count > 0 && r.Mode != protocol.ModeCast && r.Mode != protocol.ModeDeliver {
 		return fmt.Errorf("a request of the kind %v cannot be a batch", r.Mode)
 	}
-	return batch.Check(r.Payload, r.Count)
+	return r.CheckBatch()
 }
 
 // forOthers returns a request that the node of its sender does not deliver.

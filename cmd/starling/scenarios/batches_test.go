@@ -3,6 +3,8 @@ package scenarios
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -56,4 +58,57 @@ func TestABurstCrossesTheClusterInOrderAndIsCounted(t *testing.T) {
 		})
 		w.awaitMetric(w.Node(1), spread, `starling_rpc_started_total{kind="cast"}`, messages)
 	})
+}
+
+// metadataOf returns the metadata of a message: none, that of its neighbors, or its own.
+func metadataOf(n int) map[string]string {
+	switch {
+	case n%7 == 0:
+		return nil
+	case n%100 < 50:
+		return map[string]string{"tenant": "shop"}
+	default:
+		return map[string]string{"tenant": "shop", "id": strconv.Itoa(n)}
+	}
+}
+
+func TestEachMessageOfABurstKeepsItsMetadata(t *testing.T) {
+	const messages, publishers = 3000, 8
+	for name, opts := range map[string][]client.CallOption{"NoWait": {client.NoWait()}, "goroutines": nil} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
+				events, err := w.Node(2).Client().Listen(w.Context(), "t")
+				check(t, err)
+				app := w.Node(1).Client()
+				for first := range publishers {
+					w.Go(func() {
+						for n := first; n < messages; n += publishers {
+							options := slices.Clone(opts)
+							for key, value := range metadataOf(n) {
+								options = append(options, client.Metadata(key, value))
+							}
+							if _, err := app.Publish(t.Context(), "t", client.Text(strconv.Itoa(n)), options...); err != nil {
+								t.Error(err)
+							}
+						}
+					})
+				}
+				var counts [publishers]int
+				received := 0
+				for e, err := range events {
+					check(t, err)
+					n, _ := strconv.Atoi(e.Payload.String())
+					if e.Gap > 0 || n/publishers != counts[n%publishers] || !maps.Equal(e.Metadata, metadataOf(n)) {
+						t.Fatalf("after %d messages: %+v", received, e)
+					}
+					counts[n%publishers]++
+					received++
+					if received == messages {
+						break
+					}
+				}
+				check(t, app.Flush(t.Context()))
+			})
+		})
+	}
 }

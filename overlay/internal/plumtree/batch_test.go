@@ -1,6 +1,7 @@
 package plumtree
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -69,5 +70,29 @@ func TestABatchStaysWithinOneSeries(t *testing.T) {
 	}
 	if got := why(receiver.recv(1, sent[1])); got != WhyOld {
 		t.Fatalf("a late batch of the previous series was ignored for %q", got)
+	}
+}
+
+func TestOwnMetadataIsUnpackedOnlyForAPeerThatNeedsIt(t *testing.T) {
+	body := protocol.CastBody{Count: 2, Meta: []protocol.Tag{{Key: protocol.OwnMetaKey, Value: "1"}}}
+	body.Payload = batch.AppendWithPairs(nil, string(batch.PackPairs(map[string]string{"k": "v"})), []byte("a"))
+	body.Payload = batch.AppendWithPairs(body.Payload, "", []byte("b"))
+	singles := []protocol.Body{
+		protocol.CastBody{Payload: []byte("a"), Meta: []protocol.Tag{{Key: "k", Value: "v"}}},
+		protocol.CastBody{Payload: []byte("b"), Meta: []protocol.Tag{}},
+	}
+	for version, want := range map[uint16][]protocol.Body{
+		protocol.VersionGroups: singles, protocol.VersionBatches: singles, protocol.VersionOwnMeta: {body},
+	} {
+		o := newSingle(t, Default())
+		o.step(func(out *protocol.Out) { o.tree.NeighborUp(o.now, 1, idOf("b"), version, out) })
+		o.step(func(out *protocol.Out) { o.tree.Publish(o.now, topic, body, out) })
+		var got []protocol.Body
+		for _, m := range sends[protocol.Gossip](o.out) {
+			got = append(got, m.Body)
+		}
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("version %d got %v, want %v", version, got, want)
+		}
 	}
 }

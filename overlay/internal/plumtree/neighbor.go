@@ -16,6 +16,7 @@ type neighbor struct {
 	lazy uint32    // bit i is set if the link is lazy for stream i, unless it has routes; so each link is eager or lazy (P1)
 
 	batches  bool      // the link has protocol.VersionBatches
+	ownMeta  bool      // the link has protocol.VersionOwnMeta
 	gossipAt time.Time // when the peer last sent a broadcast
 
 	announce      []*cached // for the next IHave
@@ -83,6 +84,7 @@ func (t *Tree) NeighborUp(now time.Time, link protocol.LinkID, id peer.ID, versi
 		t.firstUp = now
 	}
 	n := &neighbor{link: link, peer: id, met: now, batches: version >= protocol.VersionBatches}
+	n.ownMeta = version >= protocol.VersionOwnMeta
 	t.neighbors = append(t.neighbors, n)
 	t.cache.expire(now, &t.cfg)
 	var recent []numbered

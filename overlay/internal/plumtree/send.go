@@ -3,7 +3,6 @@ package plumtree
 import (
 	"time"
 
-	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -17,7 +16,7 @@ func (t *Tree) forward(now time.Time, e *cached, r *route, out *protocol.Out) {
 		case n.peer == e.id.Origin:
 		case n.getsAnnouncements(e.id.Stream, r):
 			t.announce(now, n, e, out)
-		case !n.batches && (isBatch(e.body) || n.unpacked.Count > 0 && !isCompared(e.id.Stream)):
+		case n.needsSingles(e.body), n.unpacked.Count > 0 && !isCompared(e.id.Stream):
 			if len(n.requested) < t.cfg.MissingMax/4 {
 				n.requested = append(n.requested, e.numbered(0))
 				t.sendRequested(now, n, out)
@@ -139,7 +138,7 @@ func (t *Tree) sendRequested(now time.Time, n *neighbor, out *protocol.Out) {
 		case e == nil:
 			t.misses = append(t.misses, request{n.link, numbered{id: next.id, more: next.more}})
 		case e.isAt(n.link):
-		case !n.batches && isBatch(e.body):
+		case n.needsSingles(e.body):
 			e.setAt(n.link)
 			n.unpacked.CastBody, _ = e.body.(protocol.CastBody)
 			n.unpacked.next = t.gossipOf(now, e)
@@ -157,14 +156,21 @@ func (t *Tree) sendRequested(now time.Time, n *neighbor, out *protocol.Out) {
 
 func (n *neighbor) hasRequested() bool { return len(n.requested) > 0 || n.unpacked.Count > 0 }
 
+// needsSingles reports whether a body is a batch that the version of the peer does not understand.
+func (n *neighbor) needsSingles(b protocol.Body) bool {
+	if n.ownMeta || !isBatch(b) {
+		return false
+	}
+	cast, _ := b.(protocol.CastBody)
+	return !n.batches || (*protocol.Request)(&cast).HasOwnMeta()
+}
+
 // sendUnpacked sends the next message of a batch.
 func (n *neighbor) sendUnpacked(out *protocol.Out) {
 	u := &n.unpacked
-	single, m := u.CastBody, u.next
-	single.Payload, u.Payload, _ = batch.Cut(u.Payload)
-	single.Count, u.Count = 0, u.Count-1
+	m := u.next
+	m.Body = protocol.CastBody((*protocol.Request)(&u.CastBody).CutBatch())
 	u.next.ID.Seq++
-	m.Body = single
 	out.Add(protocol.Send{Link: n.link, Msg: m})
 	n.sent.take(sizeOf(m.Body) + unpackCost)
 }

@@ -1102,7 +1102,9 @@ type Event struct {
 	EarlierUnknown bool `protobuf:"varint,9,opt,name=earlier_unknown,json=earlierUnknown,proto3" json:"earlier_unknown,omitempty"`
 	// If not 0, this is a batch of messages, packed as in StartCall.count. It has no ID and no gap. The
 	// field earlier_unknown belongs to its first message. Only a session with Hello.batches gets batches.
-	Count         uint32 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
+	Count uint32 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
+	// Each message of the batch has metadata of its own, as with StartCall.own_metadata.
+	OwnMetadata   bool `protobuf:"varint,11,opt,name=own_metadata,json=ownMetadata,proto3" json:"own_metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1205,6 +1207,13 @@ func (x *Event) GetCount() uint32 {
 		return x.Count
 	}
 	return 0
+}
+
+func (x *Event) GetOwnMetadata() bool {
+	if x != nil {
+		return x.OwnMetadata
+	}
+	return false
 }
 
 // Reply is the result of a Request, or of an Event that has an ID. Without an outcome it returns an
@@ -1975,7 +1984,7 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	" \x01(\rR\x05count\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x99\x03\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1b\n" +
@@ -1987,7 +1996,8 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\bmetadata\x18\b \x03(\v2 .starling.v1.Event.MetadataEntryR\bmetadata\x12'\n" +
 	"\x0fearlier_unknown\x18\t \x01(\bR\x0eearlierUnknown\x12\x14\n" +
 	"\x05count\x18\n" +
-	" \x01(\rR\x05count\x1a;\n" +
+	" \x01(\rR\x05count\x12!\n" +
+	"\fown_metadata\x18\v \x01(\bR\vownMetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x83\x01\n" +

@@ -369,6 +369,9 @@ func (m *Hello) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.OwnMetadata {
+		e.Bool(7)
+	}
 	if m.Isolation {
 		e.Bool(6)
 	}
@@ -405,6 +408,8 @@ func (m *Hello) Decode(d *codec.Decoder) {
 			m.Batches = d.Bool()
 		case 6<<3 | 0:
 			m.Isolation = d.Bool()
+		case 7<<3 | 0:
+			m.OwnMetadata = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -500,6 +505,9 @@ func (m *StartCall) Encode(e *codec.Encoder) {
 		e.Message(18, v.AddToEntry)
 	case *StartCall_ListConflicts:
 		e.Message(19, v.ListConflicts)
+	}
+	if m.OwnMetadata {
+		e.Bool(21)
 	}
 	if m.Count != 0 {
 		e.Number(20, uint64(m.Count))
@@ -733,6 +741,8 @@ func (m *StartCall) Decode(d *codec.Decoder) {
 			d.Message(v.ListConflicts)
 		case 20<<3 | 0:
 			m.Count = uint32(d.Number())
+		case 21<<3 | 0:
+			m.OwnMetadata = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -1366,6 +1376,9 @@ func (m *Event) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.OwnMetadata {
+		e.Bool(11)
+	}
 	if m.Count != 0 {
 		e.Number(10, uint64(m.Count))
 	}
@@ -1423,6 +1436,8 @@ func (m *Event) Decode(d *codec.Decoder) {
 			m.EarlierUnknown = d.Bool()
 		case 10<<3 | 0:
 			m.Count = uint32(d.Number())
+		case 11<<3 | 0:
+			m.OwnMetadata = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -587,7 +587,9 @@ type Hello struct {
 	// receivers until the application cancels it. The application should then have at most 256 KiB, or one
 	// message, and at most 128 calls open for each topic, method or node that it sends to. These messages
 	// do not count for Welcome.calls_max. The sidecar stops reading the session while 16 MiB wait.
-	Isolation     bool `protobuf:"varint,6,opt,name=isolation,proto3" json:"isolation,omitempty"`
+	Isolation bool `protobuf:"varint,6,opt,name=isolation,proto3" json:"isolation,omitempty"`
+	// With batches: the application also accepts those with Event.own_metadata.
+	OwnMetadata   bool `protobuf:"varint,7,opt,name=own_metadata,json=ownMetadata,proto3" json:"own_metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -660,6 +662,13 @@ func (x *Hello) GetBatches() bool {
 func (x *Hello) GetIsolation() bool {
 	if x != nil {
 		return x.Isolation
+	}
+	return false
+}
+
+func (x *Hello) GetOwnMetadata() bool {
+	if x != nil {
+		return x.OwnMetadata
 	}
 	return false
 }
@@ -1127,7 +1136,11 @@ type StartCall struct {
 	// their payloads, each as its length in a varint and its bytes. All other fields apply to each
 	// message. An abcast must have no confirmation, and no targets except exclude_self. The batch is
 	// one open call, and its CallDone applies to all messages.
-	Count         uint32 `protobuf:"varint,20,opt,name=count,proto3" json:"count,omitempty"`
+	Count uint32 `protobuf:"varint,20,opt,name=count,proto3" json:"count,omitempty"`
+	// In a batch for a topic: each message has metadata of its own, and the abcast has none. A message
+	// then begins with the length of its metadata in a varint. The keys and values follow in turn, each
+	// as its length in a varint and its bytes, and then the payload. It needs revision 7.
+	OwnMetadata   bool `protobuf:"varint,21,opt,name=own_metadata,json=ownMetadata,proto3" json:"own_metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1343,6 +1356,13 @@ func (x *StartCall) GetCount() uint32 {
 		return x.Count
 	}
 	return 0
+}
+
+func (x *StartCall) GetOwnMetadata() bool {
+	if x != nil {
+		return x.OwnMetadata
+	}
+	return false
 }
 
 type isStartCall_What interface {
@@ -2327,7 +2347,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	" \x01(\v2\x17.starling.v1.CallUpdateH\x00R\x06update\x120\n" +
 	"\awaiting\x18\v \x01(\v2\x14.starling.v1.WaitingH\x00R\awaitingB\a\n" +
 	"\x05frame\"\t\n" +
-	"\aWaiting\"\xbf\x01\n" +
+	"\aWaiting\"\xe2\x01\n" +
 	"\x05Hello\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\rR\brequests\x12\x1f\n" +
@@ -2336,7 +2356,8 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\vmessage_max\x18\x04 \x01(\rR\n" +
 	"messageMax\x12\x18\n" +
 	"\abatches\x18\x05 \x01(\bR\abatches\x12\x1c\n" +
-	"\tisolation\x18\x06 \x01(\bR\tisolation\"\x8b\x02\n" +
+	"\tisolation\x18\x06 \x01(\bR\tisolation\x12!\n" +
+	"\fown_metadata\x18\a \x01(\bR\vownMetadata\"\x8b\x02\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2374,7 +2395,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"Registered\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12.\n" +
 	"\afailure\x18\x02 \x01(\v2\x14.starling.v1.FailureR\afailure\x123\n" +
-	"\arefused\x18\x03 \x03(\v2\x19.starling.v1.RefusedTopicR\arefused\"\xbb\t\n" +
+	"\arefused\x18\x03 \x03(\v2\x19.starling.v1.RefusedTopicR\arefused\"\xde\t\n" +
 	"\tStartCall\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12=\n" +
 	"\tmulticall\x18\x02 \x01(\v2\x1d.starling.v1.MulticallRequestH\x00R\tmulticall\x12J\n" +
@@ -2400,7 +2421,8 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\fadd_to_entry\x18\x12 \x01(\v2\x1e.starling.v1.AddToEntryRequestH\x00R\n" +
 	"addToEntry\x12J\n" +
 	"\x0elist_conflicts\x18\x13 \x01(\v2!.starling.v1.ListConflictsRequestH\x00R\rlistConflicts\x12\x14\n" +
-	"\x05count\x18\x14 \x01(\rR\x05countB\x06\n" +
+	"\x05count\x18\x14 \x01(\rR\x05count\x12!\n" +
+	"\fown_metadata\x18\x15 \x01(\bR\vownMetadataB\x06\n" +
 	"\x04what\"0\n" +
 	"\x06Cancel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x16\n" +
