@@ -21,10 +21,29 @@ type openQuestion struct {
 	answerAt time.Time
 }
 
-// ask sends the questions of the window.
+// ask sends the questions of the window. Equal ones share a call, which the overlay can forward along a tree.
 func (m *Machine) ask(questions []flow.Question) {
-	for _, q := range questions {
-		m.startSignal(question{q.Positions}, []peer.ID{q.To}, flow.Patience)
+	for len(questions) > 0 {
+		positions := questions[0].Positions
+		var to []peer.ID
+		var others []flow.Question
+		for _, q := range questions {
+			if q.Positions == positions && len(to) < protocol.MaxSelectIDs {
+				to = append(to, q.To)
+			} else {
+				others = append(others, q)
+			}
+		}
+		t := m.startSignal(question{positions}, to, flow.Patience)
+		t.unanswered, questions = slices.Clone(to), others
+	}
+}
+
+// questionResult handles the answer of one node.
+func (m *Machine) questionResult(t *transfer, v *protocol.CallVerdict) {
+	if i := slices.Index(t.unanswered, v.Node); i >= 0 {
+		t.unanswered = slices.Delete(t.unanswered, i, i+1)
+		m.questionEnded(v.Node, v)
 	}
 }
 
@@ -45,6 +64,7 @@ func (m *Machine) questionEnded(to peer.ID, result *protocol.CallVerdict) {
 	}
 	m.window.SetSenders(busy)
 	m.ask(m.window.Answer(m.now, to, answer))
+	m.add(Moved{})
 }
 
 func (m *Machine) receiveQuestion(d *protocol.Dispatch, q question) {

@@ -87,6 +87,8 @@ type transfer struct {
 
 	to     peer.ID               // of a signal to one node
 	result *protocol.CallVerdict // of that node; nil until it is known
+
+	unanswered []peer.ID // of a question
 }
 
 // Blocker is the receiver for which a message waits.
@@ -239,7 +241,8 @@ func (m *Machine) startSignal(s signal, to []peer.ID, timeout time.Duration) *tr
 	}
 	m.transfers[t.ref] = t
 	m.add(Submit{protocol.StartCall{
-		Ref: t.ref, Select: protocol.Selector{IDs: to, Draining: true}, Request: encodeSignal(s), Budget: timeout, Direct: to != nil,
+		Ref: t.ref, Select: protocol.Selector{IDs: to, Draining: true}, Request: encodeSignal(s), Budget: timeout,
+		Direct: to != nil && len(to) <= subscribersMax,
 	}})
 	return t
 }
@@ -265,6 +268,7 @@ func (m *Machine) transferResult(t *transfer, v protocol.CallVerdict) {
 	if s, ok := t.request.(survey); ok {
 		m.surveyResult(s, &v)
 	}
+	m.questionResult(t, &v)
 }
 
 // endTransfer is called when a call has ended, or a broadcast has its number.
@@ -277,7 +281,9 @@ func (m *Machine) endTransfer(ref uint64) {
 	result := cmp.Or(t.result, &protocol.CallVerdict{}) // zero if the overlay has refused the call
 	switch s := t.request.(type) {
 	case question:
-		m.questionEnded(t.to, result)
+		for _, id := range t.unanswered {
+			m.questionEnded(id, &protocol.CallVerdict{})
+		}
 	case survey:
 		m.surveyEnded(s, t.result != nil)
 	case join:

@@ -297,3 +297,33 @@ func TestAHoldPassesWhatIsAllowedAndExpires(t *testing.T) {
 		t.Error("the hold has not expired")
 	}
 }
+
+func TestALargeClusterIsAskedInRounds(t *testing.T) {
+	s, ids := newSender(), []peer.ID{}
+	for i := range roundsFrom {
+		ids = append(ids, peer.ID{100, byte(i)})
+	}
+	s.SetMembers(s.now, ids)
+	s.SetSenders(roundsFrom) // the window stays small
+	s.flood()
+	s.answer(ids[0], Behind)
+	for _, id := range ids[1 : roundsFrom-1] {
+		s.answer(id, Reached)
+	}
+	if len(s.open) != 1 {
+		t.Fatalf("%d questions are open before the last answer of the round", len(s.open))
+	}
+	// The round also ends if its last member is gone.
+	s.SetMembers(s.now, ids[:roundsFrom-1])
+	s.answer(ids[roundsFrom-1], Silent)
+	if len(s.open) != roundsFrom-1 || s.open[ids[1]].Positions != s.open[ids[2]].Positions {
+		t.Fatalf("the next round has the questions %v", s.open)
+	}
+	if _, waits := s.WaitsFor(); !waits {
+		t.Fatal("the sender does not wait for the member that is behind")
+	}
+	s.answer(ids[0], Reached)
+	if _, waits := s.WaitsFor(); waits {
+		t.Error("the sender waits although the slowest member has caught up")
+	}
+}

@@ -11,10 +11,14 @@ import (
 
 // Window limits the bytes that this node has broadcast and that a healthy member has not received. After half a window, it asks each
 // member whether it has reached the latest sequence numbers. A member has at most one open question.
+//
+// In a large cluster it asks in rounds. Then the members get equal questions at the same time, which can travel along a
+// tree, and the sender needs no connection to each member.
 type Window struct {
 	self    peer.ID
 	members []*member // sorted by ID
 	senders int       // see SetSenders
+	round   int       // the answers that the next round waits for; always 0 in a small cluster
 
 	sent, published int64 // bytes since the start; the overlay has numbered the published ones
 	streams         [protocol.Streams]struct {
@@ -36,6 +40,8 @@ type member struct {
 	asked    int64 // bytes that the open question is about; 0: there is none
 	question Positions
 	since    time.Time // of the first such question
+	repeats  bool      // it was behind, and gets the question again
+	inRound  bool      // it counts in Window.round
 	lagging  bool      // the sender does not wait for it
 	restsTo  time.Time // it gets no question until then
 }
@@ -75,6 +81,8 @@ const (
 	allBehindMax = 20 * time.Second
 	// behindRest and silentRest are the times without questions after the sender has stopped waiting for a member.
 	behindRest, silentRest = 10 * time.Second, Patience / 4
+	// roundsFrom is the number of members from which they are asked in rounds.
+	roundsFrom = 64
 	// forgiveAfter is the time after which broadcasts count as received if they were too few for a question.
 	forgiveAfter = time.Second
 )
@@ -86,13 +94,17 @@ func NewWindow(self peer.ID) *Window {
 
 // SetMembers replaces the members that answer questions. The IDs are sorted. A new member needs only later broadcasts.
 func (w *Window) SetMembers(now time.Time, ids []peer.ID) {
-	members := make([]*member, len(ids))
+	members, round := make([]*member, len(ids)), 0
 	for i, id := range ids {
-		if members[i] = w.find(id); members[i] == nil {
+		members[i] = w.find(id)
+		if members[i] == nil {
 			members[i] = &member{id: id, has: w.published}
 		}
+		if members[i].inRound {
+			round++
+		}
 	}
-	w.members = members
+	w.members, w.round = members, round
 	w.update(now)
 }
 
@@ -146,7 +158,11 @@ func (w *Window) Published(now time.Time, id protocol.MsgID, bytes int) []Questi
 func (w *Window) Answer(now time.Time, from peer.ID, a Answer) []Question {
 	m := w.find(from)
 	if m == nil || m.asked == 0 {
-		return nil
+		return w.ask(now) // a round may have waited for a member that is gone
+	}
+	if m.inRound {
+		m.inRound = false
+		w.round--
 	}
 	patience := allBehindMax
 	if w.fastest >= m.asked {
@@ -154,7 +170,8 @@ func (w *Window) Answer(now time.Time, from peer.ID, a Answer) []Question {
 	}
 	switch {
 	case a == Behind && now.Sub(m.since) < patience:
-		return []Question{{from, m.question}}
+		m.repeats = true
+		return w.ask(now)
 	case a == Behind:
 		m.lagging, m.restsTo = true, now.Add(behindRest)
 	case a == Silent:
@@ -182,20 +199,37 @@ func (w *Window) NoteSilent(now time.Time, id peer.ID) {
 // ask returns a question for each member that lacks half a window.
 func (w *Window) ask(now time.Time) (questions []Question) {
 	w.resize(now)
+	if w.round > 0 {
+		w.update(now)
+		return nil
+	}
 	for _, m := range w.members {
-		if m.asked != 0 || w.published-m.has < w.size/2 || now.Before(m.restsTo) {
+		switch {
+		case m.repeats:
+			m.repeats = false
+		case m.asked != 0 || w.published-m.has < w.size/2 || now.Before(m.restsTo):
 			continue
+		default:
+			m.asked, m.since, m.question = w.published, now, w.positionsAfter(m.has)
 		}
-		m.asked, m.since, m.question = w.published, now, Positions{}
-		for i, s := range w.streams {
-			if s.at > m.has {
-				m.question[i] = s.seq
-			}
+		if len(w.members) >= roundsFrom && !m.lagging {
+			m.inRound = true
+			w.round++
 		}
 		questions = append(questions, Question{m.id, m.question})
 	}
 	w.update(now)
 	return questions
+}
+
+// positionsAfter returns the latest numbers of the streams that were used after some bytes.
+func (w *Window) positionsAfter(bytes int64) (p Positions) {
+	for i, s := range w.streams {
+		if s.at > bytes {
+			p[i] = s.seq
+		}
+	}
+	return p
 }
 
 // resize sets the size of the window. A call of ask must follow, because a smaller window must not close without a question.
@@ -215,7 +249,7 @@ func (w *Window) update(now time.Time) {
 			w.slowest = m
 		}
 		switch {
-		case m.asked != 0:
+		case m.asked != 0 || w.round > 0:
 		case now.Before(m.restsTo):
 			w.askAt = min(w.askAt, w.published+w.size/2)
 		default:
