@@ -23,6 +23,7 @@ type Directory struct {
 	unpublished bool      // no other node knows the entry yet, and Started can still increase
 	synced      bool      // a peer has sent its records to the unpublished node
 	publishAt   time.Time // the end of the wait for these records, and then for probes of the name; zero: no peer yet
+	syncEnd     time.Time // the latest end of the wait for these records
 	counter     uint64    // of this node's opinions
 	component   peer.ID
 	leaving     bool     // the final entry is published

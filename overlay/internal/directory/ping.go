@@ -36,7 +36,7 @@ func (d *Directory) NeighborUp(now time.Time, id protocol.LinkID, who protocol.P
 	l := &d.links[i]
 	d.reachAt = deadline.Earliest(d.reachAt, now.Add(d.jitter(d.cfg.ProbeEvery/10)))
 	if d.unpublished && d.publishAt.IsZero() {
-		d.publishAt = now.Add(syncWait)
+		d.publishAt, d.syncEnd = now.Add(syncWait), now.Add(syncMax)
 	}
 	if !d.records.Has(who.ID) && d.tombstones.Len() > 0 {
 		d.sendTombstones(l.id, out)

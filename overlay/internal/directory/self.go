@@ -13,6 +13,8 @@ const (
 	// syncWait is the time for which a new node that has a peer waits for the peer's records.
 	// They can contain earlier processes of its name. The peer may be probing one of them.
 	syncWait = 2 * time.Second
+	// syncMax limits that time while further records arrive, so that a hostile peer cannot keep a node from joining.
+	syncMax = time.Minute
 	// nameWait is the time for which it then waits for probes of processes with its name.
 	nameWait = 10 * time.Second
 	// aheadMax is how far in the future the start of an earlier process can be because of a
@@ -129,6 +131,14 @@ func (d *Directory) returnAfter(now time.Time, down uint64, proof protocol.Proof
 	d.lessHealthy()
 	d.setSelf(now, &e)
 	return true
+}
+
+// receivedPart is called when a peer has sent new records, and more follow. A new node waits for the rest of a long
+// list, because once it has published itself, it takes only a few unknown members at a time.
+func (d *Directory) receivedPart(now time.Time) {
+	if d.unpublished && !d.synced && !d.publishAt.IsZero() {
+		d.publishAt = deadline.Earliest(now.Add(syncWait), d.syncEnd)
+	}
 }
 
 // received is called when a peer has sent all its records. A new node then checks whether other

@@ -113,6 +113,9 @@ func (d *Directory) syncRecords(now time.Time, id protocol.LinkID, from peer.ID,
 			d.heirs.Add(from)
 		}
 	}
+	if m.More && anyChange {
+		d.receivedPart(now)
+	}
 	if !m.More && d.link(id) != nil {
 		d.received(now, out)
 	}

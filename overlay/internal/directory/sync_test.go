@@ -2,6 +2,7 @@ package directory
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -92,4 +93,19 @@ func TestRecordsFromAnExchangeReachDistantNodesBeforeTheNextPing(t *testing.T) {
 	})
 	took := cl.runUntil(15*200*time.Millisecond, func() bool { return far.d.Member(idOf(99)) != nil })
 	t.Logf("15 hops in %v", took)
+}
+
+func TestANewNodeWaitsForALongListButNotForEver(t *testing.T) {
+	d := New(Default(), *entryOf(0, "self", 0), rand.New(rand.NewPCG(1, 2)), noon)
+	d.NeighborUp(noon, 1, protocol.PeerInfo{ID: idOf(1)}, &protocol.Out{})
+	now := noon
+	for n := 2; d.unpublished; n++ {
+		left := entryOf(n, fmt.Sprint("left-", n), 1000)
+		left.Left = true
+		d.Receive(now, 1, idOf(1), protocol.SyncRecords{Records: []protocol.Record{{Entry: left}}, More: true}, &protocol.Out{})
+		now, _ = wait(d, now, syncWait/2)
+	}
+	if waited := now.Sub(noon); waited < syncMax || waited > syncMax+time.Second {
+		t.Errorf("the node has waited for %v, want %v", waited, syncMax)
+	}
 }
