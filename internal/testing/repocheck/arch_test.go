@@ -40,7 +40,10 @@ var layers = []layer{
 	{"discovery knows only addresses", []string{"discovery/..."}, nil},
 	{"the list of strategies", []string{"strategies"}, []string{"discovery", "strategies/..."}},
 	{"strategies do not know each other", []string{"strategies/kubernetes/...", "strategies/*"}, []string{"discovery/..."}},
-	{"clienttest runs whole nodes", []string{"rpc/client/clienttest"}, []string{"discovery", "internal/...", "overlay/...", "strategies/static"}},
+	{
+		"clienttest runs whole nodes", []string{"rpc/client/clienttest"},
+		[]string{"discovery", "internal/...", "overlay/...", "rpc", "rpc/client", "strategies/static"},
+	},
 	{"the client library does not link the node", []string{"rpc/client"}, []string{"rpc/starling/v1", "internal/api/codec", "internal/api/rawsession"}},
 	{
 		"rpc knows only the vocabulary of the overlay",
