@@ -102,7 +102,8 @@ func TestANewNodeWaitsForALongListButNotForEver(t *testing.T) {
 	for n := 2; d.unpublished; n++ {
 		left := entryOf(n, fmt.Sprint("left-", n), 1000)
 		left.Left = true
-		d.Receive(now, 1, idOf(1), protocol.SyncRecords{Records: []protocol.Record{{Entry: left}}, More: true}, &protocol.Out{})
+		part := protocol.SyncRecords{Records: []protocol.Record{{Entry: left}}, More: true}
+		d.Receive(now, 1, idOf(1), part, &protocol.Out{})
 		now, _ = wait(d, now, syncWait/2)
 	}
 	if waited := now.Sub(noon); waited < syncMax || waited > syncMax+time.Second {
