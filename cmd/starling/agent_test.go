@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
 func TestCoresAreTheConfigurationsUnlessTheEnvironmentSaysSo(t *testing.T) {
@@ -27,7 +29,7 @@ func TestCoresAreTheConfigurationsUnlessTheEnvironmentSaysSo(t *testing.T) {
 }
 
 func TestSystemdIsNotified(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "n")
+	path := filepath.Join(socketdir.New(t), "n")
 	t.Setenv("NOTIFY_SOCKET", path)
 	if notifyReady(t.Context()) == nil {
 		t.Error("no error without a socket")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/testing/freeport"
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
 // TestDocs runs the commands of every Markdown page of the repository and compares what they print with the page. To write the
@@ -223,11 +224,7 @@ func (o *transcript) Write(p []byte) (int, error) {
 // run returns the output of each step.
 func (p *document) run(t *testing.T) []string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "docs-") //nolint:usetesting // that one is too long for sockets
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = os.RemoveAll(dir) }() // a process that was just killed may still have files there
+	dir := socketdir.New(t)
 	ports := newPorts(t, p.lines)
 	script := prelude
 	for _, s := range p.steps {

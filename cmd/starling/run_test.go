@@ -9,11 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestRunNotifiesSystemd(t *testing.T) {
-	dir := t.TempDir()
+	dir := socketdir.New(t)
 	path := filepath.Join(dir, "n")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
@@ -38,7 +39,7 @@ func TestRunWorksForAUserWhoCannotWriteToRun(t *testing.T) {
 	if exec.CommandContext(t.Context(), "unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", "/run").Run() != nil {
 		t.Skip("this user cannot make a mount namespace")
 	}
-	dir := t.TempDir()
+	dir := socketdir.New(t)
 	for variable, want := range map[string]string{
 		"TMPDIR=" + dir: dir + "/starling-", "XDG_RUNTIME_DIR=" + dir: dir + "/starling/api.sock",
 		client.EnvSocket + "=" + dir + "/s": dir + "/s",

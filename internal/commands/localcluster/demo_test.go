@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/commands/localcluster/clustertest"
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
 func TestMain(m *testing.M) { clustertest.Main(m) }
@@ -20,11 +21,7 @@ func TestMain(m *testing.M) { clustertest.Main(m) }
 // tempDir creates a directory with a path that is short enough for sockets. All users can write to it.
 func tempDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "demo-") //nolint:usetesting // that one is too long for sockets
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // the test checks its contents before
+	dir := socketdir.New(t)
 	if err := os.Chmod(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}

@@ -9,10 +9,14 @@ import (
 	"testing"
 )
 
-// New returns an empty directory that is removed after the test. The paths in it can have 40 more bytes.
+// New returns an empty directory that is removed after the test. It is in /tmp if possible, so that a test has room
+// for further directories in it.
 func New(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "s") //nolint:usetesting // see the package comment
+	dir, err := os.MkdirTemp("/tmp", "s") //nolint:usetesting // see the package comment
+	if err != nil {
+		dir, err = os.MkdirTemp("", "s") //nolint:usetesting // as above
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
