@@ -79,6 +79,8 @@ var workloads = []workload{
 	{name: "message", about: "a message reaches all nodes", unit: milliseconds, sizes: ten, systems: withNATS, topic: load.Timed, measure: singleMessages},
 	{name: "beside-slow", about: "a message beside a topic with a slow subscriber, p99", unit: milliseconds, sizes: []int{3},
 		systems: []*system{starling, redis}, topic: load.Timed, measure: besideSlow, rounds: 5, cell: 2 * time.Second},
+	{name: "write-beside-slow", about: "a write during such a topic, p99", unit: milliseconds, sizes: []int{3},
+		systems: []*system{starlingState}, measure: besideSlow, rounds: 5, cell: 2 * time.Second},
 	{name: "write", about: "a write reaches all nodes", unit: milliseconds, sizes: []int{10, 64}, systems: []*system{starlingState, natsKV, dskit},
 		measure: writes, rounds: 5, cell: time.Second},
 

@@ -69,6 +69,11 @@ func (o *order) outgoing() *delivery.Outgoing {
 // flowWait returns 0 if the receivers of a message can take it now. Otherwise it returns when to ask again at the latest.
 func (b *outbox) flowWait(now time.Time, o *order) time.Duration {
 	message := o.outgoing()
+	if o.split != nil { // only its next message is sent
+		next := o.call
+		next.Request.Count = 0
+		message.Call = &next
+	}
 	wait, by := b.svc.courier.machine.Wait(now, message)
 	b.svc.courier.run()
 	if wait == 0 || by.Node == (peer.ID{}) {

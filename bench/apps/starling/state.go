@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	calls "github.com/starlingmesh/starling/bench/apps/starling/app"
 	"github.com/starlingmesh/starling/bench/load"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -22,6 +23,14 @@ func state(ctx context.Context, socket string) error {
 	app := load.Application{
 		Caller: func() (load.Call, error) {
 			return func(context.Context, load.Request) (int, error) { return len(entries.Get(load.Key(0))), nil }, nil
+		},
+		Subscribe: func(ctx context.Context, topic string, receive func([]byte)) error {
+			go calls.Subscribe(ctx, sidecar, topic, receive)
+			return nil
+		},
+		Publish: func(ctx context.Context, topic string, payload []byte) error {
+			_, err := sidecar.Publish(ctx, topic, client.Bytes(payload), client.NoWait())
+			return err
 		},
 		Put: func(ctx context.Context, key string, value []byte) error {
 			return bucket.Hold(ctx, key, client.Bytes(value))

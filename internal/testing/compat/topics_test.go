@@ -1,12 +1,16 @@
 package compat
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestMessagesReachOnlyTheirTargetsInOneClusterOfOldAndNew(t *testing.T) {
@@ -89,5 +93,71 @@ func TestAnOldNodeThatJoinsGetsABusyTopicThatHadARoute(t *testing.T) {
 	}
 	if got := regexp.MustCompile(`file-\d+-`).FindAllString(printed(), -1); !slices.Equal(got[max(0, len(got)-len(want)):], want) {
 		t.Errorf("the old node received %q, want %q at the end", got, want)
+	}
+}
+
+// With one subscriber among four nodes, a busy topic gets a route, except in a release that has none.
+func TestBusyTopicsCrossBetweenOldAndNewWithTheirMetadata(t *testing.T) {
+	begin(t)
+	first := old.start(t, "old", nil)
+	nodes := []*sidecar{first}
+	for _, name := range []string{"new", "third", "fourth"} {
+		nodes = append(nodes, current.start(t, name, first.joining()))
+	}
+	for _, s := range nodes {
+		s.do(t, "await 4 --timeout 1m")
+	}
+	t.Run("old to new", func(t *testing.T) { sendBusyTopic(t, nodes[0], nodes[1]) })
+	t.Run("new to old", func(t *testing.T) { sendBusyTopic(t, nodes[1], nodes[0]) })
+}
+
+// sendBusyTopic publishes bursts until one has taken a route, and checks each message at the only subscriber.
+func sendBusyTopic(t *testing.T, from, to *sidecar) {
+	t.Helper()
+	const burst = 200
+	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	defer cancel()
+	publisher := must(client.Dial(ctx, client.Options{Socket: from.socket()}))(t)
+	defer publisher.Close()
+	subscriber := must(client.Dial(ctx, client.Options{Socket: to.socket()}))(t)
+	defer subscriber.Close()
+	next, stop := iter.Pull2(must(subscriber.Listen(ctx, from.name))(t))
+	defer stop()
+	receive := func() client.Event {
+		for {
+			e, err, ok := next()
+			if !ok || err != nil {
+				t.Fatalf("the subscription has ended: %v, %v", err, ctx.Err())
+			}
+			if e.Gap == 0 { // the next message shows whether one is lost
+				return e
+			}
+		}
+	}
+	// A node can skip the first messages of a sender that is new to it.
+	eventually(t, func() error {
+		r := must(publisher.Publish(ctx, from.name, client.Text(""), client.To(to.name), client.ConfirmNode()))(t)
+		if r.Summary.Replied != 1 {
+			return fmt.Errorf("the first message has the results %+v", r.Verdicts)
+		}
+		return nil
+	})
+	hasRoute := false
+	for sent := 0; !hasRoute; sent += burst {
+		metrics := from.get(t, "/metrics").stdout
+		hasRoute = old.name == "0.2.0" || !strings.Contains(metrics, "starling_rpc_routed_total 0")
+		for n := sent; n < sent+burst; n++ {
+			text := fmt.Sprintf("%0500d", n)
+			must(publisher.Publish(ctx, from.name, client.Text(text), client.Metadata("n", text), client.NoWait()))(t)
+		}
+		for n := sent; n < sent+burst; n++ {
+			e := receive()
+			for n == 0 && len(e.Payload.Data) == 0 {
+				e = receive()
+			}
+			if want := fmt.Sprintf("%0500d", n); e.Payload.String() != want || e.Metadata["n"] != want {
+				t.Fatalf("message %d is %+v", n, e)
+			}
+		}
 	}
 }

@@ -15,7 +15,7 @@ func Serve(ctx context.Context, c *client.Client, name string) error {
 	app := load.Application{
 		Caller: func() (load.Call, error) { return caller(c), nil },
 		Subscribe: func(ctx context.Context, topic string, receive func([]byte)) error {
-			go subscribe(ctx, c, topic, receive) // the last release cannot confirm a subscription; it is in effect after the warm-up
+			go Subscribe(ctx, c, topic, receive) // the last release cannot confirm a subscription; it is in effect after the warm-up
 			return nil
 		},
 		Publish: func(ctx context.Context, topic string, payload []byte) error {
@@ -48,7 +48,8 @@ func Serve(ctx context.Context, c *client.Client, name string) error {
 	return errors.Join(app.Serve(ctx), c.Close())
 }
 
-func subscribe(ctx context.Context, c *client.Client, topic string, receive func([]byte)) {
+// Subscribe passes the messages of a topic to receive, until ctx ends.
+func Subscribe(ctx context.Context, c *client.Client, topic string, receive func([]byte)) {
 	for event, err := range c.Subscribe(ctx, topic) {
 		if err != nil {
 			load.Exit(err)
