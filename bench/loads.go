@@ -167,8 +167,8 @@ func singleMessages(c *cluster, during time.Duration) (sample, error) {
 	return s, err
 }
 
-// besideSlow measures single messages or writes while their publisher also sends 2 MiB per second to a subscriber that takes 100 KiB.
-// Before that, it measures them alone.
+// besideSlow measures single messages or writes while their publisher also sends 2 MiB per second to a subscriber
+// that takes 100 KiB. Before that, it measures them alone.
 func besideSlow(c *cluster, during time.Duration) (sample, error) {
 	const pause, fillTime = 5 * time.Millisecond, 2 * time.Second
 	if c.runs == 0 {

@@ -15,7 +15,8 @@ func Serve(ctx context.Context, c *client.Client, name string) error {
 	app := load.Application{
 		Caller: func() (load.Call, error) { return caller(c), nil },
 		Subscribe: func(ctx context.Context, topic string, receive func([]byte)) error {
-			go Subscribe(ctx, c, topic, receive) // the last release cannot confirm a subscription; it is in effect after the warm-up
+			// The last release cannot confirm a subscription. It is in effect after the warm-up.
+			go Subscribe(ctx, c, topic, receive)
 			return nil
 		},
 		Publish: func(ctx context.Context, topic string, payload []byte) error {
