@@ -104,6 +104,7 @@ function event(r: Reader, end: number): Event | undefined {
     metadata: {},
     earlierUnknown: false,
     count: r.uint32(10, end),
+    ownMetadata: r.uint32(11, end) !== 0,
   };
 }
 
