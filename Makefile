@@ -220,10 +220,10 @@ python: clients/python/.venv/installed
 python-variants: ## test the Python library with the servers and Celery pools that CI has no time for (1 minute)
 python-variants: clients/python/.venv/installed
 	go build -buildvcs=false -o bin/starling ./cmd/starling
-	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -m variant $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
+	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -m variant $(if $(JUNIT),--junitxml=$(JUNIT).variants.xml)
 
-channels-redis: ## run the tests of the layer for Django Channels with channels_redis, to show that they are fair (20 seconds; needs redis-server)
-channels-redis: clients/python/.venv/installed
+channels-redis: ## run the tests of the layer for Django Channels with channels_redis, to show that they are fair, and python-variants (2 minutes; needs redis-server)
+channels-redis: python-variants
 	cd clients/python && .venv/bin/python -m pytest -q -n 2 -k with_redis $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
 # The libraries and tools are installed once for each Python and pyproject.toml. The environment of a clone adds only the package.
