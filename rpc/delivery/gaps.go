@@ -27,7 +27,8 @@ type gaps struct {
 
 const (
 	// lateEntry is the time after a loss in which the entry of its sender can still turn out to have had more addresses.
-	lateEntry = 30 * time.Second
+	// If it is too long, the topics that the sender begins to use later get needless gaps.
+	lateEntry = 10 * time.Second
 	// sameLoss is the time within which reports of the overlay for several streams are one loss.
 	sameLoss = 100 * time.Millisecond
 	// reviewEvery is the time between two calls of reviewSenders, which continue for reviewFor after a change.

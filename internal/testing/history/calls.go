@@ -1,7 +1,6 @@
 package history
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -80,20 +79,14 @@ func (c *checker) checkBatches(call Event) {
 	if wrong == "" {
 		return
 	}
-	// An instance that joins during the call has the place of its address, not that of its name. Then only the times show
-	// the order of the batches.
-	slices.SortStableFunc(results, func(a, b client.NodeVerdict) int {
-		if isOmitted(a) == isOmitted(b) {
-			return cmp.Compare(a.Elapsed, b.Elapsed)
-		} else if isOmitted(a) {
-			return 1
+	// An instance that joins during the call has the place of its address, which comes before all names.
+	for i, v := range results {
+		first := slices.Concat(results[i:i+1], results[:i], results[i+1:])
+		if c.had(v.Name, call.Begin-knownTime, call.End, Started) && c.wrongBatch(call, first) == "" {
+			return
 		}
-		return -1
-	})
-	hasNewcomer := c.had("", call.Begin-knownTime, call.End, Started)
-	if !hasNewcomer || c.wrongBatch(call, results) != "" {
-		c.violate(wrong, call)
 	}
+	c.violate(wrong, call)
 }
 
 func isOmitted(v client.NodeVerdict) bool {
