@@ -13,8 +13,8 @@ import (
 // sidecar therefore allows a fixed amount of garbage. When the load has ended, it returns the memory to the system,
 // which the runtime would do only after minutes.
 //
-// Compared with the runtime alone, a call of 1 MiB needs 11 % less CPU time (bench, workload call-1m). Ten seconds
-// after a burst, the sidecar has 30 % less memory (workload memory).
+// Compared with the runtime alone, the sidecar has 30 % less memory ten seconds after a burst (bench, workload memory).
+// A call of 1 MiB needs 8 % less CPU time (workload call-1m). These are medians of paired runs on a busy machine.
 const (
 	headroom = 16 << 20 // bytes of garbage between two collections of a busy sidecar
 
