@@ -103,7 +103,13 @@ export function encodeCredit(eventBytes: number, topics: ReadonlyMap<string, num
 }
 
 /** Returns a SessionRequest with one StartCall, and its length before it. The body of the payload must be data. */
-export function encodeMessage(id: number, kind: 'cast' | 'abcast', message: object, count: number): Buffer {
+export function encodeMessage(
+  id: number,
+  kind: 'cast' | 'abcast',
+  message: object,
+  count: number,
+  ownMetadata = false,
+): Buffer {
   const { payload, metadata, method, topic, confirm, timeout, targets, target } = message as Partial<
     Omit<Cast, '$typeName'> & Omit<Abcast, '$typeName'>
   >;
@@ -132,6 +138,7 @@ export function encodeMessage(id: number, kind: 'cast' | 'abcast', message: obje
   w.text(5, confirm);
   w.text(6, timeout);
   w.enclose(cast ? 5 : 6, 0);
+  w.number(21, Number(ownMetadata));
   w.number(20, count);
   w.number(1, id);
   w.enclose(3, 0); // ClientFrame.start

@@ -51,6 +51,7 @@ export class Message {
   #unpacker: Unpacker | undefined;
   #credited = 0; // messages
   readonly #packed: boolean;
+  readonly #ownMetadata: boolean;
   readonly #source: Source;
   readonly #header: Header;
   #data: Buffer | string;
@@ -69,6 +70,7 @@ export class Message {
       MESSAGE_SIZE + data.length + pairs + header.topic.length + header.origin.length + header.contentType.length;
     this.count = frame.count || 1;
     this.#packed = frame.count > 0;
+    this.#ownMetadata = frame.ownMetadata;
     this.#id = frame.id;
     this.#source = source;
     this.#header = header;
@@ -94,8 +96,9 @@ export class Message {
   event(): Event {
     const { topic, origin, originId, contentType } = this.#header;
     if (this.#packed) this.#unpacker ??= new Unpacker(this.#bytes());
-    const payload = new Payload(this.#unpacker ? this.#unpacker.next() : this.#bytes(), contentType);
-    return new Event(topic, payload, { origin, originId, metadata: this.#metadata ? { ...this.#metadata } : {} });
+    const metadata = this.#metadata ? { ...this.#metadata } : {};
+    const data = this.#ownMetadata ? this.#unpacker?.nextWithPairs(metadata) : this.#unpacker?.next();
+    return new Event(topic, new Payload(data ?? this.#bytes(), contentType), { origin, originId, metadata });
   }
 
   #bytes(): Buffer {

@@ -111,14 +111,13 @@ export class Outbox {
   readonly #queries = new Lane();
   readonly #lanes = new Map<string, Lane>(); // by destination, while they have messages
   readonly #ready = new Set<Lane>(); // they have calls that do not wait for their own window
-  #newest: Operation | undefined; // the last batch
   #lastNumber = 0;
   #open = 0; // calls that count for the limit of the sidecar
   #streams = 0; // those of them that stay open
   #unaccepted = 0; // batches
   #unacceptedBytes = 0;
   #movedAt = -Infinity; // when the sidecar last ended a message or a write
-  #gathering = false; // the last batch is sent after the code that is running now
+  #gathering = false; // the last batches are sent after the code that is running now
 
   constructor(private readonly line: Line) {}
 
@@ -150,10 +149,10 @@ export class Outbox {
   /** Like submit(). Behind other messages, it waits for those that the running code sends next. */
   submitBatch(batch: Batch, timeout: number | undefined, signal: AbortSignal | undefined): void {
     // Small batches are written together.
-    if (this.#newest?.link && (this.#newest.batch?.size ?? 0) > LARGE) this.#sendLane(this.#newest.lane);
+    const before = this.#lastOf(batch.route.destination);
+    if (before?.batch && before.batch.size > LARGE) this.#sendLane(before.lane);
     const op = this.#create(UNSEALED, timeout, signal, batch.receive, batch, this.line.changes.requested);
     op.link = op.lane.add(op);
-    this.#newest = op;
     if (!this.#unaccepted) return this.#sendLane(op.lane);
     this.#ready.add(op.lane);
     if (this.#gathering) return;
@@ -166,8 +165,8 @@ export class Outbox {
 
   /** Returns whether a new message can share the place and the timeout of a batch. */
   join(batch: Batch): boolean {
-    const op = this.#newest;
-    if (op?.batch !== batch || !op.link || op.link.next || op.change !== this.line.changes.requested) return false;
+    const op = this.#lastOf(batch.route.destination);
+    if (op?.batch !== batch || op.change !== this.line.changes.requested) return false;
     if (op.timeout === Infinity) return true;
     const now = performance.now();
     if (now > op.madeAt + op.timeout / 100) return false; // the timeout of the first message would be much longer
@@ -223,6 +222,11 @@ export class Outbox {
     return op;
   }
 
+  /** Returns the last call that waits for a destination. */
+  #lastOf(destination: string): Operation | undefined {
+    return this.#lanes.get(destination)?.last?.item;
+  }
+
   #laneOf(call: Call, batch: Batch | undefined): Lane {
     const destination = batch ? batch.route.destination : destinationOf(call);
     if (destination === undefined) {
@@ -242,7 +246,8 @@ export class Outbox {
 
   /** Puts the first messages of a batch before it, if the sidecar does not accept it whole. Returns whether it was so. */
   #split(op: Operation, session: Session): boolean {
-    const part = op.batch?.split(session.batchBytes);
+    // After a reconnection, the sidecar can be older than the one for which the batch was formed.
+    const part = op.batch?.split(op.batch.ownMetadata && !session.knowsOwnMetadata ? 0 : session.batchBytes);
     if (!part) return false;
     const timeout = op.patient ? undefined : op.deadline - performance.now();
     const first = this.#create(UNSEALED, timeout, op.signal, part.receive, part, op.change);
@@ -327,7 +332,8 @@ export class Outbox {
       if (op.receive) this.#end(op, response);
       else this.#changed(lane);
     };
-    const { id, size } = session.start(rolling ? call : limit(call, op.deadline - now), respond, op.batch?.count);
+    const limited = rolling ? call : limit(call, op.deadline - now);
+    const { id, size } = session.start(limited, respond, op.batch?.count, op.batch?.ownMetadata);
     count(1);
     op.cancel = () => session.cancel(id);
   }
@@ -385,7 +391,6 @@ export class Outbox {
     if (!op.canceled) op.cancel?.();
     if (op.link) op.lane.remove(op.link);
     op.link = undefined;
-    if (op === this.#newest) this.#newest = undefined;
     this.#changed(op.lane);
     if (outcome) receive(outcome);
   }

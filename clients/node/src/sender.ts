@@ -19,6 +19,9 @@ const WAITING = { resume: 1 << 20, full: 2 << 20, crowded: 32 << 20, most: 64 <<
 /** Without a timeout, a wait ends when the sidecar has shown no sign of life for this many milliseconds. */
 const PATIENCE = 10_000;
 
+/** How many routes are kept. Others are made again. */
+const ROUTES_MAX = 1024;
+
 /** The messages with noWait of one destination. */
 interface Backlog {
   size: number;
@@ -32,9 +35,9 @@ const AT_ONCE = { cast: Promise.resolve(), abcast: Promise.resolve(NO_RESULTS) }
 export class Sender implements Owner {
   readonly #open = new Set<Batch>(); // that the sidecar has not accepted yet
   readonly #progress = new Occasion();
-  #last: Batch | undefined;
+  readonly #last = new Map<string, Batch>(); // the newest open one of each destination
   #lastNumber = 0;
-  #route: Route | undefined;
+  readonly #routes = new Map<string, Route>(); // the last one of each topic or method
   // The rest is about messages with noWait.
   #size = 0;
   readonly #backlogs = new Map<string, Backlog>();
@@ -57,10 +60,10 @@ export class Sender implements Owner {
       let contentType = BYTES;
       if (!(value instanceof Uint8Array)) ({ data, contentType } = Payload.of(value));
       if (typeof data === 'string') data = Buffer.from(data); // from a Payload of JavaScript code
-      if (!this.#route?.is(kind, name, contentType, options)) this.#route = new Route(kind, name, contentType, options);
+      const route = this.#routeOf(kind, name, contentType, options);
       this.checkRunning();
       options.signal?.throwIfAborted();
-      return options.noWait ? this.#post(kind, this.#route, data, options) : this.#ask(this.#route, data, options);
+      return options.noWait ? this.#post(kind, route, data, options) : this.#ask(route, data, options);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -86,7 +89,7 @@ export class Sender implements Owner {
 
   ended(batch: Batch, response: Outcome<Response>): void {
     this.#open.delete(batch);
-    if (batch === this.#last) this.#last = undefined;
+    if (batch === this.#last.get(batch.route.destination)) this.#last.delete(batch.route.destination);
     this.#progress.happen();
     if (batch.receivers.length) return;
     this.#count(batch.route, -batch.size - weight(batch.route));
@@ -96,6 +99,15 @@ export class Sender implements Owner {
     } catch (error) {
       this.#fail(batch.count, error instanceof StarlingError ? error : new StarlingError('BAD_REQUEST', `${error}`));
     }
+  }
+
+  #routeOf(kind: Kind, name: string, contentType: string, options: Options): Route {
+    const known = this.#routes.get(name);
+    if (known?.is(kind, name, contentType, options)) return known;
+    const route = new Route(kind, name, contentType, options);
+    if (this.#routes.size >= ROUTES_MAX) this.#routes.clear();
+    this.#routes.set(name, route);
+    return route;
   }
 
   async #ask(route: Route, data: Uint8Array, options: AbcastOptions): Promise<Results | undefined> {
@@ -136,20 +148,20 @@ export class Sender implements Owner {
     if (!backlog.size) this.#backlogs.delete(destination);
   }
 
-  /** Adds a message to the last batch if that still waits, and otherwise to a new one. */
+  /** Adds a message to the last batch of its destination if that still waits, and otherwise to a new one. */
   #add(route: Route, data: Uint8Array, options: AbcastOptions, receive?: Batch['receive']): void {
-    const last = this.#last?.route === route ? this.#last : undefined;
-    const fits = last?.fits(data);
+    const last = this.#last.get(route.destination);
+    const fits = last?.fits(route, data, this.line.session?.knowsOwnMetadata ?? false);
     const joins = last && fits && this.outbox.join(last);
     const batch = joins
       ? last
       : new Batch(route, ++this.#lastNumber, this, last && !fits && last.count > 1 ? 2 * last.size : 0);
-    const size = batch.add(data);
+    const size = batch.add(route, data);
     if (receive) batch.receivers.push(receive);
     else this.#count(route, joins ? size : size + weight(route));
     if (joins) return;
     this.#open.add(batch);
-    this.#last = batch;
+    this.#last.set(route.destination, batch);
     if (receive) this.outbox.submitBatch(batch, options.timeout, options.signal);
     else this.outbox.submitBatch(batch, Infinity, undefined);
   }

@@ -149,9 +149,15 @@ export class Session {
     return this.node.revision >= 7;
   }
 
+  /** Whether the messages of a batch can differ in their metadata, see StartCall.own_metadata. */
+  get knowsOwnMetadata(): boolean {
+    return this.node.revision >= 7;
+  }
+
   /** Resolves to true when the sidecar has described itself, and to false if the session ends before that. */
   open(application: string, handlers: number): Promise<boolean> {
-    const value = { application, requests: handlers, eventBytes: EVENT_BYTES, batches: true, isolation: true };
+    const features = { batches: true, isolation: true, ownMetadata: true };
+    const value = { application, requests: handlers, eventBytes: EVENT_BYTES, ...features };
     const hello = encode({ case: 'hello', value });
     this.#free = handlers || this.#free;
     this.transport.write(Buffer.concat([Buffer.from(UPGRADE), hello]));
@@ -189,7 +195,7 @@ export class Session {
   }
 
   /** Starts a call, or a batch of messages. It returns the ID for cancel(), and the number of bytes. */
-  start(call: Call, callback: Callback, messages = 1): { id: number; size: number } {
+  start(call: Call, callback: Callback, messages = 1, ownMetadata = false): { id: number; size: number } {
     const targets = call.value && 'targets' in call.value ? call.value.targets : undefined;
     if (targets?.applications === 'all') this.need(1, "{ applications: 'all' }");
     const select = call.value && 'select' in call.value ? call.value.select : targets;
@@ -199,7 +205,8 @@ export class Session {
     if (call.value && 'rolling' in call.value && call.value.rolling) this.need(4, 'rolling calls');
     if (STATE.has(call.case)) this.need(3, 'entries and roles');
     if (call.case === 'cast' || call.case === 'abcast') {
-      return this.#begin(id => encodeMessage(id, call.case, call.value, messages > 1 ? messages : 0), callback);
+      const count = messages > 1 ? messages : 0;
+      return this.#begin(id => encodeMessage(id, call.case, call.value, count, ownMetadata && count > 0), callback);
     }
     return this.#begin(id => ({ case: 'start', value: { id, what: call } }), callback);
   }

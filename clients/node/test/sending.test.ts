@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { App } from '../src/index.js';
+import { Message } from '../src/message.js';
 import { pack, Unpacker } from '../src/packing.js';
 import { Session } from '../src/session.js';
 import { Mesh } from '../src/testing/index.js';
@@ -46,12 +47,79 @@ test('only messages that wait together share a batch, and each keeps the content
   });
   assert.deepEqual(counts(), [1]);
   await Promise.all([...sent, ...numbers(3).map(i => app.publish('u', i, { sample: 1 }))]);
-  assert.deepEqual(counts(), [1, 127, 72, 1, 1, 1]);
+  assert.deepEqual(counts(), [1, 199, 1, 1, 1]);
   await until(() => seen.length >= 200);
   assert.deepEqual(
     seen,
     numbers(200).map(i => `${i >> 7} ${i}`),
   );
+});
+
+test('messages for destinations in turn form a batch for each, in their order', async t => {
+  await using agent = await Agent.start();
+  await using app = await agent.started();
+  const seen = numbers(100).map((): unknown[] => []);
+  await Promise.all(seen.map((own, i) => app.subscribe(`t${i}`, event => void own.push(event.value), { onGap })));
+  const { mock } = t.mock.method(Session.prototype, 'start');
+  for (const i of numbers(2000)) void app.publish(`t${i % 100}`, i, noWait);
+  await app.flush();
+  assert.deepEqual(
+    mock.calls.map(call => call.arguments[2]).sort(),
+    [1, 19, ...Array(99).fill(20)], // the first message leaves at once
+  );
+  await until(() => seen.flat().length >= 2000);
+  assert.deepEqual(
+    seen,
+    numbers(100).map(topic => numbers(20).map(i => 100 * i + topic)),
+  );
+});
+
+for (const kind of ['a sidecar', 'a sidecar with small payloads', 'a sidecar that becomes older', 'a Mesh']) {
+  test(`messages with different metadata keep it, with ${kind}`, async t => {
+    const api = kind === 'a sidecar with small payloads' ? { message_max: '1KiB' } : {};
+    await using cluster = kind === 'a Mesh' ? await Mesh.start({ nodes: 1 }) : await Agent.start(api);
+    await using app = new App('test', { socket: cluster instanceof Agent ? cluster.socket : cluster.sockets[node] });
+    const seen: unknown[] = [];
+    await app.subscribe('t', event => void seen.push([event.value, event.metadata]), { onGap });
+    await app.start();
+    const starts = t.mock.method(Session.prototype, 'start').mock;
+    const received = t.mock.method(Message.prototype, 'processed').mock;
+    const metadataOf = (i: number): Record<string, string> => {
+      if (i < 10) return { same: 'at first' };
+      return i % 7 ? { trace: `${i}`, größe: 'é'.repeat(i % 100), empty: '' } : {};
+    };
+    const messages = numbers(200).map(i => ['x'.repeat(i % 150), metadataOf(i)] as const);
+    for (const [value, metadata] of messages) void app.publish('t', value, { metadata, ...noWait });
+    if (kind === 'a sidecar that becomes older') {
+      t.mock.getter(Session.prototype, 'knowsOwnMetadata', () => false);
+      starts.resetCalls(); // the last batch still waits
+    }
+    await app.flush();
+    await until(() => seen.length >= messages.length);
+    assert.deepEqual(seen, messages);
+    const mixed = starts.calls.filter(({ arguments: [, , count = 1, ownMetadata] }) => ownMetadata && count > 1);
+    assert.equal(mixed.length > 0, kind === 'a sidecar' || kind === 'a sidecar with small payloads');
+    if (kind !== 'a sidecar') return;
+    assert.ok(starts.callCount() <= 4, `${starts.callCount()} calls`);
+    assert.ok(received.callCount() <= 4, `${received.callCount()} events`);
+  });
+}
+
+test('metadata that the sidecar refuses fails only its own message', async () => {
+  await using agent = await Agent.start();
+  await using app = await agent.started();
+  const seen = await collect(app);
+  const pairs = (count: number) => Object.fromEntries(numbers(count).map(i => [`k${i}`, '']));
+  const largest = { ...pairs(31), ['k'.repeat(255)]: 'é'.repeat(512) };
+  const refused = [pairs(33), { '': 'v' }, { ['é'.repeat(128)]: 'v' }, { k: 'é'.repeat(513) }, { 'starling.k': 'v' }];
+  const all = refused.flatMap(metadata => [pairs(1), largest, metadata]);
+  const results = await Promise.allSettled(all.map((metadata, i) => app.publish('t', i, { metadata })));
+  assert.deepEqual(
+    results.map(result => (result.status === 'rejected' ? result.reason.code : 'sent')),
+    refused.flatMap(() => ['sent', 'sent', 'BAD_REQUEST']),
+  );
+  await app.publish('t', 'last', last);
+  assert.deepEqual(seen, [...numbers(all.length).filter(i => i % 3 < 2), 'last']);
 });
 
 for (const kind of ['a sidecar', 'a sidecar with small payloads', 'a Mesh']) {
