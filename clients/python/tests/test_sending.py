@@ -1,6 +1,7 @@
 """Messages that do not wait, and batches in both directions."""
 
 import asyncio
+import math
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ from conftest import Run
 from support import PATIENCE, Programs, Proxy, ignore, until
 from test_session import UPGRADED, frames, written
 
-from starlingmesh import App, Error, Event, Request, _sending, aio
+from starlingmesh import App, Error, Event, Request, _frames, _outbox, _sending, aio
 from starlingmesh._calls import Route
 from starlingmesh._outbox import Outbox, Ticket
 from starlingmesh._packing import pack, unpack
@@ -283,6 +284,107 @@ def test_a_forked_process_does_not_send_the_messages_of_its_parent(app: App, pro
         program.expect("NOT_RUNNING")
         until(lambda: "last" in seen)
     assert seen == [*range(1000), "last"]
+
+
+@pytest.fixture
+def calls(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, bool]]:
+    """For each call with messages: their number, and whether their metadata differs. No time ends the gathering."""
+    seen = []
+
+    def encode(number: int, route: Route, data: bytes, count: int, mixed: bool) -> list[bytes]:
+        seen.append((count, mixed))
+        return _frames.encode_messages(number, route, data, count, mixed)
+
+    monkeypatch.setattr(_outbox, "encode_messages", encode)
+    monkeypatch.setattr(_sending, "GATHER", 10 * PATIENCE)
+    return seen
+
+
+def publish_together(app: App, messages: list[tuple[str, Any, dict[str, str]]]) -> None:
+    """Publish messages with their metadata, while the app reads no response."""
+    with app._engine.lock:
+        for topic, value, metadata in messages:
+            app.publish(topic, value, metadata=metadata, no_wait=True)
+    app.flush()
+
+
+def test_messages_for_topics_in_turn_form_a_batch_for_each(app: App, calls: list[tuple[int, bool]]) -> None:
+    seen = [collect(app, f"t{topic}") for topic in range(100)]
+    with app:
+        publish_together(app, [(f"t{i % 100}", i, {}) for i in range(1000)])
+        until(lambda: sum(map(len, seen)) >= 1000)
+    assert seen == [list(range(topic, 1000, 100)) for topic in range(100)]
+    assert sorted(calls) == [(1, False)] * 8 + [(9, False)] * 8 + [(10, False)] * 92  # the first ones leave at once
+
+
+def test_a_message_for_one_of_many_topics_leaves_without_a_response(
+    run: Run, app: App, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_sending, "MANY_LANES", 0)
+    monkeypatch.setattr(_sending, "monotonic", lambda: -math.inf)  # no later sender would write it
+    seen = collect(app, "t")
+
+    async def test() -> None:
+        async with aio.App(socket=path) as sender:
+            await sender.publish("t", 3, no_wait=True)
+            await asyncio.to_thread(until, lambda: 3 in seen)
+
+    with app, App(socket=path) as sender:
+        sender.publish("t", 1, no_wait=True)
+        until(lambda: 1 in seen and not sender._engine.sending)
+        sender.publish("t", 2, no_wait=True)
+        until(lambda: 2 in seen)
+        run(test())
+
+
+def test_messages_with_different_metadata_share_batches_and_keep_it(app: App, calls: list[tuple[int, bool]]) -> None:
+    seen: list[tuple[str, Any, dict[str, str]]] = []
+    app.subscribe("t", on_gap=ignore)(lambda event: seen.append((event.topic, event.value, dict(event.metadata))))
+    equal = [("t", "x", {"same": "for all"})] * 10
+    different = [("t", "x" * i, {"trace": str(i), "größe": "é" * i, "empty": ""} if i % 7 else {}) for i in range(200)]
+    with app:
+        publish_together(app, equal)
+        assert calls == [(1, False), (9, False)]
+        publish_together(app, different)
+        until(lambda: len(seen) >= 210)
+    assert seen == equal + different
+    assert [mixed for _, mixed in calls[2:]] == [False, True, True, True]  # 60 KiB
+
+
+def test_a_change_of_the_callers_metadata_reaches_only_later_messages(app: App) -> None:
+    seen: list[dict[str, str]] = []
+    app.subscribe("t", on_gap=ignore)(lambda event: seen.append(dict(event.metadata)))
+    metadata: dict[str, str] = {}
+    changes = [{"n": "1"}, {}, {"n": "2"}, {"n": "3"}]
+    with app:
+        for change in changes:
+            metadata.clear()
+            metadata.update(change)
+            app.publish("t", metadata=metadata, no_wait=True)
+        until(lambda: len(seen) >= len(changes))
+    assert seen == changes
+
+
+@pytest.mark.parametrize(
+    "refused",
+    [{f"k{i}": "" for i in range(33)}, {"": "v"}, {"é" * 128: "v"}, {"k": "é" * 513}, {"starling.k": "v"}],
+)
+def test_metadata_that_the_sidecar_refuses_fails_only_its_own_message(app: App, refused: dict[str, str]) -> None:
+    seen = collect(app, "t")
+    largest = {f"k{i}": "" for i in range(31)} | {"k" * 255: "é" * 512}
+    with app:
+        with pytest.raises(Error, match="1 of the messages"):
+            publish_together(app, [("t", i, each) for i, each in enumerate([{}, {}, largest, refused, largest, {}])])
+        until(lambda: 5 in seen)
+    assert seen == [0, 1, 2, 4, 5]
+
+
+@pytest.mark.parametrize(("revision", "counts"), [(6, [0, 0, 0]), (7, [2, 0])])
+def test_only_a_new_sidecar_gets_batches_with_different_metadata(revision: int, counts: list[int]) -> None:
+    outbox, session = queued([], Route("publish", "t", "", {}), revision=revision, batch_bytes=20)
+    outbox.queue += [(None, Route("publish", "t", "", {"metadata": {"n": n}}), b"x") for n in "123"]
+    outbox.send(session)
+    assert [(frame.start.count, frame.start.own_metadata) for frame in written(session)] == [(n, n > 0) for n in counts]
 
 
 def test_the_casts_of_batches_start_in_order_within_the_limit_of_handlers(run: Run, path: str) -> None:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
+from ._packing import pack_pairs
 from ._read import if_usable, read_member, read_result, read_results
 from ._schema import message
 from ._types import Error, IncompleteError, Member, Members, Payload, Result, Results, Status, encode_value
@@ -215,7 +216,7 @@ def multicall_stream(
 
 
 class Route:
-    """All fields of a cast or an abcast without confirmation, except the data. The messages of a batch share one."""
+    """All fields of a cast or an abcast without confirmation, except the data."""
 
     __slots__ = (
         "content_type",
@@ -224,6 +225,7 @@ class Route:
         "kind",
         "kind_of_name",
         "options",
+        "pairs",
         "payload_head",
         "selects_instances",
         "shares",
@@ -244,13 +246,35 @@ class Route:
             ask.message.timeout = limit(ask.timeout)
         self.kind, self.timeout, self.selects_instances = ask.kind, ask.timeout, selects_instances(ask.message)
         self.destination = destination(ask)
-        self.weight = MESSAGE_OVERHEAD + ask.message.ByteSize()  # the bytes that a message counts besides its payload
+        # Whether the sidecar accepts a batch.
+        self.shares = ask.kind == "cast" or self.options.keys() <= {"metadata", "timeout", "confirm", "exclude_self"}
+        # With pairs, the metadata is not in the head, and can differ within a batch.
+        self.pairs = pack_pairs(self.options.get("metadata")) if self.shares and kind_of_name == "publish" else None
+        if self.pairs:
+            ask.message.ClearField("metadata")
+        # The bytes that a message counts besides its payload.
+        self.weight: int = MESSAGE_OVERHEAD + ask.message.ByteSize() + len(self.pairs or b"")
         ask.message.payload.ClearField("data")
         self.payload_head: bytes = ask.message.payload.SerializeToString()
         ask.message.ClearField("payload")
         self.head: bytes = ask.message.SerializeToString()
-        # Whether the sidecar accepts a batch.
-        self.shares = ask.kind == "cast" or self.options.keys() <= {"metadata", "timeout", "confirm", "exclude_self"}
+
+    def with_metadata(self, options: Mapping[str, Any]) -> "Route | None":
+        """Return the route for options that differ only in their metadata. That is much faster than a new one."""
+        metadata = options.get("metadata")
+        own = {**self.options, "metadata": metadata}
+        if not self.pairs or own != options:
+            return None
+        pairs = pack_pairs(metadata)
+        if not pairs:
+            return None
+        own["metadata"] = _copy(metadata)
+        route = object.__new__(Route)
+        route.options, route.pairs, route.weight = own, pairs, self.weight - len(self.pairs) + len(pairs)
+        route.kind, route.kind_of_name, route.destination = self.kind, self.kind_of_name, self.destination
+        route.content_type, route.head, route.payload_head = self.content_type, self.head, self.payload_head
+        route.selects_instances, route.shares, route.timeout = self.selects_instances, self.shares, self.timeout
+        return route
 
 
 def destination(ask: Ask) -> str:

@@ -67,6 +67,7 @@ class Engine(ABC):
         self.news = False  # call changed() once, after the received frames
         self.outbox = Outbox(self._push_later)
         self.routes: dict[str, Route] = {}  # the last one of each topic or method
+        self._push_at = 0.0  # when the timer of push_within() is due
         self._topics = Topics()
         self._bells: dict[Bell, None] = {}  # of those that wait in until()
         self._pauses = delays()
@@ -211,6 +212,20 @@ class Engine(ABC):
             if link := self.link:
                 self.flush(link)
             raise
+
+    def push_within(self, seconds: float) -> None:
+        """Arrange a call of push(), unless there is a timer for that already."""
+        now = time.monotonic()
+        if now < self._push_at:
+            return
+        with self.lock:
+            if not self.running:
+                return self.outbox.end(self.why)
+            self._push_at = now + seconds
+            self._push_later(seconds, self._forget_push)
+
+    def _forget_push(self) -> None:
+        self._push_at = 0.0
 
     def withdraw(self, queued: Queued) -> bool:
         """Give up a place in the outbox. Return whether the sidecar may have received the message."""
@@ -496,7 +511,7 @@ class Engine(ABC):
 
     @abstractmethod
     def call_later(self, seconds: float, function: Callable[[], None]) -> None:
-        """Call a function in the thread that reads the socket. Only this thread can ask for it."""
+        """Call a function in the thread that reads the socket. Another thread needs the lock to ask for it."""
 
     @abstractmethod
     def _launch(self) -> None:

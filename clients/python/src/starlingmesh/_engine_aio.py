@@ -141,7 +141,7 @@ class LoopEngine(Engine):
         return _Bell(loop)
 
     def call_later(self, seconds: float, function: Callable[[], None]) -> None:
-        self.loop.call_later(seconds, function)
+        self.soon(lambda: self.loop.call_later(seconds, function))
 
     def start(self, timeout: float, required: bool) -> Waiting[None]:
         self.loop, self._context = asyncio.get_running_loop(), copy_context()

@@ -153,6 +153,7 @@ class ThreadEngine(Engine):
 
     def call_later(self, seconds: float, function: Callable[[], None]) -> None:
         heapq.heappush(self._timers, (time.monotonic() + seconds, next(self._numbers), function))
+        self._wake()
 
     def join(self) -> None:
         """Wait until a stopped engine has closed its files. The limit is for a signal handler that holds the lock."""

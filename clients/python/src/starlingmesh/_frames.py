@@ -6,7 +6,7 @@ from typing import Any
 
 from ._calls import Ask, Route, limit
 from ._packing import varint
-from ._schema import SessionRequest
+from ._schema import SessionRequest, message
 
 LIMITED = {"call", "multicall", "multicall_stream", "abcast", "await_peers"}
 """The calls whose message has the field "timeout"."""
@@ -31,6 +31,7 @@ class Frame:
 
 
 _NO_FRAME = Frame(b"")
+_Abcast = message("AbcastRequest")
 
 
 class Call:
@@ -71,8 +72,10 @@ def encode_start(call: Call, ask: Ask) -> Frame:
     return encode(request)
 
 
-def encode_messages(number: int, route: Route, data: bytes, count: int) -> list[bytes]:
+def encode_messages(number: int, route: Route, data: bytes, count: int, mixed: bool = False) -> list[bytes]:
     """Return the parts of a SessionRequest with a cast or an abcast, or with a batch of them.
+
+    With mixed, each message in the data begins with its pairs.
 
     The library for protobuf needs longer, above all in a process that was idle. A tag is 8 times the number of a field,
     plus 2 if the field has a length.
@@ -81,9 +84,13 @@ def encode_messages(number: int, route: Route, data: bytes, count: int) -> list[
     size = len(data)
     head = route.payload_head + b"\x0a" + varint(size)  # Payload.data
     head = route.head + payload_tag + varint(len(head) + size) + head
+    if route.pairs and not mixed and route.options.get("metadata"):
+        head = _Abcast(metadata=route.options["metadata"]).SerializeToString() + head
     head = b"\x08" + varint(number) + call_tag + varint(len(head) + size) + head  # StartCall
     if count > 1:
         head = b"\xa0\x01" + varint(count) + head
+    if mixed:
+        head = b"\xa8\x01\x01" + head  # StartCall.own_metadata
     head = b"\x1a" + varint(len(head) + size) + head  # ClientFrame.start
     return [b"\x0a" + varint(len(head) + size) + head, data]  # SessionRequest.frames
 

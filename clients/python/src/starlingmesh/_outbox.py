@@ -1,8 +1,8 @@
 """The casts and abcasts without confirmation, from the moment they are made until the sidecar has accepted them.
 
 Each destination has a lane, so that a slow one delays no other. The messages of a lane have one order, also across
-reconnections. Those that wait together are written together, and those in a row with the same route form a batch. This
-module has no I/O, and does not wait.
+reconnections. Those that wait together are written together, and those in a row with the same route form a batch. In a
+topic, their metadata can differ. This module has no I/O, and does not wait.
 """
 
 import logging
@@ -235,10 +235,14 @@ class Outbox:
             if isinstance(route, Mark) or (taken and (route.selects_instances or len(data) > WINDOW_BYTES)):
                 break
             payloads = _run(queue, taken, route, session.batch_bytes) or [data]
-            count = len(payloads)
-            batch = Batch(queue[taken : taken + count], sum(map(len, payloads)) + count * route.weight)
+            mixed = _mixed_run(queue, taken, len(payloads), session)
+            count = len(mixed or payloads)
+            messages = queue[taken : taken + count]
+            batch = Batch(messages, _size(messages) if mixed else sum(map(len, payloads)) + count * route.weight)
             batch.id = session.new_id()
-            parts += encode_messages(batch.id, route, pack(payloads) if count > 1 else data, count)
+            parts += encode_messages(
+                batch.id, route, pack(mixed or payloads) if count > 1 else data, count, bool(mixed)
+            )
             batches[batch.id], taken, size = batch, taken + count, size + batch.size
         if not batches:
             return False
@@ -330,6 +334,24 @@ def _run(queue: list[Queued], first: int, route: Route, room: int) -> list[bytes
                 break
             payloads.append(data)
     return payloads
+
+
+def _mixed_run(queue: list[Queued], first: int, equal: int, session: Session) -> list[bytes]:
+    """Like _run(), with the pairs of each message. Return none unless other metadata follows some equal messages."""
+    if session.node.revision < 7 or first + equal == len(queue):
+        return []
+    route, following = queue[first][1], queue[first + equal][1]
+    if isinstance(route, Mark) or isinstance(following, Mark) or route.pairs == following.pairs:
+        return []
+    messages, room = [], session.batch_bytes
+    for _, other, data in queue[first : first + BATCH_MAX]:
+        if isinstance(other, Mark) or not other.pairs:
+            break
+        room -= len(other.pairs) + len(data) + LENGTH_MAX
+        if room < 0 or other.head != route.head or other.payload_head != route.payload_head:
+            break
+        messages.append(other.pairs + data)
+    return messages if len(messages) > equal else []
 
 
 def _size(messages: list[Queued]) -> int:

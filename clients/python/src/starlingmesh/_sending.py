@@ -17,6 +17,10 @@ GATHER = 0.003
 """Messages are written when the sidecar responds to earlier ones of their destination. After this many seconds, the
 next sender writes them, because it may keep the reader from running."""
 
+MANY_LANES = 8
+"""While this many destinations have messages, one with no_wait for a further destination waits for any response, but at
+most for GATHER. Otherwise messages for many topics in turn would each find their lane idle, and travel alone."""
+
 PATIENCE = 10
 """For how many seconds without a sign of life from the sidecar flush() waits by default."""
 
@@ -47,13 +51,16 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
     destination = route.destination
     if not link or destination in outbox.full or outbox.waiting > QUEUED_BYTES or size > link.session.node.message_max:
         return _send(engine, route, data)
-    idle = destination not in outbox.lanes
+    idle = destination not in outbox.lanes and len(outbox.lanes) < MANY_LANES
     if due := idle or outbox.size > WINDOW_BYTES or monotonic() > outbox.sent_at + GATHER:
         engine.check_caller()
     outbox.queue.append((None, route, data))
     outbox.size += size + route.weight
-    if due or destination not in outbox.lanes:  # the last response may have arrived meanwhile
+    covered = destination in outbox.lanes  # the last response may have arrived meanwhile
+    if due or (not covered and len(outbox.lanes) < MANY_LANES):
         engine.push()
+    elif not covered:
+        engine.push_within(GATHER)
     return due and not idle
 
 
@@ -89,7 +96,9 @@ def flush(engine: Engine, timeout: float | None) -> Waiting[None]:
 def _new_route(engine: Engine, kind: str, name: str, content_type: str, options: Mapping[str, Any]) -> Route:
     if len(engine.routes) >= ROUTES_MAX:
         engine.routes.clear()
-    route = engine.routes[name] = Route(kind, name, content_type, options)
+    last = engine.routes.get(name)
+    similar = last and last.content_type == content_type and last.kind_of_name == kind and last.with_metadata(options)
+    route = engine.routes[name] = similar or Route(kind, name, content_type, options)
     return route
 
 

@@ -108,7 +108,7 @@ class Session:
         request = SessionRequest()
         hello = request.frames.add().hello
         hello.application, hello.requests, hello.event_bytes = _text(application), handlers, EVENT_BYTES
-        hello.batches = hello.isolation = True
+        hello.batches = hello.isolation = hello.own_metadata = True
         self._handlers = handlers or self._handlers
         self.outbox.append(Frame(UPGRADE + encode(request).data))
 

@@ -6,7 +6,7 @@ from time import monotonic
 from typing import Any
 
 from ._connection import Connection
-from ._packing import unpack
+from ._packing import cut_pairs, unpack
 from ._schema import message
 from ._types import Event, Payload
 
@@ -26,13 +26,14 @@ _new = object.__new__
 class Delivery:
     """A message, a batch or a gap. A batch stays packed, because its events are many times larger."""
 
-    __slots__ = ("count", "data", "discarded", "gap", "header", "id", "link", "metadata", "owed", "size")
+    __slots__ = ("count", "data", "discarded", "gap", "header", "id", "link", "metadata", "mixed", "owed", "size")
 
     def __init__(self, link: Connection, frame: Any, before: "Delivery | None", waits: bool) -> None:
         payload = frame.payload
         self.link, self.id, self.gap, self.count, self.data = link, frame.id, frame.gap, frame.count, payload.data
         self.header: tuple[str, str, str, str] = frame.topic, frame.origin, frame.origin_id, payload.content_type
         self.metadata: dict[str, str] | None = None
+        self.mixed: bool = frame.own_metadata  # each message begins with its pairs
         self.discarded = False  # the subscription has ended
         self.owed = (self.count or 1) if waits and not self.gap else 0  # messages without credit
         self.size = len(self.data) + EVENT_OVERHEAD
@@ -68,6 +69,8 @@ class Delivery:
         left = self.owed if session.isolates else 0
         (topic, origin, origin_id, content_type), metadata = self.header, self.metadata or {}
         for data in unpack(self.data, self.count):
+            if self.mixed:
+                metadata, data = cut_pairs(data)
             payload = _new(Payload)
             fields = payload.__dict__
             fields["data"], fields["content_type"] = data, content_type
