@@ -186,7 +186,7 @@ func (c *Cluster) introduce(name string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	defer app.Close()
+	defer func() { _ = app.Close() }()
 	for other := range c.nodes {
 		_, _ = app.Call(c.t.Context(), other, rpc.PingMethod, client.Payload{}) // it can fail if the test has cut them
 	}
