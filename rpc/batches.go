@@ -68,7 +68,7 @@ func (s *Service) travelsWhole(o *order) bool {
 	} else if s.cfg.Permit.ConcernsNodes(o.call.Request.Method) { // each message needs its own header
 		return false
 	}
-	if o.call.Request.HasOwnMeta() && !s.keepsOwnMeta() {
+	if o.call.Request.HasOwnMeta() && !s.courier.keepsOwnMeta() {
 		return false
 	}
 	m, limit := roster.Get(reader), s.cfg.CastsPerSecond
@@ -77,10 +77,10 @@ func (s *Service) travelsWhole(o *order) bool {
 
 // keepsOwnMeta reports whether a batch in which each message has its own metadata can stay whole. The overlay unpacks
 // it for an old member only slowly, and the observer needs the trace context of each message.
-func (s *Service) keepsOwnMeta() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.courier.machine.AllReadOwnMeta() && !s.observed()
+func (c *courier) keepsOwnMeta() bool {
+	c.svc.mu.Lock()
+	defer c.svc.mu.Unlock()
+	return c.machine.AllReadOwnMeta() && !c.svc.observed()
 }
 
 // split belongs to a batch whose messages are sent one by one. The batch waits among the delayed messages until only its last message is

@@ -266,8 +266,10 @@ func TestAnEventKeepsItsFields(t *testing.T) {
 	gap := eventMessage(e)
 	fields := (&starlingv1.Event{}).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
-		// The library consumes id and count: it confirms events, and unpacks batches.
-		if f := fields.Get(i); f.Name() != "id" && f.Name() != "count" && !m.ProtoReflect().Has(f) && !gap.ProtoReflect().Has(f) {
+		f := fields.Get(i)
+		// The library consumes these fields: it confirms events, and unpacks batches.
+		isConsumed := f.Name() == "id" || f.Name() == "count" || f.Name() == "own_metadata"
+		if !isConsumed && !m.ProtoReflect().Has(f) && !gap.ProtoReflect().Has(f) {
 			t.Errorf("the field %s is missing", f.Name())
 		}
 	}
