@@ -14,9 +14,9 @@
 //   - Usually the message itself is broadcast.
 //   - A message with a confirmation or a selection broadcasts only a header. Its body travels in a call, and the receiver
 //     delivers it in the place of the header (order.go).
-//   - A busy topic with few subscribers has a route: its messages travel in calls to those nodes alone, and broadcast
-//     checkpoints have their number (route.go and reader.go). If a subscriber does not confirm them, the sender
-//     broadcasts them after all, and ends the route.
+//   - A busy topic with few subscribers has a route: its messages travel in calls to those nodes alone, and
+//     checkpoints state how many are confirmed (route.go and reader.go). If a subscriber does not confirm them, the
+//     sender broadcasts them after all, and ends the route.
 //
 // A cast travels in a call, and names the previous cast to the same node (casts.go).
 //
