@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/config"
@@ -30,10 +31,12 @@ func membersFile(c config.Config) string {
 // that. Without such a source, any answer will do.
 func listingOf(sources []discovery.Source, found discovery.Snapshot) (l rpc.Listing) {
 	hasComplete := slices.ContainsFunc(sources, func(s discovery.Source) bool { return !s.SelfOptional })
-	answered, unresolved, seedLists := false, 0, map[string]bool{}
+	answered, unresolved, seedLists := false, 0, map[string]time.Time{}
 	for i, s := range sources {
 		health := found.Sources[i]
-		seedLists[s.Name] = s.SelfOptional && s.ListenFor == 0
+		if s.SelfOptional && s.ListenFor == 0 {
+			seedLists[s.Name] = health.LastSuccess
+		}
 		if health.State == discovery.StateFailing {
 			unresolved = max(unresolved, s.Entries)
 		}
@@ -56,14 +59,19 @@ func listingOf(sources []discovery.Source, found discovery.Snapshot) (l rpc.List
 }
 
 // countSeeds returns the number of nodes that some sources list, with this node, and how many of them are alive.
-func countSeeds(candidates []discovery.Explained, sources map[string]bool) (seeds, alive int) {
+// answeredAt has the time of the last answer of each such source. Only that answer counts, because discovery keeps
+// the addresses that have disappeared from an incomplete list.
+func countSeeds(candidates []discovery.Explained, answeredAt map[string]time.Time) (seeds, alive int) {
 	type entry struct {
 		v4, v6, alive int
 		self          bool
 	}
 	entries := map[string]entry{} // by host name and port, or by address
 	for _, c := range candidates {
-		lists := func(e discovery.Evidence) bool { return sources[e.Source] && e.Withdrawn.IsZero() }
+		lists := func(e discovery.Evidence) bool {
+			at, isSeedList := answeredAt[e.Source]
+			return isSeedList && e.Withdrawn.IsZero() && !e.Last.Before(at)
+		}
 		if !slices.ContainsFunc(c.Evidence, lists) {
 			continue
 		}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"testing"
+	"time"
 
 	"github.com/starlingmesh/starling/discovery"
 )
@@ -32,5 +33,20 @@ func TestEachSeedCountsOnce(t *testing.T) {
 		if l.Seeds != c.seeds || l.SeedsAlive != c.alive {
 			t.Errorf("%s: %+v, want %d of %d", name, l, c.alive, c.seeds)
 		}
+	}
+}
+
+func TestASeedThatWasRemovedFromItsListDoesNotCount(t *testing.T) {
+	now := time.Unix(1000, 0)
+	seed := func(addr string, last time.Time) discovery.Explained {
+		evidence := []discovery.Evidence{{Source: "file", Last: last}}
+		return discovery.Explained{Candidate: discovery.Candidate{Addrs: []string{addr}}, Evidence: evidence}
+	}
+	l := listingOf([]discovery.Source{{Name: "file", SelfOptional: true}}, discovery.Snapshot{
+		Sources:    []discovery.Health{{LastSuccess: now}},
+		Candidates: []discovery.Explained{seed("10.0.0.2:1", now), seed("10.0.0.3:1", now.Add(-time.Second))},
+	})
+	if l.Seeds != 2 {
+		t.Errorf("%d seeds count, want this node and the one in the last answer", l.Seeds)
 	}
 }
