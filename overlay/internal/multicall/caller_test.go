@@ -274,11 +274,30 @@ func TestVerdictsOfTargetsThatGoDownDuringTheCall(t *testing.T) {
 	gone(2, protocol.ChangeDown, protocol.StatusDown)
 	s.want("down/maybe")
 	gone(3, protocol.ChangeLeft, protocol.StatusLeft)
-	s.want("left/maybe")
+	s.pass(500 * time.Millisecond)
+	v := outputs[protocol.CallVerdict](s)
+	if len(v) != 1 || v[0].Verdict != protocol.Left || v[0].Executed != protocol.ExecutedMaybe {
+		t.Errorf("the verdicts after a target has left: %+v", v)
+	}
+	s.did()
 	s.from(1, results(id, 0, true, 1))
 	s.want("")
 	if s.calls.Stats().Caller.Late != 1 {
 		t.Error("a late answer is not counted")
+	}
+}
+
+// The news that a node leaves and its last results take different paths, so either can arrive first.
+func TestAResultCountsAlthoughTheNewsThatItsNodeLeftIsFaster(t *testing.T) {
+	for _, isDirect := range []bool{false, true} {
+		w := newWorld(t, 1, 3)
+		w.connectAll()
+		ref := w.askFor(0, protocol.StartCall{Direct: isDirect, Budget: 5 * time.Second})
+		w.setStatus(1, protocol.StatusLeft)
+		w.run(time.Second)
+		if v := w.settled(0, ref)[w.nodes[1].entry.ID]; v.Verdict != protocol.Replied {
+			t.Errorf("direct %v: %v, executed: %v", isDirect, v.Verdict, v.Executed)
+		}
 	}
 }
 

@@ -44,6 +44,7 @@ type call struct {
 	missingAt time.Time // targets that the call did not reach are called directly then
 	silentAt  time.Time // the same, for targets that may wait for a silent node
 	statusAt  time.Time // silent targets are asked for their progress then
+	leftAt    time.Time // targets that have left get their verdicts then
 	endAt     time.Time // all targets get their verdicts then; if they have them, the call is removed
 	timer     deadline.Timer[*call]
 }
@@ -71,8 +72,10 @@ type target struct {
 
 // isGone reports whether the target is known to be down, or has left the cluster.
 func (t *target) isGone() bool {
-	return t.member.Status == protocol.StatusDown || t.member.Status == protocol.StatusLeft
+	return t.member.Status == protocol.StatusDown || t.hasLeft()
 }
+
+func (t *target) hasLeft() bool { return t.member.Status == protocol.StatusLeft }
 
 // confirmed reports whether the target is known to have the call.
 func (t *target) confirmed() bool { return t.stage >= protocol.StageReceived }
@@ -112,7 +115,7 @@ func (c *Calls) update(now time.Time, k *call, out *protocol.Out) {
 	c.advance(now, k, out)
 	at := k.endAt
 	if !k.done {
-		at = deadline.Earliest(at, k.stopAt, k.missingAt, k.silentAt, k.statusAt)
+		at = deadline.Earliest(at, k.stopAt, k.missingAt, k.silentAt, k.statusAt, k.leftAt)
 		if !k.returned {
 			at = deadline.Earliest(at, k.branches.Deadline())
 		}

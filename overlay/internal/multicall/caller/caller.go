@@ -122,17 +122,24 @@ func (c *Calls) LinkDown(now time.Time, id protocol.LinkID, node peer.ID, out *p
 	c.openLater(now)
 }
 
-// MemberChanged handles a change of a member. A target that is down or has left gets its verdict.
+// MemberChanged handles a change of a member. A target that is down gets its verdict. One that has left gets it a
+// little later, because this news can overtake its result.
 func (c *Calls) MemberChanged(now time.Time, ch protocol.MemberChange, out *protocol.Out) {
 	if ch.Kind != protocol.ChangeDown && ch.Kind != protocol.ChangeLeft {
 		return
 	}
 	for _, k := range slices.Clone(c.calls) {
-		if t := k.target(ch.Member.Entry.ID); t != nil && !t.done {
-			t.member = ch.Member
-			c.give(now, k, t, k.gone(t), out)
-			c.update(now, k, out)
+		t := k.target(ch.Member.Entry.ID)
+		if t == nil || t.done {
+			continue
 		}
+		t.member = ch.Member
+		if t.hasLeft() && k.executed(t) == protocol.ExecutedMaybe {
+			k.leftAt = now.Add(leftWait)
+		} else {
+			c.give(now, k, t, k.gone(t), out)
+		}
+		c.update(now, k, out)
 	}
 }
 
@@ -168,6 +175,14 @@ func (c *Calls) wake(now time.Time, k *call, out *protocol.Out) {
 	}
 	if deadline.Due(now, k.stopAt) {
 		c.stopHere(k, protocol.DeadlinePassed, out)
+	}
+	if deadline.Due(now, k.leftAt) {
+		k.leftAt = time.Time{}
+		for i := range k.targets {
+			if t := &k.targets[i]; !t.done && t.hasLeft() {
+				c.give(now, k, t, k.gone(t), out)
+			}
+		}
 	}
 	if reports := k.branches.Silent(now, c.self); len(reports) > 0 && !k.done && !k.returned {
 		for _, r := range reports {

@@ -18,6 +18,9 @@ const (
 	linger = time.Second
 	// orphanWait is how long the caller waits for the results of nodes behind a broken link before it calls them directly.
 	orphanWait = 300 * time.Millisecond
+	// leftWait is how long the caller waits for the result of a target that has left. A node responds for 400 ms after
+	// it has published that it leaves.
+	leftWait = 500 * time.Millisecond
 )
 
 // Start starts a call: it selects the targets, reports them, and sends the request.

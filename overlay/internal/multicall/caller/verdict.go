@@ -47,6 +47,8 @@ func (k *call) verdict(t *target, v protocol.Verdict, why string) protocol.CallV
 // noReply returns the verdict of a target at the deadline.
 func (k *call) noReply(t *target) protocol.CallVerdict {
 	switch {
+	case t.hasLeft():
+		return k.gone(t)
 	case t.request.ReplySize > 0:
 		return k.replyLost(t, t.request.Failure)
 	case t.confirmed():
@@ -62,6 +64,8 @@ func (k *call) noReply(t *target) protocol.CallVerdict {
 // unreachable returns the verdict of a target to which all paths have failed.
 func (k *call) unreachable(t *target) protocol.CallVerdict {
 	switch {
+	case t.hasLeft():
+		return k.gone(t)
 	case t.request.ReplySize > 0:
 		return k.replyLost(t, t.request.Failure)
 	case t.confirmed():
@@ -75,7 +79,7 @@ func (k *call) gone(t *target) protocol.CallVerdict {
 	switch {
 	case t.request.ReplySize > 0:
 		return k.replyLost(t, "the node is gone")
-	case t.member.Status == protocol.StatusLeft:
+	case t.hasLeft():
 		return k.verdict(t, protocol.Left, "the node left the cluster")
 	case t.confirmed():
 		return k.verdict(t, protocol.Lost, "the node received the request and then went down: "+t.member.Why)
