@@ -89,6 +89,9 @@ func (m *Map[V]) All() iter.Seq2[ID, V] {
 // iterates over it.
 func (m *Map[V]) Keys() []ID { return slices.Clone(m.keys) }
 
+// Values returns a copy of the values in the order of their IDs.
+func (m *Map[V]) Values() []V { return slices.Clone(m.vals) }
+
 // Clear removes all entries.
 func (m *Map[V]) Clear() {
 	clear(m.vals)

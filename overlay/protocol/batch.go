@@ -21,13 +21,16 @@ func (r *Request) CheckBatch() error {
 	if err := batch.Check(r.Payload, r.Count); err != nil || !r.HasOwnMeta() {
 		return err
 	}
-	most := min(batch.MaxPairs, MaxMeta-len(r.Meta))
+	check := func(pairs []byte) error { return batch.CheckPairs(pairs, min(batch.MaxPairs, MaxMeta-len(r.Meta))) }
+	if r.IsMixed() {
+		check = checkHead
+	}
 	for message := range batch.All(r.Payload, r.Count) {
 		pairs, _, ok := batch.Cut(message)
 		if !ok {
 			return errors.New("the metadata of a message is incomplete")
 		}
-		if err := batch.CheckPairs(pairs, most); err != nil {
+		if err := check(pairs); err != nil {
 			return err
 		}
 	}
@@ -39,7 +42,9 @@ func (r *Request) CutBatch() Request {
 	first := *r
 	first.Count, first.Meta = 0, slices.Clip(r.Meta)
 	first.Payload, r.Payload, _ = batch.Cut(r.Payload)
-	if r.HasOwnMeta() {
+	if r.IsMixed() {
+		first = unmix(first.Payload)
+	} else if r.HasOwnMeta() {
 		var pairs []byte
 		pairs, first.Payload, _ = batch.Cut(first.Payload)
 		first.Meta = slices.DeleteFunc(slices.Clone(r.Meta), isOwnMetaMark)

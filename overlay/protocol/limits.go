@@ -39,6 +39,8 @@ const (
 	VersionBatches = 6
 	// VersionOwnMeta is the first protocol version in which each message of a batch can have metadata of its own.
 	VersionOwnMeta = 7
+	// VersionDirect is the first protocol version with direct broadcasts.
+	VersionDirect = 7
 
 	// MaxBudget is the longest timeout of a call.
 	MaxBudget = 24 * time.Hour

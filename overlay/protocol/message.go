@@ -109,6 +109,8 @@ type Gossip struct {
 	Age time.Duration
 	// Stamp is the sender's monotonic clock when it sent the message. It is zero if a node on the way did not add its time to Age.
 	Stamp time.Duration
+	// Direct means that the origin has sent a copy to each node, so receivers only announce it.
+	Direct bool
 }
 
 // Range has the sequence numbers From to To of one origin, both included. In IHave the
@@ -189,7 +191,7 @@ type Ping struct {
 	Sent      time.Duration // the sender's monotonic clock
 	Digest    uint64        // hash of the sender's member list
 	Component peer.ID       // the lowest ID from which the sender recently received a beacon
-	Size      uint32        // the number of living members that the sender knows
+	Size      uint32        // the number of living members that the sender knows; 0: it has no member list yet
 	Load      uint8         // how overloaded the sender is; 0: healthy
 	Unreached bool          // the sender cannot connect to the receiver at the addresses in its entry
 }

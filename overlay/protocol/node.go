@@ -263,6 +263,8 @@ type Member struct {
 	// Second is set if a living process has the node's name first: an earlier one, or the observer. So it is for a moment after
 	// a restart.
 	Second bool
+	// Unique is set if the observer knows no other process with the node's name.
+	Unique bool
 	// Doubtful is set if the node has not responded to any other node, as far as the observer knows. Probably it never
 	// existed.
 	Doubtful bool
@@ -302,6 +304,9 @@ type Roster struct {
 	// Unreached lists the members that are alive although other nodes cannot connect to
 	// them, as far as this node knows.
 	Unreached []Unreached
+	// Pause is the minimum time between two passes over all members in the background. It grows with the cluster, so that
+	// the CPU time of such passes does not. It is zero if half of the members are down, because the majority is at stake.
+	Pause time.Duration
 }
 
 // Unreached is a member to which other nodes cannot connect.

@@ -32,6 +32,7 @@ func (c *codec) gossip(m *protocol.Gossip) {
 	}
 	c.duration(7, &m.Age)
 	c.duration(8, &m.Stamp)
+	c.flag(9, &m.Direct)
 }
 
 func (c *codec) writeBody(body protocol.Body) {

@@ -243,5 +243,7 @@ func goldens() []struct {
 	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: restarted}}}))
 	sender := &protocol.Entry{ID: id(0xa1), Name: "alice", Started: 1, Incarnation: 1, Addresses: "\x00\xfe\x01\x02\x03\x04\x05"}
 	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: sender}}}))
+	mixed := protocol.Mix([]protocol.Request{{Method: "news", Payload: []byte("hi")}, {Method: "sport"}})
+	add("gossip", Append(nil, protocol.Gossip{ID: cast, Round: 1, Body: protocol.CastBody(mixed), Direct: true}))
 	return all
 }

@@ -44,7 +44,7 @@ func SizeWithPairs(pairs, payload int) int { return Size(Size(pairs) + payload) 
 // CheckPairs returns an error unless an application may send some packed pairs as metadata.
 func CheckPairs(pairs []byte, most int) error {
 	for count := 1; len(pairs) > 0; count++ {
-		key, value, rest, ok := cutPair(pairs)
+		key, value, rest, ok := CutPair(pairs)
 		switch {
 		case !ok:
 			return errors.New("the metadata of a message is incomplete")
@@ -63,8 +63,8 @@ func CheckPairs(pairs []byte, most int) error {
 	return nil
 }
 
-// cutPair returns the first pair and the rest, without a copy. ok is false if there is no complete pair.
-func cutPair(pairs []byte) (key, value, rest []byte, ok bool) {
+// CutPair returns the first pair and the rest, without a copy. ok is false if there is no complete pair.
+func CutPair(pairs []byte) (key, value, rest []byte, ok bool) {
 	key, rest, _ = Cut(pairs)
 	value, rest, ok = Cut(rest)
 	return key, value, rest, ok
@@ -74,7 +74,7 @@ func cutPair(pairs []byte) (key, value, rest []byte, ok bool) {
 func Pairs(pairs []byte) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		for rest := pairs; ; {
-			key, value, next, ok := cutPair(rest)
+			key, value, next, ok := CutPair(rest)
 			if !ok || !yield(string(key), string(value)) {
 				return
 			}

@@ -20,6 +20,8 @@ type Config struct {
 	Calls     multicall.Config
 	State     state.Config
 
+	// DirectMax is the size of the largest cluster in which a node sends the messages of topics to each member itself.
+	DirectMax int
 	// PoolMax is the maximum number of pooled links: links to nodes outside of the active view. Each one
 	// needs about 100 KB on both nodes.
 	PoolMax int
@@ -39,7 +41,8 @@ type Config struct {
 func Default() Config {
 	return Config{
 		Views: hyparview.Default(), Broadcast: plumtree.Default(), Directory: directory.Default(), Calls: multicall.Default(), State: state.Default(),
-		PoolMax: 512, PoolIdle: 30 * time.Second, PoolQueue: 256, DialTimeout: time.Second, Drain: 5 * time.Second,
+		DirectMax: 16,
+		PoolMax:   512, PoolIdle: 30 * time.Second, PoolQueue: 256, DialTimeout: time.Second, Drain: 5 * time.Second,
 	}
 }
 

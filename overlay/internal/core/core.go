@@ -20,13 +20,14 @@ type Core struct {
 	cfg  Config
 	self peer.ID
 
-	views *hyparview.Views
-	tree  *plumtree.Tree
-	dir   *directory.Directory
-	calls *multicall.Calls
-	state *state.States
-	heal  *heal
-	pool  pool
+	views  *hyparview.Views
+	tree   *plumtree.Tree
+	dir    *directory.Directory
+	calls  *multicall.Calls
+	state  *state.States
+	heal   *heal
+	pool   pool
+	direct direct
 
 	links   map[protocol.LinkID]*link // all open connections
 	held    []held                    // requests that wait for a decision about a name

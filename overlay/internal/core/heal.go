@@ -44,11 +44,12 @@ type heal struct {
 	swapAt    time.Time           // when to replace a link by one to a returned member; zero: never
 
 	contacts []protocol.Contact
-	targets  []target // in the order of their keys
-	fresh    int      // number of targets from discovery
-	stale    bool     // the contacts are newer than the targets
-	revision uint64   // of the roster from which the targets were computed
-	size     int      // number of living members, at least 1
+	targets  []target  // in the order of their keys
+	fresh    int       // number of targets from discovery
+	stale    bool      // the contacts are newer than the targets
+	revision uint64    // of the roster from which the targets were computed
+	size     int       // number of living members, at least 1
+	updated  time.Time // when the targets were computed
 	tickAt   time.Time
 
 	lost      []*protocol.Member // the members among the targets, which are down or forgotten
@@ -138,7 +139,8 @@ func (h *heal) Wake(now time.Time, roster *protocol.Roster, out *protocol.Out) h
 	if deadline.Due(now, h.tickAt) {
 		h.tickAt = now.Add(time.Second)
 		h.endProbes(now, out)
-		if h.stale || h.revision != roster.Revision || deadline.Due(now, h.lostUntil) {
+		changed := h.revision != roster.Revision && now.Sub(h.updated) >= roster.Pause
+		if h.stale || changed || deadline.Due(now, h.lostUntil) {
 			h.updateTargets(now, roster)
 		}
 		h.probeTargets(now, out)

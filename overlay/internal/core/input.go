@@ -31,11 +31,7 @@ func (c *Core) input(now time.Time, in protocol.Input) {
 		c.views.Contacts(now, in.Contacts, out)
 		c.heal.Contacts(in.Contacts)
 	case protocol.Publish:
-		if in.Skip {
-			c.tree.Skip(protocol.TopicStream(in.Body.Method))
-		}
-		id, refused := c.tree.Publish(now, protocol.TopicStream(in.Body.Method), in.Body, out)
-		out.Add(protocol.Published{Ref: in.Ref, ID: id, Err: refused})
+		c.publish(now, in)
 	case protocol.WriteState:
 		c.state.WriteOwned(now, in, out)
 	case protocol.WriteShared:
@@ -117,6 +113,7 @@ func (c *Core) linkDown(now time.Time, in protocol.LinkDown) {
 		c.views.LinkDown(now, in, out)
 	case l.kind == protocol.LinkPool:
 		c.pool.down(in.Link, l.peer.ID)
+		c.tree.NeighborDown(now, in.Link, out)
 	case l.owner == protocol.OwnerDirectory:
 		c.dir.LinkDown(now, in, out)
 	case l.owner == protocol.OwnerHeal:
@@ -176,11 +173,7 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 			c.refused(now, m)
 		}
 	case protocol.Gossip, protocol.IHave, protocol.Graft, protocol.GraftMiss, protocol.Prune, protocol.Last:
-		if !l.active {
-			out.Add(protocol.Ignored{Why: "broadcast_from_non_neighbor", Peer: l.peer.ID})
-			return
-		}
-		c.tree.Receive(now, l.id, l.peer.ID, m, out)
+		c.receiveBroadcast(now, l, m)
 	case protocol.StateDigest, protocol.StatePull, protocol.StateReplicas, protocol.GroupUpdate:
 		c.receiveState(now, l, m)
 	case protocol.Pong:

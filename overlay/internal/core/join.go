@@ -91,9 +91,10 @@ func (c *Core) fetchMembers(now time.Time) {
 	j := &c.join
 	l := c.links[j.source]
 	switch {
+	case !c.dir.Synced(): // the directory is fetching a list itself, and only the difference will be needed
 	case l == nil || !l.active || !j.listed && now.Sub(j.requested) >= requestAgain:
 		if j.source, j.requested, j.listed = c.state.Common.Source(), now, false; j.source != 0 {
-			c.dir.RequestRecords(j.source, &c.inner)
+			c.dir.RequestRecords(now, j.source, &c.inner)
 		}
 	case j.listed && c.dir.HasName() && c.dir.Member(l.peer.ID) != nil:
 		c.haveMembers(now)

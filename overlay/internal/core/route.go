@@ -207,6 +207,7 @@ func (c *Core) learn(now time.Time) {
 			living = append(living, m.Entry)
 		}
 	}
+	c.direct.setMembers(living, c.cfg.DirectMax)
 	c.views.Learn(now, living, &c.inner)
 	c.tree.SetPaced(!slices.ContainsFunc(living, func(e *protocol.Entry) bool { return !e.HasBatches() }))
 	c.forgetEnded(now)

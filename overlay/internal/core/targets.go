@@ -28,7 +28,7 @@ type target struct {
 // updateTargets computes the targets: the contacts from discovery, and the addresses of members that are down and have no newer
 // process with their name, also if they were forgotten lately. Addresses of living members are excluded.
 func (h *heal) updateTargets(now time.Time, roster *protocol.Roster) {
-	h.revision, h.stale = roster.Revision, false
+	h.revision, h.stale, h.updated = roster.Revision, false, now
 	inUse := make(map[string]bool, len(roster.Members))
 	living := 0
 	for _, m := range roster.Members {

@@ -143,7 +143,7 @@ func (d *Directory) changed(now time.Time, r *record) {
 	d.digest += sum - r.hash
 	d.buckets[r.bucket] += sum - r.hash
 	r.hash = sum
-	r.member = nil
+	d.outdate(r)
 	if r.isLiving() && r != d.self {
 		d.reviewSeconds(r)
 	}

@@ -24,7 +24,8 @@ type Directory struct {
 	synced      bool      // a peer has sent its records to the unpublished node
 	publishAt   time.Time // the end of the wait for these records, and then for probes of the name; zero: no peer yet
 	syncEnd     time.Time // the latest end of the wait for these records
-	counter     uint64    // of this node's opinions
+	source      source
+	counter     uint64 // of this node's opinions
 	component   peer.ID
 	leaving     bool     // the final entry is published
 	heirs       peer.Set // peers that have received all records of this node since it leaves
@@ -44,7 +45,10 @@ type Directory struct {
 	purgeAt    time.Time
 
 	// reports to applications and other nodes
-	roster     *protocol.Roster // nil: changed
+	roster     *protocol.Roster           // nil: changed
+	listed     peer.Map[*protocol.Member] // the members of the last roster
+	outdated   peer.Set                   // members that have changed since then
+	seconds    peer.Set                   // those with Member.Second
 	revision   uint64
 	unreported []*record // changed since the last report to applications
 	notifyAt   time.Time
@@ -77,6 +81,7 @@ type Directory struct {
 	nameAt    time.Time         // the next check of this node's own name
 	rival     protocol.PeerInfo // other nodes reported that it has this node's name; zero ID: none
 	refused   peer.ID           // the last node that this node refused because of its name
+	refusedAt time.Time
 
 	// health of this node
 	last       time.Time // the last call of a method
@@ -189,7 +194,8 @@ func (d *Directory) stop(why string, out *protocol.Out) {
 	d.records.Put(d.self.id(), d.self)
 	d.newcomers = newcomers{}
 	d.digest, d.buckets = 0, [protocol.Buckets]uint64{}
-	d.roster = nil
+	d.roster, d.listed = nil, peer.Map[*protocol.Member]{}
+	d.outdate(d.self)
 	out.Add(protocol.Fatal{Why: why})
 }
 

@@ -93,9 +93,10 @@
 // # Distribution and repair
 //
 // Changed records are broadcast on stream 0. Ping and Pong have a digest of all records. If the
-// digests differ, the node with the lower ID sends SyncHashes with the hashes of 256 buckets, and
+// digests keep differing, the node with the lower ID sends SyncHashes with the hashes of 256 buckets, and
 // both nodes exchange the records of the buckets that differ in SyncRecords messages
-// (anti-entropy). Records of members that are down or have left are kept for 24 hours, or until
+// (anti-entropy). A long list is sent in windows, see transfer.go, and a new node fetches it from
+// one peer, see request.go. Records of members that are down or have left are kept for 24 hours, or until
 // Forget. They do not expire while half of the members are down. Then a
 // tombstone is kept for 7 days, so that an old copy of the record cannot restore the member. A
 // member that never responded is kept only for a minute, see newcomer.go.

@@ -33,7 +33,7 @@ func (d *Directory) addClaim(now time.Time, name string, c claim) {
 	d.names[name] = slices.Insert(d.names[name], i, c)
 	for _, other := range d.names[name] {
 		if r, ok := d.records.Get(other.id); ok && other != c {
-			r.member = nil // it may be superseded or second now
+			d.outdate(r) // it may be superseded or second now
 			d.rosterChanged()
 		}
 	}
@@ -71,14 +71,19 @@ func (d *Directory) isSecond(r *record) bool {
 	})
 }
 
+// isUnique reports whether no other process has the name of a member. This node has no claim until it is published.
+func (d *Directory) isUnique(r *record) bool {
+	return r != d.self && len(d.names[r.entry.Name]) == 1
+}
+
 // reviewSeconds is called when a living member has changed. If it has returned, the newer processes with its name are second now.
 func (d *Directory) reviewSeconds(r *record) {
 	for _, c := range d.names[r.entry.Name] {
 		if c.id == r.id() {
 			return
 		}
-		if newer, ok := d.records.Get(c.id); ok && newer.member != nil && !newer.member.Second {
-			newer.member = nil
+		if newer, ok := d.records.Get(c.id); ok && !d.seconds.Has(c.id) {
+			d.outdate(newer)
 		}
 	}
 }
@@ -133,7 +138,7 @@ func (d *Directory) Admit(now time.Time, joiner protocol.PeerInfo, out *protocol
 		return Superseded, holder
 	}
 	if self := d.self.entry; d.unpublished && !d.leaving && joiner.Name == self.Name && joiner.ID != self.ID { // it has no claim yet
-		d.refused = joiner.ID
+		d.refused, d.refusedAt = joiner.ID, now
 		return NameInUse, self.Info()
 	}
 	decision = Admitted
@@ -147,7 +152,7 @@ func (d *Directory) Admit(now time.Time, joiner protocol.PeerInfo, out *protocol
 			continue
 		}
 		if r == d.self {
-			d.refused = joiner.ID
+			d.refused, d.refusedAt = joiner.ID, now
 			return NameInUse, d.self.entry.Info()
 		}
 		rivals++
@@ -247,7 +252,7 @@ func (d *Directory) nameDue(now time.Time, out *protocol.Out) {
 	if decision != NameInUse && !d.rival.ID.IsZero() {
 		switch d.probeName(now, d.rival, out) {
 		case NameInUse:
-			if d.rivalStays() {
+			if d.rivalStays(now) {
 				decision, holder = NameInUse, d.rival
 			}
 			d.rival = protocol.PeerInfo{}
@@ -270,10 +275,14 @@ func (d *Directory) nameDue(now time.Time, out *protocol.Out) {
 	}
 }
 
-// rivalStays reports whether the rival keeps the name. It does if this node has no link to any
-// member. If both nodes refused each other, the one with the lower ID keeps the name.
-func (d *Directory) rivalStays() bool {
-	return len(d.links) == 0 && (d.rival.ID != d.refused || d.rival.ID.Less(d.self.id()))
+// mutualFor is the time within which a process that this node has refused gives up the name, unless it has peers.
+const mutualFor = 10 * time.Second
+
+// rivalStays reports whether the rival keeps the name. It does if this node has no link to any member. If both nodes
+// have just refused each other, the one with the lower ID keeps the name.
+func (d *Directory) rivalStays(now time.Time) bool {
+	isMutual := d.rival.ID == d.refused && now.Sub(d.refusedAt) < mutualFor
+	return len(d.links) == 0 && (!isMutual || d.rival.ID.Less(d.self.id()))
 }
 
 // giveUpName ends this process, because another one responded under its name.

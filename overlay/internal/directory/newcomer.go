@@ -70,6 +70,9 @@ func (d *Directory) Introduce(now time.Time, by peer.ID, isPeer bool, records []
 	if !isPeer {
 		return WhyNotPeer
 	}
+	if l := d.linkTo(by); l != nil && now.Before(l.unlimitedUntil) {
+		return ""
+	}
 	n := &d.introduced
 	if now.Sub(n.since) >= introduceFor {
 		*n = introductions{since: now}

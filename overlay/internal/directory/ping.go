@@ -15,11 +15,18 @@ type link struct {
 	id         protocol.LinkID
 	peer       peer.ID
 	pingAt     time.Time // the next ping
-	pinged     time.Time // the last ping
 	unanswered time.Time // the first ping after the last Pong; zero: none
 	digest     uint64    // the last digest of the peer
 	syncAt     time.Time // no new exchange of records before
 	addr       string    // the address to which this node connected; empty: the peer opened the connection
+
+	differences    int       // comparisons in a row with another digest, since the last exchange
+	newsAt         time.Time // from then on a single difference starts an exchange, see compareSoon; zero: never
+	owesTombstones bool      // the peer had no record when the link began, and has not received the tombstones
+	wasNew         bool      // the peer had no member list on this link
+	unlimitedUntil time.Time // see RequestRecords
+	transfer       transfer
+	request        protocol.SyncHashes // waits until this node has the member list
 }
 
 // NeighborUp is called when a link was added to the active view. The first Ping has the digest,
@@ -32,14 +39,14 @@ func (d *Directory) NeighborUp(now time.Time, id protocol.LinkID, who protocol.P
 	if known {
 		return
 	}
-	d.links = slices.Insert(d.links, i, link{id: id, peer: who.ID})
+	d.links = slices.Insert(d.links, i, link{
+		id: id, peer: who.ID, owesTombstones: !d.records.Has(who.ID) && d.tombstones.Len() > 0,
+		differences: differencesMin, // no broadcast has used this link
+	})
 	l := &d.links[i]
 	d.reachAt = deadline.Earliest(d.reachAt, now.Add(d.jitter(d.cfg.ProbeEvery/10)))
 	if d.unpublished && d.publishAt.IsZero() {
 		d.publishAt, d.syncEnd = now.Add(syncWait), now.Add(syncMax)
-	}
-	if !d.records.Has(who.ID) && d.tombstones.Len() > 0 {
-		d.sendTombstones(l.id, out)
 	}
 	d.ping(now, l, out)
 	// Peers of one node ping it at different times. So one of them soon detects its failure.
@@ -98,9 +105,9 @@ func (d *Directory) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg
 		clock := d.clock(now)
 		out.Add(protocol.Send{Link: id, Msg: protocol.Pong{
 			Seq: m.Seq, Echo: m.Sent, Received: clock, Sent: clock,
-			Digest: d.digest, Component: d.component, Size: uint32(d.living), Load: d.load(),
+			Digest: d.digest, Component: d.component, Size: d.size(), Load: d.load(),
 		}})
-		d.compare(now, id, m.Digest, out)
+		d.compare(now, id, m.Digest, m.Size, out)
 	case protocol.Pong:
 		d.pong(now, id, from, m, out)
 	case protocol.SyncHashes:
@@ -125,12 +132,20 @@ func (d *Directory) Heard(now time.Time, from peer.ID) {
 	}
 }
 
+// size returns the number of living members for a ping, or 0 if this node is still fetching the member list.
+func (d *Directory) size() uint32 {
+	if !d.Synced() {
+		return 0
+	}
+	return uint32(d.living)
+}
+
 func (d *Directory) load() uint8 { return uint8(min(d.health, 255)) }
 
 func (d *Directory) newPing(now time.Time) protocol.Ping {
 	d.pingSeq++
 	return protocol.Ping{
-		Seq: d.pingSeq, Sent: d.clock(now), Digest: d.digest, Component: d.component, Size: uint32(d.living), Load: d.load(),
+		Seq: d.pingSeq, Sent: d.clock(now), Digest: d.digest, Component: d.component, Size: d.size(), Load: d.load(),
 	}
 }
 
@@ -138,7 +153,6 @@ func (d *Directory) ping(now time.Time, l *link, out *protocol.Out) {
 	ping := d.newPing(now)
 	ping.Unreached = d.unreached.Has(l.peer)
 	out.Add(protocol.Send{Link: l.id, Msg: ping})
-	l.pinged = now
 	if l.unanswered.IsZero() {
 		l.unanswered = now
 	}
@@ -154,6 +168,9 @@ func (d *Directory) pingDue(now time.Time, out *protocol.Out) {
 		if !now.Before(l.pingAt) {
 			d.ping(now, l, out)
 			l.pingAt = now.Add(d.cfg.PingEvery)
+			if l.newsAt.After(now) {
+				l.pingAt = deadline.Earliest(l.pingAt, l.newsAt)
+			}
 		}
 	}
 }
@@ -182,13 +199,16 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 	}
 	if p := d.findProbe(func(p *probe) bool { return p.link == id }); p != nil {
 		d.probeSucceeded(now, p, sent, out)
-		d.compare(now, id, m.Digest, out)
+		d.compare(now, id, m.Digest, m.Size, out)
 		return
 	}
 	busy := m.Sent - m.Received
 	rtt := max(0, now.Sub(sent)-busy)
 	delayed := !sent.After(d.gapAt) || rtt >= d.silentAfter() // the measurement has a delay of an event loop
-	if !delayed {
+	if l := d.link(id); l.endsWindow(m) {
+		// The ping has waited behind the window, so it measures nothing.
+		d.sendParts(id, l.transfer.parts, out)
+	} else if !delayed {
 		out.Add(protocol.LinkTiming{Link: id, RTT: rtt, Offset: m.Echo + (now.Sub(sent)-busy)/2 - m.Received})
 	}
 	if l := d.link(id); l != nil {
@@ -202,7 +222,7 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 	} else if delayed || rtt > d.cfg.PingEvery {
 		d.Measure(now, id, out)
 	}
-	d.compare(now, id, m.Digest, out)
+	d.compare(now, id, m.Digest, m.Size, out)
 }
 
 // Measure sends a Ping over a link that is not in the active view. The LinkTiming of its Pong has

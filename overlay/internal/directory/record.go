@@ -56,8 +56,6 @@ type record struct {
 	replies   uint8 // accusations in a row to which the member replied
 	repliedAt time.Time
 
-	member *protocol.Member // for Roster; nil: changed
-
 	// reports to applications, see roster.go
 	reported       *protocol.Entry // the entry that applications know as up; nil: none
 	reportedStatus protocol.Status // alive or suspect

@@ -16,16 +16,37 @@ func (d *Directory) Roster() *protocol.Roster {
 	if d.roster != nil {
 		return d.roster
 	}
-	members := make([]*protocol.Member, 0, d.records.Len())
-	for _, r := range d.records.All() {
-		if r.member == nil || r.member.Second && !d.isSecond(r) {
-			r.member = d.newMember(r)
+	for _, id := range d.seconds.IDs() { // the earlier process can have ended
+		if r, ok := d.records.Get(id); ok && !d.isSecond(r) {
+			d.outdate(r)
 		}
-		members = append(members, r.member)
 	}
-	d.roster = &protocol.Roster{Self: d.self.id(), Revision: d.revision, Component: d.component, Members: members, Unreached: d.listUnreached()}
+	for _, id := range d.outdated.IDs() {
+		d.seconds.Remove(id)
+		r, ok := d.records.Get(id)
+		if !ok {
+			d.listed.Delete(id)
+			continue
+		}
+		m := d.newMember(r)
+		d.listed.Put(id, m)
+		if m.Second {
+			d.seconds.Add(id)
+		}
+	}
+	d.outdated = peer.Set{}
+	d.roster = &protocol.Roster{
+		Self: d.self.id(), Revision: d.revision, Component: d.component, Members: d.listed.Values(),
+		Unreached: d.listUnreached(), Pause: time.Duration(max(0, d.living-len(d.downs))) * pausePerMember,
+	}
 	return d.roster
 }
+
+// pausePerMember determines Roster.Pause. A pass needs about a microsecond for each member, and so 0.1 % of a core.
+const pausePerMember = time.Millisecond
+
+// outdate makes the next roster describe a member again.
+func (d *Directory) outdate(r *record) { d.outdated.Add(r.id()) }
 
 // rosterChanged makes the next call of Roster return a new value.
 func (d *Directory) rosterChanged() {
@@ -62,7 +83,7 @@ func (d *Directory) newMember(r *record) *protocol.Member {
 		Entry: r.entry, Status: r.status,
 		Since: d.last.Add(-r.statusAge(d.last)), // correct even if the wall clock was changed since
 		Down:  r.down, Why: why, Heard: r.heard, Accused: r.exportOpinions(), Superseded: d.isSuperseded(r), Doubtful: r.isDoubtful(), Unconfirmed: r.waits,
-		Readmitted: r.readmitted, Second: d.isSecond(r), Believed: r.believed,
+		Readmitted: r.readmitted, Second: d.isSecond(r), Believed: r.believed, Unique: d.isUnique(r),
 		HasExited: r.status == protocol.StatusDown && r.refusedIn == r.entry.Incarnation,
 	}
 }

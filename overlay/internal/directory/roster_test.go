@@ -186,3 +186,33 @@ func TestApplicationsSeeEachIncarnationUpOnceAndThenEndOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestARosterDescribesOnlyTheMembersThatChanged(t *testing.T) {
+	d := newDirectory(idOf(0), nil)
+	remember(d, noon, 1000, 0)
+	old := d.Roster()
+	d.apply(noon, &protocol.Record{Entry: entryOf(1, "new", 1000)}, idOf(1), &protocol.Out{})
+	var changed []*protocol.Member
+	for _, m := range d.Roster().Diff(old) {
+		changed = append(changed, m)
+	}
+	if len(changed) != 1 || !changed[0].Unique {
+		t.Errorf("%d members differ, want only the new one, with a name of its own", len(changed))
+	}
+}
+
+func TestThePauseGrowsWithTheClusterUnlessHalfOfItIsDown(t *testing.T) {
+	d := newDirectory(idOf(0), nil)
+	for down, want := range []time.Duration{101 * pausePerMember, pausePerMember, 0} {
+		for n := 1; n <= 100; n++ {
+			rec := protocol.Record{Entry: entryOf(n, idOf(n).Short(), 1000)}
+			if n <= 50*down {
+				rec.Down = 1000
+			}
+			d.apply(noon, &rec, idOf(1), &protocol.Out{})
+		}
+		if got := d.Roster().Pause; got != want {
+			t.Errorf("with %d members down the pause is %v, want %v", 50*down, got, want)
+		}
+	}
+}

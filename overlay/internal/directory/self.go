@@ -138,6 +138,7 @@ func (d *Directory) returnAfter(now time.Time, down uint64, proof protocol.Proof
 func (d *Directory) receivedPart(now time.Time) {
 	if d.unpublished && !d.synced && !d.publishAt.IsZero() {
 		d.publishAt = deadline.Earliest(now.Add(syncWait), d.syncEnd)
+		d.source.until = now.Add(askPatience)
 	}
 }
 
@@ -147,6 +148,7 @@ func (d *Directory) received(now time.Time, out *protocol.Out) {
 	if d.unpublished && !d.leaving && !d.synced {
 		d.synced, d.nameAt, d.publishAt = true, now, now.Add(nameWait)
 		d.nameDue(now, out)
+		d.answerRequests(out)
 	}
 }
 

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
@@ -8,23 +9,31 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// Anti-entropy. Ping and Pong have the sender's digest. If it differs, the node with the lower ID
+// Anti-entropy. Ping and Pong have the sender's digest. If it keeps differing, the node with the lower ID
 // sends the hashes of its buckets. The other node replies with its records in the buckets that
-// differ, and then receives the records that it does not have. A lost message only delays the
-// repair, because no node keeps state about an exchange.
+// differ, and then receives the records that it does not have. A lost or ignored message only delays the
+// repair, because the next comparisons start another exchange.
+
+// differencesMin is the number of comparisons in a row that must differ before an exchange. A link has two in each
+// PingEvery. While members change, most differences are broadcasts on their way, which need no exchange.
+const differencesMin = 3
 
 // compare starts an exchange if the digest of a peer differs.
-func (d *Directory) compare(now time.Time, id protocol.LinkID, digest uint64, out *protocol.Out) {
+func (d *Directory) compare(now time.Time, id protocol.LinkID, digest uint64, size uint32, out *protocol.Out) {
 	l := d.link(id)
-	if l == nil {
+	if l == nil || d.leaving {
 		return
 	}
-	l.digest = digest
+	l.digest, l.wasNew = digest, l.wasNew || size == 0
+	l.differences++
+	lasts := d.self.id().Less(l.peer) && l.differences >= differencesMin && !now.Before(l.syncAt)
 	switch {
+	case !d.Synced():
+		d.compareAsNew(now, l, out)
 	case digest == d.digest:
-		d.received(now, out)
-	case d.self.id().Less(l.peer) && !now.Before(l.syncAt) && !d.leaving:
-		l.syncAt = now.Add(d.cfg.SyncEvery)
+		l.differences, l.newsAt = 0, time.Time{}
+	case (lasts || deadline.Due(now, l.newsAt)) && !d.isSending(id):
+		l.differences, l.newsAt, l.syncAt = 0, time.Time{}, now.Add(d.cfg.SyncEvery)
 		out.Add(protocol.Send{Link: id, Msg: d.hashes()})
 	}
 }
@@ -41,46 +50,69 @@ func (d *Directory) syncHashes(id protocol.LinkID, from peer.ID, m protocol.Sync
 		d.ignore("sync_hashes_invalid_length", from, out)
 		return
 	}
+	if l := d.link(id); l != nil && !d.Synced() {
+		l.request = m
+		return
+	}
+	if d.isSending(id) {
+		return
+	}
 	var differ [protocol.Buckets]bool
 	for i, theirs := range m.Buckets {
 		differ[i] = theirs != d.buckets[i]
 	}
-	d.sendBuckets(id, &differ, nil, protocol.SyncRecords{Reply: true}, out)
+	parts := d.listBuckets(id, &differ, nil)
+	for i := range parts {
+		// The peer has nothing to add to a bucket that it had empty.
+		parts[i].Buckets = slices.DeleteFunc(parts[i].Buckets, func(b uint8) bool { return m.Buckets[b] == 0 })
+		parts[i].Reply = true
+	}
+	parts[len(parts)-1].More = false
+	d.sendParts(id, parts, out)
 }
 
-// sendBuckets sends the records of some buckets, except those that the receiver has already. Each
-// message lists the buckets that are complete with it. The last message is sent even without
-// records, because the receiver may wait for it. It has the flags of last.
-func (d *Directory) sendBuckets(id protocol.LinkID, buckets *[protocol.Buckets]bool, have map[peer.ID]*protocol.Record, last protocol.SyncRecords, out *protocol.Out) {
-	var byBucket [protocol.Buckets][]protocol.Record
+// listBuckets returns messages with the records of some buckets, except those that the receiver has already. Each
+// message lists the buckets that are complete with it. There is always one, because the receiver may wait for it.
+func (d *Directory) listBuckets(
+	id protocol.LinkID, buckets *[protocol.Buckets]bool, have map[peer.ID]*protocol.Record,
+) []protocol.SyncRecords {
+	list := d.newPartList()
+	if l := d.link(id); l != nil && l.owesTombstones && (!l.wasNew || d.coversAll(buckets)) {
+		// An unknown member may have been forgotten, have old copies of the records, or have an older clock than an
+		// earlier process of its name. A new node gets the tombstones only from the peer that sends it the list.
+		l.owesTombstones = false
+		for _, t := range d.tombstones.All() {
+			list.add(t.exportAt(d.last))
+		}
+	}
+	var byBucket [protocol.Buckets][]*record
 	for _, r := range d.records.All() {
 		if !buckets[r.bucket] || d.unpublished && r == d.self {
 			continue
 		}
 		if rec, ok := have[r.id()]; !ok || !r.equals(rec) {
-			byBucket[r.bucket] = append(byBucket[r.bucket], r.exportAt(d.last))
+			byBucket[r.bucket] = append(byBucket[r.bucket], r)
 		}
 	}
-	var msg protocol.SyncRecords
-	size := 0
 	for b, records := range byBucket {
-		if !buckets[b] {
-			continue
+		for _, r := range records {
+			list.add(r.exportAt(d.last))
 		}
-		for i := range records {
-			n := sizeOf(&records[i])
-			if len(msg.Records) > 0 && (size+n > d.cfg.ChunkBytes || len(msg.Records) >= protocol.MaxRecords) {
-				msg.Reply, msg.More = last.Reply, true
-				out.Add(protocol.Send{Link: id, Msg: msg})
-				msg, size = protocol.SyncRecords{}, 0
-			}
-			msg.Records = append(msg.Records, records[i])
-			size += n
+		if buckets[b] {
+			list.last().Buckets = append(list.last().Buckets, uint8(b))
 		}
-		msg.Buckets = append(msg.Buckets, uint8(b))
 	}
-	msg.Reply, msg.More = last.Reply, last.More
-	out.Add(protocol.Send{Link: id, Msg: msg})
+	return list.parts
+}
+
+// coversAll reports whether some buckets have all records. If they all differ, no other peer has sent its list.
+func (d *Directory) coversAll(buckets *[protocol.Buckets]bool) bool {
+	for b, hash := range d.buckets {
+		if hash != 0 && !buckets[b] {
+			return false
+		}
+	}
+	return true
 }
 
 // syncRecords merges received records. If the sender asks for a reply, this node sends the records
@@ -103,12 +135,14 @@ func (d *Directory) syncRecords(now time.Time, id protocol.LinkID, from peer.ID,
 		}
 	}
 	d.sendRecords(id, tombstones, out)
-	if m.Reply {
+	if m.Reply && (len(m.Buckets) > 0 || !m.More) && !d.isSending(id) {
 		var buckets [protocol.Buckets]bool
 		for _, b := range m.Buckets {
 			buckets[b] = true
 		}
-		d.sendBuckets(id, &buckets, have, protocol.SyncRecords{More: m.More}, out)
+		parts := d.listBuckets(id, &buckets, have)
+		parts[len(parts)-1].More = m.More
+		d.sendParts(id, parts, out)
 		if d.leaving && !m.More {
 			d.heirs.Add(from)
 		}
@@ -116,7 +150,8 @@ func (d *Directory) syncRecords(now time.Time, id protocol.LinkID, from peer.ID,
 	if m.More && anyChange {
 		d.receivedPart(now)
 	}
-	if !m.More && d.link(id) != nil {
+	if l := d.link(id); l != nil && !m.More {
+		l.unlimitedUntil = time.Time{}
 		d.received(now, out)
 	}
 	if anyChange {
@@ -124,26 +159,18 @@ func (d *Directory) syncRecords(now time.Time, id protocol.LinkID, from peer.ID,
 	}
 }
 
-// compareSoon sends the next ping to the other peers earlier, so that records from one peer reach
-// them within milliseconds.
+// compareSoon sends the next ping to the other peers earlier, so that records from one peer reach them quickly. It
+// leaves time for the broadcast of a change that the peer has not published yet. Otherwise exchanges would carry each
+// such change through the whole cluster.
 func (d *Directory) compareSoon(now time.Time, except protocol.LinkID) {
+	soon := now.Add(d.cfg.BatchMax * 3 / 2)
 	for i := range d.links {
 		l := &d.links[i]
-		if soon := l.pinged.Add(d.cfg.PingEvery / 10); l.id != except && l.digest != d.digest && soon.Before(l.pingAt) {
-			l.pingAt = deadline.Later(now, soon)
-			l.syncAt = deadline.Earliest(l.syncAt, now)
+		if l.id != except && l.digest != d.digest && l.newsAt.IsZero() {
+			l.newsAt = soon
+			l.pingAt = deadline.Earliest(l.pingAt, soon)
 		}
 	}
-}
-
-// sendTombstones sends all tombstones to a new member. It may have old copies of the records, or
-// an older clock than an earlier process of its name.
-func (d *Directory) sendTombstones(id protocol.LinkID, out *protocol.Out) {
-	var all []protocol.Record
-	for _, t := range d.tombstones.All() {
-		all = append(all, t.exportAt(d.last))
-	}
-	d.sendRecords(id, all, out)
 }
 
 // sendRecords sends records outside of an exchange.

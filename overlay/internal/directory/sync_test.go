@@ -20,6 +20,9 @@ func TestMissingRecordsAreSentInMessagesBelowTheLimits(t *testing.T) {
 			n.d.apply(cl.now, &protocol.Record{Entry: e}, idOf(9), &protocol.Out{})
 		}
 	}
+	for _, n := range cl.nodes {
+		n.d.received(cl.now, &protocol.Out{})
+	}
 	largest := 0
 	cl.watch = func(m protocol.Message) {
 		if s, ok := m.(protocol.SyncRecords); ok {

@@ -199,7 +199,7 @@ func (d *Directory) hasRoom(now time.Time, r *record, rec *protocol.Record) bool
 func (d *Directory) makeRoom(now time.Time) bool {
 	var oldest *record
 	for _, r := range d.records.All() {
-		if r != d.self && !r.isLiving() && (oldest == nil || r.since.Before(oldest.since)) {
+		if r != d.self && !r.isLiving() && (oldest == nil || r.statusAge(now) > oldest.statusAge(now)) {
 			oldest = r
 		}
 	}

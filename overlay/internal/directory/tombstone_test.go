@@ -121,8 +121,9 @@ func TestANewMemberReceivesTheTombstones(t *testing.T) {
 	d, now := directoryAfter(t, 25*time.Hour)
 	var out protocol.Out
 	d.NeighborUp(now, 1, protocol.PeerInfo{ID: idOf(5), Name: "new"}, &out)
-	sent := out.List[0].(protocol.Send).Msg.(protocol.SyncRecords)
-	if len(sent.Records) != 1 || sent.Records[0].Tombstone.ID != idOf(1) || !sent.More {
+	d.Receive(now, 1, idOf(5), protocol.SyncHashes{Buckets: make([]uint64, protocol.Buckets)}, &out)
+	sent := sentIn[protocol.SyncRecords](&out)[0]
+	if sent.Records[0].Tombstone == nil || sent.Records[0].Tombstone.ID != idOf(1) {
 		t.Fatalf("%+v", sent)
 	}
 	joiner := New(Default(), protocol.Entry{ID: idOf(5), Name: "old"}, d.rng, time.UnixMilli(500))
@@ -175,5 +176,17 @@ func TestARecordWithTheOwnIDAndAnotherNameChangesNothing(t *testing.T) {
 		if taken := d.self.down == rec.Down; taken == other {
 			t.Errorf("the record has another name: %t; the node took its report: %t", other, taken)
 		}
+	}
+}
+
+func TestAFullListPurgesTheMemberThatEndedFirst(t *testing.T) {
+	d := newDirectory(idOf(0), func(c *Config) { c.EntriesMax = 16 })
+	for n := 1; n <= d.cfg.EntriesMax; n++ { // the later ones have ended earlier
+		rec := protocol.Record{Entry: entryOf(n, idOf(n).Short(), 1000), Down: 1000, EndedFor: time.Duration(n) * time.Hour}
+		body := protocol.DirectoryBody{Records: []protocol.Record{rec}}
+		d.Delivered(noon.Add(time.Duration(n)*time.Millisecond), idOf(99), body, &protocol.Out{})
+	}
+	if oldest := idOf(d.cfg.EntriesMax - 1); !d.tombstones.Has(oldest) || d.tombstones.Len() != 1 {
+		t.Errorf("it has purged %v, want %v", d.tombstones.Keys(), oldest)
 	}
 }

@@ -16,8 +16,8 @@ var broadcast = []mutation{
 	},
 	{
 		"P3", "an application receives the wrong number of its broadcast", "overlay/internal/plumtree/tree.go",
-		"Body: body, Local: true})\n\treturn id, \"\"",
-		"Body: body, Local: true})\n\tid.Seq++\n\treturn id, \"\"",
+		"Body: body, Local: true})\n\treturn e.id, \"\"",
+		"Body: body, Local: true})\n\tid = e.id\n\tid.Seq++\n\treturn id, \"\"",
 		swarm(1), "",
 	},
 	{

@@ -46,7 +46,7 @@ var directory = []mutation{
 	},
 	{
 		"D7", "peers do not compare their records", "overlay/internal/directory/sync.go",
-		`case d.self.id().Less(l.peer) && !now.Before(l.syncAt) && !d.leaving:`,
+		`case (lasts || deadline.Due(now, l.newsAt)) && !d.isSending(id):`,
 		`case false:`,
 		swarm(3), "",
 	},

@@ -12,18 +12,19 @@ import (
 
 // cached is a recent broadcast that peers can request. It can be a batch.
 type cached struct {
-	id     protocol.MsgID
-	to     uint64 // the last one of its numbers
-	body   protocol.Body
-	size   int // in bytes
-	at     time.Time
-	age    age                // at the time at
-	hops   uint16             // to this node; 0: published here
-	best   uint16             // hops of the shortest known path
-	asked  bool               // this node has requested it
-	parent protocol.LinkID    // the link of the first copy; 0: published here
-	has    []protocol.LinkID  // links whose peers have all of it, or to which it was sent
-	space  [6]protocol.LinkID // for the first elements of has
+	id       protocol.MsgID
+	to       uint64 // the last one of its numbers
+	body     protocol.Body
+	size     int // in bytes
+	at       time.Time
+	age      age                // at the time at
+	hops     uint16             // to this node; 0: published here
+	best     uint16             // hops of the shortest known path
+	isDirect bool               // its origin has sent it to each node
+	asked    bool               // this node has requested it
+	parent   protocol.LinkID    // the link of the first copy; 0: published here
+	has      []protocol.LinkID  // links whose peers have all of it, or to which it was sent
+	space    [6]protocol.LinkID // for the first elements of has
 
 	run          *run
 	older, newer *cached

@@ -109,7 +109,7 @@ func (t *Tree) sendLasts(now time.Time, n *neighbor, from time.Time, out *protoc
 
 func (t *Tree) flood(m protocol.Last, except protocol.LinkID, out *protocol.Out) {
 	for _, n := range t.neighbors {
-		if n.link != except && n.peer != m.ID.Origin {
+		if n.link != except && !n.isSide && n.peer != m.ID.Origin {
 			out.Add(protocol.Send{Link: n.link, Msg: m})
 		}
 	}

@@ -8,13 +8,14 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// neighbor is a link of the active view.
+// neighbor is a link of the active view, or a side link.
 type neighbor struct {
 	link protocol.LinkID
 	peer peer.ID
 	met  time.Time // when its first link came up, as far as this node remembers
 	lazy uint32    // bit i is set if the link is lazy for stream i, unless it has routes; so each link is eager or lazy (P1)
 
+	isSide   bool      // it is not in the active view, see direct.go
 	batches  bool      // the link has protocol.VersionBatches
 	ownMeta  bool      // the link has protocol.VersionOwnMeta
 	gossipAt time.Time // when the peer last sent a broadcast
@@ -99,13 +100,15 @@ func (t *Tree) NeighborUp(now time.Time, link protocol.LinkID, id peer.ID, versi
 	t.reconnected(now, n, out)
 }
 
-// NeighborDown is called when a link has left the active view. Broadcasts that were requested over it are
-// requested from other peers.
+// NeighborDown is called when a link has left the active view, or a side link has ended. Broadcasts that were requested
+// over it are requested from other peers.
 func (t *Tree) NeighborDown(now time.Time, link protocol.LinkID, out *protocol.Out) {
 	if t.neighbor(link) == nil {
 		return
 	}
-	t.remember(t.neighbor(link))
+	if n := t.neighbor(link); !n.isSide {
+		t.remember(n)
+	}
 	t.neighbors = slices.DeleteFunc(t.neighbors, func(n *neighbor) bool { return n.link == link })
 	t.cache.forgetLink(link)
 	t.reroute(now, link, out)
@@ -135,10 +138,7 @@ func (t *Tree) Timing(link protocol.LinkID, rtt time.Duration) {
 	}
 }
 
-// Degree returns the number of links in the active view.
-func (t *Tree) Degree() int { return len(t.neighbors) }
-
-// neighbor returns a link of the active view, or nil.
+// neighbor returns a link of the active view or a side link, or nil.
 func (t *Tree) neighbor(link protocol.LinkID) *neighbor {
 	for _, n := range t.neighbors {
 		if n.link == link {

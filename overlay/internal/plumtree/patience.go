@@ -1,6 +1,7 @@
 package plumtree
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
@@ -52,8 +53,8 @@ func (t *Tree) pushedUntil(now time.Time, w *window, m *missing) time.Time {
 	if r == nil {
 		return time.Time{}
 	}
-	n := t.neighbor(r.parent)
-	if n == nil || m.from <= w.highest() && r.latest == r.parent { // the parent has skipped it
+	n := t.neighbor(cmp.Or(r.direct, r.parent))
+	if n == nil || m.from <= w.highest() && r.latest == n.link { // the parent has skipped it
 		return time.Time{}
 	}
 	return t.expectedUntil(now, w, m, n, m.since, n.timeout(&t.cfg))

@@ -52,7 +52,7 @@ func (t *Tree) gossip(now time.Time, link protocol.LinkID, n *neighbor, m protoc
 	why = WhyOld
 	for seq, body := range w.newParts(all, m.Body) {
 		e := newCached(now, protocol.MsgID{Origin: id.Origin, Stream: id.Stream, Seq: seq}, body, m.Round)
-		e.parent, e.age, why = link, age, ""
+		e.parent, e.age, e.isDirect, why = link, age, m.Direct, ""
 		t.accept(now, w, n, e, out)
 	}
 	if why != "" {

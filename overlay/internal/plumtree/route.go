@@ -22,6 +22,7 @@ type route struct {
 	parent protocol.LinkID
 	latest protocol.LinkID // of the last new broadcast
 	at     time.Time       // when that arrived
+	direct protocol.LinkID // the same as latest if that broadcast was direct, and otherwise 0
 }
 
 type pruned struct {
@@ -61,10 +62,14 @@ func (n *neighbor) getsAnnouncements(stream uint8, r *route) bool {
 
 // pushes reports whether the direction from the peer is eager. n and r can be nil.
 func (n *neighbor) pushes(stream uint8, r *route) bool {
-	if n != nil && n.hasRoutes(stream) {
+	switch {
+	case n == nil || n.isSide:
+		return false
+	case n.hasRoutes(stream):
 		return r == nil || r.findPruned(n.link) < 0
+	default:
+		return !n.isLazy(stream)
 	}
-	return n != nil && !n.isLazy(stream)
 }
 
 func (r *route) findPruned(link protocol.LinkID) int {
@@ -141,8 +146,11 @@ func (r *route) noteArrival(n *neighbor, e *cached) {
 	if r == nil {
 		return
 	}
-	r.latest, r.at = e.parent, e.at
-	if (r.parent == 0 || e.asked) && n.pushes(e.id.Stream, r) {
+	r.latest, r.at, r.direct = e.parent, e.at, 0
+	if e.isDirect && !e.asked {
+		r.direct = e.parent
+	}
+	if (r.parent == 0 || e.asked) && !e.isDirect && n.pushes(e.id.Stream, r) {
 		r.parent = n.link
 	}
 }
@@ -150,7 +158,7 @@ func (r *route) noteArrival(n *neighbor, e *cached) {
 // duplicate handles a copy of a broadcast. e is the first copy, or nil if it is not in the cache. One of the two links becomes lazy, if the
 // broadcast is recent and the other link is still eager. Otherwise a node could lose all its eager links.
 func (t *Tree) duplicate(now time.Time, n *neighbor, m *protocol.Gossip, e *cached, out *protocol.Out) {
-	if n == nil {
+	if n == nil || n.isSide || m.Direct {
 		return
 	}
 	stream, recent := m.ID.Stream, e != nil && now.Sub(e.at) <= t.cfg.RecentFor
@@ -171,7 +179,7 @@ func (t *Tree) duplicate(now time.Time, n *neighbor, m *protocol.Gossip, e *cach
 	if e != nil && e.asked && r != nil && first != n {
 		t.patience.raise(now, e.at, &t.cfg)
 	}
-	if first == nil || first == n {
+	if first == nil || first == n || first.isSide {
 		return
 	}
 	isParent := r != nil && r.parent == n.link
@@ -187,7 +195,7 @@ func (t *Tree) duplicate(now time.Time, n *neighbor, m *protocol.Gossip, e *cach
 
 // shorten makes a peer the parent if its announcement shows a much shorter path than that of the broadcast (section 3.8 of the paper).
 func (t *Tree) shorten(now time.Time, n *neighbor, e *cached, round uint16, out *protocol.Out) {
-	if e.parent == 0 || e.parent == n.link || now.Sub(e.at) > t.cfg.RecentFor {
+	if e.parent == 0 || e.parent == n.link || e.isDirect || n.isSide || now.Sub(e.at) > t.cfg.RecentFor {
 		return
 	}
 	stream, parent, r := e.id.Stream, t.neighbor(e.parent), t.routeOf(e.id)

@@ -13,8 +13,8 @@ func (t *Tree) forward(now time.Time, e *cached, r *route, out *protocol.Out) {
 	for _, n := range t.neighbors {
 		switch {
 		case e.isAt(n.link):
-		case n.peer == e.id.Origin:
-		case n.getsAnnouncements(e.id.Stream, r):
+		case n.peer == e.id.Origin, n.isSide:
+		case e.isDirect, n.getsAnnouncements(e.id.Stream, r):
 			t.announce(now, n, e, out)
 		case n.needsSingles(e.body), n.unpacked.Count > 0 && !isCompared(e.id.Stream):
 			if len(n.requested) < t.cfg.MissingMax/4 {
@@ -33,7 +33,7 @@ func (t *Tree) forward(now time.Time, e *cached, r *route, out *protocol.Out) {
 }
 
 func (t *Tree) gossipOf(now time.Time, e *cached) protocol.Gossip {
-	m := protocol.Gossip{ID: e.id, Round: nextRound(e.hops), Body: e.body}
+	m := protocol.Gossip{ID: e.id, Round: nextRound(e.hops), Body: e.body, Direct: e.isDirect}
 	t.stamp(now, e, &m)
 	return m
 }

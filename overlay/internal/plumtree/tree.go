@@ -40,6 +40,9 @@ type Tree struct {
 	leavers   []leaver // the oldest first
 	left      bool     // this node has sent its farewell
 
+	directSent bucket    // bytes of direct broadcasts
+	treeUntil  time.Time // no broadcast is direct before
+
 	windows      map[key]*window
 	queue        deadline.Queue[*window] // all windows
 	marks        marks
@@ -88,15 +91,21 @@ func (t *Tree) Publish(now time.Time, streamNo uint8, body protocol.Body, out *p
 		// The first broadcast crosses every link. An empty update is faster and builds the tree.
 		t.Publish(now, protocol.StateStream, protocol.StateUpdate{}, out)
 	}
-	id = protocol.MsgID{Origin: t.self, Stream: streamNo, Seq: t.streams[streamNo].take(now, countOf(body))}
+	e := t.newOwn(now, streamNo, body)
+	t.forward(now, e, t.routeOf(e.id), out)
+	t.sendRequests(out)
+	out.Add(protocol.DeliverBody{ID: e.id, Body: body, Local: true})
+	return e.id, ""
+}
+
+// newOwn numbers a broadcast of this node, and adds it to the cache.
+func (t *Tree) newOwn(now time.Time, streamNo uint8, body protocol.Body) *cached {
+	id := protocol.MsgID{Origin: t.self, Stream: streamNo, Seq: t.streams[streamNo].take(now, countOf(body))}
 	e := newCached(now, id, body, 0)
 	e.age.exact = true
 	t.cache.add(e, &t.cfg)
 	t.noteSender(now, id)
-	t.forward(now, e, t.routeOf(id), out)
-	t.sendRequests(out)
-	out.Add(protocol.DeliverBody{ID: id, Body: body, Local: true})
-	return id, ""
+	return e
 }
 
 // noteSender detects streams with several senders.

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -214,9 +213,8 @@ var attacks = map[string]func(w *World, e *Hostile, v *Node){
 		e.joined(v, protocol.Shuffle{Origin: v.info(), TTL: 3, Peers: []protocol.PeerInfo{e.Self()}})
 	},
 	"repeated_neighbor_request": func(_ *World, e *Hostile, v *Node) { e.joined(v, protocol.Join{Self: e.Self()}) },
-	"unexpected_shuffle_reply": func(_ *World, e *Hostile, v *Node) {
-		replies := slices.Repeat([]protocol.Message{protocol.ShuffleReply{Peers: []protocol.PeerInfo{e.Self()}}}, 20)
-		e.SaysSlowly(v, protocol.LinkPool, 500*time.Millisecond, replies...)
+	"unexpected_shuffle_reply": func(w *World, e *Hostile, _ *Node) { // a node without peers sends no Shuffle
+		e.Says(w.Start(), protocol.LinkPool, protocol.ShuffleReply{Peers: []protocol.PeerInfo{e.Self()}})
 	},
 	"too_many_links_without_request": func(_ *World, e *Hostile, v *Node) {
 		for range 12 {

@@ -108,6 +108,7 @@ func (s *Schedule) config(log func(string)) sim.Config {
 	if c.Seed%2 == 0 {
 		c.UnbatchedEvery = 3
 	}
+	c.PublishVersions = c.Seed%4 == 3 // small clusters then use direct broadcasts
 	return c
 }
 
