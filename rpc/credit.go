@@ -12,7 +12,7 @@ import (
 const (
 	// slackMax limits the bytes of processed events for which an application needs to send no Credit, and slackMessages
 	// their number. A frame for each event would cost as much as the event.
-	slackMax, slackMessages = 1 << 10, 16
+	slackMax, slackMessages = 4 << 10, 64
 	// topicsPerWindow is the number of slow topics that can fill the window of an application with Hello.isolation.
 	topicsPerWindow = 4
 )

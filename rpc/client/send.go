@@ -104,10 +104,12 @@ func (c *Client) awaitPacket(
 	}
 	select {
 	case <-p.ended:
-		return p.done, p.err
+		if p.err != nil || p.done.GetResult() != nil { // a write that the sidecar has canceled has neither
+			return p.done, p.err
+		}
 	default:
-		return nil, gaveUp
 	}
+	return nil, gaveUp
 }
 
 // withdraw removes a sender from its packet. It returns an error if the message was not sent, and never will be.
@@ -245,7 +247,7 @@ func (b *outbox) join(ctx context.Context, m *message, opts []CallOption) bool {
 			return false
 		}
 	}
-	if p.count == 1 && p.lane.postedBytes > 2*(p.size+packetBytes) { // it will fill, and append would copy it many times
+	if p.count == 1 && p.lane.postedBytes > 2*p.room { // it will fill, and append would copy it many times
 		p.packed = slices.Grow(p.packed, p.room)
 	}
 	p.packed = batch.Append(p.packed, data)

@@ -18,6 +18,8 @@
 //     checkpoints state how many are confirmed (route.go and reader.go). If a subscriber does not confirm them, the
 //     sender broadcasts them after all, and ends the route.
 //
+// Small messages in quick succession share a broadcast or a call (gather.go).
+//
 // A cast travels in a call, and names the previous cast to the same node (casts.go).
 //
 // # When a gap appears

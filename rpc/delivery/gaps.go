@@ -211,7 +211,7 @@ func (m *Machine) senderFinished(f protocol.Finished) {
 
 func (m *Machine) reviewSoon() {
 	if m.reviewAt.IsZero() {
-		m.reviewAt = m.after(reviewEvery)
+		m.reviewAt = m.after(max(reviewEvery, m.host.Roster().Pause))
 	}
 }
 
@@ -230,9 +230,10 @@ func (m *Machine) reviewSenders() {
 	}
 	for _, member := range roster.Members {
 		hasEnded := member.Status == protocol.StatusDown || member.Status == protocol.StatusLeft
-		s := m.senders[member.Entry.ID]
-		switch {
-		case !hasEnded || member.Since.Before(m.started):
+		if !hasEnded || member.Since.Before(m.started) {
+			continue
+		}
+		switch s := m.senders[member.Entry.ID]; {
 		case s != nil && s.hasMet:
 			m.learnEntry(s, member.Entry)
 		default:

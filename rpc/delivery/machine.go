@@ -52,6 +52,8 @@ type Machine struct {
 	reviewTo  time.Time
 
 	lacksOwnMeta bool // a living member has a version before protocol.VersionOwnMeta
+	counts       memberCounts
+	sendersAt    time.Time // no timer of a sender is due before; zero: there is none
 
 	// Sending.
 	addresses AddressSet // that this node has sent abcasts to
@@ -60,6 +62,7 @@ type Machine struct {
 	endsAt    time.Time
 	lastCasts map[peer.ID]uint64 // the last cast to a node, while it is open
 	dropped   map[castTarget]int // casts to silent nodes that no later cast has reported
+	gathered  gathering
 	routing
 
 	// Receiving.
@@ -114,7 +117,7 @@ func (m *Machine) Next() Output {
 }
 
 // Deadline returns when to call Wake. It is zero if nothing waits for a time.
-func (m *Machine) Deadline() time.Time { return m.due }
+func (m *Machine) Deadline() time.Time { return deadline.Earliest(m.due, m.gathered.due()) }
 
 // HasOldMember reports whether a member gives no feedback, so that the driver must limit the rate of messages.
 func (m *Machine) HasOldMember() bool { return m.hasOld }
@@ -201,7 +204,14 @@ func (m *Machine) Order(now time.Time, d *protocol.Dispatch) bool {
 
 // Wake does what is due. An early call does no harm.
 func (m *Machine) Wake(now time.Time) {
-	m.now, m.due = now, time.Time{}
+	m.now = now
+	if deadline.Due(now, m.gathered.due()) {
+		m.sendGathered()
+		if !deadline.Due(now, m.due) { // the rest costs time for each member
+			return
+		}
+	}
+	m.due = time.Time{}
 	m.wakeSenders()
 	m.wakeSequences()
 	m.wakeEnds()

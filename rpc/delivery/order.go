@@ -63,7 +63,7 @@ func (m *Machine) deliverBroadcast(d *protocol.Deliver) {
 	switch b := decodeBroadcast(&d.Body).(type) {
 	case nil:
 	case *plain:
-		m.deliverWhole(from, (*protocol.Request)(b))
+		m.deliverWhole(from, protocol.Request(*b))
 	case header:
 		m.receiveHeader(from, b)
 	case ends:
@@ -77,8 +77,19 @@ func (m *Machine) deliverBroadcast(d *protocol.Deliver) {
 	}
 }
 
-// deliverWhole handles a message that was broadcast or has come over a route.
-func (m *Machine) deliverWhole(from peer.ID, r *protocol.Request) {
+// deliverWhole handles a request that was broadcast or has come over a route. It takes a mixed batch apart.
+func (m *Machine) deliverWhole(from peer.ID, r protocol.Request) {
+	if !r.IsMixed() {
+		m.deliverAlike(from, &r)
+	}
+	for r.IsMixed() {
+		alike := r.CutAlike()
+		m.deliverAlike(from, &alike)
+	}
+}
+
+// deliverAlike handles a message, or a batch of one address.
+func (m *Machine) deliverAlike(from peer.ID, r *protocol.Request) {
 	if from == m.self && isForOthers(r) {
 		return
 	}

@@ -75,7 +75,7 @@ func (m *Machine) receiveQuestion(d *protocol.Dispatch, q question) {
 		m.reply(d.ID, replyYes)
 		return
 	}
-	s.question = &openQuestion{d.ID, q.positions, m.after(answerWithin)}
+	s.question = &openQuestion{d.ID, q.positions, m.senderTimer(answerWithin)}
 }
 
 // answer ends the open question of a sender, if there is one.

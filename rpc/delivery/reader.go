@@ -221,7 +221,7 @@ func (m *Machine) advanceReader(r *reader) {
 		}
 		r.next += uint64(messagesOf(&e.request))
 		m.meet(m.senderOf(r.from))
-		m.deliverWhole(r.from, &e.request)
+		m.deliverWhole(r.from, e.request)
 	}
 	m.endMessages(r, n, replyYes)
 	m.skipTo(r, r.settled)

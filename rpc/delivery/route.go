@@ -25,12 +25,13 @@ import (
 
 // routing has the busy topics of this node.
 type routing struct {
-	routes    map[string]*route // by topic
-	loads     map[string]int    // the recent bytes of the topics without a route
-	loadsFrom time.Time
-	stuckAt   time.Time // when a node last ignored a survey
-	tickAt    time.Time
-	isLeaving bool
+	routes     map[string]*route // by topic
+	loads      map[string]int    // the recent bytes of the topics without a route
+	loadsFrom  time.Time
+	stuckAt    time.Time // when a node last ignored a survey
+	surveyedAt time.Time // when the last survey began
+	tickAt     time.Time
+	isLeaving  bool
 }
 
 type routeState uint8
@@ -55,6 +56,7 @@ type route struct {
 	subscribers []peer.ID
 	joinedAt    map[peer.ID]uint64 // the number of the first message for each subscriber
 
+	bundle      bundle      // messages that have no numbers yet
 	sent        uint64      // the number of the next message
 	open        []*transfer // its messages from the first unconfirmed one on
 	epoch       uint64
@@ -74,7 +76,11 @@ const (
 	surveyTimeout = flow.Patience / 2
 	// surveyEvery is the time after which a busy topic without a route has another survey.
 	surveyEvery = 5 * time.Second
-	// failedFor is the same after a route has failed. If it is too short, a broken link stalls the topic again and again.
+	// surveyPause is the least time between two surveys for small messages. A survey costs as much as hundreds of them,
+	// and many topics become busy at the same time.
+	surveyPause = 100 * time.Millisecond
+	// failedFor replaces surveyEvery after a route has failed. If it is too short, a broken link stalls the topic again
+	// and again.
 	failedFor = time.Minute
 	// routedTimeout limits the call of a routed message.
 	routedTimeout = 5 * time.Second
@@ -106,6 +112,7 @@ func (m *Machine) routeOf(o *Outgoing) (_ *route, wait time.Duration) {
 	case r.state == routeOpen && o.IsBroadcast() && !r.yields:
 		return r, 0
 	}
+	m.sendBundle(r)
 	wait = m.settle(r)
 	r.yields = wait > 0
 	if wait == 0 && r.state == routeOpen && o.IsBroadcast() {
@@ -124,6 +131,9 @@ func (m *Machine) surveyIfDue(o *Outgoing) {
 	if topic == "" || m.hasOld || m.isLeaving || m.living < 2 || len(m.transfers) >= transfersMax {
 		return
 	}
+	if m.now.Sub(m.surveyedAt) < surveyPause && Size(&o.Call.Request) < waitsFrom {
+		return
+	}
 	r := m.routes[topic]
 	switch {
 	case r == nil && m.loads[topic]+max(Size(&o.Call.Request), loadMin) >= busyLoad && len(m.routes) < routesMax:
@@ -135,6 +145,7 @@ func (m *Machine) surveyIfDue(o *Outgoing) {
 	}
 	r.topic, r.id, r.state, r.joinedAt = topic, m.newID(), routeSurveying, map[peer.ID]uint64{}
 	r.surveyAt, m.routes[topic] = m.now.Add(surveyEvery), r
+	m.surveyedAt = m.now
 	delete(m.loads, topic)
 	if m.tickAt.IsZero() {
 		m.tickAt = m.after(checkpointEvery)
@@ -223,6 +234,7 @@ func (m *Machine) receiveJoin(d *protocol.Dispatch, j join) {
 		m.reply(d.ID, replyNo)
 		return
 	}
+	m.sendBundle(r) // the node may not understand it
 	r.add(d.From.ID)
 	m.reply(d.ID, replyJoined(r.sent))
 	if r.state == routeOpen && !m.pays(r) {
@@ -247,6 +259,10 @@ func (m *Machine) waitForRoute(r *route) (time.Duration, Blocker) {
 		return flow.Patience, Blocker{}
 	}
 	return 0, Blocker{}
+}
+
+func (m *Machine) lacksRoom(r *route) bool {
+	return len(m.transfers) >= transfersMax || slices.ContainsFunc(r.subscribers, m.inCalls.Full)
 }
 
 // sendRouted sends a message over a route.
@@ -340,13 +356,16 @@ func (m *Machine) failRoute(r *route) {
 	}
 	r.open = nil
 	m.endRoute(r, failedFor)
+	if requests := m.takeBundle(r); requests != nil {
+		m.publishOwn(combine(requests))
+	}
 }
 
 func (m *Machine) endRoute(r *route, pause time.Duration) {
 	r.state, r.surveyAt = routeUnused, m.now.Add(pause)
 	m.sendCheckpoints(checkpointEnded, r)
 	if m.hasOld && r.sent > 0 { // an old node has joined, and knows no checkpoints; it reports the skipped number as a gap
-		m.add(Submit{protocol.Publish{Body: encodeBroadcast(checkpoints{stream: protocol.TopicStream(r.topic)}), Skip: true}})
+		m.broadcast(protocol.Publish{Body: encodeBroadcast(checkpoints{stream: protocol.TopicStream(r.topic)}), Skip: true})
 	}
 	m.add(Moved{})
 }
@@ -354,6 +373,7 @@ func (m *Machine) endRoute(r *route, pause time.Duration) {
 // closeRoute ends a route as soon as its messages are confirmed. It returns how long that can take.
 func (m *Machine) closeRoute(r *route) time.Duration {
 	if r.state == routeOpen {
+		m.sendBundle(r)
 		r.state = routeClosing
 	}
 	return m.settle(r)
@@ -383,7 +403,7 @@ func (m *Machine) sendCheckpoints(kind checkpointKind, routes ...*route) {
 	}
 	for stream, list := range lists {
 		if list != nil {
-			m.add(Submit{protocol.Publish{Body: encodeBroadcast(checkpoints{uint8(stream), list})}})
+			m.broadcast(protocol.Publish{Body: encodeBroadcast(checkpoints{uint8(stream), list})})
 		}
 	}
 }
@@ -441,6 +461,7 @@ func (m *Machine) routesChanged(changes []protocol.MemberChange) {
 // routes have ended. Otherwise the driver calls it again after that time, or after Moved.
 func (m *Machine) Leave(now time.Time) (wait time.Duration) {
 	m.now, m.isLeaving = now, true
+	m.sendGathered()
 	for _, r := range m.routesWhere((*route).isInUse) {
 		wait = max(wait, m.closeRoute(r))
 	}

@@ -44,6 +44,14 @@ func (o *Outgoing) IsBroadcast() bool {
 	return !o.IsCast && o.OneWay && sel.MatchesAll() && (!sel.NotSelf || !o.Call.Direct)
 }
 
+// toAll returns the request that the nodes get if the message is a broadcast.
+func (o *Outgoing) toAll() protocol.Request {
+	if o.Call.Select.NotSelf {
+		return forOthers(o.Call.Request)
+	}
+	return o.Call.Request
+}
+
 // Size returns the bytes of the content of a request.
 func Size(r *protocol.Request) int {
 	const pairSize = 16
@@ -110,6 +118,9 @@ func (m *Machine) Wait(now time.Time, o *Outgoing) (time.Duration, Blocker) {
 	}
 	if r != nil {
 		wait, by := m.waitForRoute(r)
+		if r.state == routeOpen && m.fitsBundle(r, new(o.toAll())) {
+			return 0, Blocker{}
+		}
 		if r.state == routeOpen {
 			return wait, by
 		}
@@ -153,17 +164,20 @@ func (m *Machine) Send(now time.Time, o *Outgoing) {
 
 // sendToAll broadcasts a message, or sends it over the route of its topic.
 func (m *Machine) sendToAll(o *Outgoing) {
-	request := o.Call.Request
-	if o.Call.Select.NotSelf {
-		request = forOthers(request)
-	}
+	request := o.toAll()
 	m.measure(o)
 	if r := m.routes[o.topic()]; r != nil && r.state == routeOpen {
-		m.sendRouted(r, request)
+		m.sendOrGather(r, request)
 		m.add(Sent{Ref: o.Call.Ref})
 		return
 	}
 	request.Method = o.Address()
+	waits := m.lingers(&request)
+	if waits {
+		m.gatherBroadcast(request)
+		m.add(Sent{Ref: o.Call.Ref})
+		return
+	}
 	m.publish(&transfer{ref: o.Call.Ref, weight: weightOf(&request)}, (*plain)(&request))
 }
 
@@ -212,7 +226,13 @@ func (m *Machine) admit(t *transfer, weight int, to []peer.ID) {
 func (m *Machine) publish(t *transfer, b broadcast) {
 	m.transfers[t.ref] = t
 	m.window.Send(m.now, t.weight)
-	m.add(Submit{protocol.Publish{Ref: t.ref, Body: encodeBroadcast(b)}})
+	m.broadcast(protocol.Publish{Ref: t.ref, Body: encodeBroadcast(b)})
+}
+
+// broadcast gives a broadcast to the overlay, after the gathered messages that it must not overtake.
+func (m *Machine) broadcast(p protocol.Publish) {
+	m.sendStream(protocol.TopicStream(p.Body.Method))
+	m.add(Submit{p})
 }
 
 // published continues when the overlay has accepted or refused a broadcast.
@@ -327,7 +347,7 @@ func (m *Machine) wakeEnds() {
 func (m *Machine) sendEnds() {
 	for stream, refs := range m.ended {
 		if len(refs) > 0 {
-			m.add(Submit{protocol.Publish{Body: encodeBroadcast(ends{uint8(stream), refs})}})
+			m.broadcast(protocol.Publish{Body: encodeBroadcast(ends{uint8(stream), refs})})
 		}
 	}
 	m.ended, m.endsAt = [protocol.Streams][]uint64{}, time.Time{}

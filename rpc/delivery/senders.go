@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/flow"
@@ -74,7 +75,7 @@ func (m *Machine) receiveBroadcast(d *protocol.Deliver) {
 	s, bytes := m.senderOf(d.ID.Origin), slotSize+len(d.Body.Payload)
 	if m.host.Roster().Get(s.id) == nil && m.senders[s.id] == s && m.takeRoom(bytes) {
 		if len(s.waiting) == 0 {
-			s.waitingTo = m.after(senderWait)
+			s.waitingTo = m.senderTimer(senderWait)
 		}
 		s.waiting, s.waitingBytes = append(s.waiting, new(*d)), s.waitingBytes+bytes
 		return
@@ -117,7 +118,7 @@ func (m *Machine) meet(s *sender) {
 		return
 	}
 	s.hasMet = true
-	if s.id == m.self {
+	if s.id == m.self || member.Unique {
 		return
 	}
 	for _, other := range roster.Members {
@@ -143,44 +144,98 @@ func (m *Machine) isReplaced(id peer.ID) bool {
 	return next != nil && (next.TakesPart() || member.Status != protocol.StatusAlive)
 }
 
+// memberCounts describes the living members of a roster.
+type memberCounts struct {
+	roster         *protocol.Roster
+	tidied         time.Time // the last search for senders that are no members
+	paced          peer.Set  // take part in flow control
+	old            int       // have a version without flow control and routes
+	withoutOwnMeta int       // have a version before protocol.VersionOwnMeta
+}
+
+// add adds a member to the counts, or removes it if n is -1. The member can be nil.
+func (c *memberCounts) add(member *protocol.Member, n int) {
+	if member == nil || member.Status != protocol.StatusAlive && member.Status != protocol.StatusSuspect {
+		return
+	}
+	if member.Entry.VersionMax < protocol.VersionOwnMeta {
+		c.withoutOwnMeta += n
+	}
+	if !member.Entry.HasBatches() {
+		c.old += n
+	}
+}
+
+func isPaced(member *protocol.Member) bool {
+	return member != nil && member.Entry.HasBatches() && member.TakesPart() && !member.Doubtful
+}
+
 // countMembers passes the living members to flow control.
 func (m *Machine) countMembers() {
-	roster := m.host.Roster()
-	ids := make([]peer.ID, 0, len(roster.Members))
-	m.hasOld, m.lacksOwnMeta = false, false
-	for _, member := range roster.Members {
-		if member.Status != protocol.StatusAlive && member.Status != protocol.StatusSuspect {
-			continue
-		}
-		m.lacksOwnMeta = m.lacksOwnMeta || member.Entry.VersionMax < protocol.VersionOwnMeta
+	roster, c, changed := m.host.Roster(), &m.counts, false
+	for before, after := range roster.Diff(c.roster) {
+		c.add(before, -1)
+		c.add(after, 1)
 		switch {
-		case !member.Entry.HasBatches():
-			m.hasOld = true
-		case member.TakesPart() && !member.Doubtful:
-			ids = append(ids, member.Entry.ID)
+		case isPaced(before) == isPaced(after):
+			continue
+		case isPaced(after):
+			c.paced.Add(after.Entry.ID)
+		default:
+			c.paced.Remove(before.Entry.ID)
 		}
+		changed = true
 	}
-	m.living = len(ids)
-	m.window.SetMembers(m.now, ids)
-	m.inCalls.SetMembers(len(ids))
+	c.roster = roster
+	m.hasOld, m.lacksOwnMeta, m.living = c.old > 0, c.withoutOwnMeta > 0, c.paced.Len()
+	if changed {
+		m.window.SetMembers(m.now, c.paced.IDs())
+	}
+	m.inCalls.SetMembers(m.living)
 	maps.DeleteFunc(m.dropped, func(to castTarget, _ int) bool {
 		member := roster.Get(to.node)
 		return member == nil || member.Status == protocol.StatusLeft || member.Superseded
 	})
-	m.forgetStrangers()
+	if m.now.Sub(c.tidied) >= roster.Pause {
+		c.tidied = m.now
+		m.forgetStrangers()
+	}
+}
+
+// senderTimer is like after, for a time in a sender. A large cluster has too many senders to read in each Wake.
+func (m *Machine) senderTimer(d time.Duration) time.Time {
+	at := m.after(d)
+	m.sendersAt = deadline.Earliest(m.sendersAt, at)
+	return at
 }
 
 func (m *Machine) wakeSenders() {
-	isDue := func(s *sender) bool { return m.isDue(s.waitingTo) || s.question != nil && m.isDue(s.question.answerAt) }
-	for _, s := range sorted(m.senders, isDue, compareSenders) {
+	if m.isDue(m.sendersAt) {
+		m.sendersAt = time.Time{}
+		m.expireSenderTimers()
+	}
+	if m.isDue(m.reviewAt) {
+		m.reviewSenders()
+	}
+}
+
+func (m *Machine) expireSenderTimers() {
+	isDue := func(at time.Time) bool {
+		if at.After(m.now) {
+			m.sendersAt = deadline.Earliest(m.sendersAt, at)
+		}
+		return m.isDue(at)
+	}
+	hasDue := func(s *sender) bool {
+		waitEnds := isDue(s.waitingTo)
+		return s.question != nil && isDue(s.question.answerAt) || waitEnds
+	}
+	for _, s := range sorted(m.senders, hasDue, compareSenders) {
 		if m.isDue(s.waitingTo) {
 			m.stopWaiting(s)
 		}
 		if s.question != nil && m.isDue(s.question.answerAt) {
 			m.answer(s, replyNo)
 		}
-	}
-	if m.isDue(m.reviewAt) {
-		m.reviewSenders()
 	}
 }

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -126,6 +127,9 @@ func UnpackCount(r *protocol.Request) error {
 	}
 	if r.Count > 0 && r.Mode != protocol.ModeCast && r.Mode != protocol.ModeDeliver {
 		return fmt.Errorf("a request of the kind %v cannot be a batch", r.Mode)
+	}
+	if r.IsMixed() && tagOf(r, signalKey) == "" {
+		return errors.New("only a broadcast or a routed message can be a mixed batch")
 	}
 	return r.CheckBatch()
 }
@@ -270,7 +274,7 @@ func encodeBroadcast(b broadcast) protocol.CastBody {
 func decodeBroadcast(body *protocol.CastBody) broadcast {
 	r := (*protocol.Request)(body)
 	switch method := r.Method; {
-	case !strings.HasPrefix(method, "\x00"):
+	case !strings.HasPrefix(method, "\x00") || r.IsMixed():
 		return (*plain)(r)
 	case strings.HasPrefix(method, headerPrefix):
 		to, ok := decodeTargets(r.Payload)

@@ -95,9 +95,14 @@ func NewWindow(self peer.ID) *Window {
 // SetMembers replaces the members that answer questions. The IDs are sorted. A new member needs only later broadcasts.
 func (w *Window) SetMembers(now time.Time, ids []peer.ID) {
 	members, round := make([]*member, len(ids)), 0
+	old := w.members
 	for i, id := range ids {
-		members[i] = w.find(id)
-		if members[i] == nil {
+		for len(old) > 0 && old[0].id != id && old[0].id.Less(id) {
+			old = old[1:]
+		}
+		if len(old) > 0 && old[0].id == id {
+			members[i], old = old[0], old[1:]
+		} else {
 			members[i] = &member{id: id, has: w.published}
 		}
 		if members[i].inRound {

@@ -45,6 +45,30 @@ var topics = []mutation{
 		test("cmd/starling/scenarios", "TestMessagesOfANodeThatStartedBehindAPartitionHaveAGap"), "",
 	},
 	{
+		"T1", "a broadcast overtakes gathered messages", "rpc/delivery/send.go",
+		"m.sendStream(protocol.TopicStream(p.Body.Method))",
+		"",
+		test("overlay/internal/sim", "TestGatheredMessagesSurviveABrokenLink"), "",
+	},
+	{
+		"T1", "a header overtakes the gathered messages of a route", "rpc/delivery/route.go",
+		"m.sendBundle(r)\n\twait = m.settle(r)",
+		"wait = m.settle(r)",
+		test("overlay/internal/sim", "TestGatheredMessagesSurviveABrokenLink"), "",
+	},
+	{
+		"T2", "a node leaves without its gathered messages", "rpc/delivery/route.go",
+		"m.sendGathered()",
+		"m.gathered = gathering{}",
+		test("cmd/starling/scenarios", "TestMessagesInQuickSuccessionShareBroadcasts"), "",
+	},
+	{
+		"T4", "a direct broadcast is not announced", "overlay/internal/plumtree/send.go",
+		"case n.peer == e.id.Origin, n.isSide:",
+		"case n.peer == e.id.Origin, n.isSide, e.isDirect:",
+		test("cmd/starling/scenarios", "TestAMessageNeedsOneHopInASmallCluster"), "",
+	},
+	{
 		"T1", "a new reader delivers a repeated message again", "rpc/delivery/reader.go",
 		"if e.number < r.repeatsFrom {",
 		"if false {",

@@ -103,29 +103,33 @@ func TestBusyTopicsSurviveABrokenLinkAndAnUnrelatedCrash(t *testing.T) { // T3, 
 	})
 }
 
+func (w *topicWorld) workWithFaults(each func(int, *deliverytest.Node, time.Time)) {
+	w.cluster.MayLose = true
+	for range 5 {
+		w.work(2*time.Second, each)
+		order := w.rng.Perm(len(w.Nodes))
+		a, b := w.Nodes[order[0]], w.Nodes[order[1]]
+		switch w.rng.IntN(4) {
+		case 0:
+			w.Break(a, b)
+		case 1:
+			w.Stall(a, b, w.between(time.Second, 6*time.Second))
+		case 2:
+			w.Pause(a)
+			w.After(w.between(time.Second, 8*time.Second), func() { w.Resume(a) })
+		default:
+			w.Partition([]*Node{a})
+			w.After(w.between(time.Second, 15*time.Second), func() { w.Heal([]*Node{a}) })
+		}
+	}
+	w.work(5*time.Second, each)
+	w.work(30*time.Second, nil)
+}
+
 func TestTopicsKeepTheirOrderWithRandomFaults(t *testing.T) { // T1, T2, T6
 	forSeeds(t, 20, func(t *testing.T, seed uint64) {
 		w := startTopics(t, seed, 5, ring)
-		w.cluster.MayLose = true
-		for range 5 {
-			w.work(2*time.Second, w.publishInRing(0.05))
-			order := w.rng.Perm(len(w.Nodes))
-			a, b := w.Nodes[order[0]], w.Nodes[order[1]]
-			switch w.rng.IntN(4) {
-			case 0:
-				w.Break(a, b)
-			case 1:
-				w.Stall(a, b, w.between(time.Second, 6*time.Second))
-			case 2:
-				w.Pause(a)
-				w.After(w.between(time.Second, 8*time.Second), func() { w.Resume(a) })
-			default:
-				w.Partition([]*Node{a})
-				w.After(w.between(time.Second, 15*time.Second), func() { w.Heal([]*Node{a}) })
-			}
-		}
-		w.work(5*time.Second, w.publishInRing(0.05))
-		w.work(30*time.Second, nil)
+		w.workWithFaults(w.publishInRing(0.05))
 		w.end(t)
 	})
 }
@@ -165,4 +169,53 @@ func TestHandlersThatPublishToEachOtherMakeProgress(t *testing.T) { // T6
 	if err := w.cluster.Err(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// crowded returns the subscriptions of ring, and two topics of one stream to which all nodes subscribe.
+func crowded(i int) []*deliverytest.Subscription {
+	return append(ring(i), &deliverytest.Subscription{Topic: "all"}, &deliverytest.Subscription{Topic: besideAll()})
+}
+
+func besideAll() string {
+	for i := 0; ; i++ {
+		if topic := fmt.Sprint("all.", i); protocol.TopicStream(topic) == protocol.TopicStream("all") {
+			return topic
+		}
+	}
+}
+
+// publishBursts lets two nodes publish so quickly that they gather messages. A few are too large for that.
+func (w *topicWorld) publishBursts(i int, app *deliverytest.Node, now time.Time) {
+	if i > 1 || app.Waiting() > 10 {
+		return
+	}
+	topics := []string{fmt.Sprint("to.", i+1), "all", besideAll()}
+	for range 40 {
+		size := 32
+		if w.chance(0.003) {
+			size = 64 << 10
+		}
+		app.Publish(now, topics[w.rng.IntN(len(topics))], size, w.chance(0.005))
+	}
+}
+
+func TestGatheredMessagesSurviveABrokenLink(t *testing.T) { // T1, T4
+	forSeeds(t, 5, func(t *testing.T, seed uint64) {
+		w := startTopics(t, seed, 8, crowded)
+		w.work(2*time.Second, w.publishBursts)
+		w.Break(w.Nodes[0], w.Nodes[1+w.rng.IntN(7)])
+		w.work(2*time.Second, w.publishBursts)
+		w.end(t)
+		if counts := w.cluster.Counts; counts["routed"] == 0 || counts["batches"] == 0 {
+			t.Errorf("seed %d: %v; want routed messages and batches", seed, counts)
+		}
+	})
+}
+
+func TestGatheredMessagesKeepTheirOrderWithRandomFaults(t *testing.T) { // T1, T2, T6
+	forSeeds(t, 5, func(t *testing.T, seed uint64) {
+		w := startTopics(t, seed, 8, crowded)
+		w.workWithFaults(w.publishBursts)
+		w.end(t)
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
@@ -17,7 +18,7 @@ import (
 type Cluster struct {
 	// MayLose means that the network can lose messages of any sender, so that no gap is needless.
 	MayLose bool
-	// Counts has the counters of all machines, "gaps" and "processed".
+	// Counts has the counters of all machines, "batches", "gaps" and "processed".
 	Counts map[string]int
 
 	nodes   []*Node
@@ -74,7 +75,16 @@ func (n *Node) receive(now time.Time, from peer.ID, r *protocol.Request) {
 	if s == nil {
 		return
 	}
-	p, number := s.of(from), binary.BigEndian.Uint64(r.Payload)
+	if r.Count > 0 {
+		n.cluster.Counts["batches"]++
+	}
+	for payload := range batch.All(r.Payload, r.Count) {
+		n.receiveOne(now, from, s, payload)
+	}
+}
+
+func (n *Node) receiveOne(now time.Time, from peer.ID, s *Subscription, payload []byte) {
+	p, number := s.of(from), binary.BigEndian.Uint64(payload)
 	switch {
 	case number < p.next:
 		n.cluster.fail("T1: %s gets message %d of %s after message %d", n.id.Short(), number, s.Topic, p.next-1)
@@ -85,7 +95,7 @@ func (n *Node) receive(now time.Time, from peer.ID, r *protocol.Request) {
 	if !s.IsSlow {
 		return
 	}
-	size := len(r.Payload) + flow.MessageSize
+	size := len(payload) + flow.MessageSize
 	s.backlog = append(s.backlog, size)
 	n.machine.Queued(now, &n.queue, &s.account, flow.Source{Node: from, Address: s.Topic}, size)
 	if backlog := s.account.Backlog(); backlog > 3*QueueLimit || backlog > QueueLimit && !s.account.IsWaitedFor() {

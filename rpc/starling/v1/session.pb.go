@@ -694,7 +694,7 @@ type Welcome struct {
 	// send no batches.
 	BatchBytes uint32 `protobuf:"varint,7,opt,name=batch_bytes,json=batchBytes,proto3" json:"batch_bytes,omitempty"`
 	// The application can keep the Credit for processed events until it is more than this many bytes.
-	// With Credit.topics, it can keep the credit for at most 16 messages.
+	// With Credit.topics, it can keep the credit for at most 64 messages.
 	CreditBytes uint32 `protobuf:"varint,8,opt,name=credit_bytes,json=creditBytes,proto3" json:"credit_bytes,omitempty"`
 	// What a subscription without Subscribe.when_slow does: `wait` or `skip`. It needs revision 7.
 	WhenSlow      string `protobuf:"bytes,9,opt,name=when_slow,json=whenSlow,proto3" json:"when_slow,omitempty"`
