@@ -20,16 +20,21 @@ var noList = &instances.List{}
 
 // Instances returns the present members and missing instances. Any goroutine may call it, with or without Service.mu.
 func (s *Service) Instances() *instances.Table {
-	roster, list := s.mesh.Roster(), noList
-	if s.cfg.Instances != nil {
-		list = s.cfg.Instances()
-	}
+	roster, list := s.mesh.Roster(), s.instanceList()
 	table := s.table.Load()
 	if table == nil || table.Roster != roster || table.List != list {
 		table = instances.Compare(time.Now(), roster, list)
 		s.table.Store(table)
 	}
 	return table
+}
+
+// instanceList returns what discovery lists.
+func (s *Service) instanceList() *instances.List {
+	if s.cfg.Instances == nil {
+		return noList
+	}
+	return s.cfg.Instances()
 }
 
 // selectorOf translates the selector of a request, except for its sample.
@@ -85,8 +90,19 @@ func missingOf(table *instances.Table, sel *instances.Selector) (list []*starlin
 	return list
 }
 
+// MissingInstances returns what Instances().Missing returns. It needs no table if discovery lists nothing.
+func (s *Service) MissingInstances() []*instances.Instance {
+	if len(s.instanceList().Records) == 0 {
+		return nil
+	}
+	return s.Instances().Missing()
+}
+
 // Missing describes all missing instances.
 func (s *Service) Missing() []*starlingv1.MissingInstance {
+	if len(s.MissingInstances()) == 0 {
+		return nil
+	}
 	return missingOf(s.Instances(), &instances.Selector{})
 }
 

@@ -24,7 +24,7 @@ func (s *Service) snapshot(l *members.List) *starlingv1.Snapshot {
 			snap.Expected = uint32(n)
 		}
 	}
-	list := s.Instances().List
+	list := s.instanceList()
 	snap.StaleSource, snap.StaleSeconds = list.Failing, list.Age(time.Now()).Seconds()
 	setSize(snap, l.Roster.Revision, l.Alive)
 	snap.AgeSeconds = s.Members.Age().Seconds()
@@ -87,7 +87,7 @@ func (s *Service) GetOwner(ctx context.Context, r *starlingv1.GetOwnerRequest) (
 	if err != nil {
 		return nil, err
 	}
-	return &starlingv1.GetOwnerResponse{Member: l.Members[i], Incomplete: doubt}, nil
+	return &starlingv1.GetOwnerResponse{Member: l.Describe(i), Incomplete: doubt}, nil
 }
 
 // Status returns the status of the local node, without applications, counters and the results of checks.

@@ -252,10 +252,10 @@ func TestAMemberThatLeavesMovesOnlyItsOwnKeys(t *testing.T) {
 		key := &starlingv1.Key{Key: fmt.Sprint("key", i)}
 		old, _ := selectOwner(before, key, "")
 		now, _ := selectOwner(after, key, "")
-		if name := before.Members[old].GetName(); name != "d" && old != now {
-			t.Fatalf("%v moved from %s to %s", key, name, after.Members[now].GetName())
+		if name := before.Describe(old).GetName(); name != "d" && old != now {
+			t.Fatalf("%v moved from %s to %s", key, name, after.Describe(now).GetName())
 		}
-		count[before.Members[old].GetName()]++
+		count[before.Describe(old).GetName()]++
 	}
 	for name, n := range count {
 		if n < 900 || n > 1100 {

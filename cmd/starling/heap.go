@@ -89,7 +89,9 @@ func paceHeap(ctx context.Context) {
 		case <-pauseEnded:
 			hasLoad := p.observe(time.Now(), heapBytes(allocatedMetric))
 			if !hasLoad {
-				runtime.GC() // a sync.Pool keeps its buffers for one more collection
+				if p.pause == pauseMin {
+					runtime.GC() // a sync.Pool keeps the buffers of the load for one more collection
+				}
 				debug.FreeOSMemory()
 				p.released()
 			}

@@ -56,7 +56,7 @@ var comments = map[string]string{
 	"config.Config.State":                "Small entries that all nodes share, such as settings and counters.",
 	"config.Config.Tags":                 "Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags.",
 	"config.Config.Tracing":              "Exports each call as OpenTelemetry spans. Off unless endpoint is set.",
-	"config.Config.Tuning":               "Settings for experts. The defaults are meant for clusters of up to a few hundred nodes. Up to 64 nodes were measured with real processes, and up to 1,000 in a simulation.",
+	"config.Config.Tuning":               "Settings for experts. The defaults were measured with 200 sidecars, with 1,000 nodes in a simulation, and with one sidecar among 5,000 simulated members.",
 	"config.Config.Warnings":             "Warnings about deprecated keys in the file.",
 	"config.Config.Zone":                 "Zone in which this node runs, for example an availability zone. Calls can select nodes by zone.",
 	"config.Discovery.CacheFile":         "File in which the sidecar saves the addresses of up to 256 live members. After a restart, it can connect to them even if no source responds. If empty, nothing is saved.",

@@ -97,8 +97,8 @@ type Config struct {
 	// Fault injection: `starling fault` interrupts, delays or stalls connections for a limited time, to test how applications
 	// react.
 	Faults Faults `yaml:"faults"`
-	// Settings for experts. The defaults are meant for clusters of up to a few hundred nodes. Up to 64 nodes were measured with
-	// real processes, and up to 1,000 in a simulation.
+	// Settings for experts. The defaults were measured with 200 sidecars, with 1,000 nodes in a simulation, and with one
+	// sidecar among 5,000 simulated members.
 	Tuning Tuning `yaml:"tuning"`
 }
 

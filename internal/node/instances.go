@@ -84,12 +84,12 @@ const (
 func (n *Node) probeMissing(ctx context.Context) error {
 	for {
 		select {
-		case <-time.After(discovery.Jitter(missingEvery)):
+		case <-time.After(discovery.Jitter(max(missingEvery, n.mesh.Roster().Pause))):
 		case <-ctx.Done():
 			return nil
 		}
 		var due []protocol.Contact
-		for _, i := range n.calls.Instances().Missing() {
+		for _, i := range n.calls.MissingInstances() {
 			if i.State() == instances.Serving && !time.Now().Before(i.Record.ProbeAt) {
 				due = append(due, protocol.Contact{Addrs: i.Record.Addrs})
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/node/health"
 	"github.com/starlingmesh/starling/overlay"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -68,7 +69,10 @@ func (n *Node) probeVacancies(ctx context.Context) error {
 				open = append(open, protocol.Contact{Addrs: v.Addrs})
 			}
 		}
-		if len(open) > 0 && n.life.State().Has(life.Entries) && rand.IntN(max(1, len(n.relay.Members()))) < vacancyProbers {
+		if len(open) == 0 || !n.life.State().Has(life.Entries) {
+			continue
+		}
+		if rand.IntN(max(1, n.calls.Members.List().Alive)) < vacancyProbers {
 			rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] })
 			n.mesh.Submit(protocol.Searched{Done: true, Open: open[:min(len(open), vacanciesMax)]})
 		}
@@ -94,11 +98,13 @@ func (n *Node) logPhase(s *life.State) {
 // search sorts what discovery has found. open has the contacts for which a connection would bring news.
 func (n *Node) search(up time.Duration) (s life.Search, open []protocol.Contact) {
 	found := n.finder.Snapshot()
-	members, living := map[string]bool{}, n.relay.Members()
-	for _, id := range living {
-		members[id] = true
+	members := n.calls.Members.List()
+	isMember := func(node string) bool {
+		id, _ := peer.Parse(node) // it is empty if no node has responded
+		m := members.Roster.Get(id)
+		return m != nil && m.TakesPart()
 	}
-	s.Members = len(living)
+	s.Members = members.Alive
 	for _, source := range found.Sources {
 		switch {
 		case source.State == discovery.StateStarting || s.Members <= 1 && up < n.listenFor[source.Source]:
@@ -108,7 +114,7 @@ func (n *Node) search(up time.Duration) (s life.Search, open []protocol.Contact)
 		}
 	}
 	for _, c := range found.Candidates {
-		if c.Alive || members[c.Node] || !health.IsOtherNode(c) {
+		if c.Alive || isMember(c.Node) || !health.IsOtherNode(c) {
 			continue
 		}
 		list := listFor(&s, c)

@@ -538,3 +538,19 @@ func TestANewNodeJoinsAlthoughItLosesItsFirstPeer(t *testing.T) {
 		})
 	}
 }
+
+func TestAWriteThatTimesOutWhileTheNodeJoinsIsNoSuccess(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
+		w.Partition(w.Node(3))
+		w.Node(3).Kill()
+		w.Node(3).Start()
+		b, soon := w.Node(3).Client().Bucket("b"), client.Timeout(time.Second)
+		_, errAdd := b.Add(t.Context(), "k", 1, soon)
+		errPut := b.Put(t.Context(), "k", client.Text("v"), soon)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if errDelete := b.Delete(ctx, "k"); errAdd == nil || errPut == nil || errDelete == nil {
+			t.Errorf("Add returned %v, Put %v, and Delete %v", errAdd, errPut, errDelete)
+		}
+	})
+}

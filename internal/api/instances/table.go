@@ -37,7 +37,8 @@ type Table struct {
 func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
 	t := &Table{
 		Roster: roster, List: list,
-		byName: map[string]*Instance{}, byKey: map[string]*Instance{}, servingOnly: map[string]bool{},
+		byName: make(map[string]*Instance, len(roster.Members)), byKey: make(map[string]*Instance, len(list.Records)),
+		servingOnly: map[string]bool{},
 	}
 	for _, m := range roster.Members {
 		t.addMember(now, m)
@@ -81,7 +82,10 @@ func isPreferred(now time.Time, m, other *protocol.Member) bool {
 
 // addRecords gives each record to its instance. A listed record that fits no member is an instance of its own.
 func (t *Table) addRecords(now time.Time) {
-	byAddr, families := map[string]*Instance{}, map[bool]bool{}
+	if len(t.List.Records) == 0 {
+		return
+	}
+	byAddr, families := make(map[string]*Instance, len(t.byName)), map[bool]bool{}
 	for _, m := range t.Roster.Members {
 		i := t.byName[m.Entry.Name]
 		for _, addr := range m.Entry.Addrs {

@@ -14,13 +14,18 @@ type Workload struct {
 
 // Kubernetes names a pod after its controller. Endpoint slices have only this name, so reading the workload from it needs
 // no permission for pods. The suffixes use the alphabets of rand.String and rand.SafeEncodeString in k8s.io/apimachinery.
-var podNames = []struct {
-	kind    string
-	pattern *regexp.Regexp
-}{
-	{"deployment", regexp.MustCompile(`^(.+)-[4-9bcdf]{6,10}-[b-df-hj-np-tv-xz24-9]{5}$`)},
-	{"", regexp.MustCompile(`^(.+)-[b-df-hj-np-tv-xz24-9]{5}$`)},
-	{"statefulset", regexp.MustCompile(`^(.+)-[0-9]+$`)},
+const (
+	randomLetters = "bcdfghjklmnpqrstvwxz2456789"
+	hashLetters   = "456789bcdf"
+	digits        = "0123456789"
+)
+
+// cutSuffix removes a hyphen and a suffix of least to most letters of an alphabet from a name. A regular expression
+// would need most of the time for a table.
+func cutSuffix(name, alphabet string, least, most int) (rest string, ok bool) {
+	rest, ok = strings.CutSuffix(strings.TrimRight(name, alphabet), "-")
+	letters := len(name) - len(rest) - 1
+	return rest, ok && rest != "" && letters >= least && letters <= most
 }
 
 // A generated name has at most podNameMax characters. Kubernetes cuts its prefix to prefixMax, which removes a part of the
@@ -31,10 +36,14 @@ var cutHash = regexp.MustCompile(`-[4-9bcdf]{0,10}$`)
 
 // workloadOf returns the workload of a pod.
 func workloadOf(pod, namespace string) Workload {
-	for _, name := range podNames {
-		if match := name.pattern.FindStringSubmatch(pod); match != nil {
-			return Workload{Kind: name.kind, Name: match[1], Namespace: namespace}
+	if owner, ok := cutSuffix(pod, randomLetters, 5, 5); ok {
+		if name, ok := cutSuffix(owner, hashLetters, 6, 10); ok {
+			return Workload{Kind: "deployment", Name: name, Namespace: namespace}
 		}
+		return Workload{Name: owner, Namespace: namespace}
+	}
+	if name, ok := cutSuffix(pod, digits, 1, len(pod)); ok {
+		return Workload{Kind: "statefulset", Name: name, Namespace: namespace}
 	}
 	if len(pod) == podNameMax {
 		return Workload{Kind: "deployment", Name: cutHash.ReplaceAllString(pod[:prefixMax], ""), Namespace: namespace}

@@ -49,6 +49,27 @@ type Doctor struct {
 	findings  []Finding
 	history   history
 	config    Config
+	members   memberFacts
+}
+
+// memberFacts is what a Doctor has derived from a member list.
+type memberFacts struct {
+	roster   *protocol.Roster
+	nodes    []Node
+	down     []Down
+	findings nodeFindings
+}
+
+// memberFactsOf derives the facts for the node with the name and the version of self.
+func memberFactsOf(roster *protocol.Roster, self Facts) memberFacts {
+	self.Nodes = nodesOf(roster)
+	facts := memberFacts{roster: roster, nodes: self.Nodes, findings: self.ofNodes()}
+	for _, m := range roster.Members {
+		if m.Status == protocol.StatusDown && !m.Superseded {
+			facts.down = append(facts.down, Down{Name: m.Entry.Name, Since: m.Since})
+		}
+	}
+	return facts
 }
 
 // NewDoctor returns a Doctor without facts.
@@ -69,7 +90,8 @@ func (d *Doctor) Check() (Status, []Finding) {
 	}
 	if now := time.Now(); now.Sub(d.checkedAt) >= keep {
 		d.checkedAt = now
-		d.status, d.findings = Check(d.facts(now))
+		f := d.facts(now)
+		d.status, d.findings = f.check(d.members.findings)
 		d.wasReady = d.wasReady || d.status.Ready
 	}
 	return d.status, d.findings
@@ -150,12 +172,10 @@ func (d *Doctor) facts(now time.Time) Facts {
 	f.Missing, f.Stale = d.Calls.Missing(), api.DescribeStale(s.GetSnapshot())
 	f.CacheFile, f.CacheError = found.Cache.Path, found.Cache.Degraded
 	f.CertificateFrom, f.CertificateEnds = d.Mesh.Certificate()
-	f.Nodes, f.Slowdowns = nodesOf(roster), d.Calls.Slowdowns()
-	for _, m := range roster.Members {
-		if m.Status == protocol.StatusDown && !m.Superseded {
-			f.Down = append(f.Down, Down{Name: m.Entry.Name, Since: m.Since})
-		}
+	if d.members.roster != roster {
+		d.members = memberFactsOf(roster, f)
 	}
+	f.Nodes, f.Down, f.Slowdowns = d.members.nodes, d.members.down, d.Calls.Slowdowns()
 	for _, s := range d.Mesh.Strangers() {
 		cause := overlay.Cause(s.Why)
 		f.Strangers = append(f.Strangers, Stranger{Host: s.Host, Means: cause.Text(), Fix: cause.Remedy(), Count: s.Count, Last: s.Last})

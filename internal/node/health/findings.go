@@ -125,13 +125,24 @@ type Node struct {
 }
 
 // Check evaluates the state and performs all checks.
-func Check(f Facts) (Status, []Finding) {
+func Check(f Facts) (Status, []Finding) { return f.check(f.ofNodes()) }
+
+// nodeFindings are the findings that need a pass over Facts.Nodes. They change only with the member list.
+type nodeFindings struct {
+	addresses []Finding
+	versions  Finding
+}
+
+func (f Facts) ofNodes() nodeFindings {
+	return nodeFindings{addresses: slices.Concat(f.reach(), f.addresses()), versions: f.versions()}
+}
+
+func (f Facts) check(nodes nodeFindings) (Status, []Finding) {
 	status := Evaluate(f.State)
 	findings := joined(f.State, status)
 	findings = append(findings, f.certificate()...)
 	findings = append(findings, f.clock())
-	findings = append(findings, f.reach()...)
-	findings = append(findings, f.addresses()...)
+	findings = append(findings, nodes.addresses...)
 	findings = append(findings, f.injected()...)
 	findings = append(findings, f.violations()...)
 	findings = append(findings, f.cpu())
@@ -146,7 +157,10 @@ func Check(f Facts) (Status, []Finding) {
 		}
 	}
 	findings = append(findings, f.Config.finding())
-	return status, slices.Concat(findings, f.instances(), f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(), []Finding{f.versions()}, f.strangers()) // their notes have a Fix
+	return status, slices.Concat( // their notes have a Fix
+		findings, f.instances(), f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(),
+		[]Finding{nodes.versions}, f.strangers(),
+	)
 }
 
 // violationFor is the time for which a violation is a problem. It is longer than the delay of the alert, which is ten minutes.
@@ -287,7 +301,7 @@ const findingsMax = 10
 
 func (f Facts) addresses() (findings []Finding) {
 	const what = "every member has its own address"
-	at := map[string][]string{} // names by best address
+	at := make(map[string][]string, len(f.Nodes)) // names by best address
 	for _, n := range f.Nodes {
 		if len(n.Addrs) > 0 {
 			at[n.Addrs[0]] = append(at[n.Addrs[0]], n.Name)

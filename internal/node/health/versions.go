@@ -12,9 +12,13 @@ import (
 func (f Facts) versions() Finding {
 	result := Finding{OK: true, What: "all nodes run the same version", Saw: "this node runs " + f.Version}
 	var names, versions, ages []string
+	seen := map[string]bool{}
 	for _, n := range f.Nodes {
 		if n.Version != f.Version {
 			names = append(names, n.Name)
+		}
+		if n.Version != f.Version && !seen[n.Version] {
+			seen[n.Version] = true
 			versions = append(versions, cmp.Or(n.Version, "unknown"))
 			ages = append(ages, age(n.Version, f.Version))
 		}

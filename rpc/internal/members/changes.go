@@ -44,34 +44,35 @@ func compare(from, to *List) []*starlingv1.MemberChange {
 		changes = append(changes, &starlingv1.MemberChange{Event: k.String(), Member: m})
 	}
 	same := func(a, b *protocol.Member) bool { return a.Entry.Incarnation == b.Entry.Incarnation }
-	for _, old := range from.Roster.Members {
-		i := to.Get(old.Entry.ID)
+	describe := func(m *protocol.Member) *starlingv1.Member { return to.Describe(to.Get(m.Entry.ID)) }
+	diff := to.Roster.Diff(from.Roster)
+	for old, m := range diff {
 		switch {
-		case !isAlive(old) || i >= 0 && same(old, to.Roster.Members[i]) && isAlive(to.Roster.Members[i]):
-		case i >= 0 && same(old, to.Roster.Members[i]) && to.Roster.Members[i].Status == protocol.StatusLeft:
-			add(protocol.ChangeLeft, to.Members[i])
-		case i >= 0 && same(old, to.Roster.Members[i]):
-			add(protocol.ChangeDown, to.Members[i])
+		case old == nil || !isAlive(old) || m != nil && same(old, m) && isAlive(m):
+		case m != nil && same(old, m) && m.Status == protocol.StatusLeft:
+			add(protocol.ChangeLeft, describe(m))
+		case m != nil && same(old, m):
+			add(protocol.ChangeDown, describe(m))
 		default: // it returned in a newer incarnation, or was removed from the list
 			ended := *old
 			ended.Status = protocol.StatusDown
 			add(protocol.ChangeDown, newMember(&ended, false, false))
 		}
 	}
-	for i, m := range to.Roster.Members {
-		old := m // as it was in the older list
-		if j := from.Get(m.Entry.ID); j >= 0 && isAlive(from.Roster.Members[j]) && same(from.Roster.Members[j], m) {
-			old = from.Roster.Members[j]
-		} else if isAlive(m) {
-			add(protocol.ChangeUp, to.Members[i])
+	for old, m := range diff {
+		if m == nil || !isAlive(m) {
+			continue
+		}
+		if old == nil || !isAlive(old) || !same(old, m) {
+			add(protocol.ChangeUp, describe(m))
 			old = &protocol.Member{Entry: m.Entry, Status: protocol.StatusAlive}
 		}
 		switch {
-		case !isAlive(m) || m.Status == old.Status && (m.Entry == old.Entry || hasOnlySent(old.Entry, m.Entry)):
+		case m.Status == old.Status && (m.Entry == old.Entry || hasOnlySent(old.Entry, m.Entry)):
 		case m.Status != old.Status && m.Status == protocol.StatusSuspect:
-			add(protocol.ChangeSuspect, to.Members[i])
+			add(protocol.ChangeSuspect, describe(m))
 		default:
-			add(protocol.ChangeUpdated, to.Members[i])
+			add(protocol.ChangeUpdated, describe(m))
 		}
 	}
 	return changes

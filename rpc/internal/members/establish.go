@@ -60,20 +60,22 @@ func (s *Service) Establish(ctx context.Context, d Discovery, log *slog.Logger) 
 	}
 	file := membersFile{path: s.cfg.MembersFile, written: s.standingNow().saved}
 	var absent []voter
-	var forgetAt time.Time
+	var forgetAt, looked time.Time
 	var seen *protocol.Roster
 	for pause := lookFirst; ; pause = min(2*pause, ForgetEvery) {
 		cycle, roster := s.cfg.Life.State(), s.mesh.Roster()
-		if s.standingNow().lacks != "" && cycle.Has(life.Members) {
+		leaving := cycle.Phase() == life.Leaving
+		mayLook := leaving || time.Since(looked) >= roster.Pause
+		if mayLook && s.standingNow().lacks != "" && cycle.Has(life.Members) {
+			looked = time.Now()
 			absent, forgetAt = s.seekEvidence(roster, d), time.Now().Add(life.ResetAfter)
 		}
 		if len(absent) > 0 && time.Now().After(forgetAt) {
 			s.mesh.Submit(protocol.Forget{Unknown: tombstonesOf(absent)})
 			absent = nil
 		}
-		leaving := cycle.Phase() == life.Leaving
-		if st := s.standingNow(); st.lacks == "" && (roster != seen || leaving || st.saved.Forced) {
-			seen = roster
+		if st := s.standingNow(); mayLook && st.lacks == "" && (roster != seen || leaving || st.saved.Forced) {
+			seen, looked = roster, time.Now()
 			s.noteVoters(roster, leaving && s.HasMajority())
 		}
 		s.save(&file, log)

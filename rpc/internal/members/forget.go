@@ -50,7 +50,7 @@ func (s *Service) Forget(ctx context.Context, r *starlingv1.ForgetMemberRequest)
 	var ids []peer.ID
 	for _, i := range l.byName {
 		if m := l.Roster.Members[i]; hasEnded(m) && (selected[m.Entry.Name] || selected[m.Entry.ID.String()]) {
-			ids, response.Members = append(ids, m.Entry.ID), append(response.Members, l.Members[i])
+			ids, response.Members = append(ids, m.Entry.ID), append(response.Members, l.Describe(i))
 		}
 	}
 	if err := s.forget(ctx, ids); err != nil {
@@ -117,13 +117,17 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 	var c census
 	var missing []*protocol.Member
 	var next peer.ID
-	var due time.Time
+	var due, looked time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticks.C:
 		}
+		if time.Since(looked) < s.mesh.Roster().Pause {
+			continue
+		}
+		looked = time.Now()
 		if newest, before := s.mesh.Roster(), c; newest != roster {
 			roster = newest
 			c, missing = takeCensus(roster)

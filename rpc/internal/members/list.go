@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -22,33 +23,127 @@ type linkSet map[peer.ID]protocol.LinkID
 // List is one revision of the member list, with the messages that describe the members. It is never changed, so that all calls
 // and watches can share it.
 type List struct {
-	Roster  *protocol.Roster
-	Linked  *linkSet
-	Members []*starlingv1.Member // in the order of Roster.Members
-	Alive   int                  // members that are alive or suspect
+	Roster *protocol.Roster
+	Linked *linkSet
+	Alive  int // members that are alive or suspect
 
-	byName []int // indexes of Roster.Members, sorted by name and ID
+	described []*starlingv1.Member // in the order of Roster.Members; nil for ended members, which are rarely read
+	byName    []int                // indexes of Roster.Members, sorted by name and ID
+	census    func() census
 }
 
-// newList describes the members of a roster. It uses the descriptions of members that have not changed again.
+// newList describes the members of a roster. It only copies what an older list has for members that have not changed.
 func newList(roster *protocol.Roster, linked *linkSet, old *List) *List {
-	l := &List{
-		Roster: roster, Linked: linked, Alive: CountAlive(roster),
-		Members: make([]*starlingv1.Member, len(roster.Members)), byName: make([]int, len(roster.Members)),
+	if old == nil {
+		old = &List{Roster: &protocol.Roster{}, Linked: linked}
 	}
-	for i, m := range roster.Members {
-		l.byName[i] = i
-		_, isLinked := (*linked)[m.Entry.ID]
-		if known := old.Get(m.Entry.ID); known >= 0 && old.Roster.Members[known] == m && old.Members[known].GetLinked() == isLinked {
-			l.Members[i] = old.Members[known]
+	l := &List{Roster: roster, Linked: linked, Alive: old.Alive}
+	l.census = sync.OnceValue(func() census {
+		c, _ := takeCensus(roster)
+		return c
+	})
+	l.described = make([]*starlingv1.Member, 0, len(roster.Members))
+	var added, removed []int // indexes of the new and of the old list
+	next := 0                // of the old list
+	for before, after := range roster.Diff(old.Roster) {
+		i, _ := old.search(cmp.Or(before, after).Entry.ID)
+		l.described = append(l.described, old.described[next:i]...)
+		next = i
+		stays := before != nil && after != nil && before.Entry.Name == after.Entry.Name
+		if before != nil {
+			next++
+			l.Alive -= countIfAlive(before)
+			if !stays {
+				removed = append(removed, i)
+			}
+		}
+		if after != nil {
+			l.Alive += countIfAlive(after)
+			if !stays {
+				added = append(added, len(l.described))
+			}
+			l.described = append(l.described, l.describeIfAlive(after))
+		}
+	}
+	l.described = append(l.described, old.described[next:]...)
+	if linked != old.Linked {
+		l.describeAgain(old.Linked)
+		l.describeAgain(linked)
+	}
+	l.sortByName(old.byName, added, removed)
+	return l
+}
+
+func countIfAlive(m *protocol.Member) int {
+	if isAlive(m) {
+		return 1
+	}
+	return 0
+}
+
+// describeAgain replaces the descriptions of some members.
+func (l *List) describeAgain(ids *linkSet) {
+	for id := range *ids {
+		if i := l.Get(id); i >= 0 {
+			l.described[i] = l.describeIfAlive(l.Roster.Members[i])
+		}
+	}
+}
+
+// sortByName derives byName from that of an older list. added and removed are in ascending order.
+func (l *List) sortByName(old, added, removed []int) {
+	if len(added)+len(removed) == 0 {
+		l.byName = old
+		return
+	}
+	moved, to := make([]int, len(old)), 0 // the new index for each old one, or -1
+	for from, skipped := 0, added; from < len(old); from++ {
+		if len(removed) > 0 && removed[0] == from {
+			moved[from], removed = -1, removed[1:]
 			continue
 		}
-		l.Members[i] = newMember(m, m.Entry.ID == roster.Self, isLinked)
+		for len(skipped) > 0 && skipped[0] == to {
+			skipped, to = skipped[1:], to+1
+		}
+		moved[from], to = to, to+1
 	}
-	slices.SortFunc(l.byName, func(a, b int) int {
-		return cmp.Or(cmp.Compare(roster.Members[a].Entry.Name, roster.Members[b].Entry.Name), cmp.Compare(a, b))
-	})
-	return l
+	kept := make([]int, 0, len(old))
+	for _, from := range old {
+		if moved[from] >= 0 {
+			kept = append(kept, moved[from])
+		}
+	}
+	compare := func(a, b int) int {
+		return cmp.Or(cmp.Compare(l.Roster.Members[a].Entry.Name, l.Roster.Members[b].Entry.Name), cmp.Compare(a, b))
+	}
+	slices.SortFunc(added, compare)
+	l.byName = make([]int, 0, len(l.described))
+	for _, i := range added {
+		before, _ := slices.BinarySearchFunc(kept, i, compare)
+		l.byName = append(append(l.byName, kept[:before]...), i)
+		kept = kept[before:]
+	}
+	l.byName = append(l.byName, kept...)
+}
+
+// Describe returns the message for the member with an index of Roster.Members.
+func (l *List) Describe(i int) *starlingv1.Member {
+	if known := l.described[i]; known != nil {
+		return known
+	}
+	return l.describe(l.Roster.Members[i])
+}
+
+func (l *List) describe(m *protocol.Member) *starlingv1.Member {
+	_, isLinked := (*l.Linked)[m.Entry.ID]
+	return newMember(m, m.Entry.ID == l.Roster.Self, isLinked)
+}
+
+func (l *List) describeIfAlive(m *protocol.Member) *starlingv1.Member {
+	if !isAlive(m) {
+		return nil
+	}
+	return l.describe(m)
 }
 
 func newMember(m *protocol.Member, self, linked bool) *starlingv1.Member {
@@ -81,24 +176,27 @@ func CountAlive(roster *protocol.Roster) int {
 
 // Get returns the index of the member with the ID, or -1.
 func (l *List) Get(id peer.ID) int {
-	if l == nil {
-		return -1
-	}
-	i, ok := slices.BinarySearchFunc(l.Roster.Members, id, func(m *protocol.Member, id peer.ID) int { return m.Entry.ID.Compare(id) })
+	i, ok := l.search(id)
 	if !ok {
 		return -1
 	}
 	return i
 }
 
+// search returns the index that a member has or would have.
+func (l *List) search(id peer.ID) (int, bool) {
+	compare := func(m *protocol.Member, id peer.ID) int { return m.Entry.ID.Compare(id) }
+	return slices.BinarySearchFunc(l.Roster.Members, id, compare)
+}
+
 // Selected returns the members that match a selector, sorted by name. Members that are down or left are included only if gone is set.
 //
 // Members that probably never existed are not in the list a minute after they went down.
 func (l *List) Selected(sel *protocol.Selector, gone bool) []*starlingv1.Member {
-	list := make([]*starlingv1.Member, 0, len(l.Members))
+	list := make([]*starlingv1.Member, 0, l.Alive)
 	for _, i := range l.byName {
 		if m := l.Roster.Members[i]; (isAlive(m) || gone && (!m.Doubtful || time.Since(m.Since) < protocol.RecentlyDown)) && l.matches(sel, m) {
-			list = append(list, l.Members[i])
+			list = append(list, l.Describe(i))
 		}
 	}
 	return list

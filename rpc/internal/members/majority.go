@@ -57,23 +57,31 @@ func (s *Service) expectedVoters() int {
 // has one of its addresses: it cannot return, so it must not count against the majority. The same holds for one that never responded.
 // missing has the members that Down counts, in the order of their IDs.
 func takeCensus(roster *protocol.Roster) (c census, missing []*protocol.Member) {
-	used := map[string]bool{} // addresses of alive members
+	var ended []*protocol.Member
 	for _, m := range roster.Members {
 		switch {
-		case !isAlive(m):
-			continue
-		case m.Status == protocol.StatusAlive:
+		case isAlive(m) && m.Status == protocol.StatusAlive:
 			c.Alive++
-		default:
+		case isAlive(m):
 			c.Suspect++
-		}
-		for _, a := range m.Entry.Addrs {
-			used[a] = true
+		case !m.Superseded && !m.Doubtful:
+			ended = append(ended, m)
 		}
 	}
+	if len(ended) == 0 {
+		return c, nil
+	}
+	used := make(map[string]bool, c.Alive+c.Suspect) // addresses of alive members
 	for _, m := range roster.Members {
+		if isAlive(m) {
+			for _, a := range m.Entry.Addrs {
+				used[a] = true
+			}
+		}
+	}
+	for _, m := range ended {
 		switch {
-		case isAlive(m) || m.Superseded || m.Doubtful || slices.ContainsFunc(m.Entry.Addrs, func(a string) bool { return used[a] }):
+		case slices.ContainsFunc(m.Entry.Addrs, func(a string) bool { return used[a] }):
 		case m.Status == protocol.StatusDown:
 			c.Down++
 			missing = append(missing, m)

@@ -19,6 +19,7 @@ func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
 	ticks := time.NewTicker(ForgetEvery) // discovery reports no changes
 	defer ticks.Stop()
 	joined, provisional := time.Now(), false
+	var looked time.Time
 	for provisional || time.Since(joined) < splitShowsIn {
 		select {
 		case <-ctx.Done():
@@ -30,6 +31,10 @@ func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
 		if len(roster.Members) == 1 {
 			joined = time.Now()
 		}
+		if time.Since(looked) < roster.Pause {
+			continue
+		}
+		looked = time.Now()
 		if joinedMinority(roster, joined, d) == provisional {
 			continue
 		}

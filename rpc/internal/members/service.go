@@ -139,13 +139,13 @@ func (s *Service) Age() time.Duration {
 
 // Status returns the fields of the node's status that concern a member list and the majority.
 func (s *Service) Status(l *List) *starlingv1.GetStatusResponse {
-	n, _ := takeCensus(l.Roster)
+	n := l.census()
 	st := &starlingv1.GetStatusResponse{
 		Alive: uint32(n.Alive), Suspect: uint32(n.Suspect), Down: uint32(n.Down), Left: uint32(n.Left),
 		Links: uint32(len(*l.Linked)), Uncounted: uint32(n.Unsettled + n.Waiting),
 	}
 	if self := l.Get(l.Roster.Self); self >= 0 {
-		st.Self = l.Members[self]
+		st.Self = l.Describe(self)
 	}
 	expected := s.expectedVoters()
 	s.mu.Lock()
@@ -166,6 +166,5 @@ func (s *Service) Risk() string {
 	if s.cfg.Listing == nil {
 		return ""
 	}
-	c, _ := takeCensus(s.mesh.Roster())
-	return riskOf(c, s.cfg.Listing(), s.standingNow().fileErr)
+	return riskOf(s.List().census(), s.cfg.Listing(), s.standingNow().fileErr)
 }
