@@ -318,7 +318,11 @@ export class App {
     return this.#connection.sender.send('abcast', method, value, options ?? NO_OPTIONS);
   }
 
-  /** Sends a message to all subscriptions to a topic. There are results only with the option confirm. */
+  /**
+   * Sends a message to all subscriptions to a topic. There are results only with the option confirm.
+   *
+   * Each call waits for a round trip to the local sidecar. To publish many messages, use the option noWait and flush().
+   */
   publish(topic: string, value?: unknown, options?: AbcastOptions): Promise<Results> {
     if (options?.confirm) return this.#confirmed({ topic }, value, options);
     return this.#connection.sender.send('publish', topic, value, options ?? NO_OPTIONS);

@@ -317,6 +317,26 @@ def test_messages_for_topics_in_turn_form_a_batch_for_each(app: App, calls: list
     assert sorted(calls) == [(1, False)] * 8 + [(9, False)] * 8 + [(10, False)] * 92  # the first ones leave at once
 
 
+def test_batches_for_many_topics_stay_full_if_writing_them_takes_long(
+    app: App, calls: list[tuple[int, bool]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    published = 0
+
+    def clock() -> float:
+        return published * 10e-6 + len(calls) * 1e-3
+
+    monkeypatch.setattr(_sending, "GATHER", 0.003)
+    monkeypatch.setattr(_sending, "monotonic", clock)
+    monkeypatch.setattr(_outbox, "time", SimpleNamespace(monotonic=clock))
+    with app, app._engine.lock:  # so it reads no response
+        while published < 5000:
+            app.publish(f"t{published % 100}", b"x", no_wait=True)
+            published += 1
+        sizes = [count for count, _ in calls[8:]]  # the first ones leave at once
+    assert len(sizes) == 200
+    assert min(sizes) >= 20
+
+
 def test_a_message_for_one_of_many_topics_leaves_without_a_response(
     run: Run, app: App, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -93,7 +93,7 @@ class Outbox:
         self.full: set[str] = set()  # the destinations whose lanes have more than LANE_BYTES
         self.waiting = 0  # bytes in the queues of all lanes
         self.confirming: dict[str, int] = {}  # bytes by destination
-        self.sent_at = self.progress = 0.0  # when send() last ran, and when the sidecar last ended a batch
+        self.sent_at = self.progress = 0.0  # when gathering began, and when the sidecar last ended a batch
         self.failure: Error | None = None  # of the first message without a ticket that has failed since take_failure()
         self._failed = 0  # how many have failed
         self._sending = False
@@ -162,16 +162,21 @@ class Outbox:
         return first and Error(first.code, _describe(failed, first), first.executed)
 
     def _distribute(self) -> None:
+        """Count each lane once. For topics in turn, that takes half the time of counting each message."""
         self.size = 0
+        grown: dict[str, tuple[Lane, int]] = {}  # each with the earlier length of its queue
         for route, same in groupby(self.queue[:], itemgetter(1)):
-            run = list(same)
-            if not (lane := self.lanes.get(route.destination)):
-                lane = self.lanes[route.destination] = Lane(route.destination)
-            count, self.ready[lane] = len(run), None
+            if route.destination not in grown:
+                lane = self.lanes.get(route.destination) or Lane(route.destination)
+                self.lanes[route.destination], self.ready[lane] = lane, None
+                grown[route.destination] = lane, len(lane.queue)
+            lane, run = grown[route.destination][0], list(same)
+            count = len(run)
             # No signal handler runs between these two statements, because they call no function.
             lane.queue += run
             del self.queue[:count]
-            self._count(lane, sum(map(len, map(itemgetter(2), run))) + count * route.weight)
+        for lane, earlier in grown.values():
+            self._count(lane, _size(lane.queue[earlier:]))
 
     def _count(self, lane: Lane, size: int) -> None:
         """Note a change of a lane, whose queue has grown by some bytes."""
@@ -355,7 +360,7 @@ def _mixed_run(queue: list[Queued], first: int, equal: int, session: Session) ->
 
 
 def _size(messages: list[Queued]) -> int:
-    return sum(len(data) + route.weight for _, route, data in messages)
+    return sum([len(data) + route.weight for _, route, data in messages])
 
 
 def _describe(failed: int, first: Error) -> str:

@@ -21,6 +21,10 @@ MANY_LANES = 8
 """While this many destinations have messages, one with no_wait for a further destination waits for any response, but at
 most for GATHER. Otherwise messages for many topics in turn would each find their lane idle, and travel alone."""
 
+MANY_FACTOR = 8
+"""With MANY_LANES, a sender that keeps the reader from running gathers this many times the usual time and bytes,
+because they spread over many batches. That about doubles the rate of a loop over 100 topics."""
+
 PATIENCE = 10
 """For how many seconds without a sign of life from the sidecar flush() waits by default."""
 
@@ -51,8 +55,11 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
     destination = route.destination
     if not link or destination in outbox.full or outbox.waiting > QUEUED_BYTES or size > link.session.node.message_max:
         return _send(engine, route, data)
-    idle = destination not in outbox.lanes and len(outbox.lanes) < MANY_LANES
-    if due := idle or outbox.size > WINDOW_BYTES or monotonic() > outbox.sent_at + GATHER:
+    few = len(outbox.lanes) < MANY_LANES
+    idle = few and destination not in outbox.lanes
+    factor = 1 if few else MANY_FACTOR
+    due = idle or outbox.size > factor * WINDOW_BYTES or monotonic() > outbox.sent_at + factor * GATHER
+    if due:
         engine.check_caller()
     outbox.queue.append((None, route, data))
     outbox.size += size + route.weight
@@ -62,6 +69,15 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
     elif not covered:
         engine.push_within(GATHER)
     return due and not idle
+
+
+def resume(engine: Engine) -> None:
+    """Note that a sender continues after it has let the reader run.
+
+    GATHER begins now. Otherwise writing and reading could use it up, and the next message would leave alone. With two
+    topics or with metadata, that gains 15 % of the rate.
+    """
+    engine.outbox.sent_at = monotonic()
 
 
 def send(engine: Engine, kind: str, name: str, value: object, options: Mapping[str, Any]) -> Waiting[Results]:

@@ -12,7 +12,7 @@ from ._base import Base
 from ._calls import Plan
 from ._engine_threads import ThreadEngine, carry_out, iterate
 from ._registry import Item, Registry
-from ._sending import NO_RESULTS, flush, post, send
+from ._sending import NO_RESULTS, flush, post, resume, send
 from ._state_threads import Bucket, Role
 from ._types import Conflicts, Member, MemberChange, Members, Result, Results, Status
 from ._wait import Waiting
@@ -100,7 +100,7 @@ class App(Base):
         """
         step = (post if no_wait else send)(self._ready(), "cast", method, value, options)
         if step:
-            _complete(step)
+            _complete(self._engine, step)
 
     def abcast(
         self, method: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.AbcastOptions]"
@@ -109,19 +109,21 @@ class App(Base):
         confirm. publish() explains no_wait.
         """
         step = (post if no_wait else send)(self._ready(), "abcast", method, value, options)
-        return _complete(step) if step else NO_RESULTS
+        return _complete(self._engine, step) if step else NO_RESULTS
 
     def publish(
         self, topic: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.AbcastOptions]"
     ) -> Results:
         """Send a message to all subscriptions to a topic. There are results only with the option confirm.
 
+        Each call waits for a round trip to the local sidecar. To publish many messages, use no_wait.
+
         With no_wait, it returns before the local sidecar has accepted the message, unless about 1 MiB of messages
         waits. Call flush() after the last one. If the sidecar did not accept a message, the next call with no_wait
         raises the error and sends nothing, or flush() raises it. no_wait has no effect together with confirm.
         """
         step = (post if no_wait else send)(self._ready(), "publish", topic, value, options)
-        return _complete(step) if step else NO_RESULTS
+        return _complete(self._engine, step) if step else NO_RESULTS
 
     def flush(self, timeout: float | None = None) -> None:
         """Wait until the local sidecar has accepted all earlier messages.
@@ -206,9 +208,10 @@ class App(Base):
         self._report(item)
 
 
-def _complete(step: Waiting[Results] | bool) -> Results:
+def _complete(engine: ThreadEngine, step: Waiting[Results] | bool) -> Results:
     """Wait for the sidecar, or only let the reader of the socket run."""
     if not isinstance(step, bool):
         return carry_out(step)
     time.sleep(0)
+    resume(engine)
     return NO_RESULTS

@@ -11,7 +11,7 @@ from ._base import Base
 from ._calls import Plan
 from ._engine_aio import LoopEngine, carry_out, iterate
 from ._registry import Registry
-from ._sending import NO_RESULTS, flush, post, send
+from ._sending import NO_RESULTS, flush, post, resume, send
 from ._state_aio import Bucket, Role
 from ._types import Conflicts, Error, Member, MemberChange, Members, Result, Results, Status
 from ._wait import Waiting
@@ -115,7 +115,7 @@ class App(Base):
         """
         step = (post if no_wait else send)(self._engine, "cast", method, value, options)
         if step:
-            await _complete(step)
+            await _complete(self._engine, step)
 
     async def abcast(
         self, method: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.AbcastOptions]"
@@ -124,19 +124,21 @@ class App(Base):
         confirm. publish() explains no_wait.
         """
         step = (post if no_wait else send)(self._engine, "abcast", method, value, options)
-        return await _complete(step) if step else NO_RESULTS
+        return await _complete(self._engine, step) if step else NO_RESULTS
 
     async def publish(
         self, topic: str, value: object = None, *, no_wait: bool = False, **options: "Unpack[_calls.AbcastOptions]"
     ) -> Results:
         """Send a message to all subscriptions to a topic. There are results only with the option confirm.
 
+        Each call waits for a round trip to the local sidecar. To publish many messages, use no_wait.
+
         With no_wait, it returns before the local sidecar has accepted the message, unless about 1 MiB of messages
         waits. Call flush() after the last one. If the sidecar did not accept a message, the next call with no_wait
         raises the error and sends nothing, or flush() raises it. no_wait has no effect together with confirm.
         """
         step = (post if no_wait else send)(self._engine, "publish", topic, value, options)
-        return await _complete(step) if step else NO_RESULTS
+        return await _complete(self._engine, step) if step else NO_RESULTS
 
     async def flush(self, timeout: float | None = None) -> None:
         """Wait until the local sidecar has accepted all earlier messages.
@@ -214,9 +216,10 @@ class App(Base):
         return LoopEngine(registry)
 
 
-async def _complete(step: Waiting[Results] | bool) -> Results:
+async def _complete(engine: LoopEngine, step: Waiting[Results] | bool) -> Results:
     """Wait for the sidecar, or only let the reader of the socket run."""
     if not isinstance(step, bool):
         return await carry_out(step)
     await asyncio.sleep(0)
+    resume(engine)
     return NO_RESULTS

@@ -62,6 +62,7 @@ def test_the_handler_of_a_program_runs_once_and_the_layer_still_works(starling: 
     code = f"""
         import signal
         from channels.layers import get_channel_layer
+        from starlingmesh.channels import _sigterm
 
         async def main():
             loop, signals, previous = asyncio.get_running_loop(), asyncio.Queue(), None
@@ -75,6 +76,8 @@ def test_the_handler_of_a_program_runs_once_and_the_layer_still_works(starling: 
             await layer.new_channel()
             os.kill(os.getpid(), signal.SIGTERM)
             await signals.get()
+            if previous:  # its handover still runs, and would warn about the message; a second one ends after it
+                await asyncio.gather(*(asyncio.wrap_future(leaver.leave()) for leaver in _sigterm.leavers))
             await layer.send("jobs", {{"type": "test"}})
             print(await layer.receive("jobs"))
             await layer.close()
