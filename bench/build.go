@@ -13,6 +13,7 @@ import (
 // A builder builds the binaries into bin/bench, where Go finds them up to date in the next run. It runs each command once.
 type builder struct {
 	dir   string
+	own   string   // the source tree of this program
 	trees []string // absolute paths
 	done  map[string]outcome
 }
@@ -34,19 +35,22 @@ func newBuilder(trees []string) (*builder, error) {
 		}
 		b.trees = append(b.trees, path)
 	}
-	var err error
-	if b.dir, err = filepath.Abs("../bin/bench"); err != nil {
+	own, err := filepath.Abs("..")
+	if err != nil {
 		return nil, err
 	}
+	b.own, b.dir = own, filepath.Join(own, "bin", "bench")
 	return b, os.MkdirAll(b.dir, 0o755)
 }
 
 // prepare builds what a cluster needs for a workload, and sets its paths and its version.
 func (b *builder) prepare(ctx context.Context, w workload, c *cluster) (err error) {
 	c.tree = b.trees[c.treeIndex]
-	if w.guest != nil && w.guest.install != nil {
-		if _, err := b.run(ctx, c.tree, w.guest.install...); err != nil {
-			return err
+	if w.language != nil {
+		for _, tree := range []string{b.own, c.tree} {
+			if _, err := b.run(ctx, tree, w.language.install...); err != nil {
+				return err
+			}
 		}
 	}
 	switch c.app = filepath.Join(b.dir, c.program); {

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/bench/load"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -31,7 +32,8 @@ type cluster struct {
 	hosts []string
 	nodes []node
 	apps  []*application
-	guest *application
+	guest *application // a further application on the first node
+	env   []string     // of the applications
 	views *views
 
 	round      int
@@ -59,7 +61,7 @@ func (c *cluster) file(i int, suffix string) string {
 
 // startApp starts the application of the next node.
 func (c *cluster) startApp(command ...string) error {
-	app, err := c.lab.startApplication(c.file(len(c.apps), ".app.log"), command)
+	app, err := c.lab.startApplication(c.file(len(c.apps), ".app.log"), c.env, command)
 	if err == nil {
 		c.apps = append(c.apps, app)
 	}
@@ -75,16 +77,35 @@ func (c *cluster) begin(l *lab, w workload, size int) (err error) {
 	if err := c.ready(c); err != nil {
 		return err
 	}
-	if subscribers := c.apps; w.topic != "" {
-		if w.topic == topicOfOne {
-			subscribers = c.lastApp()
+	if w.language != nil {
+		if err := c.replaceApps(w.language); err != nil {
+			return err
 		}
-		_, err = doAll(subscribers, "subscribe", w.topic)
 	}
-	if w.guest != nil && err == nil {
-		c.guest, err = l.startApplication(c.file(0, ".guest.log"), w.guest.command(c))
+	if w.guest {
+		command := []string{c.app, "app", c.nodes[0].address, load.Guest}
+		c.guest, err = l.startApplication(c.file(0, ".guest.log"), c.env, command)
+		if err != nil {
+			return err
+		}
+	}
+	subscribers := c.apps
+	if w.topics == topicOfOne {
+		subscribers = c.lastApp()
+	}
+	if w.topics != "" {
+		_, err = doAll(subscribers, "subscribe", w.topics)
 	}
 	return err
+}
+
+// replaceApps starts applications in another language, after those in Go have shown that the nodes are connected.
+func (c *cluster) replaceApps(l *language) error {
+	for _, a := range c.apps {
+		a.kill()
+	}
+	c.apps = nil
+	return c.startApps(func(i int) []string { return l.command(c.tree, c.program, c.nodes[i].address) })
 }
 
 // processes returns the sidecars or servers, and the applications.
@@ -193,7 +214,11 @@ func (c *cluster) profile(w workload, dir string) error {
 	path := func(kind string, i int) string {
 		return filepath.Join(dir, fmt.Sprintf("%s-%s-%d.pprof", w.name, kind, i))
 	}
-	for i, a := range c.apps {
+	apps := c.apps
+	if w.language != nil {
+		apps = nil // only those in Go write a profile
+	}
+	for i, a := range apps {
 		if _, err := a.do("profile", path("app", i)); err != nil {
 			return err
 		}
@@ -207,7 +232,7 @@ func (c *cluster) profile(w workload, dir string) error {
 	}
 	_, err = w.measure(c, during)
 	wg.Wait()
-	_, err2 := doAll(c.apps, "profile")
+	_, err2 := doAll(apps, "profile")
 	return cmp.Or(err, err2, cmp.Or(failed...))
 }
 

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"cmp"
-	_ "embed"
+	"embed"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,26 +12,29 @@ import (
 	"text/template"
 )
 
-const docs = "../docs"
+// Paths of the source tree, and of the files in it that -report writes.
+const (
+	root        = ".."
+	resultsFile = "docs/figures/benchmarks.json"
+	plotFile    = "docs/figures/benchmarks.svg"
+	pageFile    = "docs/benchmarks.md"
+	readmeFile  = "README.md"
+)
 
-//go:embed benchmarks.md.tmpl
-var pageText string
+// The generated part of the README lies between these lines.
+const (
+	tableBegins = "<!-- `make bench BENCHFLAGS=-report` writes the following part from bench/readme.md.tmpl. -->\n"
+	tableEnds   = "<!-- The generated part ends here. -->\n"
+)
 
-// A page has the published results, in the order of the workloads. Its exported methods are for the template.
+//go:embed *.tmpl
+var templates embed.FS
+
+// A page has the results of one run, in the order of the workloads. Its exported methods are for the templates.
 type page []*Result
 
-// publish adds results to those in figures/benchmarks.json, and writes benchmarks.md and its figure from all of them.
-func publish(docs string, fresh ...*Result) error {
-	path := filepath.Join(docs, "figures", "benchmarks.json")
-	var p page
-	stored, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(stored, &p)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read %s: %w", path, err)
-	}
-	p = p.with(fresh)
+// publish replaces the stored run, and writes the pages from the new one.
+func publish(root string, p page) error {
 	var lines []string
 	for _, r := range p {
 		line, err := json.Marshal(r)
@@ -42,49 +43,138 @@ func publish(docs string, fresh ...*Result) error {
 		}
 		lines = append(lines, string(line))
 	}
+	if err := writeFile(root, resultsFile, "[\n"+strings.Join(lines, ",\n")+"\n]\n"); err != nil {
+		return err
+	}
+	return publishAgain(root)
+}
+
+// publishAgain writes the page, its figure and the table of the README from the stored run.
+func publishAgain(root string) error {
+	stored, err := os.ReadFile(filepath.Join(root, resultsFile))
+	if err != nil {
+		return err
+	}
+	var p page
+	if err := json.Unmarshal(stored, &p); err != nil {
+		return fmt.Errorf("read %s: %w", resultsFile, err)
+	}
+	if len(p) == 0 {
+		return fmt.Errorf("%s has no results", resultsFile)
+	}
+	text, err := p.fill("benchmarks.md.tmpl")
+	if err != nil {
+		return err
+	}
+	return errors.Join(writeFile(root, pageFile, text), writeFile(root, plotFile, p.plot()), p.updateReadme(root))
+}
+
+func (p page) updateReadme(root string) error {
+	readme, err := os.ReadFile(filepath.Join(root, readmeFile))
+	if err != nil {
+		return err
+	}
+	before, rest, _ := strings.Cut(string(readme), tableBegins)
+	_, after, found := strings.Cut(rest, tableEnds)
+	if !found {
+		return fmt.Errorf("%s lacks one of these lines:\n%s%s", readmeFile, tableBegins, tableEnds)
+	}
+	table, err := p.fill("readme.md.tmpl")
+	if err != nil {
+		return err
+	}
+	return writeFile(root, readmeFile, before+tableBegins+table+tableEnds+after)
+}
+
+func (p page) fill(name string) (string, error) {
 	var text strings.Builder
-	if err := template.Must(template.New("").Parse(pageText)).Execute(&text, p); err != nil {
-		return fmt.Errorf("write the page: %w", err)
+	if err := template.Must(template.ParseFS(templates, name)).Execute(&text, p); err != nil {
+		return "", fmt.Errorf("write a page: %w", err)
 	}
-	return errors.Join(
-		os.WriteFile(path, []byte("[\n"+strings.Join(lines, ",\n")+"\n]\n"), 0o644),
-		os.WriteFile(filepath.Join(docs, "benchmarks.md"), []byte(text.String()), 0o644),
-		os.WriteFile(filepath.Join(docs, "figures", "benchmarks.svg"), []byte(p.plot()), 0o644))
+	return text.String(), nil
 }
 
-// with returns the page with the fresh results in the place of older ones, and without the results of workloads that no longer exist.
-func (p page) with(fresh []*Result) (merged page) {
-	for _, w := range workloads {
-		from := len(merged)
-		for _, r := range slices.Concat(fresh, p) {
-			if r.Workload == w.name && !slices.ContainsFunc(merged[from:], func(have *Result) bool { return have.Nodes == r.Nodes }) {
-				merged = append(merged, r)
-			}
-		}
-		slices.SortFunc(merged[from:], func(a, b *Result) int { return cmp.Compare(a.Nodes, b.Nodes) })
-	}
-	return merged
+func writeFile(root, name, text string) error {
+	return os.WriteFile(filepath.Join(root, name), []byte(text), 0o644)
 }
 
-// About names the machines, the versions and the load of all runs on the page.
+// Cores returns the first words of the description of the machine, such as "2 cores".
+func (p page) Cores() string {
+	cores, _, _ := strings.Cut(p[0].Machine, ",")
+	return cores
+}
+
+// About names the machine, the versions, the number of rounds, and what else used the machine.
 func (p page) About() string {
-	var machines, versions, loads []string
+	var versions []string
 	var others []float64
-	add := func(list *[]string, word string) {
-		if !slices.Contains(*list, word) {
-			*list = append(*list, word)
-		}
-	}
+	rounds := 0
 	for _, r := range p {
-		add(&machines, r.Machine)
-		add(&loads, r.Load)
 		for _, s := range r.Series {
-			add(&versions, s.Version)
+			if !slices.Contains(versions, s.Version) {
+				versions = append(versions, s.Version)
+			}
+			rounds = max(rounds, len(s.Values))
 		}
 		others = append(others, r.Others)
 	}
-	return fmt.Sprintf("Machine: %s. Versions: %s. Load average at the start: %s. Between the workloads, other processes used %.0f %% of the CPU time (median), at most %.0f %%.",
-		strings.Join(machines, "; "), strings.Join(versions, ", "), strings.Join(loads, ", "), quantile(others, 0.5), slices.Max(others))
+	return fmt.Sprintf("Machine: %s. Versions: %s. Rounds of a workload: up to %d. Load average at the start: %s. "+
+		"Between the workloads, other processes used %.0f %% of the CPU time (median), at most %.0f %%.",
+		p[0].Machine, strings.Join(versions, ", "), rounds, p[0].Load, quantile(others, 0.5), slices.Max(others))
+}
+
+// Failures returns a list item for each workload in which a system has failed.
+func (p page) Failures() string {
+	var b strings.Builder
+	for _, r := range p {
+		if w, _ := findWorkload(r.Workload); len(r.Failed) > 0 {
+			fmt.Fprintf(&b, "* %s: %s\n", w.about, strings.Join(r.Failed, ", "))
+		}
+	}
+	return b.String()
+}
+
+// Headline returns the cells of the README for a workload: the figures of Starling and of the first other system, and
+// which one is faster.
+func (p page) Headline(name string) (string, error) {
+	w, ok := findWorkload(name)
+	if !ok {
+		return "", fmt.Errorf("there is no workload %s", name)
+	}
+	rival := w.systems[1].name
+	i := slices.IndexFunc(p, func(r *Result) bool { return r.Workload == name })
+	if i < 0 || len(p[i].others()) == 0 || p[i].Series[1].System != rival {
+		return "- | - | the measurement has failed", nil
+	}
+	ours, other := p[i].Series[0], p[i].Series[1]
+	return fmt.Sprintf("%s | %s: %s | %s", w.value(ours), rival, w.value(other), verdict(w.speed(ours, other))), nil
+}
+
+func (w workload) value(s *Series) string {
+	text := figure(s.median()) + " " + w.unit
+	if s.Lost > 0 {
+		text += fmt.Sprintf(", %d lost", s.Lost)
+	}
+	return text
+}
+
+// speed returns how many times as fast as the other system Starling is.
+func (w workload) speed(ours, other *Series) float64 {
+	if w.unit == milliseconds {
+		return 1 / ours.to(other).median
+	}
+	return ours.to(other).median
+}
+
+func verdict(speed float64) string {
+	const noise = 1.05
+	switch {
+	case speed >= noise:
+		return fmt.Sprintf("%.1f × faster", speed)
+	case 1/speed >= noise:
+		return fmt.Sprintf("%.1f × slower", 1/speed)
+	}
+	return "about as fast"
 }
 
 // Comparison returns the rows of the workloads with this unit: one for each system that Starling is compared with.
@@ -92,11 +182,11 @@ func (p page) Comparison(unit string) string {
 	var b strings.Builder
 	for _, r := range p {
 		w, _ := findWorkload(r.Workload)
-		for _, other := range r.Series[1:] {
+		for _, other := range r.others() {
 			if s := r.Series[0]; w.unit == unit {
 				cpu := figure(s.cpu()) + " / " + figure(other.cpu())
-				if w.shaped {
-					cpu = "-" // most of it belongs to the bulk transfer
+				if w.mixed {
+					cpu = "-"
 				}
 				fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | **%s** | %s | %d / %d |\n", w.about, r.Nodes, other.System,
 					figure(s.median()), figure(other.median()), figure(s.to(other).median), cpu, s.Lost, other.Lost)
@@ -110,11 +200,14 @@ func (p page) Comparison(unit string) string {
 func (p page) Facts() string {
 	var b strings.Builder
 	for _, r := range p {
+		if len(r.Series) == 0 {
+			continue
+		}
 		w, _ := findWorkload(r.Workload)
 		about := fmt.Sprintf("%s | %d", w.about, r.Nodes)
 		for i, f := range r.Series[0].factsOf(w) {
 			var others []string
-			for _, s := range r.Series[1:] {
+			for _, s := range r.others() {
 				others = append(others, s.System+": "+figure(s.factsOf(w)[i].Value))
 			}
 			fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", about, f.Name, figure(f.Value), strings.Join(others, "; "))

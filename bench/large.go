@@ -76,11 +76,18 @@ func (v *views) await(began time.Time) (time.Duration, error) {
 	return 0, fmt.Errorf("the member lists are not correct after %v", orderLimit)
 }
 
+// startLimit is the maximum time to start all sidecars. On an overloaded machine, each one takes longer than the last.
+const startLimit = 90 * time.Second
+
 // startWatched starts sidecars one after another, and watches the member list of each from its start.
 func startWatched(c *cluster) error {
 	c.views = newViews(len(c.nodes))
 	key, err := c.key()
+	began := time.Now()
 	for i := 0; i < len(c.nodes) && err == nil; i++ {
+		if time.Since(began) > startLimit {
+			return fmt.Errorf("only %d sidecars have started within %v; the machine is too slow or too busy", i, startLimit)
+		}
 		c.views.started = time.Now()
 		if err = c.startSidecar(i, key, ""); err == nil {
 			c.nodes[i].metrics = "" // a scrape would add to the memory of an idle sidecar

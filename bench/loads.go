@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -17,6 +18,15 @@ type sample struct {
 	lost       int     // calls without all replies, or deliveries that are missing
 	p99        float64 // of the times whose median is the figure, if there are any
 	facts      []Fact
+}
+
+// finite reports whether all values are numbers. A division by zero in a measurement yields none.
+func (s sample) finite() bool {
+	sum := s.figure
+	for _, f := range s.facts {
+		sum += f.Value
+	}
+	return !math.IsNaN(sum) && !math.IsInf(sum, 0)
 }
 
 // A target returns the target of a call, and the number of replies.
@@ -111,18 +121,17 @@ func deliveryRate(began time.Time, messages int, received []load.Result) (sample
 	return s, nil
 }
 
-func toAll(size int) measurement {
+// toAll sends from the first node to topics that all nodes subscribe to.
+func toAll(order, topics string, size int) measurement {
 	return func(c *cluster, during time.Duration) (sample, error) {
-		return burst{c.apps[:1], c.apps, "publish", load.All, size, nil}.send(c, during)
+		return burst{c.apps[:1], c.apps, order, topics, size, nil}.send(c, during)
 	}
 }
 
-func toSubscriber(c *cluster, during time.Duration) (sample, error) {
-	return burst{c.apps[:1], c.lastApp(), "publish", topicOfOne, small, nil}.send(c, during)
-}
+func oneTopic(size int) measurement { return toAll("publish", load.All, size) }
 
-func fromGuest(c *cluster, during time.Duration) (sample, error) {
-	return burst{[]*application{c.guest}, c.lastApp(), "publish", topicOfOne, small, nil}.send(c, during)
+func toSubscriber(c *cluster, during time.Duration) (sample, error) {
+	return burst{c.apps[:1], c.lastApp(), "publish", topicOfOne, typical, nil}.send(c, during)
 }
 
 func casts(c *cluster, during time.Duration) (sample, error) {
@@ -148,7 +157,9 @@ func copies(c *cluster, during time.Duration) (sample, error) {
 func memoryAfterBursts(c *cluster, during time.Duration) (sample, error) {
 	const rest = 10 * time.Second
 	var sum sample
-	for _, m := range []measurement{callRate(call, 1, mib), callRate(multicall, 1, mib), toAll(mib), toAll(kib), casts, allPublish, toAll(small)} {
+	for _, m := range []measurement{
+		callRate(call, 1, mib), callRate(multicall, 1, mib), oneTopic(mib), oneTopic(kib), casts, allPublish, oneTopic(small),
+	} {
 		s, err := m(c, during)
 		if err != nil {
 			return sum, err
@@ -163,32 +174,71 @@ func memoryAfterBursts(c *cluster, during time.Duration) (sample, error) {
 }
 
 func singleMessages(c *cluster, during time.Duration) (sample, error) {
-	s, _, err := c.put(during, 5*time.Millisecond)
+	s, _, err := c.put(during, 5*time.Millisecond, typical)
 	return s, err
 }
 
-// besideSlow measures single messages or writes while their publisher also sends 2 MiB per second to a subscriber
-// that takes 100 KiB. Before that, it measures them alone.
+// steady publishes 10,000 messages per second. Its figure is the p99 of the time until all nodes have a message.
+func steady(c *cluster, during time.Duration) (sample, error) {
+	const rate = 10_000
+	c.runs++
+	sent, err := c.apps[0].do("steady", timedRooms, c.runs, max(1, int(rate*during.Seconds())), rate)
+	if err != nil {
+		return sample{}, err
+	}
+	received, err := doAll(c.apps, "arrived", c.runs)
+	s := arrivalTime(sent.Times, received)
+	// A system that falls behind delivers the last messages much later than a typical one.
+	end := arrivalTimeFrom(len(sent.Times)*9/10, sent.Times, received)
+	s.facts = []Fact{{"median, ms", s.figure}, {"median of the last tenth, ms", end.figure}}
+	s.figure = s.p99
+	return s, err
+}
+
+// A slow subscriber takes 100 KiB per second, and its topic gets 2 MiB.
+const (
+	slowRate   = 100 * kib
+	floodSize  = 8 * kib
+	floodPause = 4 * time.Millisecond
+)
+
+// besideSlow measures single messages or writes while their publisher also floods a topic with a slow subscriber.
+// Before that, it measures them alone.
 func besideSlow(c *cluster, during time.Duration) (sample, error) {
 	const pause, fillTime = 5 * time.Millisecond, 2 * time.Second
-	if c.runs == 0 {
-		if _, err := c.apps[0].do("slow", 100*kib); err != nil {
-			return sample{}, err
-		}
-	}
-	publisher := c.lastApp()[0]
-	alone, _, err := c.put(during, pause)
-	_, err2 := publisher.do("flood", 4)
+	alone, _, err := c.put(during, pause, typical)
+	_, err2 := c.apps[0].do("slow", load.Slow, slowRate)
+	_, err3 := c.lastApp()[0].do("flood", floodSize, floodPause.Milliseconds())
 	time.Sleep(fillTime)
-	s, _, err3 := c.put(during, pause)
-	_, err4 := publisher.do("flood", 0)
-	s.figure, s.facts = s.p99, []Fact{{"without the flood, ms", alone.p99}}
-	return s, errors.Join(err, err2, err3, err4)
+	s, _, err4 := c.put(during, pause, typical)
+	_, err5 := doAll(c.apps, "stop")
+	return withAndWithout(s, alone), cmp.Or(err, err2, err3, err4, err5)
+}
+
+// besideSkipping measures the healthy subscribers of a topic that also has a slow one. Before that, it measures them
+// alone.
+func besideSkipping(c *cluster, during time.Duration) (sample, error) {
+	const fillTime = 800 * time.Millisecond // for 50 MiB, which is more than the queues of a subscriber hold
+	alone, _, err := c.put(during, floodPause, floodSize)
+	_, err2 := c.guest.do("slow", load.Timed, slowRate)
+	_, _, err3 := c.put(fillTime, time.Millisecond, 64*kib)
+	s, _, err4 := c.put(during, floodPause, floodSize)
+	_, err5 := c.guest.do("stop")
+	return withAndWithout(s, alone), cmp.Or(err, err2, err3, err4, err5)
+}
+
+func withAndWithout(with, without sample) sample {
+	return sample{
+		figure:     with.p99,
+		operations: with.operations + without.operations,
+		lost:       with.lost + without.lost,
+		facts:      []Fact{{"without the slow subscriber, ms", without.p99}},
+	}
 }
 
 // writes puts entries with pauses, so that the system has no other work, and then reads one of them again and again.
 func writes(c *cluster, during time.Duration) (sample, error) {
-	s, acknowledged, err := c.put(during, 50*time.Millisecond)
+	s, acknowledged, err := c.put(during, 50*time.Millisecond, small)
 	if err != nil {
 		return s, err
 	}
@@ -198,9 +248,9 @@ func writes(c *cluster, during time.Duration) (sample, error) {
 }
 
 // put writes entries or single messages at the last node. It also returns the median time until the system acknowledged one.
-func (c *cluster) put(during, pause time.Duration) (s sample, acknowledged float64, err error) {
+func (c *cluster) put(during, pause time.Duration, size int) (s sample, acknowledged float64, err error) {
 	c.runs++
-	sent, err := c.lastApp()[0].do("put", c.runs, max(1, int(during/pause)), pause.Milliseconds())
+	sent, err := c.lastApp()[0].do("put", c.runs, max(1, int(during/pause)), size, pause.Milliseconds())
 	if err != nil {
 		return s, 0, err
 	}
@@ -210,13 +260,18 @@ func (c *cluster) put(during, pause time.Duration) (s sample, acknowledged float
 
 // arrivalTime returns the median time until the last receiver has a message. A missing delivery counts with the time load.Quiet.
 func arrivalTime(sent []int64, received []load.Result) sample {
-	s := sample{operations: len(sent)}
+	return arrivalTimeFrom(0, sent, received)
+}
+
+// arrivalTimeFrom ignores the messages before the one with the number first.
+func arrivalTimeFrom(first int, sent []int64, received []load.Result) sample {
+	s := sample{operations: len(sent) - first}
 	var times []float64
-	for i, began := range sent {
+	for i := first; i < len(sent); i++ {
 		var took time.Duration
 		for _, r := range received {
 			if i < len(r.Times) && r.Times[i] != 0 {
-				took = max(took, time.Duration(r.Times[i]-began))
+				took = max(took, time.Duration(r.Times[i]-sent[i]))
 			} else {
 				took = max(took, load.Quiet)
 				s.lost++

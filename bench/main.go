@@ -42,19 +42,23 @@ func main() {
 func parse(args []string) (options, error) {
 	var o options
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	about := []string{"what to measure (default: all; none with -report only writes the page again)"}
+	about := []string{"what to measure (default: all without a *; none with -report only writes the pages)"}
 	for _, w := range workloads {
-		about = append(about, fmt.Sprintf("  %-15s %s; nodes: %v", w.name, w.about, w.sizes))
+		mark := "*"
+		if slices.ContainsFunc(published, w.is) {
+			mark = " "
+		}
+		about = append(about, fmt.Sprintf("%s %-18s %s; nodes: %v", mark, w.name, w.about, w.nodes()))
 	}
 	names := f.String("workloads", "", strings.Join(about, "\n"))
 	sizes := f.String("n", "", "numbers of nodes, instead of those of each workload")
 	trees := f.String("starling", "..", "source `directories` of Starling; the first is compared with the others, for example ..,/tmp/release")
 	systems := f.String("systems", strings.Join(products, ","), "systems to compare with Starling")
-	f.IntVar(&o.rounds, "rounds", 0, "number of rounds after the warm-up; each has one measurement of each system (default: 9 for most workloads)")
+	f.IntVar(&o.rounds, "rounds", 0, "rounds after the warm-up; each measures each system once (default: 3 to 9)")
 	f.DurationVar(&o.cell, "cell", 0, "duration of one measurement (default: 250ms for most workloads)")
 	f.IntVar(&o.budget, "budget", 0, "memory budget of a sidecar in `MiB`, as the chart sets it (128); a workload fails if a sidecar needs more")
 	f.StringVar(&o.profile, "profile", "", "after the rounds, write CPU profiles of Starling's sidecars and applications to this `directory`")
-	f.BoolVar(&o.report, "report", false, "update docs/benchmarks.md and its figure after each workload; the other workloads keep their results")
+	f.BoolVar(&o.report, "report", false, "after a whole run, write docs/benchmarks.md, its figure and the README's table")
 	f.BoolVar(&o.build, "build", false, "only build and install what the workloads need")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directories with configurations and logs")
 	if err := f.Parse(args); err != nil {
@@ -68,7 +72,7 @@ func parse(args []string) (options, error) {
 		o.sizes = append(o.sizes, n)
 	}
 	if *names == "" {
-		o.workloads = workloads
+		o.workloads = published
 	}
 	for _, name := range list(*names) {
 		if w, ok := findWorkload(name); ok {
@@ -86,10 +90,18 @@ func parse(args []string) (options, error) {
 	if len(o.trees) == 0 || o.rounds < 0 || o.cell < 0 || o.budget < 0 || f.NArg() > 0 {
 		return o, errors.New("want at least one source directory, no negative numbers and no other arguments")
 	}
-	if o.report && (len(o.trees) > 1 || o.budget > 0 || o.cell > 0) {
-		return o, errors.New("-report describes one source directory with the default configuration and durations; remove -starling, -budget and -cell")
+	if o.report && o.partial(*names) {
+		return o, errors.New("-report publishes one whole run of this source tree with the default settings; " +
+			"remove -workloads, -n, -systems, -starling, -budget and -cell")
 	}
 	return o, nil
+}
+
+// partial reports whether the options measure less than the published run, or something else.
+func (o options) partial(workloadNames string) bool {
+	omitted := func(product string) bool { return !slices.Contains(o.systems, product) }
+	fewer := workloadNames != "" && workloadNames != "none" || len(o.sizes) > 0 || slices.ContainsFunc(products, omitted)
+	return fewer || !slices.Equal(o.trees, []string{".."}) || o.budget > 0 || o.cell > 0
 }
 
 func list(text string) []string {
@@ -102,38 +114,59 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	if o.report && len(o.workloads) == 0 {
+		return publishAgain(root)
+	}
+	began := time.Now()
 	setting := Setting{Machine: machine(), Load: loadAverage()}
 	say("%s; load average %s", setting.Machine, setting.Load)
 	b, err := newBuilder(o.trees)
 	if err != nil {
 		return err
 	}
-	var failed []error
+	var unbuilt []string
 	for _, w := range o.workloads { // before all measurements, which then find the errors again
 		for _, c := range o.clusters(w, 2) {
-			if err := b.prepare(ctx, w, c); err != nil && o.build {
-				failed = append(failed, err)
+			if err := b.prepare(ctx, w, c); err != nil && !slices.Contains(unbuilt, err.Error()) {
+				unbuilt = append(unbuilt, err.Error())
 			}
 		}
 	}
-	if o.build {
-		return errors.Join(failed...)
+	for _, text := range unbuilt {
+		say("FAILED: %s", text)
 	}
+	if o.build && len(unbuilt) > 0 {
+		return errors.New("not everything could be built")
+	}
+	if o.build {
+		return nil
+	}
+	results, err := measureAll(ctx, o, b, setting)
+	say("the run has taken %v", time.Since(began).Round(time.Second))
+	if o.report && ctx.Err() == nil {
+		err = errors.Join(err, publish(root, results))
+	}
+	return err
+}
+
+// measureAll prints each result when it is complete.
+func measureAll(ctx context.Context, o options, b *builder, setting Setting) (page, error) {
+	var results page
+	var failed []error
 	for _, w := range o.workloads {
 		if len(o.sizes) > 0 {
 			w.sizes = o.sizes
 		}
-		for _, size := range w.sizes {
+		for _, size := range w.nodes() {
 			if ctx.Err() != nil {
-				return ctx.Err()
+				return nil, ctx.Err()
 			}
 			say("%s, %d nodes: %s", w.name, size, w.about)
 			r, err := measure(ctx, o, b, w, size)
-			if r.Setting = setting; len(r.Series) > 0 {
+			r.Setting = setting
+			results = append(results, r)
+			if len(r.Series) > 0 {
 				r.print(os.Stdout, w)
-			}
-			if o.report && (err == nil || len(r.Series) > 1 && r.Series[0].System == starling.name) { // also if only a third system has failed
-				err = errors.Join(err, publish(docs, r))
 			}
 			if err != nil {
 				say("FAILED: %v", err)
@@ -141,10 +174,7 @@ func run(ctx context.Context, args []string) error {
 			}
 		}
 	}
-	if o.report {
-		failed = append(failed, publish(docs))
-	}
-	return errors.Join(failed...)
+	return results, errors.Join(failed...)
 }
 
 // say prints the current step.

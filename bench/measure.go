@@ -15,10 +15,21 @@ const (
 	leftover = 20 * time.Millisecond // after a measurement, for work such as acknowledgments
 )
 
+// A burst can take ten times as long to arrive as to send. To limit the time of a run, a workload has roundsMin rounds,
+// and further ones only within roundsTime.
+const (
+	roundsMin  = 3
+	roundsMax  = 9
+	roundsTime = 4 * time.Second
+)
+
 // clusters returns the clusters for a workload, not yet started: Starling for each source tree, and then the other systems.
 func (o options) clusters(w workload, size int) (all []*cluster) {
 	for i, tree := range o.trees {
 		c := &cluster{system: w.systems[0], label: w.systems[0].name, treeIndex: i, budget: o.budget}
+		if i > 0 && w.firstTreeOnly {
+			break
+		}
 		if i > 0 {
 			c.label += " " + tree
 		}
@@ -33,10 +44,12 @@ func (o options) clusters(w workload, size int) (all []*cluster) {
 }
 
 // measure runs a workload with one number of nodes. A cluster that fails is stopped, and the result has the others.
+// Without the first cluster there is nothing to compare, and the result has no series.
 func measure(ctx context.Context, o options, b *builder, w workload, size int) (*Result, error) {
 	r := &Result{Workload: w.name, Nodes: size, Others: machineUse()}
-	l, err := newLab(w.shaped)
+	l, err := newLab(w.network)
 	if err != nil {
+		r.Failed = []string{"all systems"}
 		return r, err
 	}
 	defer context.AfterFunc(ctx, l.killAll)() // this also ends pending orders
@@ -62,7 +75,10 @@ func measure(ctx context.Context, o options, b *builder, w workload, size int) (
 		if i == 0 && o.profile != "" {
 			step(c, func() error { return c.profile(w, o.profile) })
 		}
-		if failed = append(failed, c.failed); c.failed == nil {
+		if c.failed != nil {
+			failed = append(failed, c.failed)
+			r.Failed = append(r.Failed, c.label)
+		} else if clusters[0].failed == nil {
 			r.Series = append(r.Series, &c.series)
 		}
 	}
@@ -71,38 +87,52 @@ func measure(ctx context.Context, o options, b *builder, w workload, size int) (
 
 // alternate runs the warm-up and the rounds. In each round, the clusters have a new random order.
 func (w workload) alternate(ctx context.Context, o options, clusters []*cluster, step func(*cluster, func() error)) {
-	rounds, cell, warmUps := cmp.Or(o.rounds, w.rounds, defaultRounds), cmp.Or(o.cell, w.cell, defaultCell), 1
+	least, cell, warmUps := cmp.Or(o.rounds, w.rounds, roundsMin), cmp.Or(o.cell, w.cell, defaultCell), 1
+	most := cmp.Or(o.rounds, w.rounds, roundsMax)
 	switch {
 	case w.once:
-		rounds, warmUps = 1, 0
+		least, most, warmUps = 1, 1, 0
 	case w.silence > 0:
-		warmUps = rounds
+		warmUps = most
 	}
-	each := func(rounds int, do func(c *cluster) error) {
-		for round := range rounds {
-			for _, i := range rand.Perm(len(clusters)) {
-				clusters[i].round = round
-				step(clusters[i], func() error { return do(clusters[i]) })
-			}
+	each := func(round int, do func(c *cluster) error) {
+		for _, i := range rand.Perm(len(clusters)) {
+			clusters[i].round = round
+			step(clusters[i], func() error { return do(clusters[i]) })
 		}
 	}
-	each(warmUps, func(c *cluster) error {
-		_, err := w.measure(c, min(cell, time.Second))
-		return err
-	})
-	each(1, func(c *cluster) (err error) {
+	warmUp := w.warmUp
+	if warmUp == nil {
+		warmUp = w.measure
+	}
+	for round := range warmUps {
+		each(round, func(c *cluster) error {
+			_, err := warmUp(c, min(cell, time.Second))
+			return err
+		})
+	}
+	each(0, func(c *cluster) (err error) {
 		c.sentBefore, err = c.metric(bytesSent)
 		return err
 	})
 	pause(ctx, w.silence)
-	each(rounds, func(c *cluster) error {
-		before, err := c.cpu()
-		s, err2 := w.measure(c, cell)
-		time.Sleep(leftover)
-		after, err3 := c.cpu()
-		c.series.add(s, after.sidecars-before.sidecars, after.apps-before.apps)
-		return cmp.Or(err, err2, err3)
-	})
+	began := time.Now()
+	for round := 0; round < least || round < most && time.Since(began) < roundsTime; round++ {
+		each(round, func(c *cluster) error { return c.addRound(w, cell) })
+	}
+}
+
+// addRound makes one measurement, and adds it to the series.
+func (c *cluster) addRound(w workload, cell time.Duration) error {
+	before, err := c.cpu()
+	s, err2 := w.measure(c, cell)
+	time.Sleep(leftover)
+	after, err3 := c.cpu()
+	if err2 == nil && !s.finite() {
+		err2 = fmt.Errorf("the measurement has no valid result: %+v", s)
+	}
+	c.series.add(s, after.sidecars-before.sidecars, after.apps-before.apps)
+	return cmp.Or(err, err2, err3)
 }
 
 // finish adds the traffic and the memory to the results of the rounds.

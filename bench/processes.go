@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -23,11 +24,12 @@ import (
 // when it is killed: the kernel kills a process when the thread that started it ends (prctl(2), PR_SET_PDEATHSIG). Therefore one
 // thread starts all of them and runs until the end.
 type lab struct {
+	network
 	dir      string
 	reserved net.Listener // keeps other runs from using the same addresses
 	prefix   string       // the first two bytes of the addresses
 	networks int          // how many third bytes are in use
-	shaped   bool         // the processes have their own network namespace
+	device   *os.File     // delays the packets; nil without a delay
 	jobs     chan func()
 
 	mu       sync.Mutex // guards children
@@ -35,8 +37,8 @@ type lab struct {
 }
 
 // newLab creates the directory. Its path is short enough for sockets (107 bytes).
-func newLab(shaped bool) (*lab, error) {
-	l := &lab{shaped: shaped, jobs: make(chan func())}
+func newLab(n network) (*lab, error) {
+	l := &lab{network: n, jobs: make(chan func())}
 	var err error
 	for i := 1; i < 255 && l.reserved == nil; i++ {
 		l.prefix = fmt.Sprintf("127.%d", i)
@@ -54,8 +56,8 @@ func newLab(shaped bool) (*lab, error) {
 			job()
 		}
 	}()
-	if shaped {
-		if err := l.onThread(shape); err != nil {
+	if n.isolated() {
+		if err := l.onThread(l.isolate); err != nil {
 			return nil, errors.Join(err, l.close(false))
 		}
 	}
@@ -67,32 +69,6 @@ func (l *lab) onThread(job func() error) error {
 	done := make(chan error)
 	l.jobs <- func() { done <- job() }
 	return <-done
-}
-
-// shape moves the thread, and the processes that it starts, into a new network namespace. There, the connections between nodes share a
-// link of 100 Mbit/s with a queue of 20 ms. The connections of applications to their own NATS server are not limited.
-func shape() error {
-	if err := syscall.Unshare(syscall.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("create a network namespace, which needs root: %w", err)
-	}
-	commands := []string{
-		"ip link set lo up mtu 1500",
-		"tc qdisc add dev lo root handle 1: htb",
-		"tc class add dev lo parent 1: classid 1:1 htb rate 100mbit quantum 1500",
-		"tc qdisc add dev lo parent 1:1 bfifo limit 250000",
-	}
-	for _, port := range []int{starlingPort, natsRoutePort} {
-		for _, end := range []string{"sport", "dport"} {
-			commands = append(commands, fmt.Sprintf("tc filter add dev lo parent 1: protocol ip u32 match ip %s %d 0xffff flowid 1:1", end, port))
-		}
-	}
-	for _, command := range commands {
-		words := strings.Fields(command)
-		if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w %s", command, err, out)
-		}
-	}
-	return nil
 }
 
 // hosts returns addresses that no other system of this run uses.
@@ -110,6 +86,7 @@ func (l *lab) close(keep bool) error {
 	l.killAll()
 	close(l.jobs)
 	_ = l.reserved.Close()
+	_ = l.device.Close() // it returns an error if there is none
 	if keep {
 		say("kept: %s", l.dir)
 		return nil
@@ -146,7 +123,7 @@ func (l *lab) start(path string, cmd *exec.Cmd) (*child, error) {
 	if cmd.Stdout == nil {
 		cmd.Stdout = log
 	}
-	cmd.Env = append(append(os.Environ(), cmd.Env...), "GOMAXPROCS=1") // as in a container with one core
+	cmd.Env = slices.Concat(os.Environ(), []string{"GOMAXPROCS=1"}, cmd.Env) // as in a container with one core
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := l.onThread(cmd.Start); err != nil {
 		return nil, fmt.Errorf("start %s: %w", cmd.Path, err)
@@ -163,11 +140,11 @@ func (l *lab) start(path string, cmd *exec.Cmd) (*child, error) {
 	return c, nil
 }
 
-// listens waits until the process accepts connections on a unix socket. If many processes start at once, they cannot connect to each
+// listens waits until the process accepts connections. If many processes start at once, they cannot connect to each
 // other in time.
-func (c *child) listens(socket string) error {
+func (c *child) listens(kind, address string) error {
 	for c.end.Err() == nil {
-		if conn, err := net.Dial("unix", socket); err == nil {
+		if conn, err := net.Dial(kind, address); err == nil {
 			return conn.Close()
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -190,8 +167,9 @@ type application struct {
 	results *bufio.Scanner
 }
 
-func (l *lab) startApplication(log string, command []string) (*application, error) {
+func (l *lab) startApplication(log string, env, command []string) (*application, error) {
 	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Env = env
 	orders, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, fmt.Errorf("create a pipe: %w", err)
@@ -206,8 +184,13 @@ func (l *lab) startApplication(log string, command []string) (*application, erro
 	if err != nil {
 		return nil, err
 	}
-	return &application{child: c, orders: orders, results: bufio.NewScanner(results)}, nil
+	lines := bufio.NewScanner(results)
+	lines.Buffer(nil, resultMax)
+	return &application{child: c, orders: orders, results: lines}, nil
 }
+
+// resultMax is the maximum size of a result, in bytes. The time of each message needs 20.
+const resultMax = 64 * mib
 
 // orderLimit is the maximum time for one order. Applications limit the time of their calls themselves.
 const orderLimit = 45 * time.Second
@@ -216,7 +199,7 @@ const orderLimit = 45 * time.Second
 func (a *application) do(order string, arguments ...any) (load.Result, error) {
 	limit := orderLimit
 	if order == "ready" {
-		limit *= 3 // 32 NATS servers make thousands of TLS handshakes
+		limit *= 3 // a large cluster starts slowly
 	}
 	late := time.AfterFunc(limit, a.kill)
 	defer late.Stop()

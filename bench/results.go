@@ -11,9 +11,13 @@ type Result struct {
 	Workload string `json:"workload"`
 	Nodes    int    `json:"nodes"`
 	Setting
-	Others float64   `json:"others_percent"` // of the machine's CPU time that was in use before the clusters started
-	Series []*Series `json:"series"`         // the first one is compared with the others
+	Others float64   `json:"others_percent"`   // of the machine's CPU time that was in use before the clusters started
+	Series []*Series `json:"series"`           // the first one is compared with the others
+	Failed []string  `json:"failed,omitempty"` // the systems that have no result
 }
+
+// others returns the series that the first one is compared with.
+func (r *Result) others() []*Series { return r.Series[min(1, len(r.Series)):] }
 
 // A Setting describes the machine at the start of a run.
 type Setting struct {

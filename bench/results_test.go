@@ -93,54 +93,103 @@ func read(t *testing.T, path ...string) string {
 	return string(text)
 }
 
-func emptyDocs(t *testing.T) string {
+// copyOfPages returns a directory with the files that -report writes, as they are in the source tree.
+func copyOfPages(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, "figures"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(resultsFile)), 0o700); err != nil {
 		t.Fatal(err)
+	}
+	for _, name := range []string{resultsFile, plotFile, pageFile, readmeFile} {
+		if err := writeFile(dir, name, read(t, root, name)); err != nil {
+			t.Fatal(err)
+		}
 	}
 	return dir
 }
 
-func TestAPartialRunReplacesOnlyItsRows(t *testing.T) {
-	dir := emptyDocs(t)
-	for _, run := range []struct {
-		workload string
-		nodes    int
-		value    float64
-	}{{"multicall", 10, 1}, {"subscriber", 10, 200}, {"subscriber", 3, 300}, {"subscriber", 10, 400}} {
-		r := &Result{Workload: run.workload, Nodes: run.nodes, Series: []*Series{
-			{System: "Starling", Values: []float64{run.value}, Operations: 10, AppCPU: time.Millisecond},
-			{System: "NATS", Values: []float64{100}, Operations: 10, SidecarCPU: 2 * time.Millisecond, Lost: 7},
-		}}
-		if err := publish(dir, r); err != nil {
-			t.Fatal(err)
+func result(workload string, ours float64, system string, other float64) *Result {
+	return &Result{Workload: workload, Nodes: 10, Setting: Setting{Machine: "7 cores, a model"}, Series: []*Series{
+		{System: "Starling", Values: []float64{ours}, Operations: 10, AppCPU: time.Millisecond},
+		{System: system, Values: []float64{other}, Operations: 10, SidecarCPU: 2 * time.Millisecond},
+	}}
+}
+
+func wantText(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("the text lacks\n%s\nIt is:\n%s", part, text)
 		}
-	}
-	page := read(t, dir, "benchmarks.md")
-	for _, want := range []string{
-		"---|\n| messages to a topic with one subscriber | 3 | NATS | 300 | 100 | **3** | 100 / 200 | 0 / 7 |\n" +
-			"| messages to a topic with one subscriber | 10 | NATS | 400 | 100 | **4** | 100 / 200 | 0 / 7 |\n\n",
-		"---|\n| a multicall | 10 | NATS | 1 | 100 | **0.01** | 100 / 200 | 0 / 7 |\n\n",
-	} {
-		if !strings.Contains(page, want) {
-			t.Errorf("the page lacks\n%s\nIt is:\n%s", want, page)
-		}
-	}
-	if plot := read(t, dir, "figures", "benchmarks.svg"); !strings.Contains(plot, ">100</text>") {
-		t.Errorf("a hundredth of the time is not shown as 100 times the speed:\n%s", plot)
 	}
 }
 
-func TestThePublishedPageIsWrittenFromTheTemplateAndTheResults(t *testing.T) {
-	dir := emptyDocs(t)
-	if err := os.WriteFile(filepath.Join(dir, "figures", "benchmarks.json"), []byte(read(t, docs, "figures", "benchmarks.json")), 0o600); err != nil {
+func TestARunReplacesAllFiguresOfThePages(t *testing.T) {
+	dir := copyOfPages(t)
+	run := page{
+		result("typical", 400, "NATS", 100), result("plain", 99, "Redis", 100),
+		result("multicall", 1, "NATS", 100), result("steady", 6, "NATS", 2),
+	}
+	run[0].Series[1].Lost = 7
+	if err := publish(dir, run); err != nil {
 		t.Fatal(err)
 	}
-	if err := publish(dir); err != nil {
+	text := read(t, dir, pageFile)
+	wantText(t, text, "| 10 | NATS | 400 | 100 | **4** | 100 / 200 | 0 / 7 |\n",
+		"---|\n| a multicall | 10 | NATS | 1 | 100 | **0.01** | 100 / 200 | 0 / 0 |\n")
+	if rows := strings.Count(text, "** | "); rows != len(run) {
+		t.Errorf("the page has %d rows with a ratio, but the run has %d results:\n%s", rows, len(run), text)
+	}
+	wantText(t, read(t, dir, plotFile), ">100</text>") // a hundredth of the time is 100 times the speed
+	wantText(t, read(t, dir, readmeFile), "with 7 cores,", "\n## Documentation\n",
+		"| 400 per second | NATS: 100 per second, 7 lost | 4.0 × faster |",
+		"| 99 per second | Redis: 100 per second | about as fast |",
+		"| 6 ms | NATS: 2 ms | 3.0 × slower |")
+}
+
+func TestAFailureLeavesTheOtherResultsOnThePages(t *testing.T) {
+	dir := copyOfPages(t)
+	run := page{
+		{Workload: "typical", Nodes: 10, Failed: []string{"Starling"}},
+		result("plain", 300, "Redis", 100),
+		result("multicall", 1, "Erlang", 2),
+	}
+	run[2].Failed = []string{"NATS"}
+	if err := publish(dir, run); err != nil {
 		t.Fatal(err)
 	}
-	if read(t, dir, "benchmarks.md") != read(t, docs, "benchmarks.md") {
-		t.Error(`docs/benchmarks.md is out of date; edit bench/benchmarks.md.tmpl and run: make bench BENCHFLAGS="-report -workloads none"`)
+	wantText(t, read(t, dir, pageFile), "each message: Starling\n* a multicall: NATS\n",
+		"| Redis | 300 |", "| Erlang | 1 |")
+	wantText(t, read(t, dir, readmeFile), "3.0 × faster", "each message | - | - | the measurement has failed |",
+		"median | - | - | the measurement has failed |")
+}
+
+func TestOnlyAWholeRunIsPublished(t *testing.T) {
+	for _, partial := range []string{
+		"-workloads typical", "-n 3", "-systems nats", "-starling ..,other", "-starling other", "-budget 128", "-cell 1s",
+	} {
+		if _, err := parse(strings.Fields(partial)); err != nil {
+			t.Errorf("%s is refused without -report: %v", partial, err)
+		}
+		if _, err := parse(strings.Fields("-report " + partial)); err == nil {
+			t.Errorf("-report accepts %s", partial)
+		}
+	}
+	for _, whole := range []string{"-report", "-report -rounds 3", "-report -workloads none"} {
+		if _, err := parse(strings.Fields(whole)); err != nil {
+			t.Errorf("%s: %v", whole, err)
+		}
+	}
+}
+
+func TestThePublishedPagesAreWrittenFromTheTemplatesAndTheResults(t *testing.T) {
+	dir := copyOfPages(t)
+	if err := publishAgain(dir); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{pageFile, plotFile, readmeFile} {
+		if read(t, dir, name) != read(t, root, name) {
+			t.Errorf(`%s is out of date; edit bench/*.tmpl and run: make bench BENCHFLAGS="-report -workloads none"`, name)
+		}
 	}
 }

@@ -21,6 +21,7 @@ type system struct {
 	program string // the directory in apps
 	module  string // the Go module that has the version
 	most    int    // the maximum number of nodes, for a system that would disturb or delay the others; 0: any
+	apiKeys string // further keys in the section api of the sidecars
 	start   func(c *cluster) error
 	ready   func(c *cluster) error
 }
@@ -36,31 +37,59 @@ var (
 	watched       = &system{name: "Starling", program: "starling", start: startWatched, ready: joins}
 	embedded      = &system{name: "Starling", program: "embedded", start: startEmbedded, ready: answers}
 
+	// The applications also compile with releases that have no option for this, so the sidecars select it.
+	skipping = &system{
+		name: "Starling", program: "starling", apiKeys: "slow_subscribers: skip", start: sidecars("app"), ready: answers,
+	}
+
 	httpLoop = &system{name: "parallel HTTP requests", product: "http", program: "starling", start: startLoop, ready: answers}
 	plain    = &system{name: "Starling without HTTP", product: "http", program: "starling", start: sidecars("app"), ready: answers}
-	nats     = &system{name: "NATS", product: "nats", program: "nats", module: natsServer, start: servers("server", "app", 0), ready: answers}
-	natsKV   = &system{name: "NATS KV", product: "nats", program: "nats", module: natsServer, start: servers("store", "state", 3), ready: replicates}
-	redis    = &system{name: "Redis", product: "redis", program: "redis", start: startRedis, ready: func(*cluster) error { return nil }}
 	erlang   = &system{name: "Erlang", product: "erlang", program: "erlang", start: startErlang, ready: answers}
 	serf     = &system{name: "Serf", product: "serf", program: "serf", module: "github.com/hashicorp/serf", most: 10, start: startSerf, ready: answers}
 	dskit    = &system{name: "dskit", product: "dskit", program: "dskit", module: "github.com/grafana/dskit", most: 10, start: startDskit, ready: replicates}
 )
 
-// A guest is a further application on the first node.
-type guest struct {
-	install []string // runs in the source tree
-	command func(c *cluster) []string
+// NATS and Redis are used as most users run them: one server for all nodes.
+var (
+	nats   = natsSystem("NATS", servers("server", "app", 1), answers)
+	natsKV = natsSystem("NATS KV", servers("store", "state", 3), replicates)
+	// With a limited link, a central server would need it twice for each message.
+	natsOnEachNode = natsSystem("NATS on each node", servers("server", "app", 0), answers)
+
+	redis      = &system{name: "Redis", product: "redis", program: "redis", start: startRedis("app"), ready: started}
+	redisState = &system{name: "Redis", product: "redis", program: "redis", start: startRedis("state"), ready: started}
+)
+
+func natsSystem(name string, start, ready func(*cluster) error) *system {
+	return &system{name: name, product: "nats", program: "nats", module: natsServer, start: start, ready: ready}
 }
 
-var (
-	secondApp = &guest{command: func(c *cluster) []string { return []string{c.app, "app", c.nodes[0].address, load.Guest} }}
-	python    = &guest{[]string{"make", "-s", "clients/python/.venv/installed"}, func(c *cluster) []string {
-		return []string{c.tree + "/clients/python/.venv/bin/python", c.tree + "/clients/python/bench/publish.py", c.program, c.nodes[0].address}
-	}}
-	nodeJS = &guest{[]string{"sh", "-c", "make -s clients/node/node_modules/.package-lock.json && npm run --prefix clients/node build"}, func(c *cluster) []string {
-		return []string{"node", c.tree + "/clients/node/dist/bench/publish.js", c.program, c.nodes[0].address}
-	}}
-)
+// A language has an application for Starling and NATS. It is always the one of this source tree, so it knows all
+// orders, but it uses the client library of the tree that is measured.
+type language struct {
+	install []string      // runs in both trees
+	cell    time.Duration // of a measurement, and so of the warm-up
+	command func(tree, program, address string) []string
+}
+
+var python = &language{
+	cell:    500 * time.Millisecond,
+	install: []string{"make", "-s", "clients/python/.venv/installed"},
+	command: func(tree, program, address string) []string {
+		return []string{tree + "/clients/python/.venv/bin/python", "../clients/python/bench/publish.py", program, address}
+	},
+}
+
+var nodeJS = &language{
+	cell: time.Second, // the compiler needs that long to optimize a library
+	install: []string{
+		"sh", "-c", "make -s clients/node/node_modules/.package-lock.json && npm run --prefix clients/node build",
+	},
+	command: func(tree, program, address string) []string {
+		library := tree + "/clients/node/dist/src/index.js"
+		return []string{"node", "../clients/node/dist/bench/publish.js", program, address, library}
+	},
+}
 
 // Each node has its own loopback address, so all use the same ports.
 const (
@@ -70,7 +99,10 @@ const (
 	natsPort      = 4222
 	natsRoutePort = 6222
 	dskitPort     = 7946
+	redisPort     = 6379
 )
+
+func started(*cluster) error { return nil }
 
 // answers waits until a call reaches all nodes.
 func answers(c *cluster) error {
@@ -81,7 +113,7 @@ func answers(c *cluster) error {
 // replicates waits until an entry reaches all nodes.
 func replicates(c *cluster) error {
 	for began := time.Now(); time.Since(began) < orderLimit; {
-		if s, _, err := c.put(0, time.Millisecond); err != nil || s.lost == 0 {
+		if s, _, err := c.put(0, time.Millisecond, small); err != nil || s.lost == 0 {
 			return err
 		}
 	}
@@ -96,17 +128,26 @@ func (c *cluster) key() (string, error) {
 	return strings.TrimSpace(string(key)), err
 }
 
+const configuration = `cluster: bench
+name: %s
+listen: %s
+security: {key: %s}
+api: {socket: %q, %s}
+admin: {socket: %q}
+http: {listen: %q}
+discovery: {sources: [{kind: static, contacts: [%s]}]}
+%s`
+
 // startSidecar starts a sidecar, and waits for its socket. Keys that influence the measurement have their default values.
 func (c *cluster) startSidecar(i int, key, more string) (err error) {
 	n, metrics := &c.nodes[i], withPort(c.hosts, metricsPort)[i]
 	n.address, n.admin, n.metrics = c.file(i, ".sock"), c.file(i, ".admin"), "http://"+metrics+"/metrics"
-	text := fmt.Sprintf("cluster: bench\nname: %s\nlisten: %s\nsecurity: {key: %s}\napi: {socket: %q}\nadmin: {socket: %q}\nhttp: {listen: %q}\n"+
-		"discovery: {sources: [{kind: static, contacts: [%s]}]}\n%s",
-		nodeName(i), withPort(c.hosts, starlingPort)[i], key, n.address, n.admin, metrics, strings.Join(c.contacts(starlingPort), ", "), more)
+	text := fmt.Sprintf(configuration, nodeName(i), withPort(c.hosts, starlingPort)[i], key, n.address, c.apiKeys,
+		n.admin, metrics, strings.Join(c.contacts(starlingPort), ", "), more)
 	if err := os.WriteFile(c.file(i, ".yaml"), []byte(text), 0o600); err != nil {
 		return err
 	}
-	if c.lab.shaped {
+	if c.lab.isolated() {
 		n.metrics = "" // it is in another network namespace
 	}
 	cmd := exec.Command(c.sidecar, "agent", "--config", c.file(i, ".yaml"))
@@ -116,7 +157,7 @@ func (c *cluster) startSidecar(i int, key, more string) (err error) {
 	if n.process, err = c.lab.start(c.file(i, ".log"), cmd); err != nil {
 		return err
 	}
-	return n.process.listens(n.address)
+	return n.process.listens("unix", n.address)
 }
 
 // sidecars returns a function that starts a sidecar and an application with this role on each node.
@@ -149,12 +190,18 @@ func servers(server, role string, count int) func(*cluster) error {
 			ips = append(ips, net.ParseIP(host))
 		}
 		err := errors.Join(os.Mkdir(certificates, 0o700), load.WriteCertificate(certificates, ips))
+		trusted := filepath.Join(certificates, "certificate.pem")
+		c.env = []string{"SSL_CERT_FILE=" + trusted, "NODE_EXTRA_CA_CERTS=" + trusted}
 		clients := withPort(hosts, natsPort)
 		for i := 0; i < len(c.nodes) && err == nil; i++ {
-			c.nodes[i].address = clients[i%len(clients)]
+			c.nodes[i].address = "tls://" + clients[i%len(clients)]
 			if i < len(hosts) {
 				arguments := append([]string{server, certificates, clients[i], strconv.Itoa(i)}, withPort(hosts, natsRoutePort)...)
-				c.nodes[i].process, err = c.lab.start(c.file(i, ".log"), exec.Command(c.app, arguments...))
+				cmd := exec.Command(c.app, arguments...)
+				if count > 0 {
+					cmd.Env = []string{"GOMAXPROCS="} // a central server has a machine of its own
+				}
+				c.nodes[i].process, err = c.lab.start(c.file(i, ".log"), cmd)
 			}
 			err = errors.Join(err, c.startApp(c.app, role, c.nodes[i].address, nodeName(i)))
 		}
@@ -162,18 +209,22 @@ func servers(server, role string, count int) func(*cluster) error {
 	}
 }
 
-// startRedis starts one server, and an application on each node.
-func startRedis(c *cluster) (err error) {
-	socket := c.file(0, ".sock")
-	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--save", "")
-	if c.nodes[0].process, err = c.lab.start(c.file(0, ".log"), server); err != nil {
-		return err
+// startRedis returns a function that starts one server, and an application with this role on each node.
+func startRedis(role string) func(*cluster) error {
+	return func(c *cluster) error {
+		address := withPort(c.hosts, redisPort)[0]
+		cmd := exec.Command("redis-server", "--bind", c.hosts[0], "--port", strconv.Itoa(redisPort), "--save", "")
+		cmd.Dir = c.lab.dir
+		server, err := c.lab.start(c.file(0, ".log"), cmd)
+		if err != nil {
+			return err
+		}
+		c.nodes[0] = node{process: server, address: address}
+		if err := server.listens("tcp", address); err != nil {
+			return err
+		}
+		return c.startApps(func(int) []string { return []string{c.app, role, address} })
 	}
-	err = c.nodes[0].process.listens(socket)
-	for range c.nodes {
-		err = errors.Join(err, c.startApp(c.app, socket))
-	}
-	return err
 }
 
 // startApps starts a system that has one process on each node.

@@ -2,6 +2,8 @@ package main
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/bench/load"
@@ -11,87 +13,201 @@ import (
 type workload struct {
 	name    string
 	about   string
-	unit    string // of the figure that is compared; empty if the workload has only facts
-	sizes   []int
+	unit    string    // of the figure that is compared; empty if the workload has only facts
 	systems []*system // the first one is Starling
 	measure measurement
 
-	rounds  int           // 0: defaultRounds
-	cell    time.Duration // the duration of one measurement; 0: defaultCell
-	topic   string        // all applications subscribe to it; to topicOfOne, only the last one
-	guest   *guest        // a further application on the first node
-	shaped  bool          // the connections between the nodes share 100 Mbit/s
-	silence time.Duration // before the first round; the warm-up is then as long as the rounds
-	once    bool          // one round without a warm-up
+	sizes    []int         // numbers of nodes; nil: defaultSize
+	rounds   int           // 0: from roundsMin to roundsMax
+	cell     time.Duration // the duration of one measurement; 0: defaultCell
+	warmUp   measurement   // nil: the same as in the rounds
+	topics   string        // all applications subscribe to these; to topicOfOne, only the last one
+	language *language     // of the applications; nil: Go
+	guest    bool          // the first node has a further application
+	network  network
+	silence  time.Duration // before the first round; the warm-up is then as long as the rounds
+	once     bool          // one round without a warm-up
+
+	mixed         bool // other traffic needs most of the CPU time, so the page omits it
+	firstTreeOnly bool // the releases that -starling compares with lack the feature
 }
 
 // A measurement loads one cluster for about the given time.
 type measurement func(c *cluster, during time.Duration) (sample, error)
 
 const (
-	defaultRounds = 9
-	closeRounds   = 25 // for ratios that vary by a tenth between rounds
-	defaultCell   = 250 * time.Millisecond
+	defaultSize = 10
+	closeRounds = 25 // for ratios that vary by a tenth between rounds
+	defaultCell = 250 * time.Millisecond
 
 	perSecond    = "per second"
 	milliseconds = "ms"
 
 	topicOfOne = "one"
 	small      = load.Small
+	typical    = load.Typical
 	kib        = 1 << 10
 	mib        = 1 << 20
 )
 
 var (
-	ten      = []int{10}
-	bySize   = []int{3, 10, 32}
-	withNATS = []*system{starling, nats}
+	withNATS   = []*system{starling, nats}
+	withRedis  = []*system{starling, redis}
+	withErlang = []*system{starling, nats, erlang}
+
+	rooms      = topicList("room", 100)
+	timedRooms = topicList(load.Timed, 100)
+	twoTopics  = topicList("pair", 2)
+
+	near = network{roundTrip: 20 * time.Millisecond}
+	far  = network{roundTrip: 80 * time.Millisecond}
 )
 
-// workloads are in the order of the report.
-var workloads = []workload{
-	{name: "sustained", about: "messages to all, for 10 s", unit: perSecond, sizes: bySize, systems: withNATS,
-		topic: load.All, measure: toAll(small), rounds: 2, cell: 10 * time.Second},
-	{name: "publish", about: "messages to all, in bursts", unit: perSecond, sizes: ten, systems: []*system{starling, nats, erlang}, topic: load.All, measure: toAll(small)},
-	{name: "publish-1k", about: "messages of 1 KiB to all", unit: perSecond, sizes: ten, systems: withNATS, topic: load.All, measure: toAll(kib)},
-	{name: "publish-64k", about: "messages of 64 KiB to all", unit: perSecond, sizes: ten, systems: withNATS, topic: load.All, measure: toAll(64 * kib), rounds: closeRounds},
-	{name: "publish-1m", about: "messages of 1 MiB to all", unit: perSecond, sizes: ten, systems: withNATS, topic: load.All, measure: toAll(mib), rounds: 5},
-	{name: "subscriber", about: "messages to a topic with one subscriber", unit: perSecond, sizes: bySize, systems: withNATS, topic: topicOfOne, measure: toSubscriber},
-	{name: "cast", about: "casts to one node", unit: perSecond, sizes: ten, systems: withNATS, measure: casts},
-	{name: "all-publish", about: "messages from all to all", unit: perSecond, sizes: ten, systems: withNATS, topic: load.All, measure: allPublish, rounds: 5},
-	{name: "python", about: "messages from Python to one subscriber", unit: perSecond, sizes: []int{3}, systems: withNATS, topic: topicOfOne, guest: python, measure: fromGuest},
-	{name: "node", about: "messages from Node to one subscriber", unit: perSecond, sizes: []int{3}, systems: withNATS, topic: topicOfOne, guest: nodeJS, measure: fromGuest},
+var (
+	manyTopics = workload{
+		name: "topics", about: "100 topics",
+		unit: perSecond, systems: withNATS, topics: rooms, measure: toAll("publish", rooms, typical),
+	}
+	inTurn = workload{
+		name: "two-topics", about: "two topics in turn, 32 bytes",
+		unit: perSecond, systems: withNATS, topics: twoTopics, measure: toAll("publish", twoTopics, small),
+	}
+	headers = workload{
+		name: "header", about: "one topic, a different header on each message",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: toAll("traced", load.All, typical),
+	}
+)
 
-	{name: "callers", about: "multicalls, 16 callers", unit: perSecond, sizes: ten, systems: []*system{starling, nats, erlang}, measure: callRate(multicall, 16, small)},
-	{name: "callers-one", about: "calls to one node, 16 callers", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(call, 16, small)},
-	{name: "call-64k", about: "calls of 64 KiB to one node", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(call, 1, 64*kib), rounds: closeRounds},
-	{name: "call-1m", about: "calls of 1 MiB to one node", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(call, 1, mib), rounds: closeRounds},
-	{name: "multicall-64k", about: "multicalls of 64 KiB", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(multicall, 1, 64*kib)},
-	{name: "multicall-1m", about: "multicalls of 1 MiB", unit: perSecond, sizes: ten, systems: withNATS, measure: callRate(multicall, 1, mib)},
+// published are the workloads of docs/benchmarks.md, in its order. Together they must take less than ten minutes on two
+// cores.
+var published = []workload{
+	{name: "typical", about: "100 topics, a different header on each message",
+		unit: perSecond, systems: withNATS, topics: rooms, measure: toAll("traced", rooms, typical)},
+	manyTopics,
+	inTurn,
+	headers,
+	{name: "one-topic", about: "one topic",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(typical)},
+	{name: "publish-64k", about: "one topic, 64 KiB",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(64 * kib)},
+	{name: "plain", about: "a plain publish in a loop",
+		unit: perSecond, systems: withRedis, topics: load.All, measure: toAll("plain", load.All, typical)},
+	{name: "many-80ms", about: "one topic, round trip 80 ms",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(typical),
+		network: far, cell: time.Second},
+	{name: "subscriber-80ms", about: "one topic with one subscriber, round trip 80 ms",
+		unit: perSecond, systems: withNATS, topics: topicOfOne, measure: toSubscriber,
+		network: far, cell: time.Second},
+	manyTopics.in(python, "Python", "python"),
+	inTurn.in(python, "Python", "python-two-topics"),
+	headers.in(python, "Python", "python-header"),
+	manyTopics.in(nodeJS, "Node", "node"),
+	inTurn.in(nodeJS, "Node", "node-two-topics"),
+	headers.in(nodeJS, "Node", "node-header"),
+	{name: "callers", about: "multicalls, 16 callers",
+		unit: perSecond, systems: withErlang, measure: callRate(multicall, 16, small)},
+	{name: "call-1m", about: "calls of 1 MiB to one node",
+		unit: perSecond, systems: withNATS, measure: callRate(call, 1, mib)},
 
-	{name: "call", about: "a call to one node", unit: milliseconds, sizes: ten, systems: withNATS, measure: callTime(call)},
-	{name: "multicall", about: "a multicall", unit: milliseconds, sizes: bySize, systems: []*system{starling, nats, erlang, serf}, measure: callTime(multicall)},
-	{name: "embedded", about: "a multicall of embedded nodes", unit: milliseconds, sizes: ten, systems: []*system{embedded, erlang}, measure: callTime(multicall)},
-	{name: "forwarded", about: "a multicall to HTTP endpoints", unit: milliseconds, sizes: ten, systems: []*system{forwarding, httpLoop, plain}, measure: callTime(multicall), rounds: 41},
-	{name: "rare", about: "the first multicall after a minute of silence", unit: milliseconds, sizes: []int{20}, systems: withNATS, measure: rareCall, rounds: 7, silence: time.Minute},
-	{name: "beside-bulk", about: "a call during calls of 1 MiB, at 100 Mbit/s", unit: milliseconds, sizes: []int{2}, systems: withNATS,
-		guest: secondApp, shaped: true, measure: besideBulk, rounds: 3, cell: 1500 * time.Millisecond},
-	{name: "message", about: "a message reaches all nodes", unit: milliseconds, sizes: ten, systems: withNATS, topic: load.Timed, measure: singleMessages},
-	{name: "beside-slow", about: "a message beside a topic with a slow subscriber, p99", unit: milliseconds, sizes: []int{3},
-		systems: []*system{starling, redis}, topic: load.Timed, measure: besideSlow, rounds: 5, cell: 2 * time.Second},
-	{name: "write-beside-slow", about: "a write during such a topic, p99", unit: milliseconds, sizes: []int{3},
-		systems: []*system{starlingState}, measure: besideSlow, rounds: 5, cell: 2 * time.Second},
-	{name: "write", about: "a write reaches all nodes", unit: milliseconds, sizes: []int{10, 64}, systems: []*system{starlingState, natsKV, dskit},
-		measure: writes, rounds: 5, cell: time.Second},
+	{name: "call", about: "a call to one node",
+		unit: milliseconds, systems: withNATS, measure: callTime(call)},
+	{name: "multicall", about: "a multicall",
+		unit: milliseconds, systems: []*system{starling, nats, erlang, serf}, measure: callTime(multicall)},
+	{name: "multicall-20ms", about: "a multicall, round trip 20 ms",
+		unit: milliseconds, systems: withNATS, measure: callTime(multicall), network: near},
+	{name: "forwarded", about: "a multicall to HTTP endpoints",
+		unit: milliseconds, systems: []*system{forwarding, httpLoop, plain}, measure: callTime(multicall)},
+	{name: "message", about: "a message reaches all nodes",
+		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: singleMessages},
+	{name: "message-20ms", about: "a message reaches all nodes, round trip 20 ms",
+		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: singleMessages, network: near},
+	{name: "steady", about: "10,000 messages per second on 100 topics, p99",
+		unit: milliseconds, systems: withNATS, topics: timedRooms, measure: steady, cell: time.Second},
+	{name: "beside-slow", about: "a message next to a topic with a slow subscriber, p99",
+		unit: milliseconds, systems: withRedis, topics: load.Timed, measure: besideSlow,
+		sizes: []int{3}, cell: time.Second, warmUp: singleMessages, mixed: true},
+	{name: "write-beside-slow", about: "a write next to a topic with a slow subscriber, p99",
+		unit: milliseconds, systems: []*system{starlingState, redisState}, measure: besideSlow,
+		sizes: []int{3}, cell: time.Second, warmUp: singleMessages, mixed: true},
+	{name: "skip", about: "a message of 8 KiB in a topic whose slow subscriber skips, p99",
+		unit: milliseconds, systems: []*system{skipping, redis}, topics: load.Timed, measure: besideSkipping,
+		sizes: []int{3}, cell: time.Second, warmUp: singleMessages, mixed: true, guest: true, firstTreeOnly: true},
+	{name: "write", about: "a write reaches all nodes",
+		unit: milliseconds, systems: []*system{starlingState, natsKV, dskit}, measure: writes,
+		cell: 500 * time.Millisecond},
 
-	{name: "copies", about: "all nodes publish 50 messages per second", sizes: ten, systems: []*system{starling}, topic: load.All, measure: copies, rounds: 3, cell: time.Second},
-	{name: "memory", about: "bursts of messages and calls of up to 1 MiB", sizes: ten, systems: withNATS, topic: load.All, measure: memoryAfterBursts, once: true},
-	{name: "large", about: "a large cluster without applications", sizes: []int{200}, systems: []*system{watched}, measure: largeCluster, once: true, cell: 10 * time.Second},
+	{name: "memory", about: "bursts of messages and calls of up to 1 MiB",
+		systems: []*system{starling}, topics: load.All, measure: memoryAfterBursts, once: true},
+	{name: "large", about: "a large cluster without applications",
+		systems: []*system{watched}, measure: largeCluster, sizes: []int{200}, once: true, cell: 10 * time.Second},
 }
 
+// unpublished workloads run only if -workloads names them. They help to compare two source trees.
+var unpublished = []workload{
+	{name: "sustained", about: "one topic, 32 bytes, for 10 s",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(small), rounds: 2, cell: 10 * time.Second},
+	{name: "publish", about: "one topic, 32 bytes",
+		unit: perSecond, systems: withErlang, topics: load.All, measure: oneTopic(small)},
+	{name: "publish-1k", about: "one topic, 1 KiB",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(kib)},
+	{name: "publish-1m", about: "one topic, 1 MiB",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(mib)},
+	{name: "subscriber", about: "one topic with one subscriber",
+		unit: perSecond, systems: withNATS, topics: topicOfOne, measure: toSubscriber},
+	{name: "cast", about: "casts of 32 bytes to one node",
+		unit: perSecond, systems: withNATS, measure: casts},
+	{name: "all-publish", about: "messages of 32 bytes from all to all",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: allPublish},
+	{name: "callers-one", about: "calls to one node, 16 callers",
+		unit: perSecond, systems: withNATS, measure: callRate(call, 16, small)},
+	{name: "call-64k", about: "calls of 64 KiB to one node",
+		unit: perSecond, systems: withNATS, measure: callRate(call, 1, 64*kib), rounds: closeRounds},
+	{name: "multicall-64k", about: "multicalls of 64 KiB",
+		unit: perSecond, systems: withNATS, measure: callRate(multicall, 1, 64*kib)},
+	{name: "multicall-1m", about: "multicalls of 1 MiB",
+		unit: perSecond, systems: withNATS, measure: callRate(multicall, 1, mib)},
+	{name: "embedded", about: "a multicall of embedded nodes",
+		unit: milliseconds, systems: []*system{embedded, erlang}, measure: callTime(multicall)},
+	{name: "rare", about: "the first multicall after a minute of silence",
+		unit: milliseconds, systems: withNATS, measure: rareCall, sizes: []int{20}, rounds: 7, silence: time.Minute},
+	{name: "beside-bulk", about: "a call during calls of 1 MiB, at 100 Mbit/s",
+		unit: milliseconds, systems: []*system{starling, natsOnEachNode}, measure: besideBulk,
+		sizes: []int{2}, cell: 1500 * time.Millisecond, mixed: true, guest: true, network: network{shaped: true}},
+	{name: "copies", about: "all nodes publish 50 messages per second",
+		systems: []*system{starling}, topics: load.All, measure: copies, cell: time.Second},
+}
+
+var workloads = slices.Concat(published, unpublished)
+
+// in returns the workload with all applications in another language. Ten of them would need most of the time of a run
+// to start and to warm up.
+func (w workload) in(l *language, title, name string) workload {
+	w.name, w.about = name, title+": "+w.about
+	w.language, w.cell, w.sizes = l, l.cell, []int{3}
+	return w
+}
+
+func (w workload) nodes() []int {
+	if w.sizes == nil {
+		return []int{defaultSize}
+	}
+	return w.sizes
+}
+
+func (w workload) is(other workload) bool { return w.name == other.name }
+
 func findWorkload(name string) (workload, bool) {
-	if i := slices.IndexFunc(workloads, func(w workload) bool { return w.name == name }); i >= 0 {
+	if i := slices.IndexFunc(workloads, workload{name: name}.is); i >= 0 {
 		return workloads[i], true
 	}
 	return workload{}, false
+}
+
+// topicList returns the names of topics, as an order has them.
+func topicList(prefix string, count int) string {
+	names := make([]string, count)
+	for i := range names {
+		names[i] = prefix + "." + strconv.Itoa(i)
+	}
+	return strings.Join(names, ",")
 }

@@ -52,8 +52,8 @@ func (c *Counter) await(run byte, count int) Result {
 }
 
 // numbered returns a message or an entry for an Inbox.
-func numbered(run, i, count int) []byte {
-	m := make([]byte, Small)
+func numbered(run, i, count, size int) []byte {
+	m := make([]byte, size)
 	binary.BigEndian.PutUint32(m, uint32(run))
 	binary.BigEndian.PutUint32(m[4:], uint32(i))
 	binary.BigEndian.PutUint32(m[8:], uint32(count))
@@ -80,15 +80,17 @@ func (b *Inbox) Add(m []byte) {
 	}
 }
 
-// await returns the times when all messages of the run have arrived, or after the time Quiet. They are empty if none has arrived.
+// await returns the times when all messages of the run have arrived, or none for the time Quiet. They are empty if none
+// has arrived at all.
 func (b *Inbox) await(run int) (times []int64) {
-	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+	for last := time.Now().UnixNano(); ; time.Sleep(20 * time.Millisecond) {
 		b.mu.Lock()
 		if b.run == run {
 			times = slices.Clone(b.times)
+			last = max(last, slices.Max(times))
 		}
 		b.mu.Unlock()
-		if len(times) > 0 && !slices.Contains(times, 0) || time.Since(began) >= Quiet {
+		if len(times) > 0 && !slices.Contains(times, 0) || time.Since(time.Unix(0, last)) >= Quiet {
 			return times
 		}
 	}

@@ -6,14 +6,11 @@ package load
 
 import (
 	"bufio"
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"runtime/pprof"
 	"strconv"
@@ -24,9 +21,11 @@ import (
 const (
 	// Small is the size of a small payload, in bytes.
 	Small = 32
+	// Typical is the size of most messages, in bytes.
+	Typical = 256
 	// All is the target of a call to all nodes, and the topic that all applications subscribe to.
 	All = "all"
-	// Timed is the topic whose messages belong into the Inbox. The Counter gets those of other topics, and casts.
+	// Timed begins the names of the topics whose messages belong into the Inbox. The Counter gets all other messages.
 	Timed = "timed"
 	// Slow is the topic whose subscriber is slower than its publisher.
 	Slow = "slow"
@@ -41,16 +40,21 @@ type Application struct {
 	// Subscribe passes the messages of a topic to receive.
 	Subscribe func(ctx context.Context, topic string, receive func([]byte)) error
 	// Publish and Cast send a message, and may return before the system has it. Flush waits until it has all.
-	Publish, Cast func(ctx context.Context, to string, payload []byte) error
+	Publish, Cast Send
 	Flush         func(ctx context.Context) error
+	// PublishTraced is Publish with a value for the header HeaderName.
+	PublishTraced func(ctx context.Context, topic, header string, payload []byte) error
+	// PublishPlain returns when the sidecar or server has the message.
+	PublishPlain Send
 	// Put writes an entry that all nodes share, or publishes a single message to the topic Timed.
 	Put func(ctx context.Context, key string, value []byte) error
 
 	Inbox   Inbox
 	Counter Counter
 
-	callers   []Call
-	stopFlood context.CancelFunc // nil before the first flood
+	callers []Call
+	traces  int64                // headers so far
+	stops   []context.CancelFunc // of the orders that continue in the background
 }
 
 // A Result is the response to an order.
@@ -79,17 +83,21 @@ func (a *Application) Serve(ctx context.Context) error {
 	return nil
 }
 
-// obey executes one order. Times are milliseconds, and a missing number is 0.
+// obey executes one order. Times are milliseconds, and a missing number is 0. TOPICS are separated by commas.
 //
 //	ready NODES                                 wait until a call reaches this number of nodes
 //	call TARGET REPLIES CALLERS SIZE TIME PAUSE call a node or all nodes again and again, at least once
-//	subscribe TOPIC
-//	slow RATE                                   subscribe to the topic Slow, and process this many bytes per second
-//	flood PAUSE                                 keep publishing to the topic Slow; without a pause, stop that
-//	publish TOPIC RUN SIZE TIME PAUSE MOST      publish messages in which each byte is RUN; MOST 0 is no limit
+//	subscribe TOPICS
+//	slow TOPIC RATE                             subscribe, and process this many bytes per second
+//	flood SIZE PAUSE                            keep publishing to the topic Slow
+//	stop                                        cancel the orders slow and flood
+//	publish TOPICS RUN SIZE TIME PAUSE MOST     publish messages in which each byte is RUN; MOST 0 is no limit
+//	traced TOPICS RUN SIZE TIME PAUSE MOST      the same with a different header on each message
+//	plain TOPICS RUN SIZE TIME PAUSE MOST       the same, but wait for the sidecar or server after each message
 //	cast NODE RUN SIZE TIME PAUSE MOST          send such messages to one node
 //	await RUN COUNT                             wait until this many messages of the run have arrived, or no more arrive
-//	put RUN COUNT PAUSE                         write entries, or publish single messages
+//	put RUN COUNT SIZE PAUSE                    write entries, or publish single messages
+//	steady TOPICS RUN COUNT RATE                publish single messages, this many per second
 //	arrived RUN                                 wait for those, and return the time at which each arrived
 //	profile FILE                                start a CPU profile; without a file, stop it
 func (a *Application) obey(ctx context.Context, words []string) (Result, error) {
@@ -99,34 +107,30 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 		return n
 	}
 	ms := func(i int) time.Duration { return time.Duration(number(i)) * time.Millisecond }
+	topics := strings.Split(words[1], ",")
 	switch words[0] {
 	case "ready":
 		return Result{}, a.ready(ctx, number(1))
 	case "call":
 		return a.call(ctx, Request{words[1], number(2), make([]byte, number(4))}, number(3), ms(5), ms(6))
 	case "subscribe":
-		if words[1] == Timed {
-			return Result{}, a.Subscribe(ctx, Timed, a.Inbox.Add)
-		}
-		return Result{}, a.Subscribe(ctx, words[1], a.Counter.Add)
+		return Result{}, a.subscribe(ctx, topics)
 	case "slow":
-		work := func(m []byte) { time.Sleep(time.Duration(len(m)) * time.Second / time.Duration(number(1))) }
-		return Result{}, a.Subscribe(ctx, Slow, work)
+		return Result{}, a.slow(a.background(ctx), words[1], number(2))
 	case "flood":
-		a.flood(ctx, ms(1))
+		go a.flood(a.background(ctx), number(1), ms(2))
 		return Result{}, nil
-	case "publish", "cast":
-		send := a.Publish
-		if words[0] == "cast" {
-			send = a.Cast
-		}
-		payload := bytes.Repeat([]byte{byte(number(2))}, number(3))
-		count, err := burst(func() error { return send(ctx, words[1], payload) }, len(payload), ms(4), ms(5), cmp.Or(number(6), math.MaxInt))
-		return Result{Count: count}, errors.Join(err, a.Flush(ctx))
+	case "stop":
+		a.stop()
+		return Result{}, nil
+	case "publish", "traced", "plain", "cast":
+		return a.burst(ctx, a.sender(words[0]), burst{topics, number(2), number(3), ms(4), ms(5), number(6)})
+	case "steady":
+		return a.steady(ctx, topics, number(2), number(3), number(4))
 	case "await":
 		return a.Counter.await(byte(number(1)), number(2)), nil
 	case "put":
-		return a.put(ctx, number(1), number(2), ms(3))
+		return a.put(ctx, number(1), number(2), number(3), ms(4))
 	case "arrived":
 		return Result{Times: a.Inbox.await(number(1))}, nil
 	case "profile":
@@ -135,47 +139,15 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 	return Result{}, fmt.Errorf("unknown order: %s", words[0])
 }
 
-// flood publishes to the topic Slow during other orders, until it is called without a pause.
-func (a *Application) flood(ctx context.Context, pause time.Duration) {
-	if pause == 0 {
-		a.stopFlood()
-		return
-	}
-	ctx, a.stopFlood = context.WithCancel(ctx)
-	go func() {
-		for payload := make([]byte, 8<<10); ctx.Err() == nil; time.Sleep(pause) {
-			if err := a.Publish(ctx, Slow, payload); err != nil && ctx.Err() == nil {
-				Exit(err)
-			}
-		}
-	}()
-}
-
-func burst(send func() error, size int, during, pause time.Duration, most int) (count int, err error) {
-	step := 1 // messages between two readings of the clock, which takes about as long as to send a small one
-	if size <= Small && pause == 0 {
-		step = 100
-	}
-	for began := time.Now(); time.Since(began) < during && count < most; count += step {
-		for range step {
-			if err := send(); err != nil {
-				return count, err
-			}
-		}
-		time.Sleep(pause)
-	}
-	return count, nil
-}
-
 // Key returns the key of an entry.
 func Key(i int) string { return fmt.Sprintf("entry-%06d", i) }
 
-func (a *Application) put(ctx context.Context, run, count int, pause time.Duration) (Result, error) {
+func (a *Application) put(ctx context.Context, run, count, size int, pause time.Duration) (Result, error) {
 	r := Result{Count: count}
 	var took []time.Duration
 	for i, next := 0, time.Now(); i < count; i, next = i+1, next.Add(pause) {
 		time.Sleep(time.Until(next))
-		key, value := Key(i), numbered(run, i, count)
+		key, value := Key(i), numbered(run, i, count, size)
 		began := time.Now()
 		if err := a.Put(ctx, key, value); err != nil {
 			return r, err

@@ -30,6 +30,9 @@ func serveApp(url, name string) error {
 			return errors.Join(subscribe(topic, func(m *nats.Msg) { receive(m.Data) }), conn.Flush())
 		},
 		Publish: func(_ context.Context, topic string, payload []byte) error { return conn.Publish(topic, payload) },
+		PublishTraced: func(_ context.Context, topic, header string, payload []byte) error {
+			return conn.PublishMsg(&nats.Msg{Subject: topic, Header: nats.Header{load.HeaderName: {header}}, Data: payload})
+		},
 		Cast: func(_ context.Context, node string, payload []byte) error {
 			subject, ok := inboxes[node]
 			if !ok {

@@ -8,6 +8,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"net/url"
@@ -45,19 +46,25 @@ func connect(url string) (*nats.Conn, error) {
 	return nats.Connect(url, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
 }
 
-// serve runs a server with the default options, and with a TLS connection to each other server of the cluster.
+// serve runs a server with the default options. It uses TLS with the applications, and with other servers if there are
+// any.
 func serve(certificates, clients string, self int, addresses []string, store bool) error {
 	config, err := load.TLS(certificates)
 	if err != nil {
 		return err
 	}
 	o := &server.Options{ServerName: "node-" + strconv.Itoa(self), NoLog: true, NoSigs: true}
-	o.Cluster.Name, o.Cluster.TLSConfig, o.Cluster.TLSTimeout = "bench", config, 30
+	o.TLSConfig = &tls.Config{Certificates: config.Certificates, MinVersion: tls.VersionTLS13}
+	o.TLSTimeout = patience.Seconds()
 	if o.Host, o.Port, err = split(clients); err != nil {
 		return err
 	}
-	if o.Cluster.Host, o.Cluster.Port, err = split(addresses[self]); err != nil {
-		return err
+	if len(addresses) > 1 {
+		o.Cluster = server.ClusterOpts{Name: "bench", TLSConfig: config, TLSTimeout: patience.Seconds()}
+		o.Cluster.Host, o.Cluster.Port, err = split(addresses[self])
+		if err != nil {
+			return err
+		}
 	}
 	for i, address := range addresses {
 		if i < self || store && i > self { // JetStream requires that each server has a route

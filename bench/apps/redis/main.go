@@ -1,94 +1,65 @@
 // Command redis is the benchmark application for publish and subscribe with Redis. Each subscription has its own connection,
 // which is the best case for a topic next to a slow one.
 //
-//	redis SOCKET
+//	redis app ADDRESS     publishes messages
+//	redis state ADDRESS   also writes entries, and announces each one in a message
 package main
 
 import (
-	"bufio"
 	"context"
-	"fmt"
-	"io"
-	"net"
 	"os"
-	"sync"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/starlingmesh/starling/bench/load"
 )
 
-// connection speaks the part of the protocol RESP that publish and subscribe need.
-type connection struct {
-	mu     sync.Mutex // guards a command and its reply
-	socket net.Conn
-	in     *bufio.Reader
-}
+func main() { load.Exit(run(context.Background(), os.Args[1], os.Args[2])) }
 
-func dial(ctx context.Context) (*connection, error) {
-	socket, err := new(net.Dialer).DialContext(ctx, "unix", os.Args[1])
-	return &connection{socket: socket, in: bufio.NewReader(socket)}, err
-}
-
-// do sends a command, and waits for its reply.
-func (c *connection) do(words ...string) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	command := fmt.Appendf(nil, "*%d\r\n", len(words))
-	for _, word := range words {
-		command = fmt.Appendf(command, "$%d\r\n%s\r\n", len(word), word)
+func run(ctx context.Context, role, address string) error {
+	server := redis.NewClient(&redis.Options{Addr: address})
+	publish := func(ctx context.Context, topic string, payload []byte) error {
+		return server.Publish(ctx, topic, payload).Err()
 	}
-	if _, err := c.socket.Write(command); err != nil {
+	app := load.Application{
+		Subscribe: func(ctx context.Context, topic string, receive func([]byte)) error {
+			return subscribe(ctx, server, topic, receive)
+		},
+		Publish:      publish,
+		PublishPlain: publish,
+		Flush:        func(context.Context) error { return nil },
+		Put:          func(ctx context.Context, _ string, value []byte) error { return publish(ctx, load.Timed, value) },
+	}
+	if role == "state" {
+		app.Put = func(ctx context.Context, key string, value []byte) error {
+			both := server.Pipeline()
+			both.Set(ctx, key, value, 0)
+			both.Publish(ctx, load.Timed, value)
+			_, err := both.Exec(ctx)
+			return err
+		}
+		if err := app.Subscribe(ctx, load.Timed, app.Inbox.Add); err != nil {
+			return err
+		}
+	}
+	return app.Serve(ctx)
+}
+
+// subscribe passes the messages of a topic to receive, until ctx ends or Redis disconnects a slow subscriber.
+func subscribe(ctx context.Context, server *redis.Client, topic string, receive func([]byte)) error {
+	subscription := server.Subscribe(ctx, topic)
+	context.AfterFunc(ctx, func() { _ = subscription.Close() })
+	if _, err := subscription.Receive(ctx); err != nil { // the confirmation
 		return err
 	}
-	_, err := c.read()
-	return err
-}
-
-// read returns a string, or the last element of an array.
-func (c *connection) read() (value []byte, err error) {
-	var kind rune
-	var n int
-	if _, err = fmt.Fscanf(c.in, "%c%d\n", &kind, &n); err != nil {
-		return nil, err
-	}
-	if kind == '$' {
-		value = make([]byte, n+len("\r\n"))
-		_, err = io.ReadFull(c.in, value)
-		return value[:n], err
-	}
-	for i := 0; kind == '*' && i < n && err == nil; i++ {
-		value, err = c.read()
-	}
-	return value, err
-}
-
-func subscribe(ctx context.Context, topic string, receive func([]byte)) error {
-	c, err := dial(ctx)
-	if err == nil {
-		err = c.do("SUBSCRIBE", topic)
-	}
-	if err != nil {
-		return err
-	}
-	go func() { // it ends if Redis disconnects a slow subscriber
-		for message, err := c.read(); err == nil; message, err = c.read() {
-			receive(message)
+	go func() {
+		for {
+			m, err := subscription.ReceiveMessage(ctx)
+			if err != nil {
+				return
+			}
+			receive([]byte(m.Payload))
 		}
 	}()
 	return nil
-}
-
-func main() {
-	ctx := context.Background()
-	c, err := dial(ctx)
-	if err != nil {
-		load.Exit(err)
-	}
-	publish := func(_ context.Context, topic string, payload []byte) error {
-		return c.do("PUBLISH", topic, string(payload))
-	}
-	app := load.Application{
-		Subscribe: subscribe, Publish: publish,
-		Put: func(ctx context.Context, _ string, value []byte) error { return publish(ctx, load.Timed, value) },
-	}
-	load.Exit(app.Serve(ctx))
 }

@@ -12,6 +12,10 @@ import (
 // Serve obeys orders until standard input ends.
 func Serve(ctx context.Context, c *client.Client, name string) error {
 	noWait := []client.CallOption{client.NoWait()}
+	plain := func(ctx context.Context, topic string, payload []byte) error {
+		_, err := c.Publish(ctx, topic, client.Bytes(payload))
+		return err
+	}
 	app := load.Application{
 		Caller: func() (load.Call, error) { return caller(c), nil },
 		Subscribe: func(ctx context.Context, topic string, receive func([]byte)) error {
@@ -23,14 +27,16 @@ func Serve(ctx context.Context, c *client.Client, name string) error {
 			_, err := c.Publish(ctx, topic, client.Bytes(payload), noWait...)
 			return err
 		},
+		PublishTraced: func(ctx context.Context, topic, header string, payload []byte) error {
+			_, err := c.Publish(ctx, topic, client.Bytes(payload), client.NoWait(), client.Metadata(load.HeaderName, header))
+			return err
+		},
+		PublishPlain: plain,
 		Cast: func(ctx context.Context, node string, payload []byte) error {
 			return c.Cast(ctx, node, "bench.count", client.Bytes(payload), noWait...)
 		},
 		Flush: c.Flush,
-		Put: func(ctx context.Context, _ string, value []byte) error {
-			_, err := c.Publish(ctx, load.Timed, client.Bytes(value))
-			return err
-		},
+		Put:   func(ctx context.Context, _ string, value []byte) error { return plain(ctx, load.Timed, value) },
 	}
 	if name != load.Guest {
 		err := errors.Join(
@@ -52,6 +58,9 @@ func Serve(ctx context.Context, c *client.Client, name string) error {
 // Subscribe passes the messages of a topic to receive, until ctx ends.
 func Subscribe(ctx context.Context, c *client.Client, topic string, receive func([]byte)) {
 	for event, err := range c.Subscribe(ctx, topic) {
+		if ctx.Err() != nil {
+			return
+		}
 		if err != nil {
 			load.Exit(err)
 		}
