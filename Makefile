@@ -106,8 +106,8 @@ test-busy: ## run the quick tests three times while other processes use all core
 soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name for one part)
 	.ci/soak $(PART)
 
-# BENCHFLAGS="-workloads publish -starling ..,../../other" compares two source trees in one workload. BENCHFLAGS=-help prints all options.
-bench: ## compare Starling with NATS, Erlang, Serf, dskit and Redis (15 minutes; N=10 for one size; as root; needs erlang-base, redis-server, iproute2, Python and Node)
+# BENCHFLAGS="-workloads typical -starling ..,../../other" compares two source trees in one workload. BENCHFLAGS=-help prints all options.
+bench: ## compare Starling with NATS, Redis, Erlang, Serf and dskit (10 minutes; N=32 for another number of nodes; as root; needs erlang-base, redis-server, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
 bench-socketio: ## compare the Socket.IO adapter with the Redis adapter (2 minutes; ROUNDS=9; needs Node 20 and redis-server)
@@ -141,13 +141,14 @@ race: export GORACE := atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824
 # The arithmetic of handshakes and signatures shares no memory, and is not instrumented. That saves 45 % of the CPU time of
 # the tests of ./overlay. clustertest builds sidecars with the same flags.
 race: export RACE_FLAGS := $(patsubst %,-gcflags=crypto/%=-race=false,ecdh $(addprefix internal/fips140/,edwards25519/... mlkem nistec/...))
-# These packages and tests have no goroutines, and are slow with the race detector. The targets test and simulator run them in full.
-SEQUENTIAL       := ./internal/config ./internal/commands/inject
-SEQUENTIAL_TESTS := TestAWatcherHasAllEntriesAfterEachRead TestFaultsOfSourcesLoseNoLiveMember TestLinksOfPages TestCommandsInTheTextExist
+# These packages have no goroutines. They would add more than 75 s of CPU time to the 12 minutes of the target race.
+# The targets test and simulator run them in full.
+SEQUENTIAL := ./internal/config ./internal/commands/inject
+# These run with -short. In full, they would add more than 70 s of CPU time, above all ./strategies/announce.
 RACE_QUICK := . ./internal/testing/history ./strategies/announce ./strategies/kubernetes/delegate ./overlay/wire
 RACE_FULL = $(filter-out ./overlay/% ./internal/commands/localcluster/loadtest $(RACE_QUICK) $(SEQUENTIAL),$(PACKAGES)) ./overlay/overlaytest ./overlay/keys ./overlay/internal/link
 # -cpu 1: the race detector of Go 1.26 can crash if two threads fire timers in virtual time at once (go.dev/issue/78156). It finds races by the order of events, also on one core.
-RACE = $(GOTEST) -race $(RACE_FLAGS) -p 4 -parallel 4 -cpu 1 -skip '^($(call any,$(SEQUENTIAL_TESTS)))$$'
+RACE = $(GOTEST) -race $(RACE_FLAGS) -p 4 -parallel 4 -cpu 1
 
 race: ## run everything that has goroutines with the race detector (7 minutes)
 	@failed=0; \
