@@ -1,7 +1,9 @@
 """Interrupts, cancellations and disconnections at random points. SEEDS=100 runs more seeds."""
 
 import asyncio
+import itertools
 import os
+import queue
 import random
 import sys
 import threading
@@ -87,6 +89,30 @@ def interrupt_at(point: int) -> Iterator[None]:
         yield
     finally:
         sys.setprofile(None)
+
+
+@pytest.mark.parametrize("next_no_wait", [False, True])
+@pytest.mark.parametrize("options", [{}, {"no_wait": True}, {"confirm": "node"}], ids=str)
+def test_the_next_message_leaves_after_an_interrupt_at_each_point(
+    path: str, monkeypatch: pytest.MonkeyPatch, options: dict[str, Any], next_no_wait: bool
+) -> None:
+    monkeypatch.setattr("starlingmesh._sending.GATHER", 10 * PATIENCE)  # so that time hides no forgotten message
+    seen: queue.Queue[object] = queue.Queue()
+    receiver = App(socket=path)
+    receiver.subscribe("t", on_gap=ignore)(lambda event: seen.put(event.value))
+    with receiver, App(socket=path) as app:
+        for point in itertools.count():
+            try:
+                with interrupt_at(point):
+                    app.publish("t", "interrupted", **options)
+            except KeyboardInterrupt:
+                app.publish("t", point, no_wait=next_no_wait, timeout=PATIENCE)
+                while seen.get(timeout=PATIENCE) != point:
+                    pass
+                app.flush(PATIENCE)
+            else:
+                break
+    assert point > 5
 
 
 @pytest.mark.parametrize("seed", SEEDS)

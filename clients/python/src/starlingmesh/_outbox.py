@@ -115,6 +115,11 @@ class Outbox:
         finally:
             self._sending = False
 
+    def expects_response(self, destination: str) -> bool:
+        """Return whether a response will cause a send(). A lane is no proof: an interrupt can leave an empty one."""
+        lane = self.lanes.get(destination)
+        return bool(lane and lane.open)
+
     def destinations(self) -> set[str]:
         """Return the destinations with messages that the sidecar has not accepted."""
         return {route.destination for _, route, _ in self.queue[:]} | self.lanes.keys()

@@ -63,7 +63,7 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
         engine.check_caller()
     outbox.queue.append((None, route, data))
     outbox.size += size + route.weight
-    covered = destination in outbox.lanes  # the last response may have arrived meanwhile
+    covered = outbox.expects_response(destination)  # the last response may have arrived meanwhile
     if due or (not covered and len(outbox.lanes) < MANY_LANES):
         engine.push()
     elif not covered:
@@ -125,7 +125,8 @@ def _send(engine: Engine, route: Route, data: bytes) -> Waiting[Results]:
     try:
         outbox.queue.append(queued)
         outbox.size += len(data) + route.weight
-        if not engine.link or route.destination not in outbox.lanes or monotonic() > outbox.sent_at + GATHER:
+        covered = engine.link and outbox.expects_response(route.destination)
+        if not covered or monotonic() > outbox.sent_at + GATHER:
             engine.push()
         done = yield from _await(engine, queued, bell, route.timeout, "timeout" not in route.options)
     except Error:
