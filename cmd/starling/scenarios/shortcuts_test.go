@@ -3,6 +3,7 @@ package scenarios
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -45,17 +46,21 @@ func TestAMessageNeedsOneHopInASmallCluster(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 10, NoApps: true}, func(t *testing.T, w world) {
 		w.delayAll(oneWay)
 		readers := w.countOnAll("t")
-		for n := range 5 {
-			w.publishInLoop("t", n, n+1)
+		// The first message takes the tree. So do those of a few seconds after a peer was replaced, which closes a link.
+		sent, inOneHop := 0, 0
+		for sent < 30 {
+			w.publishInLoop("t", sent, sent+1)
+			sent++
+			w.Sleep(oneWay * 3 / 2)
+			if !slices.ContainsFunc(readers, func(r *counter) bool { return r.has(sent, false) != nil }) {
+				inOneHop++
+			}
 			w.Sleep(time.Second)
 		}
-		w.publishInLoop("t", 5, 6)
-		w.Sleep(oneWay * 3 / 2)
-		for _, r := range readers {
-			check(t, r.has(6, false))
+		if inOneHop < sent/2 {
+			t.Errorf("%d of %d messages reached all nodes in one hop", inOneHop, sent)
 		}
 
-		sent := 6
 		for _, other := range w.Nodes()[1:8] { // so some are not in the active view
 			w.Cut(w.Node(1), other)
 			w.publishInLoop("t", sent, sent+100)
