@@ -50,7 +50,8 @@ func appendPair(pairs []byte, key, value string) []byte {
 }
 
 // CutAlike removes the first message from a mixed batch that has passed CheckBatch, with the following ones that differ
-// from it only in their payloads. It returns them as a request that is not mixed.
+// from it only in their payloads. It returns them as a request that is not mixed. That is a copy, because it
+// would otherwise keep the whole batch in memory while it waits for a slow subscriber.
 func (r *Request) CutAlike() Request {
 	message, rest, _ := batch.Cut(r.Payload)
 	head, _, _ := batch.Cut(message)
@@ -63,7 +64,9 @@ func (r *Request) CutAlike() Request {
 		}
 		rest = after
 	}
-	if count > 1 {
+	if count == 1 {
+		alike.Payload = bytes.Clone(alike.Payload)
+	} else {
 		alike.Payload, alike.Count = make([]byte, 0, len(r.Payload)-len(rest)-int(count)*len(head)), count
 		for message := range batch.All(r.Payload, count) {
 			_, payload, _ := batch.Cut(message)

@@ -36,6 +36,18 @@ func TestAMixedBatchKeepsEachMessage(t *testing.T) {
 	}
 }
 
+// A subscriber's queue counts the bytes of its messages, so one that waits there must not keep the whole batch.
+func TestThePartsOfAMixedBatchShareNoMemoryWithIt(t *testing.T) {
+	alone, twice := Request{Method: "a", Payload: []byte("1")}, Request{Method: "b", Payload: []byte("2")}
+	mixed := Mix([]Request{alone, twice, twice})
+	whole := mixed.Payload
+	first, second := mixed.CutAlike(), mixed.CutAlike()
+	clear(whole)
+	if string(first.Payload) != "1" || string(second.Payload) != "\x012\x012" {
+		t.Errorf("the payloads have changed to %q and %q", first.Payload, second.Payload)
+	}
+}
+
 func TestAMixedBatchHasOnlyMessagesThatCouldTravelAlone(t *testing.T) {
 	long := strings.Repeat("x", MaxName+1)
 	for name, r := range map[string]Request{
