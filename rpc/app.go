@@ -117,7 +117,8 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 	s.apps = append(s.apps, a)
 	a.put(item{size: frameSize, frame: &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Welcome{Welcome: &starlingv1.Welcome{
 		NodeId: roster.Self.String(), Name: nodeName(roster, roster.Self), Version: s.cfg.Version,
-		MessageMax: uint32(s.cfg.MessageMax), CallsMax: uint32(s.cfg.AppCallsMax), Revision: Revision, BatchBytes: uint32(s.batchBytes()),
+		MessageMax: uint32(s.cfg.MessageMax), CallsMax: uint32(s.cfg.AppCallsMax), Revision: Revision,
+		BatchBytes:  uint32(s.cfg.batchBytes()),
 		CreditBytes: uint32(a.slack), WhenSlow: s.cfg.WhenSlow,
 	}}}})
 	return a, nil

@@ -26,11 +26,11 @@ const (
 func (o *order) messages() int { return batch.Messages(o.call.Request.Count) }
 
 // batchBytes returns the limit for Welcome. With a low limit of casts, the sender of a large batch would see no progress for seconds.
-func (s *Service) batchBytes() int {
-	if share := s.cfg.CastsPerSecond / 10; s.cfg.CastsPerSecond > 0 && share < batchMessages {
+func (c *Config) batchBytes() int {
+	if share := c.CastsPerSecond / 10; c.CastsPerSecond > 0 && share < batchMessages {
 		return share // a message has at least one byte
 	}
-	return min(batchBytes, s.cfg.MessageMax)
+	return min(batchBytes, c.MessageMax)
 }
 
 // checkBatch checks the count of a StartCall, and adds it to the order.
@@ -39,9 +39,9 @@ func (s *Service) checkBatch(o *order, f *starlingv1.StartCall) *api.Error {
 	switch {
 	case !o.oneWay || o.kind == kindAbcast && !sel.MatchesAll():
 		return api.Errorf(api.BadRequest, "count: only a cast, or an abcast without confirmation and without targets except exclude_self, can be a batch")
-	case f.GetCount() > batchMessages || len(r.Payload) > s.batchBytes():
+	case f.GetCount() > batchMessages || len(r.Payload) > s.cfg.batchBytes():
 		return api.Errorf(api.PayloadTooLarge, "the batch has %d messages and %d bytes; the maximum is %d messages and %d bytes",
-			f.GetCount(), len(r.Payload), batchMessages, s.batchBytes())
+			f.GetCount(), len(r.Payload), batchMessages, s.cfg.batchBytes())
 	}
 	r.Count = f.GetCount()
 	if f.GetOwnMetadata() {

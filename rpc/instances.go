@@ -20,7 +20,7 @@ var noList = &instances.List{}
 
 // Instances returns the present members and missing instances. Any goroutine may call it, with or without Service.mu.
 func (s *Service) Instances() *instances.Table {
-	roster, list := s.mesh.Roster(), s.instanceList()
+	roster, list := s.mesh.Roster(), s.cfg.instanceList()
 	table := s.table.Load()
 	if table == nil || table.Roster != roster || table.List != list {
 		table = instances.Compare(time.Now(), roster, list)
@@ -30,11 +30,11 @@ func (s *Service) Instances() *instances.Table {
 }
 
 // instanceList returns what discovery lists.
-func (s *Service) instanceList() *instances.List {
-	if s.cfg.Instances == nil {
+func (c *Config) instanceList() *instances.List {
+	if c.Instances == nil {
 		return noList
 	}
-	return s.cfg.Instances()
+	return c.Instances()
 }
 
 // selectorOf translates the selector of a request, except for its sample.
@@ -92,7 +92,7 @@ func missingOf(table *instances.Table, sel *instances.Selector) (list []*starlin
 
 // MissingInstances returns what Instances().Missing returns. It needs no table if discovery lists nothing.
 func (s *Service) MissingInstances() []*instances.Instance {
-	if len(s.instanceList().Records) == 0 {
+	if len(s.cfg.instanceList().Records) == 0 {
 		return nil
 	}
 	return s.Instances().Missing()

@@ -24,7 +24,7 @@ func (s *Service) snapshot(l *members.List) *starlingv1.Snapshot {
 			snap.Expected = uint32(n)
 		}
 	}
-	list := s.instanceList()
+	list := s.cfg.instanceList()
 	snap.StaleSource, snap.StaleSeconds = list.Failing, list.Age(time.Now()).Seconds()
 	setSize(snap, l.Roster.Revision, l.Alive)
 	snap.AgeSeconds = s.Members.Age().Seconds()
