@@ -103,6 +103,9 @@ func (m *Manager) setCacheErr(err error) {
 	if err != nil {
 		m.cacheErr = err.Error()
 	}
+	if m.cacheErr != before {
+		m.outdate()
+	}
 	m.mu.Unlock()
 	switch {
 	case err != nil && before == "":

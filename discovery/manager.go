@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,9 @@ const (
 	// Manager waits for this time between two selections.
 	gapForEach = time.Millisecond
 	gapMax     = 2 * time.Second
+
+	// sharedFor limits the age of a shared snapshot, because the results of connections expire without an event.
+	sharedFor = time.Minute
 )
 
 // Manager runs the strategies, merges their results, and reports the contacts. The overlay reports live members and connections to
@@ -48,6 +52,7 @@ type Manager struct {
 	refreshAt  time.Time // when an isolated node queries all sources
 	repeat     bool      // report the contacts although they have not changed
 	cacheErr   string
+	shared     *Snapshot // nil after a change
 }
 
 // New returns a Manager. It does nothing before Run.
@@ -134,7 +139,12 @@ func (s sink) Fail(err error) {
 // Up reports that a node is alive, with the addresses ("host:port") that it advertises. Call it again when they change. It is also
 // called for the local node.
 func (m *Manager) Up(node string, addrs []string) {
-	m.change(func(time.Time) { m.registry.up(node, addrs) })
+	m.mu.Lock()
+	known := m.registry.members[node]
+	m.mu.Unlock()
+	if len(known) == 0 || !slices.Equal(known, addrs) { // most changes of a member leave its addresses as they are
+		m.change(func(time.Time) { m.registry.up(node, addrs) })
+	}
 }
 
 // Down reports that a node has failed.
@@ -153,7 +163,7 @@ func (m *Manager) Dialed(addr, node string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.registry.dialed(time.Now(), addr, node, err, rand.Float64())
-	m.inventory.Store(nil)
+	m.outdate()
 }
 
 // Own reports that an address leads to this node although the node does not advertise it, for example a loopback address.
@@ -191,17 +201,51 @@ func (m *Manager) query(source int) {
 func (m *Manager) Snapshot() Snapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	return m.snapshot()
+}
+
+// Shared is like Snapshot, but returns the same data until something changes, so the caller must not change it. A new
+// snapshot takes some microseconds for each candidate. Counters and the times in texts can be a minute old.
+func (m *Manager) Shared() Snapshot {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.shared == nil || time.Since(m.shared.At) >= sharedFor {
+		m.shared = new(m.snapshot())
+	}
+	return *m.shared
+}
+
+// Sources returns the sources of a Snapshot, and takes far less time.
+func (m *Manager) Sources() []Health {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.describe(m.registry.health(time.Now()))
+}
+
+// snapshot needs mu.
+func (m *Manager) snapshot() Snapshot {
 	s := m.registry.snapshot(time.Now())
+	s.Sources, s.Cache = m.describe(s.Sources), CacheHealth{Path: m.cfg.CacheFile, Degraded: m.cacheErr}
+	return s
+}
+
+// describe adds what only the strategies know.
+func (m *Manager) describe(health []Health) []Health {
 	for i, source := range m.sources {
 		if source.Describe != nil {
-			s.Sources[i].Rights = source.Describe().Rights
+			health[i].Rights = source.Describe().Rights
 		}
 		if source.Counters != nil {
-			s.Sources[i].Counters = source.Counters()
+			health[i].Counters = source.Counters()
 		}
 	}
-	s.Cache = CacheHealth{Path: m.cfg.CacheFile, Degraded: m.cacheErr}
-	return s
+	return health
+}
+
+// outdate discards what was derived from the registry. It needs mu.
+func (m *Manager) outdate() {
+	m.inventory.Store(nil)
+	m.shared = nil
 }
 
 // change changes the registry and schedules a selection of contacts.
@@ -209,7 +253,7 @@ func (m *Manager) change(f func(now time.Time)) {
 	m.mu.Lock()
 	now := time.Now()
 	f(now)
-	m.inventory.Store(nil)
+	m.outdate()
 	at := deadline.Later(now.Add(m.cfg.Debounce), m.selectedAt.Add(m.gap()))
 	m.dueAt = deadline.Earliest(m.dueAt, at)
 	m.mu.Unlock()
@@ -255,7 +299,7 @@ func (m *Manager) step(now time.Time) (next time.Time) {
 		return m.startAt
 	}
 	query := m.registry.tick(now)
-	m.inventory.Store(nil)
+	m.outdate()
 	contacts, _ := m.registry.contacts(now)
 	health := make([]Health, len(m.sources))
 	for i := range m.sources {

@@ -108,8 +108,8 @@ func (s Snapshot) Find(text string) []Explained {
 }
 
 func (r *registry) snapshot(now time.Time) Snapshot {
-	s := Snapshot{At: now, Isolated: r.isolated}
-	listed := make([]int, len(r.sources))
+	s := Snapshot{At: now, Isolated: r.isolated, Sources: r.health(now)}
+	s.Candidates = slices.Grow(s.Candidates, len(r.records))
 	_, decisions := r.contacts(now)
 	for _, rec := range r.records {
 		d := decisions[rec.key]
@@ -119,9 +119,6 @@ func (r *registry) snapshot(now time.Time) Snapshot {
 		}
 		e.Addrs = slices.Clone(rec.addrs())
 		for _, l := range rec.listings {
-			if l.withdrawn.IsZero() {
-				listed[l.source]++
-			}
 			e.Evidence = append(e.Evidence, Evidence{
 				Source: r.sources[l.source].name, Addrs: slices.Clone(l.cand.Addrs),
 				Since: l.since, Last: l.last, Withdrawn: l.withdrawn, Expires: l.cand.Expires,
@@ -130,14 +127,27 @@ func (r *registry) snapshot(now time.Time) Snapshot {
 		s.Candidates = append(s.Candidates, e)
 	}
 	slices.SortFunc(s.Candidates, func(a, b Explained) int { return strings.Compare(a.Key, b.Key) })
+	return s
+}
+
+// health returns the states of the configured sources.
+func (r *registry) health(now time.Time) (list []Health) {
+	listed := make([]int, len(r.sources))
+	for _, rec := range r.records {
+		for _, l := range rec.listings {
+			if l.withdrawn.IsZero() {
+				listed[l.source]++
+			}
+		}
+	}
 	for i, source := range r.sources {
 		if !source.isCache {
 			h := source.inspect(now)
 			h.Listed = listed[i]
-			s.Sources = append(s.Sources, h)
+			list = append(list, h)
 		}
 	}
-	return s
+	return list
 }
 
 // inspect returns the state of a source, without the number of candidates.

@@ -115,7 +115,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	n := c.node
 	s := &sample{
 		Node: n, overlay: n.mesh.Stats(), status: n.calls.Status(), counters: n.calls.Counters(), gauges: n.calls.Gauges(),
-		times: n.calls.Durations(), sources: n.finder.Snapshot().Sources,
+		times: n.calls.Durations(), sources: n.finder.Sources(),
 	}
 	for _, m := range c.metrics {
 		names := make([]string, 0, len(m.labels))

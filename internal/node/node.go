@@ -147,7 +147,7 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 	calls.Observer = rpc.AllObservers(n.tracer, rpc.LogObserver(log), &n.page.Calls) // the log needs the trace IDs
 	calls.Pauses, calls.Instances = n.mesh.Pauses, listInstances(n.finder)
 	calls.MembersFile, calls.Cluster = cmp.Or(o.MembersFile, membersFile(cfg)), cfg.Cluster
-	calls.Listing = func() rpc.Listing { return listingOf(sources, n.finder.Snapshot()) }
+	calls.Listing = func() rpc.Listing { return listingOf(sources, n.finder.Shared()) }
 	if n.calls, err = rpc.New(n.mesh, calls); err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ func (n pageNode) Look(ctx context.Context, replies *starlingv1.MulticallRespons
 		return nil, err
 	}
 	v.Faults = faults.GetFaults()
-	for _, s := range n.finder.Snapshot().Sources {
+	for _, s := range n.finder.Sources() {
 		v.Sources = append(v.Sources, sourceEvidence(s))
 	}
 	for _, u := range n.mesh.Roster().Unreached {

@@ -80,7 +80,7 @@ func countExpected(sources []discovery.Source, finder *discovery.Manager) func()
 		defer mu.Unlock()
 		if now := time.Now(); now.Sub(countedAt) > countEvery {
 			countedAt = now
-			snapshot := finder.Snapshot()
+			snapshot := finder.Shared()
 			members, known = snapshot.Listed()+1, false
 			for _, s := range snapshot.Sources {
 				known = known || (complete[s.Source] && s.State == discovery.StateOK)

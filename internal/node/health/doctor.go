@@ -153,7 +153,7 @@ func (d *Doctor) Run(ctx context.Context) error {
 
 // facts collects what the parts of the node know.
 func (d *Doctor) facts(now time.Time) Facts {
-	s, roster, found := d.Calls.Status(), d.Mesh.Roster(), d.Finder.Snapshot()
+	s, roster, found := d.Calls.Status(), d.Mesh.Roster(), d.Finder.Shared()
 	f := Facts{
 		State: State{
 			Up: seconds(s.GetUptimeSeconds()), Links: int(s.GetLinks()), Members: int(s.GetAlive() + s.GetSuspect()),
