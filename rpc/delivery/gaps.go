@@ -22,14 +22,16 @@ type gaps struct {
 	finished    Streams // in which each of its messages was delivered or has a gap, because it has ended
 	isDown      bool    // it may still publish behind a partition
 	lossAt      time.Time
-	unknownAt   time.Time // of the last loss whose size was not known
+	unknown     Streams   // with losses whose size is not known, and whose gap waits for those of further streams
+	unknownTo   time.Time // the end of that wait
 }
 
 const (
 	// lateEntry is the time after a loss in which the entry of its sender can still turn out to have had more addresses.
 	// If it is too long, the topics that the sender begins to use later get needless gaps.
 	lateEntry = 10 * time.Second
-	// sameLoss is the time within which reports of the overlay for several streams are one loss.
+	// sameLoss is the time for which a gap waits for the overlay's reports about further streams. The gap must follow
+	// all of them, because a subscriber that has reloaded its data needs another gap for a later loss.
 	sameLoss = 100 * time.Millisecond
 	// reviewEvery is the time between two calls of reviewSenders, which continue for reviewFor after a change.
 	reviewEvery, reviewFor = 2 * time.Second, 20 * time.Second
@@ -54,6 +56,9 @@ func (m *Machine) noteAddress(from peer.ID, address string) {
 		m.learn(s, NoAddresses.with(HashOf(address)))
 	}
 	s.lastAddress = address
+	if s.unknown != 0 && s.unknown.Has(address) {
+		m.reportUnknown(s)
+	}
 }
 
 func (m *Machine) hasLeft(id peer.ID) bool {
@@ -81,7 +86,9 @@ func (m *Machine) learnEntry(s *sender, e *protocol.Entry) {
 
 // reportLoss completes a gap with the addresses of a sender, and reports it.
 func (m *Machine) reportLoss(s *sender, gap MayBeLost) {
-	s.lossAt = time.Time{} // this gap includes what learnEntry adds
+	if gap.Streams|s.finished == AllStreams {
+		s.lossAt = time.Time{} // this gap includes what learnEntry adds
+	}
 	if member := m.host.Roster().Get(s.id); member != nil {
 		m.learnEntry(s, member.Entry)
 	}
@@ -108,23 +115,36 @@ func (m *Machine) broadcastsLost(g protocol.Gap) {
 			Streams: stream, From: s.id, Count: g.Count,
 			Reason: "messages from this node were lost; some of them may belong to this topic",
 		})
-	case s.finished&stream != 0, !s.unknownAt.IsZero() && m.now.Sub(s.unknownAt) < sameLoss:
-		return
+		s.lossAt = m.now
+	case s.finished&stream != 0:
+	case m.senders[s.id] != s: // its state is not kept, so nothing can wait
+		s.unknown = stream
+		m.reportUnknown(s)
+	case s.unknown == 0:
+		s.unknown, s.unknownTo = stream, m.senderTimer(sameLoss)
 	default:
-		s.unknownAt = m.now
-		m.flushSender(s.id, AllStreams)
-		m.reportLoss(s, MayBeLost{
-			Streams: AllStreams &^ s.finished,
-			Reason:  "another node has published messages that this node did not receive; some of them may belong to this topic",
-		})
+		s.unknown |= stream
 	}
+}
+
+// reportUnknown reports the losses whose size is not known.
+func (m *Machine) reportUnknown(s *sender) {
+	const reason = "another node has published messages that this node did not receive; some of them may belong to " +
+		"this topic"
+	m.reportLoss(s, MayBeLost{Streams: s.takeUnknown(), Reason: reason})
 	s.lossAt = m.now
+}
+
+func (g *gaps) takeUnknown() Streams {
+	streams := g.unknown
+	g.unknown, g.unknownTo = 0, time.Time{}
+	return streams
 }
 
 // lastMessagesUnknown reports a gap in the streams in which messages of a sender can be missing.
 func (m *Machine) lastMessagesUnknown(s *sender, reason string) {
 	m.flushSender(s.id, AllStreams)
-	m.reportLoss(s, MayBeLost{Streams: AllStreams &^ s.finished, Reason: reason})
+	m.reportLoss(s, MayBeLost{Streams: AllStreams&^s.finished | s.takeUnknown(), Reason: reason})
 }
 
 // endSender reports the last gap of a process that publishes nothing more.

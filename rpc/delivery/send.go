@@ -152,10 +152,10 @@ func (m *Machine) Send(now time.Time, o *Outgoing) {
 		m.addresses = before.with(HashOf(o.Address()))
 		m.add(Announce{})
 	}
-	switch ids := o.Call.Select.IDs; {
+	switch ids := o.Expected.IDs; {
 	case o.IsBroadcast():
 		m.sendToAll(o)
-	case ids != nil && len(ids) == 0:
+	case ids != nil && len(ids) == 0: // no node needs a gap either
 		m.add(Call{Ref: o.Call.Ref})
 	default:
 		m.sendHeader(o)

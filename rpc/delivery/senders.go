@@ -227,12 +227,15 @@ func (m *Machine) expireSenderTimers() {
 		return m.isDue(at)
 	}
 	hasDue := func(s *sender) bool {
-		waitEnds := isDue(s.waitingTo)
-		return s.question != nil && isDue(s.question.answerAt) || waitEnds
+		waitEnds, gapIsDue := isDue(s.waitingTo), isDue(s.unknownTo)
+		return s.question != nil && isDue(s.question.answerAt) || waitEnds || gapIsDue
 	}
 	for _, s := range sorted(m.senders, hasDue, compareSenders) {
 		if m.isDue(s.waitingTo) {
 			m.stopWaiting(s)
+		}
+		if m.isDue(s.unknownTo) {
+			m.reportUnknown(s)
 		}
 		if s.question != nil && m.isDue(s.question.answerAt) {
 			m.answer(s, replyNo)

@@ -83,6 +83,9 @@ func (e Event) String() string {
 	if e.N != 0 {
 		words = append(words, fmt.Sprint("#", e.N))
 	}
+	if e.Except != "" {
+		words = append(words, "except", e.Except)
+	}
 	words = append(words, strings.Join(e.To, ","), string(e.Outcome), e.Note)
 	for _, v := range e.Results {
 		words = append(words, fmt.Sprintf("[%s %.6s %s/%s extra=%t %s]", v.Name, v.NodeID, v.Verdict, v.Executed, v.Extra, v.Reason))

@@ -33,6 +33,18 @@ var topics = []mutation{
 		test("rpc", "TestAMemberThatIsDownHasAGapAndAnotherOneWhenItIsForgotten"), "",
 	},
 	{
+		"T2", "a message overtakes the gap for a loss of unknown size", "rpc/delivery/gaps.go",
+		"if s.unknown != 0 && s.unknown.Has(address) {",
+		"if false {",
+		test("rpc", "TestAGapFollowsEachLossOfUnknownSize"), "",
+	},
+	{
+		"T2", "an abcast has no header if all its targets are missing", "rpc/delivery/send.go",
+		"switch ids := o.Expected.IDs; {",
+		"switch ids := o.Call.Select.IDs; {",
+		test("rpc", "TestAnAbcastHasAHeaderIfAllItsTargetsAreMissing"), "",
+	},
+	{
 		"T2", "a node leaves without its final numbers, and no gap follows", "overlay/internal/plumtree/farewell.go",
 		"!l.farewell {",
 		"l.farewell {",
