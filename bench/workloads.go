@@ -139,7 +139,7 @@ var published = []workload{
 	{name: "memory", about: "bursts of messages and calls of up to 1 MiB",
 		systems: []*system{starling}, topics: load.All, measure: memoryAfterBursts, once: true},
 	{name: "large", about: "a large cluster without applications",
-		systems: []*system{watched}, measure: largeCluster, sizes: []int{200}, once: true, cell: 10 * time.Second},
+		systems: []*system{watched}, measure: largeCluster, sizes: []int{100}, once: true, cell: 10 * time.Second},
 }
 
 // unpublished workloads run only if -workloads names them. They help to compare two source trees.
