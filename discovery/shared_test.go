@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"testing"
 	"time"
@@ -36,13 +37,13 @@ func TestASharedSnapshotFollowsEachChange(t *testing.T) {
 			{"a failed cache", func() { m.setCacheErr(errors.New("full")) }},
 			{"an expired result of a connection", func() { wait(responderTTL) }},
 		} {
-			before := m.Shared()
+			before := fmt.Sprint(m.Shared())
 			step.do()
-			got, want := m.Shared(), m.Snapshot()
-			if !reflect.DeepEqual(got, want) || reflect.DeepEqual(got, before) {
-				t.Errorf("after %s:\n got %+v\nwant %+v", step.name, got, want)
+			got, want := fmt.Sprint(m.Shared()), fmt.Sprint(m.Snapshot())
+			if got != want || got == before {
+				t.Errorf("after %s:\n got %s\nwant %s", step.name, got, want)
 			}
-			if !reflect.DeepEqual(m.Sources(), want.Sources) {
+			if !reflect.DeepEqual(m.Sources(), m.Snapshot().Sources) {
 				t.Errorf("after %s, the sources are %+v", step.name, m.Sources())
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// A subscriber reloads its data after a gap, so a gap says nothing about the losses that follow it.
+// A subscriber reloads its data after a gap, so a gap does not cover the losses that follow it.
 func TestAGapFollowsEachLossOfUnknownSize(t *testing.T) { // T2
 	const sameLoss = 100 * time.Millisecond
 	skip := func(s *testService, topic string) {
@@ -64,8 +64,7 @@ func TestAGapFollowsEachLossOfUnknownSize(t *testing.T) { // T2
 	}
 }
 
-// An instance that has just joined can be missing in the member list of the sender. Only the header tells it of the
-// message.
+// An instance that has just joined can be missing in the member list of the sender. It needs the header for its gap.
 func TestAnAbcastHasAHeaderIfAllItsTargetsAreMissing(t *testing.T) { // T2
 	list := &instances.List{Records: []instances.Record{
 		{Key: "new", Pod: "new", Addrs: []string{"10.9.9.9:7827"}, Listed: true, State: instances.Serving},
