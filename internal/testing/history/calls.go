@@ -79,10 +79,20 @@ func (c *checker) checkBatches(call Event) {
 	if wrong == "" {
 		return
 	}
-	// An instance that joins during the call has the place of its address, which comes before all names.
-	for i, v := range results {
-		first := slices.Concat(results[i:i+1], results[:i], results[i+1:])
-		if c.had(v.Name, call.Begin-knownTime, call.End, Started) && c.wrongBatch(call, first) == "" {
+	// An instance that becomes a member during the call has the place of its address, which comes before all names.
+	// That can be a new one, or any other if the caller is new.
+	isNew := func(node string) bool { return c.had(node, call.Begin-knownTime, call.End, Started) }
+	mayBeMissing := func(node string) bool { return node != call.Node && (isNew(node) || isNew(call.Node)) }
+	for missing := range 1 << len(results) { // bit i stands for result i
+		var first, rest []client.NodeVerdict
+		for i, v := range results {
+			if missing&(1<<i) != 0 && mayBeMissing(v.Name) {
+				first = append(first, v)
+			} else {
+				rest = append(rest, v)
+			}
+		}
+		if c.wrongBatch(call, append(first, rest...)) == "" {
 			return
 		}
 	}

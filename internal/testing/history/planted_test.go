@@ -116,3 +116,20 @@ func TestEachRuleFindsAPlantedMistake(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyANewCallerMayHaveItsTurnLast(t *testing.T) {
+	for started, want := range map[time.Duration]int{0: 1, 9 * time.Second: 0} {
+		c := checker{faults: []Event{{Kind: Started, Node: "a", Begin: started, End: started}}}
+		c.checkBatches(Event{
+			Node: "a", Begin: 10 * time.Second, End: 11 * time.Second, Batch: 1, Failures: 1,
+			Results: []client.NodeVerdict{
+				{Name: "a", Verdict: client.NotAttempted, Executed: client.No, Reason: "the rolling call has stopped"},
+				{Name: "b", Verdict: client.Replied, Executed: client.Yes},
+				{Name: "c", Verdict: client.NoHandler, Executed: client.No},
+			},
+		})
+		if len(c.violations) != want {
+			t.Errorf("a caller that started at %v: %d violations, want %d", started, len(c.violations), want)
+		}
+	}
+}
