@@ -6,8 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api/codec"
 	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/delivery"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -65,23 +67,62 @@ func TestAGapFollowsEachLossOfUnknownSize(t *testing.T) { // T2
 }
 
 // An instance that has just joined can be missing in the member list of the sender. It needs the header for its gap.
-func TestAnAbcastHasAHeaderIfAllItsTargetsAreMissing(t *testing.T) { // T2
+func TestTheHeaderOfAnAbcastSelectsAMissingInstance(t *testing.T) { // T2
+	web := map[string]string{"app": "web"}
 	list := &instances.List{Records: []instances.Record{
-		{Key: "new", Pod: "new", Addrs: []string{"10.9.9.9:7827"}, Listed: true, State: instances.Serving},
+		{Key: "new", Pod: "web-0", Addrs: []string{"10.9.9.9:7827"}, Labels: web, Listed: true, State: instances.Serving},
+		{Key: "other", Pod: "db-0", Addrs: []string{"10.9.9.8:7827"}, Listed: true, State: instances.Serving},
 	}}
-	s := newTestService(t, func(c *Config) { c.Instances = func() *instances.List { return list } })
-	s.roster = &protocol.Roster{Self: nodeID(1), Members: []*protocol.Member{newTestMember(1, "a")}}
-	request := &starlingv1.AbcastRequest{
-		Topic: "t", Payload: payload("x"), Confirm: "node", Targets: &starlingv1.Selector{ExcludeSelf: true},
+	for name, c := range map[string]struct {
+		confirm string
+		targets *starlingv1.Selector
+		nodes   []string // nil selects all
+	}{
+		"all others":                {"node", &starlingv1.Selector{ExcludeSelf: true}, nil},
+		"a workload":                {"node", &starlingv1.Selector{Workload: "web"}, []string{"web-0"}},
+		"labels":                    {"handler", &starlingv1.Selector{Labels: web}, []string{"web-0"}},
+		"a workload, not confirmed": {"", &starlingv1.Selector{Workload: "web"}, []string{"web-0"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newTestService(t, func(c *Config) { c.Instances = func() *instances.List { return list } })
+			s.roster = &protocol.Roster{Self: nodeID(1), Members: []*protocol.Member{newTestMember(1, "a")}}
+			request := &starlingv1.AbcastRequest{Topic: "t", Payload: payload("x"), Confirm: c.confirm, Targets: c.targets}
+			if err := s.app("app").start(abcast(1, request)); err != nil {
+				t.Fatal(err)
+			}
+			i := slices.IndexFunc(s.inputs, func(in protocol.Input) bool {
+				broadcast, ok := in.(protocol.Publish)
+				return ok && broadcast.Body.ContentType == "t"
+			})
+			if i < 0 {
+				t.Fatalf("no header among %+v", s.inputs)
+			}
+			var selected starlingv1.Selector
+			err := codec.Unmarshal(s.inputs[i].(protocol.Publish).Body.Payload, &selected)
+			if err != nil || !slices.Equal(selected.GetNodes(), c.nodes) {
+				t.Errorf("the header names %q, want %q: %v", selected.GetNodes(), c.nodes, err)
+			}
+		})
 	}
-	if err := s.app("app").start(abcast(1, request)); err != nil {
-		t.Fatal(err)
-	}
-	isHeader := func(in protocol.Input) bool {
-		broadcast, ok := in.(protocol.Publish)
-		return ok && broadcast.Body.ContentType == "t"
-	}
-	if !slices.ContainsFunc(s.inputs, isHeader) {
-		t.Errorf("no header among %+v", s.inputs)
-	}
+}
+
+// The entry of a sender can arrive after a loss, and show that the loss may have concerned a further topic.
+func TestAGapInOneStreamDoesNotHideAnEarlierLossInAnother(t *testing.T) { // T2
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t)
+		a := s.subscriber("app", "t")
+		announce := func(addresses delivery.AddressSet) {
+			sender := newTestMember(2, "b")
+			sender.Entry.Addresses = string(addresses)
+			s.roster = &protocol.Roster{Self: nodeID(1), Members: []*protocol.Member{newTestMember(1, "a"), sender}}
+		}
+		announce(delivery.NoAddresses)
+		s.Handle(protocol.Gap{Origin: nodeID(2), Stream: protocol.TopicStream("t"), Count: 1})
+		s.wantTexts(a)
+
+		hash := delivery.HashOf("t")
+		announce(delivery.NoAddresses + delivery.AddressSet(hash[:]))
+		s.Handle(protocol.Gap{Origin: nodeID(2), Stream: protocol.TopicStream("other"), Count: 1})
+		s.wantTexts(a, "gap 1")
+	})
 }

@@ -119,6 +119,11 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 		o.call.Select.IDs = list.Sample(&among, int(t.GetSample()))
 		o.selector.IDs = o.call.Select.IDs
 	}
+	if o.kind == kindAbcast && o.selector.NeedsTable() {
+		for _, i := range missingOf(table, &o.selector) {
+			o.absent = append(o.absent, i.GetName())
+		}
+	}
 	// The other built-in methods concern only the sidecars.
 	if o.oneWay || api.BuiltIn(method) && method != PingMethod && o.plan == nil {
 		o.call.Select = membersOf(table, &o.selector)

@@ -63,7 +63,10 @@ func (o *order) outgoing() *delivery.Outgoing {
 	if o.selector.NeedsTable() {
 		expected = &o.call.Select
 	}
-	return &delivery.Outgoing{Call: &o.call, IsCast: o.kind == kindCast, OneWay: o.oneWay, Expected: expected, Urgency: o.urgency}
+	return &delivery.Outgoing{
+		Call: &o.call, IsCast: o.kind == kindCast, OneWay: o.oneWay, Expected: expected, Absent: o.absent,
+		Urgency: o.urgency,
+	}
 }
 
 // flowWait returns 0 if the receivers of a message can take it now. Otherwise it returns when to ask again at the latest.

@@ -18,7 +18,9 @@ type Outgoing struct {
 	OneWay bool // the application waits for no confirmation
 	// Expected selects the nodes that report a gap if an abcast does not arrive. It includes the targets of Call.
 	Expected *protocol.Selector
-	Urgency  flow.Urgency
+	// Absent has the names of further nodes that report a gap, if Expected has IDs. They are not known as members.
+	Absent  []string
+	Urgency flow.Urgency
 }
 
 // Address returns the topic of a message, or the address of its method.
@@ -155,7 +157,7 @@ func (m *Machine) Send(now time.Time, o *Outgoing) {
 	switch ids := o.Expected.IDs; {
 	case o.IsBroadcast():
 		m.sendToAll(o)
-	case ids != nil && len(ids) == 0: // no node needs a gap either
+	case ids != nil && len(ids)+len(o.Absent) == 0: // no node needs a gap either
 		m.add(Call{Ref: o.Call.Ref})
 	default:
 		m.sendHeader(o)
@@ -184,7 +186,7 @@ func (m *Machine) sendToAll(o *Outgoing) {
 // sendHeader broadcasts the header of an abcast. Its call begins when the overlay has accepted the header.
 func (m *Machine) sendHeader(o *Outgoing) {
 	m.interruptRoute(o.topic())
-	to := &targets{Selector: *o.Expected}
+	to := &targets{Selector: *o.Expected, nodes: slices.Clone(o.Absent)}
 	for _, id := range o.Expected.IDs {
 		to.nodes = append(to.nodes, cmp.Or(m.nameOf(id), id.String()))
 	}

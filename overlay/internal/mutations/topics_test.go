@@ -42,7 +42,19 @@ var topics = []mutation{
 		"T2", "an abcast has no header if all its targets are missing", "rpc/delivery/send.go",
 		"switch ids := o.Expected.IDs; {",
 		"switch ids := o.Call.Select.IDs; {",
-		test("rpc", "TestAnAbcastHasAHeaderIfAllItsTargetsAreMissing"), "",
+		test("rpc", "TestTheHeaderOfAnAbcastSelectsAMissingInstance"), "",
+	},
+	{
+		"T2", "the header for a workload names only members", "rpc/delivery/send.go",
+		"nodes: slices.Clone(o.Absent)",
+		"nodes: nil",
+		test("rpc", "TestTheHeaderOfAnAbcastSelectsAMissingInstance"), "",
+	},
+	{
+		"T2", "a gap in one stream hides an earlier loss in another", "rpc/delivery/gaps.go",
+		"if gap.Streams|s.finished == AllStreams {",
+		"if true {",
+		test("rpc", "TestAGapInOneStreamDoesNotHideAnEarlierLossInAnother"), "",
 	},
 	{
 		"T2", "a node leaves without its final numbers, and no gap follows", "overlay/internal/plumtree/farewell.go",
