@@ -173,11 +173,11 @@ func (n *Node) listen(ctx context.Context) error {
 	} else if n.apps, err = local.Listen(ctx, socket, n.calls, n.log.Logger); err != nil {
 		return err
 	}
-	if path := n.cfg.AdminSocket(); path != "" {
-		n.operators, err = local.ListenAdmin(ctx, path, &admin{n}, n.log.Logger)
-		return err
+	if path := n.cfg.AdminSocket(); path == "" {
+		n.operators = local.AdminWithoutSocket(&admin{n}, n.log.Logger)
+	} else if n.operators, err = local.ListenAdmin(ctx, path, &admin{n}, n.log.Logger); err != nil {
+		return fmt.Errorf("admin.socket, by default next to api.socket: %w", err)
 	}
-	n.operators = local.AdminWithoutSocket(&admin{n}, n.log.Logger)
 	return nil
 }
 
