@@ -70,8 +70,17 @@ func (a *App) addEvent(e *starlingv1.Event, from peer.ID) bool {
 	return true
 }
 
-// addGap queues an event that reports lost messages.
-func (a *App) addGap(e *starlingv1.Event) { a.addEvent(e, peer.ID{}) }
+// addGap queues an event that reports lost messages. A gap without an origin stands for all senders, so it is not
+// repeated while it is the last event that waits.
+func (a *App) addGap(e *starlingv1.Event) {
+	if waiting := a.backlogOf(e.GetTopic()).events; len(waiting) > 0 && e.GetOriginId() == "" {
+		last := waiting[len(waiting)-1]
+		if last.GetGap() > 0 && last.GetOriginId() == "" && last.GetTopic() == e.GetTopic() {
+			return
+		}
+	}
+	a.addEvent(e, peer.ID{})
+}
 
 // isFull reports whether an event exceeds the limit of the application. Each backlog can always have its share of it.
 func (a *App) isFull(b *backlog, size int) bool {

@@ -66,6 +66,37 @@ func TestAGapFollowsEachLossOfUnknownSize(t *testing.T) { // T2
 	}
 }
 
+func TestLossesOfSeveralSendersShareAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t)
+		hash := delivery.HashOf("t")
+		s.roster = &protocol.Roster{Self: nodeID(1), Members: []*protocol.Member{
+			newTestMember(1, "a"), newTestMember(2, "b"), newTestMember(3, "c"),
+		}}
+		for _, m := range s.roster.Members {
+			m.Entry.Addresses = string(delivery.NoAddresses) + string(hash[:])
+		}
+		a := s.subscriber("app", "t")
+		lose := func(sender byte, count uint64) {
+			s.Handle(protocol.Gap{Origin: nodeID(sender), Stream: protocol.TopicStream("t"), Count: count})
+		}
+		lose(2, 0)
+		lose(3, 0)
+		s.plain("t", "1")
+		elapse(time.Second)
+		s.wantTexts(a, "gap 1", "1")
+
+		lose(2, 5) // it stands only for its origin
+		lose(3, 0)
+		elapse(time.Second)
+		s.plain("t", "2")
+		lose(2, 0)
+		elapse(time.Second)
+		lose(3, 7)
+		s.wantTexts(a, "gap 5", "gap 1", "2", "gap 1", "gap 7")
+	})
+}
+
 // An instance that has just joined can be missing in the member list of the sender. It needs the header for its gap.
 func TestTheHeaderOfAnAbcastSelectsAMissingInstance(t *testing.T) { // T2
 	web := map[string]string{"app": "web"}

@@ -22,16 +22,15 @@ type gaps struct {
 	finished    Streams // in which each of its messages was delivered or has a gap, because it has ended
 	isDown      bool    // it may still publish behind a partition
 	lossAt      time.Time
-	unknown     Streams   // with losses whose size is not known, and whose gap waits for those of further streams
-	unknownTo   time.Time // the end of that wait
+	unknown     Streams // with losses whose size is not known, and whose gap waits for Machine.unknownTo
 }
 
 const (
 	// lateEntry is the time after a loss in which the entry of its sender can still turn out to have had more addresses.
 	// If it is too long, the topics that the sender begins to use later get needless gaps.
 	lateEntry = 10 * time.Second
-	// sameLoss is the time for which a gap waits for the overlay's reports about further streams. The gap must follow
-	// all of them, because a subscriber that has reloaded its data needs another gap for a later loss.
+	// sameLoss is the time for which a gap waits for the overlay's reports about further streams and senders. The gap
+	// must follow all of them, because a subscriber that has reloaded its data needs another gap for a later loss.
 	sameLoss = 100 * time.Millisecond
 	// reviewEvery is the time between two calls of reviewSenders, which continue for reviewFor after a change.
 	reviewEvery, reviewFor = 2 * time.Second, 20 * time.Second
@@ -57,7 +56,7 @@ func (m *Machine) noteAddress(from peer.ID, address string) {
 	}
 	s.lastAddress = address
 	if s.unknown != 0 && s.unknown.Has(address) {
-		m.reportUnknown(s)
+		m.reportAllUnknown()
 	}
 }
 
@@ -120,14 +119,23 @@ func (m *Machine) broadcastsLost(g protocol.Gap) {
 	case m.senders[s.id] != s: // its state is not kept, so nothing can wait
 		s.unknown = stream
 		m.reportUnknown(s)
-	case s.unknown == 0:
-		s.unknown, s.unknownTo = stream, m.senderTimer(sameLoss)
 	default:
 		s.unknown |= stream
+		if m.unknownTo.IsZero() {
+			m.unknownTo = m.after(sameLoss)
+		}
 	}
 }
 
-// reportUnknown reports the losses whose size is not known.
+// reportAllUnknown reports the waiting losses of all senders in one step, so that a subscriber gets one gap for them.
+func (m *Machine) reportAllUnknown() {
+	m.unknownTo = time.Time{}
+	for _, s := range sorted(m.senders, func(s *sender) bool { return s.unknown != 0 }, compareSenders) {
+		m.reportUnknown(s)
+	}
+}
+
+// reportUnknown reports the losses of a sender whose size is not known.
 func (m *Machine) reportUnknown(s *sender) {
 	const reason = "another node has published messages that this node did not receive; some of them may belong to " +
 		"this topic"
@@ -137,7 +145,7 @@ func (m *Machine) reportUnknown(s *sender) {
 
 func (g *gaps) takeUnknown() Streams {
 	streams := g.unknown
-	g.unknown, g.unknownTo = 0, time.Time{}
+	g.unknown = 0
 	return streams
 }
 

@@ -50,6 +50,7 @@ type Machine struct {
 	hasLinked bool      // this node has had a connection
 	reviewAt  time.Time // see reviewSenders
 	reviewTo  time.Time
+	unknownTo time.Time // when to report the losses of unknown size; zero: none waits
 
 	lacksOwnMeta bool // a living member has a version before protocol.VersionOwnMeta
 	counts       memberCounts

@@ -214,6 +214,9 @@ func (m *Machine) wakeSenders() {
 		m.sendersAt = time.Time{}
 		m.expireSenderTimers()
 	}
+	if m.isDue(m.unknownTo) {
+		m.reportAllUnknown()
+	}
 	if m.isDue(m.reviewAt) {
 		m.reviewSenders()
 	}
@@ -227,15 +230,12 @@ func (m *Machine) expireSenderTimers() {
 		return m.isDue(at)
 	}
 	hasDue := func(s *sender) bool {
-		waitEnds, gapIsDue := isDue(s.waitingTo), isDue(s.unknownTo)
-		return s.question != nil && isDue(s.question.answerAt) || waitEnds || gapIsDue
+		waitEnds := isDue(s.waitingTo)
+		return s.question != nil && isDue(s.question.answerAt) || waitEnds
 	}
 	for _, s := range sorted(m.senders, hasDue, compareSenders) {
 		if m.isDue(s.waitingTo) {
 			m.stopWaiting(s)
-		}
-		if m.isDue(s.unknownTo) {
-			m.reportUnknown(s)
 		}
 		if s.question != nil && m.isDue(s.question.answerAt) {
 			m.answer(s, replyNo)

@@ -45,6 +45,12 @@ var topics = []mutation{
 		test("rpc", "TestTheHeaderOfAnAbcastSelectsAMissingInstance"), "",
 	},
 	{
+		"T2", "a gap of one origin stands for other senders", "rpc/events.go",
+		`last.GetGap() > 0 && last.GetOriginId() == ""`,
+		"last.GetGap() > 0",
+		test("rpc", "TestLossesOfSeveralSendersShareAGap"), "",
+	},
+	{
 		"T2", "the header for a workload names only members", "rpc/delivery/send.go",
 		"nodes: slices.Clone(o.Absent)",
 		"nodes: nil",
