@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -18,7 +19,8 @@ import (
 const (
 	// delayedMax limits the bytes of the delayed messages of a session; the last one can exceed it. Then the session is not
 	// read until some have started. An application with Hello.isolation limits each lane itself, and can have more.
-	delayedMax, delayedMaxIsolated = 4 << 20, 16 << 20
+	// If that is less than the client libraries send, their credit waits behind messages that wait for this credit.
+	delayedMax, delayedMaxIsolated = 4 << 20, 32 << 20
 	// delayedSize is the memory that a delayed message needs in addition to its content, in bytes.
 	delayedSize = 1024
 	// waitingEvery is the time between two frames Waiting.
@@ -252,8 +254,9 @@ func (a *App) startDelayed(d *delayed) {
 // awaitRoom waits while the session has too many delayed messages. They end with the session.
 func (a *App) awaitRoom() {
 	s, limit := a.svc, delayedMax
-	if a.isolates { // a quarter of the memory leaves room for other sessions
-		limit = max(min(delayedMaxIsolated, int(s.cfg.Memory.Max()/4)), delayedMax)
+	if a.isolates { // a third of the memory, if that has a limit, leaves room for other sessions
+		share := cmp.Or(int(s.cfg.Memory.Max()/3), delayedMaxIsolated)
+		limit = max(min(delayedMaxIsolated, share), delayedMax)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -75,4 +76,32 @@ func TestAbcastsStayWithinTheRateOfTheOverlay(t *testing.T) {
 			t.Errorf("%d abcasts were sent at once", s.Gauges().Calls)
 		}
 	})
+}
+
+// The client libraries can have 10 MiB waiting, and 4,096 small messages beyond that.
+func TestASessionWithIsolationIsReadWhileItKeepsTheLimitsOfTheLibraries(t *testing.T) {
+	for name, budget := range map[string]*memory.Budget{"no limit": nil, "the limit of the chart": memory.New(91 << 20)} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newTestService(t, func(c *Config) { c.CallsMax, c.Memory = 1, budget })
+				defer synctest.Wait() // for the publisher, if the test fails
+				defer s.Close()
+				a, read := s.isolated(&starlingv1.Subscribe{}), make(chan struct{}, 1)
+				s.start(a, multicall(0, &starlingv1.MulticallRequest{Method: "m"}))
+				go func() {
+					for id := range uint32(4096) {
+						size := 4 << 10
+						if id < 10 {
+							size = 1 << 20
+						}
+						s.publish(t, a, id+1, size)
+					}
+					read <- struct{}{}
+				}()
+				if synctest.Wait(); len(read) == 0 || a.delays.messages != 4096 {
+					t.Errorf("the sidecar has taken %d of 4,096 messages", a.delays.messages)
+				}
+			})
+		})
+	}
 }
