@@ -185,8 +185,12 @@ func (l *Link) queue(msg protocol.Message, frame Frame) {
 		l.mu.Unlock()
 		return // the core will get a LinkDown
 	}
+	yields := c == control && mayYield(msg, frame.size()) && l.pipes[0].isCrowded()
+	if yields {
+		c = bulk
+	}
 	p := l.pipeFor(c)
-	if c == bulk && l.startsEarly(frame.size()) {
+	if c == bulk && !yields && l.startsEarly(frame.size()) {
 		p = l.pipes[0]
 	}
 	p.mu.Lock()
@@ -197,6 +201,13 @@ func (l *Link) queue(msg protocol.Message, frame Frame) {
 	if !ok && l.end(protocol.DownStalled) {
 		l.log.Warn("link closed: the send queue is full", "peer", l.Peer.Name, "addr", l.Addr, "queue", c.String())
 	}
+}
+
+// isCrowded reports whether the control frames fill half of their queue.
+func (p *pipe) isCrowded() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.q.bytes[control] > p.q.max[control]/2
 }
 
 // pipeFor returns the connection for a class. The first large frame opens an additional connection, unless the peer has

@@ -213,6 +213,28 @@ func TestLargeMessagesDoNotDelayControlMessages(t *testing.T) {
 	})
 }
 
+func TestABurstOfCallsDoesNotEndTheLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newLink(1000)
+		answer := protocol.Answer{
+			ID: protocol.CallID{Caller: peer.ID{1}, Seq: 1}, Node: peer.ID{2},
+			Result: &protocol.NodeResult{Node: peer.ID{2}, Result: protocol.Result{
+				Outcome: protocol.Replied, Executed: protocol.ExecutedYes, Stage: protocol.StageFinished,
+				Payload: make([]byte, 4<<10),
+			}},
+		}
+		burst := slices.Repeat([]protocol.Message{answer}, 2*limits.ControlQueue/(4<<10))
+		a.send(append(burst, ping(1))...)
+		synctest.Wait()
+		if got := len(b.received()); got != len(burst)+1 {
+			t.Errorf("%d of %d messages arrived", got, len(burst)+1)
+		}
+		a.Hangup(true)
+		<-a.over
+		<-b.over
+	})
+}
+
 // lengths notes the length of each write.
 type lengths struct {
 	Conn

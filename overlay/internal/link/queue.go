@@ -46,6 +46,18 @@ func classOf(msg protocol.Message, size int) (class, protocol.CallID) {
 	return control, protocol.CallID{}
 }
 
+// mayYield reports whether a control frame becomes bulk if its queue is crowded. Otherwise a burst of calls with
+// payloads below bulkFrom would end the link. Their receivers expect any order, because larger ones are bulk anyway.
+func mayYield(msg protocol.Message, size int) bool {
+	const least = 1 << 10
+	switch msg.(type) {
+	case protocol.Call, protocol.Ask, protocol.Answer:
+		return size >= least
+	default:
+		return false
+	}
+}
+
 // isAwaited reports whether a caller waits for just this message. For other messages, CPU time matters more than delay.
 func isAwaited(msg protocol.Message) bool {
 	switch msg.(type) {
