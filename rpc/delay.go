@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -21,6 +20,8 @@ const (
 	// read until some have started. An application with Hello.isolation limits each lane itself, and can have more.
 	// If that is less than the client libraries send, their credit waits behind messages that wait for this credit.
 	delayedMax, delayedMaxIsolated = 4 << 20, 32 << 20
+	// delayedMin replaces these limits while the delayed messages of all sessions have a third of the memory.
+	delayedMin = 1 << 20
 	// delayedSize is the memory that a delayed message needs in addition to its content, in bytes.
 	delayedSize = 1024
 	// waitingEvery is the time between two frames Waiting.
@@ -36,9 +37,8 @@ type delays struct {
 	laneTo   map[destination]*lane
 	messages int
 	bytes    int
-	movedAt  time.Time     // when the last one started
-	room     chan struct{} // closed when one is removed; nil if nothing waits for that
-	waiting  *time.Timer   // sends Waiting; nil if it is not set
+	movedAt  time.Time   // when the last one started
+	waiting  *time.Timer // sends Waiting; nil if it is not set
 }
 
 // destination is the node of a cast, or the address of an abcast.
@@ -103,6 +103,7 @@ func (a *App) delay(o *order, id uint32) *api.Error {
 	d.lane = a.laneOf(o)
 	d.lane.messages = append(d.lane.messages, d)
 	a.delays.messages, a.delays.bytes = a.delays.messages+1, a.delays.bytes+d.bytes
+	a.svc.outbox.delayed += d.bytes
 	a.calls[id] = func() { a.giveUp(d, "the call was canceled") }
 	if !a.isUnlimited(o) {
 		d.timer = a.svc.after(o.timeout-margin(o.timeout), func() { a.timeOut(d) })
@@ -190,10 +191,7 @@ func (a *App) undelay(d *delayed) {
 	delete(a.calls, d.id)
 	a.memory.Give(d.bytes)
 	w.messages, w.bytes = w.messages-1, w.bytes-d.bytes
-	if w.room != nil {
-		close(w.room)
-		w.room = nil
-	}
+	a.svc.outbox.release(d.bytes)
 }
 
 // without removes an element of a list. That is fast for the first and the last one.
@@ -251,20 +249,28 @@ func (a *App) startDelayed(d *delayed) {
 	}
 }
 
+// hasRoom reports whether the session can have a further delayed message. The caller holds Service.mu.
+func (a *App) hasRoom() bool {
+	switch share := int(a.svc.cfg.Memory.Max() / 3); {
+	case share > 0 && a.svc.outbox.delayed >= share: // beyond half of the memory, all requests are refused
+		return a.delays.bytes < delayedMin
+	case a.isolates:
+		return a.delays.bytes < delayedMaxIsolated
+	default:
+		return a.delays.bytes < delayedMax
+	}
+}
+
 // awaitRoom waits while the session has too many delayed messages. They end with the session.
 func (a *App) awaitRoom() {
-	s, limit := a.svc, delayedMax
-	if a.isolates { // a third of the memory, if that has a limit, leaves room for other sessions
-		share := cmp.Or(int(s.cfg.Memory.Max()/3), delayedMaxIsolated)
-		limit = max(min(delayedMaxIsolated, share), delayedMax)
-	}
+	s := a.svc
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for a.delays.bytes >= limit {
-		if a.delays.room == nil {
-			a.delays.room = make(chan struct{})
+	for !a.hasRoom() {
+		if s.outbox.room == nil {
+			s.outbox.room = make(chan struct{})
 		}
-		room := a.delays.room
+		room := s.outbox.room
 		s.mu.Unlock()
 		<-room
 		s.mu.Lock()

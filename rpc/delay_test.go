@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -98,10 +99,39 @@ func TestASessionWithIsolationIsReadWhileItKeepsTheLimitsOfTheLibraries(t *testi
 					}
 					read <- struct{}{}
 				}()
-				if synctest.Wait(); len(read) == 0 || a.delays.messages != 4096 {
+				synctest.Wait()
+				if len(read) == 0 || a.delays.messages != 4096 {
 					t.Errorf("the sidecar has taken %d of 4,096 messages", a.delays.messages)
 				}
 			})
 		})
 	}
+}
+
+// Otherwise they would take the half of the memory that is for new requests, and all applications would get errors.
+func TestSessionsWaitWhileTheirMessagesHaveAThirdOfTheMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t, func(c *Config) { c.CallsMax, c.Memory = 1, memory.New(30<<20) })
+		defer synctest.Wait() // for the publishers
+		defer s.Close()
+		s.start(s.app("caller"), multicall(0, &starlingv1.MulticallRequest{Method: "m"}))
+		start := func(id uint32) []*starlingv1.ClientFrame {
+			r := &starlingv1.AbcastRequest{Topic: "t", Payload: payload(strings.Repeat("x", 256<<10))}
+			return []*starlingv1.ClientFrame{{Frame: &starlingv1.ClientFrame_Start{Start: abcast(id, r)}}}
+		}
+		for range 3 {
+			a := s.isolated(&starlingv1.Subscribe{})
+			go func() {
+				for id := range uint32(32) {
+					if a.Receive(start(id+1)) != nil { // the service has closed
+						return
+					}
+				}
+			}()
+			synctest.Wait()
+			if frames := s.take(a); len(frames) > 0 || a.delays.messages == 0 {
+				t.Errorf("%d messages of a session wait, and it got %d responses", a.delays.messages, len(frames))
+			}
+		}
+	})
 }

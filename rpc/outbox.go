@@ -22,6 +22,9 @@ type outbox struct {
 	turns  []*App      // the applications with delayed messages; the first one is next
 	resume *time.Timer // starts delayed messages
 	slowed slowdowns
+
+	delayed int           // bytes of the delayed messages
+	room    chan struct{} // closed when one is removed; nil if nothing waits for that
 }
 
 // Old nodes have no flow control. While one is a member, one-way messages keep to the rates that they are built for.
@@ -123,6 +126,15 @@ func (b *outbox) await(ctx context.Context, o *order) *api.Error {
 		o.timeout = max(o.timeout-waited, time.Millisecond)
 	}
 	return nil
+}
+
+// release counts a delayed message that no longer waits.
+func (b *outbox) release(bytes int) {
+	b.delayed -= bytes
+	if b.room != nil {
+		close(b.room)
+		b.room = nil
+	}
 }
 
 // resumeIn sets the time at which delayed messages are tried again, if there are any.

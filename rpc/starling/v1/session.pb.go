@@ -586,8 +586,9 @@ type Hello struct {
 	// topics, see Event.topic. And a cast or abcast without confirmation has no timeout: it waits for its
 	// receivers until the application cancels it. The application should then have at most 256 KiB, or one
 	// message, and at most 128 calls open for each topic, method or node that it sends to. These messages
-	// do not count for Welcome.calls_max. The sidecar stops reading the session while 32 MiB wait, or a
-	// third of its memory for requests. Each message counts 1 KiB in addition to its content.
+	// do not count for Welcome.calls_max. The sidecar stops reading the session while 32 MiB wait, or
+	// 1 MiB if all sessions together have a third of its memory for requests. Each message counts 1 KiB in
+	// addition to its content.
 	Isolation bool `protobuf:"varint,6,opt,name=isolation,proto3" json:"isolation,omitempty"`
 	// With batches: the application also accepts those with Event.own_metadata.
 	OwnMetadata   bool `protobuf:"varint,7,opt,name=own_metadata,json=ownMetadata,proto3" json:"own_metadata,omitempty"`
