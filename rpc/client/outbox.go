@@ -16,14 +16,18 @@ const (
 	// packet can exceed the bytes. If they are too small, a publisher waits for round trips.
 	windowBytes, windowCalls = 256 << 10, 128
 	// sessionBytes and sessionCalls are the same for all destinations together. If they are too large, the sidecar
-	// stops reading the session, and so gets no calls, replies and credit. Before revision 7, it stops earlier.
-	sessionBytes, sessionCalls, oldSessionBytes = 10 << 20, 4096, 2 << 20
+	// stops reading the session, and so gets no calls, replies and credit.
+	sessionBytes, sessionCalls = 10 << 20, 4096
+	// aheadBytes and aheadCalls replace them for a destination that has an open packet, so that slow ones leave room.
+	// Before revision 7, the sidecar stops reading soon after these bytes.
+	aheadBytes, aheadCalls = 2 << 20, 1024
+	// urgentBytes replaces sessionBytes for a packet that is small, or whose sender waits. That can be a handler, for
+	// which the slow destinations wait.
+	urgentBytes, smallBytes = 24 << 20, 4 << 10
 	// confirmBytes limits the messages of one destination that wait for confirmations, so that they leave room for
 	// other calls. Each counts at least confirmMin. They are not in the window, because their confirmations can depend
 	// on further messages.
 	confirmBytes, confirmMin = 4 << 20, 16 << 10
-	// smallBytes is the size up to which a packet of an idle destination ignores sessionBytes.
-	smallBytes = 4 << 10
 	// busyMin and busyMax limit the pause before a packet is sent again to a busy sidecar.
 	busyMin, busyMax = 4 * time.Millisecond, 200 * time.Millisecond
 )
@@ -109,14 +113,20 @@ func (l *lane) gathers() bool {
 
 // hasRoomLocked reports whether the limits of the session allow the next packet of a lane.
 func (b *outbox) hasRoomLocked(l *lane) bool {
-	if l.hasWrites() || l.queue[0].confirmed {
+	next, isIdle := l.queue[0], len(l.open) == 0
+	switch {
+	case l.hasWrites() || next.confirmed:
 		return true
+	case !b.session.isolates(): // half of the open calls are for others
+		calls := max(1, int(b.session.welcome.GetCallsMax())/2)
+		return b.openCalls < calls && (b.openBytes < aheadBytes || isIdle && next.size <= smallBytes)
+	case !isIdle:
+		return b.openCalls < aheadCalls && b.openBytes < aheadBytes
+	case next.size <= smallBytes || !next.posted:
+		return b.openCalls < sessionCalls && b.openBytes < urgentBytes
+	default:
+		return b.openCalls < sessionCalls && b.openBytes < sessionBytes
 	}
-	bytes, calls := sessionBytes, sessionCalls
-	if !b.session.isolates() { // half of the open calls are for others
-		bytes, calls = oldSessionBytes, max(1, int(b.session.welcome.GetCallsMax())/2)
-	}
-	return b.openCalls < calls && (b.openBytes < bytes || len(l.open) == 0 && l.queue[0].size <= smallBytes)
 }
 
 // addLocked puts a packet at the end of the queue of its destination.

@@ -28,9 +28,21 @@ const WRITE_WINDOW = { calls: 32, bytes: 128 << 10 };
 
 /**
  * The same for all destinations together. If it is too large, the sidecar stops reading the session, and so gets no calls,
- * replies and credit. Before revision 7, it stops earlier. A small batch of an idle destination ignores the bytes.
+ * replies and credit.
  */
-const SESSION = { calls: 4096, bytes: 10 << 20, oldBytes: 2 << 20, small: 4 << 10 };
+const SESSION = { calls: 4096, bytes: 10 << 20 };
+
+/**
+ * Replaces SESSION for a destination that has an open batch, so that slow ones leave room. Before revision 7, the
+ * sidecar stops reading soon after these bytes.
+ */
+const AHEAD = { calls: 1024, bytes: 2 << 20 };
+
+/**
+ * Replaces the bytes of SESSION for a batch that is small, or whose sender waits. That can be a handler, for which the
+ * slow destinations wait.
+ */
+const URGENT = { bytes: 24 << 20, small: 4 << 10 };
 
 /**
  * How many bytes of one destination can wait for confirmations, and what a message counts at least. That leaves room for
@@ -294,9 +306,12 @@ export class Outbox {
     const counts = !batch || !isolates;
     if (counts && this.#open >= callsMax && this.#streams < callsMax) return false; // waiting for streams would never end
     if (!batch) return true;
-    if (this.#unaccepted >= (isolates ? SESSION.calls : callsMax / 2)) return false;
-    if (!lane.open && batch.size <= SESSION.small) return true;
-    return this.#unacceptedBytes < (isolates ? SESSION.bytes : SESSION.oldBytes);
+    const calls = this.#unaccepted;
+    const bytes = this.#unacceptedBytes;
+    const isSmall = batch.size <= URGENT.small;
+    if (!isolates) return calls < callsMax / 2 && (bytes < AHEAD.bytes || (!lane.open && isSmall));
+    if (lane.open) return calls < AHEAD.calls && bytes < AHEAD.bytes;
+    return calls < SESSION.calls && bytes < (isSmall || batch.receivers.length > 0 ? URGENT : SESSION).bytes;
   }
 
   #start(op: Operation, session: Session): void {

@@ -58,6 +58,27 @@ test('a full window delays only its own topic, which keeps its order', async () 
   assert.deepEqual(names(), ['slownode', 'slow']);
 });
 
+for (const { topics, size } of [
+  { topics: 100, size: 200_000 },
+  { topics: 1000, size: 10 },
+]) {
+  test(`${topics} slow topics leave room for a sender that waits`, async () => {
+    const { sent, sender } = connect();
+    const data = Buffer.alloc(size);
+    for (let round = 0; round < 5; round++) {
+      for (let i = 0; i < topics; i++) void sender.send('publish', `slow.${i}`, data, { ...UNLIMITED, noWait: true });
+      await turn();
+    }
+    sent.length = 0;
+    void sender.send('publish', 'other', Buffer.alloc(20_000), UNLIMITED);
+    await turn();
+    assert.deepEqual(
+      sent.map(({ what }) => what),
+      ['other'],
+    );
+  });
+}
+
 test('a message with a timeout is canceled then, although the sidecar shows life', async t => {
   let now = 0;
   t.mock.method(performance, 'now', () => now);

@@ -97,6 +97,18 @@ def test_a_full_window_delays_only_its_own_topic() -> None:
     assert [frame.start.abcast.topic for frame in written(session)] == ["slow"]
 
 
+@pytest.mark.parametrize(("topics", "size"), [(100, 200_000), (1000, 10)])
+def test_many_slow_topics_leave_room_for_a_sender_that_waits(topics: int, size: int) -> None:
+    outbox, session = queued([], Route("publish", "t", "", {}), revision=7, message_max=1 << 20)
+    routes, data = [Route("publish", f"slow.{i}", "", {}) for i in range(topics)], bytes(size)
+    outbox.queue += [(None, route, data) for route in routes * 5]
+    outbox.send(session)
+    written(session)
+    outbox.queue.append((Ticket(lambda: None), Route("publish", "other", "", {}), bytes(20_000)))
+    outbox.send(session)
+    assert [frame.start.abcast.topic for frame in written(session)] == ["other"]
+
+
 @pytest.mark.parametrize("kind", [Sidecars, Mesh])
 def test_all_kinds_of_publishes_have_one_order(kind: Any) -> None:
     values = [[i, str(i), i.to_bytes(2, "big") * 100][i // 200 % 3] for i in range(1500)]

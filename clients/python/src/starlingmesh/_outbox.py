@@ -25,12 +25,17 @@ WINDOW_BYTES, WINDOW_CALLS = 256 << 10, 128
 """How much of one lane can wait for the response of the sidecar; the last batch can exceed the bytes. If it is too
 small, a publisher waits for round trips."""
 
-SESSION_BYTES, SESSION_CALLS, OLD_SESSION_BYTES = 10 << 20, 4096, 2 << 20
+SESSION_BYTES, SESSION_CALLS = 10 << 20, 4096
 """The same for all lanes together. If it is too large, the sidecar stops reading the session, and so gets no calls,
-replies and credit. Before revision 7, it stops earlier."""
+replies and credit."""
 
-SMALL = 4 << 10
-"""A message of up to this many bytes in an idle lane ignores SESSION_BYTES."""
+AHEAD_BYTES, AHEAD_CALLS = 2 << 20, 1024
+"""These replace them for a lane that has an open batch, so that slow ones leave room. Before revision 7, the sidecar
+stops reading soon after these bytes."""
+
+URGENT_BYTES, SMALL = 24 << 20, 4 << 10
+"""This replaces SESSION_BYTES for a message that is small, or whose sender waits. That can be a handler, for which the
+slow lanes wait."""
 
 LANE_BYTES, QUEUED_BYTES = 1 << 20, 32 << 20
 """While this many bytes wait in a lane, or in all of them, no_wait has no effect. That slows the sender down."""
@@ -231,13 +236,10 @@ class Outbox:
 
     def _write(self, lane: Lane, session: Session) -> bool:
         """Add one frame to the session. Return False if the limits of the session allow none."""
-        most_bytes, most_calls = SESSION_BYTES, SESSION_CALLS
-        if not session.isolates:  # half of the open calls are for others
-            most_bytes, most_calls = OLD_SESSION_BYTES, max(session.calls_max // 2, 1)
-        if session.message_bytes >= most_bytes and (lane.open or len(lane.queue[0][2]) > SMALL):
+        slots = min(_calls_max(session) - len(lane.open), _session_slots(lane, session))
+        if slots <= 0:
             return False
         room = WINDOW_BYTES - _open_bytes(lane)
-        slots = min(_calls_max(session) - len(lane.open), most_calls - len(session.messages))
         batches: dict[int, Batch] = {}
         queue, parts, taken, size = lane.queue, [], 0, 0
         while len(batches) < slots and taken < len(queue) and size < room:
@@ -254,8 +256,6 @@ class Outbox:
                 batch.id, route, pack(mixed or payloads) if count > 1 else data, count, bool(mixed)
             )
             batches[batch.id], taken, size = batch, taken + count, size + batch.size
-        if not batches:
-            return False
         frame = join(parts)
         for batch in batches.values():
             batch.frame, batch.alone = frame, taken == 1
@@ -328,6 +328,19 @@ def _calls_max(session: Session) -> int:
 
 def _open_bytes(lane: Lane) -> int:
     return sum([batch.size for batch in lane.open.values()]) if lane.open else 0
+
+
+def _session_slots(lane: Lane, session: Session) -> int:
+    """Return how many batches of a lane the limits of the session allow."""
+    ticket, _, data = lane.queue[0]
+    calls, size = len(session.messages), session.message_bytes
+    if not session.isolates:  # half of the open calls are for others
+        fits = size < AHEAD_BYTES or (not lane.open and len(data) <= SMALL)
+        return max(session.calls_max // 2, 1) - calls if fits else 0
+    if size < AHEAD_BYTES and calls < AHEAD_CALLS:
+        return AHEAD_CALLS - calls
+    most_bytes = URGENT_BYTES if ticket or len(data) <= SMALL else SESSION_BYTES
+    return int(not lane.open and calls < SESSION_CALLS and size < most_bytes)
 
 
 def _has_room(lane: Lane, session: Session) -> bool:
