@@ -173,9 +173,13 @@ func (n *Node) listen(ctx context.Context) error {
 	} else if n.apps, err = local.Listen(ctx, socket, n.calls, n.log.Logger); err != nil {
 		return err
 	}
-	if path := n.cfg.AdminSocket(); path == "" {
+	path := n.cfg.AdminSocket()
+	if path == "" {
 		n.operators = local.AdminWithoutSocket(&admin{n}, n.log.Logger)
-	} else if n.operators, err = local.ListenAdmin(ctx, path, &admin{n}, n.log.Logger); err != nil {
+		return nil
+	}
+	n.operators, err = local.ListenAdmin(ctx, path, &admin{n}, n.log.Logger)
+	if err != nil {
 		return fmt.Errorf("admin.socket, by default next to api.socket: %w", err)
 	}
 	return nil
