@@ -49,6 +49,7 @@ type App struct {
 	sending int // started messages that do not count as open calls
 
 	eventLoad, taskLoad delivery.Queue
+	filter              flow.Filter  // of topics; empty until topicFilter needs it
 	taskAccount         flow.Account // of one-way requests
 
 	idle      bool // the application does not wait for requests
@@ -108,7 +109,7 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 	if hello.GetBatches() { // older libraries return all credit at once
 		a.slack = min(a.window/8, slackMax)
 	}
-	a.eventLoad.Limit, a.eventLoad.Application = s.cfg.EventBytes, a.name
+	a.eventLoad.Limit, a.eventLoad.Application, a.eventLoad.Topics = s.cfg.EventBytes, a.name, a.topicFilter
 	a.taskLoad.Limit, a.taskLoad.Application = s.cfg.QueueBytes/waitingFactor, a.name
 	if !a.isolates {
 		a.backlogs[""] = &backlog{Account: flow.Account{ProgressMin: sharedProgress}}

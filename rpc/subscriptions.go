@@ -8,6 +8,7 @@ import (
 	"github.com/starlingmesh/starling/internal/api/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
+	"github.com/starlingmesh/starling/rpc/flow"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -72,6 +73,23 @@ func (s *subscriptions) list(most int) (names []string) {
 	return names
 }
 
+// topicFilter returns the topics for which the application can slow down publishers.
+func (a *App) topicFilter() flow.Filter {
+	if a.filter != "" {
+		return a.filter
+	}
+	a.filter = flow.NewFilter(a.topics.len(), func(yield func(string) bool) {
+		for _, topics := range a.topics {
+			for topic, sub := range topics {
+				if !sub.skips && !yield(topic) {
+					return
+				}
+			}
+		}
+	})
+	return a.filter
+}
+
 // subscribe adds a topic, or changes whether it skips. Without Hello.isolation, that applies to all topics.
 func (a *App) subscribe(topic string, skips bool) {
 	stream := protocol.TopicStream(topic)
@@ -80,6 +98,7 @@ func (a *App) subscribe(topic string, skips bool) {
 	}
 	old, exists := a.topics[stream][topic]
 	a.topics[stream][topic] = subscription{isNew: old.isNew || !exists, skips: skips}
+	a.filter = ""
 	if b := cmp.Or(a.backlogs[topic], a.backlogs[""]); b != nil {
 		a.notify(&a.eventLoad, a.eventLoad.SetSkips(&b.Account, skips))
 	}
@@ -96,6 +115,7 @@ func (a *App) unsubscribe(topic string) {
 	}
 	stream := protocol.TopicStream(topic)
 	delete(a.topics[stream], topic)
+	a.filter = ""
 	if len(a.topics[stream]) == 0 {
 		a.topics[stream] = nil
 	}

@@ -106,7 +106,8 @@ func (m *Machine) noteSkipped(s *sender, g protocol.Gap) {
 type Queue struct {
 	flow.Load
 
-	Application string // for people
+	Application string             // for people
+	Topics      func() flow.Filter // returns the topics of the queue; nil if any address can fill it
 
 	number uint64 // identifies the queue for its senders; 0 until it is needed
 	tickAt time.Time
@@ -127,6 +128,9 @@ func (m *Machine) Notify(now time.Time, q *Queue, notices []flow.Notice) {
 	for _, n := range notices {
 		if member := m.host.Roster().Get(n.Node); member == nil || !member.Entry.HasBatches() {
 			continue
+		}
+		if n.Address == "" && !n.Release && q.Topics != nil && !m.mayLackOwnMeta(n.Node) { // the same version added both
+			n.Only = q.Topics()
 		}
 		if q.number == 0 {
 			q.number = m.newID()

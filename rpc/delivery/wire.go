@@ -175,7 +175,7 @@ func encodeSignal(s signal) protocol.Request {
 	case question:
 		tag = signalTag(append([]uint64{signalQuestion}, s.positions[:]...)...)
 	case hold:
-		r.ContentType, r.Payload = s.Address, []byte(s.application)
+		r.ContentType, r.Payload = s.Address, []byte(s.application+string(s.Only))
 		kind, room := uint64(signalHold), uint64(1) // a released sidecar sends no room, which is read as 0
 		if s.Release {
 			kind = signalRelease
@@ -183,7 +183,7 @@ func encodeSignal(s signal) protocol.Request {
 		if s.HasRoom {
 			room = 2
 		}
-		tag = signalTag(kind, s.queue, uint64(s.Allow), room, uint64(s.Reserve))
+		tag = signalTag(kind, s.queue, uint64(s.Allow), room, uint64(s.Reserve), uint64(len(s.Only)))
 	case survey:
 		r.ContentType, tag = s.topic, signalTag(signalSurvey, s.route)
 	case join:
@@ -216,10 +216,15 @@ func decodeSignal(r *protocol.Request) signal {
 	case signalQuestion:
 		return question{flow.Positions(n[1:])}
 	case signalHold, signalRelease:
-		name := r.Payload[:min(len(r.Payload), protocol.MaxName)]
+		name, filter := r.Payload, []byte(nil)
+		if size := n[5]; size <= min(uint64(len(name)), flow.FilterMax) {
+			name, filter = name[:len(name)-int(size)], name[len(name)-int(size):]
+		}
+		name = name[:min(len(name), protocol.MaxName)]
 		h := hold{queue: n[1], application: strings.ToValidUTF8(string(name), "")}
 		h.Address, h.Release, h.HasRoom = r.ContentType, n[0] == signalRelease, n[3] != 1
 		h.Allow, h.Reserve = int(min(n[2], protocol.MaxPayload)), int(min(n[4], protocol.MaxPayload))
+		h.Only = flow.Filter(filter)
 		if n[3] == 0 {
 			h.Reserve = reserveOfOld
 		}

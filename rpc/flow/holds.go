@@ -27,12 +27,15 @@ type hold struct {
 	allowed int // bytes; negative after a large message
 	reserve int // see Notice; negative after a large message
 	hasRoom bool
+	only    Filter
 	until   time.Time
 }
 
 const (
 	// holdsMax limits the holds of all nodes. Further ones are ignored.
 	holdsMax = 4096
+	// filtersMax limits the holds that keep their Filter. Further ones concern all addresses.
+	filtersMax = 256
 	// allowedMax limits the bytes that a source can save up.
 	allowedMax = windowMin
 	// OverdueAfter is the time without progress after which a message that would fail at its timeout is overdue.
@@ -43,21 +46,24 @@ const (
 func (h *Holds) Notice(now time.Time, by Holder, n Notice) {
 	list := h.byAddress[n.Address]
 	i := slices.IndexFunc(list, func(o *hold) bool { return o.Holder == by })
+	if n.Address != "" || len(list) >= filtersMax {
+		n.Only = ""
+	}
 	switch {
 	case i >= 0 && n.Release:
 		list[i].until = now
 	case i >= 0 && now.Before(list[i].until):
 		o := list[i]
 		o.allowed, o.reserve = min(o.allowed+n.Allow, allowedMax), min(o.reserve, 0)+n.Reserve
-		o.hasRoom, o.until = n.HasRoom, now.Add(Patience)
+		o.hasRoom, o.only, o.until = n.HasRoom, n.Only, now.Add(Patience)
 	case n.Release:
 	case i >= 0:
-		*list[i] = hold{by, n.Allow, n.Reserve, n.HasRoom, now.Add(Patience)}
+		*list[i] = hold{by, n.Allow, n.Reserve, n.HasRoom, n.Only, now.Add(Patience)}
 	case h.count < holdsMax:
 		if h.byAddress == nil {
 			h.byAddress = map[string][]*hold{}
 		}
-		h.byAddress[n.Address] = append(list, &hold{by, n.Allow, n.Reserve, n.HasRoom, now.Add(Patience)})
+		h.byAddress[n.Address] = append(list, &hold{by, n.Allow, n.Reserve, n.HasRoom, n.Only, now.Add(Patience)})
 		h.count++
 	}
 }
@@ -93,7 +99,7 @@ func (h *Holds) each(now time.Time, m Message, f func(*hold)) {
 	}
 	for _, address := range [...]string{m.Address, ""} {
 		for _, o := range h.byAddress[address] {
-			if now.Before(o.until) && (m.To == nil || slices.Contains(m.To, o.Node)) {
+			if now.Before(o.until) && (m.To == nil || slices.Contains(m.To, o.Node)) && o.only.MayHave(m.Address) {
 				f(o)
 			}
 		}

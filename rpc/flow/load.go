@@ -16,7 +16,7 @@ type Load struct {
 	// IsBlocked means that a message of the application waits for its receivers. Its handlers may wait for that message.
 	IsBlocked bool
 
-	// all is the sum of the accounts that are waited for. It holds back whole nodes, if there are too many sources.
+	// all is the sum of the accounts that are waited for. It holds back whole nodes while the Load is crowded.
 	all       Account
 	accounts  int        // those of them that have a backlog
 	congested []*Account // the oldest first
@@ -59,6 +59,8 @@ type Notice struct {
 	Reserve int
 	// HasRoom means that a message may pass instead of running into its timeout.
 	HasRoom bool
+	// Only limits the hold of a whole node to the topics of the application. A Load leaves it empty.
+	Only Filter
 }
 
 const (
@@ -97,6 +99,10 @@ func (l *Load) mark() int { return min(markMax, l.Limit/4) }
 // share returns the backlog above which an account is congested. All shares together are at most half of the queue.
 func (l *Load) share() int { return min(l.mark(), l.Limit/2/max(l.accounts, 1)) }
 
+// isCrowded reports whether holds of single sources are not enough. Even the first messages of many topics, which no
+// such hold prevents, can fill the queue.
+func (l *Load) isCrowded() bool { return l.sources >= sourcesMax || l.all.backlog >= 2*l.Limit }
+
 // count adds an account to the sums, or with a negative sign removes it.
 func (l *Load) count(a *Account, sign int) {
 	if a.IsWaitedFor() && a.backlog > 0 {
@@ -122,7 +128,7 @@ func (l *Load) Add(a *Account, from Source, bytes int) []Notice {
 		a.recent[from] += bytes
 		return nil
 	}
-	if l.sources < sourcesMax {
+	if !l.isCrowded() {
 		a.held = append(a.held, from)
 		l.sources++
 	} else {
@@ -221,7 +227,7 @@ func (l *Load) Tick() (notices []Notice) {
 		notices = append(notices, l.Remove(a, 0)...) // the backlog of the others may have shrunk
 		notices = l.renew(notices, a, l.share())
 	}
-	if l.all.backlog < l.mark() {
+	if l.all.backlog < l.mark() || !l.isCrowded() {
 		notices = append(notices, l.all.release()...)
 	}
 	return l.renew(notices, &l.all, 0)
@@ -236,7 +242,11 @@ func (l *Load) renew(notices []Notice, a *Account, share int) []Notice {
 	// A handler that publishes can wait for its own queue, or for an application that waits for it. Such an application
 	// makes no progress, so only then does it offer the rest of its room to applications that have a backlog.
 	if a.processed == 0 {
-		reserve = max(2*l.Limit-l.all.backlog, 0) / 2 / max(l.sources+len(l.all.held), 1)
+		sources := l.sources + len(l.all.held)
+		if a == &l.all { // each message of a node passes this hold, also if its source has another one
+			sources = len(a.held)
+		}
+		reserve = max(2*l.Limit-l.all.backlog, 0) / 2 / max(sources, 1)
 	}
 	a.processed = 0
 	for _, source := range a.held {

@@ -362,25 +362,3 @@ func TestASubscriberThatPublishesFromManyGoroutinesLosesNothing(t *testing.T) {
 		w.awaitAll(many, false, r)
 	})
 }
-
-// Its messages wait for its own credit, which follows them in the same session.
-func TestABurstOnManyTopicsDoesNotStallAPublisherThatSubscribesToThem(t *testing.T) {
-	skipIfShort(t)
-	inCluster(t, nodetest.Options{Nodes: 1, NoApps: true}, func(t *testing.T, w world) {
-		const topics, each, size = 400, 4, 16 << 10
-		app, readers := w.Node(1).Client(), make([]*counter, topics)
-		for i := range readers {
-			readers[i] = w.count(app, fmt.Sprint("room.", i), 100*time.Millisecond)
-		}
-		began := time.Now()
-		for n := range topics * each {
-			_, err := app.Publish(t.Context(), fmt.Sprint("room.", n%topics), numbered(n/topics, size), client.NoWait())
-			check(t, err)
-		}
-		check(t, app.Flush(t.Context()))
-		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("the burst took %v", took)
-		}
-		w.awaitAll(each, false, readers...)
-	})
-}

@@ -123,6 +123,12 @@ var topics = []mutation{
 		test("overlay/internal/sim", "TestLastingOverloadLosesNothingAndEnds"), "",
 	},
 	{
+		"T5", "the first messages of many topics overflow a subscriber", "rpc/flow/load.go",
+		"l.sources >= sourcesMax || l.all.backlog >= 2*l.Limit",
+		"l.sources >= sourcesMax",
+		test("cmd/starling/scenarios", "TestLargeMessagesOnManyTopicsDoNotOverflowASlowSubscriber"), "",
+	},
+	{
 		"T6", "a handler that publishes waits for its own queue", "rpc/flow/load.go",
 		"if a.processed == 0 {",
 		"if false {",
