@@ -79,7 +79,7 @@ func TestHandlersPublishDuringABurstOfTheirApplication(t *testing.T) {
 	}
 }
 
-// With so many topics, the subscriber holds back the whole node of the publisher.
+// With hundreds of slow topics, the subscriber holds back the whole node of the publisher.
 func TestManySlowTopicsDoNotDelayAnUnrelatedOne(t *testing.T) {
 	skipIfShort(t)
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: smallQueues}, func(t *testing.T, w world) {
