@@ -51,6 +51,12 @@ var topics = []mutation{
 		test("rpc", "TestLossesOfSeveralSendersShareAGap"), "",
 	},
 	{
+		"T2", "a skipped broadcast is passed on as an old one", "overlay/internal/plumtree/last.go",
+		"send(k, m.seq, m.sentBy)",
+		"send(k, m.seq, time.Time{})",
+		test("overlay/internal/plumtree", "TestANumberThatAPeerHasSkippedHidesNoRecentBroadcast"), "",
+	},
+	{
 		"T2", "the header for a workload names only members", "rpc/delivery/send.go",
 		"nodes: slices.Clone(o.Absent)",
 		"nodes: nil",

@@ -101,8 +101,8 @@ func (t *Tree) sendLasts(now time.Time, n *neighbor, from time.Time, out *protoc
 		send(w.key, max(w.done, w.lastSeq), w.heardAt)
 	}
 	for _, k := range slices.Backward(t.marks.order) {
-		if t.windows[k] == nil {
-			send(k, t.marks.seqs[k].seq, time.Time{})
+		if m := t.marks.seqs[k]; t.windows[k] == nil && from.IsZero() {
+			send(k, m.seq, m.sentBy)
 		}
 	}
 }

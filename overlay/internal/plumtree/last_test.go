@@ -33,6 +33,34 @@ func TestLastNumbersOfAPeerHideNoBroadcastOnItsWay(t *testing.T) {
 	}
 }
 
+// A new peer skips what others have sent before. It must not pass that on as older than it is.
+func TestANumberThatAPeerHasSkippedHidesNoRecentBroadcast(t *testing.T) { // P10
+	origin, peerID, self := nodeID(1), nodeID(2), nodeID(3)
+	var out protocol.Out
+	peer, node, now := New(peerID, Default()), New(self, Default()), begin.Add(2*time.Second)
+	node.NeighborUp(begin, 1, origin, protocol.VersionBatches, &out)
+	peer.NeighborUp(now, 1, origin, protocol.VersionBatches, &out)
+	history := protocol.Range{Origin: origin, From: 1, To: 1, Round: protocol.RoundHistory}
+	peer.Receive(now, 1, origin, protocol.IHave{Stream: 1, Ranges: []protocol.Range{history}}, &out)
+	peer.NeighborUp(now, 2, self, protocol.VersionBatches, &out)
+	node.NeighborUp(now, 2, peerID, protocol.VersionBatches, &out)
+	out.List = nil
+	peer.Returned(now, 2, &out)
+	for _, o := range out.List {
+		node.Receive(now, 2, peerID, o.(protocol.Send).Msg, &protocol.Out{})
+	}
+	out.List = nil
+	id := protocol.MsgID{Origin: origin, Stream: 1, Seq: 1}
+	node.Receive(now, 1, origin, protocol.Gossip{ID: id, Body: protocol.CastBody{Method: "t"}}, &out)
+	isDelivery := func(o protocol.Output) bool {
+		_, ok := o.(protocol.DeliverBody)
+		return ok
+	}
+	if !slices.ContainsFunc(out.List, isDelivery) {
+		t.Errorf("the broadcast was not delivered: %v", out.List)
+	}
+}
+
 // The link is down while the origin repeats its last sequence number. An overloaded peer is not declared down for that. Afterwards it lacks
 // more broadcasts than it can request, or they are not in the cache any more.
 func TestAPeerThatConnectsAgainLearnsWhatItMissed(t *testing.T) {

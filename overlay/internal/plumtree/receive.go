@@ -158,7 +158,7 @@ func (t *Tree) announced(now time.Time, n *neighbor, k key, r protocol.Range, le
 		case known && r.To <= old.seq:
 			return ""
 		case !known && r.Round == protocol.RoundHistory && t.isNew(now): // probably older than this node
-			t.marks.set(k, mark{seq: r.To}, t.cfg.MarksMax)
+			t.marks.set(k, mark{seq: r.To, sentBy: now}, t.cfg.MarksMax)
 			k.reportUnknown(out)
 			return ""
 		}

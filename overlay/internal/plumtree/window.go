@@ -344,7 +344,7 @@ func (t *Tree) reschedule(w *window) {
 // closeWindow deletes an idle window. Its highest number is kept.
 func (t *Tree) closeWindow(w *window) {
 	mustHold(w.isIdle(), "a window is idle when it is closed")
-	t.marks.set(w.key, mark{w.done, w.heard}, t.cfg.MarksMax)
+	t.marks.set(w.key, mark{seq: w.done, heard: w.heard}, t.cfg.MarksMax)
 	delete(t.windows, w.key)
 	t.queue.Set(&w.timer, time.Time{})
 }
@@ -367,10 +367,11 @@ type marks struct {
 	order []key // the oldest one first
 }
 
-// mark has done and heard of a closed window.
+// mark has done and heard of a closed window, or the last number that a new node has skipped.
 type mark struct {
-	seq   uint64
-	heard bool
+	seq    uint64
+	heard  bool
+	sentBy time.Time // the broadcast was sent at this time or earlier; zero: long ago
 }
 
 func (m *marks) set(k key, next mark, limit int) {
