@@ -248,6 +248,10 @@ func (l *Load) renew(notices []Notice, a *Account, share int) []Notice {
 		}
 		reserve = max(2*l.Limit-l.all.backlog, 0) / 2 / max(sources, 1)
 	}
+	// The hold of a node includes topics without a backlog. The handlers for which this application waits may need them.
+	if a == &l.all && l.IsBlocked {
+		reserve = max(reserve, l.mark()/max(len(a.held), 1))
+	}
 	a.processed = 0
 	for _, source := range a.held {
 		notices = append(notices, Notice{

@@ -20,6 +20,23 @@ func (w world) countRooms(app *nodetest.App, rooms int, pause time.Duration) []*
 	return readers
 }
 
+// relay subscribes to a topic with a handler that takes a moment, and then publishes each message to another topic.
+func (w world) relay(app *nodetest.App, from, to string) *counter {
+	events, err := app.Listen(w.Context(), from)
+	check(w.t, err)
+	r := &counter{}
+	w.Go(func() {
+		for e, err := range events {
+			if err == nil && e.Gap == 0 {
+				time.Sleep(50 * time.Millisecond)
+				_, _ = app.Publish(w.Context(), to, e.Payload) // only its delay matters
+			}
+			r.add(e.Payload, e.Gap)
+		}
+	})
+	return r
+}
+
 // publishToRooms publishes to some rooms in turn, and waits until the sidecar has accepted all messages.
 func (w world) publishToRooms(app *nodetest.App, rooms, each, size int) {
 	for n := range rooms * each {
@@ -56,17 +73,7 @@ func TestHandlersPublishDuringABurstOfTheirApplication(t *testing.T) {
 			inCluster(t, nodetest.Options{Nodes: 1, NoApps: true}, func(t *testing.T, w world) {
 				app, readers := w.Node(1).Client(), make([]*counter, rooms)
 				for i := range readers {
-					events, err := app.Listen(w.Context(), room(i))
-					check(t, err)
-					readers[i] = &counter{pause: 50 * time.Millisecond}
-					w.Go(func() {
-						for e, err := range events {
-							if err == nil && e.Gap == 0 {
-								_, _ = app.Publish(w.Context(), "results", e.Payload) // only its delay matters
-							}
-							readers[i].add(e.Payload, e.Gap)
-						}
-					})
+					readers[i] = w.relay(app, room(i), "results")
 				}
 				began := time.Now()
 				w.publishToRooms(app, rooms, each, 16<<10)
@@ -114,5 +121,38 @@ func TestLargeMessagesOnManyTopicsDoNotOverflowASlowSubscriber(t *testing.T) {
 			w.Sleep(50 * time.Millisecond) // the counters need one order
 		}
 		w.awaitAll(publishers, false, readers...)
+	})
+}
+
+// Both hold back the whole other node, including the topic for which the handlers of the other one wait.
+func TestSubscribersThatPublishToEachOtherDuringLargeBurstsDoNotDeadlock(t *testing.T) {
+	skipIfShort(t)
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: smallQueues}, func(t *testing.T, w world) {
+		const rooms, each, size = 60, 2, 200 << 10
+		apps := []*nodetest.App{w.Node(1).Client(), w.Node(2).Client()}
+		var readers []*counter
+		for own, app := range apps {
+			results, err := app.Listen(w.Context(), fmt.Sprint("results.", own))
+			check(t, err)
+			w.Go(func() { results(func(client.Event, error) bool { return true }) })
+			for i := range rooms {
+				readers = append(readers, w.relay(app, fmt.Sprint(own, room(i)), fmt.Sprint("results.", 1-own)))
+			}
+		}
+		for own, app := range apps {
+			w.Go(func() {
+				for n := range rooms * each {
+					topic := fmt.Sprint(1-own, room(n%rooms))
+					if _, err := app.Publish(w.Context(), topic, numbered(n/rooms, size), client.NoWait()); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		began := time.Now()
+		w.awaitAll(each, false, readers...)
+		if took := time.Since(began); took > 9*time.Second {
+			t.Errorf("the messages took %v", took)
+		}
 	})
 }
