@@ -54,7 +54,7 @@ var topics = []mutation{
 		"T2", "a skipped broadcast is passed on as an old one", "overlay/internal/plumtree/last.go",
 		"send(k, m.seq, m.sentBy)",
 		"send(k, m.seq, time.Time{})",
-		test("overlay/internal/plumtree", "TestANumberThatAPeerHasSkippedHidesNoRecentBroadcast"), "",
+		test("overlay/internal/plumtree", "TestLastNumbersOfAPeerHideNoBroadcastOnItsWay"), "",
 	},
 	{
 		"T2", "the header for a workload names only members", "rpc/delivery/send.go",

@@ -8,56 +8,41 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// A node that joined 2 s ago gets a second link. The peer has just received a broadcast that is still on its way to the node. Its last
-// sequence numbers must not make the node ignore this broadcast as older than itself. Seed 5 of TestSwarm found this.
+// A node that joined 2 s ago gets a second link. The peer knows of a broadcast that is still on its way to the node.
+// Its last sequence numbers must not make the node ignore this broadcast as older than itself.
 func TestLastNumbersOfAPeerHideNoBroadcastOnItsWay(t *testing.T) {
-	origin, peerID, self := nodeID(1), nodeID(2), nodeID(3)
-	var out protocol.Out
-	peer, node := New(peerID, Default()), New(self, Default())
-	peer.NeighborUp(begin, 1, origin, protocol.VersionBatches, &out)
-	node.NeighborUp(begin, 1, origin, protocol.VersionBatches, &out)
-	now := begin.Add(2 * time.Second)
-	broadcast := protocol.Gossip{ID: protocol.MsgID{Origin: origin, Stream: 1, Seq: 1}, Body: protocol.CastBody{Method: "t"}}
-	peer.Receive(now, 1, origin, broadcast, &out)
-	peer.NeighborUp(now, 2, self, protocol.VersionBatches, &out)
-	node.NeighborUp(now, 2, peerID, protocol.VersionBatches, &out)
-	out.List = nil
-	peer.Returned(now, 2, &out)
-	for _, o := range out.List {
-		node.Receive(now, 2, peerID, o.(protocol.Send).Msg, &protocol.Out{})
-	}
-	out.List = nil
-	node.Receive(now, 1, origin, broadcast, &out)
-	if !slices.ContainsFunc(out.List, func(o protocol.Output) bool { _, ok := o.(protocol.DeliverBody); return ok }) {
-		t.Errorf("the broadcast was not delivered: %v", out.List)
-	}
-}
-
-// A new peer skips what others have sent before. It must not pass that on as older than it is.
-func TestANumberThatAPeerHasSkippedHidesNoRecentBroadcast(t *testing.T) { // P10
-	origin, peerID, self := nodeID(1), nodeID(2), nodeID(3)
-	var out protocol.Out
-	peer, node, now := New(peerID, Default()), New(self, Default()), begin.Add(2*time.Second)
-	node.NeighborUp(begin, 1, origin, protocol.VersionBatches, &out)
-	peer.NeighborUp(now, 1, origin, protocol.VersionBatches, &out)
-	history := protocol.Range{Origin: origin, From: 1, To: 1, Round: protocol.RoundHistory}
-	peer.Receive(now, 1, origin, protocol.IHave{Stream: 1, Ranges: []protocol.Range{history}}, &out)
-	peer.NeighborUp(now, 2, self, protocol.VersionBatches, &out)
-	node.NeighborUp(now, 2, peerID, protocol.VersionBatches, &out)
-	out.List = nil
-	peer.Returned(now, 2, &out)
-	for _, o := range out.List {
-		node.Receive(now, 2, peerID, o.(protocol.Send).Msg, &protocol.Out{})
-	}
-	out.List = nil
+	origin, peerID, self, now := nodeID(1), nodeID(2), nodeID(3), begin.Add(2*time.Second)
 	id := protocol.MsgID{Origin: origin, Stream: 1, Seq: 1}
-	node.Receive(now, 1, origin, protocol.Gossip{ID: id, Body: protocol.CastBody{Method: "t"}}, &out)
-	isDelivery := func(o protocol.Output) bool {
-		_, ok := o.(protocol.DeliverBody)
-		return ok
-	}
-	if !slices.ContainsFunc(out.List, isDelivery) {
-		t.Errorf("the broadcast was not delivered: %v", out.List)
+	broadcast := protocol.Gossip{ID: id, Body: protocol.CastBody{Method: "t"}}
+	history := protocol.Range{Origin: origin, From: 1, To: 1, Round: protocol.RoundHistory}
+	for name, c := range map[string]struct {
+		joined time.Time
+		heard  protocol.Message
+	}{
+		"the peer has received it":           {begin, broadcast},
+		"the peer is new and has skipped it": {now, protocol.IHave{Stream: 1, Ranges: []protocol.Range{history}}},
+	} {
+		var out protocol.Out
+		peer, node := New(peerID, Default()), New(self, Default())
+		peer.NeighborUp(c.joined, 1, origin, protocol.VersionBatches, &out)
+		node.NeighborUp(begin, 1, origin, protocol.VersionBatches, &out)
+		peer.Receive(now, 1, origin, c.heard, &out)
+		peer.NeighborUp(now, 2, self, protocol.VersionBatches, &out)
+		node.NeighborUp(now, 2, peerID, protocol.VersionBatches, &out)
+		out.List = nil
+		peer.Returned(now, 2, &out)
+		for _, o := range out.List {
+			node.Receive(now, 2, peerID, o.(protocol.Send).Msg, &protocol.Out{})
+		}
+		out.List = nil
+		node.Receive(now, 1, origin, broadcast, &out)
+		isDelivery := func(o protocol.Output) bool {
+			_, ok := o.(protocol.DeliverBody)
+			return ok
+		}
+		if !slices.ContainsFunc(out.List, isDelivery) {
+			t.Errorf("%s: the broadcast was not delivered: %v", name, out.List)
+		}
 	}
 }
 
