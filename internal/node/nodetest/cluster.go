@@ -59,6 +59,8 @@ type Options struct {
 	Sources []config.Source
 	// NoApps omits the application that serves EchoMethod and SleepMethod at each node.
 	NoApps bool
+	// Budget is the memory of each node for requests, replies and queues, in bytes. 0 means no limit.
+	Budget int64
 }
 
 // A Cluster is a set of nodes that ends with the test. The methods of Cluster and Node that can end the test must be called by

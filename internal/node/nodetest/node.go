@@ -16,6 +16,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/base/memnet"
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/node"
 	"github.com/starlingmesh/starling/overlay"
@@ -125,9 +126,13 @@ func (n *Node) TryStart() error {
 	p := &process{host: h, exited: make(chan struct{})}
 	ctx, terminate := context.WithCancel(context.Background())
 	p.terminate = terminate
+	var budget *memory.Budget
+	if n.c.options.Budget > 0 {
+		budget = memory.New(n.c.options.Budget)
+	}
 	p.Node, err = node.New(ctx, node.Options{
 		Config: cfg, Load: load, Log: node.NewLogger(logWriter{n, p}, cfg.Log), Version: Version, MembersFile: n.MembersFile(),
-		Sources: n.c.options.Sources,
+		Sources: n.c.options.Sources, Memory: budget,
 		Network: overlay.Network{Listen: h.Listen, Dial: h.Dial, AwaitResume: h.AwaitResume},
 	})
 	if err != nil {
