@@ -28,6 +28,10 @@ const (
 	// other calls. Each counts at least confirmMin. They are not in the window, because their confirmations can depend
 	// on further messages.
 	confirmBytes, confirmMin = 4 << 20, 16 << 10
+	// sessionConfirmBytes is the same for all destinations together; messages up to confirmMin pass. With more, the
+	// sidecar could stop reading the session, and with it the confirmations of this application. aheadConfirmBytes
+	// replaces it for a destination that has such a message, so that slow ones leave room.
+	sessionConfirmBytes, aheadConfirmBytes = 20 << 20, 8 << 20
 	// busyMin and busyMax limit the pause before a packet is sent again to a busy sidecar.
 	busyMin, busyMax = 4 * time.Millisecond, 200 * time.Millisecond
 )
@@ -44,6 +48,8 @@ type outbox struct {
 	last      uint64  // the number of the newest packet
 	openBytes int     // of the messages that the sidecar has
 	openCalls int
+
+	confirming int // the sum of lane.confirming
 
 	postedBytes int   // of the packets with NoWait
 	failed      int   // messages with NoWait that were not accepted, since the last call of takeErrorLocked
@@ -115,8 +121,11 @@ func (l *lane) gathers() bool {
 func (b *outbox) hasRoomLocked(l *lane) bool {
 	next, isIdle := l.queue[0], len(l.open) == 0
 	switch {
-	case l.hasWrites() || next.confirmed:
+	case l.hasWrites():
 		return true
+	case next.confirmed:
+		return next.size <= confirmMin || b.confirming < aheadConfirmBytes ||
+			l.confirming == 0 && b.confirming < sessionConfirmBytes
 	case !b.session.isolates(): // half of the open calls are for others
 		calls := max(1, int(b.session.welcome.GetCallsMax())/2)
 		return b.openCalls < calls && (b.openBytes < aheadBytes || isIdle && next.size <= smallBytes)
@@ -230,6 +239,7 @@ func (b *outbox) startLocked(p *packet) error {
 func (b *outbox) countOpenLocked(p *packet, sign int) {
 	if p.confirmed {
 		p.lane.confirming += sign * max(p.size, confirmMin)
+		b.confirming += sign * max(p.size, confirmMin)
 		return
 	}
 	p.lane.openBytes += sign * p.size

@@ -50,6 +50,13 @@ const URGENT = { bytes: 24 << 20, small: 4 << 10 };
  */
 const CONFIRMING = { bytes: 4 << 20, least: 16 << 10 };
 
+/**
+ * The same for all destinations together; messages up to CONFIRMING.least pass. With more, the sidecar could stop reading
+ * the session, and with it the confirmations of this application. `ahead` applies to a destination that has such a
+ * message, so that slow ones leave room.
+ */
+const ALL_CONFIRMING = { bytes: 20 << 20, ahead: 8 << 20 };
+
 /** For this many milliseconds after a refusal, messages are sent one by one, so that none overtakes a refused one. */
 const CAREFUL = 10_000;
 
@@ -128,6 +135,7 @@ export class Outbox {
   #streams = 0; // those of them that stay open
   #unaccepted = 0; // batches
   #unacceptedBytes = 0;
+  #confirming = 0; // the sum of all lanes
   #movedAt = -Infinity; // when the sidecar last ended a message or a write
   #gathering = false; // the last batches are sent after the code that is running now
 
@@ -301,10 +309,13 @@ export class Outbox {
     return lane.open < calls && lane.openBytes < bytes;
   }
 
-  #fitsSession({ lane, batch }: Operation, { callsMax, isolates }: Session): boolean {
+  #fitsSession({ call, lane, batch }: Operation, { callsMax, isolates }: Session): boolean {
     if (lane === this.#queries) return true;
     const counts = !batch || !isolates;
     if (counts && this.#open >= callsMax && this.#streams < callsMax) return false; // waiting for streams would never end
+    if (isConfirmed(call) && payloadSize(call) > CONFIRMING.least) {
+      return this.#confirming < (lane.confirming ? ALL_CONFIRMING.ahead : ALL_CONFIRMING.bytes);
+    }
     if (!batch) return true;
     const calls = this.#unaccepted;
     const bytes = this.#unacceptedBytes;
@@ -329,6 +340,7 @@ export class Outbox {
       this.#streams += sign * stream;
       if (isConfirmed(call)) {
         lane.confirming += sign * Math.max(size, CONFIRMING.least);
+        this.#confirming += sign * Math.max(size, CONFIRMING.least);
         return;
       }
       lane.open += sign;
@@ -409,6 +421,11 @@ export class Outbox {
     this.#changed(op.lane);
     if (outcome) receive(outcome);
   }
+}
+
+function payloadSize(call: Call): number {
+  const body = call.case === 'abcast' ? call.value.payload?.body : undefined;
+  return body?.case === 'data' ? body.value.length : 0;
 }
 
 function isConfirmed(call: Call): boolean {

@@ -79,6 +79,22 @@ for (const { topics, size } of [
   });
 }
 
+test('large confirmed messages share a limit that small ones pass', async () => {
+  const { sent, receive, outbox } = connect();
+  const publish = (topic: string, size: number) => {
+    const payload = { body: { case: 'data', value: Buffer.alloc(size) } } as const;
+    outbox.submit({ case: 'abcast', value: { topic, confirm: 'node', payload } }, Infinity, undefined, nothing);
+  };
+  for (let i = 0; i < 30; i++) publish(`${i}.`, 1 << 20);
+  publish('small.', 10);
+  await turn();
+  receive({ case: 'done', value: { id: 1 } });
+  assert.deepEqual(
+    sent.slice(19).map(({ what }) => what),
+    ['19.node', 'small.node', '20.node'],
+  );
+});
+
 test('a message with a timeout is canceled then, although the sidecar shows life', async t => {
   let now = 0;
   t.mock.method(performance, 'now', () => now);

@@ -15,7 +15,7 @@ from test_session import UPGRADED, frames, written
 
 from starlingmesh import App, Error, Event, Request, _frames, _outbox, _sending, aio
 from starlingmesh._calls import Route
-from starlingmesh._outbox import Outbox, Ticket
+from starlingmesh._outbox import Mark, Outbox, Ticket
 from starlingmesh._packing import pack, unpack
 from starlingmesh._session import Session
 from starlingmesh.testing import Mesh, Sidecars
@@ -159,6 +159,30 @@ def test_threads_keep_their_own_order(app: App) -> None:
         list(pool.map(publish, range(4)))
         until(lambda: len(seen) >= 8000)
     assert sorted(seen, key=lambda value: value[0]) == [[thread, i] for thread in range(4) for i in range(2000)]
+
+
+def test_large_confirmed_messages_share_a_limit_that_small_ones_pass() -> None:
+    outbox, session = Outbox(lambda _, resume: resume()), Session()
+    sizes = [1 << 20] * 30 + [_outbox.CONFIRM_MIN]
+    tickets = [Ticket(lambda: None, holds=True) for _ in sizes]
+    outbox.queue += [(tickets[i], Mark(str(i), confirming=size), b"") for i, size in enumerate(sizes)]
+    outbox.send(session)
+    assert [i for i, ticket in enumerate(tickets) if ticket.outcome] == [*range(20), 30]
+    outbox.count_confirming("0", -sizes[0])
+    outbox.send(session)
+    assert [i for i, ticket in enumerate(tickets) if ticket.outcome] == [*range(21), 30]
+
+
+def test_a_burst_of_large_confirmed_messages_arrives(run: Run, path: str) -> None:
+    async def test() -> None:
+        app = aio.App(socket=path)
+        topics = [f"t{i}" for i in range(100)]
+        seen = collect(app, *topics)
+        async with app:
+            await asyncio.gather(*(app.publish(t, bytes(500_000), confirm="handler", timeout=PATIENCE) for t in topics))
+        assert [len(value) for value in seen] == [500_000] * len(topics)
+
+    run(test())
 
 
 def test_tasks_publish_in_the_order_of_their_calls(run: Run, path: str) -> None:

@@ -44,6 +44,11 @@ CONFIRM_BYTES, CONFIRM_MIN = 4 << 20, 16 << 10
 """How many bytes of one lane can wait for confirmations, and what a message counts at least. That leaves room for other
 calls. They are not in the window, because their confirmations can depend on further messages."""
 
+SESSION_CONFIRM_BYTES, AHEAD_CONFIRM_BYTES = 20 << 20, 8 << 20
+"""The same for all lanes together; messages up to CONFIRM_MIN pass. With more, the sidecar could stop reading the
+session, and with it the confirmations of this application. The second limit applies to a lane that has such a message,
+so that slow ones leave room."""
+
 PASSED = object()
 """The outcome of a mark: the sidecar has responded to all earlier messages of its lane."""
 
@@ -66,6 +71,7 @@ class Mark(NamedTuple):
 
     destination: str
     weight: int = 0
+    confirming: int = 0  # what the message of its caller counts, from the moment at which the mark passes
 
 
 Queued = tuple[Ticket | None, Route | Mark, bytes]
@@ -98,6 +104,7 @@ class Outbox:
         self.full: set[str] = set()  # the destinations whose lanes have more than LANE_BYTES
         self.waiting = 0  # bytes in the queues of all lanes
         self.confirming: dict[str, int] = {}  # bytes by destination
+        self._all_confirming = 0
         self.sent_at = self.progress = 0.0  # when gathering began, and when the sidecar last ended a batch
         self.failure: Error | None = None  # of the first message without a ticket that has failed since take_failure()
         self._failed = 0  # how many have failed
@@ -129,9 +136,16 @@ class Outbox:
         """Return the destinations with messages that the sidecar has not accepted."""
         return {route.destination for _, route, _ in self.queue[:]} | self.lanes.keys()
 
+    def can_confirm(self, destination: str, size: int) -> bool:
+        """Return whether a further message can wait for confirmations."""
+        own = self.confirming.get(destination, 0)
+        limit = AHEAD_CONFIRM_BYTES if own else SESSION_CONFIRM_BYTES
+        return own < CONFIRM_BYTES and (size <= CONFIRM_MIN or self._all_confirming < limit)
+
     def count_confirming(self, destination: str, size: int) -> None:
         """Count a message that begins to wait for confirmations, or with a negative size one that has ended."""
         self.confirming[destination] = self.confirming.get(destination, 0) + size
+        self._all_confirming += size
         if self.confirming[destination] <= 0:
             del self.confirming[destination]
         if lane := self.lanes.get(destination):
@@ -210,8 +224,11 @@ class Outbox:
             ticket, route, data = lane.queue[0]
             if isinstance(route, Mark):
                 assert ticket
-                if not self._pass(lane, ticket):
+                if lane.open or ticket.outcome:
                     break
+                if ticket.holds and not self.can_confirm(lane.destination, route.confirming):
+                    return
+                self._pass(lane, ticket, route)
             elif error := _check(session, route, data):
                 self._settle([lane.queue.pop(0)], error)
                 self._count(lane, -len(data) - route.weight)
@@ -221,18 +238,15 @@ class Outbox:
                 return
         self.ready.pop(lane, None)
 
-    def _pass(self, lane: Lane, ticket: Ticket) -> bool:
-        """Pass the mark at the head of a lane if it is due, and return whether it was."""
-        if lane.open or ticket.outcome:
-            return False
-        if ticket.holds and self.confirming.get(lane.destination, 0) >= CONFIRM_BYTES:
-            return False
+    def _pass(self, lane: Lane, ticket: Ticket, mark: Mark) -> None:
+        """Pass the mark at the head of a lane."""
         ticket.outcome = PASSED
-        if not ticket.holds:
+        if ticket.holds:  # counted here, or the marks of all lanes would pass before the first caller runs
+            self.count_confirming(lane.destination, mark.confirming)
+        else:
             del lane.queue[0]
             self._count(lane, 0)
         ticket.ring()
-        return True
 
     def _write(self, lane: Lane, session: Session) -> bool:
         """Add one frame to the session. Return False if the limits of the session allow none."""

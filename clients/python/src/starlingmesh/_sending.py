@@ -8,7 +8,7 @@ from typing import Any
 from . import _calls, _exchange
 from ._calls import Route
 from ._engine import Engine
-from ._outbox import CONFIRM_BYTES, CONFIRM_MIN, QUEUED_BYTES, WINDOW_BYTES, Mark, Queued, Ticket
+from ._outbox import CONFIRM_MIN, PASSED, QUEUED_BYTES, WINDOW_BYTES, Mark, Queued, Ticket
 from ._read import read_results
 from ._types import BYTES, Error, Results, encode_value
 from ._wait import Bell, Wait, Waiting
@@ -149,23 +149,21 @@ def _send_confirmed(engine: Engine, ask: _calls.Ask, patient: bool) -> Waiting[R
 
     try:
         with engine.lock:
-            behind = outbox.queue or destination in outbox.lanes
-            behind = behind or outbox.confirming.get(destination, 0) >= CONFIRM_BYTES
-        if behind:
+            if not outbox.queue and destination not in outbox.lanes and outbox.can_confirm(destination, size):
+                counted = True
+                outbox.count_confirming(destination, size)
+        if not counted:
             bell = engine.bell()
-            mark = Ticket(bell.ring, holds=True), Mark(destination), b""
+            mark = Ticket(bell.ring, holds=True), Mark(destination, confirming=size), b""
             outbox.queue.append(mark)
             engine.push()
             yield from _await(engine, mark, bell, ask.timeout, patient)
             if not patient:
                 ask = ask._replace(timeout=ask.timeout - (monotonic() - began))
-        with engine.lock:
-            counted = True
-            outbox.count_confirming(destination, size)
         return read_results((yield from _exchange.make_call(engine, ask, release)).abcast)
     finally:
         release()
-        if counted:
+        if counted or (mark and mark[0].outcome is PASSED):
             engine.check()
             with engine.lock:
                 outbox.count_confirming(destination, -size)
