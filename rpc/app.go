@@ -110,6 +110,7 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 		a.slack = min(a.window/8, slackMax)
 	}
 	a.eventLoad.Limit, a.eventLoad.Application, a.eventLoad.Topics = s.cfg.EventBytes, a.name, a.topicFilter
+	a.eventLoad.IsMemoryShort = a.isMemoryShort
 	a.taskLoad.Limit, a.taskLoad.Application = s.cfg.QueueBytes/waitingFactor, a.name
 	if !a.isolates {
 		a.backlogs[""] = &backlog{Account: flow.Account{ProgressMin: sharedProgress}}

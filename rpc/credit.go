@@ -35,8 +35,8 @@ func (a *App) nextEvent() *starlingv1.Event {
 	for len(a.turns) > 0 {
 		b := a.turns[0]
 		hasCredit := len(b.events) > 0 && b.passed == 0 && a.hasCredit(b)
-		if hasCredit && b.events[0].GetCount() > 1 && a.needsSingles(b.events[0]) { // the turn lasts for the whole batch
-			return a.handOut(b)
+		if hasCredit && b.events[0].GetCount() > 1 && a.needsSingles(b.events[0].Event) {
+			return a.handOut(b) // the turn lasts for the whole batch
 		}
 		a.turns = without(a.turns, b)
 		if hasCredit {
@@ -49,7 +49,7 @@ func (a *App) nextEvent() *starlingv1.Event {
 
 // hasCredit reports whether the application has confirmed enough to get the next event of a backlog.
 func (a *App) hasCredit(b *backlog) bool {
-	e := b.events[0]
+	e := b.events[0].Event
 	data := e.GetPayload().GetData()
 	if a.needsSingles(e) {
 		data, _, _ = batch.Cut(data)
@@ -64,16 +64,18 @@ func (a *App) hasCredit(b *backlog) bool {
 // handOut removes the next event from a backlog, or the next message if the application accepts no batches.
 func (a *App) handOut(b *backlog) *starlingv1.Event {
 	queued := b.events[0]
-	e, freed := queued, eventSize(queued)
-	if a.needsSingles(queued) {
-		e = cutEvent(queued)
+	e, freed := queued.Event, eventSize(queued)
+	if a.needsSingles(e) {
+		e = cutEvent(e)
 	}
-	if e != queued && queued.GetCount() > 0 {
+	if e != queued.Event && queued.GetCount() > 0 {
 		freed -= eventSize(queued)
 	} else {
 		b.events = without(b.events, queued)
+		a.releaseEvent(queued)
 	}
 	a.countEvent(b, -freed)
+	a.memory.Add(freed) // until it is written
 	a.handed, a.covered = a.handed+freed, 0
 	topic := e.GetTopic()
 	if topics := a.topics.of(topic); topics[topic].isNew {

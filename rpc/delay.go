@@ -97,10 +97,10 @@ func (a *App) delay(o *order, id uint32) *api.Error {
 	if err := a.checkID(id); err != nil {
 		return err
 	}
-	if !a.memory.Begin(d.bytes) {
+	if !a.memory.Take(d.bytes) { // hasRoom limits them
 		return api.Errorf(api.Overloaded, "no memory for a message of %s: %v", sizeText(o.size()), a.memory)
 	}
-	d.lane = a.laneOf(o)
+	d.lane, o.isAdmitted = a.laneOf(o), true
 	d.lane.messages = append(d.lane.messages, d)
 	a.delays.messages, a.delays.bytes = a.delays.messages+1, a.delays.bytes+d.bytes
 	a.svc.outbox.delayed += d.bytes
@@ -195,12 +195,12 @@ func (a *App) undelay(d *delayed) {
 }
 
 // without removes an element of a list. That is fast for the first and the last one.
-func without[T any](list []*T, element *T) []*T {
+func without[T comparable](list []T, element T) []T {
 	switch last := len(list) - 1; {
 	case last == 0:
 		return nil
 	case list[0] == element:
-		list[0] = nil
+		clear(list[:1])
 		return list[1:]
 	case list[last] == element:
 		return slices.Delete(list, last, last+1)

@@ -1,10 +1,7 @@
 package rpc
 
 import (
-	"cmp"
-	"maps"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/batch"
@@ -21,10 +18,10 @@ import (
 type backlog struct {
 	flow.Account
 
-	topic  string              // empty if it is shared
-	events []*starlingv1.Event // that the application has not received
-	bytes  int                 // of these
-	passed int                 // turns that it has not used, because it had no credit
+	topic  string        // empty if it is shared
+	events []queuedEvent // that the application has not received
+	bytes  int           // of these
+	passed int           // turns that it has not used, because it had no credit
 
 	receipts []receipt // of the events that the application has received, the oldest first
 	handed   receipt   // their sum
@@ -53,14 +50,14 @@ func (a *App) backlogOf(topic string) *backlog {
 }
 
 // addEvent queues an event. It returns false if the event was dropped. A gap then reports the loss.
-func (a *App) addEvent(e *starlingv1.Event, from peer.ID) bool {
+func (a *App) addEvent(e queuedEvent, from peer.ID) bool {
 	s, b, size := a.svc, a.backlogOf(e.GetTopic()), eventSize(e)
 	if e.GetGap() == 0 {
 		a.covered = 0
 		s.rates.add(e.GetTopic(), rateReceived, batch.Messages(e.GetCount()))
 	}
-	if a.missed[e.GetTopic()] != nil || a.isFull(b, size) || !a.makeRoom(b, size) || !a.memory.Take(size) {
-		a.miss(b, e)
+	if a.missed[e.GetTopic()] != nil || a.isFull(b, size) || !a.makeRoom(b, e.cost()) || !a.memory.Take(e.cost()) {
+		a.miss(b, e.Event)
 		return false
 	}
 	a.push(b, e)
@@ -79,7 +76,7 @@ func (a *App) addGap(e *starlingv1.Event) {
 			return
 		}
 	}
-	a.addEvent(e, peer.ID{})
+	a.addEvent(queuedEvent{Event: e}, peer.ID{})
 }
 
 // isFull reports whether an event exceeds the limit of the application. Each backlog can always have its share of it.
@@ -91,7 +88,8 @@ func (a *App) isFull(b *backlog, size int) bool {
 	return b.bytes > 0 && a.eventBytes+size > limit && b.bytes+size > limit/len(a.backlogs)
 }
 
-func (a *App) push(b *backlog, e *starlingv1.Event) {
+func (a *App) push(b *backlog, e queuedEvent) {
+	a.retainEvent(e)
 	b.events, a.turns = append(b.events, e), append(a.turns, b)
 	a.countEvent(b, eventSize(e))
 	a.inbox.wake()
@@ -100,10 +98,9 @@ func (a *App) push(b *backlog, e *starlingv1.Event) {
 func (a *App) countEvent(b *backlog, bytes int) {
 	b.bytes += bytes
 	a.eventBytes += bytes
-	a.svc.eventBytes += bytes
 }
 
-func eventSize(e *starlingv1.Event) int { return len(e.GetPayload().GetData()) + frameSize }
+func eventSize(e queuedEvent) int { return len(e.GetPayload().GetData()) + frameSize }
 
 // miss counts a dropped event in a gap. Further messages of the topic are dropped until the application has that gap.
 func (a *App) miss(b *backlog, e *starlingv1.Event) {
@@ -116,46 +113,15 @@ func (a *App) miss(b *backlog, e *starlingv1.Event) {
 		gap = &starlingv1.Event{Topic: e.GetTopic(), Reason: "the application's event queue was full"}
 		a.missed[e.GetTopic()] = gap
 		a.memory.Add(frameSize)
-		a.push(b, gap)
+		a.push(b, queuedEvent{Event: gap})
 	}
 	gap.Gap = gapOf(uint64(gap.GetGap()) + uint64(max(e.GetGap(), e.GetCount(), 1)))
 }
 
-// makeRoom keeps the events of all applications within a quarter of Config.Memory. Otherwise a few applications that do not
-// read theirs would use the memory for all calls. It drops the latest messages of the longest backlogs, and returns false
-// if b is one of them.
-func (a *App) makeRoom(b *backlog, size int) bool {
-	s := a.svc
-	share := int(s.cfg.Memory.Max() / 4)
-	for share > 0 && s.eventBytes > 0 && s.eventBytes+size > share {
-		owner := slices.MaxFunc(s.apps, func(x, y *App) int { return cmp.Compare(x.eventBytes, y.eventBytes) })
-		longest := slices.MaxFunc(slices.Collect(maps.Values(owner.backlogs)), func(x, y *backlog) int {
-			return cmp.Compare(x.bytes, y.bytes)
-		})
-		if longest.bytes <= b.bytes || !owner.dropLastMessage(longest) {
-			return false
-		}
-	}
-	return true
-}
-
-// dropLastMessage returns false if the backlog has only gaps.
-func (a *App) dropLastMessage(b *backlog) bool {
-	for i, e := range slices.Backward(b.events) {
-		if e.GetGap() == 0 {
-			b.events = slices.Delete(b.events, i, i+1)
-			a.miss(b, e)
-			a.discard(b, e, queueFull(a))
-			return true
-		}
-	}
-	return false
-}
-
 // discard releases an event that has left its backlog without reaching the application.
-func (a *App) discard(b *backlog, e *starlingv1.Event, why protocol.Result) {
+func (a *App) discard(b *backlog, e queuedEvent, why protocol.Result) {
 	a.countEvent(b, -eventSize(e))
-	a.memory.Give(eventSize(e))
+	a.releaseEvent(e)
 	if e.GetGap() == 0 {
 		a.notify(&a.eventLoad, a.eventLoad.Remove(&b.Account, eventSize(e)))
 	}

@@ -43,8 +43,17 @@ type order struct {
 	isPart   bool                  // it is one of them, and not the last
 	listing  bool                  // listTopics has made it
 
-	urgency flow.Urgency
-	slowed  bool // flow control has made it wait
+	urgency    flow.Urgency
+	slowed     bool // flow control has made it wait
+	isAdmitted bool // it has had memory as a delayed message
+}
+
+// takeMemory takes the memory for the payload. A message that has waited is not refused because others wait behind it.
+func (o *order) takeMemory() bool {
+	if o.isAdmitted {
+		return o.memory.Take(len(o.call.Request.Payload))
+	}
+	return o.memory.Begin(len(o.call.Request.Payload))
 }
 
 // order checks a request and translates it.

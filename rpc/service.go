@@ -66,10 +66,11 @@ type Service struct {
 	fanOuts map[protocol.CallID]*fanOut
 	missed  map[string]uint32 // see miss
 	turn    int               // selects one of several applications that serve a method
-	// eventBytes is the sum of App.eventBytes.
-	eventBytes int
-	expiry     *time.Timer
-	expires    time.Time // when expiry fires; zero if it is not set
+	// eventBytes is the memory of all backlogs, and confirmBytes that of the messages whose senders wait for handlers.
+	eventBytes, confirmBytes int
+
+	expiry  *time.Timer
+	expires time.Time // when expiry fires; zero if it is not set
 
 	counts       map[Counter]uint64
 	rates        rates

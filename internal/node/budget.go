@@ -18,7 +18,7 @@ func fitInto(b *memory.Budget, o *overlay.Config) {
 	}
 	calls, casts := &o.Core.Calls.Receiver, &o.Core.Broadcast
 	calls.Room = b.Fits
-	lower(&calls.OpenBytes, 4)
+	lower(&calls.OpenBytes, 3) // as much as the queues of subscribers, because confirmed messages are in both
 	lower(&calls.KeptBytes, 4)
 	lower(&casts.CacheBytes, 8)
 	lower(&casts.OrderTotal, 16)

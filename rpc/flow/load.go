@@ -15,6 +15,8 @@ type Load struct {
 	Limit int
 	// IsBlocked means that a message of the application waits for its receivers. Its handlers may wait for that message.
 	IsBlocked bool
+	// IsMemoryShort reports whether the queues of all applications together have too much. It can be nil.
+	IsMemoryShort func() bool
 
 	// all is the sum of the accounts that are waited for. It holds back whole nodes while the Load is crowded.
 	all       Account
@@ -94,14 +96,28 @@ func (a *Account) IsWaitedFor() bool { return !a.skips && !a.hangs }
 // Congested reports whether an account has too much backlog. Tick must be called while it is true.
 func (l *Load) Congested() bool { return len(l.congested) > 0 }
 
+// Backlog returns the sum of the accounts that are waited for.
+func (l *Load) Backlog() int { return l.all.backlog }
+
 func (l *Load) mark() int { return min(markMax, l.Limit/4) }
 
 // share returns the backlog above which an account is congested. All shares together are at most half of the queue.
-func (l *Load) share() int { return min(l.mark(), l.Limit/2/max(l.accounts, 1)) }
+func (l *Load) share() int {
+	if l.lacksMemory() {
+		return l.mark() / max(l.accounts, 1)
+	}
+	return min(l.mark(), l.Limit/2/max(l.accounts, 1))
+}
 
 // isCrowded reports whether holds of single sources are not enough. Even the first messages of many topics, which no
 // such hold prevents, can fill the queue.
-func (l *Load) isCrowded() bool { return l.sources >= sourcesMax || l.all.backlog >= 2*l.Limit }
+func (l *Load) isCrowded() bool {
+	return l.sources >= sourcesMax || l.all.backlog >= 2*l.Limit || l.lacksMemory()
+}
+
+func (l *Load) lacksMemory() bool { return l.IsMemoryShort != nil && l.IsMemoryShort() }
+
+func (l *Load) hasRoom() bool { return l.all.backlog < l.Limit && !l.lacksMemory() }
 
 // count adds an account to the sums, or with a negative sign removes it.
 func (l *Load) count(a *Account, sign int) {
@@ -121,7 +137,11 @@ func (l *Load) Add(a *Account, from Source, bytes int) []Notice {
 		a.processed = 0
 	}
 	node := Source{Node: from.Node}
-	if !a.congested || a.hangs || slices.Contains(a.held, from) || slices.Contains(l.all.held, node) {
+	if !a.congested || a.hangs || slices.Contains(l.all.held, node) {
+		return nil
+	}
+	// The hold of a source lets a whole message pass for any allowance, and many sources can use that at the same time.
+	if slices.Contains(a.held, from) && !l.isCrowded() {
 		return nil
 	}
 	if a.recent[from]+bytes < quietBytes && l.all.backlog < 2*l.mark() && len(a.recent) < recentMax {
@@ -134,7 +154,18 @@ func (l *Load) Add(a *Account, from Source, bytes int) []Notice {
 	} else {
 		from, l.all.held = node, append(l.all.held, node)
 	}
-	return []Notice{{Source: from, HasRoom: l.all.backlog < l.Limit}}
+	return []Notice{{Source: from, HasRoom: l.hasRoom()}}
+}
+
+// HoldIfShort holds back a node that has filled another queue, if the memory of all queues is short. Otherwise each
+// node could send a burst to each application in turn.
+func (l *Load) HoldIfShort(id peer.ID) []Notice {
+	node := Source{Node: id}
+	if !l.Congested() || l.all.backlog < l.mark() || slices.Contains(l.all.held, node) || !l.lacksMemory() {
+		return nil
+	}
+	l.all.held = append(l.all.held, node)
+	return []Notice{{Source: node}}
 }
 
 // Processed handles bytes that the application has processed.
@@ -241,7 +272,7 @@ func (l *Load) renew(notices []Notice, a *Account, share int) []Notice {
 	}
 	// A handler that publishes can wait for its own queue, or for an application that waits for it. Such an application
 	// makes no progress, so only then does it offer the rest of its room to applications that have a backlog.
-	if a.processed == 0 {
+	if a.processed == 0 && (l.IsBlocked || !l.lacksMemory()) {
 		sources := l.sources + len(l.all.held)
 		if a == &l.all { // each message of a node passes this hold, also if its source has another one
 			sources = len(a.held)
@@ -255,7 +286,7 @@ func (l *Load) renew(notices []Notice, a *Account, share int) []Notice {
 	a.processed = 0
 	for _, source := range a.held {
 		notices = append(notices, Notice{
-			Source: source, Allow: allow / len(a.held), Reserve: reserve, HasRoom: l.all.backlog < l.Limit,
+			Source: source, Allow: allow / len(a.held), Reserve: reserve, HasRoom: l.hasRoom(),
 		})
 	}
 	return notices
