@@ -44,6 +44,8 @@ type slot struct {
 	body     *protocol.Dispatch
 	deadline time.Time // of the call of the body
 	isLost   bool      // a gap takes its place
+
+	awaitedBy *sender // see awaitBody
 }
 
 const (
@@ -124,6 +126,7 @@ func (m *Machine) receiveHeader(from peer.ID, h header) {
 		m.sequences[at] = &sequence{sequenceKey: at}
 	}
 	place.since, place.size = m.now, h.size
+	m.awaitBody(place)
 	m.enter(m.sequences[at], place, slotSize)
 }
 
@@ -167,6 +170,7 @@ func (m *Machine) orderBody(d *protocol.Dispatch) bool {
 		s.movedAt = m.now
 		m.advance(s)
 	}
+	m.bodyEnded(place)
 	return true
 }
 
@@ -245,6 +249,7 @@ func (m *Machine) release(place *slot) Output {
 	}
 	delete(m.slots, place.key)
 	if place.body == nil {
+		m.bodyEnded(place)
 		return nil
 	}
 	delete(m.held, place.body.ID)

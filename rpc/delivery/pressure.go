@@ -14,11 +14,14 @@ import (
 // answerWithin is the time after which a node answers that it is behind. The answer shows that it works.
 const answerWithin = flow.Patience / 4
 
-// openQuestion waits for broadcasts of its sender.
+// openQuestion waits for broadcasts of its sender, and then for the large bodies that their headers have announced.
 type openQuestion struct {
 	call     protocol.CallID
 	wanted   flow.Positions
 	answerAt time.Time
+
+	isCovered bool   // the broadcasts have arrived
+	bodies    uint64 // sender.bodiesAwaited at that time
 }
 
 // ask sends the questions of the window. Equal ones share a call, which the overlay can forward along a tree.
@@ -71,11 +74,52 @@ func (m *Machine) receiveQuestion(d *protocol.Dispatch, q question) {
 	s := m.senderOf(d.From.ID)
 	m.answer(s, replyNo)
 	s.askedAt = m.now
-	if s.received.Covers(&q.positions) || m.senders[s.id] != s {
+	if m.senders[s.id] != s {
 		m.reply(d.ID, replyYes)
 		return
 	}
-	s.question = &openQuestion{d.ID, q.positions, m.senderTimer(answerWithin)}
+	s.question = &openQuestion{call: d.ID, wanted: q.positions}
+	m.answerIfReached(s)
+	if s.question != nil {
+		s.question.answerAt = m.senderTimer(answerWithin)
+	}
+}
+
+func (m *Machine) answerIfReached(s *sender) {
+	q := s.question
+	if q != nil && !q.isCovered && s.received.Covers(&q.wanted) {
+		q.isCovered, q.bodies = true, s.bodiesAwaited
+	}
+	if q != nil && q.isCovered && s.bodiesEnded >= q.bodies {
+		m.answer(s, replyYes)
+	}
+}
+
+// answerLate ends a question after answerWithin. A body that is missing may be lost, and must not stop other topics.
+func (m *Machine) answerLate(s *sender) {
+	if s.question.isCovered {
+		m.answer(s, replyYes)
+	} else {
+		m.answer(s, replyNo)
+	}
+}
+
+// awaitBody makes later questions wait for the body of a slot. Large bodies are fetched hop by hop, so their headers
+// would otherwise open the window several times before the first body can cause a hold.
+func (m *Machine) awaitBody(place *slot) {
+	if place.body == nil && place.size > smallBytes {
+		place.awaitedBy = m.senderOf(place.key.from)
+		place.awaitedBy.bodiesAwaited++
+	}
+}
+
+// bodyEnded is called when the body of a slot has arrived or is lost.
+func (m *Machine) bodyEnded(place *slot) {
+	if s := place.awaitedBy; s != nil {
+		place.awaitedBy = nil
+		s.bodiesEnded++
+		m.answerIfReached(s)
+	}
 }
 
 // answer ends the open question of a sender, if there is one.
@@ -90,9 +134,7 @@ func (m *Machine) answer(s *sender, r protocol.Result) {
 func (m *Machine) noteReceived(d *protocol.Deliver) {
 	s := m.senderOf(d.ID.Origin)
 	s.received[d.ID.Stream] = d.ID.Seq + uint64(messagesOf((*protocol.Request)(&d.Body))) - 1
-	if s.question != nil && s.received.Covers(&s.question.wanted) {
-		m.answer(s, replyYes)
-	}
+	m.answerIfReached(s)
 }
 
 // noteSkipped is called for lost broadcasts. Their numbers are not always known, so the sender does not wait for anything
@@ -116,7 +158,13 @@ type Queue struct {
 // Queued is called when a message has entered a queue.
 func (m *Machine) Queued(now time.Time, q *Queue, a *flow.Account, from flow.Source, bytes int) {
 	m.now = now
-	m.Notify(now, q, q.Add(a, from, bytes))
+	notices := q.Add(a, from, bytes)
+	m.Notify(now, q, notices)
+	if len(notices) > 0 {
+		for _, other := range m.congested {
+			m.Notify(now, other, other.HoldIfShort(from.Node))
+		}
+	}
 	if q.Congested() && q.tickAt.IsZero() {
 		q.tickAt, m.congested = m.after(flow.TickEvery), append(m.congested, q)
 	}
@@ -136,6 +184,14 @@ func (m *Machine) Notify(now time.Time, q *Queue, notices []flow.Notice) {
 			q.number = m.newID()
 		}
 		m.startSignal(hold{n, q.number, q.Application}, []peer.ID{n.Node}, flow.Patience)
+	}
+}
+
+// holdEnded repeats a hold without its filter if the source had no memory for that. Such a source has the most to send.
+func (m *Machine) holdEnded(h hold, result *protocol.CallVerdict) {
+	if result.Verdict == protocol.Overloaded && h.Only != "" {
+		h.Only = ""
+		m.startSignal(h, []peer.ID{h.Node}, flow.Patience)
 	}
 }
 

@@ -115,8 +115,11 @@ func (m *Machine) Wait(now time.Time, o *Outgoing) (time.Duration, Blocker) {
 		return wait, Blocker{by.Node, by.Application, true}
 	}
 	r, wait := m.routeOf(o)
-	if wait > 0 || !o.OneWay { // a call with confirmations limits itself
+	if wait > 0 {
 		return wait, Blocker{}
+	}
+	if !o.OneWay {
+		return m.waitWithConfirmation(o)
 	}
 	if r != nil {
 		wait, by := m.waitForRoute(r)
@@ -138,6 +141,16 @@ func (m *Machine) Wait(now time.Time, o *Outgoing) (time.Duration, Blocker) {
 		}
 	}
 	return 0, Blocker{}
+}
+
+// waitWithConfirmation applies the window to a message with a confirmation. The limit of open calls is enough for small
+// ones. A node that hangs must not make it fail, because its caller needs the results of the others.
+func (m *Machine) waitWithConfirmation(o *Outgoing) (time.Duration, Blocker) {
+	id, waits := m.window.WaitsFor()
+	if !waits || Size(&o.Call.Request) <= smallBytes || o.Urgency.IsOverdue && m.window.AdmitsOverdue(m.now) {
+		return 0, Blocker{}
+	}
+	return flow.StalledAfter, Blocker{Node: id}
 }
 
 // Send sends a message for which Wait has just returned 0. The outputs include one Call or Sent for it, now or later.
@@ -194,6 +207,9 @@ func (m *Machine) sendHeader(o *Outgoing) {
 	t := &transfer{ref: h.ref, weight: headerWeight, header: &h}
 	if o.OneWay {
 		m.admit(t, weightOf(&o.Call.Request), m.targetsOf(o))
+	} else {
+		// Its results can wait for slow handlers, so in Machine.inCalls it would delay other topics.
+		t.weight += Size(&o.Call.Request)
 	}
 	m.publish(t, h)
 }
@@ -312,7 +328,9 @@ func (m *Machine) endTransfer(ref uint64) {
 		m.joinEnded(routeKey{t.to, s.route}, result)
 	case routed:
 		m.routedEnded(&s, len(t.pending) > 0)
-	default: // a lost hold is repeated or expires
+	case hold:
+		m.holdEnded(s, result)
+	default: // it was no signal
 	}
 	for _, id := range t.pending {
 		m.inCalls.Done(m.now, id, t.callWeight, false)

@@ -31,6 +31,8 @@ type sender struct {
 	question *openQuestion
 	askedAt  time.Time // when its last question arrived
 
+	bodiesAwaited, bodiesEnded uint64 // see awaitBody
+
 	lastCast   uint64       // the number of its last cast that had its turn
 	earlyCasts []*earlyCast // ascending
 }
@@ -238,7 +240,7 @@ func (m *Machine) expireSenderTimers() {
 			m.stopWaiting(s)
 		}
 		if s.question != nil && m.isDue(s.question.answerAt) {
-			m.answer(s, replyNo)
+			m.answerLate(s)
 		}
 	}
 }

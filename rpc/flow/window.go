@@ -81,6 +81,8 @@ const (
 	allBehindMax = 20 * time.Second
 	// behindRest and silentRest are the times without questions after the sender has stopped waiting for a member.
 	behindRest, silentRest = 10 * time.Second, Patience / 4
+	// StalledAfter is the time without an answer after which overdue messages no longer wait for a member.
+	StalledAfter = 20 * time.Millisecond
 	// roundsFrom is the number of members from which they are asked in rounds.
 	roundsFrom = 64
 	// forgiveAfter is the time after which broadcasts count as received if they were too few for a question.
@@ -130,6 +132,13 @@ func (w *Window) WaitsFor() (id peer.ID, waits bool) {
 		return id, false
 	}
 	return w.slowest.id, true
+}
+
+// AdmitsOverdue reports whether an overdue message may pass although the window is closed. It may if the slowest member
+// does not answer. Otherwise the window opens in a moment, and many such messages could overflow their receivers.
+func (w *Window) AdmitsOverdue(now time.Time) bool {
+	m := w.slowest
+	return m != nil && m.asked != 0 && now.Sub(m.since) >= StalledAfter && w.sent-m.has < inFlight
 }
 
 // Send counts a broadcast that is given to the overlay. Published must follow.

@@ -135,8 +135,20 @@ var topics = []mutation{
 		test("cmd/starling/scenarios", "TestLargeMessagesOnManyTopicsDoNotOverflowASlowSubscriber"), "",
 	},
 	{
+		"T5", "confirmed messages do not count in the window", "rpc/delivery/send.go",
+		"t.weight += Size(&o.Call.Request)",
+		"t.weight += 0",
+		test("cmd/starling/scenarios", "TestConfirmedMessagesOfSeveralApplicationsCloseNoLink"), "",
+	},
+	{
+		"T5", "applications ignore the memory that they share", "rpc/eventmemory.go",
+		"return backlog >= share",
+		"return false",
+		test("cmd/starling/scenarios", "TestSubscribersThatWaitLoseNothingInABurst"), "",
+	},
+	{
 		"T6", "a handler that publishes waits for its own queue", "rpc/flow/load.go",
-		"if a.processed == 0 {",
+		"if a.processed == 0 && (l.IsBlocked || !l.lacksMemory()) {",
 		"if false {",
 		test("overlay/internal/sim", "TestHandlersThatPublishToEachOtherMakeProgress"), "",
 	},
