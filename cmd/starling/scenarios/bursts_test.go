@@ -159,3 +159,27 @@ func TestLargeConfirmedMessagesWithAShortTimeoutPassANodeThatHangs(t *testing.T)
 		w.awaitAll(messages, false, healthy)
 	})
 }
+
+func TestABurstOfLargeCallsClosesNoLink(t *testing.T) {
+	for name, targets := range map[string]client.CallOption{"one": client.To("node-2"), "all": client.ExceptSelf()} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
+				for _, n := range w.Nodes() {
+					w.handle(n, "m", 0)
+				}
+				var all errgroup.Group
+				for range race.Size(120, 4) {
+					all.Go(func() error {
+						r, err := w.Node(1).Client().Multicall(t.Context(), "m", numbered(0, 500<<10), targets)
+						if err == nil && !r.Complete() {
+							return fmt.Errorf("the results are %v", r.Verdicts)
+						}
+						return err
+					})
+				}
+				check(t, all.Wait())
+				w.wantNoFullLink()
+			})
+		})
+	}
+}

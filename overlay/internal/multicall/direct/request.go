@@ -30,6 +30,9 @@ const (
 	roundsMax  = 2
 	// unreachableMax limits the failed connection attempts that are remembered.
 	unreachableMax = 1024
+	// unconfirmedBytes limits the payloads without a confirmation for each node; those up to smallBytes pass. If it is
+	// too large, a burst fills the queue of the link, which closes it. If it is too small, callers wait for round trips.
+	unconfirmedBytes, smallBytes = 16 << 20, 32 << 10
 )
 
 // Request is a request to one target. Set Call and To, then call Start.
@@ -99,7 +102,7 @@ type Requests struct {
 	rng         *rand.Rand
 	open        []*Request // sent or confirmed
 	unconfirmed int
-	waitsFor    map[peer.ID]int // unconfirmed requests by target
+	waitsFor    map[peer.ID]load // unconfirmed requests by target
 	queue       []*Request
 	timers      deadline.Queue[*Request]
 	unreachable peer.Map[attempt]
@@ -112,6 +115,9 @@ type Requests struct {
 	wakeAt time.Time  // there are failed requests, or room for others
 }
 
+// load is the number of some requests, and the size of their payloads.
+type load struct{ requests, bytes int }
+
 // attempt is a failed attempt to connect to a node.
 type attempt struct {
 	until time.Time
@@ -120,7 +126,7 @@ type attempt struct {
 
 // New returns the requests of a node.
 func New(cfg Config, table *links.Table, rng *rand.Rand) *Requests {
-	return &Requests{cfg: cfg, links: table, rng: rng, waitsFor: map[peer.ID]int{}}
+	return &Requests{cfg: cfg, links: table, rng: rng, waitsFor: map[peer.ID]load{}}
 }
 
 // Unconfirmed returns the number of requests without a confirmation.
@@ -140,8 +146,24 @@ func (q *Requests) Start(now time.Time, r *Request, out *protocol.Out) {
 }
 
 func (q *Requests) hasRoom(r *Request) bool {
-	n := q.waitsFor[r.To.Entry.ID]
-	return n < q.cfg.Unconfirmed && (n > 0 || len(q.waitsFor) < q.cfg.Unconfirmed)
+	l := q.waitsFor[r.To.Entry.ID]
+	if l.bytes >= unconfirmedBytes && r.Call.Size > smallBytes {
+		return false
+	}
+	return l.requests < q.cfg.Unconfirmed && (l.requests > 0 || len(q.waitsFor) < q.cfg.Unconfirmed)
+}
+
+// countUnconfirmed adds a request to the unconfirmed ones, or with a negative sign removes it.
+func (q *Requests) countUnconfirmed(r *Request, sign int) {
+	id := r.To.Entry.ID
+	l := q.waitsFor[id]
+	l.requests += sign
+	l.bytes += sign * int(r.Call.Size)
+	q.unconfirmed += sign
+	q.waitsFor[id] = l
+	if l.requests == 0 {
+		delete(q.waitsFor, id)
+	}
 }
 
 // set changes the state of a request.
@@ -149,16 +171,13 @@ func (q *Requests) set(now time.Time, r *Request, to state) {
 	from := r.state
 	r.state = to
 	if from == sent && to != sent {
-		if q.waitsFor[r.To.Entry.ID]--; q.waitsFor[r.To.Entry.ID] == 0 {
-			delete(q.waitsFor, r.To.Entry.ID)
-		}
-		if q.unconfirmed--; len(q.queue) > 0 {
+		q.countUnconfirmed(r, -1)
+		if len(q.queue) > 0 {
 			q.wakeAt = now
 		}
 	}
 	if to == sent && from != sent {
-		q.unconfirmed++
-		q.waitsFor[r.To.Entry.ID]++
+		q.countUnconfirmed(r, 1)
 	}
 	wasOpen, isOpen := from == sent || from == confirmed, to == sent || to == confirmed
 	if wasOpen && !isOpen {

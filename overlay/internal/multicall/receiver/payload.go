@@ -1,6 +1,7 @@
 package receiver
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -35,6 +36,9 @@ const (
 	sourcesMax = 64
 	// payloadFor is how long a call waits for another source if no node can send its payload.
 	payloadFor = 10 * time.Second
+	// pulledMax limits the bytes that are requested over one link at a time. Further calls try again after
+	// pullPause. If it is too large, a burst fills the queue of the link at the source, which closes it.
+	pulledMax, pullPause = 8 << 20, 5 * time.Millisecond
 )
 
 // payload is the state of fetching the payload of a call.
@@ -80,6 +84,11 @@ func (r *Calls) fetchPayload(now time.Time, c *call, out *protocol.Out) {
 func (r *Calls) askSource(now time.Time, c *call, out *protocol.Out) {
 	p := &c.payload
 	p.nextAt = time.Time{}
+	// A payload that another node waits for does not wait, because that node may be the source of the others.
+	if len(p.asked) == 0 && len(p.waiting) == 0 && r.isNextSourceBusy(c) {
+		p.nextAt = now.Add(pullPause)
+		return
+	}
 	for p.tried < len(c.sources) {
 		source := c.sources[p.tried]
 		if p.tried++; r.links.IsOpen(source) {
@@ -98,6 +107,35 @@ func (r *Calls) askSource(now time.Time, c *call, out *protocol.Out) {
 		p.asked = append(p.asked, asked{0, now})
 		out.Add(protocol.SendTo{Owner: protocol.OwnerCalls, Peer: c.From, Msg: protocol.Pull{ID: c.ID}})
 	}
+}
+
+// pull is a payload that counts for the limit of a link.
+type pull struct {
+	link  protocol.LinkID
+	bytes int
+}
+
+// countPulled counts the payload of a call for the source that was asked first, or for none.
+func (r *Calls) countPulled(c *call) {
+	var next pull
+	if asked := c.payload.asked; len(asked) > 0 {
+		next = pull{asked[0].link, int(c.Size)}
+	}
+	if next == c.pulled {
+		return
+	}
+	r.pulled[next.link] += next.bytes
+	r.pulled[c.pulled.link] -= c.pulled.bytes
+	c.pulled = next
+	maps.DeleteFunc(r.pulled, func(_ protocol.LinkID, bytes int) bool { return bytes == 0 })
+}
+
+// isNextSourceBusy reports whether too much is requested from the source that a call would ask next. A source that
+// hangs is not busy for long, because its payloads come from other sources.
+func (r *Calls) isNextSourceBusy(c *call) bool {
+	left := c.sources[c.payload.tried:]
+	i := slices.IndexFunc(left, r.links.IsOpen)
+	return i >= 0 && r.pulled[left[i]] >= pulledMax
 }
 
 // setPatience sets when the next source is asked, if there is one: after four times the usual time, and after eight times as

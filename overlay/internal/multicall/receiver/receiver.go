@@ -67,13 +67,15 @@ type Calls struct {
 	timers  deadline.Queue[*call]
 	pace    time.Duration // see payload.go
 	series  series
+
+	pulled map[protocol.LinkID]int // bytes of the payloads that are requested over each link
 }
 
 // New returns the calls of a node that started at the given time.
 func New(cfg Config, self peer.ID, members Members, table *links.Table, started time.Time) *Calls {
 	return &Calls{
 		cfg: cfg, self: self, started: started, members: members, links: table, pace: firstPace,
-		calls: map[protocol.CallID]*call{}, callers: once.NewCallers(cfg.CallersMax),
+		calls: map[protocol.CallID]*call{}, callers: once.NewCallers(cfg.CallersMax), pulled: map[protocol.LinkID]int{},
 	}
 }
 
@@ -168,6 +170,7 @@ func (r *Calls) update(now time.Time, c *call, out *protocol.Out) {
 	if c.settled() && !c.forwarding() {
 		r.close(c)
 	} else {
+		r.countPulled(c)
 		at = deadline.Earliest(at, c.stopAt)
 	}
 	r.timers.Set(&c.timer, at)

@@ -25,6 +25,7 @@ type call struct {
 	waiting    []protocol.LinkID // nodes that wait for the result
 	sources    []protocol.LinkID // links over which the call has arrived in this round
 	payload    payload
+	pulled     pull // see countPulled
 	open       bool // counts for the limits of open calls
 	sent       bool // the caller itself has sent the call first
 	direct     bool // the caller itself has sent the call and its payload to this node
@@ -189,6 +190,7 @@ func (r *Calls) close(c *call) {
 		r.stats.Open--
 		r.hold(c, -len(c.Request.Payload))
 		c.Request.Payload, c.sources, c.payload = nil, nil, payload{}
+		r.countPulled(c)
 	}
 }
 
