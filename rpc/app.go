@@ -64,6 +64,9 @@ type App struct {
 	registering   int  // subscriptions that are not in effect yet, and before which no event may be sent
 	isResuming    bool // more of them follow
 
+	// payloadParts is its part of Service.eventBytes and Service.confirmBytes. The subscribers of a message share it.
+	payloadParts int
+
 	backlogs    map[string]*backlog // by topic; the one that all topics share has an empty name
 	turns       []*backlog          // one for each event, so that they keep their order while there is credit
 	eventBytes  int

@@ -29,8 +29,13 @@ type queuedEvent struct {
 // sharedPayload counts the memory of a message once, however many applications have it in a backlog.
 type sharedPayload struct {
 	bytes    int
+	part     int // of each subscriber, see App.payloadParts
 	backlogs int
 	memory   *memory.Budget // of the first application
+}
+
+func sharePayload(data []byte, subscribers []*App) *sharedPayload {
+	return &sharedPayload{bytes: len(data), part: len(data) / max(len(subscribers), 1)}
 }
 
 // cost returns the bytes that an event adds to the memory in use.
@@ -49,6 +54,7 @@ func (a *App) retainEvent(e queuedEvent) {
 			p.memory = a.memory
 		}
 		p.backlogs++
+		a.payloadParts += p.part
 	}
 }
 
@@ -56,6 +62,7 @@ func (a *App) retainEvent(e queuedEvent) {
 func (a *App) releaseEvent(e queuedEvent) {
 	if p := e.payload; p != nil {
 		p.backlogs--
+		a.payloadParts -= p.part
 		if p.backlogs == 0 {
 			p.memory.Give(p.bytes)
 		}
@@ -66,15 +73,14 @@ func (a *App) releaseEvent(e queuedEvent) {
 
 // isMemoryShort reports whether the subscriptions that wait, of all applications together, use too much memory.
 func (a *App) isMemoryShort() bool {
-	// Both sums can only be too high. The first includes subscriptions that skip or hang. The second has each message
-	// once for each application, and includes those that have left the sidecar.
 	s, backlog := a.svc, 0
 	share := int(s.cfg.Memory.Max() / shortShare)
 	if share == 0 || s.eventBytes+s.confirmBytes < share {
 		return false
 	}
 	for _, app := range s.apps {
-		backlog += app.eventLoad.Backlog()
+		// The parts include subscriptions that skip or hang, and the load includes messages that have left the sidecar.
+		backlog += min(app.payloadParts, app.eventLoad.Backlog())
 	}
 	return backlog >= share
 }

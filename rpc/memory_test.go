@@ -251,6 +251,9 @@ func TestApplicationsThatHangLeaveMemoryForOthers(t *testing.T) {
 				}
 				for _, a := range append(apps, healthy) {
 					a.Detach(api.Errorf(api.ShuttingDown, "gone"))
+					if a.payloadParts != 0 {
+						t.Errorf("%d bytes of payloads are counted for an application that is gone", a.payloadParts)
+					}
 				}
 				s.wantUsed("without applications", 0, 0)
 				if s.eventBytes != 0 {

@@ -183,3 +183,26 @@ func TestABurstOfLargeCallsClosesNoLink(t *testing.T) {
 		})
 	}
 }
+
+// Its queue must not count as memory for which the others hold back their publishers.
+func TestAStoppedWorkerDoesNotSlowDownTheOthersOnItsNode(t *testing.T) {
+	b := burst{publishers: 1, workers: 4, rooms: race.Size(20, 2), each: 12, size: 500 << 10}
+	measure := func(hasStopped bool) (took time.Duration) {
+		inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Budget: chartBudget}, func(t *testing.T, w world) {
+			if hasStopped {
+				app := w.Node(1).Connect(client.Options{})
+				w.countRooms(app, b.rooms, 0)
+				app.Pause()
+			}
+			began := time.Now()
+			b.run(t, w)
+			took = time.Since(began)
+		})
+		return took
+	}
+	without, with := measure(false), measure(true)
+	t.Logf("the burst took %v, and %v beside a stopped worker", without, with)
+	if with > without+2*stall {
+		t.Error("the stopped worker has slowed down the others")
+	}
+}
