@@ -115,7 +115,8 @@ func TestSubscribersThatWaitLoseNothingInABurst(t *testing.T) {
 		},
 	} {
 		// The race detector is slow for each byte. The targets test and all run the full sizes.
-		b.rooms = race.Size(b.rooms, 2)
+		b.publishers, b.rooms = race.Size(b.publishers, 1), race.Size(b.rooms, 2)
+		b.size, b.stuck = race.Size(b.size, large), race.Size(b.stuck, 0)
 		t.Run(name, func(t *testing.T) {
 			if b.publishers > 3 {
 				skipIfShort(t)
@@ -186,7 +187,7 @@ func TestABurstOfLargeCallsClosesNoLink(t *testing.T) {
 
 // Its queue must not count as memory for which the others hold back their publishers.
 func TestAStoppedWorkerDoesNotSlowDownTheOthersOnItsNode(t *testing.T) {
-	b := burst{publishers: 1, workers: 4, rooms: race.Size(20, 2), each: 12, size: 500 << 10}
+	b := burst{publishers: 1, workers: 4, rooms: race.Size(20, 2), each: race.Size(12, 1), size: 500 << 10}
 	measure := func(hasStopped bool) (took time.Duration) {
 		inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Budget: chartBudget}, func(t *testing.T, w world) {
 			if hasStopped {
