@@ -26,6 +26,17 @@ type burst struct {
 	options             []client.CallOption
 }
 
+// test runs the burst in a new cluster with the memory limit of the chart.
+func (b burst) test(t *testing.T) {
+	// The race detector is slow for each byte. The targets test and all run the full sizes.
+	b.publishers, b.rooms = race.Size(b.publishers, 1), race.Size(b.rooms, 2)
+	b.size, b.stuck = race.Size(b.size, large), race.Size(b.stuck, 0)
+	if b.publishers > 3 {
+		skipIfShort(t)
+	}
+	inCluster(t, nodetest.Options{Nodes: 1 + b.publishers, NoApps: true, Budget: chartBudget}, b.run)
+}
+
 // run checks that each subscriber gets each message, and that the publishers see no error.
 func (b burst) run(t *testing.T, w world) {
 	w.Sleep(2 * time.Second) // in its first second, a node can take a message for one from before its start
@@ -98,32 +109,32 @@ func (w world) wantNoFullLink() {
 func TestSubscribersThatWaitLoseNothingInABurst(t *testing.T) {
 	const huge = 500 << 10
 	handled := []client.CallOption{client.ConfirmHandler(), client.Timeout(time.Minute)}
-	queued := []client.CallOption{client.ConfirmNode(), client.Timeout(time.Minute)}
 	for name, b := range map[string]burst{
-		"confirmed by handlers":         {publishers: 3, workers: 1, rooms: 40, each: 1, size: huge, options: handled},
 		"workers with the same topics":  {publishers: 3, workers: 8, rooms: 5, each: 4, size: huge},
 		"workers with their own topics": {publishers: 2, workers: 6, apart: true, rooms: 60, each: 3, size: huge},
 		"beside stuck workers":          {publishers: 1, workers: 1, stuck: 3, rooms: 10, each: 6, size: huge},
 		"confirmed by the publisher": {
 			publishers: 1, workers: 1, toSelf: true, rooms: 120, each: 1, size: huge, options: handled,
 		},
-		"confirmed by nodes": {
-			publishers: 9, workers: 6, apart: true, toSelf: true, rooms: 21, each: 4, size: 200 << 10, options: queued,
-		},
 		"thousands of topics": {
 			publishers: 9, workers: 1, rooms: 280, each: 2, size: 30 << 10, options: []client.CallOption{client.NoWait()},
 		},
 	} {
-		// The race detector is slow for each byte. The targets test and all run the full sizes.
-		b.publishers, b.rooms = race.Size(b.publishers, 1), race.Size(b.rooms, 2)
-		b.size, b.stuck = race.Size(b.size, large), race.Size(b.stuck, 0)
-		t.Run(name, func(t *testing.T) {
-			if b.publishers > 3 {
-				skipIfShort(t)
-			}
-			inCluster(t, nodetest.Options{Nodes: 1 + b.publishers, NoApps: true, Budget: chartBudget}, b.run)
-		})
+		t.Run(name, b.test)
 	}
+}
+
+func TestConfirmedMessagesOfSeveralNodesDoNotOverflowASubscriber(t *testing.T) {
+	options := []client.CallOption{client.ConfirmHandler(), client.Timeout(time.Minute)}
+	burst{publishers: 3, workers: 1, rooms: 40, each: 1, size: 500 << 10, options: options}.test(t)
+}
+
+func TestWorkersHoldBackPublishersBeforeTheirSharedMemoryIsFull(t *testing.T) {
+	options := []client.CallOption{client.ConfirmNode(), client.Timeout(time.Minute)}
+	b := burst{
+		publishers: 9, workers: 6, apart: true, toSelf: true, rooms: 21, each: 4, size: 200 << 10, options: options,
+	}
+	b.test(t)
 }
 
 // The limits of the client library apply to each application alone.

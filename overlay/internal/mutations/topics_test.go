@@ -138,13 +138,13 @@ var topics = []mutation{
 		"T5", "confirmed messages do not count in the window", "rpc/delivery/send.go",
 		"t.weight += Size(&o.Call.Request)",
 		"t.weight += 0",
-		test("cmd/starling/scenarios", "TestConfirmedMessagesOfSeveralApplicationsCloseNoLink"), "",
+		test("cmd/starling/scenarios", "TestConfirmedMessagesOfSeveralNodesDoNotOverflowASubscriber"), "",
 	},
 	{
 		"T5", "applications ignore the memory that they share", "rpc/eventmemory.go",
 		"return backlog >= share",
 		"return false",
-		test("cmd/starling/scenarios", "TestSubscribersThatWaitLoseNothingInABurst"), "",
+		test("cmd/starling/scenarios", "TestWorkersHoldBackPublishersBeforeTheirSharedMemoryIsFull"), "",
 	},
 	{
 		"T6", "a handler that publishes waits for its own queue", "rpc/flow/load.go",
