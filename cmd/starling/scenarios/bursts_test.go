@@ -39,7 +39,6 @@ func (b burst) test(t *testing.T) {
 
 // run checks that each subscriber gets each message, and that the publishers see no error.
 func (b burst) run(t *testing.T, w world) {
-	w.Sleep(2 * time.Second) // in its first second, a node can take a message for one from before its start
 	b.fillStuckWorkers(w)
 	readers := b.subscribe(w)
 	var all errgroup.Group

@@ -147,6 +147,12 @@ var topics = []mutation{
 		test("cmd/starling/scenarios", "TestWorkersHoldBackPublishersBeforeTheirSharedMemoryIsFull"), "",
 	},
 	{
+		"T5", "a new node skips the broadcasts that a later one has overtaken", "overlay/internal/plumtree/window.go",
+		"t.isNew(now) && !t.learnsAges(k.stream):",
+		"t.isNew(now):",
+		test("overlay/internal/plumtree", "TestANewNodeWaitsForBroadcastsThatWereOvertaken"), "",
+	},
+	{
 		"T6", "a handler that publishes waits for its own queue", "rpc/flow/load.go",
 		"if a.processed == 0 && (l.IsBlocked || !l.lacksMemory()) {",
 		"if false {",

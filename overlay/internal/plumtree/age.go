@@ -1,6 +1,7 @@
 package plumtree
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -57,6 +58,13 @@ func (t *Tree) stamp(now time.Time, e *cached, m *protocol.Gossip) {
 	if e.age.exact {
 		m.Stamp = max(now.Sub(t.cfg.Started), 1)
 	}
+}
+
+// learnsAges reports whether this node has a link, and all peers send the ages of the broadcasts of a stream. Then a
+// new node waits for those that were overtaken, because it recognizes the ones from before its first link.
+func (t *Tree) learnsAges(stream uint8) bool {
+	isOld := func(n *neighbor) bool { return !n.batches } // the same version added both
+	return !isCompared(stream) && !t.firstUp.IsZero() && !slices.ContainsFunc(t.neighbors, isOld)
 }
 
 // isBeforeFirstLink reports whether a broadcast that has this age now was published before the first link of this node came up.

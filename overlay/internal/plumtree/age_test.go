@@ -1,6 +1,8 @@
 package plumtree
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,21 +41,36 @@ func TestABroadcastFromBeforeTheFirstLinkIsOnlyForwarded(t *testing.T) { // T1
 	}
 }
 
-// A later broadcast can overtake the first ones, for example while a link of an old node becomes eager.
-func TestANewNodeReportsAGapForBroadcastsThatWereOvertaken(t *testing.T) {
-	o := newSingle(t, Default())
-	o.up(1, "b")
-	var got []protocol.Output
-	for _, seq := range []uint64{257, 1, 256} {
-		for _, out := range o.recv(1, gossip("x", seq, 1)) {
-			switch out.(type) {
-			case protocol.Gap, protocol.DeliverBody:
-				got = append(got, out)
-			default:
+// A later broadcast can overtake the first ones, for example because large ones have a connection of their own.
+func TestANewNodeWaitsForBroadcastsThatWereOvertaken(t *testing.T) { // T5
+	const newPeer, oldPeer = 1, 2 // the links, whose numbers select their versions
+	for name, c := range map[string]struct {
+		link protocol.LinkID
+		age  time.Duration // of the first broadcast
+		want string
+	}{
+		"they are recent":                  {newPeer, 0, "1 2 3"},
+		"one is from before the link":      {newPeer, time.Minute, "gap 2 3"},
+		"the peer does not know their age": {oldPeer, 0, "gap 3"},
+	} {
+		o := newSingle(t, Default())
+		o.up(c.link, "b")
+		first := gossip("x", 1, 1)
+		first.Age = c.age
+		var got []string
+		for _, m := range []protocol.Gossip{gossip("x", 3, 1), first, gossip("x", 2, 1)} {
+			for _, out := range o.recv(c.link, m) {
+				switch out := out.(type) {
+				case protocol.Gap:
+					got = append(got, "gap")
+				case protocol.DeliverBody:
+					got = append(got, fmt.Sprint(out.ID.Seq))
+				default:
+				}
 			}
 		}
-	}
-	if len(got) != 2 || count[protocol.Gap](got[:1]) != 1 || count[protocol.DeliverBody](got[1:]) != 1 {
-		t.Errorf("the outputs are %v, want a gap and then one delivery", got)
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s: the node delivers %v, want %s", name, got, c.want)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package plumtree
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -64,8 +65,9 @@ func TestABatchStaysWithinOneSeries(t *testing.T) {
 	if seq := sent[2].ID.Seq; protocol.SeriesOf(seq) != 1 || protocol.CountOf(seq) != 1 {
 		t.Fatalf("the third batch begins with %x", seq)
 	}
-	receiver.recv(1, sent[0])
-	if list := receiver.recv(1, sent[2]); count[protocol.Gap](list) != 1 || count[protocol.DeliverBody](list) != 1 {
+	// The first batch still waits for earlier numbers. It has a gap before it, and the second batch has one too.
+	list := slices.Concat(slices.Clone(receiver.recv(1, sent[0])), receiver.recv(1, sent[2]))
+	if count[protocol.Gap](list) != 2 || count[protocol.DeliverBody](list) != 2 {
 		t.Fatalf("the outputs for the new series are %v", list)
 	}
 	if got := why(receiver.recv(1, sent[1])); got != WhyOld {

@@ -77,7 +77,7 @@ func (s *stream) take(now time.Time, count uint64) uint64 {
 func (t *Tree) endPrevious(k key, seq uint64, out *protocol.Out) {
 	end := seq - protocol.CountOf(seq) - 1
 	w := t.windows[keyOf(k.origin, k.stream, end)]
-	if w == nil || w.done >= end-1 || end-w.done > t.cfg.JumpMax {
+	if w == nil || w.done >= end-1 || end-w.highest() > t.cfg.JumpMax {
 		return
 	}
 	for len(w.waiting) > 0 {

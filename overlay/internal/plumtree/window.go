@@ -142,7 +142,7 @@ func (t *Tree) openWindow(now time.Time, k key, seq uint64, out *protocol.Out) (
 	case known:
 		w.done, w.heard = old.seq, old.heard
 	case protocol.CountOf(seq) == 1:
-	case t.isNew(now):
+	case t.isNew(now) && !t.learnsAges(k.stream):
 		w.done = seq - 1
 		k.reportUnknown(out)
 	default:
