@@ -47,7 +47,7 @@ var directory = []mutation{
 	{
 		"D7", "peers do not compare their records", "overlay/internal/directory/sync.go",
 		`case (lasts || deadline.Due(now, l.newsAt)) && !d.isSending(id):`,
-		`case false:`,
+		`case lasts && false:`,
 		swarm(3), "",
 	},
 	{

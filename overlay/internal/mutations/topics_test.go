@@ -108,7 +108,7 @@ var topics = []mutation{
 		"T1", "a new reader delivers a repeated message again", "rpc/delivery/reader.go",
 		"if e.number < r.repeatsFrom {",
 		"if false {",
-		test("overlay/internal/sim", "TestTopicsKeepTheirOrderWithRandomFaults"), "",
+		test("rpc/delivery", "TestAReaderThatBeginsAgainDeliversNoMessageTwice"), "",
 	},
 	{
 		"T3", "a failure causes a gap in all topics", "rpc/delivery/gaps.go",
