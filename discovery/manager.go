@@ -129,7 +129,12 @@ type sink struct {
 }
 
 func (s sink) Observe(o Observation) {
-	s.m.change(func(now time.Time) { s.m.registry.observe(now, s.source, o) })
+	s.m.mu.Lock()
+	isRepeated := s.m.registry.repeat(time.Now(), s.source, o)
+	s.m.mu.Unlock()
+	if !isRepeated {
+		s.m.change(func(now time.Time) { s.m.registry.observe(now, s.source, o) })
+	}
 }
 
 func (s sink) Fail(err error) {
@@ -162,8 +167,12 @@ func (m *Manager) Left(node string) {
 func (m *Manager) Dialed(addr, node string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.registry.dialed(time.Now(), addr, node, err, rand.Float64())
-	m.outdate()
+	now := time.Now()
+	isNews := err != nil || !m.registry.expects(now, addr, node)
+	m.registry.dialed(now, addr, node, err, rand.Float64())
+	if isNews {
+		m.outdate()
+	}
 }
 
 // Own reports that an address leads to this node although the node does not advertise it, for example a loopback address.

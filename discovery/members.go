@@ -114,6 +114,17 @@ func (r *registry) dialed(now time.Time, addr, node string, err error, jitter fl
 	r.responders[addr] = responder{node: node, at: now, shared: bothAlive || old.shared && old.valid(now)}
 }
 
+// expects reports whether a connection that has reached a node only confirms what is known: the node is the member at
+// the address, and no earlier connection has had another result. The overlay makes such connections all the time.
+func (r *registry) expects(now time.Time, addr, node string) bool {
+	for rec := range r.byAddr[addr] {
+		if rec.dialErr != nil || rec.reached != "" && rec.reached != node {
+			return false
+		}
+	}
+	return slices.Equal(r.memberAt[addr], []string{node}) && r.nodeAt(addr, now) == node
+}
+
 // alive reports whether a live member advertises an address of the candidate, or has responded there recently.
 func (r *registry) alive(rec *record, now time.Time) bool {
 	return slices.ContainsFunc(rec.addrs(), func(a string) bool {

@@ -12,6 +12,10 @@ const (
 	// selfMissingAfter is how long complete results can lack this node before that is reported.
 	selfMissingAfter = time.Minute
 	skippedMax       = 64
+
+	// A result that repeats the previous one is only counted, for repeatForEach for each of its candidates, at most for
+	// repeatForMax. Applying it would discard all that was derived from the registry, which takes time for each candidate.
+	repeatForEach, repeatForMax = 10 * time.Millisecond, time.Minute
 )
 
 // registry records which source lists which candidate, and what the overlay reports about their addresses. It is a pure state
@@ -40,6 +44,9 @@ type sourceState struct {
 	selfMissingSince time.Time // zero: the last complete result contained this node
 	suspicion        suspicion
 	health           Health // counters and the last events; inspect fills in the rest
+
+	last      Complete  // the last result, if it was complete
+	repeatsTo time.Time // until when the same result is only counted; zero after any other kind of result
 }
 
 // record is one candidate.
@@ -101,14 +108,29 @@ func newRegistry(cfg Config, sources []Source) *registry {
 	return r
 }
 
+// repeat counts a result that repeats the previous one, and reports whether it has. Otherwise observe must follow.
+func (r *registry) repeat(now time.Time, source int, o Observation) bool {
+	s := r.sources[source]
+	list, isComplete := o.(Complete)
+	isHealthy := s.failingSince.IsZero() && s.suspicion.why == "" // a suspicious result needs its confirmations
+	if !isComplete || !isHealthy || !now.Before(s.repeatsTo) || !list.equal(s.last) {
+		return false
+	}
+	s.health.LastSuccess = now
+	s.health.Observations++
+	return true
+}
+
 // observe handles a result of a source.
 func (r *registry) observe(now time.Time, source int, o Observation) {
 	s := r.sources[source]
 	r.endFailure(now, source)
 	s.health.LastSuccess = now
 	s.health.Observations++
+	s.last, s.repeatsTo = Complete{}, time.Time{}
 	switch o := o.(type) {
 	case Complete:
+		s.last, s.repeatsTo = o, now.Add(min(time.Duration(len(o.Candidates))*repeatForEach, repeatForMax))
 		seen := r.add(now, source, o.Candidates, o.Skipped)
 		vouchFor(source, seen)
 		r.withdrawMissing(now, source, seen)

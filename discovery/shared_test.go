@@ -26,6 +26,8 @@ func TestASharedSnapshotFollowsEachChange(t *testing.T) {
 			{"a list", listing("a", "b", "c", "d")},
 			{"a member", func() { m.Up("node-a", []string{addr("a")}) }},
 			{"another address", func() { m.Up("node-a", []string{addr("b")}) }},
+			{"a failed connection to the member", func() { m.Dialed(addr("b"), "", errors.New("refused")) }},
+			{"a connection after that", func() { m.Dialed(addr("b"), "node-a", nil) }},
 			{"a failed connection", func() { m.Dialed(addr("c"), "", errors.New("refused")) }},
 			{"a connection to itself", func() { m.Dialed(addr("d"), "self", nil) }},
 			{"an own address", func() { m.Own(addr("c")) }},
@@ -61,6 +63,7 @@ func TestNothingIsDerivedAgainWithoutAChange(t *testing.T) {
 		snapshot, inventory := m.Shared(), m.Inventory()
 
 		m.Up("node-a", []string{addr("a")})
+		m.Dialed(addr("a"), "node-a", nil)
 		m.setCacheErr(nil)
 		wait(sharedFor / 2)
 		if !m.Shared().At.Equal(snapshot.At) || m.Inventory() != inventory {
@@ -71,4 +74,46 @@ func TestNothingIsDerivedAgainWithoutAChange(t *testing.T) {
 			t.Error("the snapshot does not expire")
 		}
 	})
+}
+
+func TestARepeatedResultIsOnlyCounted(t *testing.T) {
+	const nodes = 1000
+	listOf := func(count int, ready Tri) (list Complete) {
+		for i := range count {
+			address := fmt.Sprint("127.0.0.1:", 1+i)
+			list.Candidates = append(list.Candidates, Candidate{Key: address, Addrs: []string{address}, Ready: ready})
+		}
+		return list
+	}
+	same, delta := listOf(nodes, Yes), Delta{Withdrawn: []string{"127.0.0.1:1"}}
+	for name, c := range map[string]struct {
+		between   func(*script)
+		next      Observation
+		isApplied bool
+	}{
+		"the same list":          {func(*script) {}, listOf(nodes, Yes), false},
+		"a shorter list":         {func(*script) {}, listOf(nodes-1, Yes), true},
+		"another condition":      {func(*script) {}, listOf(nodes, No), true},
+		"after a failure":        {func(s *script) { s.fail(errors.New("broken")) }, same, true},
+		"after a delta":          {func(s *script) { s.observe(delta) }, same, true},
+		"after a suspicious one": {func(s *script) { s.observe(Complete{}) }, same, true},
+		"much later":             {func(*script) { wait(nodes * repeatForEach) }, same, true},
+	} {
+		bubble(t, func(t *testing.T) {
+			source := newScript()
+			m := run(t, nil, source.source("a"))
+			source.observe(same)
+			c.between(source)
+			wait(5 * time.Second)
+			inventory, before := m.Inventory(), m.Sources()[0]
+			source.observe(c.next)
+			if isApplied := m.Inventory() != inventory; isApplied != c.isApplied {
+				t.Errorf("%s: applied is %v", name, isApplied)
+			}
+			after := m.Sources()[0]
+			if after.Observations != before.Observations+1 || !after.LastSuccess.After(before.LastSuccess) {
+				t.Errorf("%s: the source was %+v, and is %+v", name, before, after)
+			}
+		})
+	}
 }

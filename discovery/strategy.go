@@ -42,6 +42,10 @@ type Complete struct {
 	Skipped    []Skipped
 }
 
+func (c Complete) equal(d Complete) bool {
+	return slices.EqualFunc(c.Candidates, d.Candidates, Candidate.Equal) && slices.Equal(c.Skipped, d.Skipped)
+}
+
 // Partial contains only some of the nodes, such as a sample or a list of seeds. It adds and refreshes nodes and never withdraws
 // any.
 type Partial struct {
