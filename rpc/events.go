@@ -56,15 +56,24 @@ func (a *App) addEvent(e queuedEvent, from peer.ID) bool {
 		a.covered = 0
 		s.rates.add(e.GetTopic(), rateReceived, batch.Messages(e.GetCount()))
 	}
-	if a.missed[e.GetTopic()] != nil || a.isFull(b, size) || !a.makeRoom(b, e.cost()) || !a.memory.Take(e.cost()) {
+	if a.continuesGap(b, e) || a.isFull(b, size) || !a.makeRoom(b, e.cost()) || !a.memory.Take(e.cost()) {
 		a.miss(b, e.Event)
 		return false
 	}
+	delete(a.missed, e.GetTopic())
 	a.push(b, e)
 	if e.GetGap() == 0 {
 		s.courier.machine.Queued(time.Now(), &a.eventLoad, &b.Account, flow.Source{Node: from, Address: e.GetTopic()}, size)
 	}
 	return true
+}
+
+// continuesGap reports whether an event is dropped because the previous one of its topic was. Otherwise each free place
+// would cause another gap. A subscription that waits, and no longer hangs, takes messages again while it has room for a
+// further burst. Only messages that it takes slow down their publishers.
+func (a *App) continuesGap(b *backlog, e queuedEvent) bool {
+	hasRecovered := b.IsWaitedFor() && a.eventBytes < (waitingFactor-1)*a.svc.cfg.EventBytes
+	return a.missed[e.GetTopic()] != nil && (!hasRecovered || e.GetGap() > 0)
 }
 
 // addGap queues an event that reports lost messages. A gap without an origin stands for all senders, so it is not
@@ -102,7 +111,7 @@ func (a *App) countEvent(b *backlog, bytes int) {
 
 func eventSize(e queuedEvent) int { return len(e.GetPayload().GetData()) + frameSize }
 
-// miss counts a dropped event in a gap. Further messages of the topic are dropped until the application has that gap.
+// miss counts a dropped event in a gap. See continuesGap for the further messages of the topic.
 func (a *App) miss(b *backlog, e *starlingv1.Event) {
 	a.svc.countMany("dropped", "event_queue_full", batch.Messages(e.GetCount()))
 	if e.GetGap() == 0 {
