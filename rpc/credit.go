@@ -136,7 +136,11 @@ func (a *App) addCredit(f *starlingv1.Credit) {
 		a.settle(b, int(f.GetEventBytes()))
 	}
 	for _, t := range f.GetTopics() {
-		if b := a.backlogs[t.GetTopic()]; b != nil && a.isolates {
+		switch b := a.backlogs[t.GetTopic()]; {
+		case b == nil || !a.isolates:
+		case t.GetMessages() == 0: // it works on the messages of an earlier session
+			a.notify(&a.eventLoad, a.eventLoad.Processed(&b.Account, 0))
+		default:
 			a.settle(b, int(t.GetMessages()))
 		}
 	}

@@ -46,11 +46,13 @@ func (t *topic) whenSlow() string {
 	return setting
 }
 
-// takeCredit returns the credit for what the slowest subscription has processed. The caller holds Client.mu.
-func (t *topic) takeCredit(now time.Time) int64 {
+// takeCredit returns the credit for what the slowest subscription has processed, and whether any has made progress.
+// Progress on the messages of an earlier session yields no credit. The caller holds Client.mu.
+func (t *topic) takeCredit(now time.Time) (credit int64, hasWorked bool) {
 	var held int64
 	for _, sub := range t.subs {
 		processed := sub.processed.Load()
+		hasWorked = hasWorked || processed != sub.seen
 		if processed != sub.seen || processed == sub.held {
 			sub.seen, sub.idleSince = processed, time.Time{}
 		} else if sub.idleSince.IsZero() {
@@ -61,9 +63,9 @@ func (t *topic) takeCredit(now time.Time) int64 {
 			held = max(held, sub.held-processed)
 		}
 	}
-	credit := max(t.owed-held, 0)
+	credit = max(t.owed-held, 0)
 	t.owed -= credit
-	return credit
+	return credit, hasWorked
 }
 
 // creditSoon arranges that the credit of a topic is returned.
@@ -120,11 +122,11 @@ func (c *Client) returnCreditLocked(topics ...*topic) {
 			continue
 		}
 		t.unreported.Store(0)
-		credit := uint32(t.takeCredit(now))
+		credit, hasWorked := t.takeCredit(now)
 		if !s.isolates() {
-			frame.EventBytes += credit
-		} else if credit > 0 {
-			frame.Topics = append(frame.Topics, &starlingv1.TopicCredit{Topic: t.name, Messages: credit})
+			frame.EventBytes += uint32(credit)
+		} else if credit > 0 || hasWorked {
+			frame.Topics = append(frame.Topics, &starlingv1.TopicCredit{Topic: t.name, Messages: uint32(credit)})
 		}
 		if t.owed > 0 && len(t.subs) > 1 { // one of them may begin to hang
 			c.creditSoonLocked(t)

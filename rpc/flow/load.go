@@ -168,11 +168,11 @@ func (l *Load) HoldIfShort(id peer.ID) []Notice {
 	return []Notice{{Source: node}}
 }
 
-// Processed handles bytes that the application has processed.
+// Processed handles bytes that the application has processed. Without ProgressMin, 0 bytes are progress too.
 func (l *Load) Processed(a *Account, bytes int) []Notice {
 	l.count(a, -1)
 	a.processed, a.progress = a.processed+bytes, a.progress+bytes
-	if a.progress >= max(a.ProgressMin, 1) {
+	if a.progress >= a.ProgressMin {
 		a.hangs = a.hangs && (a.idle >= patienceTicks || a.rest > 0) // it must work twice in a row
 		a.progress, a.idle, l.all.idle = 0, 0, 0
 	}

@@ -22,11 +22,12 @@ export class Credit {
 
   constructor(private readonly write: (frame: Buffer) => void) {}
 
+  /** With 0 messages, it only shows that the subscription does not hang. */
   add(topic: string, messages: number, bytes: number): void {
     const before = this.#bytes;
     const due = this.kept * WAITS.factor;
     this.#bytes += bytes;
-    if (this.byTopic && messages) {
+    if (this.byTopic) {
       this.#topics.set(topic, (this.#topics.get(topic) ?? 0) + messages);
       this.#bytes += messages * MESSAGE_BYTES;
     }

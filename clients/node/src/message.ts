@@ -115,6 +115,11 @@ export class Message {
     return this.#source.credit.byTopic;
   }
 
+  /** The credit of the session that has sent it. */
+  get account(): Credit {
+    return this.#source.credit;
+  }
+
   /** Returns the credit for the first messages, by default for all. The bytes count with the last one. */
   credit(messages = this.count): void {
     if (messages <= this.#credited) return;

@@ -2,6 +2,7 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
+import type { Credit } from './credit.js';
 import type { Message } from './message.js';
 import type { Receiver } from './session.js';
 import { AppError, type Event, type Logger, Payload, type Request } from './types.js';
@@ -29,6 +30,8 @@ export class Subscription<T = any> {
   interrupted = false;
   /** One of its functions is running, or will run next. */
   working = false;
+  /** The credit of the session that has sent the latest message. */
+  account: Credit | undefined;
   ended = false;
 
   constructor(
@@ -85,6 +88,7 @@ export class Server implements Receiver {
     if (!subscription) return message?.processed(notSubscribed);
     this.resume(subscription);
     if (!message) return this.#add(subscription, GAP);
+    subscription.account = message.account;
     const waits = message.waitsFor(subscription.whenSlow);
     if (!waits) message.credit();
     if (waits && message.limited) return this.#add(subscription, message);
@@ -156,10 +160,12 @@ export class Server implements Receiver {
         }
         if (performance.now() - began < TURN) continue;
         item.credit(i + 1); // so that a slow subscription does not seem to hang within a batch
+        reportProgress(subscription, item);
         await nextTurn();
         began = performance.now();
       }
       item.processed(outcome);
+      reportProgress(subscription, item);
     }
     subscription.working = false;
     this.#working--;
@@ -181,6 +187,11 @@ export class Server implements Receiver {
       throw error;
     };
   }
+}
+
+/** The credit of an earlier session means nothing to the present one, which must not take the subscription for stuck. */
+function reportProgress({ topic, account }: Subscription, message: Message): void {
+  if (account !== message.account) account?.add(topic, 0, 0);
 }
 
 function notSubscribed(): never {

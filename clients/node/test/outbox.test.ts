@@ -14,21 +14,23 @@ import { Server, Subscription } from '../src/server.js';
 import { Session, withLength } from '../src/session.js';
 import { StarlingError } from '../src/types.js';
 import { nothing } from '../src/waiting.js';
+import { until } from './helpers.js';
 
 const turn = () => new Promise(setImmediate);
 const UNLIMITED = { timeout: Infinity };
 
-function connect() {
+function connect(server = new Server(console)) {
   const sent: { id: number; what: string }[] = [];
+  const credits: string[] = [];
   const write = (data: Uint8Array) => {
     for (const { frame } of fromBinary(SessionRequestSchema, data.subarray(4)).frames) {
       if (frame.case === 'cancel') sent.push({ id: frame.value.id, what: 'cancel' });
+      if (frame.case === 'credit') credits.push(...frame.value.topics.map(t => `${t.topic} ${t.messages}`));
       if (frame.case !== 'start') continue;
       const { id, what } = frame.value;
       sent.push({ id, what: what.case === 'abcast' ? what.value.topic + what.value.confirm : `${what.case}` });
     }
   };
-  const server = new Server(console);
   const session = new Session({ write, congested: () => false, together: writes => writes(), close: nothing }, server);
   const line = { session, why: new StarlingError('NO_SIDECAR'), changes: { requested: 0, settled: 0 } };
   const outbox = new Outbox(line);
@@ -39,7 +41,7 @@ function connect() {
   };
   session.receive(Buffer.from('HTTP/1.1 101 Switching Protocols\r\n\r\n'));
   receive({ case: 'welcome', value: { revision: 7, messageMax: 4 << 20, callsMax: 512 } });
-  return { sent, receive, outbox, server, sender: new Sender(line, outbox, console, nothing) };
+  return { sent, credits, receive, outbox, server, sender: new Sender(line, outbox, console, nothing) };
 }
 
 test('a full window delays only its own topic, which keeps its order', async () => {
@@ -125,4 +127,19 @@ test('a gap of all topics reaches each subscription in its place', async () => {
   for (const value of [{ topic: 'a' }, { gap: 1 }, { topic: 'b' }]) receive({ case: 'event', value });
   while (server.busy) await turn();
   assert.deepEqual(seen, { a: ['message', 'gap'], b: ['gap', 'message'] });
+});
+
+test('messages of an earlier session show progress without credit', async () => {
+  const earlier = connect();
+  const present = connect(earlier.server);
+  const handlers: (() => void)[] = [];
+  const received = () => new Promise<void>(resolve => handlers.push(resolve));
+  earlier.server.subscriptions.set('t', new Subscription('t', received, nothing, ''));
+  for (const { receive } of [earlier, present]) receive({ case: 'event', value: { topic: 't' } });
+  for (const count of [1, 2]) {
+    await until(() => handlers.length === count);
+    handlers.at(-1)?.();
+    await until(() => present.credits.length === count);
+  }
+  assert.deepEqual(present.credits, ['t 0', 't 1']);
 });

@@ -59,6 +59,20 @@ def test_only_a_subscription_that_skips_drops_messages_and_keeps_no_credit(
     )
 
 
+@pytest.mark.parametrize("count", [1, 3])
+def test_messages_of_an_earlier_session_show_progress_without_credit(
+    monkeypatch: pytest.MonkeyPatch, count: int
+) -> None:
+    monkeypatch.setattr(_session, "CREDIT_EVERY", -1)
+    engine, earlier, present = App()._engine, connect(), connect()
+    monkeypatch.setattr(engine, "flush", ignore)
+    engine.opened = present
+    delivery = Delivery(earlier, batch(count), None, waits=True)
+    assert len(list(delivery.events(engine._report))) == count
+    engine._processed(delivery, None)
+    assert credit(present) == [("t", 0)] * count
+
+
 def test_a_reconnection_asks_for_one_gap() -> None:
     registry, session = Registry("", "", 1, (), {}), connect().session
     for i in range(1100):

@@ -2219,7 +2219,8 @@ type TopicCredit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topic. Credit for a topic that the session no longer has is ignored.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// The number of messages. Each message of a batch counts, and a gap does not.
+	// The number of messages. Each message of a batch counts, and a gap does not. After a reconnection, the
+	// application sends 0 when it has processed a message of its earlier session. That shows that it does not hang.
 	Messages      uint32 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -462,16 +462,23 @@ class Engine(ABC):
         self.check()  # the function may have forked
         with self.lock:
             delivery.report(left)
-        if delivery.link is self.opened:
-            self.flush(delivery.link)
+        self._flush_credit(delivery)
 
     def _processed(self, delivery: Delivery, outcome: object) -> None:
         """Confirm a delivery with what the function of the subscription has last returned or raised."""
         self.check()  # the function may have forked
-        link = delivery.link
         with self.lock:
             delivery.processed(outcome)
-        if link is self.opened and link.session.outbox:
+        self._flush_credit(delivery)
+
+    def _flush_credit(self, delivery: Delivery) -> None:
+        """Write what a delivery has caused. The credit of an earlier connection means nothing to the present one."""
+        if not (link := self.opened):
+            return
+        if link is not delivery.link and delivery.owed:
+            with self.lock:
+                link.session.report_progress(delivery.header[0])
+        if link.session.outbox:
             self.flush(link)
 
     def _invoke(self, item: Request | Event) -> Any:

@@ -235,6 +235,11 @@ class Session:
         if self._credit >= CREDIT_AT_ONCE:
             self.return_credit()
 
+    def report_progress(self, topic: str) -> None:
+        """Show that a subscription does not hang, while it works on the messages of an earlier session."""
+        if self.isolates:
+            self._put(SessionRequest(frames=[{"credit": {"topics": [{"topic": topic}]}}]))
+
     def return_credit(self, due: bool = False) -> None:
         """Allow the sidecar to send more events. Unless it is due, little credit waits for more."""
         topics = self._topic_credit
