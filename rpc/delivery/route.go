@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/flow"
@@ -79,8 +80,8 @@ const (
 	// surveyPause is the least time between two surveys for small messages. A survey costs as much as hundreds of them,
 	// and many topics become busy at the same time.
 	surveyPause = 100 * time.Millisecond
-	// failedFor replaces surveyEvery after a route has failed. If it is too short, a broken link stalls the topic again
-	// and again.
+	// failedFor replaces surveyEvery after a route has failed or lost a subscriber. If it is too short, a broken link
+	// stalls the topic again and again.
 	failedFor = time.Minute
 	// routedTimeout limits the call of a routed message.
 	routedTimeout = 5 * time.Second
@@ -362,7 +363,7 @@ func (m *Machine) failRoute(r *route) {
 }
 
 func (m *Machine) endRoute(r *route, pause time.Duration) {
-	r.state, r.surveyAt = routeUnused, m.now.Add(pause)
+	r.state, r.surveyAt = routeUnused, deadline.Later(r.surveyAt, m.now.Add(pause))
 	m.sendCheckpoints(checkpointEnded, r)
 	if m.hasOld && r.sent > 0 { // an old node has joined, and knows no checkpoints; it reports the skipped number as a gap
 		m.broadcast(protocol.Publish{Body: encodeBroadcast(checkpoints{stream: protocol.TopicStream(r.topic)}), Skip: true})
@@ -440,15 +441,21 @@ func (m *Machine) wakeRoutes() {
 	}
 }
 
-// routesChanged announces the routes to new members, and removes members that are gone.
+// routesChanged announces the routes to new members, and ends those of a subscriber that is gone. Its next process
+// would miss the messages until it has learned of the route, while a broadcast reaches it from its first link on.
 func (m *Machine) routesChanged(changes []protocol.MemberChange) {
 	for _, r := range m.routesWhere(func(*route) bool { return true }) {
+		subscribers := len(r.subscribers)
 		for _, c := range changes {
 			if c.Kind == protocol.ChangeDown || c.Kind == protocol.ChangeLeft {
 				r.remove(c.Member.Entry.ID)
 			}
 		}
-		if m.hasOld {
+		hasLost := r.isInUse() && len(r.subscribers) < subscribers
+		if hasLost {
+			r.surveyAt = m.now.Add(failedFor)
+		}
+		if m.hasOld || hasLost {
 			m.closeRoute(r)
 		}
 	}

@@ -11,6 +11,13 @@ import (
 
 // chat publishes a small message from node 1 every 5 ms until stop is called, which returns their number. options can be nil.
 func (w world) chat(options func(n int) []client.CallOption) (accepted *atomic.Int64, stop func() int) {
+	return w.offer(100, 5*time.Millisecond, options)
+}
+
+// offer is like chat, with another size and another pause between the messages.
+func (w world) offer(
+	size int, pause time.Duration, options func(n int) []client.CallOption,
+) (accepted *atomic.Int64, stop func() int) {
 	accepted = new(atomic.Int64)
 	quit, done := make(chan struct{}), make(chan struct{})
 	w.Go(func() {
@@ -20,7 +27,8 @@ func (w world) chat(options func(n int) []client.CallOption) (accepted *atomic.I
 			if options != nil {
 				opts = options(n)
 			}
-			if _, err := w.Node(1).Client().Publish(w.t.Context(), "room", numbered(n, 100), opts...); err != nil && w.t.Context().Err() == nil {
+			_, err := w.Node(1).Client().Publish(w.t.Context(), "room", numbered(n, size), opts...)
+			if err != nil && w.t.Context().Err() == nil {
 				w.t.Error(err)
 			}
 			accepted.Add(1)
@@ -29,7 +37,7 @@ func (w world) chat(options func(n int) []client.CallOption) (accepted *atomic.I
 				return
 			case <-w.t.Context().Done():
 				return
-			case <-time.After(5 * time.Millisecond):
+			case <-time.After(pause):
 			}
 		}
 	})

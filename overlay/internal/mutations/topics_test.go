@@ -153,6 +153,24 @@ var topics = []mutation{
 		test("overlay/internal/plumtree", "TestANewNodeWaitsForBroadcastsThatWereOvertaken"), "",
 	},
 	{
+		"T5", "a subscriber that has hung loses messages until its queue is empty", "rpc/events.go",
+		"(!hasRecovered || e.GetGap() > 0)",
+		"(!hasRecovered || true)",
+		test("cmd/starling/scenarios", "TestASlowSubscriberSlowsDownItsPublisherAgainAfterAFailure"), "",
+	},
+	{
+		"T5", "a subscriber seems to hang while it works on the messages of an earlier session", "rpc/credit.go",
+		"case t.GetMessages() == 0:",
+		"case false:",
+		test("cmd/starling/scenarios", "TestASlowSubscriberSlowsDownItsPublisherAgainAfterAFailure"), "",
+	},
+	{
+		"T5", "a route outlives a subscriber that restarts", "rpc/delivery/route.go",
+		"len(r.subscribers) < subscribers",
+		"len(r.subscribers) > subscribers",
+		test("cmd/starling/scenarios", "TestASubscriberOfABusyTopicMissesNothingOnceItsRestartedSidecarHasJoined"), "",
+	},
+	{
 		"T6", "a handler that publishes waits for its own queue", "rpc/flow/load.go",
 		"if a.processed == 0 && (l.IsBlocked || !l.lacksMemory()) {",
 		"if false {",
