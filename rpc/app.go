@@ -112,9 +112,10 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 	if hello.GetBatches() { // older libraries return all credit at once
 		a.slack = min(a.window/8, slackMax)
 	}
-	a.eventLoad.Limit, a.eventLoad.Application, a.eventLoad.Topics = s.cfg.EventBytes, a.name, a.topicFilter
+	a.eventLoad.Limit, a.eventLoad.Application, a.eventLoad.Addresses = s.cfg.EventBytes, a.name, a.topicFilter
 	a.eventLoad.IsMemoryShort = a.isMemoryShort
 	a.taskLoad.Limit, a.taskLoad.Application = s.cfg.QueueBytes/waitingFactor, a.name
+	a.taskLoad.Addresses = a.methodFilter
 	if !a.isolates {
 		a.backlogs[""] = &backlog{Account: flow.Account{ProgressMin: sharedProgress}}
 	}
@@ -208,6 +209,15 @@ func unique(names []string) []string { return slices.Compact(slices.Sorted(slice
 func (a *App) serve(r registration) {
 	updateIndex(a.svc.methods, a, a.registered.methods, r.methods)
 	a.registered = r
+}
+
+// methodFilter returns the addresses for which the requests of the application can slow down senders.
+func (a *App) methodFilter() flow.Filter {
+	addresses := make([]string, len(a.registered.methods))
+	for i, method := range a.registered.methods {
+		addresses[i] = delivery.MethodAddress(method)
+	}
+	return flow.NewFilter(len(addresses), slices.Values(addresses))
 }
 
 // Ready has a value when Take may have frames.

@@ -149,7 +149,7 @@ type Queue struct {
 	flow.Load
 
 	Application string             // for people
-	Topics      func() flow.Filter // returns the topics of the queue; nil if any address can fill it
+	Addresses   func() flow.Filter // returns those that can fill the queue; nil if any can
 
 	number uint64 // identifies the queue for its senders; 0 until it is needed
 	tickAt time.Time
@@ -177,8 +177,9 @@ func (m *Machine) Notify(now time.Time, q *Queue, notices []flow.Notice) {
 		if member := m.host.Roster().Get(n.Node); member == nil || !member.Entry.HasBatches() {
 			continue
 		}
-		if n.Address == "" && !n.Release && q.Topics != nil && !m.mayLackOwnMeta(n.Node) { // the same version added both
-			n.Only = q.Topics()
+		// The version that added metadata to batches also added filters.
+		if n.Address == "" && !n.Release && q.Addresses != nil && !m.mayLackOwnMeta(n.Node) {
+			n.Only = q.Addresses()
 		}
 		if q.number == 0 {
 			q.number = m.newID()

@@ -61,7 +61,7 @@ type Notice struct {
 	Reserve int
 	// HasRoom means that a message may pass instead of running into its timeout.
 	HasRoom bool
-	// Only limits the hold of a whole node to the topics of the application. A Load leaves it empty.
+	// Only limits the hold of a whole node to the topics or methods of the application. A Load leaves it empty.
 	Only Filter
 }
 

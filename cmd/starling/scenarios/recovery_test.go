@@ -1,6 +1,7 @@
 package scenarios
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -91,12 +92,16 @@ func TestASlowSubscriberSlowsDownItsPublisherAgainAfterAFailure(t *testing.T) { 
 func TestASubscriberOfABusyTopicMissesNothingOnceItsRestartedSidecarHasJoined(t *testing.T) { // T5
 	inCluster(t, nodetest.Options{Nodes: 4, NoApps: true}, func(t *testing.T, w world) {
 		r := w.tally(w.Node(2).Connect(client.Options{}), 0)
-		sent, stop := w.chat(nil)
-		w.Sleep(3 * time.Second)
+		_, stop := w.chat(nil)
+		w.Sleep(spread)
 		if w.metric(w.Node(1), "rpc_routed_total") == 0 {
 			t.Fatal("the messages do not take a route")
 		}
+		stop() // a message that reaches the node while it leaves would make the route fail
+		w.Sleep(spread)
 		w.Node(2).Stop()
+		w.Sleep(spread)
+		sent, stop := w.chat(nil)
 		w.Sleep(10 * time.Second) // longer than the usual time between two surveys
 		for _, n := range w.Except(w.Node(1)) {
 			w.Delay(n, w.Node(1), 300*time.Millisecond)
@@ -111,5 +116,41 @@ func TestASubscriberOfABusyTopicMissesNothingOnceItsRestartedSidecarHasJoined(t 
 		from := sent.Load() + 1 // one can be on its way
 		w.Sleep(5 * time.Second)
 		w.wantAll(r, from, stop())
+	})
+}
+
+// While the application is stopped, its queue fills so far that it holds back the whole sending node afterwards.
+func TestTheFullQueueOfASlowMethodDelaysNoTopic(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: smallQueues}, func(t *testing.T, w world) {
+		app := w.Node(2).Connect(client.Options{Handlers: 1})
+		app.Serve("m", func(context.Context, *client.Request) (client.Payload, error) {
+			<-time.After(500 * time.Millisecond)
+			return client.Payload{}, nil
+		})
+		w.Sleep(spread)
+		caster := w.Node(1).Connect(client.Options{})
+		app.Pause()
+		for n := range 8 << 20 / large {
+			check(t, caster.Cast(t.Context(), "node-2", "m", numbered(n, large)))
+		}
+		app.Resume()
+		w.Sleep(2 * time.Second)
+		var casts atomic.Int64
+		w.Go(func() {
+			for caster.Cast(w.Context(), "node-2", "m", numbered(0, large)) == nil {
+				casts.Add(1)
+				<-time.After(10 * time.Millisecond)
+			}
+		})
+		w.Sleep(2 * time.Second)
+		for range 20 {
+			if took := w.publishAll("t", 0, 1, large); took > 50*time.Millisecond {
+				t.Fatalf("a message to a topic took %v", took)
+			}
+			w.Sleep(100 * time.Millisecond)
+		}
+		if casts.Load() > 20 {
+			t.Errorf("the slow method has not slowed down its sender, which has sent %d casts", casts.Load())
+		}
 	})
 }
