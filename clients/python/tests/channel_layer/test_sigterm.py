@@ -53,6 +53,9 @@ def test_runworker_hands_over(starling: Starling) -> None:
 HANDLERS = {
     "before": "signal.signal(signal.SIGTERM, handle); layer = get_channel_layer()",
     "chained": "layer = get_channel_layer(); previous = signal.signal(signal.SIGTERM, handle)",
+    # The main thread misses a signal that arrives just before it blocks. Here that is the first repeated one.
+    "missed": "signal.signal(signal.SIGTERM, handle); layer = get_channel_layer(); "
+    "kill, kills = os.kill, [os.kill, max]; os.kill = lambda *given: (kills.pop(0) if kills else kill)(*given)",
     "loop": "loop.add_signal_handler(signal.SIGTERM, handle); layer = get_channel_layer()",
 }
 

@@ -13,6 +13,9 @@ from typing import Any, Protocol
 
 from ._loop import Future
 
+MISSED_AFTER = 0.5
+"""After this many seconds, a repeated signal that the main thread has not handled is sent once more."""
+
 
 class Leaver(Protocol):
     def leave(self) -> Future[None] | None:
@@ -63,6 +66,14 @@ class _Handler:
             futures[done].add_done_callback(lambda _: self._repeat_after(futures, done + 1))
         elif self._delayed is futures:  # otherwise a second SIGTERM has passed
             os.kill(os.getpid(), signal.SIGTERM)
+            # The main thread misses a signal that arrives just before it blocks, until something else wakes it.
+            if loop := asyncio._get_running_loop():
+                loop.call_soon_threadsafe(loop.call_later, MISSED_AFTER, self._repeat_if_missed, futures)
+
+    def _repeat_if_missed(self, futures: list[Future[None]]) -> None:
+        is_first = signal.getsignal(signal.SIGTERM) is self
+        if is_first:  # otherwise another handler has got it
+            self._repeat_after(futures, len(futures))
 
 
 def _forked() -> None:
