@@ -14,7 +14,9 @@ import (
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/backlog"
 	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/flow"
 )
 
 // limitsReference returns the text of docs/reference/limits.md. The numbers are those of a sidecar without a memory limit.
@@ -44,7 +46,8 @@ func limitsReference() string {
 		{
 			"messages to subscribers that do not read them",
 			"a quarter of the memory for requests, or a third for subscriptions that wait; a message counts once",
-			"application: " + size(api.EventBytes),
+			fmt.Sprintf("application: %s (`api.event_bytes`), or %s for subscriptions that wait",
+				size(api.EventBytes), size(backlog.WaitingFactor*api.EventBytes)),
 			"Messages are dropped, first those of subscriptions that skip or hang, and the application receives their number.",
 		},
 		{"recent messages of topics, for nodes that missed them", fmt.Sprintf("%s, %s", count(casts.CacheCount), size(casts.CacheBytes)), "sender: about " + size(casts.CacheAhead) + ", more after a failure", "The oldest are deleted."},
@@ -87,7 +90,56 @@ func limitsReference() string {
 		"  node that fills the table does not delay others.\n" +
 		"* **Recent messages of topics**: every node forwards the messages of all others, so the node that sends a message to this one is not responsible for\n" +
 		"  it. If a node floods a topic, others have less time to request messages that they missed. They are informed about the ones that they do not get.\n")
-	return b.String() + inputLimits()
+	return b.String() + messageThresholds() + inputLimits()
+}
+
+// messageThresholds returns the numbers behind the promises for messages in docs/reference/guarantees.md.
+func messageThresholds() string {
+	var b strings.Builder
+	b.WriteString("\n## Messages\n\n" +
+		"These thresholds decide when [backpressure](guarantees.md#backpressure) begins, and how messages travel.\n" +
+		"They can change in any release.\n\n" +
+		"| what happens | when |\n|---|---|\n")
+	for _, r := range [][2]string{
+		{"a subscription that waits slows down its publishers", "Its backlog exceeds 1 MiB."},
+		{
+			"an application slows down all topics that it waits for",
+			"Its backlog spreads over hundreds of topics, or reaches twice `api.event_bytes`. Or it has 1 MiB, " +
+				"and all backlogs on its node have an eighth of the memory for requests: " +
+				"11 MiB with a memory limit of 128 MiB.",
+		},
+		{
+			"a subscription that skips gets a gap",
+			"About 32 MiB wait in its client library, or 16 MiB for one topic in Python. " +
+				"Or its queue in the sidecar is full, because the application has stopped reading.",
+		},
+		{
+			"the methods of an application hang, or its topics with `Poll`",
+			fmt.Sprintf("They have a backlog, and process less than %d KiB in %v. ",
+				backlog.SharedProgress>>10, flow.Patience) + "For topics, the option `patience` replaces this rule.",
+		},
+		{"a node hangs", fmt.Sprintf("It does not respond for %v, or lags behind another node for 4s.", flow.Patience)},
+		{
+			"a message waits in its client library",
+			"Its destination has half of the room that is still free. The room is 24 MiB and 4,096 batches, " +
+				"and 20 MiB for confirmed messages of more than 16 KiB.",
+		},
+		{
+			fmt.Sprintf("a sidecar gathers messages of up to 4 KiB for %v, or %v if it lacks CPU time",
+				flow.LingerMin, flow.LingerMax),
+			"Its applications have published 16 messages without a pause of 50ms, " +
+				"or a node has too many unconfirmed messages of a busy topic.",
+		},
+		{
+			"a [busy topic](guarantees.md#busy-topics) is sent only to the nodes with subscribers",
+			"A node publishes 32 messages or 32 KiB to it within 2s, and not all others subscribe. " +
+				"At most 3 nodes subscribe, or at most 32 that are no more than half of the cluster.",
+		},
+		{"a node sends at most 50,000 messages and 12 MiB per second", "A member has the version 0.2.0."},
+	} {
+		b.WriteString("| " + r[0] + " | " + r[1] + " |\n")
+	}
+	return b.String()
 }
 
 func inputLimits() string {

@@ -44,8 +44,8 @@ type MulticallRequest struct {
 	// 1,024 bytes. Keys that begin with "starling." are reserved. The headers traceparent and tracestate
 	// of the HTTP or gRPC request are added.
 	Metadata map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Call the targets in batches. A sidecar before revision 4 of the API rejects this field in JSON,
-	// but ignores it in the binary encoding: check GetStatusResponse.api_revision or Welcome.revision.
+	// Call the targets in batches. A sidecar before 0.3.0 rejects this field in JSON, but ignores it
+	// in the binary encoding: check Welcome.revision or GetStatusResponse.api_revision.
 	Rolling       *Rolling `protobuf:"bytes,7,opt,name=rolling,proto3" json:"rolling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -219,7 +219,7 @@ type MulticallResponse struct {
 	Extra []*NodeVerdict `protobuf:"bytes,2,rep,name=extra,proto3" json:"extra,omitempty"`
 	// The member list that the targets were selected from.
 	Snapshot *Snapshot `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// The number of results by outcome.
+	// The outcome of the call, and the number of its results.
 	Summary       *Summary `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -373,7 +373,7 @@ type MulticallEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The member list that the targets were selected from.
 	Snapshot *Snapshot `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// The number of results by outcome.
+	// The outcome of the call, and the number of its results.
 	Summary       *Summary `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -550,7 +550,7 @@ type CallResponse struct {
 	// The result of the node.
 	Verdict *NodeVerdict `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// If not empty, the call was by key, and another node may own the key, because the local node has
-	// not joined its cluster. The text has the reason, for people.
+	// not joined its cluster. The text has the reason, as in Snapshot.incomplete.
 	Incomplete    string `protobuf:"bytes,2,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -883,7 +883,7 @@ type AbcastResponse struct {
 	Verdicts []*NodeVerdict `protobuf:"bytes,1,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
 	// The member list that the targets were selected from.
 	Snapshot *Snapshot `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// The number of results by outcome.
+	// The outcome of the abcast, and the number of its results.
 	Summary       *Summary `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -639,7 +639,7 @@ type GetStatusResponse struct {
 	// The phase of the node: `starting`, `syncing`, `isolated`, `joined` or `leaving`.
 	// docs/reference/guarantees.md#life-cycle-of-a-node explains them.
 	Phase string `protobuf:"bytes,19,opt,name=phase,proto3" json:"phase,omitempty"`
-	// The revision of the API, as in Welcome. It is 0 before revision 4.
+	// The revision of the API, as in Welcome. Sidecars before 0.3.0 send 0.
 	ApiRevision uint32 `protobuf:"varint,20,opt,name=api_revision,json=apiRevision,proto3" json:"api_revision,omitempty"`
 	// The number of alive or suspect members that do not count for `majority`, because members that are down may not know
 	// them: they joined, restarted, or returned after they were forgotten, while those were down.

@@ -269,7 +269,7 @@ type ClientFrame_Credit struct {
 }
 
 type ClientFrame_Subscribe struct {
-	// Adds and removes topics. It needs revision 4.
+	// Adds and removes topics. It needs a sidecar of 0.3.0 or later.
 	Subscribe *Subscribe `protobuf:"bytes,7,opt,name=subscribe,proto3,oneof"`
 }
 
@@ -581,7 +581,7 @@ type Hello struct {
 	MessageMax uint32 `protobuf:"varint,4,opt,name=message_max,json=messageMax,proto3" json:"message_max,omitempty"`
 	// The application accepts batches in Event and Request. Otherwise the sidecar unpacks them.
 	Batches bool `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
-	// The application keeps its topics apart, so that a slow one delays only itself. From revision 7, this
+	// The application keeps its topics apart, so that each one has its own backlog. From 0.4.0, this
 	// has three effects. The application returns credit with Credit.topics. It accepts a gap for all its
 	// topics, see Event.topic. And a cast or abcast without confirmation has no timeout: it waits for its
 	// receivers until the application cancels it. The application should then have at most 256 KiB, or one
@@ -689,8 +689,8 @@ type Welcome struct {
 	// The maximum number of open calls in this session.
 	CallsMax uint32 `protobuf:"varint,5,opt,name=calls_max,json=callsMax,proto3" json:"calls_max,omitempty"`
 	// The revision of the API. It increases when requests get new fields. An older sidecar ignores
-	// these fields, so a client library must not send them if this number is too low. 0 is a sidecar
-	// from before revision 1.
+	// these fields, so a client library must not send them if this number is too low. The release 0.1.0
+	// sends 0, 0.2.0 sends 3, 0.3.0 sends 5, and 0.4.0 sends 7.
 	Revision uint32 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The maximum size of the packed payloads of a batch, in bytes. With 0, the application must
 	// send no batches.
@@ -698,7 +698,8 @@ type Welcome struct {
 	// The application can keep the Credit for processed events until it is more than this many bytes.
 	// With Credit.topics, it can keep the credit for at most 64 messages.
 	CreditBytes uint32 `protobuf:"varint,8,opt,name=credit_bytes,json=creditBytes,proto3" json:"credit_bytes,omitempty"`
-	// What a subscription without Subscribe.when_slow does: `wait` or `skip`. It needs revision 7.
+	// What a subscription without Subscribe.when_slow does: `wait` or `skip`. Sidecars before 0.4.0 leave
+	// it empty.
 	WhenSlow      string `protobuf:"bytes,9,opt,name=when_slow,json=whenSlow,proto3" json:"when_slow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -814,7 +815,7 @@ type Register struct {
 	// select members by tag. A tag from the node's configuration has precedence, and then the tag of
 	// the application that connected first.
 	Tags map[string]string `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Keep the topics of the session, and ignore the field topics. It needs revision 4.
+	// Keep the topics of the session, and ignore the field topics. It needs a sidecar of 0.3.0 or later.
 	KeepTopics    bool `protobuf:"varint,6,opt,name=keep_topics,json=keepTopics,proto3" json:"keep_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -908,7 +909,7 @@ type Subscribe struct {
 	Resume bool `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"`
 	// What happens if the application is slower than the publishers of the added topics. With `wait`, they
 	// are slowed down. With `skip`, the application gets a gap when its queue is full. The default is
-	// Welcome.when_slow. Adding a topic again changes its setting. It needs revision 7.
+	// Welcome.when_slow. Adding a topic again changes its setting. It needs a sidecar of 0.4.0 or later.
 	WhenSlow string `protobuf:"bytes,5,opt,name=when_slow,json=whenSlow,proto3" json:"when_slow,omitempty"`
 	// With resume and Hello.isolation: a further Subscribe with resume follows. The sidecar sends the one
 	// gap after the last of them, and no event before it.
@@ -1154,7 +1155,7 @@ type StartCall struct {
 	Count uint32 `protobuf:"varint,20,opt,name=count,proto3" json:"count,omitempty"`
 	// In a batch for a topic: each message has metadata of its own, and the abcast has none. A message
 	// then begins with the length of its metadata in a varint. The keys and values follow in turn, each
-	// as its length in a varint and its bytes, and then the payload. It needs revision 7.
+	// as its length in a varint and its bytes, and then the payload. It needs a sidecar of 0.4.0 or later.
 	OwnMetadata   bool `protobuf:"varint,21,opt,name=own_metadata,json=ownMetadata,proto3" json:"own_metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2175,7 +2176,7 @@ type Credit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of payload bytes of the processed events. A batch counts with its packed size.
 	EventBytes uint32 `protobuf:"varint,1,opt,name=event_bytes,json=eventBytes,proto3" json:"event_bytes,omitempty"`
-	// With Hello.isolation and revision 7, this replaces event_bytes. The application sends it at the latest
+	// From 0.4.0, with Hello.isolation, this replaces event_bytes. The application sends it at the latest
 	// 100 milliseconds after it has processed a message, except for what Welcome.credit_bytes lets it keep.
 	// A subscription that returns no credit for Subscribe.patience while it has a backlog counts as one that hangs.
 	Topics        []*TopicCredit `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`

@@ -441,7 +441,7 @@ type ListEntriesResponse struct {
 	// The policy of the bucket. Empty if it has no entries.
 	Policy string `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
 	// If not empty, entries can be missing or outdated, because the local node has not received those of
-	// the other nodes. The text has the reason, for people.
+	// the other nodes. The text has the reason, as in Snapshot.incomplete.
 	Incomplete    string `protobuf:"bytes,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -172,7 +172,7 @@ type Selector struct {
 	// the response has one result for each. Other requests ignore this field.
 	Applications string `protobuf:"bytes,8,opt,name=applications,proto3" json:"applications,omitempty"`
 	// Select the pods of this Deployment, StatefulSet or DaemonSet, as [KIND/]NAME[.NAMESPACE], such as
-	// "cart" or "deployment/cart". This field and the following ones need revision 6 of the API.
+	// "cart" or "deployment/cart". This field and the following ones need a sidecar of 0.4.0 or later.
 	Workload string `protobuf:"bytes,9,opt,name=workload,proto3" json:"workload,omitempty"`
 	// Select the instances that have all of these labels in their discovery source. The source
 	// kubernetes knows the labels of pods only with `resource: pods`.
@@ -591,7 +591,8 @@ func (x *NodeVerdict) GetExcused() bool {
 	return false
 }
 
-// Snapshot describes the member list of the local node at the start of a call.
+// Snapshot describes the member list of the local node at the start of a call. Its fields help to explain
+// a result. To learn whether a call reached all instances, read Summary.outcome.
 type Snapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revision of the member list on this node. It increases with each change.
@@ -608,7 +609,9 @@ type Snapshot struct {
 	// The share of the targets that acknowledged the request, from 0 to 1.
 	Coverage float64 `protobuf:"fixed64,6,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	// If not empty, members can be missing, because the local node has not reached the nodes that
-	// discovery names. The text has the reason, for people.
+	// discovery names. The text has the reason, for people. It begins with `partition: ` when the node
+	// has stopped waiting for them and works as one side of a partition. Programs can rely on this prefix:
+	// later versions keep it.
 	Incomplete string `protobuf:"bytes,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// The name of a discovery source that cannot be queried. Calls use its last list of instances.
 	StaleSource string `protobuf:"bytes,8,opt,name=stale_source,json=staleSource,proto3" json:"stale_source,omitempty"`
@@ -711,7 +714,7 @@ func (x *Snapshot) GetStaleSeconds() float64 {
 	return 0
 }
 
-// Summary counts the results of a call.
+// Summary has the outcome of a call, and counts its results.
 type Summary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of targets, which is also the number of results.
@@ -727,8 +730,8 @@ type Summary struct {
 	// The duration of the call.
 	ElapsedSeconds float64 `protobuf:"fixed64,6,opt,name=elapsed_seconds,json=elapsedSeconds,proto3" json:"elapsed_seconds,omitempty"`
 	// The outcome of the whole call: `all` (it succeeded on each instance that counts), `some`, `none`
-	// (it succeeded nowhere), or `unknown` (no instance failed, but some may be unknown). It is empty
-	// before revision 6 of the API.
+	// (it succeeded nowhere), or `unknown` (no instance failed, but some may be unknown). Sidecars before
+	// 0.4.0 leave it empty.
 	Outcome string `protobuf:"bytes,7,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// Why the outcome is not `all`, for people.
 	Problem string `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`
