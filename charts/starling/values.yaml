@@ -163,7 +163,7 @@ sidecar:
   # Maximum number of seconds that the sidecar waits for the application to stop. Only if native is false.
   waitSeconds: 20
   # Number of seconds between the start of the shutdown of a pod and the SIGTERM for the application. During this time, the sidecar
-  # already rejects new calls and informs the other nodes. Kubernetes 1.29 and
+  # informs the other nodes that the pod terminates. Kubernetes 1.29 and
   # older versions ignore it. 0 turns it off.
   settleSeconds: 2
   # Whether the chart keeps the configuration of pods that do not carry their own: those of 0.4.0 and earlier, and those from
