@@ -181,6 +181,23 @@ func TestNodesThatAreNoMembersAreProbedFirst(t *testing.T) {
 	}
 }
 
+func TestLivingMembersAreProbedOnlyToStayRecentlyMet(t *testing.T) {
+	s, _ := fullNode(t)
+	member := infoOf(10)
+	s.learn(member)
+	s.addPassive(member, s.now)
+	for _, c := range []struct {
+		after  time.Duration
+		probes int
+	}{{s.metFor() / 3, 0}, {s.metFor() / 3, 1}} {
+		s.now = s.now.Add(c.after)
+		dials := outputs[protocol.Dial](s.step(func(out *protocol.Out) { s.shuffle(s.now, out) }))
+		if len(dials) != c.probes {
+			t.Errorf("the node dials %+v, want %d probes", dials, c.probes)
+		}
+	}
+}
+
 func TestTheNewestProcessWithANameStays(t *testing.T) {
 	s := newSingle(t)
 	s.joinFrom(infoOf(1))

@@ -109,7 +109,8 @@ func (v *Views) shuffleWith(now time.Time, l *link, out *protocol.Out) {
 
 // probe connects to the node of the passive view with which this node has not communicated for the longest time.
 // Nodes that are not living members come first: no other node detects that a process is down if it never became a
-// member.
+// member. The directory watches the members, so they are probed only to stay recently met. Each probe costs two nodes a
+// handshake.
 func (v *Views) probe(now time.Time, out *protocol.Out) {
 	if v.pendingFor(forProbe) > 0 {
 		return
@@ -123,10 +124,10 @@ func (v *Views) probe(now time.Time, out *protocol.Out) {
 	var first candidate
 	for _, i := range v.sample(v.passive.Len(), v.passive.Len()) {
 		id, c := v.passive.At(i)
-		if now.Sub(c.met) < v.cfg.ShuffleEvery {
+		isMember, firstIsMember := living.Has(id), living.Has(first.info.ID)
+		if age := now.Sub(c.met); age < v.cfg.ShuffleEvery || isMember && age < v.metFor()/2 {
 			continue
 		}
-		isMember, firstIsMember := living.Has(id), living.Has(first.info.ID)
 		if first.info.ID.IsZero() || (!isMember && firstIsMember) || (isMember == firstIsMember && c.met.Before(first.met)) {
 			first = c
 		}
