@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -210,13 +211,11 @@ func (o *Overlay) followAddrs(ctx context.Context) {
 	if o.addrs.fixed {
 		return
 	}
-	tick := time.NewTicker(updateAddrsEvery)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-beat.Next(ctx, updateAddrsEvery):
 			o.updateAddrs()
 		}
 	}

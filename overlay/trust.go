@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -80,13 +81,11 @@ func (o *Overlay) followTrust(ctx context.Context) {
 		t.deny = o.deny.Load()
 		return t
 	}
-	tick := time.NewTicker(trustEvery)
-	defer tick.Stop()
 	for last := current(); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-beat.Next(ctx, trustEvery):
 		}
 		now := current()
 		o.checkLinks(ctx, now != last)

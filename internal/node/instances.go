@@ -9,6 +9,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/chance"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/overlay"
@@ -85,7 +86,7 @@ func (n *Node) probeMissing(ctx context.Context) error {
 	random := chance.From(ctx).For("missing").Rand()
 	for {
 		select {
-		case <-time.After(chance.Jitter(random, max(missingEvery, n.mesh.Roster().Pause))):
+		case <-beat.Next(ctx, max(missingEvery, n.mesh.Roster().Pause)):
 		case <-ctx.Done():
 			return nil
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/chance"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/node/health"
@@ -60,7 +61,7 @@ func (n *Node) probeVacancies(ctx context.Context) error {
 	random := chance.From(ctx).For("vacancies").Rand()
 	for {
 		select {
-		case <-time.After(chance.Jitter(random, vacancyEvery)):
+		case <-beat.Next(ctx, vacancyEvery):
 		case <-ctx.Done():
 			return nil
 		}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/node/health"
 )
@@ -23,13 +24,11 @@ func (n *Node) Reload() {
 
 // followConfig reloads the configuration after Reload, and when one of its files has changed, until ctx ends.
 func (n *Node) followConfig(ctx context.Context) error {
-	tick := time.NewTicker(filesEvery)
-	defer tick.Stop()
 	defer n.plain.forwarder.Wait() // here, because no reload may add a route meanwhile
 	for files := n.judgeConfig(n.cfg); ; {
 		select {
 		case <-n.reloads:
-		case now := <-tick.C:
+		case now := <-beat.Next(ctx, filesEvery):
 			if n.load == nil || !files.Changed(now) {
 				continue
 			}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/disk"
 	"github.com/starlingmesh/starling/internal/base/panics"
 )
@@ -21,7 +22,7 @@ func (n *Node) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(panics.WithHandler(n.aborted, caught)) // the parts must run until the node has left
 	defer stop()
 	n.configureHTTP(n.cfg)
-	parts, work := errgroup.WithContext(work)
+	parts, work := errgroup.WithContext(beat.With(work, n.mesh.Beat()))
 	for _, run := range []func(context.Context) error{
 		n.finder.Run,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n) },

@@ -108,9 +108,18 @@ func TestADeniedMemberIsRemovedUntilTheListChanges(t *testing.T) {
 				n.Reconfigure()
 			}
 		}
-		events := w.Watch(members...)
 		change(removed.Name)
-		events.Await("down", removed.Name, 10*time.Second)
+		// Each node reads its file at another time. Until the last one has, the member can return through it.
+		w.Await("the member is down and has no links", 10*time.Second, func() error {
+			for _, n := range members {
+				for _, m := range n.Members() {
+					if m.Name == removed.Name && (m.Linked || m.Status != "down") {
+						return fmt.Errorf("%s lists %+v", n.Name, m)
+					}
+				}
+			}
+			return nil
+		})
 		for _, n := range members {
 			w.WantVerdicts(n.Multicall(), []*nodetest.Node{removed}, client.Down)
 		}

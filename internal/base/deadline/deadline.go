@@ -26,3 +26,13 @@ func Later(a, b time.Time) time.Time {
 	}
 	return a
 }
+
+// Next returns the first time after now that is a whole number of periods before or after origin. Periodic work with
+// one origin is due at the same moments, so it wakes the process only once.
+func Next(now, origin time.Time, period time.Duration) time.Time {
+	past := now.Sub(origin) % period
+	if past < 0 {
+		past += period
+	}
+	return now.Add(period - past)
+}

@@ -102,6 +102,9 @@ func (c *Core) Step(now time.Time, inputs ...protocol.Input) []protocol.Output {
 // Deadline returns the time at which the core needs a Wake. Zero means never.
 func (c *Core) Deadline() time.Time { return c.next }
 
+// Beat returns the time from which the periods of pings are counted. It never changes.
+func (c *Core) Beat() time.Time { return c.dir.Beat() }
+
 // deadline returns when something is due. A call has many messages, which change nothing but the calls. After them, the deadline of the
 // other state machines is not computed again, because this takes longer than to handle the message.
 func (c *Core) deadline() time.Time {

@@ -59,6 +59,7 @@ type Directory struct {
 	links      []link // in the order of their IDs
 	aloneSince time.Time
 	pingSeq    uint64
+	beat       time.Time // see Beat
 
 	// members to which connections fail, see reach.go
 	unreached  peer.Set            // living members to which this node cannot connect
@@ -108,9 +109,11 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, start time.Time) *Dire
 	cfg.Sign(&self)
 	d := &Directory{
 		cfg: cfg, rng: rng, start: start, unpublished: true, component: self.ID, names: map[string][]claim{},
-		aloneSince: start, last: start, tickAt: start.Add(cfg.GapMax / 2), purgeAt: start.Add(purgeEvery),
+		aloneSince: start, last: start, purgeAt: start.Add(purgeEvery),
 		quietUntil: start, living: 1,
 	}
+	d.beat = start.Add(-time.Duration(rng.Int64N(int64(cfg.PingEvery))))
+	d.tickAt = d.nextTick(start)
 	d.probeAt = start.Add(d.jitter(cfg.ProbeEvery))
 	d.self = &record{entry: &self, bucket: bucketOf(self.ID), status: protocol.StatusAlive, since: start}
 	d.records.Put(self.ID, d.self)
@@ -203,7 +206,7 @@ func (d *Directory) stop(why string, out *protocol.Out) {
 func (d *Directory) afterGap(now time.Time) {
 	d.gapAt, d.quietUntil = now, now.Add(d.cfg.GapMax)
 	d.health = min(d.cfg.HealthMax, d.health+2)
-	d.ticks, d.tickAt = 0, now.Add(d.cfg.GapMax/2)
+	d.ticks, d.tickAt = 0, d.nextTick(now)
 	for i := range d.links {
 		l := &d.links[i]
 		l.unanswered, l.pingAt = time.Time{}, now
@@ -226,8 +229,16 @@ func (d *Directory) tick(now time.Time) {
 	} else if d.ticks++; d.ticks >= 2 {
 		d.ticks, d.health = 0, max(0, d.health-1)
 	}
-	d.tickAt = now.Add(d.cfg.GapMax / 2)
+	d.tickAt = d.nextTick(now)
 }
+
+func (d *Directory) nextTick(now time.Time) time.Time {
+	return deadline.Next(now, d.beat, d.cfg.GapMax/2)
+}
+
+// Beat returns the time from which the periods of pings are counted. It never changes. It is random, so the peers of a
+// node ping it at different times, and one of them soon detects its failure.
+func (d *Directory) Beat() time.Time { return d.beat }
 
 func (d *Directory) lessHealthy() { d.health, d.ticks = min(d.cfg.HealthMax, d.health+1), 0 }
 

@@ -49,8 +49,7 @@ func (d *Directory) NeighborUp(now time.Time, id protocol.LinkID, who protocol.P
 		d.publishAt, d.syncEnd = now.Add(syncWait), now.Add(syncMax)
 	}
 	d.ping(now, l, out)
-	// Peers of one node ping it at different times. So one of them soon detects its failure.
-	l.pingAt = now.Add(time.Duration(d.rng.Int64N(int64(d.cfg.PingEvery)) + 1))
+	l.pingAt = d.nextPing(now)
 }
 
 // NeighborDown is called when a link has left the active view. A broken or closed connection
@@ -158,6 +157,11 @@ func (d *Directory) ping(now time.Time, l *link, out *protocol.Out) {
 	}
 }
 
+// nextPing returns the same time for all links, so that their pings wake this node only once.
+func (d *Directory) nextPing(now time.Time) time.Time {
+	return deadline.Next(now, d.beat, d.cfg.PingEvery)
+}
+
 // pingDue sends pings, and finds links without responses.
 func (d *Directory) pingDue(now time.Time, out *protocol.Out) {
 	for i := range d.links {
@@ -167,7 +171,7 @@ func (d *Directory) pingDue(now time.Time, out *protocol.Out) {
 		}
 		if !now.Before(l.pingAt) {
 			d.ping(now, l, out)
-			l.pingAt = now.Add(d.cfg.PingEvery)
+			l.pingAt = d.nextPing(now)
 			if l.newsAt.After(now) {
 				l.pingAt = deadline.Earliest(l.pingAt, l.newsAt)
 			}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -90,7 +91,7 @@ func (s *Service) Establish(ctx context.Context, d Discovery, log *slog.Logger) 
 		case <-s.voterNews:
 			pause = lookFirst / 2
 		case <-cycle.Changed:
-		case <-time.After(pause):
+		case <-beat.Next(ctx, pause):
 		}
 	}
 }

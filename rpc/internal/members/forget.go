@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -113,8 +114,6 @@ const (
 // member is forgotten at a time, because then a majority of the old list and one of the new list overlap (Ongaro, Consensus: Bridging
 // Theory and Practice, section 4.1). spec/Majority.tla has a model.
 func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Logger) {
-	ticks := time.NewTicker(ForgetEvery)
-	defer ticks.Stop()
 	var roster *protocol.Roster
 	var c census
 	var missing []*protocol.Member
@@ -124,7 +123,7 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticks.C:
+		case <-beat.Next(ctx, ForgetEvery):
 		}
 		if time.Since(looked) < s.mesh.Roster().Pause {
 			continue

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -16,8 +17,6 @@ const splitShowsIn = 40 * time.Second
 // Qualify marks this node as provisional while it may have joined the smaller side of a partition. The other side does not know such a node,
 // so it must not give its own side a majority. Qualify returns when the node counts for good, or when ctx ends.
 func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
-	ticks := time.NewTicker(ForgetEvery) // discovery reports no changes
-	defer ticks.Stop()
 	joined, provisional := time.Now(), false
 	var looked time.Time
 	for provisional || time.Since(joined) < splitShowsIn {
@@ -25,7 +24,7 @@ func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
 		case <-ctx.Done():
 			return
 		case <-s.memberNews:
-		case <-ticks.C:
+		case <-beat.Next(ctx, ForgetEvery): // discovery reports no changes
 		}
 		roster := s.mesh.Roster()
 		if len(roster.Members) == 1 {
