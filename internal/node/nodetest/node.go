@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -62,7 +63,22 @@ type process struct {
 	killed    bool          // guarded by the mutex of the Node
 	exited    chan struct{} // closed when Run has returned
 	err       error         // of Run
+
+	lastTurn time.Time // owned by the event loop
+	wakeUps  atomic.Int64
 }
+
+// beginTurn is called by the event loop each time before it works.
+func (p *process) beginTurn() {
+	p.host.AwaitResume()
+	if time.Since(p.lastTurn) > 2*Latency {
+		p.wakeUps.Add(1)
+	}
+	p.lastTurn = time.Now()
+}
+
+// WakeUps returns how often the event loop of the latest process has worked after a sleep of more than a round trip.
+func (n *Node) WakeUps() int { return int(n.latest().wakeUps.Load()) }
 
 // Address returns the address at which other nodes connect to this one.
 func (n *Node) Address() string { return netip.AddrPortFrom(n.ip, port).String() }
@@ -136,7 +152,7 @@ func (n *Node) TryStart() error {
 	p.Node, err = node.New(ctx, node.Options{
 		Config: cfg, Load: load, Log: node.NewLogger(logWriter{n, p}, cfg.Log), Version: Version, MembersFile: n.MembersFile(),
 		Sources: n.c.options.Sources, Memory: budget,
-		Network: overlay.Network{Listen: h.Listen, Dial: h.Dial, AwaitResume: h.AwaitResume},
+		Network: overlay.Network{Listen: h.Listen, Dial: h.Dial, AwaitResume: p.beginTurn},
 	})
 	if err != nil {
 		terminate()
