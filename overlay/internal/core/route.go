@@ -198,7 +198,7 @@ func (c *Core) membersChanged(now time.Time, o protocol.MembersChanged) {
 	c.views.SetSelf(c.dir.Self().Info())
 }
 
-// learn passes the living members to the views, and sets in the tree whether all of them have flow control.
+// learn passes the living members to the other state machines, and sets in the tree whether all of them have flow control.
 func (c *Core) learn(now time.Time) {
 	c.learnAt = time.Time{}
 	var living []*protocol.Entry
@@ -208,6 +208,7 @@ func (c *Core) learn(now time.Time) {
 		}
 	}
 	c.direct.setMembers(living, c.cfg.DirectMax)
+	c.state.SetLiving(len(living) + 1)
 	c.views.Learn(now, living, &c.inner)
 	c.tree.SetPaced(!slices.ContainsFunc(living, func(e *protocol.Entry) bool { return !e.HasBatches() }))
 	c.forgetEnded(now)

@@ -29,6 +29,24 @@ func BenchmarkUpdate(b *testing.B) {
 	}
 }
 
+// BenchmarkHold writes new entries with pauses, so that each one has its own update. It leaves out the signatures.
+func BenchmarkHold(b *testing.B) {
+	for _, entries := range []int{1000, 10_000} {
+		b.Run(fmt.Sprint(entries), func(b *testing.B) {
+			for b.Loop() {
+				now := time.Unix(1_000_000, 0)
+				s := New(Default(), idOf(1), 1, everyMemberIsAlive{}, now)
+				for i := range entries {
+					var out protocol.Out
+					now = now.Add(Default().GatherFor)
+					s.Put(now, fmt.Sprint("user:", i), "web", &out)
+					s.Wake(now, &out)
+				}
+			}
+		})
+	}
+}
+
 // BenchmarkMemory reports the bytes that an entry needs in addition to its key and value.
 func BenchmarkMemory(b *testing.B) {
 	const entries = 20_000

@@ -15,7 +15,7 @@ type Config struct {
 	// Group is the state group whose entries the State has, see [States]. Empty means the entries that all nodes have.
 	Group string
 
-	// GatherFor is the minimum time between two updates of this node. Changes in between are sent together. If it is too
+	// GatherFor is the longest pause after an update of this node. Changes in the pause are sent together. If it is too
 	// short, a node that changes often sends many small broadcasts.
 	GatherFor time.Duration
 	// DigestEvery is the time between two digests to a peer. A node that has missed the last update of an owner notices it

@@ -31,7 +31,8 @@
 // node ID of an earlier one. Each entry has the version at which it was written.
 //
 // An owner broadcasts its changes as updates (StateUpdate). The first change is sent at once.
-// Further changes are collected for 10 ms, and only the last one of each key is sent. An update
+// After an update, changes are collected for up to 10 ms, and only the last one of each key is sent.
+// This pause is shorter after few changes in a small cluster. An update
 // names the version that it follows. A node applies it only to a replica with this version.
 // Otherwise an earlier update is missing, and the node pulls.
 //

@@ -63,6 +63,14 @@ func (s *States) SyncGroups(now time.Time) {
 	}
 }
 
+// SetLiving sets the number of living members, with this node. Until then, the cluster counts as large.
+func (s *States) SetLiving(members int) {
+	s.Common.living = members
+	for _, g := range s.groups {
+		g.living = members
+	}
+}
+
 // Len returns the number of parts.
 func (s *States) Len() int { return 1 + len(s.groups) }
 

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"crypto/sha256"
 	"maps"
 	"slices"
 	"time"
@@ -69,11 +68,22 @@ func (s *State) changed(now time.Time, key string, size int, out *protocol.Out) 
 	s.schedule(now, size, out)
 }
 
+// pauseFull is the product of writes and members from which an update is followed by the whole of Config.GatherFor.
+const pauseFull = 32
+
+// pause returns how long the next update waits after one with some writes. Each member checks the signature of each
+// update, so the pause grows with the cluster. It also grows with the writes, so that a burst soon shares updates.
+// Single writes in a small cluster are further apart than their pauses, and never wait.
+func (s *State) pause(writes int) time.Duration {
+	return s.cfg.GatherFor * time.Duration(min(writes*s.living, pauseFull)) / pauseFull
+}
+
 // schedule schedules an update after a change.
 func (s *State) schedule(now time.Time, size int, out *protocol.Out) {
 	s.unsentBytes += size
+	s.unsentWrites++
 	if s.sendAt.IsZero() {
-		s.sendAt = deadline.Later(now, s.sentAt.Add(s.cfg.GatherFor))
+		s.sendAt = deadline.Later(now, s.pauseEnds)
 	}
 	if s.unsentBytes >= s.cfg.UpdateBytes {
 		s.publish(now, out)
@@ -106,30 +116,7 @@ func (s *State) publish(now time.Time, out *protocol.Out) {
 		s.advance(s.own, head)
 	}
 	clear(s.unsent)
-	s.unsentBytes, s.sentAt, s.sendAt = 0, now, time.Time{}
+	s.pauseEnds, s.sendAt = now.Add(s.pause(s.unsentWrites)), time.Time{}
+	s.unsentBytes, s.unsentWrites = 0, 0
 	out.Add(protocol.PublishState{Update: u})
 }
-
-// hashes has the hashes of this node's entries in the order of their versions, so that a write needs only one new hash.
-type hashes struct {
-	versions []uint64
-	hashes   []byte
-}
-
-func (h *hashes) add(entries []protocol.StateEntry) {
-	for i := range entries {
-		h.versions = append(h.versions, entries[i].Version)
-	}
-	h.hashes = protocol.AppendHashes(h.hashes, entries)
-}
-
-// remove removes the entry with a version if it exists.
-func (h *hashes) remove(version uint64) {
-	if i, exists := slices.BinarySearch(h.versions, version); exists {
-		h.versions = slices.Delete(h.versions, i, i+1)
-		h.hashes = slices.Delete(h.hashes, i*sha256.Size, (i+1)*sha256.Size)
-	}
-}
-
-// sum returns the same as protocol.HashEntries for all entries.
-func (h *hashes) sum() protocol.Hash { return sha256.Sum256(h.hashes) }

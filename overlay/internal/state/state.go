@@ -23,6 +23,7 @@ type State struct {
 	cfg     Config
 	self    peer.ID
 	members Members
+	living  int // number of members, see pause
 
 	replicas  peer.Map[*replica] // by owner
 	bytes     int                // of all replicas
@@ -31,13 +32,14 @@ type State struct {
 
 	sharing []*State // see ShareLimits
 
-	own         *replica            // of this node's own entries; one of replicas
-	incarnation uint64              // of this node
-	unsent      map[string]struct{} // keys of own entries that have changed since the last update
-	unsentBytes int
-	sentAt      time.Time // when the last update was sent
-	sendAt      time.Time // when the next one is due; zero: nothing has changed
-	hashes      hashes    // of the own entries
+	own          *replica            // of this node's own entries; one of replicas
+	incarnation  uint64              // of this node
+	unsent       map[string]struct{} // keys of own entries that have changed since the last update
+	unsentBytes  int
+	unsentWrites int
+	pauseEnds    time.Time // the earliest time for the next update
+	sendAt       time.Time // when it is due; zero: nothing has changed
+	hashes       hashes    // of the own entries
 
 	shared       *shared.Store
 	unsentShared map[string]struct{} // keys of shared entries that this node has written since the last update
@@ -65,7 +67,7 @@ func New(cfg Config, self peer.ID, incarnation uint64, members Members, now time
 	s := &State{
 		cfg: cfg, self: self, members: members, incarnation: incarnation, own: newReplica(self), unsent: map[string]struct{}{},
 		shared: shared.New(cfg.Shared, self), unsentShared: map[string]struct{}{}, unconfirmed: map[string]struct{}{},
-		digestAt: now.Add(cfg.DigestEvery),
+		digestAt: now.Add(cfg.DigestEvery), living: pauseFull,
 	}
 	s.own.visible, s.own.checked = true, true
 	s.add(s.own)

@@ -56,6 +56,39 @@ func TestChangesWithinAShortTimeAreOneUpdate(t *testing.T) {
 	}
 }
 
+func TestOnlyBurstsAndLargeClustersDelayAWrite(t *testing.T) {
+	const during = time.Second
+	for _, test := range []struct {
+		living  int
+		every   time.Duration
+		updates int
+	}{
+		{3, time.Millisecond, 1000}, // each write is sent at once
+		{10, 5 * time.Millisecond, 200},
+		{1000, 10 * time.Millisecond, 100},
+		{3, 100 * time.Microsecond, 101}, // one update in each GatherFor, after a shorter first pause
+		{1000, time.Millisecond, 101},
+	} {
+		now, updates := time.Unix(1_000_000, 0), 0
+		s := New(Default(), idOf(1), 1, everyMemberIsAlive{}, now)
+		s.living = test.living
+		for end := now.Add(during); now.Before(end); now = now.Add(test.every) {
+			var out protocol.Out
+			s.Put(now, "key", now.String(), &out)
+			s.Wake(now, &out)
+			for _, o := range out.List {
+				if _, isUpdate := o.(protocol.PublishState); isUpdate {
+					updates++
+				}
+			}
+		}
+		isSingle := test.updates == int(during/test.every)
+		if isSingle && updates != test.updates || updates > test.updates+1 {
+			t.Errorf("%d members, a write every %v: %d updates, want %d", test.living, test.every, updates, test.updates)
+		}
+	}
+}
+
 // The next update shows that one is missing. The last one is missed until the second digest.
 func TestALostUpdateIsRepaired(t *testing.T) {
 	for _, test := range []struct {
