@@ -140,13 +140,29 @@ func (c *cluster) ended() error {
 	return nil
 }
 
-type cpuTimes struct{ sidecars, apps time.Duration }
+// cpuUse is the CPU time of all sidecars or servers, of all applications, and of the busiest of these processes.
+type cpuUse struct{ sidecars, apps, busiest time.Duration }
 
-func (c *cluster) cpu() (cpuTimes, error) {
+// cpuDuring returns the CPU time that the processes use while work runs.
+func (c *cluster) cpuDuring(work func() error) (use cpuUse, err error) {
 	sidecars, apps := c.processes()
-	a, err := cpuTime(sidecars)
-	b, err2 := cpuTime(apps)
-	return cpuTimes{a, b}, cmp.Or(err, err2)
+	all := slices.Concat(sidecars, apps)
+	before, err := cpuTime(all)
+	err2 := work()
+	after, err3 := cpuTime(all)
+	if err := cmp.Or(err2, err, err3); err != nil {
+		return use, err
+	}
+	for i := range all {
+		used := after[i] - before[i]
+		use.busiest = max(use.busiest, used)
+		if i < len(sidecars) {
+			use.sidecars += used
+		} else {
+			use.apps += used
+		}
+	}
+	return use, nil
 }
 
 // memory returns the largest private memory of a sidecar or server in MiB, now and so far. Without those, it is that of the applications.

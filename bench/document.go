@@ -185,8 +185,9 @@ func (p page) Comparison(unit string) string {
 		for _, other := range r.others() {
 			if s := r.Series[0]; w.unit == unit {
 				cpu := figure(s.cpu()) + " / " + figure(other.cpu())
+				cpu += " | " + figure(s.busiest()) + " / " + figure(other.busiest())
 				if w.mixed {
-					cpu = "-"
+					cpu = "- | -"
 				}
 				fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | **%s** | %s | %d / %d |\n", w.about, r.Nodes, other.System,
 					figure(s.median()), figure(other.median()), figure(s.to(other).median), cpu, s.Lost, other.Lost)

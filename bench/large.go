@@ -120,11 +120,12 @@ func joins(c *cluster) (err error) {
 func largeCluster(c *cluster, during time.Duration) (sample, error) {
 	v := c.views
 	time.Sleep(during)
-	before, err := c.cpu()
-	time.Sleep(during)
-	after, err2 := c.cpu()
-	memory, _, err3 := c.memory()
-	if err := cmp.Or(err, err2, err3); err != nil {
+	idle, err := c.cpuDuring(func() error {
+		time.Sleep(during)
+		return nil
+	})
+	memory, _, err2 := c.memory()
+	if err := cmp.Or(err, err2); err != nil {
 		return sample{}, err
 	}
 	var slowest time.Duration
@@ -150,6 +151,6 @@ func largeCluster(c *cluster, during time.Duration) (sample, error) {
 		{"until all notice a kill, slowest of three, s", slowest.Seconds()},
 		{"false suspicions", float64(v.suspicions)},
 		{"largest private memory, MiB", memory},
-		{"idle CPU of a sidecar, % of a core", 100 * (after.sidecars - before.sidecars).Seconds() / during.Seconds() / float64(len(c.nodes))},
+		{"idle CPU of a sidecar, % of a core", 100 * idle.sidecars.Seconds() / during.Seconds() / float64(len(c.nodes))},
 	}}, nil
 }

@@ -178,6 +178,12 @@ func singleMessages(c *cluster, during time.Duration) (sample, error) {
 	return s, err
 }
 
+// rareMessages has longer pauses than singleMessages, so that the processes of a large cluster find an idle core.
+func rareMessages(c *cluster, during time.Duration) (sample, error) {
+	s, _, err := c.put(during, 25*time.Millisecond, typical)
+	return s, err
+}
+
 // steady publishes 10,000 messages per second. Its figure is the p99 of the time until all nodes have a message.
 func steady(c *cluster, during time.Duration) (sample, error) {
 	const rate = 10_000
@@ -247,10 +253,36 @@ func writes(c *cluster, during time.Duration) (sample, error) {
 	return s, err
 }
 
+// presence compares the CPU time of all processes for two numbers of entries, which one node holds one after the other.
+func presence(c *cluster, _ time.Duration) (sample, error) {
+	const deletionTime = 100 * time.Millisecond // for all nodes
+	var sum sample
+	for _, count := range []int{1000, 10_000} {
+		use, err := c.cpuDuring(func() error {
+			s, _, err := c.putSome(count, 0, small)
+			sum.operations, sum.lost = sum.operations+s.operations, sum.lost+s.lost
+			return err
+		})
+		_, err2 := c.lastApp()[0].do("delete", count)
+		if err := cmp.Or(err, err2); err != nil {
+			return sum, err
+		}
+		time.Sleep(deletionTime)
+		name := fmt.Sprintf("CPU time for %s entries, ms", figure(float64(count)))
+		sum.facts = append(sum.facts, Fact{name, 1000 * (use.sidecars + use.apps).Seconds()})
+	}
+	sum.facts = append(sum.facts, Fact{"their ratio", sum.facts[1].Value / sum.facts[0].Value})
+	return sum, nil
+}
+
 // put writes entries or single messages at the last node. It also returns the median time until the system acknowledged one.
 func (c *cluster) put(during, pause time.Duration, size int) (s sample, acknowledged float64, err error) {
+	return c.putSome(max(1, int(during/pause)), pause, size)
+}
+
+func (c *cluster) putSome(count int, pause time.Duration, size int) (s sample, acknowledged float64, err error) {
 	c.runs++
-	sent, err := c.lastApp()[0].do("put", c.runs, max(1, int(during/pause)), size, pause.Milliseconds())
+	sent, err := c.lastApp()[0].do("put", c.runs, count, size, pause.Milliseconds())
 	if err != nil {
 		return s, 0, err
 	}

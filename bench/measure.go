@@ -124,15 +124,17 @@ func (w workload) alternate(ctx context.Context, o options, clusters []*cluster,
 
 // addRound makes one measurement, and adds it to the series.
 func (c *cluster) addRound(w workload, cell time.Duration) error {
-	before, err := c.cpu()
-	s, err2 := w.measure(c, cell)
-	time.Sleep(leftover)
-	after, err3 := c.cpu()
-	if err2 == nil && !s.finite() {
-		err2 = fmt.Errorf("the measurement has no valid result: %+v", s)
+	var s sample
+	use, err := c.cpuDuring(func() (err error) {
+		s, err = w.measure(c, cell)
+		time.Sleep(leftover)
+		return err
+	})
+	if err == nil && !s.finite() {
+		err = fmt.Errorf("the measurement has no valid result: %+v", s)
 	}
-	c.series.add(s, after.sidecars-before.sidecars, after.apps-before.apps)
-	return cmp.Or(err, err2, err3)
+	c.series.add(s, use)
+	return err
 }
 
 // finish adds the traffic and the memory to the results of the rounds.

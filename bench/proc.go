@@ -11,17 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cpuTime returns the user and system time of processes. It reads the clock of each (clock_getcpuclockid(3)), because /proc has only
-// steps of 10 ms.
-func cpuTime(processes []*child) (sum time.Duration, err error) {
+// cpuTime returns the user and system time of each process. It reads their clocks (clock_getcpuclockid(3)), because
+// /proc has only steps of 10 ms.
+func cpuTime(processes []*child) (times []time.Duration, err error) {
 	for _, p := range processes {
 		var t unix.Timespec
 		if err := unix.ClockGettime(int32(^p.pid<<3|2), &t); err != nil {
-			return 0, fmt.Errorf("read the CPU time of process %d: %w", p.pid, err)
+			return nil, fmt.Errorf("read the CPU time of process %d: %w", p.pid, err)
 		}
-		sum += time.Duration(t.Nano())
+		times = append(times, time.Duration(t.Nano()))
 	}
-	return sum, nil
+	return times, nil
 }
 
 // privateMemory returns the resident memory of a process without the pages of its binary, in MiB. The kernel records only the peak of

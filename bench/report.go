@@ -25,17 +25,21 @@ func figure(v float64) string {
 func (r *Result) print(out io.Writer, w workload) {
 	t, first := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), r.Series[0]
 	if w.unit != "" {
-		fmt.Fprintf(t, "%s, %d nodes\t%s\tfirst ÷ this\tCPU µs (sidecars + apps)\tfirst ÷ this\tbytes sent\toperations\tlost\tMiB (peak)\n", w.name, r.Nodes, w.unit)
+		fmt.Fprintf(t, "%s, %d nodes\t%s\tfirst ÷ this\tCPU µs (sidecars + apps)\tfirst ÷ this\t", w.name, r.Nodes, w.unit)
+		fmt.Fprintln(t, "busiest µs\tfirst ÷ this\tbytes sent\toperations\tlost\tMiB (peak)")
 		for _, s := range r.Series {
-			ratio, cpuRatio, sent := "", "", "-"
+			ratio, cpuRatio, busiestRatio, sent := "", "", "", "-"
 			if to := first.to(s); s != first {
 				ratio, cpuRatio = fmt.Sprintf("%s (%s-%s)", figure(to.median), figure(to.low), figure(to.high)), figure(first.cpu()/s.cpu())
+				busiestRatio = figure(first.busiest() / s.busiest())
 			}
 			if s.Sent > 0 {
 				sent = figure(s.Sent / float64(s.Operations))
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s (%s + %s)\t%s\t%s\t%d\t%d\t%.0f (%.0f)\n", s.System, figure(s.median()), ratio,
-				figure(s.cpu()), figure(s.each(s.SidecarCPU)), figure(s.each(s.AppCPU)), cpuRatio, sent, s.Operations, s.Lost, s.Memory, s.Peak)
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s (%s + %s)\t%s\t", s.System, figure(s.median()), ratio,
+				figure(s.cpu()), figure(s.each(s.SidecarCPU)), figure(s.each(s.AppCPU)), cpuRatio)
+			fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\t%.0f (%.0f)\n",
+				figure(s.busiest()), busiestRatio, sent, s.Operations, s.Lost, s.Memory, s.Peak)
 		}
 		t.Flush()
 	}

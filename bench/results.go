@@ -37,6 +37,7 @@ type Series struct {
 	Lost       int           `json:"lost"`
 	SidecarCPU time.Duration `json:"sidecar_ns"`
 	AppCPU     time.Duration `json:"app_ns"`
+	BusiestCPU time.Duration `json:"busiest_ns"`           // of the busiest process of each round
 	Sent       float64       `json:"sent_bytes,omitempty"` // between Starling's sidecars
 
 	// The largest private memory of a sidecar after the last round, and at any time.
@@ -51,15 +52,16 @@ type Fact struct {
 }
 
 // add adds the result of the next round.
-func (s *Series) add(v sample, sidecars, apps time.Duration) {
+func (s *Series) add(v sample, use cpuUse) {
 	s.Values = append(s.Values, v.figure)
 	if v.facts != nil {
 		s.Facts = append(s.Facts, v.facts)
 	}
 	s.Operations += v.operations
 	s.Lost += v.lost
-	s.SidecarCPU += sidecars
-	s.AppCPU += apps
+	s.SidecarCPU += use.sidecars
+	s.AppCPU += use.apps
+	s.BusiestCPU += use.busiest
 }
 
 func (s *Series) median() float64 { return quantile(s.Values, 0.5) }
@@ -69,6 +71,9 @@ func (s *Series) each(d time.Duration) float64 { return 1e6 * d.Seconds() / floa
 
 // cpu returns the microseconds of CPU time that all processes together need for an operation.
 func (s *Series) cpu() float64 { return s.each(s.SidecarCPU + s.AppCPU) }
+
+// busiest returns the microseconds of CPU time that the busiest process needs for an operation.
+func (s *Series) busiest() float64 { return s.each(s.BusiestCPU) }
 
 // facts returns the median of each fact.
 func (s *Series) facts() (medians []Fact) {

@@ -24,8 +24,11 @@ func TestARatioComparesTheSameRound(t *testing.T) {
 
 func TestTheCPUTimeIsThatOfAllProcessesForOneOperation(t *testing.T) {
 	var s Series
-	s.add(sample{operations: 100, lost: 1, facts: []Fact{{"copies", 9}}}, 3*time.Millisecond, time.Millisecond)
-	s.add(sample{operations: 400, lost: 2, facts: []Fact{{"copies", 11}}}, 5*time.Millisecond, time.Millisecond)
+	s.add(sample{operations: 100, lost: 1, facts: []Fact{{"copies", 9}}}, cpuUse{3e6, 1e6, 2e6})
+	s.add(sample{operations: 400, lost: 2, facts: []Fact{{"copies", 11}}}, cpuUse{5e6, 1e6, 1e6})
+	if math.Abs(s.busiest()-6) > 1e-9 {
+		t.Errorf("the busiest process needs %v µs, want 6", s.busiest())
+	}
 	if math.Abs(s.cpu()-20) > 1e-9 || s.Lost != 3 || !slices.Equal(s.facts(), []Fact{{"copies", 10}}) {
 		t.Errorf("got %v µs, %d lost and %v; want 20 µs, 3 lost and 10 copies", s.cpu(), s.Lost, s.facts())
 	}
@@ -110,8 +113,8 @@ func copyOfPages(t *testing.T) string {
 
 func result(workload string, ours float64, system string, other float64) *Result {
 	return &Result{Workload: workload, Nodes: 10, Setting: Setting{Machine: "7 cores, a model"}, Series: []*Series{
-		{System: "Starling", Values: []float64{ours}, Operations: 10, AppCPU: time.Millisecond},
-		{System: system, Values: []float64{other}, Operations: 10, SidecarCPU: 2 * time.Millisecond},
+		{System: "Starling", Values: []float64{ours}, Operations: 10, AppCPU: 1e6, BusiestCPU: 3e5},
+		{System: system, Values: []float64{other}, Operations: 10, SidecarCPU: 2e6, BusiestCPU: 9e5},
 	}}
 }
 
@@ -135,8 +138,8 @@ func TestARunReplacesAllFiguresOfThePages(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := read(t, dir, pageFile)
-	wantText(t, text, "| 10 | NATS | 400 | 100 | **4** | 100 / 200 | 0 / 7 |\n",
-		"---|\n| a multicall | 10 | NATS | 1 | 100 | **0.01** | 100 / 200 | 0 / 0 |\n")
+	wantText(t, text, "| 10 | NATS | 400 | 100 | **4** | 100 / 200 | 30 / 90 | 0 / 7 |\n",
+		"---|\n| a multicall | 10 | NATS | 1 | 100 | **0.01** | 100 / 200 | 30 / 90 | 0 / 0 |\n")
 	if rows := strings.Count(text, "** | "); rows != len(run) {
 		t.Errorf("the page has %d rows with a ratio, but the run has %d results:\n%s", rows, len(run), text)
 	}

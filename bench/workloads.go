@@ -121,6 +121,9 @@ var published = []workload{
 		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: singleMessages},
 	{name: "message-20ms", about: "a message reaches all nodes, round trip 20 ms",
 		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: singleMessages, network: near},
+	{name: "message-20ms-30", about: "a message reaches 30 nodes, round trip 20 ms",
+		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: rareMessages, network: near,
+		sizes: []int{30}, cell: 500 * time.Millisecond},
 	{name: "steady", about: "10,000 messages per second on 100 topics, p99",
 		unit: milliseconds, systems: withNATS, topics: timedRooms, measure: steady, cell: time.Second},
 	{name: "beside-slow", about: "a message next to a topic with a slow subscriber, p99",
@@ -136,6 +139,8 @@ var published = []workload{
 		unit: milliseconds, systems: []*system{starlingState, natsKV, dskit}, measure: writes,
 		cell: 500 * time.Millisecond},
 
+	{name: "presence", about: "one node holds many entries",
+		systems: []*system{starlingState}, measure: presence, sizes: []int{3}},
 	{name: "memory", about: "bursts of messages and calls of up to 1 MiB",
 		systems: []*system{starling}, topics: load.All, measure: memoryAfterBursts, once: true},
 	{name: "large", about: "a large cluster without applications",

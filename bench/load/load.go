@@ -48,6 +48,8 @@ type Application struct {
 	PublishPlain Send
 	// Put writes an entry that all nodes share, or publishes a single message to the topic Timed.
 	Put func(ctx context.Context, key string, value []byte) error
+	// Delete deletes such an entry.
+	Delete func(ctx context.Context, key string) error
 
 	Inbox   Inbox
 	Counter Counter
@@ -97,6 +99,7 @@ func (a *Application) Serve(ctx context.Context) error {
 //	cast NODE RUN SIZE TIME PAUSE MOST          send such messages to one node
 //	await RUN COUNT                             wait until this many messages of the run have arrived, or no more arrive
 //	put RUN COUNT SIZE PAUSE                    write entries, or publish single messages
+//	delete COUNT                                delete these entries
 //	steady TOPICS RUN COUNT RATE                publish single messages, this many per second
 //	arrived RUN                                 wait for those, and return the time at which each arrived
 //	profile FILE                                start a CPU profile; without a file, stop it
@@ -131,6 +134,8 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 		return a.Counter.await(byte(number(1)), number(2)), nil
 	case "put":
 		return a.put(ctx, number(1), number(2), number(3), ms(4))
+	case "delete":
+		return Result{}, a.delete(ctx, number(1))
 	case "arrived":
 		return Result{Times: a.Inbox.await(number(1))}, nil
 	case "profile":
@@ -141,6 +146,15 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 
 // Key returns the key of an entry.
 func Key(i int) string { return fmt.Sprintf("entry-%06d", i) }
+
+func (a *Application) delete(ctx context.Context, count int) error {
+	for i := range count {
+		if err := a.Delete(ctx, Key(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 func (a *Application) put(ctx context.Context, run, count, size int, pause time.Duration) (Result, error) {
 	r := Result{Count: count}

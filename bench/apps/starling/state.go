@@ -35,6 +35,7 @@ func state(ctx context.Context, socket string) error {
 		Put: func(ctx context.Context, key string, value []byte) error {
 			return bucket.Hold(ctx, key, client.Bytes(value))
 		},
+		Delete: bucket.Delete,
 	}
 	go func() {
 		for key := range entries.Changes(ctx) {
