@@ -108,6 +108,10 @@ func broadcastError(why string) *api.Error {
 
 // handle gives an output of the overlay to the machine, and to the service unless it is for the machine alone.
 func (c *courier) handle(out protocol.Output) {
+	if !c.machine.Needs(out) {
+		c.svc.handle(out)
+		return
+	}
 	defer c.run()
 	if !c.machine.Handle(time.Now(), out) {
 		c.svc.handle(out)
@@ -117,11 +121,17 @@ func (c *courier) handle(out protocol.Output) {
 // The following methods are those of the machine.
 
 func (c *courier) signal(d *protocol.Dispatch) bool {
+	if !delivery.IsMarked(&d.Request) {
+		return false
+	}
 	defer c.run()
 	return c.machine.Signal(time.Now(), d)
 }
 
 func (c *courier) order(d *protocol.Dispatch) bool {
+	if !delivery.IsMarked(&d.Request) {
+		return false
+	}
 	defer c.run()
 	return c.machine.Order(time.Now(), d)
 }

@@ -1,9 +1,9 @@
 package rpc
 
 import (
-	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/memory"
@@ -71,7 +71,10 @@ func finished(it *item) {
 
 func sortVerdicts(list []*starlingv1.NodeVerdict) {
 	slices.SortFunc(list, func(a, b *starlingv1.NodeVerdict) int {
-		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetNodeId(), b.GetNodeId()))
+		if byName := strings.Compare(a.GetName(), b.GetName()); byName != 0 {
+			return byName
+		}
+		return strings.Compare(a.GetNodeId(), b.GetNodeId())
 	})
 }
 

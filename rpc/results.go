@@ -5,22 +5,19 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // callVerdict handles the result of a node.
 func (s *Service) callVerdict(v *protocol.CallVerdict) {
-	s.count("verdict", v.Verdict.String())
+	s.verdicts[v.Verdict]++
 	c := s.calls[v.Ref]
 	if c == nil {
 		s.count("dropped", "verdict_after_call_end")
 		return
 	}
-	if n := c.messages(); n > 1 {
-		s.countMany("verdict", v.Verdict.String(), n-1)
-	}
+	s.verdicts[v.Verdict] += uint64(c.messages() - 1)
 	if c.inbox == nil {
 		s.observeResult(c, v, s.targetName(c, v), v.Verdict.String(), v.Executed.String(), v.Reason)
 		if c.isFollowed {
@@ -48,15 +45,9 @@ func (s *Service) callVerdict(v *protocol.CallVerdict) {
 
 // addVerdict adds a result to the call. Usually it is the only one of its node.
 func (s *Service) addVerdict(c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict) {
-	nv.NodeId, nv.ElapsedSeconds, nv.Attempts, nv.Extra = v.Node.String(), v.Elapsed.Seconds(), uint32(v.Attempts), v.Extra
-	nv.Name = s.targetName(c, v)
-	if v.Node == (peer.ID{}) {
-		nv.NodeId = ""
-	}
+	nv.ElapsedSeconds, nv.Attempts, nv.Extra = v.Elapsed.Seconds(), uint32(v.Attempts), v.Extra
 	held := s.hold(c, nv)
-	if c.table != nil {
-		s.judge(c, nv, v.Result.Code)
-	}
+	s.label(c, v, nv)
 	s.callTimes.Observe(c.call.Request.Method, nv.GetVerdict(), v.Elapsed)
 	s.observeResult(c, v, nv.GetName(), nv.GetVerdict(), nv.GetExecuted(), cmp.Or(nv.GetReason(), nv.GetError().GetMessage()))
 	s.keepResult(c, nv)
@@ -78,6 +69,21 @@ func (s *Service) addVerdict(c *call, v *protocol.CallVerdict, nv *starlingv1.No
 		c.verdicts = append(c.verdicts, nv)
 	}
 	c.held += held
+}
+
+// label sets the fields of a result that describe its node.
+func (s *Service) label(c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict) {
+	if l, isLiving := s.repliers.of(c, v.Node); isLiving && api.Succeeded(nv) {
+		nv.NodeId, nv.Name, nv.State = l.id, l.name, l.state
+		return
+	}
+	nv.Name = s.targetName(c, v)
+	if !v.Node.IsZero() {
+		nv.NodeId = v.Node.String()
+	}
+	if c.table != nil {
+		s.judge(c, nv, v.Result.Code)
+	}
 }
 
 // targetName returns the name of the node of a result. If an unknown node has not sent its name, it returns the ID, which requests

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"sync"
@@ -55,12 +56,13 @@ type Service struct {
 	// terminating means that the instance was asked to stop. Other nodes see this one as draining, but it accepts calls.
 	terminating bool
 
-	lastRef uint64
-	calls   map[uint64]*call
-	callsOf *quota.Users // open calls
-	waits   instances.Waits
-	courier *courier
-	outbox  outbox
+	lastRef  uint64
+	calls    map[uint64]*call
+	callsOf  *quota.Users // open calls
+	waits    instances.Waits
+	repliers repliers
+	courier  *courier
+	outbox   outbox
 
 	apps    []*App // in the order in which they connected
 	appsOf  *quota.Users
@@ -76,6 +78,7 @@ type Service struct {
 	expires time.Time // when expiry fires; zero if it is not set
 
 	counts       map[Counter]uint64
+	verdicts     [math.MaxUint8 + 1]uint64 // the most frequent counter, by protocol.Verdict
 	rates        rates
 	listings     int // see answerTopics
 	overdue      Overdue
@@ -331,6 +334,11 @@ func (s *Service) Counters() []CounterValue {
 	list := make([]CounterValue, 0, len(s.counts))
 	for c, v := range s.counts {
 		list = append(list, CounterValue{c, v})
+	}
+	for verdict, n := range s.verdicts {
+		if n > 0 {
+			list = append(list, CounterValue{Counter{"verdict", protocol.Verdict(verdict).String()}, n})
+		}
 	}
 	s.mu.Unlock()
 	slices.SortFunc(list, func(a, b CounterValue) int {

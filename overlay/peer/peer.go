@@ -3,8 +3,9 @@
 package peer
 
 import (
-	"bytes"
+	"cmp"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 )
@@ -37,7 +38,14 @@ func (id ID) Short() string { return hex.EncodeToString(id[:4]) }
 func (id ID) IsZero() bool { return id == ID{} }
 
 // Compare compares two IDs by their bytes, and returns -1, 0 or 1.
-func (id ID) Compare(other ID) int { return bytes.Compare(id[:], other[:]) }
+func (id ID) Compare(other ID) int {
+	// Each message of a call needs several searches by ID. Two numbers are faster to compare than two slices.
+	a, b := binary.BigEndian.Uint64(id[:8]), binary.BigEndian.Uint64(other[:8])
+	if a == b {
+		a, b = binary.BigEndian.Uint64(id[8:]), binary.BigEndian.Uint64(other[8:])
+	}
+	return cmp.Compare(a, b)
+}
 
 // Less reports whether id comes before other.
 func (id ID) Less(other ID) bool { return id.Compare(other) < 0 }

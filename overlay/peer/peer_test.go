@@ -1,11 +1,29 @@
 package peer
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
 )
+
+// Lists on the wire have this order.
+func TestIDsAreInTheOrderOfTheirBytes(t *testing.T) {
+	ids := []ID{{}}
+	for i := range IDLen {
+		var low, high ID
+		low[i], high[i] = 1, 0x80
+		ids = append(ids, low, high)
+	}
+	for _, a := range ids {
+		for _, b := range ids {
+			if got, want := a.Compare(b), bytes.Compare(a[:], b[:]); got != want {
+				t.Errorf("%v compared with %v is %d, want %d", a, b, got, want)
+			}
+		}
+	}
+}
 
 func TestParseReturnsTheIDOfAString(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

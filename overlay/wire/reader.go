@@ -40,6 +40,11 @@ func (r *reader) has(field uint8) bool {
 // at reports whether the field is present, and moves to its value. The value must have
 // this kind.
 func (r *reader) at(field, kind uint8) bool {
+	isOmitted := r.ahead && r.field > uint64(field) // like most fields; this much can be inlined
+	return !isOmitted && r.moveTo(field, kind)
+}
+
+func (r *reader) moveTo(field, kind uint8) bool {
 	if !r.has(field) {
 		return false
 	}

@@ -130,6 +130,21 @@ func (m *Machine) AllReadOwnMeta() bool { return !m.lacksOwnMeta }
 // Addresses returns the addresses that this node has sent abcasts to.
 func (m *Machine) Addresses() AddressSet { return m.addresses }
 
+// Needs reports whether Handle can have a use for an output. It has none for the steps of a call of an application, so
+// the driver need not read the clock for them.
+func (m *Machine) Needs(out protocol.Output) bool {
+	switch out := out.(type) {
+	case protocol.CallStarted, protocol.Dispatch:
+		return false
+	case protocol.CallVerdict:
+		return isOwn(out.Ref) || m.transfers[out.Ref] != nil
+	case protocol.CallDone:
+		return isOwn(out.Ref) || m.transfers[out.Ref] != nil
+	default:
+		return true
+	}
+}
+
 // Handle processes an output of the overlay, except a Dispatch. It reports whether the output was for the Machine alone.
 func (m *Machine) Handle(now time.Time, out protocol.Output) bool {
 	m.now = now

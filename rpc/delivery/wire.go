@@ -93,6 +93,11 @@ func tagOf(r *protocol.Request, key string) string {
 	return ""
 }
 
+// IsMarked reports whether a request has metadata of the sidecars. Signal and Order have no use for other requests.
+func IsMarked(r *protocol.Request) bool {
+	return slices.ContainsFunc(r.Meta, func(m protocol.Tag) bool { return api.BuiltIn(m.Key) })
+}
+
 // numberOf returns 0 if a number is missing or invalid.
 func numberOf(r *protocol.Request, key string) uint64 {
 	text := tagOf(r, key)

@@ -48,6 +48,10 @@ type Series struct{ Method, Result string }
 type Table struct {
 	methods map[string]string // the name to use for each method
 	series  map[Series]*Histogram
+
+	// The results of a call are mostly of one series.
+	last   *Histogram
+	lastOf Series
 }
 
 // Observe counts a duration.
@@ -55,6 +59,13 @@ func (t *Table) Observe(method, result string, d time.Duration) { t.ObserveMany(
 
 // ObserveMany counts a duration n times.
 func (t *Table) ObserveMany(method, result string, d time.Duration, n int) {
+	if of := (Series{method, result}); t.last == nil || of != t.lastOf {
+		t.last, t.lastOf = t.find(method, result), of
+	}
+	t.last.add(d, n)
+}
+
+func (t *Table) find(method, result string) *Histogram {
 	if t.series == nil {
 		t.methods, t.series = map[string]string{}, map[Series]*Histogram{}
 	}
@@ -70,7 +81,7 @@ func (t *Table) ObserveMany(method, result string, d time.Duration, n int) {
 		h = &Histogram{}
 		t.series[Series{name, result}] = h
 	}
-	h.add(d, n)
+	return h
 }
 
 // Read returns a copy of all histograms.

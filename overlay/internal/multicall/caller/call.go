@@ -64,6 +64,7 @@ func (o *orphan) open() bool { return !o.final && !o.lost }
 
 // target is a node that was called.
 type target struct {
+	id      peer.ID
 	member  *protocol.Member
 	request direct.Request
 	stage   protocol.Stage // that the target or another node has reported; 0: none
@@ -94,7 +95,7 @@ func (c *Calls) find(id protocol.CallID, node peer.ID) (*call, *target) {
 
 // target returns the target that is a node, or nil.
 func (k *call) target(id peer.ID) *target {
-	i, ok := sort.Find(len(k.targets), func(i int) int { return id.Compare(k.targets[i].member.Entry.ID) })
+	i, ok := sort.Find(len(k.targets), func(i int) int { return id.Compare(k.targets[i].id) })
 	if !ok {
 		return nil
 	}

@@ -66,7 +66,7 @@ func (c *Calls) callMissingSoon(now time.Time, k *call, out *protocol.Out) {
 func (c *Calls) callMissing(now time.Time, k *call, out *protocol.Out) {
 	for i := range k.targets {
 		t := &k.targets[i]
-		id := t.member.Entry.ID
+		id := t.id
 		switch {
 		case t.done, id == c.self, t.request.ReplySize > 0, !k.returned && k.returns(id):
 		case t.request.Failed():
@@ -90,7 +90,7 @@ func (c *Calls) callBehindSilent(now time.Time, k *call, out *protocol.Out) {
 	}
 	for i := range k.targets {
 		t := &k.targets[i]
-		id := t.member.Entry.ID
+		id := t.id
 		if id != c.self && t.request.Idle() && !t.isGone() && (!t.confirmed() || k.behindSilent(id)) {
 			t.request.To = t.member
 			c.requests.Start(now, &t.request, out)
@@ -103,7 +103,7 @@ func (c *Calls) askStatus(k *call, out *protocol.Out) {
 	asked := 0
 	for i := range k.targets {
 		t := &k.targets[i]
-		if t.member.Entry.ID == c.self || !t.request.Idle() {
+		if t.id == c.self || !t.request.Idle() {
 			continue
 		}
 		if asked++; asked > c.cfg.Requests.Unconfirmed {
@@ -187,5 +187,5 @@ func (k *call) behindSilent(id peer.ID) bool {
 
 // mayReturn reports whether the forwarded call can still return the result of a target.
 func (k *call) mayReturn(t *target) bool {
-	return k.forwarded && !k.returned && t.request.ReplySize == 0 && (!k.spread || k.returns(t.member.Entry.ID))
+	return k.forwarded && !k.returned && t.request.ReplySize == 0 && (!k.spread || k.returns(t.id))
 }

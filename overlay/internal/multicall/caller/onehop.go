@@ -45,10 +45,10 @@ func (c *Calls) linksToAll(k *call) []links.Link {
 	all := make([]links.Link, 0, len(k.targets))
 	for i := range k.targets {
 		t := &k.targets[i]
-		if t.done || t.member.Entry.ID == c.self {
+		if t.done || t.id == c.self {
 			continue
 		}
-		l, ok := c.links.To(t.member.Entry.ID)
+		l, ok := c.links.To(t.id)
 		if !ok {
 			return nil
 		}
@@ -69,8 +69,8 @@ func (c *Calls) remember(now time.Time, k *call) {
 	w := &c.wanted
 	w.nodes, w.until = w.nodes[:0], now.Add(wantFor)
 	for i := range k.targets {
-		if t := &k.targets[i]; !t.done && t.member.Entry.ID != c.self {
-			w.nodes = append(w.nodes, t.member.Entry.ID)
+		if t := &k.targets[i]; !t.done && t.id != c.self {
+			w.nodes = append(w.nodes, t.id)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func (c *Calls) Start(now time.Time, in protocol.StartCall, out *protocol.Out) {
 	k.From, k.Select, k.Request, k.Size = c.members.Self().Info(), in.Select, in.Request, uint32(len(in.Request.Payload))
 	others := 0
 	for i, m := range targets {
-		k.targets[i].member = m
+		k.targets[i].id, k.targets[i].member = m.Entry.ID, m
 		if m.Entry.ID != c.self && !k.targets[i].isGone() {
 			others++
 		}
@@ -90,7 +90,7 @@ func (c *Calls) pin(k *call) {
 		return
 	}
 	for i := range k.targets {
-		k.Select.IDs = append(k.Select.IDs, k.targets[i].member.Entry.ID)
+		k.Select.IDs = append(k.Select.IDs, k.targets[i].id)
 	}
 }
 
@@ -106,7 +106,7 @@ func (c *Calls) exclude(now time.Time, k *call, out *protocol.Out) []peer.ID {
 	var ids []peer.ID
 	for i := range k.targets {
 		if t := &k.targets[i]; t.isGone() && (!k.forwarded || len(ids) < protocol.MaxExcluded) {
-			ids = append(ids, t.member.Entry.ID)
+			ids = append(ids, t.id)
 			c.give(now, k, t, k.gone(t), out)
 		}
 	}
@@ -157,7 +157,7 @@ func (c *Calls) sendIndividually(now time.Time, k *call, out *protocol.Out) {
 		if t.done {
 			continue
 		}
-		id := t.member.Entry.ID
+		id := t.id
 		numbers, one := c.numbersOf(k, id), k.Call
 		one.ID, one.Oldest = protocol.CallID{Caller: c.self, Target: id, Seq: numbers.Next()}, numbers.Oldest()
 		c.byID[one.ID], t.request.Call = k, &one

@@ -105,7 +105,7 @@ func (c *Calls) give(now time.Time, k *call, t *target, v protocol.CallVerdict, 
 	}
 	t.done = true
 	k.unsure = k.unsure || !own && v.Executed != protocol.ExecutedNo
-	v.Ref, v.Node = k.ref, t.member.Entry.ID
+	v.Ref, v.Node = k.ref, t.id
 	v.Elapsed, v.Attempts = now.Sub(k.Began), t.request.Attempts
 	if k.sent || v.Node == c.self {
 		v.Attempts++
