@@ -198,7 +198,7 @@ func (c *Core) membersChanged(now time.Time, o protocol.MembersChanged) {
 	c.views.SetSelf(c.dir.Self().Info())
 }
 
-// learn passes the living members to the other state machines, and sets in the tree whether all of them have flow control.
+// learn passes the living members to the other state machines, and whether all of them have flow control.
 func (c *Core) learn(now time.Time) {
 	c.learnAt = time.Time{}
 	var living []*protocol.Entry

@@ -32,9 +32,9 @@
 //
 // An owner broadcasts its changes as updates (StateUpdate). The first change is sent at once.
 // After an update, changes are collected for up to 10 ms, and only the last one of each key is sent.
-// This pause is shorter after few changes in a small cluster. An update
-// names the version that it follows. A node applies it only to a replica with this version.
-// Otherwise an earlier update is missing, and the node pulls.
+// This pause is shorter after few changes in a small cluster. An update names the version that it
+// follows. A node applies it only to a replica with this version. Otherwise an earlier update is
+// missing, and the node pulls.
 //
 // # Exchange
 //

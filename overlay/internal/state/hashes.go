@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding"
+	"hash"
 	"slices"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -26,6 +27,12 @@ type hashed struct {
 	isRemoved bool
 }
 
+type resumable interface {
+	hash.Hash
+	encoding.BinaryMarshaler
+	encoding.BinaryUnmarshaler
+}
+
 func (h *hashes) add(entries []protocol.StateEntry) {
 	for i := range entries {
 		e := hashed{version: entries[i].Version}
@@ -45,9 +52,11 @@ func (h *hashes) remove(version uint64) {
 
 // sum returns the same as protocol.HashEntries for all entries.
 func (h *hashes) sum() protocol.Hash {
-	function, unchanged := sha256.New(), len(h.saved)*blockLen
+	function, ok := sha256.New().(resumable)
+	mustHold(ok, "the hash function can save its state")
+	unchanged := len(h.saved) * blockLen
 	if unchanged > 0 {
-		err := function.(encoding.BinaryUnmarshaler).UnmarshalBinary(h.saved[len(h.saved)-1])
+		err := function.UnmarshalBinary(h.saved[len(h.saved)-1])
 		mustHold(err == nil, "the hash function accepts its own state")
 	}
 	rest := slices.DeleteFunc(h.entries[unchanged:], func(e hashed) bool { return e.isRemoved })
@@ -60,7 +69,7 @@ func (h *hashes) sum() protocol.Hash {
 		}
 		function.Write(joined)
 		if len(block) == blockLen {
-			state, _ := function.(encoding.BinaryMarshaler).MarshalBinary() // SHA-256 returns no error
+			state, _ := function.MarshalBinary() // SHA-256 returns no error
 			h.saved = append(h.saved, state)
 		}
 	}
