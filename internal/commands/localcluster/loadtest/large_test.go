@@ -16,7 +16,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// docs/large-clusters.md has the results of these tests, and the flags for them.
+// docs/benchmarks.md has the results of these tests, and the flags for them.
 var (
 	members   = flag.Int("members", 300, "simulated members in TestASidecarAmongSimulatedMembers")
 	listed    = flag.Bool("listed", false, "let discovery list all simulated members, instead of one")
