@@ -67,7 +67,14 @@ func TestTheLastBroadcastBeforeTheEndOfAPartitionIsReportedAsMissing(t *testing.
 			t.Fatalf("seed %d: %d gaps during the partition", seed, w.Report.Gaps)
 		}
 		w.Heal(left)
-		t.Logf("seed %d: reported %v after the partition", seed, waitFor(t, w, 10*time.Second, func() string {
+		// The halves probe each other at random times. Only then can a node learn what it has missed.
+		met := waitFor(t, w, 30*time.Second, func() string {
+			if !w.SeesUp(right[0], left[0]) {
+				return "the halves have not met"
+			}
+			return ""
+		})
+		t.Logf("seed %d: met after %v, and reported %v later", seed, met, waitFor(t, w, 6*time.Second, func() string {
 			if w.Report.Gaps < len(right) {
 				return fmt.Sprintf("%d of %d nodes have reported a gap", w.Report.Gaps, len(right))
 			}
