@@ -149,7 +149,7 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 		panic("core: message over an unknown link")
 	}
 	out := &c.inner
-	c.dir.Heard(now, l.peer.ID)
+	listChanged := c.dir.Heard(now, l.peer.ID)
 	if why := c.dir.Introduce(now, l.peer.ID, l.active, protocol.RecordsOf(in.Msg)); why != "" {
 		out.Add(protocol.Ignored{Why: why, Peer: l.peer.ID})
 		return
@@ -192,7 +192,7 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 			out.Add(protocol.Ignored{Why: "call_on_wrong_link", Peer: l.peer.ID})
 			return
 		}
-		c.onlyCalls = true
+		c.onlyCalls = !listChanged
 		c.pool.used(now, l.peer.ID, l.id, true)
 		c.calls.Receive(now, l.id, l.peer, m, out)
 	default:

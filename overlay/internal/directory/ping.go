@@ -120,15 +120,20 @@ func (d *Directory) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg
 }
 
 // Heard notes that a message arrived directly from a member. Member shows the time. It does not
-// affect the failure detection, which needs a Pong.
-func (d *Directory) Heard(now time.Time, from peer.ID) {
-	if r, ok := d.records.Get(from); ok {
-		doubted := r.waits || r.isDoubtful()
-		if r.heard = now; doubted {
-			d.endWait(r)
-			d.changed(now, r)
-		}
+// affect the failure detection, which needs a Pong. Heard reports whether the member list has changed, and with it
+// perhaps the deadline.
+func (d *Directory) Heard(now time.Time, from peer.ID) (changed bool) {
+	r, ok := d.records.Get(from)
+	if !ok {
+		return false
 	}
+	doubted := r.waits || r.isDoubtful()
+	r.heard = now
+	if doubted {
+		d.endWait(r)
+		d.changed(now, r)
+	}
+	return doubted
 }
 
 // size returns the number of living members for a ping, or 0 if this node is still fetching the member list.
