@@ -28,8 +28,9 @@ func newAgent() *cobra.Command {
 finishes the calls that are running, notifies the other members that it leaves, and exits. A second
 signal ends it immediately.
 
-The sidecar reloads the configuration when a file changes, or after SIGHUP. The log level, the keys and
-the list of denied nodes change immediately. For other changes, the log asks for a restart.
+The sidecar reloads the configuration when a file changes, or after SIGHUP. The log level, the keys,
+the list of denied nodes, the routes and the permissions of the gateway change immediately. For other changes,
+the log asks for a restart.
 
 The sidecar needs a configuration file. "starling config init" writes one.`,
 		Example: "  starling agent -c starling.yaml",

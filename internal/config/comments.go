@@ -148,7 +148,7 @@ var comments = map[string]string{
 	"file.Config.Port":                   "Port for addresses in the file that have none.",
 	"file.Config.Refresh":                "Interval at which the file is read again.",
 	"gossip":                             "Finds nodes with the gossip protocol of HashiCorp Serf: a node that knows one other node learns all of them. It needs a port of its own, TCP and UDP. A node that shuts down is removed; a node that only stops responding is kept.",
-	"gossip.Config.Advertise":            "Address (ip:port) that other nodes use for gossip with this node. Set it if the node is behind NAT. Defaults to the IP address that this node advertises for its other connections, with the port of bind.",
+	"gossip.Config.Advertise":            "Address (ip:port) that other nodes use for gossip with this node. Set it if the node is behind NAT. Defaults to the IP address in bind, or else the one that this node advertises for its other connections, with the port of bind.",
 	"gossip.Config.Bind":                 "Address (host:port) for gossip, TCP and UDP. Without a host, it listens on all IPv4 and IPv6 addresses.",
 	"gossip.Config.Encryption":           "Encryption of the gossip. auto encrypts with the keys in keyring_file, or with a key derived from security.key. off: no encryption, so that anyone who can reach the port can add addresses.",
 	"gossip.Config.ForgetAfter":          "How long a node is kept, and contacted again, after it stopped responding without shutting down. With lower values, the sides of a long network partition may not find each other again.",

@@ -18,7 +18,7 @@ type Config struct {
 	// Address (host:port) for gossip, TCP and UDP. Without a host, it listens on all IPv4 and IPv6 addresses.
 	Bind string `yaml:"bind"`
 	// Address (ip:port) that other nodes use for gossip with this node. Set it if the node is behind NAT. Defaults to the IP
-	// address that this node advertises for its other connections, with the port of bind.
+	// address in bind, or else the one that this node advertises for its other connections, with the port of bind.
 	Advertise string `yaml:"advertise" eg:"10.1.2.3:7946"`
 	// Timing of the gossip protocol. lan detects failures within seconds. wan is slower and suitable for networks with a
 	// latency of 100 ms or more. local is for nodes on one machine.
