@@ -95,6 +95,9 @@ func (r *registry) inventory() *Inventory {
 			inventory.addSource(s)
 		}
 	}
+	if slices.ContainsFunc(r.sources, (*sourceState).listsAll) {
+		inventory.Items = slices.Grow(inventory.Items, len(r.records))
+	}
 	for _, rec := range r.records {
 		var best *listing
 		for _, l := range rec.listings {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,7 @@ func listOf(inventory *discovery.Inventory) *instances.List {
 	if !inventory.Answered { // one complete list is enough
 		list.Unanswered, list.Starting = inventory.Unanswered, inventory.Starting
 	}
+	list.Records = slices.Grow(list.Records, len(inventory.Items))
 	for i := range inventory.Items {
 		list.Records = append(list.Records, recordOf(&inventory.Items[i]))
 	}
@@ -50,7 +52,9 @@ func recordOf(item *discovery.Item) instances.Record {
 		Key: item.Key, Addrs: item.Addrs, Namespace: item.Labels["namespace"], Zone: item.Labels[discovery.LabelZone],
 		Labels: item.Labels, Listed: item.Listed, Withdrawn: item.Withdrawn, Since: item.Since, ProbeAt: item.DialAt,
 	}
-	r.Reached, _ = peer.Parse(item.Reached) // it is empty if no node has responded
+	if item.Reached != "" {
+		r.Reached, _ = peer.Parse(item.Reached) // the overlay has reported it
+	}
 	switch {
 	case item.Terminating == discovery.Yes:
 		r.State = instances.Terminating
@@ -74,24 +78,29 @@ func recordOf(item *discovery.Item) instances.Record {
 }
 
 // Each missingEvery, a node connects to at most missingMax missing instances. Discovery doubles the pause for each of them up
-// to a minute.
+// to a minute. Each connection changes the list of all instances, which is then built again. So a node waits at least
+// missingForEach for each missing instance.
 const (
-	missingEvery = 500 * time.Millisecond
-	missingMax   = 4
+	missingEvery   = 500 * time.Millisecond
+	missingMax     = 4
+	missingForEach = time.Millisecond
 )
 
 // probeMissing connects to the instances that serve and are no members. The result is the reason that calls report. It also
 // reveals an address that leads to a member, such as that of a load balancer.
 func (n *Node) probeMissing(ctx context.Context) error {
 	random := chance.From(ctx).For("missing").Rand()
+	var pause time.Duration
 	for {
 		select {
-		case <-beat.Next(ctx, max(missingEvery, n.mesh.Roster().Pause)):
+		case <-beat.Next(ctx, max(missingEvery, pause, n.mesh.Roster().Pause)):
 		case <-ctx.Done():
 			return nil
 		}
 		var due []protocol.Contact
-		for _, i := range n.calls.MissingInstances() {
+		missing := n.calls.MissingInstances()
+		pause = time.Duration(len(missing)) * missingForEach
+		for _, i := range missing {
 			if i.State(time.Now()) == instances.Serving && !time.Now().Before(i.Record.ProbeAt) {
 				due = append(due, protocol.Contact{Addrs: i.Record.Addrs})
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -125,7 +126,8 @@ func (r *reporter) updateMissing(now time.Time) {
 // must be called again later.
 func (r *reporter) reportAll() (again bool) {
 	var o discovery.Complete
-	known := map[string]discovery.Candidate{}
+	o.Candidates = slices.Grow(o.Candidates, len(r.known))
+	known := make(map[string]discovery.Candidate, len(r.known))
 	own := r.ownRevision()
 	for _, u := range r.latest {
 		o.Skipped = append(o.Skipped, u.Skipped...)

@@ -241,7 +241,7 @@ func (w *watcher) update(err error) delegate.Update {
 	}
 	version, _ := strconv.ParseUint(w.version, 10, 64)
 	u.Version = max(version, 1)
-	merged := map[string]pod{}
+	merged := make(map[string]pod, w.pods)
 	for _, name := range slices.Sorted(maps.Keys(w.objects)) {
 		for _, p := range w.objects[name] {
 			if other, ok := merged[p.Key]; ok {
@@ -251,6 +251,7 @@ func (w *watcher) update(err error) delegate.Update {
 		}
 	}
 	w.pods = len(merged)
+	u.Candidates = slices.Grow(u.Candidates, len(merged))
 	for _, key := range slices.Sorted(maps.Keys(merged)) {
 		p := merged[key]
 		if p.why == "" {

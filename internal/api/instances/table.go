@@ -38,7 +38,8 @@ type Table struct {
 func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
 	t := &Table{
 		Roster: roster, List: list,
-		byName: make(map[string]*Instance, len(roster.Members)), byKey: make(map[string]*Instance, len(list.Records)),
+		byName:      make(map[string]*Instance, max(len(roster.Members), len(list.Records))),
+		byKey:       make(map[string]*Instance, len(list.Records)),
 		servingOnly: map[string]bool{},
 	}
 	for _, m := range roster.Members {
@@ -82,7 +83,7 @@ func (t *Table) addRecords(now time.Time) {
 	if len(t.List.Records) == 0 {
 		return
 	}
-	byAddr, families := make(map[string]*Instance, len(t.byName)), map[bool]bool{}
+	byAddr, families := make(map[string]*Instance, len(t.List.Records)), map[bool]bool{}
 	for _, m := range t.Roster.Members {
 		i := t.byName[m.Entry.Name]
 		for _, addr := range m.Entry.Addrs {
