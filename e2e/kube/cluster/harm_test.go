@@ -32,9 +32,11 @@ func TestAPodThatWritesTwoGiBKeepsRunning(t *testing.T) {
 		return nil
 	})
 	w.apply(pod("control", "limits: {ephemeral-storage: 1Gi}"))
+	// An evicted pod whose container exits with 0 can end as Succeeded, without the reason. The event always has it.
 	w.await("the control is evicted", func() error {
-		if p := w.pods("app=control")[0]; p.Status.Reason != "Evicted" {
-			return fmt.Errorf("it is %s", p.Status.Phase)
+		out, err := w.tryKubectl("get", "events", "--field-selector", "involvedObject.name=control")
+		if !strings.Contains(out, "Evicted") {
+			return fmt.Errorf("its events are %q: %w", out, err)
 		}
 		return nil
 	})
