@@ -92,7 +92,7 @@ release: ## write binaries, wheels, npm and Linux packages, image and chart to d
 
 ##@ Complete tests. CI runs a part of them with .ci/run.
 
-verify: ## run lint, test and all parts below, and install what they need (2 hours, estimated; as root)
+verify: ## run lint, test and all parts below, and install what they need (2 hours; as root)
 	.ci/run --all
 
 coverage: ## compare the statement coverage of test and verify for each package (15 minutes)
@@ -120,7 +120,7 @@ bench-channels: clients/python/.venv/installed
 vulnerabilities: ## search for known vulnerabilities in the code and its libraries (1 minute; needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
 
-##@ Parts of make verify.
+##@ Parts of make verify. Times above 3 minutes are those beside another part; a part alone is faster.
 
 # No test of the next two targets starts a program or depends on the real clock. So Go's cache may skip them, and .ci/run may
 # give them almost no processor time.
@@ -130,7 +130,7 @@ scenarios: ## run whole nodes in virtual time, at full size (2 minutes)
 simulator: ## run in full the simulator (random clusters with faults, members that lie) and the injection into random manifests
 	$(GOTEST) ./overlay/internal/sim ./internal/commands/inject
 
-all: ## run the tests of every package in full, with the state explorer and the figures, but not the load tests (15 minutes)
+all: ## run the tests of every package in full, with the state explorer and the figures, but not the load tests (20 minutes)
 	$(GOTEST) $(call packages,%/loadtest)
 
 # By default, each process that was built with -race sleeps for a second before it exits, and maps new pages for each large buffer.
@@ -160,7 +160,7 @@ race-all: ## run everything that has goroutines in full with the race detector (
 # The table in the changelog has the newest release first.
 RELEASES = $(shell sed -n 's/^| \([0-9.]*\) | `.*` |$$/\1/p' CHANGELOG.md)
 
-compat: ## check that programs, pages, files and sidecars of each release work with the working tree (10 minutes; RELEASES=0.2.0 for one; needs the git history, Python and Node)
+compat: ## check that programs, pages, files and sidecars of each release work with the working tree (15 minutes; RELEASES=0.2.0 for one; needs the git history, Python and Node)
 compat: node-build clients/python/.venv/installed
 	@[ "$(RELEASES)" ] || { echo "CHANGELOG.md has no table of releases"; exit 1; }
 	failed=0; for release in $(RELEASES); do \
@@ -173,13 +173,13 @@ compat-last: ## the same for the last release, with only the quick conformance s
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
 	$(GOTEST) -p 1 -count=1 -v ./internal/commands/localcluster/loadtest
 
-spec: ## check the TLA+ models in spec/ and their mutations (7 minutes; needs Java 17)
+spec: ## check the TLA+ models in spec/ and their mutations (12 minutes of CPU time; needs Java 17)
 	spec/run
 
 chart-test: ## render the Helm chart and validate it against the Kubernetes types (1 minute)
 	cd charts/test && go vet . && $(GOTEST) -count=1 .
 
-platforms: ## vet the Go libraries for Windows and macOS, and build the client without gRPC
+platforms: ## vet the Go libraries for Windows and macOS, and build the client without gRPC (8 minutes the first time)
 	for system in windows darwin; do GOOS=$$system go vet . ./rpc/client/clienttest || exit; done
 	go build -tags starling_nogrpc ./rpc/client
 
@@ -193,7 +193,7 @@ kubernetes: ## install the chart, inject sidecars and make a rolling restart on 
 	cd e2e/kube && STARLING_E2E_IMAGE=native $(GOTEST) -count=1 -v ./cluster -run '$(call any,$(ON_KUBERNETES))'
 ON_KUBERNETES := TestAnInstallationWithDefaultsWorks TestServicesJoinByLabelAndByInject TestARollingRestartUnderLoadLosesNothing
 
-e2e: ## test with real networks, name servers and a Kubernetes cluster (32 minutes; as root; installs what is missing)
+e2e: ## test with real networks, name servers and a Kubernetes cluster (45 minutes; as root; installs what is missing)
 	failed=0; \
 	(cd e2e && $(GOTEST) -p 1 -parallel 8 -count=1 -v ./...) || failed=1; \
 	(cd e2e/kube && $(GOTEST) -p 1 -parallel 8 -count=1 -v . ./cluster) || failed=1; \
@@ -202,7 +202,7 @@ e2e: ## test with real networks, name servers and a Kubernetes cluster (32 minut
 servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cache, and print their paths (9 minutes, once)
 	@go run -C e2e/kube ./build/program
 
-release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (10 minutes; as root)
+release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (18 minutes; as root)
 release-test: node-tools
 	release/test
 
@@ -211,7 +211,7 @@ recipes: python node chat-test
 	$(GOTEST) -count=1 -v ./cmd/starling -run '$(call any,$(addprefix TestDocs/,$(RECIPES)))'
 RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
 
-conformance: ## run the same scenarios with each client library and with plain HTTP (2 minutes; SDK=python for one; needs Python 3.10 and Node 20)
+conformance: ## run the same scenarios with each client library and with plain HTTP (4 minutes; SDK=python for one; needs Python 3.10 and Node 20)
 	$(GOTEST) -count=1 -parallel 8 ./clients/conformance -sdk $(or $(SDK),all)
 
 conformance-quick: ## the same only with Go, Python and Node, without asyncio, plain HTTP and the imitation sidecars
@@ -230,7 +230,7 @@ python-variants: clients/python/.venv/installed
 	go build -buildvcs=false -o bin/starling ./cmd/starling
 	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -m variant $(if $(JUNIT),--junitxml=$(JUNIT).variants.xml)
 
-channels-redis: ## run the tests of the layer for Django Channels with channels_redis, to show that they are fair, and python-variants (2 minutes; needs redis-server)
+channels-redis: ## run the tests of the layer for Django Channels with channels_redis, to show that they are fair, and python-variants (1 minute; needs redis-server)
 channels-redis: python-variants
 	cd clients/python && .venv/bin/python -m pytest -q -n 2 -k with_redis $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
