@@ -143,20 +143,19 @@ func (c *cluster) ended() error {
 // cpuUse is the CPU time of all sidecars or servers, of all applications, and of the busiest of these processes.
 type cpuUse struct{ sidecars, apps, busiest time.Duration }
 
-// cpuDuring returns the CPU time that the processes use while work runs.
+// cpuDuring returns the CPU time that the processes use while work runs, without those that it kills.
 func (c *cluster) cpuDuring(work func() error) (use cpuUse, err error) {
-	sidecars, apps := c.processes()
-	all := slices.Concat(sidecars, apps)
-	before, err := cpuTime(all)
+	before, err := cpuTime(slices.Concat(c.processes()))
 	err2 := work()
-	after, err3 := cpuTime(all)
+	sidecars, apps := c.processes()
+	after, err3 := cpuTime(slices.Concat(sidecars, apps))
 	if err := cmp.Or(err2, err, err3); err != nil {
 		return use, err
 	}
-	for i := range all {
-		used := after[i] - before[i]
+	for p, total := range after {
+		used := total - before[p]
 		use.busiest = max(use.busiest, used)
-		if i < len(sidecars) {
+		if slices.Contains(sidecars, p) {
 			use.sidecars += used
 		} else {
 			use.apps += used

@@ -13,13 +13,14 @@ import (
 
 // cpuTime returns the user and system time of each process. It reads their clocks (clock_getcpuclockid(3)), because
 // /proc has only steps of 10 ms.
-func cpuTime(processes []*child) (times []time.Duration, err error) {
+func cpuTime(processes []*child) (map[*child]time.Duration, error) {
+	times := map[*child]time.Duration{}
 	for _, p := range processes {
 		var t unix.Timespec
 		if err := unix.ClockGettime(int32(^p.pid<<3|2), &t); err != nil {
 			return nil, fmt.Errorf("read the CPU time of process %d: %w", p.pid, err)
 		}
-		times = append(times, time.Duration(t.Nano()))
+		times[p] = time.Duration(t.Nano())
 	}
 	return times, nil
 }
