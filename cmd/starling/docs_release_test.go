@@ -23,6 +23,9 @@ func TestPagesOfARelease(t *testing.T) {
 	}
 	tree, pages := os.DirFS(*releaseTree), 0
 	err := fs.WalkDir(tree, ".", func(name string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(name, "/node_modules") || strings.HasSuffix(name, "/.venv") {
+			return fs.SkipDir // the benchmark installs libraries in a tree, and their pages are not ours to run
+		}
 		if err != nil || !strings.HasSuffix(name, ".md") {
 			return err
 		}
