@@ -60,6 +60,8 @@ func runTogether(ctx context.Context, n *sidecar, p *exec.Cmd, signals <-chan os
 	both, life := errgroup.WithContext(life)
 	hangups := catch(syscall.SIGHUP)
 	defer signal.Stop(hangups)
+	otherStops := catch(syscall.SIGWINCH, syscall.SIGUSR1) // the stop signals of the images of Apache and HAProxy
+	defer signal.Stop(otherStops)
 	both.Go(func() error { return runNode(life, n, hangups) })
 	runtime.LockOSThread() // the kernel signals the command when the thread that started it ends
 	defer runtime.UnlockOSThread()
@@ -74,8 +76,8 @@ func runTogether(ctx context.Context, n *sidecar, p *exec.Cmd, signals <-chan os
 	failed := p.Wait()
 	close(ended)
 	// DNS lists an instance for a while after its end. Calls need not wait for one that was asked to stop, but must not
-	// overlook one that has crashed.
-	if ctx.Err() != nil {
+	// overlook one that has crashed. Most programs go on after the other stop signals, so the exit code decides there.
+	if ctx.Err() != nil || (len(otherStops) > 0 && failed == nil) {
 		n.Terminate()
 	}
 	end()
