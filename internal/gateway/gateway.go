@@ -212,6 +212,7 @@ func (g *Gateway) serve(out *response, r *http.Request) *refusal {
 	if refused != nil {
 		return refused
 	}
+	c.leave = leave
 	select {
 	case g.running <- struct{}{}:
 	case <-ctx.Done():
