@@ -3,6 +3,7 @@ package scenarios
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/node/nodetest"
@@ -192,6 +193,34 @@ func TestARollingCallHasOneResultForANodeThatRestarts(t *testing.T) {
 			if said := <-done; strings.Count(said, restarted) != 1 || k.runs(k.pods[restarted], "x") != 1 {
 				t.Errorf("%s ran the call %d times: %s", restarted, k.runs(k.pods[restarted], "x"), said)
 			}
+		})
+	}
+}
+
+// listInFile writes a complete list for a node, and returns a configuration that reads it only if there is a reason.
+func listInFile(n *nodetest.Node, lines ...string) string {
+	path := n.WriteFile("peers", strings.Join(lines, "\n"))
+	return "discovery: {sources: [{kind: file, format: list, refresh: 1h, path: '" + path + "'}]}"
+}
+
+func TestAMemberThatTheListLacksCausesAQuery(t *testing.T) {
+	for name, first := range map[string]string{"old list": "10.0.0.1:7827", "failing source": "\x00"} {
+		t.Run(name, func(t *testing.T) {
+			all := []string{"10.0.0.1:7827", "10.0.0.2:7827", "10.0.0.9:7827"}
+			list := func(n *nodetest.Node) string {
+				if n.Name == "node-1" {
+					return listInFile(n, first)
+				}
+				return listInFile(n, all...)
+			}
+			synctest.Test(t, func(t *testing.T) {
+				w := world{nodetest.New(t, nodetest.Options{Nodes: 2, ConfigOf: list}), t}
+				w.Node(1).Start()
+				w.Sleep(5 * time.Minute)
+				listInFile(w.Node(1), all...)
+				w.Node(2).Start()
+				w.awaitOutput(w.Node(1), 1500*time.Millisecond, "members", 0, "missing: 10.0.0.9:7827")
+			})
 		})
 	}
 }

@@ -193,7 +193,8 @@ func checkKnownSource(s *starlingv1.SourceEvidence) *starlingv1.Finding {
 	case s.GetState() == "starting":
 		failed("no result yet", "repeat the check in a few seconds; if there is still no result, run `starling discover` to see the reason")
 	case s.GetListed() == 0:
-		failed("lists no address", "run `starling discover` to see which addresses the source skips, and why")
+		failed("lists no address", "some platforms list an instance only when it is healthy; "+
+			"if one is, run `starling discover` to see which addresses the source skips, and why")
 	}
 	return f
 }
