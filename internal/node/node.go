@@ -241,7 +241,7 @@ func (n *Node) Socket() string { return n.cfg.API.Socket }
 // Overlay returns the connections to other nodes, for their address, the member list and faults.
 func (n *Node) Overlay() *overlay.Overlay { return n.mesh }
 
-// Terminate tells the other nodes that the whole instance stops, and not only its sidecar.
+// Terminate announces to the other nodes that the whole instance stops, and not only its sidecar.
 func (n *Node) Terminate() { n.calls.Terminate() }
 
 // NameInUse reports whether the node has stopped because another node has its name.
