@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -39,25 +38,6 @@ func (f *Forwarder) Findings(apps []*starlingv1.Application) (findings []*starli
 	}
 	probes.Wait()
 	return append(findings, probed...)
-}
-
-// probeWhat begins the findings that AreClosed reads. Commands of other releases do that too, so it must not change.
-const probeWhat = "the application accepts connections for "
-
-// AreClosed reports whether the findings of a node show that nothing listens at the addresses of its routes.
-func AreClosed(findings []*starlingv1.Finding) bool {
-	isClosed := false
-	for _, f := range findings {
-		if !strings.HasPrefix(f.GetWhat(), probeWhat) {
-			continue
-		}
-		endsWith := func(err error) bool { return strings.HasSuffix(f.GetSaw(), err.Error()) }
-		if !endsWith(syscall.ECONNREFUSED) && !endsWith(syscall.ENOENT) {
-			return false
-		}
-		isClosed = true
-	}
-	return isClosed
 }
 
 // IsRoute reports whether an application in the status of a node is one of its routes.
@@ -122,7 +102,7 @@ func (f *Forwarder) probe(routes []*endpoint) *starlingv1.Finding {
 		methods = append(methods, e.Method)
 	}
 	address := routes[0].addresses[0]
-	found := &starlingv1.Finding{What: probeWhat + strings.Join(methods, ", ")}
+	found := &starlingv1.Finding{What: "the application accepts connections for " + strings.Join(methods, ", ")}
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	c, err := routes[0].connect(ctx, f.dial)

@@ -145,7 +145,7 @@ func TestTheHintsOfCheckReachTheSameSidecar(t *testing.T) {
 	})
 }
 
-func TestDrainWaitsForARouteOnlyWhileItCanGetCalls(t *testing.T) {
+func TestDrainWaitsForARouteOnlyIfTheInstanceTerminates(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 1, NoApps: true, Config: hasRoutes}, func(t *testing.T, w world) {
 		n := w.Node(1)
 		servers, _ := serveSites(w)
@@ -153,6 +153,6 @@ func TestDrainWaitsForARouteOnlyWhileItCanGetCalls(t *testing.T) {
 		wantWords(t, "terminating", w.must(n, "drain --terminating --wait 20s"), "timeout")
 		wantWords(t, "draining", w.must(n, "drain --wait 20s"), "have disconnected")
 		servers[0].Kill()
-		wantWords(t, "a closed port", w.must(n, "drain --terminating --wait 20s"), "have disconnected")
+		wantWords(t, "a closed port", w.must(n, "drain --terminating --wait 20s"), "timeout") // its requests may still run
 	})
 }

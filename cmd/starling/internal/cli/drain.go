@@ -32,7 +32,7 @@ chart runs this when a pod terminates.
 
 The command returns immediately, and prints how many calls and casts still run or wait.
 With --wait, it returns when no application is connected any more, and the routes have no open request.
-With --terminating, the ports of the routes must be closed too.`,
+With --terminating, a node with routes waits for the whole time.`,
 		Example: "  starling drain\n  starling drain --wait 20s   # wait up to 20 seconds for the applications to disconnect\n  starling drain --undo       # accept calls again",
 		Args:    term.NoArgs,
 	}
@@ -93,9 +93,10 @@ func awaitDisconnected(ctx context.Context, w io.Writer, sidecar API, timeout ti
 		if err != nil {
 			return err
 		}
-		// A route never disconnects. While the instance terminates, it gets calls until its application has exited.
+		// A route never disconnects. While the instance terminates, its application needs the sidecar until it exits.
+		// A closed port does not show that, because servers finish their requests afterwards.
 		isActive := func(a *starlingv1.Application) bool { return !forward.IsRoute(a) || a.GetOpen()+a.GetQueued() > 0 }
-		mayServe := terminates && len(s.GetApplications()) > 0 && !forward.AreClosed(s.GetFindings())
+		mayServe := terminates && len(s.GetApplications()) > 0
 		if !mayServe && !slices.ContainsFunc(s.GetApplications(), isActive) {
 			fmt.Fprintln(w, "all applications have disconnected")
 			return nil
