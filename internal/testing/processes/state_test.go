@@ -268,7 +268,7 @@ func leadScript(t *testing.T, w *clustertest.Cluster, script string) (lead, shel
 func awaitGuard(t *testing.T, w *clustertest.Cluster, lead int) {
 	t.Helper()
 	w.Await("the guard runs", time.Second, func() error {
-		return exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(lead), "-f", "starling-guard").Run()
+		return exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(lead), "-f", "lead-guard").Run()
 	})
 }
 

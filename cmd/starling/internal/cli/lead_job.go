@@ -36,7 +36,8 @@ func startJob(p *exec.Cmd) (*job, error) {
 		return nil, fmt.Errorf("start %s: %w", p.Path, err)
 	}
 	j := &job{group: p.Process.Pid, ended: make(chan struct{})}
-	arguments := []string{"-c", guardScript, "starling-guard", fmt.Sprint(j.group), fmt.Sprint(stopTime.Seconds())}
+	// Its name does not contain "starling", so that it survives `pkill -9 -f starling`.
+	arguments := []string{"-c", guardScript, "lead-guard", fmt.Sprint(j.group), fmt.Sprint(stopTime.Seconds())}
 	guard := exec.Command(guardShell, arguments...) //nolint:noctx // stop ends it
 	// The guard must survive a signal to the process group of this process.
 	guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
