@@ -188,7 +188,12 @@ func (r *recoverer) step() (orders []recovery.Recover) {
 	for _, out := range outputs {
 		switch log := r.node.log; out := out.(type) {
 		case recovery.Noticed:
-			log.Warn("an instance missed a call; its recovery is pending", fieldsOf(out.Mark)...)
+			const text = "an instance missed a call; its recovery is pending"
+			if out.IsNote {
+				log.Info(text, fieldsOf(out.Mark)...)
+			} else {
+				log.Warn(text, fieldsOf(out.Mark)...)
+			}
 		case recovery.Failed:
 			log.Warn("recovery failed, and will be tried again; run `starling check` for the reason",
 				"instance", out.Instance, "recovery", out.Recovery, "verdict", out.Verdict)

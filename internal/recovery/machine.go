@@ -44,7 +44,10 @@ type Output interface{ output() }
 
 type (
 	// Noticed reports the first miss of an instance.
-	Noticed struct{ Mark }
+	Noticed struct {
+		Mark
+		IsNote bool // see Pending
+	}
 	// Failed reports that a recovery has failed, on whichever node.
 	Failed struct{ Mark }
 	// Recovered reports that it has succeeded.
@@ -244,7 +247,7 @@ func (m *Machine) report(v *view, k *mark) (out []Output) {
 	k.isShown = m.shows(v, k)
 	k.isNote = k.isShown && v.isNote(k)
 	if k.isShown && !k.reported.isOpen() {
-		out = append(out, Noticed{k.Mark})
+		out = append(out, Noticed{Mark: k.Mark, IsNote: k.isNote})
 		k.reported = k.Mark
 	}
 	return out

@@ -525,3 +525,18 @@ func TestMulticallPrintsTheCommandThatRepeatsIt(t *testing.T) {
 		}
 	})
 }
+
+func TestANewInstanceIsRecoveredWithoutAWarning(t *testing.T) {
+	withCaches(t, func(t *testing.T, c *caches) {
+		c.purge()
+		n := c.Add("node-4")
+		c.start(n)
+		n.Start()
+		c.Sleep(time.Minute)
+		log := c.Node(1).Log()
+		wantWords(t, "the log", log, `"instance recovered" instance=node-4`)
+		if strings.Contains(log, `WARN msg="an instance missed`) {
+			t.Errorf("the log has a warning:\n%s", log)
+		}
+	})
+}
