@@ -21,6 +21,10 @@ const (
 	srvWarnFrom = 500
 	// roundMax limits the duration of the queries for all names.
 	roundMax = time.Minute
+	// The pause between two queries for earlier search domains is this share of the time since the last change of a
+	// domain, and at most earlierPauseMax.
+	earlierAgeShare = 10
+	earlierPauseMax = time.Minute
 )
 
 // DNS is the strategy.
@@ -36,6 +40,10 @@ type DNS struct {
 	samplers map[string]*sampler // by configured name
 	fullName map[string]string   // the name in a search domain that had records last, by configured name
 	warned   bool
+
+	changedAt   time.Time // of fullName
+	earlierAt   time.Time // when the search domains before those of fullName were last asked
+	asksEarlier bool      // in this round
 }
 
 // New returns the strategy.
@@ -75,6 +83,13 @@ func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 		}
 	}
 
+	// The longer the same search domains have had the records, the less likely an earlier one is to get any.
+	pause := min(time.Since(d.changedAt)/earlierAgeShare, earlierPauseMax)
+	d.asksEarlier = time.Since(d.earlierAt) >= pause
+	if d.asksEarlier {
+		d.earlierAt = time.Now()
+	}
+
 	names := d.cfg.Names
 	founds, errs := make([]found, len(names)), make([]error, len(names))
 	parallel(len(names), func(i int) { founds[i], errs[i] = d.find(ctx, names[i]) })
@@ -91,8 +106,9 @@ func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 			isSample = true
 			isProven = isProven || d.samplers[names[i]].isProven
 		}
-		if len(f.cands) > 0 {
+		if len(f.cands) > 0 && d.fullName[names[i]] != f.full {
 			d.fullName[names[i]] = f.full
+			d.changedAt = time.Now()
 		}
 		all.merge(f)
 	}

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -359,6 +361,54 @@ func TestTheFirstSearchDomainWithRecordsWins(t *testing.T) {
 	wantResult(t, d, "complete", "10.0.0.1:7000", "")
 	d.cfg.Search = []string{"four.example"} // the configuration has changed
 	wantResult(t, d, "complete", "", "")
+}
+
+// countingDomains has records only under the listed names, and counts the queries for the domain earlier.example.
+type countingDomains struct {
+	listed  sync.Map
+	earlier atomic.Int32
+}
+
+func (c *countingDomains) query(_ context.Context, _, name string, _ kind) (answer, error) {
+	if strings.Contains(name, "earlier") {
+		c.earlier.Add(1)
+	}
+	if _, ok := c.listed.Load(name); ok {
+		return answer{addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}, nil
+	}
+	return answer{}, nil
+}
+
+func TestAnEarlierSearchDomainIsAskedLessAndLessOften(t *testing.T) {
+	cfg := plain()
+	cfg.Names = []string{"mesh"}
+	cfg.Type = typeA
+	cfg.Nameservers = []string{"127.0.0.1"}
+	cfg.Search = []string{"earlier.example", "later.example"}
+	cfg.ResolvConf = ndots5(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := mustNew(t, cfg)
+		server := &countingDomains{}
+		server.listed.Store("mesh.later.example.", true)
+		d.client = server
+		queriesIn := func(duration time.Duration) int32 {
+			for range duration / (5 * time.Second) {
+				d.queryAll(t.Context())
+				<-time.After(5 * time.Second)
+			}
+			return server.earlier.Swap(0)
+		}
+		first := queriesIn(50 * time.Second)
+		queriesIn(time.Hour)
+		if later := queriesIn(10 * time.Minute); first != 10 || later != 10 {
+			t.Errorf("%d queries in the first 50 s, and %d in ten later minutes", first, later)
+		}
+		server.listed.Store("mesh.earlier.example.", true)
+		queriesIn(time.Minute)
+		if name := d.fullName["mesh"]; name != "mesh.earlier.example." {
+			t.Errorf("the source still uses %s", name)
+		}
+	})
 }
 
 func TestAFailingSearchDomainChangesNothing(t *testing.T) {

@@ -58,6 +58,9 @@ func (d *DNS) find(ctx context.Context, name string) (found, error) {
 // have had none yet, for example before its first node was healthy. A search domain whose servers fail or hang must
 // neither make each result incomplete nor delay it, so errors are ignored, and the wait is short.
 func (d *DNS) findEarlier(ctx context.Context, names []string) (first found, exists bool) {
+	if !d.asksEarlier {
+		return found{}, false
+	}
 	ctx, cancel := context.WithTimeout(ctx, d.resolver.timeout/earlierShare)
 	defer cancel()
 	founds := make([]found, len(names))
