@@ -78,7 +78,7 @@ func runTogether(ctx context.Context, n *sidecar, p *exec.Cmd, signals <-chan os
 	// DNS lists an instance for a while after its end. Calls need not wait for one that was asked to stop, but must not
 	// overlook one that has crashed. Most programs go on after the other stop signals, so the exit code decides there.
 	if ctx.Err() != nil || (len(otherStops) > 0 && failed == nil) {
-		n.Terminate()
+		n.EndInstance()
 	}
 	end()
 	if err := both.Wait(); err != nil {

@@ -64,20 +64,22 @@ type Node struct {
 
 	life      *life.Cycle
 	listenFor map[string]time.Duration // discovery.Source.ListenFor by name
-	keys      *keys.PreShared          // nil if the cluster uses certificates
-	mesh      *overlay.Overlay
-	saver     *buckets.Saver
-	relay     *relay
-	finder    *discovery.Manager
-	tracer    *tracing.Tracer
-	calls     *rpc.Service
-	apps      *local.Server
-	operators *local.Server
-	probes    *probes
-	plain     plainHTTP
-	recoverer *recoverer
-	doctor    *health.Doctor
-	page      *page.Page
+	// isListedLate means that a complete list has discovery.Source.ListsLate.
+	isListedLate bool
+	keys         *keys.PreShared // nil if the cluster uses certificates
+	mesh         *overlay.Overlay
+	saver        *buckets.Saver
+	relay        *relay
+	finder       *discovery.Manager
+	tracer       *tracing.Tracer
+	calls        *rpc.Service
+	apps         *local.Server
+	operators    *local.Server
+	probes       *probes
+	plain        plainHTTP
+	recoverer    *recoverer
+	doctor       *health.Doctor
+	page         *page.Page
 
 	membersPath string // empty if the node has no place for files
 	missedPath  string // see saveMissed
@@ -157,6 +159,7 @@ func (n *Node) wireDiscovery(o Options) ([]discovery.Source, error) {
 	}
 	for _, s := range sources {
 		n.listenFor[s.Name] = s.ListenFor
+		n.isListedLate = n.isListedLate || (s.ListsLate && !s.SelfOptional)
 	}
 	n.finder, err = discovery.New(sources, discoveryConfig(n.cfg.Discovery, n.mesh), n.log.Logger)
 	return sources, err
@@ -241,8 +244,14 @@ func (n *Node) Socket() string { return n.cfg.API.Socket }
 // Overlay returns the connections to other nodes, for their address, the member list and faults.
 func (n *Node) Overlay() *overlay.Overlay { return n.mesh }
 
-// Terminate announces to the other nodes that the whole instance stops, and not only its sidecar.
-func (n *Node) Terminate() { n.calls.Terminate() }
+// EndInstance reports that the whole instance has stopped on request, and not only its sidecar. The other nodes learn
+// that only if their list follows a platform with a delay. Any other list names the instances that should run, so calls
+// wait for a restart.
+func (n *Node) EndInstance() {
+	if n.isListedLate {
+		n.calls.Terminate()
+	}
+}
 
 // NameInUse reports whether the node has stopped because another node has its name.
 func (n *Node) NameInUse() bool { return n.nameInUse.Load() }
