@@ -2,6 +2,9 @@ package rpc
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -66,7 +69,12 @@ func (s *Service) AwaitCasts(ctx context.Context) {
 
 // expectsSuccessorLocked reports whether the applications may continue with the next sidecar, after this one has waited
 // for their leaders. If one still works, another node takes over, and its late writes must fail.
-func (s *Service) expectsSuccessorLocked() bool { return !s.terminating && !s.Entries.HasRoles() }
+func (s *Service) expectsSuccessorLocked() bool {
+	return s.allowsWaitingLocked() && !s.Entries.HasRoles()
+}
+
+// allowsWaitingLocked reports whether calls may wait for the next sidecar.
+func (s *Service) allowsWaitingLocked() bool { return !s.terminating && !s.stalled }
 
 // overlayRefusalLocked returns the error of a call or message that the overlay has refused.
 func (s *Service) overlayRefusalLocked(what, why string) *api.Error {
@@ -90,7 +98,63 @@ func (s *Service) followedRefusalLocked(o *order, app *App) *api.Error {
 // limitMarkLocked removes the mark from a failure if the application must not wait.
 func (a *App) limitMarkLocked(f *starlingv1.Failure) {
 	// The sidecar waits for the confirmations of subscriptions, whose code a library cannot always recognize.
-	if f.GetNotBegun() && (a.svc.terminating || len(a.confirms) > 0) {
+	if f.GetNotBegun() && (!a.svc.allowsWaitingLocked() || len(a.confirms) > 0) {
 		f.NotBegun = false
 	}
 }
+
+const (
+	// handlerPatience is how long calls wait for the next sidecar while this one waits for a handler or a subscription.
+	handlerPatience = 500 * time.Millisecond
+	// leaderPatience is the same for a leader, which often notices its end only between two steps of its work. The stop
+	// must still fit into the time in which other nodes wait for the next sidecar.
+	leaderPatience = 3 * handlerPatience
+)
+
+// WatchStop lets the calls fail that wait for the next sidecar, as soon as local work delays the stop. That work may be
+// waiting for one of them, through a lock, a pool of threads or a database, and also from another process. Call it
+// after Leave, and call end when the sidecar no longer waits.
+func (s *Service) WatchStop() (end func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var watching sync.WaitGroup
+	watching.Go(func() { s.watchStop(ctx) })
+	return func() {
+		cancel()
+		watching.Wait()
+	}
+}
+
+func (s *Service) watchStop(ctx context.Context) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for waited := handlerPatience; !s.stalled; waited += handlerPatience {
+		// Unlike requests, events still arrive. So only those count that are open for a whole turn.
+		earlier := s.openConfirmsLocked()
+		s.mu.Unlock()
+		select {
+		case <-time.After(handlerPatience):
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+		if ctx.Err() != nil {
+			return
+		}
+		waitsForLeader := waited >= leaderPatience && s.Entries.HasRoles()
+		s.stalled = waitsForLeader || s.openRequestsLocked() > 0 || slices.ContainsFunc(earlier, (*confirm).isOpen)
+	}
+	s.refusesFollowed = false // a needless recovery is better than a call that fails
+	for _, a := range slices.Clone(s.apps) {
+		stalled := &starlingv1.ServerFrame_Stalled{Stalled: &starlingv1.Stalled{}}
+		a.putLocked(item{frame: &starlingv1.ServerFrame{Frame: stalled}, size: frameSize})
+	}
+}
+
+// openConfirmsLocked returns the events for whose subscriptions a publisher waits.
+func (s *Service) openConfirmsLocked() (open []*confirm) {
+	for _, a := range s.apps {
+		open = slices.AppendSeq(open, maps.Values(a.confirms))
+	}
+	return open
+}
+
+func (c *confirm) isOpen() bool { return c.open > 0 }

@@ -53,6 +53,7 @@ type Service struct {
 	closed   bool
 	draining bool
 	leaving  bool // it drains because the sidecar stops
+	stalled  bool // see WatchStop
 	// terminating means that the instance was asked to stop. Other nodes see this one as draining, but it accepts calls.
 	terminating bool
 	// endsFollowed and refusesFollowed are set by EndFollowed.

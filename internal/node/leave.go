@@ -17,6 +17,8 @@ func (n *Node) leave(ctx context.Context, drain time.Duration) error {
 	n.recoverer.endCalls(ctx)
 	n.life.Leave()
 	n.calls.Leave()
+	endWatch := n.calls.WatchStop()
+	defer endWatch()
 	roles, cancel := context.WithTimeout(ctx, drain)
 	defer cancel()
 	if busy := n.calls.Entries.EndRoles(roles); len(busy) > 0 {

@@ -49,7 +49,8 @@ func (c *Client) outlast(ctx context.Context, err error, began time.Time, timeou
 	}
 	select {
 	case <-s.ctx.Done():
-		return !s.isFinal.Load() && c.leaving.Err() == nil
+		return s.repeats.Err() == nil && c.leaving.Err() == nil
+	case <-s.repeats.Done():
 	case <-c.leaving.Done():
 	case <-ctx.Done():
 	}
@@ -59,10 +60,16 @@ func (c *Client) outlast(ctx context.Context, err error, began time.Time, timeou
 // leave makes all that waits for the next sidecar fail, because the program is about to exit.
 func (c *Client) leave() {
 	c.beginLeaving()
-	b := &c.outbox
+	c.outbox.mu.Lock()
+	c.outbox.isLeaving = true
+	c.outbox.mu.Unlock()
+	c.outbox.release()
+}
+
+// release ends the wait of the messages for the next sidecar.
+func (b *outbox) release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.isLeaving = true
 	for _, l := range b.lanes {
 		l.held = false // the sidecar refuses them again
 		b.updateLocked(l)

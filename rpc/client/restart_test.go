@@ -118,7 +118,7 @@ func TestHandlersAndLeadersDoNotWaitForTheNextSidecar(t *testing.T) {
 		put := func(ctx context.Context) error { return app.Bucket("b").Put(ctx, "k", client.Text("v")) }
 		var ended atomic.Int32
 		last := func(ctx context.Context) {
-			<-time.After(time.Second) // the write of the test waits by then
+			<-time.After(400 * time.Millisecond) // the write of the test waits by then
 			wantRefusal(t, 100*time.Millisecond, func() error { return put(ctx) })
 			ended.Add(1)
 		}
@@ -141,6 +141,63 @@ func TestHandlersAndLeadersDoNotWaitForTheNextSidecar(t *testing.T) {
 			t.Errorf("%d of the handler and the leader have ended", ended.Load())
 		}
 	})
+}
+
+func TestAWriteUnderALockThatWorkNeedsDelaysTheStopOnlyBriefly(t *testing.T) {
+	// Each kind of work begins before the stop, and calls work.
+	type begin func(t *testing.T, c *nodetest.Cluster, app *nodetest.App, work func())
+	serve := func(app *nodetest.App, work func()) {
+		app.Serve("job", func(context.Context, *client.Request) (client.Payload, error) {
+			work()
+			return client.Payload{}, nil
+		})
+	}
+	for name, test := range map[string]struct {
+		within time.Duration
+		begin  begin
+	}{
+		"call": {time.Second, func(t *testing.T, c *nodetest.Cluster, app *nodetest.App, work func()) {
+			serve(app, work)
+			c.Go(func() {
+				_, err := app.Call(t.Context(), "node-1", "job", client.Payload{})
+				succeeds(t, err)
+			})
+		}},
+		"cast": {time.Second, func(t *testing.T, _ *nodetest.Cluster, app *nodetest.App, work func()) {
+			serve(app, work)
+			succeeds(t, app.Cast(t.Context(), "node-1", "job", client.Payload{}))
+		}},
+		"subscription": {time.Second, func(t *testing.T, c *nodetest.Cluster, app *nodetest.App, work func()) {
+			c.Go(func() {
+				for range app.Subscribe(t.Context(), "t") {
+					work()
+				}
+			})
+			c.Sleep(time.Second)
+			c.Go(func() {
+				_, err := app.Publish(t.Context(), "t", client.Payload{}, client.ConfirmHandler())
+				succeeds(t, err)
+			})
+		}},
+		"leader": {2 * time.Second, func(t *testing.T, c *nodetest.Cluster, app *nodetest.App, work func()) {
+			leadUntil(t, c, app, func(context.Context) { work() })
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			restarting(t, func(t *testing.T, c *nodetest.Cluster, app *nodetest.App) {
+				unlocked := make(chan struct{})
+				test.begin(t, c, c.Node(1).Connect(client.Options{}), func() { <-unlocked })
+				c.Sleep(100 * time.Millisecond)
+				c.Node(1).Terminate()
+				c.Sleep(100 * time.Millisecond)
+				wantRefusal(t, test.within, func() error {
+					defer close(unlocked)
+					return app.Bucket("b").Put(t.Context(), "k", client.Text("v"))
+				})
+				succeeds(t, c.Node(1).Wait())
+			})
+		})
+	}
 }
 
 func TestTheWriteOfALeaderThatHasLostItsContextNeverReachesTheNextSidecar(t *testing.T) {

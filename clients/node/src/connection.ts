@@ -225,6 +225,7 @@ export class Connection implements Line {
         socket.cork();
         try {
           session.receive(data);
+          if (session.isFinal) this.#outbox.release(false);
           this.#outbox.send();
         } catch (error) {
           close(error);

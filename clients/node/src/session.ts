@@ -324,6 +324,9 @@ export class Session {
       case 'waiting':
         this.waitingAt = performance.now();
         return;
+      case 'stalled':
+        this.isFinal = true;
+        return;
       case 'goodbye':
         this.isFinal = !frame.value.failure?.notBegun;
         throw toError(frame.value.failure);

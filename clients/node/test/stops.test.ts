@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
-import { App } from '../src/index.js';
+import { DEFAULT_TIMEOUT } from '../src/calls.js';
+import { App, type StarlingError } from '../src/index.js';
 import { Mesh } from '../src/testing/index.js';
 import { Occasion } from '../src/waiting.js';
 import { Agent, Log, onGap, PATIENCE, until } from './helpers.js';
@@ -185,47 +186,81 @@ test('a subscription with patience slows down its publisher and misses nothing',
   }
 });
 
-for (const early of [true, false]) {
-  test(`handlers and leaders do not wait for the next sidecar, with ${early ? 'an early' : 'a late'} bucket`, async () => {
-    await using agent = await Agent.start();
-    await using app = await agent.started();
-    if (early) app.bucket('b');
-    const [began, go] = [new Occasion(), new Occasion()];
-    const write = () =>
-      app
-        .bucket('b')
-        .add('k', 10)
-        .catch(error => error.code);
-    await app.handle('write', async () => {
-      began.happen();
-      await go.next;
-      return write();
-    });
-    const call = app.call('write', undefined, { node: 'node-1', ...UNHURRIED });
-    await began.next;
-    let stopped: Promise<void> | undefined;
-    let refusal: unknown;
-    const done = new AbortController();
-    const leading = app.lead(
-      'role',
-      async signal => {
-        stopped = agent.kill('SIGTERM');
-        await once(signal, 'abort');
-        refusal = await write();
-        done.abort();
-      },
-      { signal: done.signal },
-    );
-    await assert.rejects(leading, { name: 'AbortError' });
-    const other = app
+/** Restarts a sidecar while a handler, a leader and other code write. It returns the outcome of the last one. */
+async function writeDuringRestart(early: boolean): Promise<unknown> {
+  await using agent = await Agent.start();
+  await using app = await agent.started();
+  if (early) app.bucket('b');
+  const [began, go] = [new Occasion(), new Occasion()];
+  const write = () =>
+    app
       .bucket('b')
-      .add('k')
+      .add('k', 10)
       .catch(error => error.code);
-    go.happen();
-    assert.deepEqual([refusal, (await call).value], ['SHUTTING_DOWN', 'SHUTTING_DOWN']);
-    await stopped;
-    await agent.start();
-    // Without an early bucket, the library cannot tell the handler from the other code.
-    assert.equal(await other, early ? 1 : 'SHUTTING_DOWN');
+  await app.handle('write', async () => {
+    began.happen();
+    await go.next;
+    return write();
   });
+  const call = app.call('write', undefined, { node: 'node-1', ...UNHURRIED });
+  await began.next;
+  let stopped: Promise<void> | undefined;
+  let refusal: unknown;
+  const done = new AbortController();
+  const leading = app.lead(
+    'role',
+    async signal => {
+      stopped = agent.kill('SIGTERM');
+      await once(signal, 'abort');
+      refusal = await write();
+      done.abort();
+    },
+    { signal: done.signal },
+  );
+  await assert.rejects(leading, { name: 'AbortError' });
+  const other = app
+    .bucket('b')
+    .add('k')
+    .catch(error => error.code);
+  go.happen();
+  assert.deepEqual([refusal, (await call).value], ['SHUTTING_DOWN', 'SHUTTING_DOWN']);
+  await stopped;
+  await agent.start();
+  return await other;
 }
+
+test('handlers and leaders do not wait for the next sidecar', async () => {
+  // If they did, the other write would always fail. On a busy machine, the handler can delay the stop by itself.
+  for (let attempt = 1; (await writeDuringRestart(true)) !== 1; attempt++) assert.ok(attempt < 10);
+});
+
+test('with a late bucket, no write waits for the next sidecar while a handler runs', async () => {
+  assert.equal(await writeDuringRestart(false), 'SHUTTING_DOWN');
+});
+
+test('a write fails instead of blocking a handler that waits for it', async () => {
+  await using agent = await Agent.start();
+  await using app = await agent.started();
+  const bucket = app.bucket('b');
+  const [began, written] = [new Occasion(), new Occasion()];
+  await app.handle('locked', async () => {
+    began.happen();
+    await written.next;
+    return 'done';
+  });
+  const call = app.call('locked', undefined, { node: 'node-1', ...UNHURRIED });
+  await began.next;
+  const stopped = agent.kill('SIGTERM');
+  let refusal: StarlingError | undefined;
+  let sentAt = 0;
+  while (!refusal) {
+    sentAt = performance.now();
+    await bucket.put('k', 1).catch(error => {
+      refusal = error;
+    });
+  }
+  const timedOut = performance.now() - sentAt >= DEFAULT_TIMEOUT;
+  written.happen();
+  assert.deepEqual([refusal.code, timedOut, (await call).value], ['SHUTTING_DOWN', false, 'done']);
+  await stopped;
+});

@@ -16,6 +16,8 @@ from conftest import Run
 from support import PATIENCE, ignore, until
 
 from starlingmesh import App, Error, IncompleteError, aio
+from starlingmesh._engine import is_in_work
+from starlingmesh._exchange import Exchange
 from starlingmesh._following import Mirror
 
 Agent = Callable[..., "subprocess.Popen[bytes]"]
@@ -129,7 +131,10 @@ def test_a_mirror_that_is_not_required_does_not_wait_for_silent_peers(agent: Age
             assert flags.value("sale") == "on"
 
 
-def test_handlers_and_leaders_do_not_wait_for_the_next_sidecar(agent: Agent, directory: Path) -> None:
+def test_handlers_and_leaders_do_not_wait_for_the_next_sidecar(
+    agent: Agent, directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(Exchange, "_repeat")  # the error would be the same after a wait
     process = agent(shutdown_timeout=f"{PATIENCE}s")
     with App(socket=str(directory / "api.sock")) as app, ThreadPoolExecutor() as pool:
         bucket, began, go = app.bucket("b"), threading.Event(), threading.Event()
@@ -139,7 +144,6 @@ def test_handlers_and_leaders_do_not_wait_for_the_next_sidecar(agent: Agent, dir
             go.wait()
             with pytest.raises(Error) as raised:
                 bucket.add("k", 10)
-            assert len(app._engine.repeats) == 1  # the other write still waits
             return raised.value.code
 
         app.handle("write")(write)
@@ -148,13 +152,65 @@ def test_handlers_and_leaders_do_not_wait_for_the_next_sidecar(agent: Agent, dir
         with app.lead("role") as role:
             process.terminate()
             role.lost.wait()
-            other = pool.submit(bucket.add, "k")
-            until(lambda: app._engine.repeats)
             go.set()
             assert write() == call.result().value == "SHUTTING_DOWN"
-        process.wait(PATIENCE)
-        agent()
-        assert other.result() == 1
+
+
+def test_a_write_fails_instead_of_blocking_a_handler_that_needs_its_lock(
+    agent: Agent, directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("starlingmesh._state.TIMEOUT", 2 * PATIENCE)  # its end would give the same error
+    process = agent(shutdown_timeout=f"{PATIENCE}s")
+    with App(socket=str(directory / "api.sock")) as app, ThreadPoolExecutor() as pool:
+        lock, began = threading.Lock(), threading.Event()
+
+        @app.handle("locked")
+        def _(_: object) -> str:
+            began.set()
+            with lock:
+                return "done"
+
+        def write_forever() -> None:
+            while True:
+                app.bucket("b").put("k")
+
+        with lock:
+            call = pool.submit(app.call, "locked", node="a", timeout=PATIENCE)
+            began.wait()
+            process.terminate()
+            with pytest.raises(Error, match="SHUTTING_DOWN"):
+                write_forever()
+        assert call.result().value == "done"
+
+
+def test_a_task_that_outlives_its_handler_or_role_waits_for_the_next_sidecar(
+    agent: Agent, directory: Path, run: Run
+) -> None:
+    agent()
+
+    async def test() -> None:
+        ended, tasks = asyncio.Event(), []
+
+        async def outlive(begun: asyncio.Event) -> tuple[bool, bool]:
+            before = is_in_work()
+            begun.set()
+            await ended.wait()
+            return before, is_in_work()
+
+        async def spawn(_: object = None) -> None:
+            begun = asyncio.Event()
+            tasks.append(asyncio.create_task(outlive(begun)))
+            await begun.wait()
+
+        async with aio.App(socket=str(directory / "api.sock")) as app:
+            app.handle("spawn")(spawn)
+            async with app.lead("role"):
+                await spawn()
+            await app.call("spawn", node="a", timeout=PATIENCE)
+            ended.set()
+            assert await asyncio.gather(*tasks) == [(True, False)] * 2
+
+    run(test())
 
 
 def test_the_tasks_of_a_leader_do_not_wait_for_the_next_sidecar(agent: Agent, directory: Path, run: Run) -> None:

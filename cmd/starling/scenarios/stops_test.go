@@ -137,17 +137,30 @@ func TestNothingWaitsForTheNextSidecarOfAnInstanceThatTerminates(t *testing.T) {
 func TestACallWithARecoveryWaitsForTheNextSidecarOfItsCaller(t *testing.T) {
 	withCaches(t, func(t *testing.T, c *caches) {
 		var j jobs
-		app := j.startWorker(c.Node(1), 2*time.Second)
-		c.castJobs(1) // the sidecar waits for it, and refuses the call meanwhile
+		app := j.startWorker(c.Node(1), 700*time.Millisecond)
+		c.castJobs(1) // the sidecar waits briefly for it, and refuses the call meanwhile
 		ended := make(chan error, 1)
 		c.Go(func() {
-			<-time.After(time.Second)
+			<-time.After(400 * time.Millisecond)
 			_, err := app.Multicall(t.Context(), "purge", client.Payload{})
 			ended <- err
 		})
 		c.Node(1).Stop()
 		c.Node(1).Start()
 		check(t, <-ended)
+	})
+}
+
+func TestACallWithARecoveryRunsWhileAHandlerDelaysTheStopOfItsCaller(t *testing.T) {
+	withCaches(t, func(t *testing.T, c *caches) {
+		var j jobs
+		app := j.startWorker(c.Node(1), 2*time.Second)
+		c.castJobs(1)
+		c.Node(1).Terminate()
+		c.Sleep(time.Second)
+		_, err := app.Multicall(t.Context(), "purge", client.Payload{})
+		check(t, err)
+		check(t, c.Node(1).Wait())
 	})
 }
 

@@ -218,6 +218,8 @@ func (m *ServerFrame) Encode(e *codec.Encoder) {
 		e.Message(10, v.Update)
 	case *ServerFrame_Waiting:
 		e.Message(11, v.Waiting)
+	case *ServerFrame_Stalled:
+		e.Message(12, v.Stalled)
 	}
 }
 
@@ -357,6 +359,18 @@ func (m *ServerFrame) Decode(d *codec.Decoder) {
 				m.Frame = v
 			}
 			d.Message(v.Waiting)
+		case 12<<3 | 2:
+			v, ok := m.Frame.(*ServerFrame_Stalled)
+			if !ok {
+				both := &struct {
+					v ServerFrame_Stalled
+					m Stalled
+				}{}
+				v = &both.v
+				v.Stalled = &both.m
+				m.Frame = v
+			}
+			d.Message(v.Stalled)
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -1569,6 +1583,24 @@ func (m *Waiting) Encode(e *codec.Encoder) {
 
 // Decode implements codec.Message.
 func (m *Waiting) Decode(d *codec.Decoder) {
+	for d.Next() {
+		switch d.Tag {
+		default:
+			m.unknownFields = d.Unknown(m.unknownFields)
+		}
+	}
+}
+
+// Encode implements codec.Message.
+func (m *Stalled) Encode(e *codec.Encoder) {
+	if m == nil {
+		return
+	}
+	e.Unknown(m.unknownFields)
+}
+
+// Decode implements codec.Message.
+func (m *Stalled) Decode(d *codec.Decoder) {
 	for d.Next() {
 		switch d.Tag {
 		default:

@@ -303,6 +303,7 @@ type ServerFrame struct {
 	//	*ServerFrame_Goodbye
 	//	*ServerFrame_Update
 	//	*ServerFrame_Waiting
+	//	*ServerFrame_Stalled
 	Frame         isServerFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -444,6 +445,15 @@ func (x *ServerFrame) GetWaiting() *Waiting {
 	return nil
 }
 
+func (x *ServerFrame) GetStalled() *Stalled {
+	if x != nil {
+		if x, ok := x.Frame.(*ServerFrame_Stalled); ok {
+			return x.Stalled
+		}
+	}
+	return nil
+}
+
 type isServerFrame_Frame interface {
 	isServerFrame_Frame()
 }
@@ -504,6 +514,11 @@ type ServerFrame_Waiting struct {
 	Waiting *Waiting `protobuf:"bytes,11,opt,name=waiting,proto3,oneof"`
 }
 
+type ServerFrame_Stalled struct {
+	// The calls that were refused with Failure.not_begun must fail now.
+	Stalled *Stalled `protobuf:"bytes,12,opt,name=stalled,proto3,oneof"`
+}
+
 func (*ServerFrame_Welcome) isServerFrame_Frame() {}
 
 func (*ServerFrame_Registered) isServerFrame_Frame() {}
@@ -525,6 +540,8 @@ func (*ServerFrame_Goodbye) isServerFrame_Frame() {}
 func (*ServerFrame_Update) isServerFrame_Frame() {}
 
 func (*ServerFrame_Waiting) isServerFrame_Frame() {}
+
+func (*ServerFrame_Stalled) isServerFrame_Frame() {}
 
 // Waiting is sent every second while casts or abcasts of the session wait in the sidecar. It shows that
 // the sidecar works, although it has not accepted them.
@@ -564,6 +581,45 @@ func (*Waiting) Descriptor() ([]byte, []int) {
 	return file_starling_v1_session_proto_rawDescGZIP(), []int{4}
 }
 
+// Stalled is sent once if a sidecar that stops has waited long for a handler, a subscription or a leader.
+// That code may be waiting for a call that waits for the next sidecar, for example through a lock. No
+// later failure has `not_begun`. Sidecars of 0.5.0 and earlier do not send it.
+type Stalled struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Stalled) Reset() {
+	*x = Stalled{}
+	mi := &file_starling_v1_session_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stalled) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stalled) ProtoMessage() {}
+
+func (x *Stalled) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_session_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stalled.ProtoReflect.Descriptor instead.
+func (*Stalled) Descriptor() ([]byte, []int) {
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{5}
+}
+
 // Hello opens a session.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -598,7 +654,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_starling_v1_session_proto_msgTypes[5]
+	mi := &file_starling_v1_session_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +666,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[5]
+	mi := &file_starling_v1_session_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +679,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{5}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Hello) GetApplication() string {
@@ -707,7 +763,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_starling_v1_session_proto_msgTypes[6]
+	mi := &file_starling_v1_session_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -719,7 +775,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[6]
+	mi := &file_starling_v1_session_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -732,7 +788,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{6}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Welcome) GetNodeId() string {
@@ -823,7 +879,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_starling_v1_session_proto_msgTypes[7]
+	mi := &file_starling_v1_session_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +891,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[7]
+	mi := &file_starling_v1_session_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +904,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{7}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Register) GetId() uint32 {
@@ -925,7 +981,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_starling_v1_session_proto_msgTypes[8]
+	mi := &file_starling_v1_session_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +993,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[8]
+	mi := &file_starling_v1_session_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1006,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{8}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Subscribe) GetId() uint32 {
@@ -1015,7 +1071,7 @@ type RefusedTopic struct {
 
 func (x *RefusedTopic) Reset() {
 	*x = RefusedTopic{}
-	mi := &file_starling_v1_session_proto_msgTypes[9]
+	mi := &file_starling_v1_session_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1083,7 @@ func (x *RefusedTopic) String() string {
 func (*RefusedTopic) ProtoMessage() {}
 
 func (x *RefusedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[9]
+	mi := &file_starling_v1_session_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1096,7 @@ func (x *RefusedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTopic.ProtoReflect.Descriptor instead.
 func (*RefusedTopic) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{9}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RefusedTopic) GetTopic() string {
@@ -1073,7 +1129,7 @@ type Registered struct {
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_starling_v1_session_proto_msgTypes[10]
+	mi := &file_starling_v1_session_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1141,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[10]
+	mi := &file_starling_v1_session_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1154,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{10}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Registered) GetId() uint32 {
@@ -1163,7 +1219,7 @@ type StartCall struct {
 
 func (x *StartCall) Reset() {
 	*x = StartCall{}
-	mi := &file_starling_v1_session_proto_msgTypes[11]
+	mi := &file_starling_v1_session_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1231,7 @@ func (x *StartCall) String() string {
 func (*StartCall) ProtoMessage() {}
 
 func (x *StartCall) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[11]
+	mi := &file_starling_v1_session_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1244,7 @@ func (x *StartCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartCall.ProtoReflect.Descriptor instead.
 func (*StartCall) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{11}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StartCall) GetId() uint32 {
@@ -1527,7 +1583,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_starling_v1_session_proto_msgTypes[12]
+	mi := &file_starling_v1_session_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1595,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[12]
+	mi := &file_starling_v1_session_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1608,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{12}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Cancel) GetId() uint32 {
@@ -1582,7 +1638,7 @@ type CallVerdict struct {
 
 func (x *CallVerdict) Reset() {
 	*x = CallVerdict{}
-	mi := &file_starling_v1_session_proto_msgTypes[13]
+	mi := &file_starling_v1_session_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1650,7 @@ func (x *CallVerdict) String() string {
 func (*CallVerdict) ProtoMessage() {}
 
 func (x *CallVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[13]
+	mi := &file_starling_v1_session_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1663,7 @@ func (x *CallVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallVerdict.ProtoReflect.Descriptor instead.
 func (*CallVerdict) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{13}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CallVerdict) GetId() uint32 {
@@ -1637,7 +1693,7 @@ type MembersUpdate struct {
 
 func (x *MembersUpdate) Reset() {
 	*x = MembersUpdate{}
-	mi := &file_starling_v1_session_proto_msgTypes[14]
+	mi := &file_starling_v1_session_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1705,7 @@ func (x *MembersUpdate) String() string {
 func (*MembersUpdate) ProtoMessage() {}
 
 func (x *MembersUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[14]
+	mi := &file_starling_v1_session_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1718,7 @@ func (x *MembersUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersUpdate.ProtoReflect.Descriptor instead.
 func (*MembersUpdate) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MembersUpdate) GetId() uint32 {
@@ -1695,7 +1751,7 @@ type CallUpdate struct {
 
 func (x *CallUpdate) Reset() {
 	*x = CallUpdate{}
-	mi := &file_starling_v1_session_proto_msgTypes[15]
+	mi := &file_starling_v1_session_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1707,7 +1763,7 @@ func (x *CallUpdate) String() string {
 func (*CallUpdate) ProtoMessage() {}
 
 func (x *CallUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[15]
+	mi := &file_starling_v1_session_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1720,7 +1776,7 @@ func (x *CallUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallUpdate.ProtoReflect.Descriptor instead.
 func (*CallUpdate) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CallUpdate) GetId() uint32 {
@@ -1804,7 +1860,7 @@ type CallDone struct {
 
 func (x *CallDone) Reset() {
 	*x = CallDone{}
-	mi := &file_starling_v1_session_proto_msgTypes[16]
+	mi := &file_starling_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1872,7 @@ func (x *CallDone) String() string {
 func (*CallDone) ProtoMessage() {}
 
 func (x *CallDone) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[16]
+	mi := &file_starling_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +1885,7 @@ func (x *CallDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallDone.ProtoReflect.Descriptor instead.
 func (*CallDone) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CallDone) GetId() uint32 {
@@ -2125,7 +2181,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_starling_v1_session_proto_msgTypes[17]
+	mi := &file_starling_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2193,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[17]
+	mi := &file_starling_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2206,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Failure) GetCode() int32 {
@@ -2197,7 +2253,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_starling_v1_session_proto_msgTypes[18]
+	mi := &file_starling_v1_session_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2265,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[18]
+	mi := &file_starling_v1_session_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2278,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Credit) GetEventBytes() uint32 {
@@ -2253,7 +2309,7 @@ type TopicCredit struct {
 
 func (x *TopicCredit) Reset() {
 	*x = TopicCredit{}
-	mi := &file_starling_v1_session_proto_msgTypes[19]
+	mi := &file_starling_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2265,7 +2321,7 @@ func (x *TopicCredit) String() string {
 func (*TopicCredit) ProtoMessage() {}
 
 func (x *TopicCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[19]
+	mi := &file_starling_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2278,7 +2334,7 @@ func (x *TopicCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicCredit.ProtoReflect.Descriptor instead.
 func (*TopicCredit) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{19}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TopicCredit) GetTopic() string {
@@ -2307,7 +2363,7 @@ type Goodbye struct {
 
 func (x *Goodbye) Reset() {
 	*x = Goodbye{}
-	mi := &file_starling_v1_session_proto_msgTypes[20]
+	mi := &file_starling_v1_session_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2375,7 @@ func (x *Goodbye) String() string {
 func (*Goodbye) ProtoMessage() {}
 
 func (x *Goodbye) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_session_proto_msgTypes[20]
+	mi := &file_starling_v1_session_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2388,7 @@ func (x *Goodbye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Goodbye.ProtoReflect.Descriptor instead.
 func (*Goodbye) Descriptor() ([]byte, []int) {
-	return file_starling_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_starling_v1_session_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Goodbye) GetFailure() *Failure {
@@ -2359,7 +2415,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\x05reply\x18\x05 \x01(\v2\x12.starling.v1.ReplyH\x00R\x05reply\x12-\n" +
 	"\x06credit\x18\x06 \x01(\v2\x13.starling.v1.CreditH\x00R\x06credit\x126\n" +
 	"\tsubscribe\x18\a \x01(\v2\x16.starling.v1.SubscribeH\x00R\tsubscribeB\a\n" +
-	"\x05frame\"\xc2\x04\n" +
+	"\x05frame\"\xf4\x04\n" +
 	"\vServerFrame\x120\n" +
 	"\awelcome\x18\x01 \x01(\v2\x14.starling.v1.WelcomeH\x00R\awelcome\x129\n" +
 	"\n" +
@@ -2374,9 +2430,11 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\agoodbye\x18\t \x01(\v2\x14.starling.v1.GoodbyeH\x00R\agoodbye\x121\n" +
 	"\x06update\x18\n" +
 	" \x01(\v2\x17.starling.v1.CallUpdateH\x00R\x06update\x120\n" +
-	"\awaiting\x18\v \x01(\v2\x14.starling.v1.WaitingH\x00R\awaitingB\a\n" +
+	"\awaiting\x18\v \x01(\v2\x14.starling.v1.WaitingH\x00R\awaiting\x120\n" +
+	"\astalled\x18\f \x01(\v2\x14.starling.v1.StalledH\x00R\astalledB\a\n" +
 	"\x05frame\"\t\n" +
-	"\aWaiting\"\xe2\x01\n" +
+	"\aWaiting\"\t\n" +
+	"\aStalled\"\xe2\x01\n" +
 	"\x05Hello\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\rR\brequests\x12\x1f\n" +
@@ -2521,140 +2579,142 @@ func file_starling_v1_session_proto_rawDescGZIP() []byte {
 	return file_starling_v1_session_proto_rawDescData
 }
 
-var file_starling_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_starling_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_starling_v1_session_proto_goTypes = []any{
 	(*SessionRequest)(nil),        // 0: starling.v1.SessionRequest
 	(*SessionResponse)(nil),       // 1: starling.v1.SessionResponse
 	(*ClientFrame)(nil),           // 2: starling.v1.ClientFrame
 	(*ServerFrame)(nil),           // 3: starling.v1.ServerFrame
 	(*Waiting)(nil),               // 4: starling.v1.Waiting
-	(*Hello)(nil),                 // 5: starling.v1.Hello
-	(*Welcome)(nil),               // 6: starling.v1.Welcome
-	(*Register)(nil),              // 7: starling.v1.Register
-	(*Subscribe)(nil),             // 8: starling.v1.Subscribe
-	(*RefusedTopic)(nil),          // 9: starling.v1.RefusedTopic
-	(*Registered)(nil),            // 10: starling.v1.Registered
-	(*StartCall)(nil),             // 11: starling.v1.StartCall
-	(*Cancel)(nil),                // 12: starling.v1.Cancel
-	(*CallVerdict)(nil),           // 13: starling.v1.CallVerdict
-	(*MembersUpdate)(nil),         // 14: starling.v1.MembersUpdate
-	(*CallUpdate)(nil),            // 15: starling.v1.CallUpdate
-	(*CallDone)(nil),              // 16: starling.v1.CallDone
-	(*Failure)(nil),               // 17: starling.v1.Failure
-	(*Credit)(nil),                // 18: starling.v1.Credit
-	(*TopicCredit)(nil),           // 19: starling.v1.TopicCredit
-	(*Goodbye)(nil),               // 20: starling.v1.Goodbye
-	nil,                           // 21: starling.v1.Register.TagsEntry
-	(*Reply)(nil),                 // 22: starling.v1.Reply
-	(*Request)(nil),               // 23: starling.v1.Request
-	(*Event)(nil),                 // 24: starling.v1.Event
-	(*MulticallRequest)(nil),      // 25: starling.v1.MulticallRequest
-	(*CallRequest)(nil),           // 26: starling.v1.CallRequest
-	(*CastRequest)(nil),           // 27: starling.v1.CastRequest
-	(*AbcastRequest)(nil),         // 28: starling.v1.AbcastRequest
-	(*ListMembersRequest)(nil),    // 29: starling.v1.ListMembersRequest
-	(*WatchMembersRequest)(nil),   // 30: starling.v1.WatchMembersRequest
-	(*GetOwnerRequest)(nil),       // 31: starling.v1.GetOwnerRequest
-	(*AwaitPeersRequest)(nil),     // 32: starling.v1.AwaitPeersRequest
-	(*GetStatusRequest)(nil),      // 33: starling.v1.GetStatusRequest
-	(*ListEntriesRequest)(nil),    // 34: starling.v1.ListEntriesRequest
-	(*WatchEntriesRequest)(nil),   // 35: starling.v1.WatchEntriesRequest
-	(*HoldEntryRequest)(nil),      // 36: starling.v1.HoldEntryRequest
-	(*DeleteEntryRequest)(nil),    // 37: starling.v1.DeleteEntryRequest
-	(*LeadRequest)(nil),           // 38: starling.v1.LeadRequest
-	(*PutEntryRequest)(nil),       // 39: starling.v1.PutEntryRequest
-	(*AddToEntryRequest)(nil),     // 40: starling.v1.AddToEntryRequest
-	(*ListConflictsRequest)(nil),  // 41: starling.v1.ListConflictsRequest
-	(*NodeVerdict)(nil),           // 42: starling.v1.NodeVerdict
-	(*WatchMembersResponse)(nil),  // 43: starling.v1.WatchMembersResponse
-	(*WatchEntriesResponse)(nil),  // 44: starling.v1.WatchEntriesResponse
-	(*LeadResponse)(nil),          // 45: starling.v1.LeadResponse
-	(*MulticallResponse)(nil),     // 46: starling.v1.MulticallResponse
-	(*MulticallEnd)(nil),          // 47: starling.v1.MulticallEnd
-	(*CallResponse)(nil),          // 48: starling.v1.CallResponse
-	(*CastResponse)(nil),          // 49: starling.v1.CastResponse
-	(*AbcastResponse)(nil),        // 50: starling.v1.AbcastResponse
-	(*ListMembersResponse)(nil),   // 51: starling.v1.ListMembersResponse
-	(*GetOwnerResponse)(nil),      // 52: starling.v1.GetOwnerResponse
-	(*AwaitPeersResponse)(nil),    // 53: starling.v1.AwaitPeersResponse
-	(*GetStatusResponse)(nil),     // 54: starling.v1.GetStatusResponse
-	(*ListEntriesResponse)(nil),   // 55: starling.v1.ListEntriesResponse
-	(*HoldEntryResponse)(nil),     // 56: starling.v1.HoldEntryResponse
-	(*DeleteEntryResponse)(nil),   // 57: starling.v1.DeleteEntryResponse
-	(*PutEntryResponse)(nil),      // 58: starling.v1.PutEntryResponse
-	(*AddToEntryResponse)(nil),    // 59: starling.v1.AddToEntryResponse
-	(*ListConflictsResponse)(nil), // 60: starling.v1.ListConflictsResponse
+	(*Stalled)(nil),               // 5: starling.v1.Stalled
+	(*Hello)(nil),                 // 6: starling.v1.Hello
+	(*Welcome)(nil),               // 7: starling.v1.Welcome
+	(*Register)(nil),              // 8: starling.v1.Register
+	(*Subscribe)(nil),             // 9: starling.v1.Subscribe
+	(*RefusedTopic)(nil),          // 10: starling.v1.RefusedTopic
+	(*Registered)(nil),            // 11: starling.v1.Registered
+	(*StartCall)(nil),             // 12: starling.v1.StartCall
+	(*Cancel)(nil),                // 13: starling.v1.Cancel
+	(*CallVerdict)(nil),           // 14: starling.v1.CallVerdict
+	(*MembersUpdate)(nil),         // 15: starling.v1.MembersUpdate
+	(*CallUpdate)(nil),            // 16: starling.v1.CallUpdate
+	(*CallDone)(nil),              // 17: starling.v1.CallDone
+	(*Failure)(nil),               // 18: starling.v1.Failure
+	(*Credit)(nil),                // 19: starling.v1.Credit
+	(*TopicCredit)(nil),           // 20: starling.v1.TopicCredit
+	(*Goodbye)(nil),               // 21: starling.v1.Goodbye
+	nil,                           // 22: starling.v1.Register.TagsEntry
+	(*Reply)(nil),                 // 23: starling.v1.Reply
+	(*Request)(nil),               // 24: starling.v1.Request
+	(*Event)(nil),                 // 25: starling.v1.Event
+	(*MulticallRequest)(nil),      // 26: starling.v1.MulticallRequest
+	(*CallRequest)(nil),           // 27: starling.v1.CallRequest
+	(*CastRequest)(nil),           // 28: starling.v1.CastRequest
+	(*AbcastRequest)(nil),         // 29: starling.v1.AbcastRequest
+	(*ListMembersRequest)(nil),    // 30: starling.v1.ListMembersRequest
+	(*WatchMembersRequest)(nil),   // 31: starling.v1.WatchMembersRequest
+	(*GetOwnerRequest)(nil),       // 32: starling.v1.GetOwnerRequest
+	(*AwaitPeersRequest)(nil),     // 33: starling.v1.AwaitPeersRequest
+	(*GetStatusRequest)(nil),      // 34: starling.v1.GetStatusRequest
+	(*ListEntriesRequest)(nil),    // 35: starling.v1.ListEntriesRequest
+	(*WatchEntriesRequest)(nil),   // 36: starling.v1.WatchEntriesRequest
+	(*HoldEntryRequest)(nil),      // 37: starling.v1.HoldEntryRequest
+	(*DeleteEntryRequest)(nil),    // 38: starling.v1.DeleteEntryRequest
+	(*LeadRequest)(nil),           // 39: starling.v1.LeadRequest
+	(*PutEntryRequest)(nil),       // 40: starling.v1.PutEntryRequest
+	(*AddToEntryRequest)(nil),     // 41: starling.v1.AddToEntryRequest
+	(*ListConflictsRequest)(nil),  // 42: starling.v1.ListConflictsRequest
+	(*NodeVerdict)(nil),           // 43: starling.v1.NodeVerdict
+	(*WatchMembersResponse)(nil),  // 44: starling.v1.WatchMembersResponse
+	(*WatchEntriesResponse)(nil),  // 45: starling.v1.WatchEntriesResponse
+	(*LeadResponse)(nil),          // 46: starling.v1.LeadResponse
+	(*MulticallResponse)(nil),     // 47: starling.v1.MulticallResponse
+	(*MulticallEnd)(nil),          // 48: starling.v1.MulticallEnd
+	(*CallResponse)(nil),          // 49: starling.v1.CallResponse
+	(*CastResponse)(nil),          // 50: starling.v1.CastResponse
+	(*AbcastResponse)(nil),        // 51: starling.v1.AbcastResponse
+	(*ListMembersResponse)(nil),   // 52: starling.v1.ListMembersResponse
+	(*GetOwnerResponse)(nil),      // 53: starling.v1.GetOwnerResponse
+	(*AwaitPeersResponse)(nil),    // 54: starling.v1.AwaitPeersResponse
+	(*GetStatusResponse)(nil),     // 55: starling.v1.GetStatusResponse
+	(*ListEntriesResponse)(nil),   // 56: starling.v1.ListEntriesResponse
+	(*HoldEntryResponse)(nil),     // 57: starling.v1.HoldEntryResponse
+	(*DeleteEntryResponse)(nil),   // 58: starling.v1.DeleteEntryResponse
+	(*PutEntryResponse)(nil),      // 59: starling.v1.PutEntryResponse
+	(*AddToEntryResponse)(nil),    // 60: starling.v1.AddToEntryResponse
+	(*ListConflictsResponse)(nil), // 61: starling.v1.ListConflictsResponse
 }
 var file_starling_v1_session_proto_depIdxs = []int32{
 	2,  // 0: starling.v1.SessionRequest.frames:type_name -> starling.v1.ClientFrame
 	3,  // 1: starling.v1.SessionResponse.frames:type_name -> starling.v1.ServerFrame
-	5,  // 2: starling.v1.ClientFrame.hello:type_name -> starling.v1.Hello
-	7,  // 3: starling.v1.ClientFrame.register:type_name -> starling.v1.Register
-	11, // 4: starling.v1.ClientFrame.start:type_name -> starling.v1.StartCall
-	12, // 5: starling.v1.ClientFrame.cancel:type_name -> starling.v1.Cancel
-	22, // 6: starling.v1.ClientFrame.reply:type_name -> starling.v1.Reply
-	18, // 7: starling.v1.ClientFrame.credit:type_name -> starling.v1.Credit
-	8,  // 8: starling.v1.ClientFrame.subscribe:type_name -> starling.v1.Subscribe
-	6,  // 9: starling.v1.ServerFrame.welcome:type_name -> starling.v1.Welcome
-	10, // 10: starling.v1.ServerFrame.registered:type_name -> starling.v1.Registered
-	13, // 11: starling.v1.ServerFrame.verdict:type_name -> starling.v1.CallVerdict
-	16, // 12: starling.v1.ServerFrame.done:type_name -> starling.v1.CallDone
-	23, // 13: starling.v1.ServerFrame.request:type_name -> starling.v1.Request
-	12, // 14: starling.v1.ServerFrame.cancel:type_name -> starling.v1.Cancel
-	24, // 15: starling.v1.ServerFrame.event:type_name -> starling.v1.Event
-	14, // 16: starling.v1.ServerFrame.members:type_name -> starling.v1.MembersUpdate
-	20, // 17: starling.v1.ServerFrame.goodbye:type_name -> starling.v1.Goodbye
-	15, // 18: starling.v1.ServerFrame.update:type_name -> starling.v1.CallUpdate
+	6,  // 2: starling.v1.ClientFrame.hello:type_name -> starling.v1.Hello
+	8,  // 3: starling.v1.ClientFrame.register:type_name -> starling.v1.Register
+	12, // 4: starling.v1.ClientFrame.start:type_name -> starling.v1.StartCall
+	13, // 5: starling.v1.ClientFrame.cancel:type_name -> starling.v1.Cancel
+	23, // 6: starling.v1.ClientFrame.reply:type_name -> starling.v1.Reply
+	19, // 7: starling.v1.ClientFrame.credit:type_name -> starling.v1.Credit
+	9,  // 8: starling.v1.ClientFrame.subscribe:type_name -> starling.v1.Subscribe
+	7,  // 9: starling.v1.ServerFrame.welcome:type_name -> starling.v1.Welcome
+	11, // 10: starling.v1.ServerFrame.registered:type_name -> starling.v1.Registered
+	14, // 11: starling.v1.ServerFrame.verdict:type_name -> starling.v1.CallVerdict
+	17, // 12: starling.v1.ServerFrame.done:type_name -> starling.v1.CallDone
+	24, // 13: starling.v1.ServerFrame.request:type_name -> starling.v1.Request
+	13, // 14: starling.v1.ServerFrame.cancel:type_name -> starling.v1.Cancel
+	25, // 15: starling.v1.ServerFrame.event:type_name -> starling.v1.Event
+	15, // 16: starling.v1.ServerFrame.members:type_name -> starling.v1.MembersUpdate
+	21, // 17: starling.v1.ServerFrame.goodbye:type_name -> starling.v1.Goodbye
+	16, // 18: starling.v1.ServerFrame.update:type_name -> starling.v1.CallUpdate
 	4,  // 19: starling.v1.ServerFrame.waiting:type_name -> starling.v1.Waiting
-	21, // 20: starling.v1.Register.tags:type_name -> starling.v1.Register.TagsEntry
-	17, // 21: starling.v1.RefusedTopic.failure:type_name -> starling.v1.Failure
-	17, // 22: starling.v1.Registered.failure:type_name -> starling.v1.Failure
-	9,  // 23: starling.v1.Registered.refused:type_name -> starling.v1.RefusedTopic
-	25, // 24: starling.v1.StartCall.multicall:type_name -> starling.v1.MulticallRequest
-	25, // 25: starling.v1.StartCall.multicall_stream:type_name -> starling.v1.MulticallRequest
-	26, // 26: starling.v1.StartCall.call:type_name -> starling.v1.CallRequest
-	27, // 27: starling.v1.StartCall.cast:type_name -> starling.v1.CastRequest
-	28, // 28: starling.v1.StartCall.abcast:type_name -> starling.v1.AbcastRequest
-	29, // 29: starling.v1.StartCall.list_members:type_name -> starling.v1.ListMembersRequest
-	30, // 30: starling.v1.StartCall.watch_members:type_name -> starling.v1.WatchMembersRequest
-	31, // 31: starling.v1.StartCall.get_owner:type_name -> starling.v1.GetOwnerRequest
-	32, // 32: starling.v1.StartCall.await_peers:type_name -> starling.v1.AwaitPeersRequest
-	33, // 33: starling.v1.StartCall.get_status:type_name -> starling.v1.GetStatusRequest
-	34, // 34: starling.v1.StartCall.list_entries:type_name -> starling.v1.ListEntriesRequest
-	35, // 35: starling.v1.StartCall.watch_entries:type_name -> starling.v1.WatchEntriesRequest
-	36, // 36: starling.v1.StartCall.hold_entry:type_name -> starling.v1.HoldEntryRequest
-	37, // 37: starling.v1.StartCall.delete_entry:type_name -> starling.v1.DeleteEntryRequest
-	38, // 38: starling.v1.StartCall.lead:type_name -> starling.v1.LeadRequest
-	39, // 39: starling.v1.StartCall.put_entry:type_name -> starling.v1.PutEntryRequest
-	40, // 40: starling.v1.StartCall.add_to_entry:type_name -> starling.v1.AddToEntryRequest
-	41, // 41: starling.v1.StartCall.list_conflicts:type_name -> starling.v1.ListConflictsRequest
-	42, // 42: starling.v1.CallVerdict.verdict:type_name -> starling.v1.NodeVerdict
-	43, // 43: starling.v1.MembersUpdate.update:type_name -> starling.v1.WatchMembersResponse
-	44, // 44: starling.v1.CallUpdate.entries:type_name -> starling.v1.WatchEntriesResponse
-	45, // 45: starling.v1.CallUpdate.lead:type_name -> starling.v1.LeadResponse
-	46, // 46: starling.v1.CallDone.multicall:type_name -> starling.v1.MulticallResponse
-	47, // 47: starling.v1.CallDone.multicall_stream:type_name -> starling.v1.MulticallEnd
-	48, // 48: starling.v1.CallDone.call:type_name -> starling.v1.CallResponse
-	49, // 49: starling.v1.CallDone.cast:type_name -> starling.v1.CastResponse
-	50, // 50: starling.v1.CallDone.abcast:type_name -> starling.v1.AbcastResponse
-	51, // 51: starling.v1.CallDone.list_members:type_name -> starling.v1.ListMembersResponse
-	52, // 52: starling.v1.CallDone.get_owner:type_name -> starling.v1.GetOwnerResponse
-	53, // 53: starling.v1.CallDone.await_peers:type_name -> starling.v1.AwaitPeersResponse
-	54, // 54: starling.v1.CallDone.get_status:type_name -> starling.v1.GetStatusResponse
-	55, // 55: starling.v1.CallDone.list_entries:type_name -> starling.v1.ListEntriesResponse
-	56, // 56: starling.v1.CallDone.hold_entry:type_name -> starling.v1.HoldEntryResponse
-	57, // 57: starling.v1.CallDone.delete_entry:type_name -> starling.v1.DeleteEntryResponse
-	17, // 58: starling.v1.CallDone.failure:type_name -> starling.v1.Failure
-	58, // 59: starling.v1.CallDone.put_entry:type_name -> starling.v1.PutEntryResponse
-	59, // 60: starling.v1.CallDone.add_to_entry:type_name -> starling.v1.AddToEntryResponse
-	60, // 61: starling.v1.CallDone.list_conflicts:type_name -> starling.v1.ListConflictsResponse
-	19, // 62: starling.v1.Credit.topics:type_name -> starling.v1.TopicCredit
-	17, // 63: starling.v1.Goodbye.failure:type_name -> starling.v1.Failure
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	5,  // 20: starling.v1.ServerFrame.stalled:type_name -> starling.v1.Stalled
+	22, // 21: starling.v1.Register.tags:type_name -> starling.v1.Register.TagsEntry
+	18, // 22: starling.v1.RefusedTopic.failure:type_name -> starling.v1.Failure
+	18, // 23: starling.v1.Registered.failure:type_name -> starling.v1.Failure
+	10, // 24: starling.v1.Registered.refused:type_name -> starling.v1.RefusedTopic
+	26, // 25: starling.v1.StartCall.multicall:type_name -> starling.v1.MulticallRequest
+	26, // 26: starling.v1.StartCall.multicall_stream:type_name -> starling.v1.MulticallRequest
+	27, // 27: starling.v1.StartCall.call:type_name -> starling.v1.CallRequest
+	28, // 28: starling.v1.StartCall.cast:type_name -> starling.v1.CastRequest
+	29, // 29: starling.v1.StartCall.abcast:type_name -> starling.v1.AbcastRequest
+	30, // 30: starling.v1.StartCall.list_members:type_name -> starling.v1.ListMembersRequest
+	31, // 31: starling.v1.StartCall.watch_members:type_name -> starling.v1.WatchMembersRequest
+	32, // 32: starling.v1.StartCall.get_owner:type_name -> starling.v1.GetOwnerRequest
+	33, // 33: starling.v1.StartCall.await_peers:type_name -> starling.v1.AwaitPeersRequest
+	34, // 34: starling.v1.StartCall.get_status:type_name -> starling.v1.GetStatusRequest
+	35, // 35: starling.v1.StartCall.list_entries:type_name -> starling.v1.ListEntriesRequest
+	36, // 36: starling.v1.StartCall.watch_entries:type_name -> starling.v1.WatchEntriesRequest
+	37, // 37: starling.v1.StartCall.hold_entry:type_name -> starling.v1.HoldEntryRequest
+	38, // 38: starling.v1.StartCall.delete_entry:type_name -> starling.v1.DeleteEntryRequest
+	39, // 39: starling.v1.StartCall.lead:type_name -> starling.v1.LeadRequest
+	40, // 40: starling.v1.StartCall.put_entry:type_name -> starling.v1.PutEntryRequest
+	41, // 41: starling.v1.StartCall.add_to_entry:type_name -> starling.v1.AddToEntryRequest
+	42, // 42: starling.v1.StartCall.list_conflicts:type_name -> starling.v1.ListConflictsRequest
+	43, // 43: starling.v1.CallVerdict.verdict:type_name -> starling.v1.NodeVerdict
+	44, // 44: starling.v1.MembersUpdate.update:type_name -> starling.v1.WatchMembersResponse
+	45, // 45: starling.v1.CallUpdate.entries:type_name -> starling.v1.WatchEntriesResponse
+	46, // 46: starling.v1.CallUpdate.lead:type_name -> starling.v1.LeadResponse
+	47, // 47: starling.v1.CallDone.multicall:type_name -> starling.v1.MulticallResponse
+	48, // 48: starling.v1.CallDone.multicall_stream:type_name -> starling.v1.MulticallEnd
+	49, // 49: starling.v1.CallDone.call:type_name -> starling.v1.CallResponse
+	50, // 50: starling.v1.CallDone.cast:type_name -> starling.v1.CastResponse
+	51, // 51: starling.v1.CallDone.abcast:type_name -> starling.v1.AbcastResponse
+	52, // 52: starling.v1.CallDone.list_members:type_name -> starling.v1.ListMembersResponse
+	53, // 53: starling.v1.CallDone.get_owner:type_name -> starling.v1.GetOwnerResponse
+	54, // 54: starling.v1.CallDone.await_peers:type_name -> starling.v1.AwaitPeersResponse
+	55, // 55: starling.v1.CallDone.get_status:type_name -> starling.v1.GetStatusResponse
+	56, // 56: starling.v1.CallDone.list_entries:type_name -> starling.v1.ListEntriesResponse
+	57, // 57: starling.v1.CallDone.hold_entry:type_name -> starling.v1.HoldEntryResponse
+	58, // 58: starling.v1.CallDone.delete_entry:type_name -> starling.v1.DeleteEntryResponse
+	18, // 59: starling.v1.CallDone.failure:type_name -> starling.v1.Failure
+	59, // 60: starling.v1.CallDone.put_entry:type_name -> starling.v1.PutEntryResponse
+	60, // 61: starling.v1.CallDone.add_to_entry:type_name -> starling.v1.AddToEntryResponse
+	61, // 62: starling.v1.CallDone.list_conflicts:type_name -> starling.v1.ListConflictsResponse
+	20, // 63: starling.v1.Credit.topics:type_name -> starling.v1.TopicCredit
+	18, // 64: starling.v1.Goodbye.failure:type_name -> starling.v1.Failure
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_session_proto_init() }
@@ -2687,8 +2747,9 @@ func file_starling_v1_session_proto_init() {
 		(*ServerFrame_Goodbye)(nil),
 		(*ServerFrame_Update)(nil),
 		(*ServerFrame_Waiting)(nil),
+		(*ServerFrame_Stalled)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[11].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[12].OneofWrappers = []any{
 		(*StartCall_Multicall)(nil),
 		(*StartCall_MulticallStream)(nil),
 		(*StartCall_Call)(nil),
@@ -2708,11 +2769,11 @@ func file_starling_v1_session_proto_init() {
 		(*StartCall_AddToEntry)(nil),
 		(*StartCall_ListConflicts)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[15].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[16].OneofWrappers = []any{
 		(*CallUpdate_Entries)(nil),
 		(*CallUpdate_Lead)(nil),
 	}
-	file_starling_v1_session_proto_msgTypes[16].OneofWrappers = []any{
+	file_starling_v1_session_proto_msgTypes[17].OneofWrappers = []any{
 		(*CallDone_Multicall)(nil),
 		(*CallDone_MulticallStream)(nil),
 		(*CallDone_Call)(nil),
@@ -2736,7 +2797,7 @@ func file_starling_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_session_proto_rawDesc), len(file_starling_v1_session_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

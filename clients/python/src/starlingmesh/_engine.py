@@ -6,7 +6,7 @@ import threading
 import time
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, Protocol
@@ -34,9 +34,9 @@ NOT_SUBSCRIBED = AppError("no_handler", "the application has ended its subscript
 EXIT_TIMEOUT = 5
 """How many seconds a process or an event loop that ends without close() waits for its work and messages."""
 
-IN_WORK = ContextVar("starlingmesh_in_work", default=False)
-"""Whether the code is part of a handler or of the block of a role. A sidecar that stops waits for these, so they must
-not wait for the next one: the writes of an old leader would replace those of the new one."""
+WORK: ContextVar[tuple[Container[Any], object]] = ContextVar("starlingmesh_work", default=((), None))
+"""The `busy` or `leaders` of an engine, and the request or role for which the code runs. A task inherits it, and can
+outlive that work."""
 
 READS_MAX = 256
 """How often catch_up() reads. It returns even if the sidecar sends without a pause."""
@@ -417,6 +417,9 @@ class Engine(ABC):
                         self._welcomed(link)
                     else:
                         self._queue_event(link, item)
+                if link.session.is_final:
+                    self.outbox.release(repeat=False)
+                    self.news = True  # for the calls that wait for the next sidecar
                 if link.session.backlog:
                     self._serve_backlog(link)
                 if (self.outbox.queue or self.outbox.ready) and link is self.link:
@@ -568,7 +571,7 @@ class Engine(ABC):
     def _invoke(self, item: Request | Event) -> Any:
         """Call the function of the application for a request or an event."""
         if isinstance(item, Request):
-            IN_WORK.set(True)  # the thread or task runs only handlers
+            WORK.set((self.busy, item))  # the thread or task runs only handlers
             if (served := self.registry.methods.get(item.method)) and served.function:
                 return served.function(item)
             raise AppError("no_handler", f"the application does not serve {item.method}")
@@ -644,6 +647,16 @@ class Engine(ABC):
     @abstractmethod
     def _consume(self, topic: str) -> None:
         """Process the events of a topic in order, until _take() returns None."""
+
+
+def is_in_work() -> bool:
+    """Return whether the code is part of a running handler or block of a role.
+
+    A sidecar that stops waits for these, so they must not wait for the next one: the writes of an old leader would
+    replace those of the new one.
+    """
+    running, work = WORK.get()
+    return work in running
 
 
 def failure(item: Request | Event, error: BaseException) -> BaseException:

@@ -9,7 +9,7 @@ from typing import Any
 from . import _calls
 from ._calls import Ask, Plan, delays
 from ._connection import Connection
-from ._engine import IN_WORK, NOT_RUNNING, Engine
+from ._engine import NOT_RUNNING, Engine, is_in_work
 from ._frames import Call, finish
 from ._read import Roster, if_usable, read_result
 from ._session import BUSY, WRITES, NotBegun
@@ -39,6 +39,7 @@ class Exchange:
         self.engine = engine
         self.link: Connection | None = None
         self._bell = engine.bell()
+        self._in_work = is_in_work()
         self._responses: deque[Any] = deque()
         self.call = Call(ask, deadline, self._put)
 
@@ -70,7 +71,7 @@ class Exchange:
                     if self.link is not engine.opened and not self._responses:
                         raise Error(engine.why.code, engine.why.message, "maybe")
         response = self._responses.popleft()
-        if isinstance(response, NotBegun) and not IN_WORK.get() and (yield from self._repeat(link)):
+        if isinstance(response, NotBegun) and not self._in_work and (yield from self._repeat(link)):
             return (yield from self.next())
         if isinstance(response, Error):
             raise Error(*response.args)

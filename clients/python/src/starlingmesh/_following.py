@@ -11,7 +11,7 @@ from typing import Any
 
 from ._calls import Ask
 from ._connection import Connection
-from ._engine import FORKED, IN_WORK, NOT_RUNNING, Engine
+from ._engine import FORKED, NOT_RUNNING, WORK, Engine
 from ._exchange import NO_RESPONSE
 from ._frames import Call
 from ._schema import message
@@ -317,7 +317,7 @@ class Role(Following):
         super().__init__(engine, "lead", message("LeadRequest")(name=name, majority=majority, resigns=True))
         self._lost = lost
         self._resigned = False  # the role is lost
-        self._was_in_work = False  # before the block
+        self._outer_work = WORK.get()  # before the block
         self._valid_until = math.inf  # without another response by then, the sidecar hangs
 
     def close(self) -> None:
@@ -329,7 +329,7 @@ class Role(Following):
 
     def _exit(self) -> None:
         """End the block."""
-        IN_WORK.set(self._was_in_work)
+        WORK.set(self._outer_work)
         self.close()
 
     def _apply(self, engine: Engine) -> Waiting[None]:
@@ -343,8 +343,8 @@ class Role(Following):
             with engine.lock:
                 if not self._resigned:
                     engine.leaders[self] = engine._worker()
-                    self._was_in_work = IN_WORK.get()
-                    IN_WORK.set(True)
+                    self._outer_work = WORK.get()
+                    WORK.set((engine.leaders, self))
                     return
                 self._end(CLOSED)  # it was lost before the caller woke up
 

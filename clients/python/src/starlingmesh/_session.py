@@ -381,6 +381,8 @@ class Session:
             self.calls_max, self.batch_bytes = frame.calls_max or self.calls_max, frame.batch_bytes
             self._credit_kept, self.isolates, self.when_slow = frame.credit_bytes, frame.revision >= 7, frame.when_slow
             return self.node
+        elif kind == "stalled":
+            self.is_final = True
         elif kind == "goodbye":
             self.is_final = not frame.failure.not_begun
             raise _error(frame.failure)
