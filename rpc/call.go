@@ -174,8 +174,8 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 	switch {
 	case s.closed:
 		return nil, api.ErrShuttingDown()
-	case o.isFollowed && s.refusesFollowed:
-		return nil, s.followedRefusalLocked(o, app)
+	case o.isFollowed && s.endsFollowed:
+		return nil, s.overlayRefusalLocked(notStarted, protocol.WhyLeaving)
 	case denied != nil:
 		return nil, api.Errorf(api.NotAllowed, "%v", denied)
 	case o.kind == kindAbcast && o.call.Direct && o.outgoing().IsBroadcast():

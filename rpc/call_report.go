@@ -106,15 +106,13 @@ func (o *order) returning(now time.Time, table *instances.Table) map[string]*ins
 }
 
 // EndFollowed gives the reporter each open call that it follows, because the sidecar stops. The calls no longer wait
-// for missing instances. Those that have not ended when ctx does are reported as they are, and go on.
-//
-// If refuses is set, further such calls are refused. This node would miss them, and so get a needless recovery.
-func (s *Service) EndFollowed(ctx context.Context, refuses bool) {
+// for missing instances. Those that have not ended when ctx does are reported as they are, and go on. Further such
+// calls are refused, because no other node would learn of their misses.
+func (s *Service) EndFollowed(ctx context.Context) {
 	const lookEvery = 5 * time.Millisecond
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endsFollowed = true
-	s.refusesFollowed = refuses
 	for ctx.Err() == nil && s.hasFollowedLocked() {
 		s.courier.awaitMove(ctx, lookEvery)
 	}

@@ -54,7 +54,6 @@ func (s *Service) openRequestsLocked() int {
 }
 
 // AwaitCasts waits until the applications have handled their one-way requests, or until ctx ends. Call it after Leave.
-// The overlay waits only for the requests whose callers do.
 func (s *Service) AwaitCasts(ctx context.Context) {
 	const lookEvery = 10 * time.Millisecond
 	s.mu.Lock()
@@ -62,6 +61,35 @@ func (s *Service) AwaitCasts(ctx context.Context) {
 	for ctx.Err() == nil && s.oneWayRequestsLocked() > 0 {
 		s.courier.awaitMove(ctx, lookEvery)
 	}
+}
+
+// AwaitHandlers waits until the applications have ended the work for which callers wait now, or until ctx ends. Call it
+// after Leave. That work can still make calls.
+func (s *Service) AwaitHandlers(ctx context.Context) {
+	const lookEvery = 10 * time.Millisecond
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Later work does not count, because events and the node's own calls keep arriving.
+	requests := slices.AppendSeq(slices.Collect(maps.Keys(s.tasks)), maps.Keys(s.fanOuts))
+	confirms := s.openConfirmsLocked()
+	isOpen := func(id protocol.CallID) bool { return s.tasks[id] != nil || s.fanOuts[id] != nil }
+	for ctx.Err() == nil && (slices.ContainsFunc(requests, isOpen) || slices.ContainsFunc(confirms, (*confirm).isOpen)) {
+		s.courier.awaitMove(ctx, lookEvery)
+	}
+}
+
+// ServeOwnCalls makes the node accept its own calls of methods with a recovery also after Leave. Other nodes wait for
+// its successor, but it cannot do that itself, and would get a needless recovery.
+func (s *Service) ServeOwnCalls() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.servesOwn = true
+}
+
+// isOwnFollowedLocked reports whether ServeOwnCalls applies to a request.
+func (s *Service) isOwnFollowedLocked(d *protocol.Dispatch) bool {
+	isOwnCall := d.From.ID == s.mesh.Roster().Self && d.Request.Mode == protocol.ModeCall
+	return s.servesOwn && isOwnCall && s.cfg.Reporter.Follows(d.Request.Method)
 }
 
 // A sidecar that stops marks what it has not begun, so that client libraries send it to the next one. The rest decides
@@ -80,18 +108,6 @@ func (s *Service) allowsWaitingLocked() bool { return !s.terminating && !s.stall
 func (s *Service) overlayRefusalLocked(what, why string) *api.Error {
 	err := api.Errorf(api.CallRefused, "%s: %s", what, why)
 	err.NotBegun = why == protocol.WhyLeaving && s.expectsSuccessorLocked()
-	return err
-}
-
-// followedRefusalLocked returns the error of a call after EndFollowed, when handlers and leaders still work. Client
-// libraries recognize their calls, but not their messages, which share a queue with others.
-func (s *Service) followedRefusalLocked(o *order, app *App) *api.Error {
-	err := s.overlayRefusalLocked(notStarted, protocol.WhyLeaving)
-	if !o.isMessage() {
-		err.NotBegun = true
-	} else if app != nil && app.requests.running > 0 {
-		err.NotBegun = false
-	}
 	return err
 }
 
@@ -142,7 +158,6 @@ func (s *Service) watchStop(ctx context.Context) {
 		waitsForLeader := waited >= leaderPatience && s.Entries.HasRoles()
 		s.stalled = waitsForLeader || s.openRequestsLocked() > 0 || slices.ContainsFunc(earlier, (*confirm).isOpen)
 	}
-	s.refusesFollowed = false // a needless recovery is better than a call that fails
 	for _, a := range slices.Clone(s.apps) {
 		stalled := &starlingv1.ServerFrame_Stalled{Stalled: &starlingv1.Stalled{}}
 		a.putLocked(item{frame: &starlingv1.ServerFrame{Frame: stalled}, size: frameSize})

@@ -48,9 +48,9 @@ func (s *Service) refusalLocked(d *protocol.Dispatch) (why, code string) {
 	switch denied := s.cfg.Permit.CallFrom(d.From.Name, d.Direct, d.Request.Method); {
 	case denied != nil:
 		return denied.Error(), ""
-	case s.closed || s.leaving:
+	case s.closed || (s.leaving && !s.isOwnFollowedLocked(d)):
 		return draining, protocol.CodeLeaving
-	case s.draining:
+	case s.draining && !s.leaving:
 		return draining, protocol.CodeDraining
 	case len(d.Request.Payload) > s.cfg.MessageMax && d.Request.Count == 0: // place checks the messages of a batch
 		return "the payload is larger than the target node's limit (api.message_max) of " + sizeText(s.cfg.MessageMax), ""

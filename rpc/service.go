@@ -55,10 +55,10 @@ type Service struct {
 	leaving  bool // it drains because the sidecar stops
 	stalled  bool // see WatchStop
 	// terminating means that the instance was asked to stop. Other nodes see this one as draining, but it accepts calls.
-	terminating bool
-	// endsFollowed and refusesFollowed are set by EndFollowed.
-	endsFollowed, refusesFollowed bool
-	ownGroups                     []string // see SetOwnGroups
+	terminating  bool
+	servesOwn    bool     // see ServeOwnCalls
+	endsFollowed bool     // see EndFollowed
+	ownGroups    []string // see SetOwnGroups
 
 	// The applications, see app*.go.
 	apps    []*App // in the order in which they connected

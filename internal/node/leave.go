@@ -12,9 +12,9 @@ import (
 const notifyTimeout = 5 * time.Second
 
 // leave refuses writes and new calls, and waits at most drain until the local leaders have stopped and the waiting
-// casts are handled. Then the overlay waits for running calls, hands over the entries, and notifies the other members.
+// casts are handled. Then it waits for running calls, hands over the entries, and notifies the other members.
 func (n *Node) leave(ctx context.Context, drain time.Duration) error {
-	n.recoverer.endCalls(ctx)
+	n.recoverer.announceReturn(ctx)
 	n.life.Leave()
 	n.calls.Leave()
 	endWatch := n.calls.WatchStop()
@@ -28,13 +28,24 @@ func (n *Node) leave(ctx context.Context, drain time.Duration) error {
 	ctx, cancel = context.WithTimeout(ctx, max(drain, n.cfg.ShutdownTimeout)+notifyTimeout)
 	defer cancel()
 	n.calls.EndRoutes(ctx)
-	n.closeGateway()
+	began := time.Now()
+	n.endCalls(ctx)
 	n.recoverer.writeMarks(ctx)
-	if err := n.mesh.Leave(ctx); err != nil {
+	if err := n.mesh.LeaveAfter(ctx, time.Since(began)); err != nil {
 		n.log.Warn("left the cluster, but some members were not notified; they will report this node as down", "err", err)
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	return nil
+}
+
+// endCalls waits for the local handlers, and then for the calls whose misses need a mark. The overlay would wait for
+// both too, but it takes no more marks by then.
+func (n *Node) endCalls(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.ShutdownTimeout)
+	defer cancel()
+	n.calls.AwaitHandlers(ctx)
+	n.closeGateway()
+	n.calls.EndFollowed(ctx)
 }
 
 // logUnconfirmed logs the shared entries that this node could not hand over.

@@ -52,7 +52,7 @@ type recoverer struct {
 
 	publishing sync.Mutex // guards the rest; it is taken before the lock of package rpc
 	settings   []string   // the groups for the key recover
-	returns    bool       // see endCalls
+	returns    bool       // see announceReturn
 }
 
 func newRecoverer(n *Node, path string) *recoverer {

@@ -19,30 +19,23 @@ import (
 	"github.com/starlingmesh/starling/internal/recovery"
 )
 
-// A node that stops must neither cause a miss nor lose a mark. It calls endCalls before it drains, writeMarks before it
-// hands over its entries, and save at last. Its next process calls restore.
+// A node that stops must neither cause a miss nor lose a mark. It calls announceReturn before it drains, writeMarks
+// before it hands over its entries, and save at last. Its next process calls restore.
 
-const (
-	// noticeTime is the time in which the callers learn that a sidecar will return.
-	noticeTime = 300 * time.Millisecond
-	// resultsTime limits the wait for the results of open calls. An instance without one by then is marked.
-	resultsTime = time.Second
-)
+// noticeTime is the time in which the callers learn that a sidecar will return.
+const noticeTime = 300 * time.Millisecond
 
-// endCalls lets other nodes wait for the successor of this one, and marks the misses of its own open calls.
-func (r *recoverer) endCalls(ctx context.Context) {
-	returns := r.willReturn(ctx)
-	if returns {
-		r.publish(func() { r.returns = true })
-		select {
-		case <-time.After(noticeTime):
-		case <-ctx.Done():
-		}
-		r.node.closeGateway()
+// announceReturn lets other nodes wait for the successor of this one, if it expects one.
+func (r *recoverer) announceReturn(ctx context.Context) {
+	if !r.willReturn(ctx) {
+		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, resultsTime)
-	defer cancel()
-	r.node.calls.EndFollowed(ctx, returns)
+	r.publish(func() { r.returns = true })
+	r.node.calls.ServeOwnCalls()
+	select {
+	case <-time.After(noticeTime):
+	case <-ctx.Done():
+	}
 }
 
 // willReturn reports whether the sidecar stops alone, while an application serves a method that has a recovery.

@@ -174,7 +174,9 @@ type Believe struct{ IDs []peer.ID }
 func (Believe) input() {}
 
 // Leave makes the node leave the cluster. The core replies with Gone.
-type Leave struct{}
+type Leave struct {
+	Waited time.Duration // how long the node has already waited for running calls
+}
 
 // Wake reports that the core's deadline has passed.
 type Wake struct{}

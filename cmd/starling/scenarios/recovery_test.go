@@ -529,6 +529,7 @@ func TestMulticallPrintsTheCommandThatRepeatsIt(t *testing.T) {
 func TestANewInstanceIsRecoveredWithoutAWarning(t *testing.T) {
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.purge()
+		c.Sleep(time.Second)
 		n := c.Add("node-4")
 		c.start(n)
 		n.Start()
@@ -538,5 +539,79 @@ func TestANewInstanceIsRecoveredWithoutAWarning(t *testing.T) {
 		if strings.Contains(log, `WARN msg="an instance missed`) {
 			t.Errorf("the log has a warning:\n%s", log)
 		}
+	})
+}
+
+func TestWorkForWhichAStopWaitsCanStillPurge(t *testing.T) {
+	for _, command := range []string{"cast", "call node-1 job", "abcast --topic news --confirm handler"} {
+		withCaches(t, func(t *testing.T, c *caches) {
+			n := c.Node(1)
+			app := n.Connect(client.Options{})
+			job := func(ctx context.Context) {
+				<-time.After(2 * time.Second)
+				c.purge()
+				if _, err := app.Multicall(ctx, "purge", client.Text("")); err != nil {
+					t.Errorf("%s: %v", command, err)
+				}
+			}
+			app.Serve("job", func(ctx context.Context, _ *client.Request) (client.Payload, error) {
+				job(ctx)
+				return client.Text(""), nil
+			})
+			c.Go(func() {
+				for event, err := range app.Subscribe(c.Context(), "news") {
+					if err == nil && event.Gap == 0 {
+						job(t.Context())
+					}
+				}
+			})
+			c.Sleep(spread)
+			if command == "cast" { // scenarios lack that command
+				check(t, c.Node(2).Client().Cast(t.Context(), n.Name, "job", client.Text("")))
+			} else {
+				c.Go(func() { c.run(c.Node(2), command) })
+			}
+			c.Sleep(100 * time.Millisecond)
+			n.Stop()
+			n.Start()
+			c.Sleep(time.Minute)
+			c.want("PURGE", "2 2 2")
+			c.want("BAN", "0 0 0")
+		})
+	}
+}
+
+func TestASlowCallThatSucceedsWhileItsCallerStopsCausesNoRecovery(t *testing.T) {
+	const config = `forward: [{method: clear, url: "http://127.0.0.1:8080/", recover: clear}]` + "\n" + hasGateway
+	inCluster(t, nodetest.Options{Nodes: 2, Config: config}, func(t *testing.T, w world) {
+		var requests atomic.Int32
+		for _, n := range w.Nodes() {
+			n.ServeHTTP(8080, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+				requests.Add(1)
+				<-time.After(3 * time.Second)
+			}))
+		}
+		w.Go(func() { w.send(w.Node(1), "POST /all/clear", "", "") })
+		w.Sleep(100 * time.Millisecond)
+		w.Node(1).Stop()
+		w.Node(1).Start()
+		w.Sleep(time.Minute)
+		if n := requests.Load(); n != 2 {
+			t.Errorf("two instances got %d requests", n)
+		}
+	})
+}
+
+func TestAStopWaitsOnlyOnceForACallThatHangs(t *testing.T) {
+	withCaches(t, func(t *testing.T, c *caches) {
+		c.hosts["node-1"].Pause()
+		c.Go(func() { c.run(c.Node(1), "multicall purge --timeout 1m") })
+		c.Sleep(100 * time.Millisecond)
+		began := time.Now()
+		c.Node(1).Stop()
+		if took := time.Since(began); took > 7*time.Second {
+			t.Errorf("the stop took %v", took)
+		}
+		c.hosts["node-1"].Resume()
 	})
 }

@@ -65,7 +65,7 @@ func (c *Core) input(now time.Time, in protocol.Input) {
 	case protocol.Searched:
 		c.searched(now, in)
 	case protocol.Leave:
-		c.startLeaving(now)
+		c.startLeaving(now, in.Waited)
 	case protocol.Wake:
 	default:
 		panic("core: unknown input")

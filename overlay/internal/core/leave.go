@@ -33,14 +33,18 @@ const leaveWait = 200 * time.Millisecond
 // handOverMax is the time after which a node leaves although no member that stays has confirmed its member list.
 const handOverMax = 3 * time.Second
 
-func (c *Core) startLeaving(now time.Time) {
+// finishMin is the time that remains for the hand-over of the entries if running calls have used up Config.Drain.
+const finishMin = time.Second
+
+func (c *Core) startLeaving(now time.Time, waited time.Duration) {
 	if c.leave.stage != leaveNot {
 		return
 	}
 	c.calls.Leave()
 	c.state.ReleaseLanes(now, &c.inner) // the last writes
 	c.state.StartHandOver(now, &c.inner)
-	c.leave = leaving{stage: leaveDraining, at: now.Add(c.cfg.Drain)}
+	rest := max(c.cfg.Drain-waited, min(c.cfg.Drain, finishMin))
+	c.leave = leaving{stage: leaveDraining, at: now.Add(rest)}
 	c.progressLeave(now)
 }
 
