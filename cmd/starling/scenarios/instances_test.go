@@ -224,3 +224,14 @@ func TestAMemberThatTheListLacksCausesAQuery(t *testing.T) {
 		})
 	}
 }
+
+func TestALostPodOfAWorkloadWithoutTheRouteFailsNoRequest(t *testing.T) {
+	onKubernetes(t, "cart-1 cart-2", func(_ *testing.T, k *kube) {
+		k.routes = func(string) string { return "[]" }
+		k.deploy("pay-1")
+		lost := k.deploy("pay-2")
+		k.Partition(lost.Node)
+		k.Sleep(20 * time.Second)
+		k.wantStatus("", 200, `"asked":2`)
+	})
+}

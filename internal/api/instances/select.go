@@ -86,10 +86,12 @@ func (t *Table) MissingLast(now time.Time, selected []*Instance, hasRecovery boo
 func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
 	// Tags, groups and methods of a pod are unknown until it has joined. The members of its workload stand for it.
 	hasMember, hasMatch, hasHandler := map[workload]bool{}, map[workload]bool{}, map[workload]bool{}
+	hasLiving := map[workload]bool{}
 	published := protocol.Selector{Group: s.Group, Handler: s.Handler, Tags: s.Tags}
 	for _, i := range t.all {
 		if w := i.workload; i.isPod() && i.IsTarget(now) {
 			hasMember[w] = true
+			hasLiving[w] = hasLiving[w] || i.IsLiving(now)
 			hasMatch[w] = hasMatch[w] || published.Match(i.Member.Entry)
 			hasHandler[w] = hasHandler[w] || slices.Contains(i.Member.Entry.Handlers, s.Handler)
 		}
@@ -108,8 +110,10 @@ func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
 		case s.WholeWorkloads && i.isPod() && hasHandler[i.workload]:
 			return withoutHandler.Match(i.Member.Entry)
 		case !i.Member.TakesPart() && i.IsListed():
-			// Applications often disconnect before their sidecar ends, so its last methods prove nothing.
-			standsIn := i.isPod() && hasMatch[i.workload] || len(i.Member.Entry.Handlers) == 0
+			// Applications often disconnect before their sidecar ends, so its last methods prove nothing. Those of the
+			// other pods of its workload do.
+			isOther := hasLiving[i.workload] && !hasHandler[i.workload]
+			standsIn := (i.isPod() && hasMatch[i.workload]) || (len(i.Member.Entry.Handlers) == 0 && !isOther)
 			return s.Match(i.Member.Entry) || standsIn && withoutHandler.Match(i.Member.Entry)
 		default:
 			return s.Match(i.Member.Entry)

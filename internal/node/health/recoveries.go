@@ -43,7 +43,7 @@ func recoveryFinding(m recovery.Pending) Finding {
 	case m.Standing == recovery.Unserved:
 		f.Fix = fmt.Sprintf("%s does not serve %s; add a route or a handler for it", m.Instance, m.Recovery)
 	case m.IsNote && m.Standing != recovery.Removed:
-		f.Fix = m.Instance + " starts or terminates; it is recovered if it accepts calls"
+		f.Fix = m.Instance + " starts, terminates or is not ready; it is recovered if it accepts calls"
 	case m.Standing != recovery.Reachable:
 		f.Fix = fmt.Sprintf("%s can serve old data until it accepts calls again; if it was removed for good, run "+
 			"`starling forget %[1]s`", m.Instance)
