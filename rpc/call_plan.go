@@ -221,7 +221,7 @@ func (s *Service) sortOpenLocked(c *call) {
 			s.notSentLocked(c, i, protocol.Left, "its sidecar restarts")
 		case mayWait && i.NeedsCurrentList(now) && !isConfirmed(), // the source may have dropped it
 			mayWait && s.awaitsLocked(c, i),
-			mayWait && hasJoined && i.IsLiving(now) && c.awaitsMethod(now, table, selected),
+			mayWait && hasJoined && i.IsLiving(now) && !hasMethod(i.Member, method),
 			len(p.round) == protocol.MaxSelectIDs:
 			open = append(open, selected)
 		case hasJoined && c.selector.IDs == nil && !table.Matcher(now, &c.selector)(i): // only now its tags are known
@@ -241,16 +241,6 @@ func (s *Service) sortOpenLocked(c *call) {
 		}
 	}
 	p.open = open
-}
-
-// awaitsMethod reports whether a call waits for the application of an instance that has joined since it was selected.
-func (c *call) awaitsMethod(now time.Time, table *instances.Table, selected *instances.Instance) bool {
-	i := table.Current(selected)
-	if hasMethod(i.Member, c.call.Request.Method) {
-		return false
-	}
-	// A node such as a gateway was only selected because it might have had the method.
-	return !i.StillServesNothing(now, selected) || table.Matcher(now, &c.selector)(i)
 }
 
 // awaitsLocked reports whether the present batch waits for an instance to join.

@@ -68,14 +68,9 @@ func (g *Gateway) follow(ctx context.Context, c *call, out *response, r *results
 			r.Verdicts = append(r.Verdicts, v)
 		}
 	}
-	targets, present := g.targetsOf(ctx, c)
-	began := time.Now()
+	targets, began := g.targetsOf(ctx, c), time.Now()
 	err := g.calls.MulticallStream(ctx, c.MulticallRequest, func(m *starlingv1.MulticallStreamResponse) error {
 		if v := m.GetVerdict(); v != nil {
-			if len(present) == 1 && present[v.GetName()] {
-				time.AfterFunc(turnForMissing, c.leave) // it does nothing if the call has ended by then
-			}
-			delete(present, v.GetName())
 			add(v)
 		}
 		r.Snapshot, r.Summary = m.GetEnd().GetSnapshot(), m.GetEnd().GetSummary()
@@ -89,25 +84,20 @@ func (g *Gateway) follow(ctx context.Context, c *call, out *response, r *results
 	return err
 }
 
-// targetsOf returns the sorted names of the instances that a rolling call selects now, if they are known, and those of
-// them that are alive.
-func (g *Gateway) targetsOf(ctx context.Context, c *call) (names []string, alive map[string]bool) {
+// targetsOf returns the sorted names of the instances that a rolling call selects now, if they are known.
+func (g *Gateway) targetsOf(ctx context.Context, c *call) (names []string) {
 	if c.GetRolling() == nil || c.GetTargets().GetSample() > 0 {
-		return nil, nil
+		return nil
 	}
-	alive = map[string]bool{}
 	list, _ := g.calls.ListMembers(ctx, &starlingv1.ListMembersRequest{Select: c.GetTargets()}) // the call reports errors
 	for _, m := range list.GetMembers() {
 		names = append(names, m.GetName())
-		if m.GetStatus() == protocol.StatusAlive.String() {
-			alive[m.GetName()] = true
-		}
 	}
 	for _, m := range list.GetMissing() {
 		names = append(names, m.GetName())
 	}
 	slices.Sort(names)
-	return slices.Compact(names), alive
+	return slices.Compact(names)
 }
 
 // pauseDoubt is the time at the end of a pause in which the next batch is assumed to have begun.

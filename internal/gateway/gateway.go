@@ -212,7 +212,6 @@ func (g *Gateway) serve(out *response, r *http.Request) *refusal {
 	if refused != nil {
 		return refused
 	}
-	c.leave = leave
 	select {
 	case g.running <- struct{}{}:
 	case <-ctx.Done():

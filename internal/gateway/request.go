@@ -32,7 +32,6 @@ type call struct {
 	hasServing    bool     // the caller has set the option
 	dropped       []string // names of the headers that no route passes
 	isExact       bool     // the call fails if it has dropped a header that names pages
-	leave         func()   // lets the next call of its queue begin
 }
 
 // options has the options by name. They have the names and the meaning of the flags of `starling multicall`.

@@ -4,16 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 )
 
 // WaitingMax is the number of rolling calls of one method and selection that wait for their turn. Further ones get
 // status 429.
 const WaitingMax = 100
-
-// turnForMissing is how long a call keeps its turn after all present instances have run it. A sidecar that restarts is
-// back by then. An instance that stays away must not delay the next call for the others.
-const turnForMissing = 5 * time.Second
 
 // turns lets rolling calls of one method and selection run one after another. Otherwise each would take its own batch
 // of instances out of service. It is for callers that cannot wait for one call before they send the next.

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/node/nodetest"
-	"github.com/starlingmesh/starling/rpc/client"
 )
 
 const passesAll = `forward:
@@ -266,36 +265,5 @@ func TestURLsWithInvalidEscapesArePurged(t *testing.T) {
 			}
 			w.Sleep(time.Second)
 		}
-	})
-}
-
-func TestRequestsWaitOnlyBrieflyForAListedNodeThatRestartsWithoutMethods(t *testing.T) {
-	list := func(n *nodetest.Node) string { return listInFile(n, "10.0.0.1:7827", "10.0.0.2:7827") }
-	config := func(n *nodetest.Node) string {
-		if n.Name == "node-1" {
-			return hasRoutes + hasGateway + list(n)
-		}
-		return hasGateway + list(n)
-	}
-	inCluster(t, nodetest.Options{Nodes: 2, ConfigOf: config, NoApps: true}, func(t *testing.T, w world) {
-		serveSites(w)
-		requestDuringRestart := func(afterStart func()) (text string) {
-			w.Node(2).Stop()
-			w.Sleep(spread)
-			w.Go(func() { _, text = w.send(w.Node(1), "POST /all/clear?starling-timeout=1m", "", "") })
-			w.Sleep(time.Second)
-			w.Node(2).Start()
-			afterStart()
-			w.Sleep(3 * time.Second)
-			return text
-		}
-		wantWords(t, "with another gateway", requestDuringRestart(func() {}), `"ok":true`, `"asked":1`)
-
-		// An application can also have ended before its sidecar.
-		connect := func() {
-			w.Sleep(time.Second)
-			w.Node(2).Connect(client.Options{}).Serve("clear", nodetest.Echo)
-		}
-		wantWords(t, "with an application", requestDuringRestart(connect), `"ok":true`, `"asked":2`)
 	})
 }

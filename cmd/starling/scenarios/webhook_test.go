@@ -147,30 +147,3 @@ func TestTheQueueOfRollingCallsHasALimitAndAStopLogsIt(t *testing.T) {
 		}
 	})
 }
-
-func TestAMissingInstanceDelaysTheNextRollingCallOnlyBriefly(t *testing.T) {
-	list := func(n *nodetest.Node) string { return listInFile(n, "10.0.0.1:7827", "10.0.0.2:7827", "10.0.0.3:7827") }
-	o := nodetest.Options{Nodes: 3, Config: hasRoutes + hasGateway, ConfigOf: list}
-	inCluster(t, o, func(t *testing.T, w world) {
-		report := serveSlowly(w)
-		pushTwice := func() {
-			w.Node(3).Stop()
-			w.Sleep(spread)
-			for _, body := range []string{"a", "b"} {
-				w.send(w.Node(1), "POST /all/clear?starling-batch=1&starling-async=true&starling-timeout=1m", "", body)
-			}
-		}
-		pushTwice()
-		w.Sleep(3 * time.Second)
-		w.Node(3).Start()
-		w.Sleep(20 * time.Second)
-		if bodies, most := report(); bodies != "aaabbb" || most != 1 {
-			t.Errorf("with a sidecar that restarts, the requests were %q, and %d ran at once", bodies, most)
-		}
-		pushTwice()
-		w.Sleep(10 * time.Second)
-		if bodies, most := report(); bodies != "aabb" || most != 1 {
-			t.Errorf("with a sidecar that stays away, the requests were %q, and %d ran at once", bodies, most)
-		}
-	})
-}

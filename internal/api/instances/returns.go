@@ -43,10 +43,3 @@ func (t *Table) Returning(now time.Time, method string, isForAll bool) (byName m
 	}
 	return byName
 }
-
-// StillServesNothing reports whether a living instance has no method, like its sidecar before, although applications
-// have had the time to connect.
-func (i *Instance) StillServesNothing(now time.Time, before *Instance) bool {
-	hadNone := before.Member != nil && len(before.Member.Entry.Handlers) == 0
-	return hadNone && len(i.Member.Entry.Handlers) == 0 && now.Sub(i.Member.Since) >= reconnectTime
-}
