@@ -202,7 +202,8 @@ func (s *Service) sortOpenLocked(c *call) {
 	p, table, now, method := c.plan, s.Instances(), time.Now(), c.call.Request.Method
 	isEnough := c.call.MinReplies > 0 && int(c.summary.GetReplied()) >= c.call.MinReplies
 	wouldWait := !isEnough && method != PingMethod // a ping is a diagnosis
-	mayWait := wouldWait && p.deadline.Sub(now) > batchTimeMin && (!c.isFollowed || !s.endsFollowed)
+	// Two sidecars that stop would wait for each other's return. A recovery makes up for the miss.
+	mayWait := wouldWait && p.deadline.Sub(now) > batchTimeMin && (!c.isFollowed || !s.leaving)
 	returning := c.returning(now, table)
 	isConfirmed := sync.OnceValue(s.cfg.confirmInstances)
 	var open []*instances.Instance

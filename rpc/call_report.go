@@ -105,9 +105,9 @@ func (o *order) returning(now time.Time, table *instances.Table) map[string]*ins
 	return table.Returning(now, o.call.Request.Method, o.all)
 }
 
-// EndFollowed gives the reporter each open call that it follows, because the sidecar stops. The calls no longer wait
-// for missing instances. Those that have not ended when ctx does are reported as they are, and go on. Further such
-// calls are refused, because no other node would learn of their misses.
+// EndFollowed gives the reporter each open call that it follows, because the sidecar stops. Those that have not ended
+// when ctx does are reported as they are, and go on. Further such calls are refused, because no other node would learn
+// of their misses.
 func (s *Service) EndFollowed(ctx context.Context) {
 	const lookEvery = 5 * time.Millisecond
 	s.mu.Lock()

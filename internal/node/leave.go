@@ -11,6 +11,9 @@ import (
 // notifyTimeout limits the time to notify the other members, after the last call has ended. They usually need less than a second.
 const notifyTimeout = 5 * time.Second
 
+// resultsMin is the time for open calls if handlers have used up the timeout. An instance without a result is marked.
+const resultsMin = time.Second
+
 // leave refuses writes and new calls, and waits at most drain until the local leaders have stopped and the waiting
 // casts are handled. Then it waits for running calls, hands over the entries, and notifies the other members.
 func (n *Node) leave(ctx context.Context, drain time.Duration) error {
@@ -41,11 +44,14 @@ func (n *Node) leave(ctx context.Context, drain time.Duration) error {
 // endCalls waits for the local handlers, and then for the calls whose misses need a mark. The overlay would wait for
 // both too, but it takes no more marks by then.
 func (n *Node) endCalls(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.ShutdownTimeout)
+	end := time.Now().Add(n.cfg.ShutdownTimeout)
+	handlers, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
-	n.calls.AwaitHandlers(ctx)
+	n.calls.AwaitHandlers(handlers)
 	n.closeGateway()
-	n.calls.EndFollowed(ctx)
+	results, cancel := context.WithTimeout(ctx, max(time.Until(end), resultsMin))
+	defer cancel()
+	n.calls.EndFollowed(results)
 }
 
 // logUnconfirmed logs the shared entries that this node could not hand over.

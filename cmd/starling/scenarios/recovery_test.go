@@ -609,9 +609,52 @@ func TestAStopWaitsOnlyOnceForACallThatHangs(t *testing.T) {
 		c.Sleep(100 * time.Millisecond)
 		began := time.Now()
 		c.Node(1).Stop()
-		if took := time.Since(began); took > 7*time.Second {
+		if took := time.Since(began); took > 8*time.Second {
 			t.Errorf("the stop took %v", took)
 		}
 		c.hosts["node-1"].Resume()
+	})
+}
+
+func TestAHandlerThatOutlastsTheStopCausesNoRecovery(t *testing.T) {
+	withCaches(t, func(t *testing.T, c *caches) {
+		n := c.Node(1)
+		c.Delay(n, c.Node(3), 100*time.Millisecond)
+		c.Go(func() { c.run(c.Node(2), "call node-1 "+nodetest.SleepMethod+" 1m --timeout 1m") })
+		c.Sleep(spread)
+		c.Go(func() {
+			<-time.After(5250 * time.Millisecond) // just before the sidecar gives up its handler
+			c.purge()
+		})
+		n.Stop()
+		n.Start()
+		c.Sleep(time.Minute)
+		c.want("PURGE", "1 1 1")
+		c.want("BAN", "0 0 0")
+	})
+}
+
+func TestTwoSidecarsThatStopDoNotWaitForEachOther(t *testing.T) {
+	withCaches(t, func(t *testing.T, c *caches) {
+		stopping := c.Except(c.Node(3))
+		for _, n := range stopping {
+			c.Go(func() { c.run(c.Node(3), "call "+n.Name+" "+nodetest.SleepMethod+" 3s") })
+		}
+		c.Sleep(100 * time.Millisecond)
+		for _, n := range stopping {
+			n.Terminate()
+		}
+		c.Sleep(time.Second)
+		began := time.Now()
+		c.purge()
+		if took := time.Since(began); took > spread {
+			t.Errorf("a purge has waited %v", took)
+		}
+		for _, n := range stopping {
+			check(t, n.Wait())
+			n.Start()
+		}
+		c.Sleep(time.Minute)
+		c.want("BAN", "0 1 0")
 	})
 }
