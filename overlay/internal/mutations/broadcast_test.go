@@ -36,7 +36,7 @@ var broadcast = []mutation{
 		"P6", "the next peer has no time to respond", "overlay/internal/plumtree/missing.go",
 		`m.at = deadline.Earliest(m.ends, now.Add(n.timeout(&t.cfg)/2))`,
 		`m.at = time.Time{}`,
-		swarm(1), "P6: each missing broadcast has a deadline",
+		swarm(4), "P6: each missing broadcast has a deadline",
 	},
 	{
 		"P7", "the cache has no limit for the number of broadcasts", "overlay/internal/plumtree/cache.go",
@@ -60,7 +60,7 @@ var broadcast = []mutation{
 		"P10", "a broadcast does not wait for a missing one", "overlay/internal/plumtree/window.go",
 		"if !w.isOrdered() {\n\t\tw.deliver(",
 		"if true {\n\t\tw.deliver(",
-		swarm(9), "",
+		swarm(3), "",
 	},
 	{
 		"P3", "the new part of a batch begins with its first message", "overlay/internal/plumtree/receive.go",

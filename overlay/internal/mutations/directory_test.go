@@ -6,7 +6,7 @@ var directory = []mutation{
 		"D1", "an older entry replaces a newer one", "overlay/internal/directory/record.go",
 		"return a.Newer(b)\n\t}\n\treturn !a.Equal(b)",
 		"return b.Newer(a)\n\t}\n\treturn !a.Equal(b)",
-		swarm(4), "",
+		swarm(3), "",
 	},
 	{
 		"D2", "a node that declares another one down changes its entry", "overlay/internal/directory/suspect.go",

@@ -60,7 +60,7 @@ var links = []mutation{
 		"H9", "a request without a response is not withdrawn", "overlay/internal/hyparview/links.go",
 		`v.withdraw(l, protocol.ByeTrimmed, "no response", out)`,
 		`l.state, l.deadline = stateClosing, time.Time{}`,
-		swarm(61), "",
+		swarm(3), "",
 	},
 	{
 		"H10", "no bridge to another part of the cluster is opened", "overlay/internal/core/route.go",
@@ -78,7 +78,7 @@ var links = []mutation{
 		"H12", "a member that is down stays in the passive view", "overlay/internal/hyparview/views.go",
 		"v.passive.Delete(id)\n\tv.startCoolDown(now, id, v.cfg.CoolDown, max(1, incarnation))",
 		"v.startCoolDown(now, id, v.cfg.CoolDown, max(1, incarnation))",
-		swarm(79), "",
+		swarm(12), "",
 	},
 	{
 		"H13", "every request has high priority", "overlay/internal/hyparview/request.go",

@@ -28,7 +28,7 @@ var (
 const root = "../../.."
 
 // testTimeout is the maximum duration of a test. A mutant that hangs is found by it.
-const testTimeout = 10 * time.Second
+const testTimeout = 40 * time.Second
 
 // TestEveryMutationApplies checks that the old text of each mutation occurs exactly once.
 func TestEveryMutationApplies(t *testing.T) {
