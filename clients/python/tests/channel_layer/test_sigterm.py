@@ -79,6 +79,14 @@ def test_a_command_that_has_not_used_its_layer_exits_during_a_long_query(starlin
     assert command.wait() == -signal.SIGTERM
 
 
+def test_a_command_exits_although_its_handler_has_caught_the_repeated_signal(starling: Starling) -> None:
+    swallow = "kill, kills = os.kill, [max]; os.kill = lambda *given: (kills.pop() if kills else kill)(*given)\n"
+    command = starling.code(1, QUERY + swallow + "async_to_sync(layer.new_channel)(); query()")
+    command.expect("the query runs")
+    command.process.terminate()
+    assert command.wait() == -signal.SIGTERM
+
+
 def test_the_sigterm_of_a_child_ends_only_the_child(starling: Starling) -> None:
     code = """
 for _ in range(50):

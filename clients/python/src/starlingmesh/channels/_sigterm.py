@@ -80,8 +80,11 @@ def _terminate(pipe: int) -> None:
             import ctypes  # only the main thread can call signal.signal
         except ImportError:
             os._exit(128 + signal.SIGTERM)
-        ctypes.CDLL(None).signal(signal.SIGTERM, None)
-        os.kill(os.getpid(), signal.SIGTERM)
+        # faulthandler installs itself again after it has written to the pipe, which can undo the first attempts.
+        for _ in range(100):
+            ctypes.CDLL(None).signal(signal.SIGTERM, None)
+            os.kill(os.getpid(), signal.SIGTERM)
+            original("time", "sleep")(0.05)
 
 
 def _leave() -> list[Future[None]]:
