@@ -179,7 +179,11 @@ func (c *cluster) perform(n *node, out protocol.Output) {
 	case protocol.Ignored:
 		n.ignored[o.Why]++
 	case protocol.LinkTiming:
-		if o.RTT < 0 || o.RTT > 10*time.Second {
+		limit := 10 * time.Second
+		if n.d.isStrained() { // it waits longer for a Pong, and may get no faster one
+			limit = n.d.silentAfter()
+		}
+		if o.RTT < 0 || o.RTT > limit {
 			c.t.Fatalf("RTT %v", o.RTT)
 		}
 	default:
