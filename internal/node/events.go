@@ -65,11 +65,11 @@ func (n *Node) dialed(addr string, id peer.ID, err error) {
 // memberChanged reports a change of a member to discovery.
 func (n *Node) memberChanged(c protocol.MemberChange) {
 	id := c.Member.Entry.ID.String()
-	// A removed instance must not fail calls, and a new one must count before its sidecar can stop. A source that has
-	// failed probably works again if a member has found this node.
+	// A removed instance must not fail calls. A new one must count before its sidecar can stop, and must not be
+	// forgotten for an old list. A source that has failed probably works again if a member has found this node.
 	mayBeRemoved := c.Kind == protocol.ChangeLeft || (c.Kind == protocol.ChangeUpdated && c.Member.Entry.Draining)
-	hasJoined := c.Kind == protocol.ChangeUp && c.Member.Entry.ID != n.mesh.Self().ID
-	if mayBeRemoved || (hasJoined && !n.finder.Knows(c.Member.Entry.Addrs)) {
+	isUpOrDown := (c.Kind == protocol.ChangeUp || c.Kind == protocol.ChangeDown) && c.Member.Entry.ID != n.mesh.Self().ID
+	if mayBeRemoved || (isUpOrDown && !n.finder.Knows(c.Member.Entry.Addrs)) {
 		n.finder.RefreshInventory()
 	}
 	switch c.Kind {
