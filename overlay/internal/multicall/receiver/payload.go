@@ -70,6 +70,17 @@ func (r *Calls) addSource(now time.Time, c *call, on protocol.LinkID, out *proto
 	}
 }
 
+// preferSource is addSource for an ASK. The caller has the payload and has lost its patience, so it is asked at once,
+// unless a transfer makes progress. The other sources may all be waiting for one node that hangs.
+func (r *Calls) preferSource(now time.Time, c *call, on protocol.LinkID, out *protocol.Out) {
+	if len(c.payload.asked) == 0 || len(c.sources) >= sourcesMax {
+		r.addSource(now, c, on, out)
+	} else if c.open && !c.complete() {
+		c.sources = slices.Insert(c.sources, c.payload.tried, on)
+		r.nextSourceDue(now, c, out)
+	}
+}
+
 // fetchPayload requests the payload if it is needed, and plans to ask the next source if the present one does not respond.
 func (r *Calls) fetchPayload(now time.Time, c *call, out *protocol.Out) {
 	switch {

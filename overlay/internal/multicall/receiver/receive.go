@@ -127,7 +127,7 @@ func (r *Calls) Ask(now time.Time, on protocol.LinkID, from protocol.PeerInfo, m
 	if size := len(m.Call.Request.Payload); !c.complete() && size == int(c.Size) && r.hasRoom(id.Caller, size) {
 		r.setPayload(c, m.Call.Request.Payload, from.ID)
 	}
-	r.addSource(now, c, on, out)
+	r.preferSource(now, c, on, out)
 	r.received(now, c, out)
 }
 
