@@ -25,8 +25,18 @@ type outcome struct {
 	Verdicts      []struct{ Name, Verdict, Executed, Reason string }
 }
 
-// readiness has the first and the last time at which a pod was seen ready.
-type readiness struct{ from, until time.Time }
+// readiness is the time in which a pod was ready. Its end is not visible while the API server is away.
+type readiness struct {
+	from, until time.Time // the first and the last time at which the pod was seen ready
+	over        time.Time // the first time after that at which it was not; zero if there is none
+}
+
+// mayInclude reports whether a sidecar can have taken the pod for ready at the given time.
+func (r readiness) mayInclude(at time.Time) bool {
+	hasBegun := r.from.Before(at.Add(watchLag))
+	hasEnded := !r.over.IsZero() && r.over.Before(at.Add(-watchLag))
+	return hasBegun && !hasEnded
+}
 
 // No call succeeds without a pod that was ready during the whole call. With `serving`, none fails while all such pods reply.
 func TestOutcomesAreTrueWhilePodsChange(t *testing.T) {
@@ -158,7 +168,14 @@ func (w *world) watchReadiness(ctx context.Context) map[string]readiness {
 					times.from = time.Now()
 				}
 				times.until = asked
+				times.over = time.Time{}
 				ready[p.Name] = times
+			}
+		}
+		for name, times := range ready {
+			if times.until.Before(asked) && times.over.IsZero() {
+				times.over = time.Now()
+				ready[name] = times
 			}
 		}
 	}
@@ -184,7 +201,7 @@ func (r *record) compare(name string, outcomes []outcome, ready map[string]readi
 			if o.ok && times.from.Before(o.began.Add(-watchLag)) && times.until.After(o.ended) && r.ran[o.call][pod] == 0 {
 				r.t.Errorf("%s has succeeded without %s: %+v", o.call, pod, o.Verdicts)
 			}
-			mayFail = mayFail || !replied[pod] && times.from.Before(o.began.Add(watchLag)) && times.until.After(o.began.Add(-watchLag))
+			mayFail = mayFail || (!replied[pod] && times.mayInclude(o.began))
 		}
 		if len(o.Verdicts) == 0 || !o.ok && o.require == "serving" && !mayFail {
 			r.t.Errorf("%s has failed although all ready pods replied: %+v", o.call, o.Verdicts)
