@@ -14,6 +14,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // restarting runs a test with an application at a node that will stop, and another node.
@@ -198,6 +199,22 @@ func TestAWriteUnderALockThatWorkNeedsDelaysTheStopOnlyBriefly(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAHeldMessageFailsWhenTheStopStalls(t *testing.T) {
+	isolated(t, func(t *testing.T, s *script) {
+		result := s.publish(t.Context(), "1")
+		failure := &starlingv1.Failure{Reason: "SHUTTING_DOWN", NotBegun: true}
+		done := &starlingv1.CallDone{Id: s.want("t 1")[0], Result: &starlingv1.CallDone_Failure{Failure: failure}}
+		s.send(&starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Done{Done: done}})
+		s.want()
+		if len(result) > 0 {
+			t.Fatalf("the message was not held: %v", <-result)
+		}
+		s.send(&starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Stalled{Stalled: &starlingv1.Stalled{}}})
+		s.end("SHUTTING_DOWN", s.want("t 1"))
+		wantRefusal(t, 0, func() error { return <-result })
+	})
 }
 
 func TestTheWriteOfALeaderThatHasLostItsContextNeverReachesTheNextSidecar(t *testing.T) {
