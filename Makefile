@@ -153,9 +153,9 @@ RACE_SCENARIOS := TestACallerThatGivesUpStopsTheHandlers TestAllKindsOfMessagesK
 	TestPurgesSurviveTheirCallerAndAnInstanceThatHangs TestAMistakeInARouteStopsNeitherATokenNorAStart \
 	TestALeavingNodeLosesNoAcknowledgedWrite
 
-# The race detector would find nothing in the state machines of the overlay and in the simulator, which have no goroutines.
+# The race detector would find nothing in the state machines of the overlay, the simulator and repocheck, which have no goroutines.
 race-all: ## run everything that has goroutines in full with the race detector (10 minutes)
-	$(RACE) $(WAITING) ./overlay/internal/link $(call packages,./overlay/internal/% %/loadtest %/inject %/config)
+	$(RACE) $(WAITING) ./overlay/internal/link $(call packages,./overlay/internal/% %/loadtest %/inject %/config %/repocheck)
 
 # The table in the changelog has the newest release first.
 RELEASES = $(shell sed -n 's/^| \([0-9.]*\) | `.*` |$$/\1/p' CHANGELOG.md)
