@@ -66,7 +66,10 @@ func (d *directoryChecks) before(n *Node, in protocol.Input) {
 		if record.Entry == nil || record.Entry.ID != n.ID {
 			continue
 		}
-		d.down = max(d.down, record.Down)
+		// Only a liar reports an incarnation above that of the entry, and the node must not follow that.
+		if record.Down <= record.Entry.Incarnation {
+			d.down = max(d.down, record.Down)
+		}
 		d.isAccused = d.isAccused || slices.ContainsFunc(record.Opinions, func(o protocol.Opinion) bool {
 			return o.Accuse && o.Incarnation == d.accused.Incarnation && o.Version == d.accused.Version
 		})
