@@ -135,11 +135,17 @@ def test_a_server_starts_without_a_sidecar_and_loses_no_job(
         def under_load(condition: Callable[[], object]) -> None:
             until(lambda: load.cast() or condition())  # type: ignore[func-returns-value]
 
+        def await_signal_handlers(workers: int) -> None:
+            if "UvicornWorker" in server.command:  # SIGTERM kills it while it loads the application
+                under_load(lambda: program.output.count("Started server process") >= workers)
+
+        await_signal_handlers(count)
         if server.hup:
             old = load.workers()
             for pid in old if server.hup == "workers" else [program.process.pid]:
                 os.kill(pid, signal.SIGHUP)
             under_load(lambda: len(load.workers() - old) == count)
+            await_signal_handlers(2 * count)
         under_load(lambda: load.noted("begun") - load.noted("done"))
         program.process.terminate()
         under_load(lambda: program.process.poll() is not None)
