@@ -79,6 +79,17 @@ def test_a_command_that_has_not_used_its_layer_exits_during_a_long_query(starlin
     assert command.wait() == -signal.SIGTERM
 
 
+def test_the_thread_that_ends_a_command_never_receives_the_signal_itself(starling: Starling) -> None:
+    code = """
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+os.kill(os.getpid(), signal.SIGTERM)
+import time; time.sleep(0.5)
+assert signal.SIGTERM in signal.sigpending()
+"""
+    command = starling.code(1, QUERY + code)
+    assert command.wait() == 0, command.output
+
+
 def test_a_command_exits_although_its_handler_has_caught_the_repeated_signal(starling: Starling) -> None:
     swallow = "kill, kills = os.kill, [max]; os.kill = lambda *given: (kills.pop() if kills else kill)(*given)\n"
     command = starling.code(1, QUERY + swallow + "async_to_sync(layer.new_channel)(); query()")

@@ -63,7 +63,12 @@ def _start_terminator(pid: int) -> int:
     """Start the thread that ends this process, and return the pipe that wakes it."""
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
-    original("_thread", "start_new_thread")(_terminate, (reader,))
+    # The thread inherits the mask. If it got the signal while it starts, faulthandler would write nothing.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    try:
+        original("_thread", "start_new_thread")(_terminate, (reader,))
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     return writer
 
 
