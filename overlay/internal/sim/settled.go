@@ -158,6 +158,19 @@ func (w *World) equalDirectories(nodes []*Node) string {
 // SeesUp reports whether the applications of a node see another node as up.
 func (w *World) SeesUp(n, other *Node) bool { return w.checks.directory.of[n.Index].of(other).isUp }
 
+// SeeEachOther checks that the applications of each node see all others as up. Equal directories are not enough: a node
+// is not up while an earlier process with its name is only suspected.
+func (w *World) SeeEachOther(nodes []*Node) string {
+	for _, n := range nodes {
+		for _, other := range nodes {
+			if other != n && !w.SeesUp(n, other) {
+				return fmt.Sprintf("D7: the applications of %v do not see %v as up", n, other)
+			}
+		}
+	}
+	return ""
+}
+
 // ViewChanges returns for each node how many peers have entered its active view since it started.
 func (w *World) ViewChanges(nodes []*Node) []int {
 	counts := make([]int, len(nodes))

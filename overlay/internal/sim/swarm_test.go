@@ -295,3 +295,11 @@ func (s *swarm) mustHaveAll(t *testing.T) {
 		}
 	}
 }
+
+// In this simulation, a process ends that cannot tell the others, and a newer one has its name. The directories are equal
+// while they still suspect the older one, but the name passes to the newer one only when the older one is down.
+func TestRecoveryEndsOnlyWhenApplicationsSeeEachNode(t *testing.T) {
+	if failure := faults.New(faults.Plan{Seed: 1798582642}).Run(nil).Failed(); failure != "" {
+		t.Error(failure)
+	}
+}

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -30,7 +31,8 @@ func (s *Schedule) recover() {
 		if w.Failed() != "" {
 			return
 		}
-		if problem = w.SettledAmong(stillRunning(nodes)); problem == "" {
+		running := stillRunning(nodes)
+		if problem = cmp.Or(w.SettledAmong(running), w.SeeEachOther(running)); problem == "" {
 			break
 		}
 	}
