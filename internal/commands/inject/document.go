@@ -90,13 +90,38 @@ func (d *document) at(n *yaml.Node) int { return d.lines[n.Line-1] + n.Column - 
 // value returns the position of a scalar or of a flow collection, without its anchor and tag.
 func (d *document) value(n *yaml.Node) int {
 	at := d.at(n)
+	end := at // of the anchor and tag
 	for at < len(d.text) && (d.text[at] == '&' || d.text[at] == '!') {
-		for at < len(d.text) && !isSpace(d.text[at]) {
-			at++
+		if isEmpty(n) && at > d.lineEnd(end) { // it belongs to the next key
+			break
 		}
-		at = d.skipSpace(at)
+		end = d.propertyEnd(at)
+		at = d.skipSpace(end)
+		for at < len(d.text) && d.text[at] == '#' {
+			at = d.skipSpace(d.lineEnd(at))
+		}
+	}
+	if isEmpty(n) {
+		return end
 	}
 	return at
+}
+
+// propertyEnd returns the end of an anchor or a tag. Only an anchor can be followed by punctuation without a space.
+func (d *document) propertyEnd(at int) int {
+	isAnchor := d.text[at] == '&'
+	for at < len(d.text) && !isSpace(d.text[at]) {
+		if isAnchor && strings.ContainsRune(",]}:?", d.text[at]) {
+			break
+		}
+		at++
+	}
+	return at
+}
+
+// isEmpty reports whether a node has no text, like the value in "key:".
+func isEmpty(n *yaml.Node) bool {
+	return n.Kind == yaml.ScalarNode && n.Value == "" && n.Style&^yaml.TaggedStyle == 0
 }
 
 func isSpace(r rune) bool { return strings.ContainsRune(" \t\r\n\u0085\u2028\u2029", r) }
@@ -280,7 +305,7 @@ func (d *document) replace(n *yaml.Node, indent int, v *yaml.Node) {
 		text = d.block(v, d.column(n))
 	}
 	from := d.value(n)
-	if from > 0 && d.text[from-1] == ':' { // an empty value
+	if from > d.at(n) && isEmpty(n) || from > 0 && d.text[from-1] == ':' { // directly after an anchor or a colon
 		text = " " + text
 	}
 	d.edits = append(d.edits, edit{from: from, to: d.end(n, indent), text: text, depth: math.MaxInt})

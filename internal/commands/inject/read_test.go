@@ -3,6 +3,7 @@ package inject
 import (
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -63,7 +64,25 @@ func TestErrorsHaveTheLineInTheFile(t *testing.T) {
 func FuzzInjectNeverPanics(f *testing.F) {
 	f.Add(smallPod)
 	f.Add("kind: Pod\nx: &a {name: a, env: []}\nspec: {containers: [{<<: *a}, *a]}\n")
+	f.Add("kind: Pod\n0: &a {0000, 000,env: []}\nspec: {containers: [{<<: *a},&0]}")
 	f.Add("kind: Pod\nspec: {containers: [{name: 'a', env: [name: \"b\"]}], volumes: ~}")
 	f.Add("kind: Pod\nmetadata: !!map\n  ? labels\nspec:\n  containers: &a\n  - args: |+\n      a\n")
 	f.Fuzz(func(_ *testing.T, text string) { _ = injectError(text) })
+}
+
+func TestAnAnchorChangesNothingButItself(t *testing.T) {
+	for _, text := range []string{
+		"spec: {containers: [{name: a, env: &x}]}",
+		"spec: {containers: [{name: a, args: &x}]}",
+		"spec: {containers: [{args: &x, name: a}], volumes: &y}",
+		"spec:\n  containers:\n    - name: a\n      args: &x\n  hostname: b\n",
+		"spec:\n  containers:\n    - name: a\n      env: &x\n  volumes: &y\n  hostname: b\n",
+		"spec:\n  containers:\n    - name: a\n      env: &x # [none]\n        []\n",
+	} {
+		want, _ := injected(t, "kind: Pod\n"+strings.NewReplacer("&x", "", "&y", "").Replace(text))
+		got, _ := injected(t, "kind: Pod\n"+text)
+		if !reflect.DeepEqual(values(t, got), values(t, want)) {
+			t.Errorf("%q becomes\n%s", text, got)
+		}
+	}
 }
