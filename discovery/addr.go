@@ -39,7 +39,11 @@ func ParseAddr(s string) (string, error) {
 	if err := checkHost(name); err != nil {
 		return "", fmt.Errorf("address %q: %w", s, err)
 	}
-	return net.JoinHostPort(name, portText), nil
+	addr := net.JoinHostPort(name, portText)
+	if name != host {
+		return ParseAddr(addr) // without its dot, it can be an IP address
+	}
+	return addr, nil
 }
 
 func checkHost(name string) error {
