@@ -214,6 +214,7 @@ func (w *world) pause(i *instance) {
 }
 
 func (w *world) cutOff(i *instance) {
+	defer w.purgers.wasCutOff(i, time.Now())
 	w.Partition(i.Node)
 	w.set(i, func(f *facts) { f.callable = false })
 	w.stayBroken(i, lostLag, longest)

@@ -17,6 +17,8 @@ const (
 	recoveryGap = 30 * time.Second
 	// writeTime is the time after a call in which a crash of its caller can lose the marks.
 	writeTime = time.Second
+	// rejoinTime is the time after a partition in which the node can still be cut off.
+	rejoinTime = 5 * time.Second
 )
 
 // purgers makes calls through the sidecars of all instances. Unlike world.caller, these restart and are cut off. Only
@@ -26,7 +28,8 @@ type purgers struct {
 	instances []*instance
 	calls     []*call
 	crashes   map[*instance][]time.Time
-	upgrades  [][2]time.Time // from the first stop until the last flush that it could cause
+	cuts      map[*instance][][2]time.Time // from the beginning of a partition until the node has rejoined
+	upgrades  [][2]time.Time               // from the first stop until the last flush that it could cause
 }
 
 func (p *purgers) add(i *instance) {
@@ -47,6 +50,28 @@ func (w *world) kill(i *instance) {
 		p.crashes = map[*instance][]time.Time{}
 	}
 	p.crashes[i] = append(p.crashes[i], time.Now())
+}
+
+// wasCutOff records a partition that has just ended.
+func (p *purgers) wasCutOff(i *instance, since time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.cuts == nil {
+		p.cuts = map[*instance][][2]time.Time{}
+	}
+	p.cuts[i] = append(p.cuts[i], [2]time.Time{since, time.Now().Add(rejoinTime)})
+}
+
+// sharedAt returns the time by which other nodes know the misses of a call. These nodes have no state.folder, so an
+// earlier crash of the caller loses them.
+func (p *purgers) sharedAt(c *call) time.Time {
+	at := c.ended.Add(writeTime)
+	for _, cut := range p.cuts[c.from] {
+		if at.After(cut[0]) && at.Before(cut[1]) {
+			at = cut[1]
+		}
+	}
+	return at
 }
 
 // purgeUntil makes a call about once a second. Like a load balancer, it avoids only sidecars that do not run.
@@ -99,6 +124,7 @@ func (w *world) upgrade(*instance) {
 
 // restartBehindPartition restarts a sidecar twice because it reports errors, before the network is repaired.
 func (w *world) restartBehindPartition(i *instance) {
+	defer w.purgers.wasCutOff(i, time.Now())
 	w.Partition(i.Node)
 	w.set(i, func(f *facts) { f.callable = false })
 	for range 2 {
@@ -166,7 +192,7 @@ func (w *world) promisesRecovery(c *call) bool {
 		}
 		return hasRun && !slices.ContainsFunc(c.Verdicts, hasFailed)
 	}
-	isTooSoon := func(crash time.Time) bool { return !crash.Before(c.began) && crash.Before(c.ended.Add(writeTime)) }
+	isTooSoon := func(crash time.Time) bool { return !crash.Before(c.began) && crash.Before(w.purgers.sharedAt(c)) }
 	wasAccepted := hasRun || len(c.Verdicts) > 0
 	return wasAccepted && !slices.ContainsFunc(w.purgers.crashes[c.from], isTooSoon)
 }
