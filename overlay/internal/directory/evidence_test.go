@@ -151,3 +151,18 @@ func TestAProbeHasMoreTimeIfTheNodeIsNotHealthy(t *testing.T) {
 		t.Errorf("the timeout is %v, want 3 s", dial.Timeout)
 	}
 }
+
+// Without a further probe, this node would never notice that the member has failed.
+func TestAnInquiryContinuesAfterAFailedProbeOfAnotherPurpose(t *testing.T) {
+	for _, why := range []purpose{forName, forReach} {
+		c := newChecker(t, 8, nil)
+		c.link(2)
+		r, _ := c.d.records.Get(idOf(1))
+		q := c.d.inquire(r)
+		q.reset = c.now
+		c.d.probe(c.now, r.entry.Info(), why, &c.out)
+		c.d.reconsider(c.now, q) // it waits for the running probe
+		c.failDial(c.takeDial(1), protocol.DialTimeout)
+		c.expect("the inquiry has a deadline", !q.next.IsZero())
+	}
+}

@@ -210,6 +210,11 @@ func (d *Directory) probeFailed(now time.Time, p *probe, strong bool, out *proto
 		d.accuseOrWait(now, d.inquire(r), r, strong, out)
 	case p.purpose&^(forName|forReach) != 0:
 		d.noResponse(now, d.inquire(r), r, p, strong, out)
+	default:
+		// The probe was no evidence, but an inquiry may have waited for its end.
+		if q, open := d.inquiries.Get(p.target); open && q.next.IsZero() {
+			q.wakeBy(now)
+		}
 	}
 }
 
