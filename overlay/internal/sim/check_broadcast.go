@@ -17,6 +17,8 @@ type broadcastChecks struct {
 	byID    map[protocol.MsgID]*broadcast
 	gaps    map[streamKey]uint64 // number of broadcasts that a node has reported as lost
 	reached map[streamKey]uint64 // the last number that a node has delivered or reported as lost
+	// earlyGapAt is the time of the last gap in a stream of which the node has delivered nothing. It has no number in reached.
+	earlyGapAt map[streamKey]time.Duration
 
 	apartAt   time.Duration // the last time at which the nodes were not connected
 	isApart   bool
@@ -54,7 +56,8 @@ func (c *broadcastChecks) mustHaveArrived(b *broadcast) {
 		return
 	}
 	for _, n := range w.Nodes {
-		if wasRunning(n) && !b.delivered[n] && c.reached[streamKey{n.Index, b.id.Origin, b.id.Stream}] < b.id.Seq {
+		key := streamKey{n.Index, b.id.Origin, b.id.Stream}
+		if wasRunning(n) && !b.delivered[n] && c.reached[key] < b.id.Seq && c.earlyGapAt[key] <= b.at {
 			w.Fail("P4: %v, published at %v by %v, did not arrive at %v although all nodes were connected", b.id, b.at, b.by, n)
 		}
 	}
@@ -157,8 +160,12 @@ func (c *broadcastChecks) gap(n *Node, o protocol.Gap) {
 	c.world.Report.Gaps++
 	key := streamKey{n.Index, o.Origin, o.Stream}
 	c.gaps[key] += o.Count
-	if _, known := c.reached[key]; known && !c.world.lied {
+	_, known := c.reached[key]
+	switch {
+	case known && !c.world.lied:
 		c.reached[key] += o.Count
+	case !known && o.Count > 0:
+		c.earlyGapAt[key] = c.world.now
 	}
 }
 

@@ -22,7 +22,10 @@ type checks struct {
 
 func (c *checks) init(w *World) {
 	c.world, c.byID = w, map[peer.ID]*Node{}
-	c.broadcasts = broadcastChecks{byID: map[protocol.MsgID]*broadcast{}, gaps: map[streamKey]uint64{}, reached: map[streamKey]uint64{}}
+	c.broadcasts = broadcastChecks{
+		byID: map[protocol.MsgID]*broadcast{}, gaps: map[streamKey]uint64{},
+		reached: map[streamKey]uint64{}, earlyGapAt: map[streamKey]time.Duration{},
+	}
 	c.state = stateChecks{world: w, ended: map[string]endedValue{}, lost: map[lostKey]lostValue{}}
 	c.views.world, c.broadcasts.world, c.directory.world, c.calls.world = w, w, w, w
 }

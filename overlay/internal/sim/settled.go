@@ -158,12 +158,12 @@ func (w *World) equalDirectories(nodes []*Node) string {
 // SeesUp reports whether the applications of a node see another node as up.
 func (w *World) SeesUp(n, other *Node) bool { return w.checks.directory.of[n.Index].of(other).isUp }
 
-// SeeEachOther checks that the applications of each node see all others as up. Equal directories are not enough: a node
-// is not up while an earlier process with its name is only suspected.
+// SeeEachOther checks that the applications of each node see all others as up, and can call them. Equal directories are
+// not enough: an earlier process keeps its name while it is only suspected.
 func (w *World) SeeEachOther(nodes []*Node) string {
 	for _, n := range nodes {
 		for _, other := range nodes {
-			if other != n && !w.SeesUp(n, other) {
+			if other != n && (!w.SeesUp(n, other) || n.core.Member(other.ID).Second) {
 				return fmt.Sprintf("D7: the applications of %v do not see %v as up", n, other)
 			}
 		}

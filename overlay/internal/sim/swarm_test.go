@@ -296,10 +296,15 @@ func (s *swarm) mustHaveAll(t *testing.T) {
 	}
 }
 
-// In this simulation, a process ends that cannot tell the others, and a newer one has its name. The directories are equal
-// while they still suspect the older one, but the name passes to the newer one only when the older one is down.
-func TestRecoveryEndsOnlyWhenApplicationsSeeEachNode(t *testing.T) {
-	if failure := faults.New(faults.Plan{Seed: 1798582642}).Run(nil).Failed(); failure != "" {
-		t.Error(failure)
+func TestSeedsWithRareEventsPass(t *testing.T) {
+	for event, seed := range map[string]uint64{
+		"a suspected process keeps its name from a newer one": 1798582642,
+		"a suspected process takes its name back":             1798583928,
+		"an inquiry waits for the probe of a name":            1798583499,
+		"a gap precedes the first delivery of a stream":       1798583838,
+	} {
+		if failure := faults.New(faults.Plan{Seed: seed}).Run(nil).Failed(); failure != "" {
+			t.Errorf("%s: %s", event, failure)
+		}
 	}
 }
