@@ -101,7 +101,10 @@ func tree(t *testing.T, n int) []row {
 	rows := []row{
 		{what: "HyParView table 1: mean shortest path", paper: "6.385 at 10,000", goal: atMost(6.45), got: g.path},
 		{what: "HyParView table 1: longest shortest path", paper: "9.0 at 10,000", goal: atMost(9), got: g.longest},
-		{what: "HyParView table 1: clustering", paper: "0.00092 at 10,000", goal: atMost(sparse), got: g.clustering},
+		{
+			what: "HyParView table 1: clustering", paper: "0.00092 at 10,000", goal: atMost(sparse), got: g.clustering,
+			why: "a few triangles decide: the goal allows about 33 in the whole graph",
+		},
 		{what: "HyParView table 1: mean degree", paper: "5 for nearly all", goal: atLeast(4.9), got: g.degree},
 	}
 	sender := c.random()
