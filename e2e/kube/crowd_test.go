@@ -132,7 +132,7 @@ func (w *world) crowd(sidecars int, line *wire, watchers string) *crowd {
 		n := number(name)
 		s.Listen = crowdAddress(n)
 		s.Sources = fmt.Sprintf("[%s, {kind: kubernetes, kubeconfig: %q, services: [%s], port: starling, watchers: %q}]", static, kubeconfig, service, watchers)
-		s.ExtraYAML = "http: {listen: " + strings.Replace(crowdAddress(n), ":7827", ":7900", 1) + "}"
+		s.ExtraYAML = "log: {level: debug}\nhttp: {listen: " + strings.Replace(crowdAddress(n), ":7827", ":7900", 1) + "}"
 	}})
 	w.must("start sidecars", f.Start(f.WaitContext(30*time.Second)))
 	c := &crowd{Cluster: f, w: w, line: line}
@@ -253,8 +253,8 @@ func (c *crowd) watching(when string) {
 	c.w.t.Logf("%s the rollout %d of %d sidecars watch", when, len(c.watchers()), len(c.living()))
 }
 
-// watchers returns the sidecars whose latest log line about it states that they watch. Open connections are not sufficient,
-// because a sidecar that only lists the pods also keeps its connection for a while.
+// watchers returns the sidecars that watch. Each one does from its start, and logs when its role changes. Open connections
+// are not sufficient, because a sidecar that only lists the pods also keeps its connection for a while.
 func (c *crowd) watchers() []*localcluster.Node {
 	c.w.t.Helper()
 	var list []*localcluster.Node
@@ -262,11 +262,8 @@ func (c *crowd) watchers() []*localcluster.Node {
 		text, err := os.ReadFile(b.LogFile())
 		c.w.must("read a log", err)
 		said := string(text)
-		if at := strings.LastIndex(said, "part in watching changes"); at >= 0 {
-			line, _, _ := strings.Cut(said[at:], "\n")
-			if strings.Contains(line, "part=watch ") {
-				list = append(list, b)
-			}
+		if strings.LastIndex(said, " watching=true ") >= strings.LastIndex(said, " watching=false ") {
+			list = append(list, b)
 		}
 	}
 	return list
