@@ -249,7 +249,10 @@ func TestParseAddrReturnsTheCanonicalForm(t *testing.T) {
 }
 
 func FuzzParseAddr(f *testing.F) {
-	for _, s := range []string{"10.0.0.1:7000", "[::ffff:10.0.0.1]:7000", "Db-0.Example.:7000", "[fe80::1%eth0]:1", "0.0.0.0.:1", "10.0.0.1.:07000"} {
+	for _, s := range []string{
+		"10.0.0.1:7000", "[::ffff:10.0.0.1]:7000", "Db-0.Example.:7000", "[fe80::1%eth0]:1",
+		"0.0.0.0.:1", "10.0.0.1.:07000",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

@@ -253,8 +253,8 @@ func (c *crowd) watching(when string) {
 	c.w.t.Logf("%s the rollout %d of %d sidecars watch", when, len(c.watchers()), len(c.living()))
 }
 
-// watchers returns the sidecars that watch. Each one does from its start, and logs when its role changes. Open connections
-// are not sufficient, because a sidecar that only lists the pods also keeps its connection for a while.
+// watchers returns the sidecars that watch. Each one does from its start, and logs when its role changes. Open
+// connections are not sufficient, because a sidecar that only lists the pods also keeps its connection for a while.
 func (c *crowd) watchers() []*localcluster.Node {
 	c.w.t.Helper()
 	var list []*localcluster.Node

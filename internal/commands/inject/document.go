@@ -305,7 +305,9 @@ func (d *document) replace(n *yaml.Node, indent int, v *yaml.Node) {
 		text = d.block(v, d.column(n))
 	}
 	from := d.value(n)
-	if from > d.at(n) && isEmpty(n) || from > 0 && d.text[from-1] == ':' { // directly after an anchor or a colon
+	followsAnchor := isEmpty(n) && from > d.at(n)
+	followsColon := from > 0 && d.text[from-1] == ':'
+	if followsAnchor || followsColon {
 		text = " " + text
 	}
 	d.edits = append(d.edits, edit{from: from, to: d.end(n, indent), text: text, depth: math.MaxInt})

@@ -17,7 +17,7 @@ type broadcastChecks struct {
 	byID    map[protocol.MsgID]*broadcast
 	gaps    map[streamKey]uint64 // number of broadcasts that a node has reported as lost
 	reached map[streamKey]uint64 // the last number that a node has delivered or reported as lost
-	// earlyGapAt is the time of the last gap in a stream of which the node has delivered nothing. It has no number in reached.
+	// earlyGapAt is the time of the last gap in a stream that reached lacks, because the node has delivered nothing.
 	earlyGapAt map[streamKey]time.Duration
 
 	apartAt   time.Duration // the last time at which the nodes were not connected

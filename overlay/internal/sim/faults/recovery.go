@@ -32,7 +32,8 @@ func (s *Schedule) recover() {
 			return
 		}
 		running := stillRunning(nodes)
-		if problem = cmp.Or(w.SettledAmong(running), w.SeeEachOther(running)); problem == "" {
+		problem = cmp.Or(w.SettledAmong(running), w.SeeEachOther(running))
+		if problem == "" {
 			break
 		}
 	}
