@@ -24,9 +24,9 @@ const (
 	// all failures.
 	slowMin    = 3
 	slowWithin = 10 * time.Second
-	// strainFor is the time for which a node stays strained after that. If it is too short, the work that has waited
+	// StrainFor is the time for which a node stays strained after that. If it is too short, the work that has waited
 	// causes the next overload.
-	strainFor = 20 * time.Second
+	StrainFor = 20 * time.Second
 	// strainFactor multiplies the timeouts of a strained node.
 	strainFactor = 5
 	// strainPause is the minimum Roster.Pause of a strained node.
@@ -54,7 +54,7 @@ func (d *Directory) noteSlow(now time.Time, id peer.ID) {
 	s.slow.DeleteFunc(func(_ peer.ID, at time.Time) bool { return now.Sub(at) >= slowWithin })
 	if s.slow.Len() >= slowMin {
 		s.slow.Clear()
-		s.until = now.Add(strainFor)
+		s.until = now.Add(StrainFor)
 	}
 }
 

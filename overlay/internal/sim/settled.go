@@ -163,7 +163,11 @@ func (w *World) SeesUp(n, other *Node) bool { return w.checks.directory.of[n.Ind
 func (w *World) SeeEachOther(nodes []*Node) string {
 	for _, n := range nodes {
 		for _, other := range nodes {
-			if other != n && (!w.SeesUp(n, other) || n.core.Member(other.ID).Second) {
+			if other == n {
+				continue
+			}
+			member := n.core.Member(other.ID)
+			if member == nil || member.Second || !w.SeesUp(n, other) {
 				return fmt.Sprintf("D7: the applications of %v do not see %v as up", n, other)
 			}
 		}

@@ -302,6 +302,7 @@ func TestSeedsWithRareEventsPass(t *testing.T) {
 		"a suspected process takes its name back":             1798583928,
 		"an inquiry waits for the probe of a name":            1798583499,
 		"a gap precedes the first delivery of a stream":       1798583838,
+		"a strained node loses most of its links":             1798583941,
 	} {
 		if failure := faults.New(faults.Plan{Seed: seed}).Run(nil).Failed(); failure != "" {
 			t.Errorf("%s: %s", event, failure)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/internal/core"
+	"github.com/starlingmesh/starling/overlay/internal/directory"
 	"github.com/starlingmesh/starling/overlay/internal/sim"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -97,6 +98,8 @@ func (s *Schedule) mustStaySettled(nodes []*sim.Node, d time.Duration) {
 	w, cfg := s.world, core.Default()
 	// After a stalled link is given up, the node does not connect to this peer for the cool-down.
 	effects := time.Duration(cfg.Directory.MissedMax+1)*cfg.Directory.PingEvery + cfg.Views.CoolDown*9/8
+	// A strained node saves handshakes, and does with one link less.
+	effects = max(effects, directory.StrainFor)
 	hadLinks := w.Now()
 	for end := w.Now() + d; w.Now() < end && w.Failed() == ""; {
 		w.Run(time.Second)
