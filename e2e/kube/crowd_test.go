@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -132,7 +134,7 @@ func (w *world) crowd(sidecars int, line *wire, watchers string) *crowd {
 		n := number(name)
 		s.Listen = crowdAddress(n)
 		s.Sources = fmt.Sprintf("[%s, {kind: kubernetes, kubeconfig: %q, services: [%s], port: starling, watchers: %q}]", static, kubeconfig, service, watchers)
-		s.ExtraYAML = "log: {level: debug}\nhttp: {listen: " + strings.Replace(crowdAddress(n), ":7827", ":7900", 1) + "}"
+		s.ExtraYAML = "log: {level: debug}"
 	}})
 	w.must("start sidecars", f.Start(f.WaitContext(30*time.Second)))
 	c := &crowd{Cluster: f, w: w, line: line}
@@ -181,31 +183,36 @@ func (c *crowd) wantMembers() error {
 	return nil
 }
 
-// wantKnown returns an error unless the strategy of each sidecar has exactly these pods as candidates.
+// wantKnown returns an error unless the strategy of each sidecar has exactly these pods as candidates. It asks all
+// at once: with a hundredth of a core, each one needs seconds for its response.
 func (c *crowd) wantKnown(pods []pod) error {
 	want := map[string]bool{}
 	for _, p := range pods {
 		want[p.addr()] = true
 	}
-	for _, b := range c.living() { // this check is cheap, and finds most differences
-		host, _, _ := strings.Cut(crowdAddress(number(b.Name)), ":")
-		if err := wantMetric(c.w.t, host+":7900", `starling_discovery_candidates{source="kubernetes"}`, float64(len(pods))); err != nil {
-			return fmt.Errorf("%s: %w", b.Name, err)
+	living := c.living()
+	problems := make([]error, len(living))
+	var asking sync.WaitGroup
+	for i, b := range living {
+		asking.Go(func() { problems[i] = wantVouched(c.w.t.Context(), b, want) })
+	}
+	asking.Wait()
+	return cmp.Or(problems...)
+}
+
+// wantVouched returns an error unless the strategy of a sidecar has exactly these addresses.
+func wantVouched(ctx context.Context, b *localcluster.Node, want map[string]bool) error {
+	known, err := vouched(ctx, b)
+	if err != nil {
+		return fmt.Errorf("%s: %w", b.Name, err)
+	}
+	for _, addr := range known {
+		if !want[addr] {
+			return fmt.Errorf("%s knows %s, which is gone", b.Name, addr)
 		}
 	}
-	for _, b := range c.living() {
-		known, err := vouched(c.w.t.Context(), b)
-		if err != nil {
-			return fmt.Errorf("%s: %w", b.Name, err)
-		}
-		for _, addr := range known {
-			if !want[addr] {
-				return fmt.Errorf("%s knows %s, which is gone", b.Name, addr)
-			}
-		}
-		if len(known) != len(pods) {
-			return fmt.Errorf("%s knows %d pods", b.Name, len(known))
-		}
+	if len(known) != len(want) {
+		return fmt.Errorf("%s knows %d pods", b.Name, len(known))
 	}
 	return nil
 }
