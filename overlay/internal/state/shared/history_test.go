@@ -221,13 +221,14 @@ func (c *cluster) isUnsure(key string) bool {
 	})
 }
 
-// hasEnded reports whether all additions that a node has heard of have expired. It compares whole stamps: of the additions within one
-// millisecond, only the first has expired at the start of the millisecond in which they end.
+// hasEnded reports whether all additions that a node has heard of have expired. It compares whole stamps: of the
+// additions within one millisecond, only the first has expired at the start of the millisecond in which they end.
 func (c *cluster) hasEnded(n *node, key string) bool {
 	adds := 0
 	for i := range n.heard[key] {
 		if w := &c.writes[i]; w.Op == protocol.SharedAdd {
-			if adds++; w.Keep == 0 || w.stamp > stampOf(c.clock(n).Add(-w.Keep)) {
+			adds++
+			if w.Keep == 0 || w.stamp > stampOf(c.clock(n).Add(-w.Keep)) {
 				return false
 			}
 		}
