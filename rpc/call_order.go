@@ -49,10 +49,12 @@ type order struct {
 	isAdmitted bool // it has had memory as a delayed message
 }
 
-// takeMemory takes the memory for the payload. A message that has waited is not refused because others wait behind it.
+// takeMemory takes the memory for the payload. A message that has waited has had it all the time, so it is never
+// refused. The windows of package flow limit what it adds to the queues of the links.
 func (o *order) takeMemory() bool {
 	if o.isAdmitted {
-		return o.memory.Take(len(o.call.Request.Payload))
+		o.memory.Add(len(o.call.Request.Payload))
+		return true
 	}
 	return o.memory.Begin(len(o.call.Request.Payload))
 }

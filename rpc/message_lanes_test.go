@@ -135,3 +135,33 @@ func TestSessionsWaitWhileTheirMessagesHaveAThirdOfTheMemory(t *testing.T) {
 		}
 	})
 }
+
+// In a burst of many nodes, the queues of the links can take all memory for a moment.
+func TestAMessageThatHasWaitedStartsAlthoughOthersHaveUsedUpTheMemory(t *testing.T) {
+	const others = 2 << 20 // bytes
+	data := payload(strings.Repeat("x", 30<<10))
+	for name, message := range map[string]*starlingv1.AbcastRequest{
+		"plain":     {Topic: "t", Payload: data},
+		"confirmed": {Topic: "t", Payload: data, Confirm: "node"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				budget := memory.New(others / 2)
+				s := newTestService(t, func(c *Config) { c.CallsMax, c.Memory = 1, budget })
+				defer s.Close()
+				a := s.isolated(&starlingv1.Subscribe{})
+				call := s.start(s.app("caller"), multicall(1, &starlingv1.MulticallRequest{Method: "m"}))
+				frame := &starlingv1.ClientFrame{Frame: &starlingv1.ClientFrame_Start{Start: abcast(1, message)}}
+				if err := a.Receive([]*starlingv1.ClientFrame{frame}); err != nil {
+					t.Fatal(err)
+				}
+				budget.Add(others)
+				s.Handle(protocol.CallDone{Ref: call.Ref})
+				synctest.Wait()
+				if open := s.Gauges().Calls; open != 1 {
+					t.Errorf("%d messages have started, want 1; the application got %v", open, s.take(a))
+				}
+			})
+		})
+	}
+}

@@ -53,6 +53,9 @@ func (b burst) run(t *testing.T, w world) {
 		})
 	}
 	check(t, all.Wait())
+	for i := range b.publishers {
+		check(t, w.Node(2+i).Client().Flush(t.Context())) // with NoWait, it has the errors of the last messages
+	}
 	w.wantNoFullLink()
 	w.Await("all readers have the messages", time.Minute, func() error {
 		for _, r := range readers {
