@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -83,6 +84,7 @@ func upgradeAndRollBack(t *testing.T, old string) {
 		for _, b := range w.Nodes() {
 			l.restarts(b.Name)
 			b.Stop()
+			l.hasUpgraded.Store(true)
 			if err := w.Restart(w.WaitContext(10*time.Second), b); err != nil {
 				t.Fatal(err)
 			}
@@ -106,7 +108,8 @@ func upgradeAndRollBack(t *testing.T, old string) {
 
 // load counts what the applications do and receive.
 type load struct {
-	t *testing.T
+	t           *testing.T
+	hasUpgraded atomic.Bool // a sidecar of this version has started
 
 	mu        sync.Mutex        // guards the rest
 	ran       map[string]int    // handlers that ran, by call and node
@@ -156,8 +159,9 @@ func (l *load) callAndPublish(ctx context.Context, b *localcluster.Node) {
 	certain, message := 0, 1
 	for call := 1; ctx.Err() == nil; call++ {
 		id := fmt.Sprintf("call %d of %s", call, b.Name)
+		isAllOld := !l.hasUpgraded.Load()
 		results, err := b.Client().Multicall(l.t.Context(), localcluster.EchoMethod, client.Text(id), client.Timeout(clustertest.HangTimeout))
-		l.called(id, results, err)
+		l.called(id, isAllOld, results, err)
 
 		_, err = b.Client().Publish(l.t.Context(), "news", client.Text(fmt.Sprintf("%s %d %d", b.Name, certain, message)))
 		if err == nil {
@@ -180,7 +184,7 @@ func notStarted(err error) bool {
 }
 
 // called checks the results of a call: each one is a reply, or states that the handler did not run.
-func (l *load) called(id string, r *client.Results, err error) {
+func (l *load) called(id string, isAllOld bool, r *client.Results, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -202,6 +206,8 @@ func (l *load) called(id string, r *client.Results, err error) {
 		case v.Executed == client.No:
 			l.notRun++
 			l.denied[id+" on "+v.Name] = fmt.Sprintf("%s: %s", v.Verdict, v.Reason)
+		case isAllOld && v.Verdict == client.Left: // 0.2.0 can report that, and this version has no part in it
+			l.t.Logf("%s on %s, both of the old version: %s, executed: %s", id, v.Name, v.Verdict, v.Executed)
 		default:
 			l.t.Errorf("%s on %s: %s, executed: %s, %s", id, v.Name, v.Verdict, v.Executed, v.Reason)
 		}
