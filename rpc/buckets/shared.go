@@ -81,10 +81,12 @@ func (s *Service) AddToEntry(ctx context.Context, r *starlingv1.AddToEntryReques
 	if err := s.writeShared(ctx, protocol.WriteShared{Key: key, Op: protocol.SharedAdd, Add: r.GetAdd(), Keep: keep}); err != nil {
 		return nil, err
 	}
-	out := &starlingv1.AddToEntryResponse{Sequence: s.sequenceOf(r.GetBucket(), r.GetKey())}
+	out := &starlingv1.AddToEntryResponse{}
 	if entries := s.store.Get(r.GetBucket(), r.GetKey()).Entries; len(entries) > 0 {
 		out.Sum = entries[0].Sum
 	}
+	// Read last, so that it covers each addition of another node that the sum includes.
+	out.Sequence = s.sequenceOf(r.GetBucket(), r.GetKey())
 	return out, nil
 }
 
