@@ -100,6 +100,28 @@ func TestACounterHasAllAdditions(t *testing.T) {
 	})
 }
 
+// A client waits until its mirror has the sequence. The mirror must then show at least the sum.
+func TestTheSequenceOfAnAdditionCoversItsSum(t *testing.T) {
+	withEntries(t, func(t *testing.T, s *Service) {
+		const key = "visits/today"
+		other := overlaytest.NewSharedStore(overlaytest.SharedDefaults(), overlaytest.ID(2))
+		for range 5000 {
+			other.Write(time.Now(), &protocol.WriteShared{Key: key, Op: protocol.SharedAdd, Add: 1})
+			e, _ := other.Update(key)
+			go s.mesh.(*overlaytest.Mesh).Merge(&e)
+			out, err := s.AddToEntry(t.Context(), &starlingv1.AddToEntryRequest{Bucket: "visits", Key: "today", Add: 1})
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond) // both additions have arrived, and the limit of writes is kept
+			isLatest := out.GetSum() == s.store.Get("visits", "today").Entries[0].Sum
+			if latest := s.sequenceOf("visits", "today"); isLatest && out.GetSequence() != latest {
+				t.Fatalf("the sum %d came with the sequence %d, want %d", out.GetSum(), out.GetSequence(), latest)
+			}
+		}
+	})
+}
+
 func TestSharedEntriesExpire(t *testing.T) {
 	withEntries(t, func(t *testing.T, s *Service) {
 		putInto(t, s, &starlingv1.PutEntryRequest{Bucket: "offers", Key: "a", Value: text("1"), Policy: "lww", Keep: "2h"}, "")
