@@ -109,7 +109,9 @@ func TestADeniedMemberIsRemovedUntilTheListChanges(t *testing.T) {
 			}
 		}
 		change(removed.Name)
-		// Each node reads its file at another time. Until the last one has, the member can return through it.
+		// Each node reads its file within two seconds, and checks its links within another one. Until the last has,
+		// the member can return through it.
+		w.Sleep(3 * time.Second)
 		w.Await("the member is down and has no links", 10*time.Second, func() error {
 			for _, n := range members {
 				for _, m := range n.Members() {
