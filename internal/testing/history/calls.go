@@ -86,7 +86,10 @@ func (c *checker) checkBatches(call Event) {
 	mayBeMissing := func(v client.NodeVerdict) bool {
 		isAway := c.had(v.Name, call.Begin-awayMax-c.Slack, call.End, Killed, Stopped) || c.apart(call.Begin, call.End)
 		isAddress := strings.Contains(v.Name, ":") // it has not been a member
-		return v.Name != call.Node && (isAway || isAddress || isNew(v.Name) || isNew(call.Node))
+
+		// It never returns, so it is missing for as long as the caller's list has it.
+		isRemoved := c.had(v.Name, 0, call.End, Removed)
+		return v.Name != call.Node && (isAway || isAddress || isRemoved || isNew(v.Name) || isNew(call.Node))
 	}
 	if !c.hasRightOrder(call, nil, results, mayBeMissing) {
 		c.violate(wrong, call)

@@ -149,3 +149,20 @@ func TestOnlyANewCallerMayHaveItsTurnLast(t *testing.T) {
 		}
 	}
 }
+
+func TestARemovedInstanceMayHaveItsTurnLast(t *testing.T) {
+	for kind, want := range map[Kind]int{Killed: 1, Removed: 0} {
+		c := checker{faults: []Event{{Kind: kind, Node: "b"}}}
+		c.checkBatches(Event{
+			Node: "a", Begin: 10 * time.Second, End: 11 * time.Second, Batch: 1, Failures: 1,
+			Results: []client.NodeVerdict{
+				{Name: "a", Verdict: client.Replied, Executed: client.Yes},
+				{Name: "b", Verdict: client.Down, Executed: client.No},
+				{Name: "c", Verdict: client.Replied, Executed: client.Yes},
+			},
+		})
+		if len(c.violations) != want {
+			t.Errorf("an instance that was %s long ago: %d violations, want %d", kind, len(c.violations), want)
+		}
+	}
+}
