@@ -23,7 +23,8 @@ type Cluster interface {
 	// Unreached returns why nodes with further routes may be about to join, or an empty string.
 	Unreached() string
 	// Refused reports a request for all selected instances that was not sent, because no known member serves its method.
-	Refused(method string, selector *instances.Selector)
+	// If the method unless turns out to have a route, the request was for that one instead.
+	Refused(method, unless string, selector *instances.Selector)
 }
 
 // doubt returns why a method may have routes that this node does not know yet, or an empty string.
@@ -88,12 +89,12 @@ func (g *Gateway) reportRefused(c *call, verb, method, path string) {
 	// Without the routes, /all/reload looks like a page of the default method.
 	named, _, _ := g.methodOf(path, &Settings{})
 	if named != "" {
-		g.cluster.Refused(named, selector)
+		g.cluster.Refused(named, "", selector)
 	}
 	// A request that only reads a page comes from a monitor or a browser, and must not flush the caches.
 	onlyReads := verb == http.MethodGet || verb == http.MethodHead || verb == http.MethodOptions
 	if method != named && !onlyReads {
-		g.cluster.Refused(method, selector)
+		g.cluster.Refused(method, named, selector)
 	}
 }
 

@@ -80,9 +80,9 @@ func (c gatewayCluster) Unreached() string {
 }
 
 // Refused implements gateway.Cluster.
-func (c gatewayCluster) Refused(method string, selector *instances.Selector) {
+func (c gatewayCluster) Refused(method, unless string, selector *instances.Selector) {
 	table := c.node.calls.Instances()
-	c.node.recoverer.update(func(m *recovery.Machine) { m.Refused(time.Now(), method, selector, table) })
+	c.node.recoverer.update(func(m *recovery.Machine) { m.Refused(time.Now(), method, unless, selector, table) })
 }
 
 func gatewaySettings(g config.Gateway) gateway.Settings {

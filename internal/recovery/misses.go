@@ -44,6 +44,7 @@ type Called struct {
 	IsUnsent bool      `json:"unsent,omitempty"` // see Machine.Refused
 
 	selector *instances.Selector // nil if they differ
+	unless   string              // see Machine.Refused; empty if they differ
 }
 
 // CallEnded marks the instances that have missed a call. present has the instances now.
@@ -236,19 +237,24 @@ func (m *Machine) noteCall(now time.Time, c *Call, roster *protocol.Roster) {
 	if _, isKnown := m.called[c.Method]; !isKnown {
 		maps.DeleteFunc(m.called, func(_ string, c Called) bool { return !c.IsUnsent && !m.Covers(now, roster, c.Method) })
 	}
-	called := m.calledAgain(now, c.Method, c.Selector)
+	called := m.calledAgain(now, c.Method, "", c.Selector)
 	called.IsUnsent = false // this call has marked each listed instance that is missing
 	called.IsForAll = called.IsForAll || c.AllApplications
 	m.called[c.Method] = called
 }
 
 // calledAgain returns the recent calls of a method with a further one.
-func (m *Machine) calledAgain(now time.Time, method string, selector *instances.Selector) Called {
+func (m *Machine) calledAgain(now time.Time, method, unless string, selector *instances.Selector) Called {
 	called, isKnown := m.called[method]
 	if !isKnown {
 		called.selector = new(*selector) // a copy, which does not keep the call in memory
-	} else if !reflect.DeepEqual(called.selector, selector) {
+		called.unless = unless
+	}
+	if !reflect.DeepEqual(called.selector, selector) {
 		called.selector = nil
+	}
+	if called.unless != unless {
+		called.unless = ""
 	}
 	called.Method = method
 	called.At = now
@@ -256,10 +262,13 @@ func (m *Machine) calledAgain(now time.Time, method string, selector *instances.
 }
 
 // Refused notes a request that was not sent, because no known member served its method. Each selected member that
-// turns out to serve it has missed it.
-func (m *Machine) Refused(now time.Time, method string, selector *instances.Selector, present *instances.Table) {
+// turns out to serve it has missed it. If a member has a route for unless, which can be empty, the request was for that
+// method instead.
+func (m *Machine) Refused(
+	now time.Time, method, unless string, selector *instances.Selector, present *instances.Table,
+) {
 	m.MembersChanged(now, present.Roster, func() *instances.Table { return present })
-	called := m.calledAgain(now, method, selector)
+	called := m.calledAgain(now, method, unless, selector)
 	called.IsUnsent = true
 	m.called[method] = called
 	// Callers choose these names. The method of a purger stays, because it comes again.
@@ -268,6 +277,9 @@ func (m *Machine) Refused(now time.Time, method string, selector *instances.Sele
 	if len(unsent) > namesMax {
 		byAge := func(a, b Called) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Method, b.Method)) }
 		delete(m.called, slices.MinFunc(unsent, byAge).Method)
+	}
+	if hasRoute(present.Roster, unless) {
+		return
 	}
 	matches := present.Matcher(now, selector)
 	for _, member := range present.Roster.Members {
@@ -290,7 +302,7 @@ func (m *Machine) markNewcomer(now time.Time, member *protocol.Member, isBack bo
 		called := m.called[method]
 		isNew := isBack || !m.history.hasServed(now, e.Name, method)
 		isLate := servesSince.Sub(called.At) > lateMax
-		if !isNew || !serves(e, method) || (isLate && !called.IsUnsent) {
+		if !isNew || !serves(e, method) || (isLate && !called.IsUnsent) || hasRoute(m.history.roster, called.unless) {
 			continue
 		}
 		present := table()

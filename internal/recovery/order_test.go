@@ -81,7 +81,8 @@ func TestOnlyPodsThatHaveNeverBeenReadySkipTheirTurn(t *testing.T) {
 func TestRefusedMethodsHaveALimit(t *testing.T) {
 	w := newWorld(t, "a")
 	for n := range 3 * namesMax {
-		w.machines["a"].Refused(w.now.Add(time.Duration(n)), strings.Repeat("m", n+1), &instances.Selector{}, w.table())
+		method := strings.Repeat("m", n+1)
+		w.machines["a"].Refused(w.now.Add(time.Duration(n)), method, "", &instances.Selector{}, w.table())
 	}
 	if n := len(w.machines["a"].called); n != namesMax {
 		t.Errorf("the machine keeps %d methods", n)

@@ -64,6 +64,14 @@ func repeats(e *protocol.Entry, method string) bool {
 	})
 }
 
+// hasRoute reports whether a member that takes part has a route for a method, which can be empty.
+func hasRoute(roster *protocol.Roster, method string) bool {
+	isRoute := func(group string) bool { return strings.HasPrefix(group, api.ForwardGroup+method+":") }
+	return method != "" && slices.ContainsFunc(roster.Members, func(m *protocol.Member) bool {
+		return m.TakesPart() && slices.ContainsFunc(m.Entry.Groups, isRoute)
+	})
+}
+
 // IsMethod reports whether an application can serve a method with the name.
 func IsMethod(name string) bool { return api.CheckName(name) == "" && !api.BuiltIn(name) }
 

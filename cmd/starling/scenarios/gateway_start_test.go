@@ -55,7 +55,14 @@ func TestARequestThatFindsNoRouteInTimeIsRecovered(t *testing.T) {
 
 func TestARequestThatFindsNoRouteFlushesOnlyWhatItWouldHavePurged(t *testing.T) {
 	const flush = "BAN /"
-	for request, want := range map[string][]string{
+	const reload = "POST /reload"
+	const both = reload + ", " + flush
+	for requests, want := range map[string][]string{
+		"POST /all/reload":                     {reload, reload, reload},
+		"PURGE /all/products":                  {flush, flush, flush},
+		"POST /all/reload, PURGE /page":        {both, both, both},
+		"PURGE /page, POST /all/reload":        {both, both, both},
+		"PURGE /all/new, POST /all/reload":     {both, both, both},
 		"PURGE /page":                          {flush, flush, flush},
 		"GET /all/purge/page":                  {flush, flush, flush},
 		"PURGE /page?starling-tag=name=node-2": {"", flush, ""},
@@ -63,13 +70,15 @@ func TestARequestThatFindsNoRouteFlushesOnlyWhatItWouldHavePurged(t *testing.T) 
 		"GET /":                                {"", "", ""},
 		"OPTIONS /":                            {"", "", ""},
 	} {
-		t.Run(request, func(t *testing.T) {
+		t.Run(requests, func(t *testing.T) {
 			inShop(t, noKeys, func(t *testing.T, s *shop) {
 				s.stopTogether(s.Nodes()...)
 				*s.gateway = strings.Replace(hasGateway, "}", ", default_method: purge}", 1)
 				each(s.gateways, (*nodetest.Node).Start)
-				if status, text := s.send(s.gateways[0], request, "Host: localhost\n", ""); status == http.StatusOK {
-					t.Errorf("status %d: %s", status, text)
+				for request := range strings.SplitSeq(requests, ", ") {
+					if status, text := s.send(s.gateways[0], request, "Host: localhost\n", ""); status == http.StatusOK {
+						t.Errorf("status %d: %s", status, text)
+					}
 				}
 				each(s.caches, (*nodetest.Node).Start)
 				s.Sleep(time.Minute)
