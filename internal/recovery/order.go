@@ -105,12 +105,13 @@ func (m *Machine) overtake(v *view, flush Key) {
 	}
 }
 
-// flushAgain opens the marks of the flushes that have overtaken a reload, which has succeeded now.
+// flushAgain opens the marks of the flushes that have overtaken a reload, which has succeeded now. The callers of the
+// reload go on to show them.
 func (m *Machine) flushAgain(now time.Time, reload Mark) {
 	for _, recovery := range reload.Then {
 		m.add(now, Mark{
 			Key: Key{Instance: reload.Instance, Recovery: recovery}, IsPod: reload.IsPod, IsForAll: reload.IsForAll,
-			Callers: map[string]int{m.self.Name: 1}, Methods: []string{reload.Recovery}, Since: now.Round(0),
+			Callers: reload.Callers, Methods: []string{reload.Recovery}, Since: now.Round(0),
 		})
 	}
 }

@@ -60,6 +60,28 @@ func TestAFlushRunsAgainAfterAReloadThatItHasOvertaken(t *testing.T) {
 	w.wantOrder("reload flush reload flush")
 }
 
+// The cache is stale until the second flush, which can have to wait for RepeatAfter.
+func TestTheCallerShowsAFlushThatRunsAgain(t *testing.T) {
+	w := newWorld(t, "a", "b")
+	w.withReload()
+	w.upgrade("b")
+	w.outcomes["b/reload"] = Outcome{Problem: "wrong file", MayHaveRun: true}
+	w.purge("a b:no")
+	w.call("a", "reload", "a b:no")
+	w.run(5 * time.Second)
+	delete(w.outcomes, "b/reload")
+	w.run(RepeatAfter / 2)
+	w.wantOrder("reload flush reload")
+	if pending := w.machines["a"].Pending(); len(pending) != 1 || pending[0].Recovery != "flush" {
+		t.Errorf("the caller shows %v, want the flush", pending)
+	}
+	w.run(time.Minute)
+	w.wantOrder("reload flush reload flush")
+	if pending := w.machines["a"].Pending(); len(pending) > 0 {
+		t.Errorf("the caller still shows %v", pending)
+	}
+}
+
 func TestOnlyPodsThatHaveNeverBeenReadySkipTheirTurn(t *testing.T) {
 	w := newWorld(t, "a", "b", "c", "d", "e")
 	w.upgrade("b", "c", "d", "e")
