@@ -71,7 +71,7 @@ type Plane struct {
 }
 
 // Start builds the missing programs, starts the control plane and returns when it is ready. It writes its progress to log.
-func Start(ctx context.Context, opts Options, log io.Writer) (p *Plane, err error) {
+func Start(ctx context.Context, opts Options, log io.Writer) (_ *Plane, err error) {
 	program, err := build.Program(ctx, "kubernetes", log)
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func Start(ctx context.Context, opts Options, log io.Writer) (p *Plane, err erro
 	if err != nil {
 		return nil, err
 	}
-	p = &Plane{dir: dir, program: program, address: opts.Address, nodes: opts.Address != "", jobs: spawner()}
+	p := &Plane{dir: dir, program: program, address: opts.Address, nodes: opts.Address != "", jobs: spawner()}
 	if !p.nodes {
 		p.address = loopback
 	}
