@@ -45,13 +45,20 @@ func TestAReloadRunsBeforeAnOlderFlush(t *testing.T) {
 	}
 }
 
-func TestAFlushRunsAgainAfterAReloadThatItHasOvertaken(t *testing.T) {
+// worldWithAFailingReload has an instance b that has missed a purge and a reload, and cannot reload.
+func worldWithAFailingReload(t *testing.T) *world {
+	t.Helper()
 	w := newWorld(t, "a", "b")
 	w.withReload()
 	w.upgrade("b")
 	w.outcomes["b/reload"] = Outcome{Problem: "wrong file", MayHaveRun: true}
 	w.purge("a b:no")
 	w.call("a", "reload", "a b:no")
+	return w
+}
+
+func TestAFlushRunsAgainAfterAReloadThatItHasOvertaken(t *testing.T) {
+	w := worldWithAFailingReload(t)
 	w.run(time.Hour)
 	w.wantOrder("reload flush reload")
 	w.upgrade("b") // the mark has the duty, not the process
@@ -62,12 +69,7 @@ func TestAFlushRunsAgainAfterAReloadThatItHasOvertaken(t *testing.T) {
 
 // The cache is stale until the second flush, which can have to wait for RepeatAfter.
 func TestTheCallerShowsAFlushThatRunsAgain(t *testing.T) {
-	w := newWorld(t, "a", "b")
-	w.withReload()
-	w.upgrade("b")
-	w.outcomes["b/reload"] = Outcome{Problem: "wrong file", MayHaveRun: true}
-	w.purge("a b:no")
-	w.call("a", "reload", "a b:no")
+	w := worldWithAFailingReload(t)
 	w.run(5 * time.Second)
 	delete(w.outcomes, "b/reload")
 	w.run(RepeatAfter / 2)
