@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -254,7 +255,7 @@ func sourcesOf(found discovery.Snapshot) []Source {
 
 // contactsOf returns the addresses from discovery that belong to other nodes.
 func contactsOf(found discovery.Snapshot) []Contact {
-	var list []Contact
+	list := slices.Grow([]Contact(nil), len(found.Candidates))
 	for _, c := range found.Candidates {
 		if !c.IsAwaited() || !IsOtherNode(c) {
 			continue

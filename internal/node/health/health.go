@@ -158,9 +158,9 @@ func (s State) missing() (problems []Problem, wait bool) {
 		})
 	}
 	for _, outcome := range []Outcome{Rejected, Foreign, Reached, Absent, LedBack, Untried} { // the most important first
-		var alike []Contact
-		for _, c := range s.Contacts {
-			if c.Outcome == outcome {
+		var alike []*Contact
+		for i := range s.Contacts {
+			if c := &s.Contacts[i]; c.Outcome == outcome {
 				alike = append(alike, c)
 				wait = wait || outcome == Rejected || outcome == Foreign || outcome == Absent && c.Ready
 			}
@@ -179,7 +179,7 @@ func (s State) missing() (problems []Problem, wait bool) {
 const shown = 3
 
 // summarize returns one problem for all contacts with the same description.
-func summarize(contacts []Contact) (problems []Problem) {
+func summarize(contacts []*Contact) (problems []Problem) {
 	at := map[string]int{} // by meaning
 	addrs := map[string][]string{}
 	for _, c := range contacts {

@@ -9,6 +9,7 @@ import (
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // joinWithin is the time after which an instance that is still starting without a sidecar is a problem.
@@ -23,46 +24,40 @@ func MayBeOtherCluster(c overlay.Cause) bool {
 	return c == overlay.CauseKey || c == overlay.CauseOurs || c == overlay.CauseCluster
 }
 
-// instances returns a finding for each instance that discovery lists and that is no member.
+const everyInstanceIsAMember = "every instance is a member"
+
+// instances returns a finding for each instance that discovery lists and that is no member. Thousands can be missing,
+// so it describes only those that are shown.
 func (f Facts) instances() (findings []Finding) {
-	const what = "every instance is a member"
-	var problems, notes []Finding
 	down := map[string]bool{}
 	for _, d := range f.Down {
 		down[d.Name] = true
 	}
+	var problems, notes []*starlingv1.MissingInstance
 	for _, m := range f.Missing {
-		state := api.DescribeMissing(m.GetState())
 		isNew := !down[m.GetName()] && seconds(m.GetListedSeconds()) < joinWithin
-		mayStart := isNew && m.GetState() == string(instances.Starting)
-		finding := Finding{
-			Name: CheckInstances, What: what, Nodes: []string{m.GetName()},
-			Saw: fmt.Sprintf("%s (%s): %s", m.GetName(), state, m.GetReason()),
-			Fix: "read the log of its sidecar, and check that its port is open; on Kubernetes, restart a pod that has no " +
-				"container named starling; if the instance was removed, remove it from the discovery source",
-		}
-		// The log and the port of a sidecar that rejects this one are in order.
-		isRejecting := func(c Contact) bool { return c.Outcome == Rejected && slices.Contains(c.addrs, m.GetAddress()) }
-		if n := slices.IndexFunc(f.Contacts, isRejecting); n >= 0 {
-			finding.Saw = strings.TrimSuffix(finding.Saw, "; "+OtherClusterFix)
-			finding.Fix = f.Contacts[n].Fix
-		}
-		if mayStart {
-			finding.OK, finding.Fix = true, "if it is new, wait until it is ready; otherwise check its machine"
-			notes = append(notes, finding)
+		if isNew && m.GetState() == string(instances.Starting) {
+			notes = append(notes, m)
 		} else {
-			problems = append(problems, finding)
+			problems = append(problems, m)
 		}
 	}
-	findings = append(problems, notes...)
-	if more := len(findings) - findingsMax; more > 0 {
-		var names []string
-		for _, omitted := range findings[findingsMax:] {
-			names = append(names, omitted.Nodes...)
+	var omitted []string
+	for n, m := range slices.Concat(problems, notes) {
+		if n >= findingsMax {
+			omitted = append(omitted, m.GetName())
+			continue
 		}
-		findings = append(findings[:findingsMax], Finding{
-			Name: CheckInstances, OK: len(problems) <= findingsMax, What: what, Nodes: names,
-			Saw: fmt.Sprintf("%d more are missing", more), Fix: "run `starling members` to list them",
+		finding := f.instance(m)
+		if n >= len(problems) {
+			finding.OK, finding.Fix = true, "if it is new, wait until it is ready; otherwise check its machine"
+		}
+		findings = append(findings, finding)
+	}
+	if len(omitted) > 0 {
+		findings = append(findings, Finding{
+			Name: CheckInstances, OK: len(problems) <= findingsMax, What: everyInstanceIsAMember, Nodes: omitted,
+			Saw: fmt.Sprintf("%d more are missing", len(omitted)), Fix: "run `starling members` to list them",
 		})
 	}
 	if f.Stale != "" {
@@ -72,4 +67,21 @@ func (f Facts) instances() (findings []Finding) {
 		})
 	}
 	return findings
+}
+
+// instance describes an instance that is no member as a problem.
+func (f Facts) instance(m *starlingv1.MissingInstance) Finding {
+	finding := Finding{
+		Name: CheckInstances, What: everyInstanceIsAMember, Nodes: []string{m.GetName()},
+		Saw: fmt.Sprintf("%s (%s): %s", m.GetName(), api.DescribeMissing(m.GetState()), m.GetReason()),
+		Fix: "read the log of its sidecar, and check that its port is open; on Kubernetes, restart a pod that has no " +
+			"container named starling; if the instance was removed, remove it from the discovery source",
+	}
+	// The log and the port of a sidecar that rejects this one are in order.
+	isRejecting := func(c Contact) bool { return c.Outcome == Rejected && slices.Contains(c.addrs, m.GetAddress()) }
+	if n := slices.IndexFunc(f.Contacts, isRejecting); n >= 0 {
+		finding.Saw = strings.TrimSuffix(finding.Saw, "; "+OtherClusterFix)
+		finding.Fix = f.Contacts[n].Fix
+	}
+	return finding
 }
