@@ -49,9 +49,10 @@ func (m *Manager) Inventory() *Inventory {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	inventory := m.registry.inventory(time.Now())
-	m.inventory.Store(inventory)
-	return inventory
+	if m.inventory.Load() == nil { // another caller can have built it while this one waited
+		m.inventory.Store(m.registry.inventory(time.Now()))
+	}
+	return m.inventory.Load()
 }
 
 // A result is current for currentFor. That is longer than queryGap, so that a query for a newer one begins at once.

@@ -52,7 +52,7 @@ func (r *registry) up(node string, addrs []string) {
 		if r.dropped[a] {
 			r.dropped[a] = false
 		}
-		for rec := range r.byAddr[a] {
+		for _, rec := range r.byAddr[a] {
 			rec.ended = notEnded
 			if rec.reached != node { // the address has moved to this member
 				rec.reached = ""
@@ -73,7 +73,7 @@ func (r *registry) own(addr string) {
 func (r *registry) end(now time.Time, node string, how ending) {
 	r.doubtedAt = now
 	for _, a := range r.removeMember(node) {
-		for rec := range r.byAddr[a] {
+		for _, rec := range r.byAddr[a] {
 			if !r.alive(rec, now) {
 				rec.ended, rec.endedAt, rec.endedNode = how, now, node
 			}
@@ -101,7 +101,7 @@ func (r *registry) dialed(now time.Time, addr, node string, err error, jitter fl
 	if parseErr != nil {
 		return
 	}
-	for rec := range r.byAddr[addr] {
+	for _, rec := range r.byAddr[addr] {
 		rec.dialedAt, rec.dialErr, rec.reached = now, err, node
 		if err == nil && node == r.cfg.Self {
 			rec.dialErr = ErrLedBack
@@ -124,7 +124,7 @@ func (r *registry) dialed(now time.Time, addr, node string, err error, jitter fl
 // expects reports whether a connection that has reached a node only confirms what is known: the node is the member at
 // the address, and no earlier connection has had another result. The overlay makes such connections all the time.
 func (r *registry) expects(now time.Time, addr, node string) bool {
-	for rec := range r.byAddr[addr] {
+	for _, rec := range r.byAddr[addr] {
 		if rec.dialErr != nil || rec.reached != "" && rec.reached != node {
 			return false
 		}

@@ -25,11 +25,11 @@ type registry struct {
 	sources []*sourceState
 	records map[string]*record // by candidate key
 
-	byAddr     map[string]map[*record]struct{} // by address
-	members    map[string][]string             // advertised addresses of live members, by node ID
-	memberAt   map[string][]string             // IDs of live members, by advertised address
-	responders map[string]responder            // by address
-	isolated   bool                            // this node has too few connections
+	byAddr     map[string][]*record // by address
+	members    map[string][]string  // advertised addresses of live members, by node ID
+	memberAt   map[string][]string  // IDs of live members, by advertised address
+	responders map[string]responder // by address
+	isolated   bool                 // this node has too few connections
 	// dropped has the addresses that were listed and have no record any more; see withdrawn. The value is true if a
 	// complete list had the address, and its member is down.
 	dropped map[string]bool
@@ -99,7 +99,7 @@ type listing struct {
 
 func newRegistry(cfg Config, sources []Source) *registry {
 	r := &registry{
-		cfg: cfg, records: map[string]*record{}, byAddr: map[string]map[*record]struct{}{},
+		cfg: cfg, records: map[string]*record{}, byAddr: map[string][]*record{},
 		members: map[string][]string{}, memberAt: map[string][]string{}, responders: map[string]responder{},
 		dropped: map[string]bool{},
 	}
@@ -268,16 +268,15 @@ func (r *registry) updateAddrs(rec *record, before []string) {
 		rec.reached = ""
 	}
 	for _, a := range after {
-		if r.byAddr[a] == nil {
-			r.byAddr[a] = map[*record]struct{}{}
+		if !slices.Contains(r.byAddr[a], rec) {
+			r.byAddr[a] = append(r.byAddr[a], rec)
 		}
-		r.byAddr[a][rec] = struct{}{}
 	}
 	rec.former = slices.DeleteFunc(rec.former, func(a string) bool { return slices.Contains(after, a) })
 }
 
 func (r *registry) removeAddr(addr string, rec *record) {
-	delete(r.byAddr[addr], rec)
+	r.byAddr[addr] = slices.DeleteFunc(r.byAddr[addr], func(other *record) bool { return other == rec })
 	if len(r.byAddr[addr]) == 0 {
 		delete(r.byAddr, addr)
 		r.drop(addr, rec)

@@ -28,7 +28,7 @@ func (r *registry) knows(addr string) bool {
 	if err != nil {
 		return false
 	}
-	for rec := range r.byAddr[addr] {
+	for _, rec := range r.byAddr[addr] {
 		if slices.ContainsFunc(rec.listings, func(l *listing) bool { return !r.sources[l.source].isCache }) {
 			return true
 		}
@@ -69,7 +69,7 @@ func (r *registry) withdrawn(addrs []string) bool {
 		}
 		_, dropped := r.dropped[a]
 		before = before || dropped
-		for rec := range r.byAddr[a] {
+		for _, rec := range r.byAddr[a] {
 			for _, l := range rec.listings {
 				if r.sources[l.source].isCache {
 					continue
@@ -96,7 +96,7 @@ func (r *registry) has(l *listing, addr string) bool {
 func (r *registry) listsAllMembers(source int) bool {
 	listed := func(addrs []string) bool {
 		return slices.ContainsFunc(addrs, func(a string) bool {
-			for rec := range r.byAddr[a] {
+			for _, rec := range r.byAddr[a] {
 				if r.has(rec.by(source), a) {
 					return true
 				}

@@ -114,18 +114,20 @@ func (n *Node) probeMissing(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		var due []protocol.Contact
 		missing := n.calls.MissingInstances()
 		pause = time.Duration(len(missing)) * missingForEach
-		for _, i := range missing {
-			if i.State(time.Now()) == instances.Serving && !time.Now().Before(i.Record.ProbeAt) {
-				due = append(due, protocol.Contact{Addrs: i.Record.Addrs})
-			}
+		due := slices.DeleteFunc(missing, func(i *instances.Instance) bool {
+			return i.State(time.Now()) != instances.Serving || time.Now().Before(i.Record.ProbeAt)
+		})
+		if len(due) == 0 || !n.life.State().Has(life.Entries) {
+			continue
 		}
-		if len(due) > 0 && n.life.State().Has(life.Entries) {
-			random.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
-			n.mesh.Submit(protocol.Searched{Done: true, Open: due[:min(len(due), missingMax)]})
+		random.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
+		var contacts []protocol.Contact
+		for _, i := range due[:min(len(due), missingMax)] {
+			contacts = append(contacts, protocol.Contact{Addrs: i.Record.Addrs})
 		}
+		n.mesh.Submit(protocol.Searched{Done: true, Open: contacts})
 	}
 }
 

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -107,16 +108,16 @@ func (r *reporter) update() (completeLater bool) {
 
 // updateMissing records which known pods are missing from the latest updates.
 func (r *reporter) updateMissing(now time.Time) {
-	missing := map[string]time.Time{}
-	for key := range r.known {
-		missing[key] = now
-		if since, ok := r.missing[key]; ok {
-			missing[key] = since
-		}
-	}
+	listed := make(map[string]bool, len(r.known))
 	for _, u := range r.latest {
 		for i := range u.Candidates {
-			delete(missing, u.Candidates[i].Key)
+			listed[u.Candidates[i].Key] = true
+		}
+	}
+	missing := map[string]time.Time{}
+	for key := range r.known {
+		if !listed[key] {
+			missing[key] = cmp.Or(r.missing[key], now)
 		}
 	}
 	r.missing = missing

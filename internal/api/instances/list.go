@@ -64,14 +64,20 @@ func (l *List) NoteCold(before *List) {
 		return
 	}
 	type pod struct{ key, name string }
-	isWarm := map[pod]bool{}
-	for _, r := range before.Records {
-		// After a pod has terminated, the next one can have its name and its address.
-		isWarm[pod{r.Key, r.Pod}] = r.Listed && r.State != Terminating && !r.IsCold
-	}
+	starting := map[pod]*Record{}
 	for n := range l.Records {
 		r := &l.Records[n]
-		r.IsCold = r.Listed && r.State == Starting && !isWarm[pod{r.Key, r.Pod}]
+		r.IsCold = r.Listed && r.State == Starting
+		if r.IsCold {
+			starting[pod{r.Key, r.Pod}] = r
+		}
+	}
+	for _, was := range before.Records {
+		// After a pod has terminated, the next one can have its name and its address.
+		isWarm := was.Listed && was.State != Terminating && !was.IsCold
+		if r := starting[pod{was.Key, was.Pod}]; r != nil && isWarm {
+			r.IsCold = false
+		}
 	}
 }
 

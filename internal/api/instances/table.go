@@ -89,7 +89,7 @@ func (t *Table) addRecords() {
 		return
 	}
 	holders := HoldersOf(t.Roster)
-	byAddr := make(map[string]*Instance, len(holders))
+	byAddr := make(map[string]*Instance, max(len(holders), len(t.List.Records)))
 	families := map[bool]bool{}
 	for addr, m := range holders {
 		families[isIPv6(addr)] = true

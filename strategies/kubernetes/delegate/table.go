@@ -45,7 +45,11 @@ func (t table) update(now time.Time, u *Update) (changed []discovery.Candidate, 
 	listed := make(map[string]bool, len(u.Candidates))
 	for _, c := range u.Candidates {
 		listed[c.Key] = true
-		if e := t[c.Key]; u.Version >= e.version && (e.hash == 0 || !e.candidate.Equal(c)) {
+		switch e := t[c.Key]; {
+		case e.hash != 0 && e.candidate.Equal(c):
+			e.candidate = c // otherwise only the table would keep the labels and addresses of the old copy in memory
+			t[c.Key] = e
+		case u.Version >= e.version:
 			changed = append(changed, c)
 		}
 	}
