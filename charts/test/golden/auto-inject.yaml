@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
 spec:
   failurePolicy: Fail
@@ -165,7 +165,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
 spec:
   policyName: "shop.cart-starling"
@@ -185,7 +185,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
   annotations:
     starlingmesh.github.io/needs: "13a3919a2eb97608"
@@ -373,7 +373,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
   annotations:
     starlingmesh.github.io/needs: "13a3919a2eb97608"
@@ -564,7 +564,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -608,7 +608,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -652,7 +652,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -696,7 +696,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -739,7 +739,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -756,7 +756,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -776,7 +776,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -793,7 +793,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -816,7 +816,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -836,7 +836,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
 spec:
   clusterIP: None
@@ -858,7 +858,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     team: platform
 spec:
   clusterIP: None
@@ -880,7 +880,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
     team: platform
   annotations:

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
   annotations:
     starlingmesh.github.io/needs: "cc0c08bcf8825d75"
     starlingmesh.github.io/current: "true"
@@ -182,7 +182,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   replicas: 5
   selector:
@@ -197,7 +197,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
         app.kubernetes.io/version: dev
-        helm.sh/chart: starling-0.7.0
+        helm.sh/chart: starling-0.8.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: 2e1ec7b019d24557
@@ -361,7 +361,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -400,7 +400,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -439,7 +439,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -479,7 +479,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -501,7 +501,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
   annotations:
     starlingmesh.github.io/needs: "09a814f23f6ec66a"
     starlingmesh.github.io/current: "true"
@@ -197,7 +197,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
   annotations:
     starlingmesh.github.io/needs: "09a814f23f6ec66a"
     starlingmesh.github.io/current: "true"
@@ -386,7 +386,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   replicas: 5
   selector:
@@ -401,7 +401,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
         app.kubernetes.io/version: dev
-        helm.sh/chart: starling-0.7.0
+        helm.sh/chart: starling-0.8.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: c72925b47a3d07cb
@@ -578,7 +578,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -613,7 +613,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -650,7 +650,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -693,7 +693,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -736,7 +736,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -779,7 +779,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -820,7 +820,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   selector:
     matchLabels:
@@ -843,7 +843,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -859,7 +859,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -878,7 +878,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -894,7 +894,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -916,7 +916,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
 stringData:
@@ -935,7 +935,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -956,7 +956,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -977,7 +977,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test

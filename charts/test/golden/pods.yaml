@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
   annotations:
     starlingmesh.github.io/needs: "a8e6842bc0822c74"
     starlingmesh.github.io/current: "true"
@@ -187,7 +187,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   replicas: 5
   selector:
@@ -202,7 +202,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
         app.kubernetes.io/version: dev
-        helm.sh/chart: starling-0.7.0
+        helm.sh/chart: starling-0.8.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: a5895d9c7e9df628
@@ -372,7 +372,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -411,7 +411,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -449,7 +449,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -465,7 +465,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -486,7 +486,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -507,7 +507,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
   annotations:
     starlingmesh.github.io/needs: "298aedc942756a3a"
     starlingmesh.github.io/current: "true"
@@ -184,7 +184,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   replicas: 5
   selector:
@@ -199,7 +199,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
         app.kubernetes.io/version: dev
-        helm.sh/chart: starling-0.7.0
+        helm.sh/chart: starling-0.8.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: daf427cab3dccb30
@@ -365,7 +365,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -402,7 +402,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -441,7 +441,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -481,7 +481,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -502,7 +502,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
     app.kubernetes.io/version: dev
-    helm.sh/chart: starling-0.7.0
+    helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
