@@ -73,7 +73,9 @@ func (c Config) Validate() error {
 	}
 	_, err := parseBind(c.Bind)
 	v.Check(err == nil, "bind: must be ip:port or :port, not %q", c.Bind)
-	if c.Advertise != "" {
+	_, notSubnet := netip.ParsePrefix(c.Advertise)
+	v.Check(notSubnet != nil, "advertise: move the subnet to the top-level key advertise, which the gossip follows")
+	if c.Advertise != "" && notSubnet != nil {
 		ap, err := netip.ParseAddrPort(c.Advertise)
 		v.Check(err == nil && ap.Port() != 0 && !ap.Addr().IsUnspecified() && !ap.Addr().IsMulticast(),
 			"advertise: must be an ip:port that other nodes can connect to, not %q", c.Advertise)

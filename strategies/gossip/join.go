@@ -163,11 +163,20 @@ func shuffle(list []netip.AddrPort) {
 
 // isSelf reports whether an address leads to this node.
 func (s *session) isSelf(a netip.AddrPort) bool {
-	if a == s.transport.advertised {
-		return true
-	}
-	if a.Port() != s.transport.port() {
+	return a == s.transport.advertised || standsFor(a, s.transport.bound())
+}
+
+// standsFor reports whether an address stands for the node that listens on bound. Other nodes of the machine can have
+// the same port on other addresses. An address of the other IP version is none of them, but comes from a name such as
+// localhost.
+func standsFor(a, bound netip.AddrPort) bool {
+	switch ip := bound.Addr(); {
+	case a.Port() != bound.Port():
 		return false
+	case !ip.IsUnspecified() && ip.Is4() == a.Addr().Is4():
+		return a == bound
+	case a.Addr().IsLoopback(): // the interface lists only one of them
+		return true
 	}
 	local, err := net.InterfaceAddrs()
 	return err == nil && slices.ContainsFunc(local, func(l net.Addr) bool {

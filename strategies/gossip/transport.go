@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -57,10 +58,14 @@ func listen(
 			break
 		}
 	}
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return nil, fmt.Errorf("%w; give each node on this machine its own address or port in bind", err)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if t.advertised, err = advertise(t.port()); err != nil {
+	t.advertised, err = advertise(t.bound().Port())
+	if err != nil {
 		return nil, errors.Join(err, t.tcp.Close(), t.udp.Close())
 	}
 	t.ctx, t.cancel = context.WithCancel(context.WithoutCancel(ctx)) // the node leaves after ctx has ended
@@ -92,12 +97,12 @@ func (t *transport) bind(ctx context.Context, host string, port int) error {
 	return nil
 }
 
-func (t *transport) port() uint16 {
+func (t *transport) bound() netip.AddrPort {
 	ap, err := netip.ParseAddrPort(t.udp.LocalAddr().String())
 	if err != nil {
 		panic(err)
 	}
-	return ap.Port()
+	return ap
 }
 
 func (t *transport) accept() {
