@@ -33,7 +33,7 @@ func (c *Config) Validate(file string) error {
 	v.entry(c)
 	v.stateGroups(c)
 	v.address("listen", c.Listen, true)
-	v.address("advertise", c.Advertise, false)
+	v.advertise(c.Advertise)
 	v.address("http.listen", c.HTTP.Listen, true)
 	v.socket("api.socket", c.API.Socket)
 	v.socket("admin.socket", c.Admin.Socket)

@@ -46,8 +46,9 @@ func (n *Node) overlayConfig(ctx context.Context, options Options) (overlay.Conf
 	o.Seed = chance.From(ctx)
 	o.Dialed = n.dialed
 	o.Core.AwaitSearch = true // followJoin reports what discovery has found
-	if c.Advertise != "" {
-		o.Advertise = []string{c.Advertise}
+	o.Advertise, err = c.Advertised()
+	if err != nil {
+		return o, err
 	}
 	o.Deny, o.AllowedNetworks = c.Security.Deny, c.Security.Networks()
 	switch s := c.Security; {
