@@ -35,6 +35,8 @@ type Config struct {
 	Warnings []Problem `yaml:"-"`
 	// Mistakes that do not stop a node. The routes that have them are not in Forward.
 	Skipped Problems `yaml:"-"`
+	// What could be read of those routes.
+	Faulty RouteFaults `yaml:"-"`
 
 	// Name of the cluster, the same on all nodes. Required. Nodes connect only to nodes that have the same cluster name. Give
 	// each cluster its own name: otherwise two clusters can merge when one of them gets an IP address that the other has used
@@ -77,8 +79,8 @@ type Config struct {
 	// Unix socket that applications on this machine use to call other nodes. It serves gRPC, and HTTP with JSON.
 	API API `yaml:"api"`
 	// Routes that serve a method by sending an HTTP request to the application on this machine, so that it needs no client
-	// library. At most 32 routes. Changes need no restart. A route with a mistake is disabled, and `starling check`
-	// reports it.
+	// library. At most 32 routes. Changes need no restart. A route with a mistake fails `starling check`, and keeps its
+	// previous version. If it has none, it acts as if its port were closed.
 	Forward []Route `yaml:"forward" eg:"[{method: cache.clear, url: \"http://127.0.0.1:8080/cache/clear\"}]"`
 	// File with a list of further routes, which replace those of forward with the same method. It can be empty or missing.
 	// Defaults to the environment variable STARLING_FORWARD_FILE.

@@ -16,6 +16,9 @@ import (
 
 // Route serves a method with an HTTP endpoint.
 type Route struct {
+	// The key that has the route: forward or forward_file.
+	List string `yaml:"-"`
+
 	// Name of the method that callers use. Required.
 	Method string `yaml:"method" eg:"cache.clear"`
 	// URL of the endpoint. Required. The scheme is http or https. Unless socket is set, the host must be localhost, an
@@ -95,7 +98,7 @@ const envForwardFile = "STARLING_FORWARD_FILE"
 // tokenMin is the minimum length of a token. The gateway does not limit how often a client can guess.
 const tokenMin = 16
 
-// Routes returns the routes with their secrets.
+// Routes returns the valid routes with their secrets.
 func (c *Config) Routes() []forward.Route {
 	var routes []forward.Route
 	for _, r := range c.Forward {
@@ -113,7 +116,7 @@ func (r *Route) reveal() forward.Route {
 		Method: r.Method, URL: r.URL, Socket: r.Socket, Verbs: r.Verbs, Subpaths: r.Subpaths, Headers: headers, PassHeaders: r.PassHeaders,
 		Require: r.Require, Timeout: r.Timeout, SuccessStatuses: r.SuccessStatuses, ReturnHeaders: r.ReturnHeaders,
 		HealthURL: r.HealthURL, HealthyFor: r.HealthyFor, Recover: r.Recover, Repeat: r.Repeat,
-		CAFile: r.CAFile, ServerName: r.ServerName, PinnedFile: r.PinnedCertificateFile,
+		CAFile: r.CAFile, ServerName: r.ServerName, PinnedFile: r.PinnedCertificateFile, List: r.List,
 	}
 }
 

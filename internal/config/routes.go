@@ -25,6 +25,7 @@ func (c *Config) addRoutes(file, key string, list *node) {
 	s := strict{file: file}
 	if !s.isList(list, reflect.TypeFor[Route](), key) {
 		c.Skipped = append(c.Skipped, s.problems...)
+		c.Faulty.lists = append(c.Faulty.lists, key)
 		return
 	}
 	c.Forward = slices.Clone(c.Forward)
@@ -32,6 +33,7 @@ func (c *Config) addRoutes(file, key string, list *node) {
 	for i, item := range list.Content {
 		at := fmt.Sprintf("%s[%d]", key, i)
 		route, v := c.readRoute(file, at, item)
+		route.List = key
 		if first := listedAt[route.Method]; first != "" && route.Method != "" {
 			v.add(at+".method", "%q is already the method of %s", route.Method, first)
 		} else {
@@ -43,7 +45,10 @@ func (c *Config) addRoutes(file, key string, list *node) {
 		}
 		if len(v.problems) == 0 {
 			c.Forward = append(c.Forward, route)
-		} else if !c.Skipped.full() {
+			continue
+		}
+		c.Faulty.routes = append(c.Faulty.routes, route)
+		if !c.Skipped.full() {
 			c.Skipped = append(c.Skipped, v.problems...)
 		}
 	}
@@ -74,6 +79,7 @@ func (c *Config) readForwardFile() {
 	list, err := c.readOptional(file)
 	if err != nil {
 		c.Skipped = append(c.Skipped, problemsOf(file, "forward_file", err)...)
+		c.Faulty.lists = append(c.Faulty.lists, "forward_file")
 		return
 	}
 	c.addRoutes(file, "forward_file", list)

@@ -90,6 +90,7 @@ func suggest(typed string, names []string) string {
 func NeedRestart(running, next Config) []string {
 	running.Files, running.Log.Level, running.Security.Deny = next.Files, next.Log.Level, next.Security.Deny
 	running.Skipped = next.Skipped
+	running.Faulty = next.Faulty
 	running.Recover = next.Recover
 	running.Warnings, running.Forward, running.ForwardFile = next.Warnings, next.Forward, next.ForwardFile
 	running.Gateway.Token, running.Gateway.AcceptToken, running.Gateway.Methods = next.Gateway.Token, next.Gateway.AcceptToken, next.Gateway.Methods

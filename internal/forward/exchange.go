@@ -73,6 +73,11 @@ func notConnected(e *endpoint, err error) protocol.Result {
 // exchange sends a request to the application once, and gives its result to the caller.
 func (s *server) exchange(w *worker, r *starlingv1.Request) {
 	e := s.endpoint.Load()
+	if e.IsStandIn {
+		s.release(w)
+		s.app.Fail(r.GetId(), standInResult)
+		return
+	}
 	notSent := func(outcome protocol.Verdict, reason string) {
 		s.app.Fail(r.GetId(), protocol.Result{Outcome: outcome, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived, Reason: reason})
 	}

@@ -20,6 +20,9 @@ const probeTimeout = 500 * time.Millisecond
 func (f *Forwarder) Findings(apps []*starlingv1.Application) (findings []*starlingv1.Finding) {
 	alike := map[string][]*endpoint{} // one connection checks them all
 	for _, e := range f.endpoints() {
+		if e.IsStandIn { // the check of the configuration reports it
+			continue
+		}
 		findings = append(findings, e.checkMethods(apps)...)
 		if _, err := e.currentTLS(); err != nil {
 			findings = append(findings, &starlingv1.Finding{
@@ -55,6 +58,9 @@ func (f *Forwarder) Listens(ctx context.Context, methods []string) bool {
 		at := slices.IndexFunc(routes, func(e *endpoint) bool { return e.Method == method })
 		if at < 0 {
 			return true
+		}
+		if routes[at].IsStandIn {
+			return false
 		}
 		c, err := routes[at].connect(ctx, f.dial)
 		if err == nil {

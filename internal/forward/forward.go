@@ -37,7 +37,7 @@ func New(calls *rpc.Service, uid uint32, dial Dialer) *Forwarder {
 	return &Forwarder{calls: calls, uid: uid, dial: dial, servers: map[string]*server{}}
 }
 
-// Set replaces the routes, which must have passed Check. Requests that were sent already run to their end.
+// Set replaces the routes, which must have passed Check or be stand-ins. Requests that were sent run to their end.
 func (f *Forwarder) Set(routes []Route) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -46,6 +46,9 @@ type Route struct {
 	HealthURL                      string
 	SuccessStatuses                []int
 	ReturnHeaders                  []string
+
+	List      string // the key of the configuration that has the route
+	IsStandIn bool   // see StandIn
 }
 
 var (
@@ -54,13 +57,14 @@ var (
 	framing = []string{"Connection", "Content-Length", "Expect", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade"}
 )
 
-func isMethod(name string) bool {
+// IsMethod reports whether a route can have a method of this name.
+func IsMethod(name string) bool {
 	return methodName.MatchString(name) && len(name) <= 80 && !api.BuiltIn(name)
 }
 
 // Check reports each mistake with the key of the configuration that has it. It repeats no URL and no header value, which can be secret.
 func (r *Route) Check(report func(key, what string)) {
-	if !isMethod(r.Method) {
+	if !IsMethod(r.Method) {
 		report("method", fmt.Sprintf("must be a name such as cache.clear, not %.90q: at most 80 letters, digits, dots, hyphens and underscores, without %q at the start", r.Method, api.BuiltInPrefix))
 	}
 	if what := r.checkURL(r.URL, r.Subpaths); what != "" {
@@ -69,7 +73,7 @@ func (r *Route) Check(report func(key, what string)) {
 	if !slices.Contains([]instances.Require{"", instances.RequireMembers, instances.RequireServing}, instances.Require(r.Require)) {
 		report("require", fmt.Sprintf("must be members or serving, not %.40q", r.Require))
 	}
-	if r.Recover != "" && !isMethod(r.Recover) {
+	if r.Recover != "" && !IsMethod(r.Recover) {
 		report("recover", fmt.Sprintf("must be the name of a method, such as flush, not %.90q", r.Recover))
 	}
 	r.checkRepeat(report)
@@ -222,6 +226,9 @@ type endpoint struct {
 
 // newEndpoint prepares a route that has passed Check.
 func newEndpoint(r Route) (*endpoint, error) {
+	if r.IsStandIn {
+		return &endpoint{Route: r}, nil
+	}
 	u, err := url.Parse(r.URL)
 	if err != nil {
 		return nil, fmt.Errorf("the route %s has an invalid url", r.Method)

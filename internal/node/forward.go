@@ -20,6 +20,7 @@ import (
 // plainHTTP has the parts for programs without a client library: the routes to the local application, and the gateway.
 type plainHTTP struct {
 	forwarder   *forward.Forwarder
+	routes      []forward.Route  // those in use; only configureHTTP needs them
 	gateway     *gateway.Gateway // nil without gateway.listen
 	listener    net.Listener
 	certificate *gateway.Certificate // nil without TLS
@@ -94,7 +95,8 @@ func gatewaySettings(g config.Gateway) gateway.Settings {
 
 // configureHTTP applies the routes, tokens and methods. If the configuration no longer has a gateway, no token is valid.
 func (n *Node) configureHTTP(cfg config.Config) {
-	if err := n.plain.forwarder.Set(cfg.Routes()); err != nil {
+	n.plain.routes = cfg.RoutesAfter(n.plain.routes)
+	if err := n.plain.forwarder.Set(n.plain.routes); err != nil {
 		n.log.Error("some routes are not served", "err", err)
 	}
 	n.recoverer.configure(cfg.RecoveryGroups())

@@ -83,7 +83,8 @@ func (n *Node) judgeConfig(cfg config.Config) config.Files {
 	}
 	if len(cfg.Skipped) > 0 {
 		result.Skipped = cfg.Skipped
-		n.log.Error("the configuration has mistakes; the node runs without these routes or settings", "err", cfg.Skipped)
+		n.log.Error("the configuration has mistakes; such a route keeps its previous version, or else fails its calls",
+			"err", cfg.Skipped)
 	}
 	n.doctor.SetConfig(result)
 	return cfg.Files

@@ -17,7 +17,7 @@ func TestAMistakeInARouteStopsNeitherATokenNorAStart(t *testing.T) {
 			"gateway: {listen: ':7829', token: the-second-token}"
 		for _, change := range []func(){n.Reconfigure, n.Restart} {
 			change()
-			w.awaitOutput(n, 5*time.Second, "check", 6, "forward[2].verb", "without this route")
+			w.awaitOutput(n, 5*time.Second, "check", 6, "forward[2].verb", "previous version")
 			w.Sleep(5 * time.Second)
 			if status, text := w.send(n, "POST /all/clear", "", ""); status != http.StatusUnauthorized {
 				t.Errorf("the old token: status %d: %s", status, text)
@@ -49,5 +49,28 @@ func TestCheckReportsAConfigurationThatIsRefusedOrWouldNotStart(t *testing.T) {
 			w.Node(1).Reconfigure()
 			w.awaitOutput(w.Node(1), 5*time.Second, "check", 6, c.words...) // the virtual clock always fails a check
 		}
+	})
+}
+
+func TestAMistakeInARouteLosesNoCall(t *testing.T) {
+	var mistake string
+	inShop(t, func(*nodetest.Node) string { return mistake }, func(t *testing.T, s *shop) {
+		mistake = ", timout: 5s"
+		each(s.caches, (*nodetest.Node).Reconfigure)
+		s.Sleep(5 * time.Second)
+		s.purge(1)
+		s.wantRuns("PURGE /1", "PURGE /1", "PURGE /1")
+
+		s.caches[0].Restart() // it has no previous version now
+		s.Sleep(20 * time.Second)
+		status, text := s.purge(2)
+		if status == http.StatusOK {
+			t.Errorf("the purge has succeeded: %s", text)
+		}
+		wantWords(t, "the response", text, "the route has a mistake")
+		mistake = ""
+		each(s.caches, (*nodetest.Node).Reconfigure)
+		s.Sleep(time.Minute)
+		s.wantRuns("PURGE /1, BAN /", "PURGE /1, PURGE /2", "PURGE /1, PURGE /2")
 	})
 }

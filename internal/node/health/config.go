@@ -10,7 +10,7 @@ import (
 type Config struct {
 	Refused   error    // why the node continues with an earlier configuration
 	NextStart error    // why the node would not start with the configuration, although it could reload it
-	Skipped   error    // the mistakes in routes, which are disabled
+	Skipped   error    // the mistakes that leave the rest of the file in use
 	Restart   []string // the keys whose changes need a restart
 }
 
@@ -34,7 +34,8 @@ func (c Config) finding() Finding {
 	case c.NextStart != nil:
 		f.Fix = "correct the configuration or provide the file; the sidecar would not start again"
 	case c.Skipped != nil:
-		f.Fix = "correct the mistake; until then, the sidecar runs without this route or setting"
+		f.Fix = "correct the mistake; until then, the route keeps its previous version, or fails its calls if it " +
+			"has none; another setting has its default"
 	case len(c.Restart) > 0:
 		f.OK, f.Saw, f.Fix = true, "changes are not in use yet: "+list(c.Restart), "restart the sidecar to apply them"
 	default:
