@@ -39,6 +39,8 @@ type Item struct {
 	Reached   string    // ID of the node that responded to the last connection, or empty
 	DialErr   error     // of the last connection; nil if there was none
 	DialAt    time.Time // the earliest time for the next connection
+
+	WithdrawnAt time.Time // when it last became Withdrawn; zero: never, or before the candidate was forgotten
 }
 
 // Inventory returns the present inventory. It returns the same pointer until something changes, so that each call of an
@@ -135,6 +137,7 @@ func (r *registry) inventory(now time.Time) *Inventory {
 			inventory.Items = append(inventory.Items, Item{
 				Candidate: best.cand, Listed: best.presence == inWhole, Withdrawn: best.presence == remembered,
 				Second: second[rec], Since: best.since, Reached: rec.reached, DialErr: rec.dialErr, DialAt: rec.notBefore,
+				WithdrawnAt: best.droppedAt,
 			})
 		}
 	}

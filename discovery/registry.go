@@ -94,6 +94,7 @@ type listing struct {
 	last      time.Time // last report
 	withdrawn time.Time // when the grace period began; zero: the source keeps it as a contact
 	presence  presence  // unlike withdrawn, it does not depend on the rule for removal
+	droppedAt time.Time // when presence last became remembered
 	absence   *absence  // nil unless a whole result has lacked it since the last one that had it
 }
 

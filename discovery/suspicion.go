@@ -74,7 +74,7 @@ func (r *registry) withdraw(at time.Time, l *listing) {
 	if l == nil {
 		return
 	}
-	l.presence = remembered
+	l.drop(at)
 	if l.withdrawn.IsZero() && r.sources[l.source].removal != RemoveNever {
 		l.withdrawn = at
 	}

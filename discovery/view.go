@@ -31,6 +31,14 @@ type absence struct {
 	isReuse bool
 }
 
+// drop notes that the source no longer has the candidate.
+func (l *listing) drop(at time.Time) {
+	if l.presence != remembered {
+		l.presence = remembered
+		l.droppedAt = at
+	}
+}
+
 func vouchFor(source int, records map[string]*record) {
 	for _, rec := range records {
 		l := rec.by(source)
@@ -56,11 +64,11 @@ func (r *registry) observeSample(now time.Time, source int, seen map[string]*rec
 	r.sources[source].isPartial = isProven && !isRefuted
 	for _, rec := range r.records {
 		switch l := rec.by(source); {
-		case l == nil || !l.withdrawn.IsZero():
+		case l == nil || !l.withdrawn.IsZero() || seen[rec.key] != nil:
 		case isProven && !isRefuted:
 			l.presence = sampledOut
 		case isProven, l.presence != sampledOut:
-			l.presence = remembered
+			l.drop(now)
 		}
 	}
 	vouchFor(source, seen)

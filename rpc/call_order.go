@@ -42,6 +42,7 @@ type order struct {
 	isSample bool                  // its targets were selected at random
 	caller   Caller
 	waits    api.Waits
+	stops    *instances.Stops
 
 	isFollowed bool // see Reporter.Follows
 

@@ -183,7 +183,7 @@ func (o *order) returning(now time.Time, table *instances.Table) map[string]*ins
 	if !o.isFollowed {
 		return nil
 	}
-	return table.Returning(now, o.call.Request.Method, o.all)
+	return table.Returning(now, o.stops, o.call.Request.Method, o.all)
 }
 
 // EndFollowed gives the reporter each open call that it follows, because the sidecar stops. Those that have not ended

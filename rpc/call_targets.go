@@ -145,6 +145,7 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 		return nil
 	}
 	now := time.Now()
+	o.stops = &s.stops
 	o.table, o.selector.Require = table, cmp.Or(o.selector.Require, table.DefaultRequire(method))
 	o.isFollowed = s.follows(o)
 	switch {

@@ -60,6 +60,7 @@ func (s *Service) membersChangedLocked(out protocol.MembersChanged) {
 			s.detection.Observe(time.Since(c.Member.Heard))
 		}
 	}
+	s.stops.Note(time.Now(), s.mesh.Roster(), out.Changes)
 	s.Members.Changed(out.Changes)
 	if s.outbox.hasOld != s.courier.hasOldMember() {
 		s.outbox.setPace()

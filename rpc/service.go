@@ -47,6 +47,7 @@ type Service struct {
 	Entries *buckets.Service
 	// Members has the member list and the majority. Its lock may be taken while mu is held.
 	Members *members.Service
+	stops   instances.Stops // it has its own lock
 
 	// mu guards the rest. Handle needs it on the event loop of the overlay, so nothing slow may run while it is held.
 	mu       sync.Mutex

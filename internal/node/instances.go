@@ -64,7 +64,7 @@ func recordOf(item *discovery.Item) instances.Record {
 	r := instances.Record{
 		Key: item.Key, Addrs: item.Addrs, Namespace: item.Labels["namespace"], Zone: item.Labels[discovery.LabelZone],
 		Labels: item.Labels, Listed: item.Listed, Withdrawn: item.Withdrawn, Since: item.Since, ProbeAt: item.DialAt,
-		Second: item.Second,
+		Second: item.Second, WithdrawnAt: item.WithdrawnAt,
 	}
 	if item.Reached != "" {
 		r.Reached, _ = peer.Parse(item.Reached) // the overlay has reported it

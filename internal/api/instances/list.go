@@ -55,6 +55,8 @@ type Record struct {
 	Reached   peer.ID   // the node that responded to the last connection; zero: none
 	Trouble   string    // why the last connection failed; empty if it did not
 	ProbeAt   time.Time // the earliest time for the next connection
+
+	WithdrawnAt time.Time // when this node saw it become Withdrawn; zero: long ago
 }
 
 // NoteCold sets Record.IsCold in a new list, from the one before it, which can be nil. A pod of the first list can have

@@ -31,6 +31,9 @@ import "time"
 const (
 	// Notice is the time in which the callers learn that a sidecar will return.
 	Notice = 300 * time.Millisecond
+	// DroppedBefore is how long before that notice a list must have dropped the address to show a scale-in. Some
+	// platforms also drop it as a restart begins.
+	DroppedBefore = 2 * time.Second
 	// HandlerPatience is how long writes wait for the next sidecar while this one waits for a handler or subscription.
 	HandlerPatience = 500 * time.Millisecond
 	// LeaderPatience is the same for a leader, which often notices its end only between two steps of its work.
