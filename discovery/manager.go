@@ -28,6 +28,10 @@ const (
 
 	// sharedFor limits the age of a shared snapshot, because the results of connections expire without an event.
 	sharedFor = time.Minute
+
+	// Failed connections renew the inventory and the shared snapshot once there is one for each failuresShare candidates
+	// without a member. So the work for a failure does not grow with their number, and with few it shows at once.
+	failuresShare = 32
 )
 
 // Manager runs the strategies, merges their results, and reports the contacts. The overlay reports live members and connections to
@@ -55,6 +59,7 @@ type Manager struct {
 	repeat     bool      // report the contacts although they have not changed
 	cacheErr   string
 	shared     *Snapshot // nil after a change
+	failures   int       // connections that have failed since that change
 }
 
 // New returns a Manager. It does nothing before Run.
@@ -174,10 +179,24 @@ func (m *Manager) Dialed(addr, node string, err error) {
 	defer m.mu.Unlock()
 	now := time.Now()
 	isNews := err != nil || !m.registry.expects(now, addr, node)
+	if err != nil && m.registry.isVacant(now, addr) {
+		m.failures++
+		isNews = m.failures*failuresShare >= len(m.registry.records)-len(m.registry.members)
+	}
 	m.registry.dialed(now, addr, node, err, m.random.Float64())
 	if isNews {
 		m.outdate()
 	}
+}
+
+// LastDial returns the present values of [Explained.Tried] and [Explained.DialErr] for the candidate with a key.
+func (m *Manager) LastDial(key string) (tried bool, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if rec := m.registry.records[key]; rec != nil {
+		return !rec.dialedAt.IsZero(), rec.dialErr
+	}
+	return false, nil
 }
 
 // Own reports that an address leads to this node although the node does not advertise it, for example a loopback address.
@@ -219,7 +238,8 @@ func (m *Manager) Snapshot() Snapshot {
 }
 
 // Shared is like Snapshot, but returns the same data until something changes, so the caller must not change it. A new
-// snapshot takes some microseconds for each candidate. Counters and the times in texts can be a minute old.
+// snapshot takes some microseconds for each candidate. Counters and the times in texts can be a minute old. So can
+// failed connections, if many candidates have no member.
 func (m *Manager) Shared() Snapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -260,6 +280,7 @@ func (m *Manager) describe(health []Health) []Health {
 func (m *Manager) outdate() {
 	m.inventory.Store(nil)
 	m.shared = nil
+	m.failures = 0
 }
 
 // change changes the registry and schedules a selection of contacts.

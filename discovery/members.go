@@ -132,6 +132,11 @@ func (r *registry) expects(now time.Time, addr, node string) bool {
 	return slices.Equal(r.memberAt[addr], []string{node}) && r.nodeAt(addr, now) == node
 }
 
+// isVacant reports whether no member is known at an address, so that a failed connection changes only a reason.
+func (r *registry) isVacant(now time.Time, addr string) bool {
+	return !slices.ContainsFunc(r.byAddr[addr], func(rec *record) bool { return rec.reached != "" || r.alive(rec, now) })
+}
+
 // alive reports whether a live member advertises an address of the candidate, or has responded there last or recently.
 func (r *registry) alive(rec *record, now time.Time) bool {
 	return r.members[rec.reached] != nil || slices.ContainsFunc(rec.addrs(), func(a string) bool {

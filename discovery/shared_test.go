@@ -117,3 +117,26 @@ func TestARepeatedResultIsOnlyCounted(t *testing.T) {
 		})
 	}
 }
+
+func TestALongListIsNotBuiltAgainForEachFailedConnection(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		source := newScript()
+		m := run(t, nil, source.source("a"))
+		var list Complete
+		for n := range 8 * failuresShare {
+			list.Candidates = append(list.Candidates, hosts(n)...)
+		}
+		source.observe(list)
+		built := map[*Inventory]bool{}
+		for _, c := range list.Candidates {
+			built[m.Inventory()] = true
+			m.Dialed(c.Key, "", errors.New("refused"))
+			if tried, err := m.LastDial(c.Key); !tried || err == nil {
+				t.Fatalf("%s: tried: %t, error: %v", c.Key, tried, err)
+			}
+		}
+		if len(built) != failuresShare {
+			t.Errorf("%d inventories, want %d", len(built), failuresShare)
+		}
+	})
+}

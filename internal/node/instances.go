@@ -95,7 +95,7 @@ func recordOf(item *discovery.Item) instances.Record {
 }
 
 // Each missingEvery, a node connects to at most missingMax missing instances. Discovery doubles the pause for each of them up
-// to a minute. Each connection changes the list of all instances, which is then built again. So a node waits at least
+// to a minute. Selecting them takes time for each one. So a node waits at least
 // missingForEach for each missing instance.
 const (
 	missingEvery   = 500 * time.Millisecond

@@ -99,7 +99,7 @@ func (n *Node) logPhase(s *life.State) {
 
 // search sorts what discovery has found. open has the contacts for which a connection would bring news.
 func (n *Node) search(up time.Duration) (s life.Search, open []protocol.Contact) {
-	found := n.finder.Snapshot()
+	found := n.finder.Shared()
 	members := n.calls.Members.List()
 	isMember := func(node string) bool {
 		id, _ := peer.Parse(node) // it is empty if no node has responded
@@ -119,6 +119,7 @@ func (n *Node) search(up time.Duration) (s life.Search, open []protocol.Contact)
 		if c.Alive || isMember(c.Node) || !health.IsOtherNode(c) {
 			continue
 		}
+		c.Tried, c.DialErr = n.finder.LastDial(c.Key) // the shared snapshot can lack the last failures
 		list := listFor(&s, c)
 		if !c.Tried || c.DialErr == nil {
 			open = append(open, protocol.Contact{Addrs: c.Addrs})
