@@ -100,7 +100,7 @@ func (m *Manager) confirm(costlyMax time.Duration) bool {
 			confirmedFor := s.health.LastSuccess.Sub(m.registry.doubtedAt)
 			current = min(max(confirmedFor, currentFor), costlyMax)
 		}
-		if !m.isPolledList(i) || !s.failingSince.IsZero() || now.Sub(s.health.LastSuccess) < current {
+		if !m.isPolledList(i) || s.isDown() || now.Sub(s.health.LastSuccess) < current {
 			continue
 		}
 		if now.Sub(s.askedAt) >= current {
@@ -157,7 +157,7 @@ func (s *sourceState) listsAll() bool { return !s.isCache && !s.selfOptional }
 func (i *Inventory) addSource(s *sourceState) {
 	failing := !s.failingSince.IsZero()
 	switch {
-	case failing && s.health.LastClass == NotFound: // a name or a file that does not exist has no nodes
+	case s.isDown() && s.health.LastClass == NotFound: // a name or a file that does not exist has no nodes
 		i.Answered = true
 	case s.health.LastSuccess.IsZero():
 		i.Unanswered = s.name

@@ -44,17 +44,31 @@ func NewNames(lookup Lookup) *Names {
 }
 
 // Round resolves the entries and returns the result of the query that found them. complete means that the entries list all
-// nodes. The result is a Partial nevertheless if a name could not be resolved, because the name can stand for any node.
+// nodes. A name that cannot be resolved keeps its last addresses, see [Complete.LookupErr].
 func (n *Names) Round(ctx context.Context, entries []Entry, complete bool) Round {
 	cands, err := n.Candidates(ctx, entries)
 	switch {
 	case err != nil && len(cands) == 0:
 		return Round{Err: err}
-	case err != nil || !complete:
+	case !complete:
 		return Round{Seen: Partial{Candidates: cands}, Err: err}
 	default:
-		return Round{Seen: Complete{Candidates: cands}}
+		return Round{Seen: Complete{Candidates: cands, LookupErr: err, Unresolved: n.unresolved(entries)}, Err: err}
 	}
+}
+
+// unresolved returns the number of different entries whose names have no known address.
+func (n *Names) unresolved(entries []Entry) int {
+	if len(n.known) == 0 {
+		return 0
+	}
+	found := map[string]bool{}
+	for _, e := range entries {
+		if host, _, isName := splitName(e.Addr); isName && len(n.known[host]) == 0 {
+			found[e.Addr] = true
+		}
+	}
+	return len(found)
 }
 
 // Candidates returns one candidate for each IP address of the entries. Its key is the address; if the address comes from a host

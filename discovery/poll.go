@@ -64,7 +64,11 @@ func (p *Poll) Run(ctx context.Context, sink Sink) error {
 		wait := chance.Jitter(random, p.interval(r.TTL))
 		if r.Err != nil {
 			sink.Fail(r.Err)
-			wait = backoff.Next()
+			if lookupErrOf(r.Seen) != nil { // the rest of the list must stay current
+				wait = min(wait, backoff.Next())
+			} else {
+				wait = backoff.Next()
+			}
 		}
 		pause := min(r.Pause, pauseMax)
 		if !p.sleep(ctx, max(wait, pause), began.Add(max(queryGap, pause))) {

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -120,7 +121,7 @@ func (r *registry) repeat(now time.Time, source int, o Observation) bool {
 	s := r.sources[source]
 	list, isComplete := o.(Complete)
 	isHealthy := s.failingSince.IsZero() && s.suspicion.why == "" // a suspicious result needs its confirmations
-	if !isComplete || !isHealthy || !now.Before(s.repeatsTo) || !list.equal(s.last) {
+	if !isComplete || !isHealthy || list.LookupErr != nil || !now.Before(s.repeatsTo) || !list.equal(s.last) {
 		return false
 	}
 	s.health.LastSuccess = now
@@ -131,7 +132,11 @@ func (r *registry) repeat(now time.Time, source int, o Observation) bool {
 // observe handles a result of a source.
 func (r *registry) observe(now time.Time, source int, o Observation) {
 	s := r.sources[source]
-	r.endFailure(now, source)
+	if err := lookupErrOf(o); err != nil {
+		s.noteFailure(now, err)
+	} else {
+		r.endFailure(now, source)
+	}
 	s.health.LastSuccess = now
 	s.health.Observations++
 	s.last, s.repeatsTo = Complete{}, time.Time{}
@@ -169,10 +174,21 @@ func (r *registry) observe(now time.Time, source int, o Observation) {
 // does not count.
 func (r *registry) fail(now time.Time, source int, err error) {
 	s := r.sources[source]
+	if errors.Is(err, s.last.LookupErr) { // observe has handled it
+		return
+	}
+	s.last.LookupErr = nil
+	s.suspicion = suspicion{}
+	s.noteFailure(now, err)
+}
+
+// isDown reports whether the last query has failed, and not only the lookup of a name in its result.
+func (s *sourceState) isDown() bool { return !s.failingSince.IsZero() && s.last.LookupErr == nil }
+
+func (s *sourceState) noteFailure(now time.Time, err error) {
 	if s.failingSince.IsZero() {
 		s.failingSince = now
 	}
-	s.suspicion = suspicion{}
 	s.health.LastError, s.health.LastErrorAt, s.health.LastClass = err.Error(), now, ClassOf(err)
 	s.health.failures[ClassOf(err)]++
 }

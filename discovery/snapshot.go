@@ -48,6 +48,11 @@ type Health struct {
 	Rights       []string          `json:"rights,omitempty"`   // permissions that it needs
 	Counters     map[string]uint64 `json:"counters,omitempty"` // counters of the strategy
 
+	// InForce means that the source is failing only because of a name in its list, see [Complete.LookupErr].
+	InForce bool `json:"-"`
+	// Unresolved is [Complete.Unresolved] of its last result.
+	Unresolved int `json:"-"`
+
 	failures [classes]uint64
 }
 
@@ -167,6 +172,8 @@ func (s *sourceState) inspect(now time.Time) Health {
 	h := s.health
 	h.Source, h.Removal, h.FailingSince = s.name, s.removal, s.failingSince
 	h.Held, h.HeldWhy = s.suspicion.held, s.suspicion.why
+	h.InForce = s.last.LookupErr != nil
+	h.Unresolved = s.last.Unresolved
 	h.SelfMissing = s.selfMissing(now)
 	h.Skipped = slices.Clone(h.Skipped)
 	h.Failures = map[string]uint64{}

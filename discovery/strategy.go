@@ -40,6 +40,18 @@ type Observation interface{ observation() }
 type Complete struct {
 	Candidates []Candidate
 	Skipped    []Skipped
+
+	// LookupErr is set if a name in the list could not be resolved. Candidates then has the last addresses of that name.
+	// The source counts as failing, but its list is in force. Pass the same error to [Sink.Fail], as [Poll] does with
+	// [Round.Err].
+	LookupErr error
+	// Unresolved is the number of entries whose names have never had an address. They count for the first majority.
+	Unresolved int
+}
+
+func lookupErrOf(o Observation) error {
+	list, _ := o.(Complete) // other results have none
+	return list.LookupErr
 }
 
 func (c Complete) equal(d Complete) bool {

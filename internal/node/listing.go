@@ -80,11 +80,23 @@ func listingOf(sources []discovery.Source, found discovery.Snapshot, up time.Dur
 		l.Silent = nil
 	}
 	if answered && hasComplete {
-		l.All = found.Listed() + 1
+		l.All = found.Listed() + 1 + countUnresolved(found)
 	}
 	l.Seeds, l.SeedsAlive, l.SeedsClosed = countSeeds(found.Candidates, seedLists)
 	l.Seeds = max(l.Seeds, unresolved) // a name without an address is a node, too
 	return l
+}
+
+// countUnresolved returns the number of other nodes that a complete list has only under a name without an address.
+func countUnresolved(found discovery.Snapshot) (n int) {
+	for _, s := range found.Sources {
+		n = max(n, s.Unresolved) // two sources can have the same name
+	}
+	isSelf := func(c discovery.Explained) bool { return c.Use == discovery.UseSelf || c.Use == discovery.UseLedBack }
+	if n > 0 && !slices.ContainsFunc(found.Candidates, isSelf) {
+		n--
+	}
+	return n
 }
 
 // countSeeds returns the number of nodes that some sources list, with this node, how many of them are alive, and at how

@@ -60,3 +60,21 @@ func TestOnlyACompleteListThatIsFilledLateMakesANodeWait(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailedLookupLowersNoMajority(t *testing.T) {
+	sources := []discovery.Source{{Name: "file"}}
+	health := discovery.Health{
+		Source: "file", State: discovery.StateFailing, LastSuccess: time.Unix(1000, 0), InForce: true, Unresolved: 2,
+	}
+	for _, resolved := range []discovery.Use{discovery.UseSelf, discovery.UseContact} {
+		found := discovery.Snapshot{
+			Sources: []discovery.Health{health}, Candidates: []discovery.Explained{{Listed: true, Use: resolved}},
+		}
+		if l := listingOf(sources, found, 0); l.All != 3 {
+			t.Errorf("%s: %d nodes count, want 3", resolved, l.All)
+		}
+		if _, known := countExpected(sources, func() discovery.Snapshot { return found })(); !known {
+			t.Error("the listed nodes do not count")
+		}
+	}
+}

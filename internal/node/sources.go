@@ -90,7 +90,7 @@ func countExpected(sources []discovery.Source, list func() discovery.Snapshot) f
 			snapshot := list()
 			members, known = snapshot.Listed()+1, false
 			for _, s := range snapshot.Sources {
-				known = known || (complete[s.Source] && s.State == discovery.StateOK)
+				known = known || (complete[s.Source] && (s.State == discovery.StateOK || s.InForce))
 			}
 		}
 		return members, known

@@ -6,6 +6,7 @@
 package dns
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -40,6 +41,7 @@ type DNS struct {
 	samplers map[string]*sampler // by configured name
 	fullName map[string]string   // the name in a search domain that had records last, by configured name
 	warned   bool
+	memory   memory
 
 	changedAt   time.Time // of fullName
 	earlierAt   time.Time // when the search domains before those of fullName were last asked
@@ -90,19 +92,20 @@ func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 		d.earlierAt = time.Now()
 	}
 
+	d.memory.begin()
 	names := d.cfg.Names
 	founds, errs := make([]found, len(names)), make([]error, len(names))
 	parallel(len(names), func(i int) { founds[i], errs[i] = d.find(ctx, names[i]) })
 
-	var round discovery.Round
+	round := discovery.Round{Err: cmp.Or(errs...)}
+	if round.Err != nil && !d.memory.hasFreshRecords() {
+		return round
+	}
 	var all found
 	isWhole, isSample, isProven := true, false, false
 	for i, f := range founds {
-		if errs[i] != nil && round.Err == nil {
-			round.Err = errs[i]
-		}
-		isWhole = isWhole && errs[i] == nil && !f.part
-		if errs[i] == nil && d.sampled(names[i], f) {
+		isWhole = isWhole && !f.part && (errs[i] == nil || d.cfg.Complete) // seeds need no whole list
+		if (errs[i] == nil || (len(f.cands) > 0 && !f.part)) && d.sampled(names[i], f) {
 			isSample = true
 			isProven = isProven || d.samplers[names[i]].isProven
 		}
@@ -119,9 +122,10 @@ func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 	d.warn(all)
 	round.TTL = all.ttl
 	switch {
+	case len(all.cands) == 0 && round.Err != nil:
 	case isWhole && (!isSample || len(all.cands) == 0): // an empty response is no selection, and must be confirmed
-		round.Seen = discovery.Complete{Candidates: all.cands, Skipped: all.skipped}
-	case len(all.cands) > 0 || round.Err == nil:
+		round.Seen = discovery.Complete{Candidates: all.cands, Skipped: all.skipped, LookupErr: round.Err}
+	default:
 		round.Seen = discovery.Partial{
 			Candidates: all.cands, Skipped: all.skipped,
 			Sample: isWhole, Unproven: isSample && !isProven,

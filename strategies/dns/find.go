@@ -40,6 +40,7 @@ func (d *DNS) find(ctx context.Context, name string) (found, error) {
 	for _, full := range names {
 		g, err := d.findFull(ctx, full)
 		g.full = full
+		g.part = g.part || (firstErr != nil && len(g.cands) > 0)
 		g.skipped = append(f.skipped, g.skipped...)
 		if err != nil && firstErr == nil {
 			firstErr = err
@@ -140,9 +141,15 @@ func (a *answer) join(b answer) {
 	a.size = max(a.size, b.size)
 }
 
-// query queries the servers in order until one returns a complete answer. If all return that there is no such record, the result is
-// empty. A truncated answer is used only if no server returns a complete one.
+// query is queryServers, but returns the last records together with an error.
 func (d *DNS) query(ctx context.Context, name string, k kind) (answer, error) {
+	a, err := d.queryServers(ctx, name, k)
+	return d.memory.complete(lookup{name, k}, a, err), err
+}
+
+// queryServers queries the servers in order until one returns a complete answer. If all return that there is no such
+// record, the result is empty. A truncated answer is used only if no server returns a complete one.
+func (d *DNS) queryServers(ctx context.Context, name string, k kind) (answer, error) {
 	var all answer
 	var failed error
 	pending := d.resolver.servers

@@ -122,12 +122,12 @@ func TestAReplacedSymbolicLinkIsNoticed(t *testing.T) {
 	}
 }
 
-func TestAnUnknownHostNameMakesTheResultPartial(t *testing.T) {
+func TestAnUnknownHostNameLeavesTheListComplete(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers")
 	write(t, path, "10.0.0.1:7000\nknown.example:7000\nunknown.example:7000\n")
 	found, err := discovery.Look(t.Context(), newFile(t, path))
-	if found.Kind != "partial" || addrsOf(found.Candidates) != "10.0.0.1:7000 10.3.3.3:7000" {
-		t.Errorf("got %s %s, want a partial result with two addresses", found.Kind, addrsOf(found.Candidates))
+	if found.Kind != "complete" || addrsOf(found.Candidates) != "10.0.0.1:7000 10.3.3.3:7000" {
+		t.Errorf("got %s %s, want a complete result with two addresses", found.Kind, addrsOf(found.Candidates))
 	}
 	if err == nil || !strings.Contains(err.Error(), "unknown.example") {
 		t.Errorf("got %v, want an error with the host name", err)
