@@ -168,7 +168,7 @@ func (r *recoverer) run(ctx context.Context) error {
 			news = r.news
 			look = nil
 			if pace == recovery.Slow {
-				look = beat.Next(ctx, max(recoverSlowlyEvery, r.node.mesh.Roster().Pause))
+				look = beat.Next(ctx, recoverSlowlyEvery)
 			}
 			continue
 		}
@@ -177,7 +177,8 @@ func (r *recoverer) run(ctx context.Context) error {
 			panics.Handler(r.node.abort).Go(&calls, func() { call(ctx) })
 		}
 		news = nil
-		look = time.After(max(recoverEvery, r.node.mesh.Roster().Pause))
+		// Roster.Pause does not apply, because a crash loses each miss that waits for the next step.
+		look = time.After(recoverEvery)
 	}
 }
 
