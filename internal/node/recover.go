@@ -142,7 +142,7 @@ func (r *recoverer) publish(change func()) {
 	}
 	groups = append(groups, r.settings...)
 	if isInUse { // last, because a node with too many groups omits the last ones
-		groups = append(groups, recovery.AdopterGroup)
+		groups = append(groups, recovery.AdopterGroup, recovery.ListsGroup)
 	}
 	r.node.calls.SetOwnGroups(groups)
 }

@@ -66,7 +66,10 @@ func (k *kept) size() int {
 // debt is what this node may owe to one instance. Its Mark counts the requests since it last owed nothing.
 type debt struct {
 	mark
-	ownHold // see hold.go
+
+	hold       *ownHold  // nil until the next Step
+	newsAt     time.Time // the last miss, or the last start or end of a slow call
+	isLeftOpen bool      // see leaveOpen
 
 	waiting []*kept
 	sent    []*kept         // their repetitions are running
@@ -93,25 +96,36 @@ func (m *Machine) mayKeep(c *Call, i *instances.Instance) bool {
 }
 
 // debtFor returns the debt that a miss of a call belongs to, or nil if it needs a mark.
-func (m *Machine) debtFor(now time.Time, c *Call, i *instances.Instance, missed Mark) *debt {
+func (m *Machine) debtFor(v *view, c *Call, i *instances.Instance, missed Mark) *debt {
 	if !m.mayKeep(c, i) {
 		return nil
 	}
+	// These instances miss every call, and the next Step would give up. Their holds would open and close all the time.
+	standing := v.standing(&mark{Mark: missed, instance: i})
+	if standing == unconcerned || (standing == Removed && m.isMarked(missed.Key)) {
+		return nil
+	}
+	return m.openDebt(v.now, missed)
+}
+
+// openDebt notes that an instance may have missed a call. It returns nil if there are too many debts.
+func (m *Machine) openDebt(now time.Time, missed Mark) *debt {
 	d := m.debts[missed.Key]
 	if d == nil && len(m.debts) >= MarksMax {
 		return nil
 	}
 	if d == nil {
 		d = &debt{mark: mark{Mark: Mark{Key: missed.Key}}, slow: map[uint64]bool{}}
-		d.key = m.freeHoldKey()
 		m.debts[missed.Key] = d
 	}
 	d.Methods = union(d.Methods, missed.Methods)
 	d.IsPod = missed.IsPod
+	d.IsForAll = d.IsForAll || missed.IsForAll
 	if !d.isOpen() {
 		d.Since = missed.Since
 	}
-	d.noteNews(now)
+	d.newsAt = now
+	d.isDirty = true
 	return d
 }
 
@@ -165,12 +179,11 @@ func (m *Machine) asMark(d *debt) Mark {
 
 // whyGiveUp returns why the requests of a debt cannot wait any longer, or an empty reason.
 func (m *Machine) whyGiveUp(v *view, d *debt) Reason {
-	pending := m.marks[d.inState()]
 	age := v.now.Sub(d.oldest())
 	switch {
 	case d.standing == deleted || d.standing == unconcerned:
 		return whyRemoved
-	case !d.acceptsCalls() && pending != nil && pending.isOpen():
+	case !d.acceptsCalls() && m.isMarked(d.Key):
 		return whyPending // that recovery is still to come, so it covers these requests too
 	case age > KeptFor:
 		return whyAge

@@ -9,7 +9,8 @@
 // one recovery too many, and never one too few.
 //
 // If the route of an instance allows it, the caller first tries to do without a mark: it keeps the missed requests and
-// repeats them (debt.go). The state has a hold meanwhile, which becomes a mark if the caller is lost (hold.go).
+// repeats them (debt.go). The state has a hold meanwhile, which becomes a mark if the caller is lost (hold.go,
+// adopt.go).
 //
 // The package is a pure state machine. It reads no clock and makes no call: package node does that with its outputs.
 package recovery

@@ -3,214 +3,235 @@ package recovery
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// Kept requests end with their caller. So a caller that may owe something to an instance notes that in the replicated
-// state. That entry is a hold. It has the mark that the instance needs if its holder is lost, and no request. A node
-// that sees the holder gone adopts the hold: it adds the mark, and closes the hold when the state has that mark.
+// Kept requests end with their caller. So a caller that may owe something to instances names them in the replicated
+// state. That entry is a hold. It has the mark that each one needs if the holder is lost, and no request. This file is
+// the holder, and adopt.go has the other nodes.
 //
-// A node closes only the value that it has read, and a holder writes a new one for later misses. So a hold that is
-// adopted while its holder is merely cut off costs a recovery too many, and loses nothing.
+// Every node gets each write, so the debts of a caller share one hold. A sidecar of 0.7.0 reads only holds with one
+// instance. While such a sidecar is a member, each debt has its own.
 
-// holdPrefix is followed by the ID of the holder and a number. Sidecars of 0.6.0 ignore these entries, because no
-// instance has an empty name.
-const holdPrefix = protocol.OwnBucket + "//hold/"
+const (
+	// holdPrefix is followed by the ID of the holder and a number. Sidecars of 0.6.0 ignore these entries, because no
+	// instance has an empty name.
+	holdPrefix = protocol.OwnBucket + "//hold/"
+	// listBytesMax limits the names in one hold. More instances get another hold.
+	listBytesMax = protocol.MaxStateValue / 2
+)
 
-// holdValue is the JSON of a hold. Nodes of later releases read it, so fields can only be added.
+// holdValue is the JSON of a hold. A closed one is empty. Nodes of later releases read it, so fields can only be added.
 type holdValue struct {
-	Mark *Mark `json:"hold,omitempty"` // nil if the hold is closed
+	Mark *Mark `json:"hold,omitempty"` // for one instance
+
+	Each      *Mark    `json:"each,omitempty"` // for several, without a name
+	Instances []string `json:"instances,omitempty"`
 }
 
-func holdWrite(key string, missed *Mark) protocol.WriteShared {
-	value, _ := json.Marshal(holdValue{missed}) //nolint:errchkjson // its time is that of a clock
-	in := protocol.WriteShared{Op: protocol.SharedMerge, Key: key, Value: string(value), Keep: keepClosedFor}
-	if missed != nil {
-		in.Keep = KeepFor
+// holdWrite returns the write of a hold for marks with one recovery. Without marks, it closes the hold.
+func holdWrite(key string, marks []Mark) protocol.WriteShared {
+	in := protocol.WriteShared{Op: protocol.SharedMerge, Key: key, Keep: KeepFor}
+	var value holdValue
+	switch len(marks) {
+	case 0:
+		in.Keep = keepClosedFor
+	case 1:
+		value.Mark = &marks[0]
+	default:
+		each := Mark{Key: Key{Recovery: marks[0].Recovery}}
+		for _, missed := range marks {
+			each = each.merge(missed)
+			value.Instances = append(value.Instances, missed.Instance)
+		}
+		value.Each = &each
 	}
+	text, _ := json.Marshal(value) //nolint:errchkjson // its time is that of a clock
+	in.Value = string(text)
 	return in
 }
 
-// ownHold is the hold of a debt of this node.
+// ownHold is a hold of this node.
 type ownHold struct {
-	key     string
-	isHeld  bool      // the state has it open, as far as this node knows
-	wasHeld bool      // before the last write
-	newsAt  time.Time // the last miss, or the last start or end of a slow call
+	key       string
+	debts     []*debt // that it should name
+	nameBytes int     // of their instances
+
+	stored    map[Key]Mark // what the state has, as far as this node knows
+	writing   map[Key]Mark // what the running write has; nil if none runs
+	isRefused bool         // the last write was
+	writtenAt time.Time
 }
 
-func (d *debt) noteNews(now time.Time) {
-	d.newsAt = now
-	d.isDirty = true
+func (h *ownHold) add(d *debt) {
+	d.hold = h
+	h.debts = append(h.debts, d)
+	h.nameBytes += len(d.Instance) + len(`"",`)
 }
 
-// freeHoldKey returns the first key that no debt uses. The state remembers each key for days, so a process has few.
-func (m *Machine) freeHoldKey() string {
-	isUsed := map[string]bool{}
-	for _, d := range m.debts { // any order: the result is a set
-		isUsed[d.key] = true
+// isHeld reports whether the state has a hold that would recover the instance of a debt.
+func (d *debt) isHeld() bool { return d.hold != nil && d.hold.stored[d.Key].covers(d.Mark) }
+
+// hasNews reports whether a debt needs a new value of its hold, because the present one may have been adopted. A
+// removed instance misses every call, so its misses wait for its return.
+func (d *debt) hasNews() bool { return d.isDirty && (d.standing != Removed || d.isLeftOpen) }
+
+// needsHold reports whether the loss of this node could lose a miss of a debt.
+func (m *Machine) needsHold(now time.Time, d *debt) bool {
+	if d.isLeftOpen || m.isUnshared(d.Key) {
+		return true
 	}
-	for n := 0; ; n++ {
-		if key := fmt.Sprint(holdPrefix, m.self.ID, "/", n); !isUsed[key] {
-			return key
+	// Without this time, each call to a slow cache would write twice.
+	isRecent := now.Sub(d.newsAt) < quietFor
+	// The open calls of a node that stops have become marks.
+	return !m.isStopping && (d.owed() > 0 || len(d.slow) > 0 || isRecent)
+}
+
+// assignHolds forgets the debts that have ended, and gives each other one a hold.
+func (m *Machine) assignHolds(v *view, debts []*debt) {
+	mayList := m.settings.allReadLists(v.now, v.table.Roster)
+	for _, h := range m.ownHolds {
+		h.debts = nil
+		h.nameBytes = 0
+	}
+	var unassigned []*debt
+	for _, d := range debts {
+		switch {
+		case !m.needsHold(v.now, d):
+			delete(m.debts, d.Key)
+		case d.hold != nil && (mayList || len(d.hold.debts) == 0): // otherwise it moves to a hold of its own
+			d.hold.add(d)
+		default:
+			unassigned = append(unassigned, d)
 		}
 	}
+	for _, d := range unassigned {
+		m.holdFor(d, mayList).add(d)
+	}
 }
 
-func (m *Machine) debtWith(key string) *debt {
-	for _, d := range m.debts { // any order: there is one at most
-		if d.key == key {
-			return d
+// holdFor returns a hold with room for a debt. The state remembers each key for days, so holds are used again.
+func (m *Machine) holdFor(d *debt, mayList bool) *ownHold {
+	var unused *ownHold
+	for _, h := range slices.Backward(m.ownHolds) {
+		if len(h.debts)+len(h.stored)+len(h.writing) == 0 {
+			unused = h
+		}
+		isAlike := len(h.debts) > 0 && h.debts[0].Recovery == d.Recovery && h.debts[0].IsPod == d.IsPod
+		if mayList && isAlike && h.nameBytes < listBytesMax {
+			return h
+		}
+	}
+	if unused == nil {
+		unused = &ownHold{key: fmt.Sprint(holdPrefix, m.self.ID, "/", len(m.ownHolds))}
+		m.ownHolds = append(m.ownHolds, unused)
+	}
+	return unused
+}
+
+// lacksDebt reports whether the loss of this node would go unnoticed for a debt of the hold.
+func (h *ownHold) lacksDebt() bool {
+	return slices.ContainsFunc(h.debts, func(d *debt) bool { return !d.isHeld() })
+}
+
+// isOutdated reports whether the hold needs a write, now or soon.
+func (h *ownHold) isOutdated() bool {
+	return h.lacksDebt() || len(h.stored) > len(h.debts) || slices.ContainsFunc(h.debts, (*debt).hasNews)
+}
+
+// holdsMovedDebt reports whether a hold is the only one in the state that names a debt which has moved to another.
+func (m *Machine) holdsMovedDebt(h *ownHold) bool {
+	for key := range h.stored { // any order: one is enough
+		if d := m.debts[key]; d != nil && d.hold != h && !d.isHeld() {
+			return true
+		}
+	}
+	return false
+}
+
+// isHoldDue reports whether a hold is written now.
+func (m *Machine) isHoldDue(now time.Time, h *ownHold) bool {
+	switch sinceWrite := now.Sub(h.writtenAt); {
+	case h.writing != nil || !h.isOutdated() || m.holdsMovedDebt(h):
+		return false
+	case h.isRefused:
+		return sinceWrite >= recountEvery
+	case h.lacksDebt() || m.isStopping:
+		return true
+	default:
+		// No recovery follows a value sooner, so a miss after such a recovery is always written at once.
+		return sinceWrite >= quietFor
+	}
+}
+
+// writeHolds returns the writes of this node's holds that are due.
+func (m *Machine) writeHolds(now time.Time) (out []Output) {
+	for _, h := range m.ownHolds {
+		if !m.isHoldDue(now, h) {
+			continue
+		}
+		var marks []Mark
+		h.writing = map[Key]Mark{}
+		h.writtenAt = now
+		for _, d := range h.debts {
+			missed := m.asMark(d)
+			marks = append(marks, missed)
+			h.writing[d.Key] = missed
+			d.isDirty = false
+		}
+		out = append(out, Write{Input: holdWrite(h.key, marks), IsNew: h.lacksDebt()})
+	}
+	return out
+}
+
+// ownHoldWith returns the hold of this node with a key, or nil.
+func (m *Machine) ownHoldWith(key string) *ownHold {
+	for _, h := range m.ownHolds {
+		if h.key == key {
+			return h
 		}
 	}
 	return nil
 }
 
-// isUnshared reports whether the mark with a key has misses that the state can take, and still lacks.
-func (m *Machine) isUnshared(key Key) bool {
-	k := m.marks[key.inState()]
-	return k != nil && k.isOpen() && (k.isWriting || (k.isDirty && k.standing != unconcerned))
-}
-
-// needsHold reports whether the loss of this node could lose a miss of a debt.
-func (m *Machine) needsHold(now time.Time, d *debt) bool {
-	if d.isHeld && m.isUnshared(d.Key) {
-		return true
+// written ends the Write of a hold.
+func (h *ownHold) written(isRefused bool) {
+	if !isRefused {
+		h.stored = h.writing
 	}
-	// The open calls of a node that stops have become marks. Otherwise, each call to a slow cache would write twice.
-	return !m.isStopping && (d.owed() > 0 || len(d.slow) > 0 || now.Sub(d.newsAt) < quietFor)
-}
-
-// writeOwnHold returns the write of the hold of a debt if one is due, and forgets a debt that has ended.
-func (m *Machine) writeOwnHold(now time.Time, d *debt) (_ Write, isDue bool) {
-	isNeeded := m.needsHold(now, d)
-	switch sinceWrite := now.Sub(d.writtenAt); {
-	case d.isWriting:
-		return Write{}, false
-	case !isNeeded && !d.isHeld:
-		delete(m.debts, d.Key)
-		return Write{}, false
-	case isNeeded && d.isRefused && sinceWrite < recountEvery:
-		return Write{}, false
-	case isNeeded && d.isHeld && (!d.isDirty || sinceWrite < quietFor):
-		// No node adopts a value sooner, so a miss after the recovery of an adopted one is always written at once.
-		return Write{}, false
-	}
-	write := Write{Input: holdWrite(d.key, nil), IsNew: !d.isHeld}
-	if isNeeded {
-		write.Input = holdWrite(d.key, new(m.asMark(d)))
-	}
-	d.wasHeld = d.isHeld
-	d.isHeld = isNeeded
-	d.isDirty = false
-	d.isWriting = true
-	d.writtenAt = now
-	return write, true
-}
-
-// hold is an open hold of another process.
-type hold struct {
-	Mark
-
-	version   protocol.SharedVersion
-	goneSince time.Time // zero while its holder takes part
-	isAdopted bool
-}
-
-// holdChanged takes the present content of the entry of a hold.
-func (m *Machine) holdChanged(e *protocol.SharedEntry) {
-	var open *hold
-	for _, version := range slices.Backward(e.Versions) {
-		var value holdValue
-		if json.Unmarshal([]byte(version.Value), &value) == nil && value.Mark != nil && value.Mark.isOpen() {
-			open = &hold{Mark: *value.Mark, version: version}
-		}
-	}
-	known := m.holds[e.Key]
-	switch {
-	case strings.HasPrefix(e.Key, holdPrefix+m.self.ID.String()):
-		if d := m.debtWith(e.Key); d != nil && open == nil && !d.isWriting {
-			d.isHeld = false // only the holder knows whether it still owes something, so it opens the hold again
-		}
-	case open == nil:
-		delete(m.holds, e.Key)
-	case known == nil || known.version.Stamp != open.version.Stamp:
-		m.holds[e.Key] = open
+	h.writing = nil
+	h.isRefused = isRefused
+	for _, d := range h.debts {
+		d.isDirty = d.isDirty || isRefused
 	}
 }
 
-// holdWritten ends the Write of a hold. If the state refuses the end of an adopted one, another node adopts it again.
-func (m *Machine) holdWritten(key string, isRefused bool) {
-	d := m.debtWith(key)
-	if d == nil {
+// isUnwritten reports whether a node that stops has to wait for the hold. It stays open while the state refuses a mark
+// that replaces it.
+func (m *Machine) isUnwritten(h *ownHold) bool {
+	hasEnded := func(d *debt) bool { return !d.isLeftOpen && !m.isUnshared(d.Key) }
+	isDue := h.isOutdated() || slices.ContainsFunc(h.debts, hasEnded)
+	return h.writing != nil || (isDue && !h.isRefused && !m.holdsMovedDebt(h))
+}
+
+// leaveOpen moves the deferred misses of a node that stops into its hold, for another node to adopt. With a write of
+// each mark, every stop in a deployment would cost as many writes as there have been stops before it.
+func (m *Machine) leaveOpen(v *view, marks []*mark) {
+	if !m.settings.allReadLists(v.now, v.table.Roster) {
 		return
 	}
-	d.isWriting = false
-	d.isRefused = isRefused
-	if isRefused { // a refused value is written again, and a refused end is not
-		d.isHeld = d.isHeld && d.wasHeld
-		d.isDirty = true
-	}
-}
-
-// adoptHolds adds the marks of the holds whose holders are lost.
-func (m *Machine) adoptHolds(v *view) {
-	for _, key := range slices.Sorted(maps.Keys(m.holds)) {
-		h := m.holds[key]
-		holder := v.table.Roster.Get(h.version.Writer)
-		if holder != nil && holder.Status != protocol.StatusDown && holder.Status != protocol.StatusLeft {
-			h.goneSince = time.Time{}
+	for _, k := range marks {
+		if !k.isDeferred() {
 			continue
 		}
-		if h.goneSince.IsZero() {
-			h.goneSince = v.now
-		}
-		// The next sidecar here can be one of an earlier release, which adopts nothing.
-		if !h.isAdopted && (m.isStopping || v.now.Sub(h.goneSince) >= m.patienceFor(v, h)) {
-			h.isAdopted = true
-			m.add(v.now, h.asLost())
-			m.stats.Replaced[whyLost]++
+		if d := m.openDebt(v.now, k.Mark); d != nil {
+			d.isLeftOpen = true
+			k.isDirty = false
 		}
 	}
-}
-
-func (h *hold) asLost() Mark {
-	missed := h.Mark
-	missed.Why = whyLost
-	return missed
-}
-
-// patienceFor returns for how long this node sees the holder gone before it adopts a hold.
-func (m *Machine) patienceFor(v *view, h *hold) time.Duration {
-	holder := v.table.Roster.Get(h.version.Writer)
-	// A node that has just started can have the hold from its state file, and know neither the holder nor a successor.
-	isKnown := func(name string) bool { return v.table.Named(name) != nil }
-	hasSuccessor := holder == nil && slices.ContainsFunc(slices.Sorted(maps.Keys(h.Callers)), isKnown)
-	if h.Instance == m.self.Name && (holder != nil || hasSuccessor) {
-		return quietFor
-	}
-	// The others act only if the sidecar of the instance does not, one after another.
-	position, _ := slices.BinarySearch(m.settings.executors(v.table.Roster), m.self.Name)
-	turn := time.Duration(position) * writeEvery
-	switch i := v.table.Named(h.Instance); {
-	case hasSuccessor, holder != nil && hasEnded(holder):
-		return 2*quietFor + turn // no partition hides the holder, so it will deliver nothing
-	case i == nil || i.Member == nil || i.Member.Status == protocol.StatusDown:
-		return KeptFor + turn // this node may be the one that is cut off, and no recovery could run now anyway
-	default:
-		return DeliverWithin + turn
-	}
-}
-
-// hasEnded reports whether the process of a member is known to be gone, and not merely out of reach.
-func hasEnded(m *protocol.Member) bool {
-	return m.Status == protocol.StatusLeft || m.HasExited || m.Superseded
 }
 
 // lacksAdopter reports whether a crash of this node would leave the hold of a debt to sidecars that ignore it, as near
@@ -219,40 +240,4 @@ func (m *Machine) lacksAdopter(v *view, d *debt) bool {
 	i := d.instance
 	hasOwn := i != nil && i.Member != nil && i.Name != m.self.Name && !hasEnded(i.Member)
 	return !hasOwn && m.settings.hasOnlyOlderPeers(v.table.Roster)
-}
-
-// closeAdopted returns the writes that close the adopted holds whose marks the state has.
-func (m *Machine) closeAdopted() (out []Output) {
-	for _, key := range slices.Sorted(maps.Keys(m.holds)) {
-		if h := m.holds[key]; h.isAdopted && !m.isUnshared(h.Key) {
-			in := holdWrite(key, nil)
-			in.Seen = []protocol.SharedReplaced{{Writer: h.version.Writer, Stamp: h.version.Stamp}}
-			out = append(out, Write{Input: in})
-			delete(m.holds, key)
-		}
-	}
-	return out
-}
-
-// hasUnclosed reports whether a node that stops has still to close a hold. One stays open while the state refuses the
-// mark that replaces it.
-func (m *Machine) hasUnclosed() bool {
-	isOwn := func(d *debt) bool { return d.isWriting || (d.isHeld && !m.isUnshared(d.Key)) }
-	isAdopted := func(h *hold) bool { return h.isAdopted && !m.isUnshared(h.Key) }
-	holds := slices.Collect(maps.Values(m.holds)) // any order: one is enough
-	return slices.ContainsFunc(m.sortedDebts(), isOwn) || slices.ContainsFunc(holds, isAdopted)
-}
-
-// unsharedHolds returns the marks for the holds of other nodes, when this one stops and no other has its entries. A
-// holder that stops too has made its own.
-func (m *Machine) unsharedHolds() (marks []Mark) {
-	for _, key := range slices.Sorted(maps.Keys(m.holds)) {
-		h := m.holds[key]
-		holder := m.history.roster.Get(h.version.Writer)
-		isStopping := holder != nil && (holder.Status == protocol.StatusLeft || hasTag(holder, instances.LeavingTag))
-		if !h.isAdopted && !isStopping {
-			marks = append(marks, h.asLost())
-		}
-	}
-	return marks
 }

@@ -103,6 +103,7 @@ type Machine struct {
 	overflow int
 
 	debts        map[Key]*debt
+	ownHolds     []*ownHold       // with the unused ones; about as many as there have been debts at once
 	holds        map[string]*hold // of other processes, by their keys in the state
 	keptBytesMax int
 	stats        Stats
@@ -137,6 +138,12 @@ func (m *Machine) add(now time.Time, missed Mark) {
 	k.noteMiss(now)
 }
 
+// isMarked reports whether a recovery is pending.
+func (m *Machine) isMarked(key Key) bool {
+	k := m.marks[key.inState()]
+	return k != nil && k.isOpen()
+}
+
 // Pace is how often a Machine needs Step.
 type Pace uint8
 
@@ -149,13 +156,12 @@ const (
 
 // Pace returns how often the machine needs Step.
 func (m *Machine) Pace() (pace Pace) {
-	if m.overflow > 0 {
+	if m.overflow > 0 || slices.ContainsFunc(m.ownHolds, (*ownHold).isOutdated) {
 		return Fast
 	}
 	for _, k := range m.marks { // any order: the result is the maximum
-		needsWrite := k.isDirty && k.standing != unconcerned
 		isActive := k.isOpen() && (k.standing == unjudged || k.standing == Reachable)
-		if needsWrite || isActive || (k.reported.isOpen() && !k.isOpen()) {
+		if k.awaitsWrite() || isActive || (k.reported.isOpen() && !k.isOpen()) {
 			return Fast
 		}
 		if k.isOpen() || k.hasSiblings() {
@@ -164,7 +170,7 @@ func (m *Machine) Pace() (pace Pace) {
 	}
 	for _, d := range m.debts { // any order: the result is the maximum
 		// Otherwise only the return of the instance or the age of the requests changes something.
-		if d.isDirty || d.acceptsCalls() || d.owed() == 0 {
+		if d.hold == nil || d.acceptsCalls() || d.owed() == 0 {
 			return Fast
 		}
 		pace = Slow
@@ -189,13 +195,15 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 	for _, d := range debts {
 		m.judgeDebt(v, d)
 	}
-	v.open = nil
 	marks := m.sorted()
 	for _, k := range marks {
 		m.judge(v, k)
 		out = append(out, m.report(v, k)...)
 	}
-	if !m.isStopping {
+	if m.isStopping {
+		m.leaveOpen(v, marks)
+		debts = m.sortedDebts()
+	} else {
 		out = append(out, m.begin(v, marks)...)
 	}
 	for _, k := range marks {
@@ -208,11 +216,9 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 	for _, d := range debts {
 		out = append(out, m.reportDebt(v, d)...)
 		out = append(out, m.beginRepeats(v, d)...)
-		if write, isDue := m.writeOwnHold(now, d); isDue {
-			out = append(out, write)
-		}
 	}
-	return append(out, m.closeAdopted()...)
+	m.assignHolds(v, debts)
+	return slices.Concat(out, m.writeHolds(now), m.closeAdopted())
 }
 
 // judge finds the instance of a mark and its standing, and closes a mark that is no longer needed under its key.
@@ -222,6 +228,7 @@ func (m *Machine) judge(v *view, k *mark) {
 		return
 	}
 	was := k.standing
+	wasDeferred := k.isDeferred()
 	v.observe(k)
 	// Only a node that is older than the pod knows this. A write of its own would look like a further miss, which is
 	// harmless only while no recovery can run.
@@ -235,6 +242,9 @@ func (m *Machine) judge(v *view, k *mark) {
 	case k.standing == deleted && was == unconcerned && k.stored == nil:
 		k.Mark = Mark{Key: k.Key}
 		k.isDirty = false // no other node has heard of it
+	case k.standing == deleted && wasDeferred:
+		k.Mark = k.storedMark
+		k.isDirty = false // if a forgotten instance returns, it counts as a newcomer
 	case isRenamed && (k.Callers[m.self.Name] > 0 || m.keeps(v, k)):
 		// An instance that discovery knew only by its address has joined.
 		named := k.Mark

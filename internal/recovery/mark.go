@@ -46,6 +46,8 @@ type Mark struct {
 	IsCold bool     `json:"cold,omitempty"` // the pod had never been ready, so a flush costs it nothing
 	Then   []string `json:"then,omitempty"` // the recoveries that have overtaken this one, see order.go
 	Why    Reason   `json:"why,omitempty"`  // it has taken the place of kept requests
+	// Adopted identifies the open holds whose part for this instance the mark includes, also after its recovery.
+	Adopted []string `json:"adopted,omitempty"`
 
 	Failures int      `json:"failures,omitempty"` // of the recovery
 	Verdict  string   `json:"verdict,omitempty"`  // of the last failure
@@ -64,6 +66,12 @@ func (m Mark) Calls() (calls int) {
 }
 
 func (m Mark) isOpen() bool { return len(m.Callers) > 0 }
+
+// covers reports whether the mark asks for all that another one with its key does.
+func (m Mark) covers(other Mark) bool {
+	lacks := func(method string) bool { return !slices.Contains(m.Methods, method) }
+	return m.isOpen() && (m.IsForAll || !other.IsForAll) && !slices.ContainsFunc(other.Methods, lacks)
+}
 
 // plus returns the mark with further calls.
 func (m Mark) plus(other Mark) Mark {
@@ -104,6 +112,7 @@ func (m Mark) join(other Mark, count func(a, b int) int) Mark {
 	m.Why = cmp.Or(m.Why, other.Why)
 	m.Address = cmp.Or(m.Address, other.Address)
 	m.Then = union(m.Then, other.Then)
+	m.Adopted = union(m.Adopted, other.Adopted)
 	m.IsPod = m.IsPod || other.IsPod
 	m.IsCold = m.IsCold || other.IsCold
 	m.IsForAll = m.IsForAll || other.IsForAll
@@ -123,7 +132,7 @@ func (m Mark) beyond(covered Mark, began time.Time) Mark {
 		m.Callers = rest
 	}
 	return Mark{
-		Key: m.Key, Address: m.Address, IsPod: m.IsPod,
+		Key: m.Key, Address: m.Address, IsPod: m.IsPod, Adopted: m.Adopted,
 		Callers: m.Callers, Methods: m.Methods, IsForAll: m.IsForAll, Since: began, Then: m.Then,
 	}
 }

@@ -55,13 +55,14 @@ func (m *Machine) CallEnded(now time.Time, c *Call, present *instances.Table) {
 		return
 	}
 	m.noteCall(now, c, present.Roster)
+	v := m.view(now, present)
 	var request *kept // the debts share it
 	for _, i := range slices.Concat(m.missedBy(now, c, present), m.ranTooEarly(now, c, present)) {
 		missed, isCovered := m.markOf(now, present.Roster, i, c.Method, c.AllApplications)
 		if !isCovered {
 			continue
 		}
-		d := m.debtFor(now, c, i, missed)
+		d := m.debtFor(v, c, i, missed)
 		if d == nil {
 			m.add(now, missed)
 			continue
@@ -83,10 +84,9 @@ func (m *Machine) FollowUps(now time.Time, c *Call, present *instances.Table) ma
 	for _, i := range m.missedBy(now, c, present) {
 		missed, isCovered := m.markOf(now, present.Roster, i, c.Method, c.AllApplications)
 		standing := v.standing(&mark{Mark: missed, instance: i})
-		pending := m.marks[missed.inState()]
 		switch {
 		case !isCovered || standing == unconcerned:
-		case m.mayKeep(c, i) && (standing == Reachable || pending == nil || !pending.isOpen()):
+		case m.mayKeep(c, i) && (standing == Reachable || !m.isMarked(missed.Key)):
 			followUps[i.Name] = api.FollowUpRepetition
 		default:
 			followUps[i.Name] = api.FollowUpRecovery
@@ -100,12 +100,13 @@ func (m *Machine) FollowUps(now time.Time, c *Call, present *instances.Table) ma
 // slow cache all the time. SlowCallEnded must follow, after CallEnded.
 func (m *Machine) CallIsSlow(now time.Time, ref uint64, c *Call, present *instances.Table) {
 	m.MembersChanged(now, present.Roster, func() *instances.Table { return present })
+	v := m.view(now, present)
 	for _, i := range m.missedBy(now, c, present) {
 		missed, isCovered := m.markOf(now, present.Roster, i, c.Method, c.AllApplications)
 		if !isCovered {
 			continue
 		}
-		if d := m.debtFor(now, c, i, missed); d != nil {
+		if d := m.debtFor(v, c, i, missed); d != nil {
 			d.slow[ref] = true
 		}
 	}

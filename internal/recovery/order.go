@@ -32,23 +32,36 @@ func (s *settings) rank(roster *protocol.Roster, recovery string) rank {
 	return rankReload
 }
 
-// reloadsBefore returns the open marks of an instance whose recoveries run before that of a key.
-func (m *Machine) reloadsBefore(v *view, key Key) (reloads []*mark) {
-	if v.open == nil {
-		v.open = map[string][]*mark{}
-		for _, k := range m.sorted() {
-			if k.isOpen() {
-				v.open[k.Instance] = append(v.open[k.Instance], k)
+// reloads returns the ranks of the recoveries that can run before another one.
+func (s *settings) reloads(roster *protocol.Roster) map[string]rank {
+	s.read(roster)
+	if s.ranks == nil {
+		s.ranks = map[string]rank{}
+		for method := range s.byMethod { // any order: the result is a map
+			if r := s.rank(roster, method); r < rankFlush {
+				s.ranks[method] = r
 			}
 		}
 	}
-	roster := v.table.Roster
-	for _, k := range v.open[key.Instance] {
-		if k.Key != key && m.settings.rank(roster, k.Recovery) < m.settings.rank(roster, key.Recovery) {
+	return s.ranks
+}
+
+// marksBefore returns the marks of an instance, open or not, whose recoveries run before that of a key.
+func (m *Machine) marksBefore(v *view, key Key) (reloads []*mark) {
+	ranks := m.settings.reloads(v.table.Roster)
+	own, isReload := ranks[key.Recovery]
+	for recovery, r := range ranks { // any order: no caller depends on it
+		k := m.marks[Key{Instance: key.Instance, Recovery: recovery}.inState()]
+		if k != nil && (!isReload || r < own) {
 			reloads = append(reloads, k)
 		}
 	}
 	return reloads
+}
+
+// reloadsBefore returns the open ones among them.
+func (m *Machine) reloadsBefore(v *view, key Key) []*mark {
+	return slices.DeleteFunc(m.marksBefore(v, key), func(k *mark) bool { return !k.isOpen() })
 }
 
 // isDue reports whether the instance of this reload can run it now. Repetitions wait for it.
@@ -77,7 +90,7 @@ func (k *mark) isBroken() bool { return k.Verdict == protocol.AppError.String() 
 // ranTooEarly returns the instances that have run a call before a reload that they have missed, and that allow a
 // repetition. Their caches fill with old pages again. Without repetitions, that would cost a flush on a mere suspicion.
 func (m *Machine) ranTooEarly(now time.Time, c *Call, present *instances.Table) (list []*instances.Instance) {
-	if len(m.marks) == 0 {
+	if len(m.marks) == 0 || len(m.settings.reloads(present.Roster)) == 0 {
 		return nil
 	}
 	v := m.view(now, present)

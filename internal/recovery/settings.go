@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -23,6 +24,8 @@ const (
 	ExecutorGroup = api.ForwardGroup + ":executes"
 	// AdopterGroup is published with ExecutorGroup by a node that also adopts holds. A sidecar of 0.6.0 does not.
 	AdopterGroup = api.ForwardGroup + ":adopts"
+	// ListsGroup is published with them by a node that also reads holds with several instances. One of 0.7.0 does not.
+	ListsGroup = api.ForwardGroup + ":lists"
 	// settingGroup begins a group with a method and its recovery from the key `recover` of the configuration.
 	settingGroup = api.ForwardGroup + ":recover:"
 )
@@ -81,6 +84,9 @@ type settings struct {
 	byMethod map[string][]setting
 	living   []string // the sorted names of the living members in ExecutorGroup
 	adopters int      // those of them that are in AdopterGroup
+
+	older []*protocol.Member // those in ExecutorGroup, living or not, that are not in ListsGroup
+	ranks map[string]rank    // see reloads; nil until it is needed
 }
 
 type setting struct {
@@ -109,6 +115,15 @@ func (s *settings) hasOnlyOlderPeers(roster *protocol.Roster) bool {
 	return s.adopters <= 1 && len(s.living) > 1
 }
 
+// allReadLists reports whether each member that takes part in recoveries reads holds with several instances. One that
+// has just ended counts, because it can return with the same release.
+func (s *settings) allReadLists(now time.Time, roster *protocol.Roster) bool {
+	s.read(roster)
+	return !slices.ContainsFunc(s.older, func(m *protocol.Member) bool {
+		return m.TakesPart() || now.Sub(m.Since) < restart.ExpectedBack
+	})
+}
+
 func (s *settings) read(roster *protocol.Roster) {
 	if s.roster == roster {
 		return
@@ -120,6 +135,9 @@ func (s *settings) read(roster *protocol.Roster) {
 			if inGroup(m.Entry, AdopterGroup) {
 				s.adopters++
 			}
+		}
+		if inGroup(m.Entry, ExecutorGroup) && !inGroup(m.Entry, ListsGroup) && !m.Superseded {
+			s.older = append(s.older, m)
 		}
 		for _, group := range m.Entry.Groups {
 			if routed, recovery := settingOf(group); IsMethod(recovery) && !m.Superseded {

@@ -99,11 +99,30 @@ func (k *mark) absorb(now time.Time, all, news Mark) {
 	k.Mark = k.merge(news)
 }
 
+// isDeferred reports whether the changes of a mark stay in memory for now. A removed instance misses every call for a
+// day, and the open mark in the state already asks for its recovery. The changes must still be written when the
+// instance returns or the entry closes: behind a partition, that recovery may have run before the last miss.
+func (k *mark) isDeferred() bool {
+	isGone := k.standing == Removed || k.standing == unconcerned
+	return k.isDirty && k.isOpen() && isGone && k.storedMark.covers(k.Mark)
+}
+
+// awaitsWrite reports whether a mark has changes that the state should get. Each call to all nodes marks those of other
+// services. Such a mark stays here until it has an effect.
+func (k *mark) awaitsWrite() bool { return k.isDirty && k.standing != unconcerned && !k.isDeferred() }
+
+// isUnshared reports whether the mark with a key has misses that the state should get, and still lacks.
+func (m *Machine) isUnshared(key Key) bool {
+	k := m.marks[key.inState()]
+	return k != nil && k.isOpen() && (k.isWriting || k.awaitsWrite())
+}
+
 // write returns the write of a mark if one is due.
 func (m *Machine) write(v *view, k *mark) (_ Write, isDue bool) {
 	if k.isWriting || !m.needsWrite(v, k) {
 		return Write{}, false
 	}
+	k.Adopted = m.stillOpen(k.Adopted)
 	value, _ := json.Marshal(k.Mark) //nolint:errchkjson // its times are those of clocks, or were read from JSON
 	in := protocol.WriteShared{
 		Op: protocol.SharedMerge, Key: k.inState(), Value: string(value), Seen: []protocol.SharedReplaced{},
@@ -133,9 +152,8 @@ func (m *Machine) needsWrite(v *view, k *mark) bool {
 	switch {
 	case v.now.Sub(k.writtenAt) < pause:
 		return false
-	case k.isDirty:
-		// Each call to all nodes marks those of other services. Such a mark stays here until it has an effect.
-		return k.standing != unconcerned
+	case k.isDirty && !k.isDeferred():
+		return k.awaitsWrite()
 	case k.stored == nil || k.isRunning():
 		return false
 	default:
@@ -150,7 +168,9 @@ func (r *replica) hasSiblings() bool { return r.stored != nil && len(r.stored.Ve
 // Written ends the Write of a key. The node executes a mark by itself while the state refuses it.
 func (m *Machine) Written(key string, isRefused bool) {
 	if strings.HasPrefix(key, holdPrefix) {
-		m.holdWritten(key, isRefused)
+		if h := m.ownHoldWith(key); h != nil {
+			h.written(isRefused)
+		}
 		return
 	}
 	k := m.marks[key]
@@ -172,7 +192,7 @@ func (m *Machine) HandOver() { m.isHandingOver = true }
 
 // HasUnwritten reports whether the state lacks a change that it has not refused.
 func (m *Machine) HasUnwritten() bool {
-	return m.hasUnclosed() ||
+	return len(m.closable()) > 0 || slices.ContainsFunc(m.ownHolds, m.isUnwritten) ||
 		slices.ContainsFunc(m.sorted(), func(k *mark) bool { return k.isWriting || (k.isDirty && !k.isRefused) })
 }
 
@@ -189,6 +209,11 @@ func (m *Machine) Save(isShared, hasMembers bool) (saved Saved) {
 	for _, k := range m.sorted() {
 		if k.isOpen() && (!isShared || k.isDirty || k.isWriting || k.isLate) {
 			saved.Marks = append(saved.Marks, k.Mark)
+		}
+	}
+	for _, d := range m.sortedDebts() {
+		if isShared && d.isLeftOpen && (d.isDirty || !d.isHeld()) {
+			saved.Marks = append(saved.Marks, m.asMark(d))
 		}
 	}
 	if !isShared {

@@ -42,7 +42,6 @@ type view struct {
 	firstCall time.Time
 	hasPods   bool
 	byAddress map[string]*instances.Instance // nil until find needs it
-	open      map[string][]*mark             // by instance; nil until reloadsBefore needs it
 }
 
 func (m *Machine) view(now time.Time, table *instances.Table) *view {

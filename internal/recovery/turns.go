@@ -150,7 +150,11 @@ func (m *Machine) advance(now time.Time, queued []*mark) *mark {
 
 // livingCallers returns the sorted names of the callers of a mark that can execute it.
 func (m *Machine) livingCallers(v *view, k *mark) []string {
-	names := slices.Sorted(maps.Keys(k.Callers))
+	callers := k.Callers
+	if k.isDeferred() { // all nodes must derive the same executor
+		callers = k.storedMark.Callers
+	}
+	names := slices.Sorted(maps.Keys(callers))
 	return slices.DeleteFunc(names, func(name string) bool { return !m.canExecute(v, name) })
 }
 
@@ -212,7 +216,7 @@ func (m *Machine) Done(now time.Time, key Key, outcome Outcome) {
 	if k.hasGrown && k.isOpen() { // the cache can have been filled again before these calls
 		k.Mark = k.beyond(covered, k.began)
 	} else {
-		k.Mark = Mark{Key: key}
+		k.Mark = Mark{Key: key, Adopted: k.Adopted}
 	}
 	k.Recovered = now
 	k.turn = turn{missedAt: k.missedAt}
