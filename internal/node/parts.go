@@ -160,7 +160,7 @@ func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, miss
 		Pauses:    n.mesh.Pauses,
 		Observer:  rpc.AllObservers(n.tracer, rpc.LogObserver(log), &n.page.Calls), // the log needs the trace IDs
 		Reporter:  n.recoverer,
-		AddChecks: n.addChecks,
+		AddChecks: n.completeStatus,
 		Log:       log,
 		Panics:    panics.Handler(n.abort),
 	}

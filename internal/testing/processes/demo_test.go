@@ -56,8 +56,11 @@ func wantStory(t *testing.T, said string, err error) {
 			t.Errorf("the output does not contain %q", part)
 		}
 	}
-	if !strings.Contains(said, "will repeat them") || !strings.Contains(said, "node-2 is back and has got the purge") {
+	if !strings.Contains(said, "will repeat them") || !strings.Contains(said, "node-2 is back and received the purge") {
 		t.Error("the output shows no repetition")
+	}
+	if !strings.Contains(said, "need a confirmation") || strings.Count(said, " delivered ") != 4 {
+		t.Error("the output shows no abcast that four nodes confirm")
 	}
 	if n := strings.Count(said, "5 of 5 replied; executed: 5 yes, 0 no, 0 maybe"); n != 2 {
 		t.Errorf("the output reports %d times that five of five nodes replied, want 2", n)

@@ -648,7 +648,9 @@ type GetStatusResponse struct {
 	NoMajorityReason string `protobuf:"bytes,22,opt,name=no_majority_reason,json=noMajorityReason,proto3" json:"no_majority_reason,omitempty"`
 	// How both sides of a partition can get a majority with the configuration of this node, and the remedy. Empty if the
 	// sidecar knows no such way.
-	MajorityRisk  string `protobuf:"bytes,23,opt,name=majority_risk,json=majorityRisk,proto3" json:"majority_risk,omitempty"`
+	MajorityRisk string `protobuf:"bytes,23,opt,name=majority_risk,json=majorityRisk,proto3" json:"majority_risk,omitempty"`
+	// The place of the local node in the overlay.
+	Views         *Views `protobuf:"bytes,24,opt,name=views,proto3" json:"views,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -844,6 +846,78 @@ func (x *GetStatusResponse) GetMajorityRisk() string {
 	return ""
 }
 
+func (x *GetStatusResponse) GetViews() *Views {
+	if x != nil {
+		return x.Views
+	}
+	return nil
+}
+
+// Views has the two partial views of a node (HyParView), as sorted names. A node whose name is not known yet
+// appears with its short ID.
+type Views struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The active view: the peers, to which this node keeps links.
+	Active []string `protobuf:"bytes,1,rep,name=active,proto3" json:"active,omitempty"`
+	// The passive view: the members that can replace a peer.
+	Passive []string `protobuf:"bytes,2,rep,name=passive,proto3" json:"passive,omitempty"`
+	// The number of connections outside of the overlay, which this node or others have opened for calls and messages.
+	DirectConnections uint32 `protobuf:"varint,3,opt,name=direct_connections,json=directConnections,proto3" json:"direct_connections,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Views) Reset() {
+	*x = Views{}
+	mi := &file_starling_v1_membership_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Views) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Views) ProtoMessage() {}
+
+func (x *Views) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_membership_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Views.ProtoReflect.Descriptor instead.
+func (*Views) Descriptor() ([]byte, []int) {
+	return file_starling_v1_membership_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Views) GetActive() []string {
+	if x != nil {
+		return x.Active
+	}
+	return nil
+}
+
+func (x *Views) GetPassive() []string {
+	if x != nil {
+		return x.Passive
+	}
+	return nil
+}
+
+func (x *Views) GetDirectConnections() uint32 {
+	if x != nil {
+		return x.DirectConnections
+	}
+	return 0
+}
+
 // Finding is the result of one check.
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -862,7 +936,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_starling_v1_membership_proto_msgTypes[11]
+	mi := &file_starling_v1_membership_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +948,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_membership_proto_msgTypes[11]
+	mi := &file_starling_v1_membership_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +961,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_starling_v1_membership_proto_rawDescGZIP(), []int{11}
+	return file_starling_v1_membership_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Finding) GetOk() bool {
@@ -945,7 +1019,7 @@ type Application struct {
 
 func (x *Application) Reset() {
 	*x = Application{}
-	mi := &file_starling_v1_membership_proto_msgTypes[12]
+	mi := &file_starling_v1_membership_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1031,7 @@ func (x *Application) String() string {
 func (*Application) ProtoMessage() {}
 
 func (x *Application) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_membership_proto_msgTypes[12]
+	mi := &file_starling_v1_membership_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1044,7 @@ func (x *Application) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Application.ProtoReflect.Descriptor instead.
 func (*Application) Descriptor() ([]byte, []int) {
-	return file_starling_v1_membership_proto_rawDescGZIP(), []int{12}
+	return file_starling_v1_membership_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Application) GetName() string {
@@ -1075,7 +1149,7 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x05alive\x18\x02 \x01(\rR\x05alive\x12\x16\n" +
 	"\x06wanted\x18\x03 \x01(\rR\x06wanted\x12-\n" +
 	"\amembers\x18\x04 \x03(\v2\x13.starling.v1.MemberR\amembers\"\x12\n" +
-	"\x10GetStatusRequest\"\xe6\x06\n" +
+	"\x10GetStatusRequest\"\x90\a\n" +
 	"\x11GetStatusResponse\x12'\n" +
 	"\x04self\x18\x01 \x01(\v2\x13.starling.v1.MemberR\x04self\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -1100,10 +1174,15 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\fapi_revision\x18\x14 \x01(\rR\vapiRevision\x12\x1c\n" +
 	"\tuncounted\x18\x15 \x01(\rR\tuncounted\x12,\n" +
 	"\x12no_majority_reason\x18\x16 \x01(\tR\x10noMajorityReason\x12#\n" +
-	"\rmajority_risk\x18\x17 \x01(\tR\fmajorityRisk\x1a;\n" +
+	"\rmajority_risk\x18\x17 \x01(\tR\fmajorityRisk\x12(\n" +
+	"\x05views\x18\x18 \x01(\v2\x12.starling.v1.ViewsR\x05views\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"Q\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"h\n" +
+	"\x05Views\x12\x16\n" +
+	"\x06active\x18\x01 \x03(\tR\x06active\x12\x18\n" +
+	"\apassive\x18\x02 \x03(\tR\apassive\x12-\n" +
+	"\x12direct_connections\x18\x03 \x01(\rR\x11directConnections\"Q\n" +
 	"\aFinding\x12\x0e\n" +
 	"\x02ok\x18\x01 \x01(\bR\x02ok\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x10\n" +
@@ -1141,7 +1220,7 @@ func file_starling_v1_membership_proto_rawDescGZIP() []byte {
 	return file_starling_v1_membership_proto_rawDescData
 }
 
-var file_starling_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_starling_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_starling_v1_membership_proto_goTypes = []any{
 	(*ListMembersRequest)(nil),   // 0: starling.v1.ListMembersRequest
 	(*ListMembersResponse)(nil),  // 1: starling.v1.ListMembersResponse
@@ -1154,47 +1233,49 @@ var file_starling_v1_membership_proto_goTypes = []any{
 	(*AwaitPeersResponse)(nil),   // 8: starling.v1.AwaitPeersResponse
 	(*GetStatusRequest)(nil),     // 9: starling.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),    // 10: starling.v1.GetStatusResponse
-	(*Finding)(nil),              // 11: starling.v1.Finding
-	(*Application)(nil),          // 12: starling.v1.Application
-	nil,                          // 13: starling.v1.GetStatusResponse.CountersEntry
-	(*Selector)(nil),             // 14: starling.v1.Selector
-	(*Member)(nil),               // 15: starling.v1.Member
-	(*Snapshot)(nil),             // 16: starling.v1.Snapshot
-	(*MissingInstance)(nil),      // 17: starling.v1.MissingInstance
-	(*Key)(nil),                  // 18: starling.v1.Key
+	(*Views)(nil),                // 11: starling.v1.Views
+	(*Finding)(nil),              // 12: starling.v1.Finding
+	(*Application)(nil),          // 13: starling.v1.Application
+	nil,                          // 14: starling.v1.GetStatusResponse.CountersEntry
+	(*Selector)(nil),             // 15: starling.v1.Selector
+	(*Member)(nil),               // 16: starling.v1.Member
+	(*Snapshot)(nil),             // 17: starling.v1.Snapshot
+	(*MissingInstance)(nil),      // 18: starling.v1.MissingInstance
+	(*Key)(nil),                  // 19: starling.v1.Key
 }
 var file_starling_v1_membership_proto_depIdxs = []int32{
-	14, // 0: starling.v1.ListMembersRequest.select:type_name -> starling.v1.Selector
-	15, // 1: starling.v1.ListMembersResponse.members:type_name -> starling.v1.Member
-	16, // 2: starling.v1.ListMembersResponse.snapshot:type_name -> starling.v1.Snapshot
-	17, // 3: starling.v1.ListMembersResponse.missing:type_name -> starling.v1.MissingInstance
-	15, // 4: starling.v1.WatchMembersResponse.members:type_name -> starling.v1.Member
+	15, // 0: starling.v1.ListMembersRequest.select:type_name -> starling.v1.Selector
+	16, // 1: starling.v1.ListMembersResponse.members:type_name -> starling.v1.Member
+	17, // 2: starling.v1.ListMembersResponse.snapshot:type_name -> starling.v1.Snapshot
+	18, // 3: starling.v1.ListMembersResponse.missing:type_name -> starling.v1.MissingInstance
+	16, // 4: starling.v1.WatchMembersResponse.members:type_name -> starling.v1.Member
 	4,  // 5: starling.v1.WatchMembersResponse.changes:type_name -> starling.v1.MemberChange
-	15, // 6: starling.v1.MemberChange.member:type_name -> starling.v1.Member
-	18, // 7: starling.v1.GetOwnerRequest.key:type_name -> starling.v1.Key
-	15, // 8: starling.v1.GetOwnerResponse.member:type_name -> starling.v1.Member
-	14, // 9: starling.v1.AwaitPeersRequest.select:type_name -> starling.v1.Selector
-	15, // 10: starling.v1.AwaitPeersResponse.members:type_name -> starling.v1.Member
-	15, // 11: starling.v1.GetStatusResponse.self:type_name -> starling.v1.Member
-	16, // 12: starling.v1.GetStatusResponse.snapshot:type_name -> starling.v1.Snapshot
-	12, // 13: starling.v1.GetStatusResponse.applications:type_name -> starling.v1.Application
-	13, // 14: starling.v1.GetStatusResponse.counters:type_name -> starling.v1.GetStatusResponse.CountersEntry
-	11, // 15: starling.v1.GetStatusResponse.findings:type_name -> starling.v1.Finding
-	0,  // 16: starling.v1.MembershipService.ListMembers:input_type -> starling.v1.ListMembersRequest
-	2,  // 17: starling.v1.MembershipService.WatchMembers:input_type -> starling.v1.WatchMembersRequest
-	5,  // 18: starling.v1.MembershipService.GetOwner:input_type -> starling.v1.GetOwnerRequest
-	7,  // 19: starling.v1.MembershipService.AwaitPeers:input_type -> starling.v1.AwaitPeersRequest
-	9,  // 20: starling.v1.MembershipService.GetStatus:input_type -> starling.v1.GetStatusRequest
-	1,  // 21: starling.v1.MembershipService.ListMembers:output_type -> starling.v1.ListMembersResponse
-	3,  // 22: starling.v1.MembershipService.WatchMembers:output_type -> starling.v1.WatchMembersResponse
-	6,  // 23: starling.v1.MembershipService.GetOwner:output_type -> starling.v1.GetOwnerResponse
-	8,  // 24: starling.v1.MembershipService.AwaitPeers:output_type -> starling.v1.AwaitPeersResponse
-	10, // 25: starling.v1.MembershipService.GetStatus:output_type -> starling.v1.GetStatusResponse
-	21, // [21:26] is the sub-list for method output_type
-	16, // [16:21] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	16, // 6: starling.v1.MemberChange.member:type_name -> starling.v1.Member
+	19, // 7: starling.v1.GetOwnerRequest.key:type_name -> starling.v1.Key
+	16, // 8: starling.v1.GetOwnerResponse.member:type_name -> starling.v1.Member
+	15, // 9: starling.v1.AwaitPeersRequest.select:type_name -> starling.v1.Selector
+	16, // 10: starling.v1.AwaitPeersResponse.members:type_name -> starling.v1.Member
+	16, // 11: starling.v1.GetStatusResponse.self:type_name -> starling.v1.Member
+	17, // 12: starling.v1.GetStatusResponse.snapshot:type_name -> starling.v1.Snapshot
+	13, // 13: starling.v1.GetStatusResponse.applications:type_name -> starling.v1.Application
+	14, // 14: starling.v1.GetStatusResponse.counters:type_name -> starling.v1.GetStatusResponse.CountersEntry
+	12, // 15: starling.v1.GetStatusResponse.findings:type_name -> starling.v1.Finding
+	11, // 16: starling.v1.GetStatusResponse.views:type_name -> starling.v1.Views
+	0,  // 17: starling.v1.MembershipService.ListMembers:input_type -> starling.v1.ListMembersRequest
+	2,  // 18: starling.v1.MembershipService.WatchMembers:input_type -> starling.v1.WatchMembersRequest
+	5,  // 19: starling.v1.MembershipService.GetOwner:input_type -> starling.v1.GetOwnerRequest
+	7,  // 20: starling.v1.MembershipService.AwaitPeers:input_type -> starling.v1.AwaitPeersRequest
+	9,  // 21: starling.v1.MembershipService.GetStatus:input_type -> starling.v1.GetStatusRequest
+	1,  // 22: starling.v1.MembershipService.ListMembers:output_type -> starling.v1.ListMembersResponse
+	3,  // 23: starling.v1.MembershipService.WatchMembers:output_type -> starling.v1.WatchMembersResponse
+	6,  // 24: starling.v1.MembershipService.GetOwner:output_type -> starling.v1.GetOwnerResponse
+	8,  // 25: starling.v1.MembershipService.AwaitPeers:output_type -> starling.v1.AwaitPeersResponse
+	10, // 26: starling.v1.MembershipService.GetStatus:output_type -> starling.v1.GetStatusResponse
+	22, // [22:27] is the sub-list for method output_type
+	17, // [17:22] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_membership_proto_init() }
@@ -1209,7 +1290,7 @@ func file_starling_v1_membership_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_membership_proto_rawDesc), len(file_starling_v1_membership_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

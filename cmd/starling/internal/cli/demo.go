@@ -26,13 +26,13 @@ const (
 func Demo(newKey func() string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "demo",
-		Short: "Demonstrate multicall on five nodes, with one node killed and one paused",
+		Short: "Demonstrate multicall and abcast on five nodes, with one node killed and one paused",
 		Long: `Starts a cluster of five nodes on this machine, each with a sidecar and an example application, and calls
 all of them. It then kills one sidecar (SIGKILL), pauses another (SIGSTOP) and calls all nodes again, to
-show the result for each node. It restores both nodes and calls all nodes once more. It calls a plain
-HTTP endpoint of each node in batches, and stops at the first error. Discovery then lists a sixth
-instance that has no sidecar, and a call reports it as missing. Finally a node misses a purge, and gets
-that purge when it is back.
+show the result for each node. It resumes the paused node, and sends an abcast without and with a
+confirmation. It restarts the killed node and calls all nodes once more. It calls a plain HTTP endpoint
+of each node in batches, and stops at the first error. Discovery then lists a sixth instance that has no
+sidecar, and a call reports it as missing. Finally a node misses a purge, and gets it when it is back.
 
 The demonstration takes less than a minute. It removes its processes and files when it ends.`,
 		Args: term.NoArgs,
@@ -96,7 +96,15 @@ func (d *demo) run(ctx context.Context, site *demoSite) error {
 	d.say("EXECUTED is maybe if a request was sent and no reply arrived: the caller cannot know whether the handler ran")
 
 	paused.Resume()
-	d.say("resuming %s and restarting %s", paused.Name, killed.Name)
+	d.say("resuming %s", paused.Name)
+	if err := d.AwaitAll(ctx, len(nodes)-1, killed); err != nil {
+		return err
+	}
+	if err := d.abcast(ctx, caller, killed); err != nil {
+		return err
+	}
+
+	d.say("restarting %s", killed.Name)
 	if err := d.Restart(ctx, killed); err != nil {
 		return err
 	}
@@ -132,7 +140,26 @@ func (d *demo) multicall(ctx context.Context, caller *localcluster.Node, silent 
 	}
 	fmt.Fprintln(d.w)
 	PrintTable(d.w, results)
-	return judge(results.GetVerdicts(), d.Nodes(), silent)
+	return judge(results.GetVerdicts(), "replied", d.Nodes(), silent)
+}
+
+// abcast sends a message to all nodes twice, to show that only a confirmation reveals the node that is down.
+func (d *demo) abcast(ctx context.Context, sender, killed *localcluster.Node) error {
+	sidecar := Connect(sender.Socket())
+	r := &starlingv1.AbcastRequest{Method: localcluster.EchoMethod, Timeout: demoTimeout.String()}
+	if _, err := sidecar.Abcast(ctx, r); err != nil {
+		return err
+	}
+	d.say("%s sent an abcast, a one-way message to every node; it did not wait, and got no results", sender.Name)
+	d.say("results for each node need a confirmation; %s sends the abcast with --confirm handler", sender.Name)
+	r.Confirm = "handler"
+	results, err := sidecar.Abcast(ctx, r)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(d.w)
+	PrintTable(d.w, results)
+	return judge(results.GetVerdicts(), "delivered", d.Nodes(), []*localcluster.Node{killed})
 }
 
 // echo calls the echo method of all nodes through one node.
@@ -145,9 +172,9 @@ func echo(ctx context.Context, b *localcluster.Node, text string, timeout time.D
 // silences are the correct verdicts for a node that was killed or paused a moment ago.
 var silences = []string{"down", "lost", "timed_out", "unreachable"}
 
-// judge returns an error unless there is exactly one verdict for each node: one of silences for the silent nodes, and replied for
-// the others.
-func judge(results []*starlingv1.NodeVerdict, nodes, silent []*localcluster.Node) error {
+// judge returns an error unless there is exactly one verdict for each node: one of silences for the silent nodes,
+// and success for the others.
+func judge(results []*starlingv1.NodeVerdict, success string, nodes, silent []*localcluster.Node) error {
 	var wrong []error
 	for _, b := range nodes {
 		var got []string
@@ -156,7 +183,7 @@ func judge(results []*starlingv1.NodeVerdict, nodes, silent []*localcluster.Node
 				got = append(got, v.GetVerdict())
 			}
 		}
-		want := []string{"replied"}
+		want := []string{success}
 		if slices.Contains(silent, b) {
 			want = silences
 		}

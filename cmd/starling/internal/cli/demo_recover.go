@@ -31,7 +31,7 @@ func (d *demo) recovered(ctx context.Context, site *demoSite, caller, absent *lo
 	}
 	fmt.Fprintln(d.w)
 	PrintTable(d.w, results)
-	if err := judge(results.GetVerdicts(), d.Nodes(), []*localcluster.Node{absent}); err != nil {
+	if err := judge(results.GetVerdicts(), "replied", d.Nodes(), []*localcluster.Node{absent}); err != nil {
 		return err
 	}
 	pending, err := awaitFinding(ctx, sidecar, "will repeat them")
@@ -45,7 +45,7 @@ func (d *demo) recovered(ctx context.Context, site *demoSite, caller, absent *lo
 	if err := site.awaitPurge(ctx, absent.Name); err != nil {
 		return err
 	}
-	d.say("%s is back and has got the purge that it missed; it keeps its other pages, because %s was not needed",
+	d.say("%s is back and received the purge that it missed; it keeps its other pages, because %s was not needed",
 		absent.Name, demoFlush)
 	return nil
 }

@@ -23,14 +23,38 @@ func Status() *cobra.Command {
 		Use:     "status",
 		Short:   "Show the status of the local node",
 		Long:    "Shows the state of the local sidecar, the applications connected to it, and its counters since the start.",
-		Example: "  starling status\n  starling status -o json | jq .data.links",
+		Example: "  starling status\n  starling status --views\n  starling status -o json | jq .data.links",
 		Args:    term.NoArgs,
 	}
+	views := c.Flags().Bool("views", false, "show the active and the passive view of the overlay instead")
 	socket := ""
 	return Ask(c, func(ctx context.Context, sidecar API, _ []string) (*starlingv1.GetStatusResponse, error) {
 		socket = sidecar.Socket
-		return sidecar.GetStatus(ctx, &starlingv1.GetStatusRequest{})
-	}, func(w io.Writer, s *starlingv1.GetStatusResponse) { printStatus(w, s, socket) })
+		s, err := sidecar.GetStatus(ctx, &starlingv1.GetStatusRequest{})
+		if err == nil && *views && s.GetViews() == nil {
+			return nil, fmt.Errorf("--views needs a sidecar of 0.8.0 or later, and this one is %s", s.GetVersion())
+		}
+		return s, err
+	}, func(w io.Writer, s *starlingv1.GetStatusResponse) {
+		if *views {
+			printViews(w, s.GetViews())
+		} else {
+			printStatus(w, s, socket)
+		}
+	})
+}
+
+func printViews(w io.Writer, v *starlingv1.Views) {
+	const namesPerLine = 8
+	list := func(title string, names []string) {
+		term.Fprintf(w, "%s: %s\n", title, human.Count(len(names), "node", "nodes"))
+		for line := range slices.Chunk(names, namesPerLine) {
+			term.Fprintf(w, "  %s\n", strings.Join(line, " "))
+		}
+	}
+	list("active view", v.GetActive())
+	list("passive view", v.GetPassive())
+	term.Fprintf(w, "direct connections: %d\n", v.GetDirectConnections())
 }
 
 func printStatus(w io.Writer, s *starlingv1.GetStatusResponse, socket string) {
