@@ -25,11 +25,14 @@ func newOrigin(t *testing.T) *origin {
 	return o
 }
 
+// repeats reports whether a version with shared recoveries knows the key repeat.
+func (v version) repeats() bool { return v.name != "0.6.0" }
+
 // startSidecar starts the sidecar of the instance. Its route has `repeat` if its version knows that key.
 func (o *origin) startSidecar(t *testing.T, v version, contact *sidecar) *sidecar {
 	t.Helper()
 	purge := settings{"method": "purge", "url": o.url + "/purge", "recover": "flush"}
-	if v.name == current.name {
+	if v.repeats() {
 		purge["repeat"] = true
 	}
 	config := contact.joining()
@@ -50,7 +53,11 @@ func (o *origin) awaitFirst(t *testing.T, want string) {
 // A caller keeps a purge for an instance, next to a member of each version. The instance returns with either one.
 func TestAKeptPurgeIsRepeatedOrRecoveredInAMixedCluster(t *testing.T) {
 	beginWithSharedRecoveries(t)
-	for want, next := range map[string]version{"/purge": current, "/flush": old} {
+	for _, next := range []version{current, old} {
+		want := "/flush"
+		if next.repeats() {
+			want = "/purge"
+		}
 		t.Run(next.name, func(t *testing.T) {
 			t.Parallel()
 			app := newOrigin(t)
@@ -72,6 +79,9 @@ func TestAKeptPurgeIsRepeatedOrRecoveredInAMixedCluster(t *testing.T) {
 // Near the end of a rollback, no other sidecar could take over what the caller keeps.
 func TestAMissedPurgeOutlastsACrashOfTheLastNewSidecar(t *testing.T) {
 	beginWithSharedRecoveries(t)
+	if old.repeats() {
+		t.Skip("this release adopts holds, see TestASidecarAdoptsTheHoldOfTheOtherVersion")
+	}
 	app := newOrigin(t)
 	caller := current.start(t, "a", nil)
 	heir := old.start(t, "b", caller.joining())
@@ -80,11 +90,16 @@ func TestAMissedPurgeOutlastsACrashOfTheLastNewSidecar(t *testing.T) {
 	cache.stop()
 	caller.run("multicall purge --serving purge")
 	eventually(t, func() error { return contains(caller.run("check").stdout, "cache missed 1 call") })
-	// No command shows the recoveries of another node. A later write of the caller shows that they have arrived.
-	caller.do(t, "state put barrier key passed")
-	eventually(t, func() error { return contains(heir.run("state get barrier key").stdout, "passed") })
+	awaitWrites(t, caller, heir)
 	check(t, caller.agent.Kill())
 
 	app.startSidecar(t, old, heir)
 	app.awaitFirst(t, "/flush")
+}
+
+func awaitWrites(t *testing.T, caller, heir *sidecar) {
+	t.Helper()
+	// No command shows the recoveries of another node. A later write of the caller shows that they have arrived.
+	caller.do(t, "state put barrier key passed")
+	eventually(t, func() error { return contains(heir.run("state get barrier key").stdout, "passed") })
 }
