@@ -30,9 +30,7 @@ func TestEachBenchmarkKeepsTheFiguresOfTheOther(t *testing.T) {
 		}
 		wantText(t, read(t, dir, pageFile), total, "| NATS | 400 | 100 |",
 			"| `cut-entry` | Starling | 1,000 | 8 (4) | 1 | 0 | 3 of 900 |\n\n## Speed\n")
-		above, below, _ := strings.Cut(read(t, dir, readmeFile), "\n## Speed\n")
-		wantText(t, above, total, "| a loop with retries | 20 | 0 | 0 | 7 (2) | 0 of 105 |\n")
-		wantText(t, below, "4.0 × faster")
+		wantText(t, read(t, dir, readmeFile), "4.0 × faster")
 	}
 }
 

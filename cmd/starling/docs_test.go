@@ -30,11 +30,15 @@ import (
 //     backslash continues on the next line. Times, IDs, ports and the width of columns may differ. An ellipsis (…) in the
 //     output stands for any text.
 //   - `$ starling dev` starts a cluster that runs until the end of the page. Lines that begin with "> " are typed at its
-//     prompt. Later commands talk to node-1, which is connected to all others. So the cluster can have at most five nodes.
+//     prompt. Later commands talk to node-1, which is connected to all others if there are at most five nodes.
 //   - A block after <!-- file: NAME --> is written to that file.
 //   - A block after <!-- code: FILE FUNCTION --> must be the body of that Go function of the repository.
+//     Without FUNCTION, it must be the whole file.
+//   - <!-- run long --> ends the commands of the page for the quick tests. `make all` runs the rest too.
+//   - <!-- run install_hello --> builds examples/hello, and puts it into the PATH.
 //   - <!-- run COMMANDS --> holds commands that only the test needs, for example to wait for something.
 //   - <!-- run clients --> makes the libraries for Python and Node available. Without them, the page is skipped.
+//   - The commands of a block that begins with ```console varies must succeed, but their output is only an example.
 //   - A block that begins with ```console not-run is skipped. Say why in the same line: ```console not-run (needs Kubernetes)
 func TestDocs(t *testing.T) {
 	if _, err := exec.LookPath("bash"); err != nil {
@@ -87,7 +91,7 @@ type step struct {
 
 var (
 	fileComment = regexp.MustCompile(`^<!-- file: (\S+) -->$`)
-	codeComment = regexp.MustCompile(`^<!-- code: (\S+) (\S+) -->$`)
+	codeComment = regexp.MustCompile(`^<!-- code: (\S+) ?(\S*) -->$`)
 	prompt      = regexp.MustCompile(`^([$>]) (.+)$`)
 )
 
@@ -118,12 +122,25 @@ func parsePage(text string) *document {
 				p.steps = append(p.steps, step{command: "cat" + hereDocument(code), first: i + 1, last: end})
 			case line == "```console":
 				p.session(i+1, end)
+			case line == "```console varies":
+				p.example(i+1, end)
 			}
 			file, code = "", ""
 			i = end
 		}
 	}
+	if testing.Short() {
+		p.dropLongPart()
+	}
 	return p
+}
+
+// dropLongPart removes the commands after <!-- run long -->.
+func (p *document) dropLongPart() {
+	at := slices.IndexFunc(p.steps, func(s step) bool { return strings.TrimSpace(s.command) == "long" })
+	if at >= 0 {
+		p.steps = p.steps[:at]
+	}
 }
 
 func hereDocument(text string) string { return " <<'END OF TEXT'\n" + text + "\nEND OF TEXT" }
@@ -133,6 +150,9 @@ func bodyOf(file, function string) string {
 	text, err := os.ReadFile(filepath.Join("..", "..", file))
 	if err != nil {
 		return err.Error()
+	}
+	if function == "" {
+		return strings.TrimSpace(string(text))
 	}
 	_, rest, _ := strings.Cut(string(text), "\nfunc "+function+"(")
 	_, rest, _ = strings.Cut(rest, "{\n")
@@ -176,6 +196,15 @@ func (p *document) session(from, to int) {
 	}
 }
 
+// example adds the commands between two lines, and ignores their output.
+func (p *document) example(from, to int) {
+	first := len(p.steps)
+	p.session(from, to)
+	for i := first; i < len(p.steps); i++ {
+		p.steps[i].hidden = true
+	}
+}
+
 // prelude are the functions that stand for `starling dev` in another terminal, and for what is typed there.
 const prelude = `exec 2>&1
 dev() {
@@ -185,7 +214,7 @@ dev() {
 	exec 9>orders
 	await_prompt
 	export STARLING_SOCKET=$(sed -n 's/.* STARLING_SOCKET=//p' dev.out | head -n 1)
-	await_links
+	[ "$(grep -c STARLING_SOCKET= dev.out)" -gt 5 ] || await_links
 	sed '$ s/> $//' dev.out
 }
 order() {
@@ -197,6 +226,11 @@ order() {
 clients() {
 	PATH=$REPOSITORY/clients/python/.venv/bin:$PATH
 	mkdir -p node_modules/@starlingmesh && ln -s "$REPOSITORY/clients/node" node_modules/@starlingmesh/client
+}
+long() { :; }
+install_hello() {
+	PATH=$PWD/bin:$PATH
+	HOME=$USER_HOME go build -C "$REPOSITORY" -buildvcs=false -o "$PWD/bin/hello" ./examples/hello
 }
 await_prompt() { until [ "$(tail -c 2 dev.out)" = "> " ]; do sleep 0.02; done; }
 await_links() { while starling members | grep -Eq ' alive .* no( |$)'; do sleep 0.1; done; }
@@ -240,7 +274,7 @@ func (p *document) run(t *testing.T) []string {
 		t.Fatal(err)
 	}
 	bash.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "GOGC=") }) // the Makefile sets it for tests
-	bash.Env = append(bash.Env, "HOME="+dir, "TMPDIR="+dir, "REPOSITORY="+repository)
+	bash.Env = append(bash.Env, "HOME="+dir, "TMPDIR="+dir, "REPOSITORY="+repository, "USER_HOME="+os.Getenv("HOME"))
 	bash.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	bash.Cancel = func() error { return syscall.Kill(-bash.Process.Pid, syscall.SIGKILL) }
 	out := &transcript{timer: time.AfterFunc(stepTimeout, cancel)}
@@ -296,7 +330,7 @@ func (p *document) check(t *testing.T, path string) {
 			}
 		}
 	}
-	for _, program := range []string{"curl", "jq", "varnishd", "gunicorn"} {
+	for _, program := range []string{"curl", "jq", "varnishd", "gunicorn", "dnsmasq"} {
 		uses := func(s step) bool { return strings.Contains(s.command, program+" ") }
 		if _, err := exec.LookPath(program); err != nil && slices.ContainsFunc(p.steps, uses) {
 			t.Skipf("the page uses %s, which is not installed", program)

@@ -58,7 +58,8 @@ func broken(file, page, text, anchor string, sectionsOf map[string]map[string]st
 	if sectionsOf[file] == nil {
 		sectionsOf[file] = sections(string(content))
 	}
-	if sectionsOf[file][anchor] == "" {
+	// An explicit anchor keeps the links to a heading that was renamed or removed.
+	if sectionsOf[file][anchor] == "" && !strings.Contains(string(content), `<a id="`+anchor+`">`) {
 		return "there is no such heading"
 	}
 	return ""

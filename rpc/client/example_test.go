@@ -40,6 +40,30 @@ func ExampleClient_Multicall() {
 	// node-3 no_handler executed: no
 }
 
+// Send a one-way message to a method on every node. Only a confirmation gives a result for each.
+func ExampleClient_Abcast() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, client.Options{})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer c.Close()
+
+	results, err := c.Abcast(ctx, "cache.size", client.Text(""), client.ConfirmHandler(), client.Timeout(time.Minute))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	for _, v := range results.Verdicts {
+		fmt.Println(v.Name, v.Verdict)
+	}
+	// Output:
+	// node-1 delivered
+	// node-2 delivered
+	// node-3 no_handler
+}
+
 // Share an entry with all nodes, and read the entries of all nodes.
 func ExampleClient_Bucket() {
 	ctx := context.Background()
