@@ -12,7 +12,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// If the route of an instance has `repeat`, a caller keeps the requests that the instance has missed, and sends them
+// If an instance has `repeat`, a caller keeps the requests that the instance has missed, and sends them
 // when it is back. These requests are the caller's debt. A debt ends in one of two ways: all of them have run, or the
 // caller gives up and adds a mark. In case that the caller is lost first, it has a hold in the state, see hold.go.
 
@@ -92,7 +92,7 @@ func (d *debt) oldest() time.Time {
 // mayKeep reports whether a call can be repeated on an instance. A cold pod gets its recovery anyway, because it can
 // have missed calls before it joined.
 func (m *Machine) mayKeep(c *Call, i *instances.Instance) bool {
-	return c.Request != nil && !m.isStopping && i.Member != nil && repeats(i.Member.Entry, c.Method) && !isCold(i)
+	return c.Request != nil && !m.isStopping && i.Member != nil && Repeats(i.Member.Entry, c.Method) && !isCold(i)
 }
 
 // debtFor returns the debt that a miss of a call belongs to, or nil if it needs a mark.
@@ -191,7 +191,7 @@ func (m *Machine) whyGiveUp(v *view, d *debt) Reason {
 		return whyOlder
 	case !d.acceptsCalls():
 		return ""
-	case slices.ContainsFunc(d.Methods, func(method string) bool { return !repeats(d.instance.Member.Entry, method) }):
+	case slices.ContainsFunc(d.Methods, func(method string) bool { return !Repeats(d.instance.Member.Entry, method) }):
 		return whyRoute
 	case slices.ContainsFunc(m.reloadsBefore(v, d.Key), (*mark).isBroken):
 		return whyReload // only a flush can run once more after it
@@ -241,7 +241,9 @@ func (m *Machine) reportDebt(v *view, d *debt) (out []Output) {
 
 // beginRepeats returns the repetitions that begin now.
 func (m *Machine) beginRepeats(v *view, d *debt) (out []Output) {
-	d.maySend = d.acceptsCalls() && !slices.ContainsFunc(m.reloadsBefore(v, d.Key), (*mark).isDue)
+	// After a restart, the first application serves the method while the others still connect.
+	lacksApplications := d.IsForAll && v.now.Sub(d.standingAt) < restart.Reconnect
+	d.maySend = d.acceptsCalls() && !lacksApplications && !slices.ContainsFunc(m.reloadsBefore(v, d.Key), (*mark).isDue)
 	for d.maySend && len(d.waiting) > 0 && len(d.sent) < repeatsMax && !v.now.Before(d.retryAt) {
 		out = append(out, d.next())
 	}

@@ -2,13 +2,14 @@
 // such as a flush after lost purges.
 //
 // The sidecar of the caller notices a miss (misses.go), and writes a [Mark] into the replicated state (sharing.go).
-// So the mark outlives its caller, and all callers share it. A mark has no request.
+// So the mark outlives its caller, and all callers share it. A mark has no request. An instance that was not
+// there for a call is marked when it appears (arrivals.go).
 //
 // Each node runs a [Machine] on the same marks. It judges what a mark waits for (standing.go), and derives which node
 // executes it and when (turns.go, order.go). Nodes exchange no messages for that. If they disagree, an instance gets
 // one recovery too many, and never one too few.
 //
-// If the route of an instance allows it, the caller first tries to do without a mark: it keeps the missed requests and
+// If an instance allows it, the caller first tries to do without a mark: it keeps the missed requests and
 // repeats them (debt.go). The state has a hold meanwhile, which becomes a mark if the caller is lost (hold.go,
 // adopt.go).
 //

@@ -27,6 +27,9 @@ type past struct {
 	former    *protocol.Entry // from before the withdrawals; nil if there was none
 	withdrawn time.Time
 	isOutside bool // it has stopped without being a pod of Kubernetes
+
+	absences map[string]*absence // by method; only for those with a recovery
+	sent     map[string]Called   // the last plain abcasts that have named it, by method
 }
 
 // MembersChanged takes a member list, unless it has a newer one. It calls table, which takes time, only if it needs the
@@ -39,14 +42,18 @@ func (m *Machine) MembersChanged(now time.Time, roster *protocol.Roster, table f
 	}
 	h.roster = roster
 	for before, after := range roster.Diff(old) {
-		if after == nil {
+		switch {
+		case after == nil:
+			m.noteForgotten(now, before.Entry)
 			continue
+		case !h.isEarlier(after.Entry):
+			// A member was forgotten although it ran, for example because a health check has removed it from discovery.
+			isBack := now.Sub(after.Readmitted) < RepeatAfter && after.Entry.ID != roster.Self &&
+				(before == nil || !before.Readmitted.Equal(after.Readmitted))
+			m.follow(now, after, isBack, table)
+		case after.Entry.Name == m.self.Name && len(m.called) == 0:
+			h.notePredecessor(now, after)
 		}
-		// A member was forgotten although it ran, for example because a health check has removed it from discovery.
-		isBack := now.Sub(after.Readmitted) < RepeatAfter && after.Entry.ID != roster.Self &&
-			(before == nil || !before.Readmitted.Equal(after.Readmitted))
-		m.markNewcomer(now, after, isBack, table)
-		h.note(now, after.Entry)
 		hasStopped := !after.TakesPart() && (before == nil || before.TakesPart())
 		if hasStopped && now.Sub(after.Since) < protocol.RecentlyDown && m.settings.any(roster) {
 			h.noteStop(table().Named(after.Entry.Name))
@@ -57,11 +64,31 @@ func (m *Machine) MembersChanged(now time.Time, roster *protocol.Roster, table f
 	}
 }
 
+// isEarlier reports whether a later process with the name of an entry is known.
+func (h *history) isEarlier(e *protocol.Entry) bool {
+	last := h.byName[e.Name].last
+	return last != nil && last.Started > e.Started
+}
+
+// notePredecessor takes an earlier process of this node, whose applications are about to connect again. Otherwise a
+// call of the first one would make the others look like new ones.
+func (h *history) notePredecessor(now time.Time, earlier *protocol.Member) {
+	p := h.byName[earlier.Entry.Name]
+	if p.former == nil && now.Sub(earlier.Since) <= restart.ExpectedBack {
+		p.former = earlier.Entry
+		p.withdrawn = now
+		h.byName[earlier.Entry.Name] = p
+	}
+}
+
+func (h *history) noteSent(now time.Time, name string, c *Call) {
+	if p, isKnown := h.byName[name]; isKnown {
+		p.sent[c.Method] = Called{Method: c.Method, IsForAll: c.AllApplications || p.sent[c.Method].IsForAll, sentAt: now}
+	}
+}
+
 func (h *history) note(now time.Time, e *protocol.Entry) {
 	p := h.byName[e.Name]
-	if p.last != nil && p.last.Started > e.Started {
-		return // of an earlier process
-	}
 	isLost := func(method string) bool { return !serves(e, method) }
 	if p.last != nil && slices.ContainsFunc(p.last.Handlers, isLost) {
 		former := *p.last
@@ -72,6 +99,10 @@ func (h *history) note(now time.Time, e *protocol.Entry) {
 			former.Groups = union(former.Groups, p.last.Groups)
 		}
 		p.former, p.withdrawn = &former, now
+	}
+	if p.last == nil {
+		p.absences = map[string]*absence{}
+		p.sent = map[string]Called{}
 	}
 	p.last = e
 	h.byName[e.Name] = p

@@ -96,7 +96,8 @@ type Machine struct {
 	settings  settings
 	history   history
 	called    map[string]Called // by method
-	firstCall time.Time         // of this node, to a method with a recovery
+	arrivals  map[Key]arrival
+	firstCall time.Time // of this node, to a method with a recovery
 
 	marks    map[string]*mark // by Key.inState
 	queue    queue
@@ -118,7 +119,7 @@ func New(self protocol.PeerInfo, timeoutOf func(m *protocol.Member, method strin
 		self: self, timeoutOf: timeoutOf,
 		history: history{byName: map[string]past{}}, called: map[string]Called{}, marks: map[string]*mark{},
 		debts: map[Key]*debt{}, holds: map[string]*hold{}, keptBytesMax: KeptBytesMax,
-		stats: Stats{Replaced: map[Reason]uint64{}},
+		arrivals: map[Key]arrival{}, stats: Stats{Replaced: map[Reason]uint64{}},
 	}
 }
 
@@ -156,7 +157,7 @@ const (
 
 // Pace returns how often the machine needs Step.
 func (m *Machine) Pace() (pace Pace) {
-	if m.overflow > 0 || slices.ContainsFunc(m.ownHolds, (*ownHold).isOutdated) {
+	if m.overflow > 0 || len(m.arrivals) > 0 || slices.ContainsFunc(m.ownHolds, (*ownHold).isOutdated) {
 		return Fast
 	}
 	for _, k := range m.marks { // any order: the result is the maximum
@@ -189,7 +190,11 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 		m.overflow = 0
 	}
 	v := m.view(now, table)
-	// These two can add marks, which the same step writes.
+	// These can add marks, which the same step writes.
+	if m.isStopping {
+		m.markAbsent(v)
+	}
+	m.markArrivals(now)
 	m.adoptHolds(v)
 	debts := m.sortedDebts()
 	for _, d := range debts {

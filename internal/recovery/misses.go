@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"maps"
-	"reflect"
 	"slices"
 	"time"
 
@@ -11,9 +10,6 @@ import (
 	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
-
-// lateMax is how long before the start of its sidecar an application is assumed to have served.
-const lateMax = time.Minute
 
 // A Call is a call that was meant for every instance that its selector matches.
 type Call struct {
@@ -34,17 +30,6 @@ type Result struct {
 	IsRefused bool // the instance does not accept such a request, so that nothing is missing there
 	// IsAgainst means that a rolling call has failed on an instance that was not away, or has skipped one.
 	IsAgainst bool
-}
-
-// Called describes the recent calls of this node to a method with a recovery.
-type Called struct {
-	Method   string    `json:"method"`
-	At       time.Time `json:"at"` // the end of the last one
-	IsForAll bool      `json:"all,omitempty"`
-	IsUnsent bool      `json:"unsent,omitempty"` // see Machine.Refused
-
-	selector *instances.Selector // nil if they differ
-	unless   string              // see Machine.Refused; empty if they differ
 }
 
 // CallEnded marks the instances that have missed a call. present has the instances now.
@@ -226,94 +211,4 @@ func (m *Machine) leftOut(
 		}
 	}
 	return list
-}
-
-func (m *Machine) noteCall(now time.Time, c *Call, roster *protocol.Roster) {
-	if m.firstCall.IsZero() {
-		m.firstCall = now
-	}
-	if c.Selector.IDs != nil {
-		return // it was not meant for a newcomer
-	}
-	if _, isKnown := m.called[c.Method]; !isKnown {
-		maps.DeleteFunc(m.called, func(_ string, c Called) bool { return !c.IsUnsent && !m.Covers(now, roster, c.Method) })
-	}
-	called := m.calledAgain(now, c.Method, "", c.Selector)
-	called.IsUnsent = false // this call has marked each listed instance that is missing
-	called.IsForAll = called.IsForAll || c.AllApplications
-	m.called[c.Method] = called
-}
-
-// calledAgain returns the recent calls of a method with a further one.
-func (m *Machine) calledAgain(now time.Time, method, unless string, selector *instances.Selector) Called {
-	called, isKnown := m.called[method]
-	if !isKnown {
-		called.selector = new(*selector) // a copy, which does not keep the call in memory
-		called.unless = unless
-	}
-	if !reflect.DeepEqual(called.selector, selector) {
-		called.selector = nil
-	}
-	if called.unless != unless {
-		called.unless = ""
-	}
-	called.Method = method
-	called.At = now
-	return called
-}
-
-// Refused notes a request that was not sent, because no known member served its method. Each selected member that
-// turns out to serve it has missed it. If a member has a route for unless, which can be empty, the request was for that
-// method instead.
-func (m *Machine) Refused(
-	now time.Time, method, unless string, selector *instances.Selector, present *instances.Table,
-) {
-	m.MembersChanged(now, present.Roster, func() *instances.Table { return present })
-	called := m.calledAgain(now, method, unless, selector)
-	called.IsUnsent = true
-	m.called[method] = called
-	// Callers choose these names. The method of a purger stays, because it comes again.
-	unsent := slices.Collect(maps.Values(m.called)) // any order: only the oldest one matters
-	unsent = slices.DeleteFunc(unsent, func(c Called) bool { return !c.IsUnsent })
-	if len(unsent) > namesMax {
-		byAge := func(a, b Called) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Method, b.Method)) }
-		delete(m.called, slices.MinFunc(unsent, byAge).Method)
-	}
-	if hasRoute(present.Roster, unless) {
-		return
-	}
-	matches := present.Matcher(now, selector)
-	for _, member := range present.Roster.Members {
-		i := present.Named(member.Entry.Name)
-		if member.TakesPart() && serves(member.Entry, method) && matches(i) { // it has joined since the refusal
-			m.miss(now, present.Roster, i, method, false)
-		}
-	}
-}
-
-// markNewcomer marks a member that begins to serve a method, or is back after it was forgotten. No call has known of
-// it, so it may have missed each one since its application started.
-func (m *Machine) markNewcomer(now time.Time, member *protocol.Member, isBack bool, table func() *instances.Table) {
-	e := member.Entry
-	servesSince := startOf(e)
-	if servesSince.After(now) { // its clock is ahead
-		servesSince = now
-	}
-	for _, method := range slices.Sorted(maps.Keys(m.called)) {
-		called := m.called[method]
-		isNew := isBack || !m.history.hasServed(now, e.Name, method)
-		isLate := servesSince.Sub(called.At) > lateMax
-		if !isNew || !serves(e, method) || (isLate && !called.IsUnsent) || hasRoute(m.history.roster, called.unless) {
-			continue
-		}
-		present := table()
-		i := present.Named(e.Name)
-		// A call that is sent marks a listed address, however late its sidecar comes. So must one that was refused.
-		if i == nil || (isLate && (!i.IsListed() || i.Record.Since.After(called.At))) {
-			continue
-		}
-		if called.selector == nil || present.Matcher(now, called.selector)(i) {
-			m.miss(now, present.Roster, i, method, called.IsForAll)
-		}
-	}
 }

@@ -28,7 +28,7 @@ var Reasons = map[Reason]string{
 	whyUndelivered: fmt.Sprintf("the repeated requests have not succeeded within %v", DeliverWithin),
 	whyStopped:     "the caller that kept the requests has stopped",
 	whyLost:        "the caller that kept the requests is down",
-	whyRoute:       "the route of the instance no longer has repeat",
+	whyRoute:       "the instance no longer has repeat for the method",
 	whyReload:      "a reload of the instance has failed, and must run before them",
 	whyPending:     "the instance needs its recovery anyway",
 	whyRemoved:     "the instance was removed, or no longer serves the method",

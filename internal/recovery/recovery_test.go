@@ -188,15 +188,15 @@ func TestMarksHaveALimit(t *testing.T) {
 	}
 }
 
-func TestAMemberThatBeginsToServeSoonAfterACallIsRecovered(t *testing.T) {
+func TestANewNameIsRecoveredHoweverLongAgoTheCallWas(t *testing.T) {
 	w := newWorld(t, "a")
 	w.purge("a")
 	w.run(50 * time.Second)
 	w.join("b")
-	w.run(20 * time.Second)
+	w.run(time.Hour)
 	w.join("c")
 	w.run(time.Minute)
-	w.want("b@51.5s", "")
+	w.want("b@51.5s c@1h0m51.5s", "")
 }
 
 func TestANodeThatStartsTakesNoMemberForANewcomer(t *testing.T) {

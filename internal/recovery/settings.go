@@ -28,6 +28,9 @@ const (
 	ListsGroup = api.ForwardGroup + ":lists"
 	// settingGroup begins a group with a method and its recovery from the key `recover` of the configuration.
 	settingGroup = api.ForwardGroup + ":recover:"
+	// repeatGroup begins a group with a method from the key `repeat`. Earlier releases would misread a longer
+	// settingGroup.
+	repeatGroup = api.ForwardGroup + ":repeat:"
 )
 
 // SettingsMax limits the methods in that key. A node has room for 64 groups.
@@ -37,6 +40,9 @@ const SettingsMax = 16
 func GroupOf(method, recovery string) string {
 	return settingGroup + url.QueryEscape(method) + "=" + url.QueryEscape(recovery)
 }
+
+// RepeatGroupOf returns the group with which a node allows repetitions of such a method.
+func RepeatGroupOf(method string) string { return repeatGroup + url.QueryEscape(method) }
 
 // settingOf returns the method that a group describes and its recovery, which is empty if the group names none.
 func settingOf(group string) (method, recovery string) {
@@ -59,9 +65,9 @@ func settingOf(group string) (method, recovery string) {
 	return method, ""
 }
 
-// repeats reports whether the own route of a member for a method has RepeatItem.
-func repeats(e *protocol.Entry, method string) bool {
-	return slices.ContainsFunc(e.Groups, func(group string) bool {
+// Repeats reports whether a member allows repetitions of a method, in its route or in the key `repeat`.
+func Repeats(e *protocol.Entry, method string) bool {
+	return inGroup(e, RepeatGroupOf(method)) || slices.ContainsFunc(e.Groups, func(group string) bool {
 		items, isRoute := strings.CutPrefix(group, api.ForwardGroup+method+":")
 		return isRoute && slices.Contains(strings.Split(items, ","), RepeatItem)
 	})

@@ -29,6 +29,7 @@ const (
 type replica struct {
 	stored     *protocol.SharedEntry // nil if the state has no value
 	storedMark Mark                  // its merged values
+	openedAt   time.Time             // when the newest open one was written, by the clock of its writer
 	isDirty    bool                  // the mark has changes that the state lacks
 	isWriting  bool
 	isRefused  bool // the last write was, because the state is full
@@ -53,6 +54,9 @@ func (m *Machine) Changed(now time.Time, e *protocol.SharedEntry) {
 			continue
 		}
 		all = value.merge(all)
+		if value.isOpen() && version.Written().After(k.openedAt) {
+			k.openedAt = version.Written()
+		}
 		if version.Writer != m.self.ID && !k.hasRead(version) {
 			news = value.merge(news)
 		}
@@ -182,6 +186,7 @@ func (m *Machine) Written(key string, isRefused bool) {
 // Stop replaces the kept requests by marks. Each further Step writes all changes at once, and begins no call.
 func (m *Machine) Stop(now time.Time) {
 	m.isStopping = true
+	m.markArrivals(now)
 	for _, d := range m.sortedDebts() {
 		m.giveUp(now, d, whyStopped)
 	}
