@@ -91,9 +91,9 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 	}
 	for _, method := range a.registered.methods {
 		s.hasServed = true
-		s.missLocked(method, 0) // from now on, messages to all nodes are meant for this one, too
+		s.countMissedLocked(method, 0) // from now on, messages to all nodes are meant for this one, too
 		if _, wasServed := slices.BinarySearch(old.methods, method); !wasServed {
-			s.reportLateLocked(method)
+			a.catchUpLocked(method)
 		}
 	}
 	s.announceLocked()

@@ -223,6 +223,7 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 		s.startPlanLocked(c)
 	case c.isMessage():
 		c.call.Ref = c.ref
+		s.reportSentLocked(c)
 		s.courier.send(now, c.outgoing())
 	default:
 		s.submitCallLocked(c)

@@ -18,6 +18,10 @@ type Reporter interface {
 	// Follows reports whether a method has a recovery. The reporter then needs each of its calls with all results, and
 	// otherwise only failures. Calls that it follows wait for a sidecar that restarts, see Table.Returning.
 	Follows(method string) bool
+	// Repeats reports whether this node allows repetitions of a method.
+	Repeats(method string) bool
+	// Sent takes an abcast to a method with a recovery if its sender does not wait for the handlers. It has no results.
+	Sent(*Report)
 	// Report takes a call that has ended.
 	Report(*Report)
 	// FollowUps returns what will make up for the misses of a call with these results, by the names of the instances.
@@ -142,6 +146,15 @@ func (s *Service) reportLocked(c *call) {
 	s.cfg.Reporter.Report(report)
 }
 
+// reportSentLocked passes a message to the reporter if no result will show whether the handlers have run.
+func (s *Service) reportSentLocked(c *call) {
+	r := &c.call.Request
+	isPlain := c.kind == kindAbcast && r.Mode == protocol.ModeCast && !c.isSample
+	if isPlain && s.cfg.Reporter != nil && s.cfg.Reporter.Follows(r.Method) {
+		s.cfg.Reporter.Sent(c.newReport())
+	}
+}
+
 func (c *call) newReport() *Report {
 	return &Report{
 		Method: c.call.Request.Method, Origin: c.caller.Origin, IsFollowed: c.isFollowed, AllApplications: c.all,
@@ -151,9 +164,9 @@ func (c *call) newReport() *Report {
 }
 
 // watchLocked prepares a call that has just begun for its repetition. A rolling call has none, because it must reach
-// no instance untried. Neither has one for all applications: those that have run it are not known later.
+// no instance untried.
 func (s *Service) watchLocked(c *call) {
-	if !c.isFollowed || c.all || (c.plan != nil && c.plan.isRolling) || c.call.Request.Count > 0 {
+	if !c.isFollowed || (c.plan != nil && c.plan.isRolling) || c.call.Request.Count > 0 {
 		return
 	}
 	c.repeatable = new(c.call.Request)
@@ -172,9 +185,9 @@ func (s *Service) Repeat(
 	ctx context.Context, r *protocol.Request, node peer.ID, timeout time.Duration,
 ) (*starlingv1.MulticallResponse, error) {
 	return s.Multicall(ctx, &starlingv1.MulticallRequest{
-		Method: r.Method, Metadata: protocol.TagMap(r.Meta), Timeout: timeout.String(),
+		Method: r.Method, Metadata: metadata(r), Timeout: timeout.String(),
 		Payload: &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: r.Payload}, ContentType: r.ContentType},
-		Targets: &starlingv1.Selector{Nodes: []string{node.String()}},
+		Targets: &starlingv1.Selector{Nodes: []string{node.String()}, Applications: attribute(r, applicationsKey)},
 	})
 }
 

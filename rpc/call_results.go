@@ -27,26 +27,36 @@ func (s *Service) callVerdictLocked(v *protocol.CallVerdict) {
 	if c.inbox == nil {
 		s.observeResultLocked(c, v, s.targetNameLocked(c, v), v.Verdict.String(), v.Executed.String(), v.Reason)
 		if c.isFollowed {
-			nv := c.verdict(v)
-			nv.Name = s.targetNameLocked(c, v)
-			s.keepResultLocked(c, nv)
+			for _, nv := range c.verdictsOf(v, nil) {
+				nv.Name = s.targetNameLocked(c, v)
+				s.keepResultLocked(c, nv)
+			}
 		}
 		return
 	}
 	if !v.Extra && v.Stage >= protocol.StageReceived {
 		c.acknowledged++
 	}
-	var joined []*starlingv1.NodeVerdict // of all applications on the node
-	if c.all && v.Verdict == protocol.Replied {
-		joined = splitVerdict(&v.Result)
-	}
-	if len(joined) == 0 {
-		s.addVerdictLocked(c, v, c.verdict(v))
-		return
-	}
-	for _, nv := range joined {
+	for _, nv := range c.verdictsOf(v, make([]*starlingv1.NodeVerdict, 0, 1)) {
 		s.addVerdictLocked(c, v, nv)
 	}
+}
+
+// verdictsOf appends the result of a node to an empty list, or those of all of its applications.
+func (c *call) verdictsOf(v *protocol.CallVerdict, list []*starlingv1.NodeVerdict) []*starlingv1.NodeVerdict {
+	if c.all && v.Verdict == protocol.Replied {
+		list = append(list, splitVerdict(&v.Result)...)
+	}
+	if len(list) == 0 {
+		return append(list, c.verdict(v))
+	}
+	for _, nv := range list {
+		if c.kind == kindAbcast && api.Succeeded(nv) {
+			nv.Verdict = delivered
+			nv.Payload = nil
+		}
+	}
+	return list
 }
 
 // addVerdictLocked adds a result to the call. Usually it is the only one of its node.

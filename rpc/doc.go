@@ -24,6 +24,7 @@
 //	call.go                   an open call, from its start to its last frame
 //	call_starting.go          before that, it waits until a new node knows the members
 //	call_order.go             then its request is checked and translated, with the fields that travel as metadata
+//	call_each.go              how an abcast for all applications travels, also to older sidecars
 //	call_targets.go           which members and missing instances it is for
 //	call_plan.go              batches, and the wait for a missing instance
 //	call_results.go           the result of each target, and the summary
@@ -34,6 +35,8 @@
 //	serve_place.go            which application gets it, also after one has disconnected
 //	serve_queue.go            the requests of one application
 //	serve_fanout.go           a request for all applications of the node
+//	serve_each.go             the same without replies
+//	serve_early.go            what an application has missed of them, if it connects late after a restart
 //	serve_end.go              its reply, failure, cancellation or deadline
 //	serve_missed.go           the number of one-way requests that no application got
 //

@@ -30,10 +30,15 @@ func (c *courier) pass(p *delivery.Pass) {
 		}
 	case s.draining:
 		s.countManyLocked("dropped", "abcast_while_draining", batch.Messages(request.Count))
-		s.missBroadcastLocked(method, uint64(batch.Messages(request.Count)))
+		s.missBroadcastLocked(method, uint64(batch.Messages(request.Count)), isForEach(request))
 	default:
 		request.Method, request.Mode = method, protocol.ModeCast
-		s.placeLocked(newTask(&protocol.Dispatch{From: from, Request: *request}))
+		d := &protocol.Dispatch{From: from, Request: *request}
+		if isForEach(request) && len(s.methods[method]) > 0 {
+			s.placeEachLocked(d)
+		} else {
+			s.placeLocked(newTask(d))
+		}
 	}
 }
 
@@ -128,7 +133,7 @@ const singleGapsMax = 64
 // lost reports lost messages to a topic or method.
 func (c *courier) lost(l delivery.Lost) {
 	if method, is := delivery.MethodOf(l.Address); is {
-		c.svc.missLocked(method, l.Count)
+		c.svc.loseLocked(method, l)
 		return
 	}
 	for _, a := range c.svc.topics.apps[l.Address] {
@@ -149,7 +154,7 @@ func (c *courier) mayBeLost(l delivery.MayBeLost) {
 	s := c.svc
 	for method := range s.methods {
 		if address := delivery.MethodAddress(method); l.Count > 0 && l.Streams.Has(address) && l.Addresses.Has(address) {
-			s.missLocked(method, l.Count)
+			s.loseLocked(method, delivery.Lost{Count: l.Count})
 		}
 	}
 	if l.Addresses.IsAll() {

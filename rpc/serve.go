@@ -67,7 +67,7 @@ func (s *Service) executeLocked(d *protocol.Dispatch) {
 		rejected := notExecuted(protocol.Rejected, why)
 		rejected.Code = code
 		if code != "" && r.Mode == protocol.ModeCast {
-			s.missLocked(r.Method, uint64(batch.Messages(r.Count)))
+			s.missLocked(r.Method, uint64(batch.Messages(r.Count)), isForEach(r))
 		}
 		s.submitResultsLocked(d.ID, rejected, batch.Messages(r.Count))
 		return
@@ -82,6 +82,10 @@ func (s *Service) executeLocked(d *protocol.Dispatch) {
 		}
 		if attribute(r, applicationsKey) != "" && len(s.methods[r.Method]) > 0 {
 			s.dispatchAllLocked(d)
+			return
+		}
+		if isForEach(r) && len(s.methods[r.Method]) > 0 {
+			s.submitResultLocked(d.ID, joinVerdict(s.placeEachLocked(d)))
 			return
 		}
 		t := newTask(d)
@@ -102,6 +106,7 @@ func newTask(d *protocol.Dispatch) *task {
 	return &task{
 		method: d.Request.Method, origin: d.From.ID, oneWay: oneWay, call: d.ID, size: len(d.Request.Payload) + frameSize, deadline: time.Now().Add(d.Budget),
 		request: newRequest(&d.Request, d.From, oneWay), messages: batch.Messages(d.Request.Count),
+		isForAll: isForEach(&d.Request),
 	}
 }
 

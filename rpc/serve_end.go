@@ -130,7 +130,7 @@ func (a *App) Fail(id uint32, r protocol.Result) {
 	switch {
 	case t.oneWay && r.Executed == protocol.ExecutedYes:
 	case t.oneWay && r.Executed == protocol.ExecutedMaybe: // the number has only certain misses, but a recovery is due
-		s.reportMissedLocked(t.method)
+		s.reportMissedLocked(t.method, t.isForAll)
 	case t.oneWay && r.Outcome == protocol.Rejected: // no instance accepts such a request, so none needs a recovery
 		s.countMissedLocked(t.method, uint64(t.messages))
 	default:
@@ -161,7 +161,7 @@ func (s *Service) endTaskLocked(t *task) {
 // No caller waits for a one-way request, so the next request of its method reports it instead.
 func (s *Service) failTaskLocked(t *task, r protocol.Result) {
 	if t.oneWay {
-		s.missLocked(t.method, uint64(t.messages))
+		s.missLocked(t.method, uint64(t.messages), t.isForAll)
 		return
 	}
 	s.endRequestLocked(t, r)

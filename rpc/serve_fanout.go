@@ -2,10 +2,8 @@ package rpc
 
 import (
 	"slices"
-	"time"
 
 	"github.com/starlingmesh/starling/internal/api/codec"
-	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -24,7 +22,7 @@ type fanOut struct {
 func (s *Service) dispatchAllLocked(d *protocol.Dispatch) {
 	f := &fanOut{call: d.ID}
 	s.fanOuts[d.ID] = f
-	s.noteEarlyLocked(d.Request.Method)
+	s.noteEarlyLocked(d)
 	serving := s.methods[d.Request.Method]
 	for _, a := range serving {
 		t := newTask(d)
@@ -33,21 +31,6 @@ func (s *Service) dispatchAllLocked(d *protocol.Dispatch) {
 	}
 	for i, t := range f.open[:len(serving):len(serving)] {
 		s.enqueueLocked(t, serving[i])
-	}
-}
-
-// noteEarlyLocked remembers a method that is called for all applications while some can still be on their way.
-func (s *Service) noteEarlyLocked(method string) {
-	if time.Since(s.started) < restart.Arrival && len(s.methods[method]) > 0 && len(s.early) < missedMax {
-		s.early[method] = true
-	}
-}
-
-// reportLateLocked is called when an application begins to serve a method. The caller of an earlier request has seen
-// a success, so only this node knows that an application has missed it.
-func (s *Service) reportLateLocked(method string) {
-	if s.early[method] && time.Since(s.started) < restart.Arrival && s.cfg.Reporter != nil {
-		s.cfg.Reporter.Missed(method, true)
 	}
 }
 

@@ -2,6 +2,8 @@ package rpc
 
 import (
 	"maps"
+
+	"github.com/starlingmesh/starling/rpc/delivery"
 )
 
 // A one-way request that was accepted is carried out, or it is counted here. The next request for its method reports
@@ -10,17 +12,27 @@ import (
 // missedMax limits the methods with such a number. Beyond it, only those that are served now keep theirs.
 const missedMax = 4096
 
-// missLocked counts one-way requests for a method that no application of this node will receive.
-func (s *Service) missLocked(method string, count uint64) {
+// missLocked counts one-way requests for a method that no application of this node will receive. isForAll means that
+// they were for all applications, or may have been.
+func (s *Service) missLocked(method string, count uint64, isForAll bool) {
 	s.countMissedLocked(method, count)
 	if count > 0 {
-		s.reportMissedLocked(method)
+		s.reportMissedLocked(method, isForAll)
 	}
 }
 
-func (s *Service) reportMissedLocked(method string) {
+// loseLocked counts messages that have not arrived at this node, so that their options are unknown.
+func (s *Service) loseLocked(method string, l delivery.Lost) {
+	if l.IsFollowed && s.cfg.Reporter != nil && s.cfg.Reporter.Repeats(method) {
+		return // their sender repeats them
+	}
+	// A sender that follows its messages asks for the recovery of all applications itself, if that is due.
+	s.missLocked(method, l.Count, !l.IsFollowed)
+}
+
+func (s *Service) reportMissedLocked(method string, isForAll bool) {
 	if s.cfg.Reporter != nil {
-		s.cfg.Reporter.Missed(method, false)
+		s.cfg.Reporter.Missed(method, isForAll)
 	}
 }
 
@@ -32,9 +44,9 @@ func (s *Service) countMissedLocked(method string, count uint64) {
 }
 
 // missBroadcastLocked is miss for messages to all nodes. They are not meant for a node that has never had the method.
-func (s *Service) missBroadcastLocked(method string, count uint64) {
+func (s *Service) missBroadcastLocked(method string, count uint64, isForAll bool) {
 	if _, isKnown := s.missed[method]; isKnown {
-		s.missLocked(method, count)
+		s.missLocked(method, count, isForAll)
 	}
 }
 

@@ -16,6 +16,9 @@ import (
 func (s *Service) placeLocked(t *task) bool {
 	method := t.method
 	serving := s.methods[method]
+	if t.only != nil {
+		serving = slices.DeleteFunc(slices.Clone(serving), func(a *App) bool { return a != t.only })
+	}
 	if len(serving) == 0 {
 		s.notPlacedLocked(t, s.noHandlerLocked(method))
 		return false
@@ -86,7 +89,7 @@ func (s *Service) notPlacedLocked(t *task, r protocol.Result) {
 	switch {
 	case t.call == protocol.CallID{}: // a broadcast is also sent to nodes that it is not meant for
 		s.countManyLocked("dropped", "cast_"+r.Outcome.String(), t.messages)
-		s.missBroadcastLocked(t.method, uint64(t.messages))
+		s.missBroadcastLocked(t.method, uint64(t.messages), t.isForAll)
 		return
 	case t.oneWay && t.app == nil: // its sender still waits to learn whether it is in a queue
 		s.endRequestLocked(t, r)
@@ -134,7 +137,8 @@ func (s *Service) takeOverLocked(a *App, n int) {
 			continue
 		}
 		for _, t := range slices.Clone(b.requests.waiting) {
-			if n > 0 && t.all == nil && !a.requests.isFull(t) && slices.Contains(a.registered.methods, t.method) {
+			isForAny := t.all == nil && t.only == nil
+			if n > 0 && isForAny && !a.requests.isFull(t) && slices.Contains(a.registered.methods, t.method) {
 				s.endTaskLocked(t)
 				s.enqueueLocked(t, a)
 				n--

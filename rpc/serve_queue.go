@@ -27,6 +27,8 @@ type task struct {
 	taken    time.Time // when the application received the request, and the handler may have begun; zero: it has not
 	canceled bool      // the caller no longer waits
 	all      *fanOut   // if set, every application that serves the method has such a task
+	isForAll bool      // it is a one-way request for all applications
+	only     *App      // if set, it is the copy of such a request for this application
 }
 
 func (t *task) isTaken() bool { return !t.taken.IsZero() }

@@ -49,6 +49,8 @@ type Service struct {
 	Members *members.Service
 	stops   instances.Stops // it has its own lock
 
+	hasWarnedOfEach atomic.Bool // see addressAll
+
 	// mu guards the rest. Handle needs it on the event loop of the overlay, so nothing slow may run while it is held.
 	mu       sync.Mutex
 	closed   bool
@@ -77,7 +79,7 @@ type Service struct {
 	// The requests that they serve, see serve*.go.
 	tasks   map[protocol.CallID]*task
 	fanOuts map[protocol.CallID]*fanOut
-	early   map[string]bool   // see noteEarlyLocked
+	early   early
 	missed  map[string]uint32 // see serve_missed.go
 	turn    int               // selects one of several applications that serve a method
 	expiry  *time.Timer
@@ -114,7 +116,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		calls:   map[uint64]*call{},
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax),
 		methods: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
-		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{}, early: map[string]bool{},
+		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{},
 	}
 	for method, count := range cfg.Missed {
 		s.countMissedLocked(method, uint64(count)) // the previous process has reported them

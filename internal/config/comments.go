@@ -52,6 +52,7 @@ var comments = map[string]string{
 	"config.Config.Log":                  "What the sidecar logs. Logs are written to standard error.",
 	"config.Config.Name":                 "Name of this node, unique in the cluster. It should stay the same when the sidecar restarts. If a running node has this name already, the new node exits. Defaults to the host name.",
 	"config.Config.Recover":              "Recoveries of the methods that applications serve with handlers, like recover in a route. Each key is a method, and its value is the method that makes up for missed calls of it. At most 16. Changes need no restart.",
+	"config.Config.Repeat":               "Methods in recover whose missed requests a caller may keep and send later, like repeat in a route, so that a short outage needs no recovery. It covers multicalls, and abcasts with confirm: handler. List a method only if a request does no harm when it arrives late, twice or out of order. Changes need no restart.",
 	"config.Config.Security":             "How nodes prove that they belong to the cluster. Set exactly one of these: a pre-shared key (key), certificates (certificate_file, key_file and authority_file), or insecure.",
 	"config.Config.ShutdownTimeout":      "How long this node waits for its leaders to stop when it shuts down, and then again for running calls and the hand-over of its entries. After this time it leaves the cluster anyway.",
 	"config.Config.Skipped":              "Mistakes that do not stop a node. The routes that have them are not in Forward.",

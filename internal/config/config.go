@@ -88,6 +88,10 @@ type Config struct {
 	// Recoveries of the methods that applications serve with handlers, like recover in a route. Each key is a method,
 	// and its value is the method that makes up for missed calls of it. At most 16. Changes need no restart.
 	Recover map[string]string `yaml:"recover" eg:"{cache.delete: cache.clear}"`
+	// Methods in recover whose missed requests a caller may keep and send later, like repeat in a route, so that a short
+	// outage needs no recovery. It covers multicalls, and abcasts with confirm: handler. List a method only if a request
+	// does no harm when it arrives late, twice or out of order. Changes need no restart.
+	Repeat []string `yaml:"repeat" eg:"[cache.delete]"`
 	// HTTP port on which programs without a sidecar can call all nodes. Off unless listen is set.
 	Gateway Gateway `yaml:"gateway"`
 	// Unix socket for operators, used by commands such as `starling drain` and `starling fault`. It is separate from the

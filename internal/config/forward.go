@@ -120,12 +120,28 @@ func (r *Route) reveal() forward.Route {
 	}
 }
 
-// RecoveryGroups returns the groups with which a node publishes the key recover.
+// RecoveryGroups returns the groups with which a node publishes the keys recover and repeat.
 func (c *Config) RecoveryGroups() (groups []string) {
 	for _, method := range slices.Sorted(maps.Keys(c.Recover)) {
 		groups = append(groups, recovery.GroupOf(method, c.Recover[method]))
 	}
+	for _, method := range c.Repeat {
+		groups = append(groups, recovery.RepeatGroupOf(method))
+	}
 	return groups
+}
+
+func (v *validation) repetitions(methods []string, recoveries map[string]string) {
+	for _, method := range methods {
+		switch recoveries[method] {
+		case "":
+			v.add("repeat", "%.40q needs an entry in recover, because kept requests are lost if their caller stops or "+
+				"reaches a limit", method)
+		case method:
+			v.add("repeat", "%.40q is its own recovery: one such call makes up for all missed ones, and old requests "+
+				"could undo a newer one", method)
+		}
+	}
 }
 
 func (v *validation) recoveries(byMethod map[string]string) {

@@ -92,6 +92,7 @@ func NeedRestart(running, next Config) []string {
 	running.Skipped = next.Skipped
 	running.Faulty = next.Faulty
 	running.Recover = next.Recover
+	running.Repeat = next.Repeat
 	running.Warnings, running.Forward, running.ForwardFile = next.Warnings, next.Forward, next.ForwardFile
 	running.Gateway.Token, running.Gateway.AcceptToken, running.Gateway.Methods = next.Gateway.Token, next.Gateway.AcceptToken, next.Gateway.Methods
 	running.Gateway.TrustedNetworks = next.Gateway.TrustedNetworks

@@ -50,6 +50,7 @@ func (c *Config) Validate(file string) error {
 	c.Discovery.validate(&v)
 	c.Gateway.validate(&v)
 	v.recoveries(c.Recover)
+	v.repetitions(c.Repeat, c.Recover)
 	v.notGreater("api.message_max", c.API.MessageMax, "api.queue_bytes", c.API.QueueBytes)
 	v.notGreater("api.message_max", c.API.MessageMax, "api.reply_bytes", c.API.ReplyBytes)
 	if len(v.problems) > 0 {

@@ -54,7 +54,7 @@ type recoverer struct {
 	isInUse   bool // as the node has published it
 
 	publishing sync.Mutex // guards the rest; it is taken before the lock of package rpc
-	settings   []string   // the groups for the key recover
+	settings   []string   // the groups for the keys recover and repeat
 	returns    bool       // see announceReturn
 }
 
@@ -119,7 +119,7 @@ func (r *recoverer) written(out protocol.StateWritten) bool {
 	return true
 }
 
-// configure publishes the groups for the key recover.
+// configure publishes the groups for the keys recover and repeat.
 func (r *recoverer) configure(settings []string) {
 	r.publish(func() { r.settings = settings })
 }

@@ -23,6 +23,22 @@ func (r *recoverer) Follows(method string) bool {
 	return r.machine.Covers(time.Now(), r.node.mesh.Roster(), method)
 }
 
+// Repeats implements rpc.Reporter.
+func (r *recoverer) Repeats(method string) bool {
+	roster := r.node.mesh.Roster()
+	self := roster.Get(roster.Self)
+	return self != nil && recovery.Repeats(self.Entry, method)
+}
+
+// Sent implements rpc.Reporter.
+func (r *recoverer) Sent(report *rpc.Report) {
+	report.Table = r.node.calls.Instances()
+	// A stream of abcasts must not cause steps. Only a change of the members adds work, and that wakes run anyway.
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.machine.Sent(time.Now(), callOf(report, report.Table))
+}
+
 // Missed implements rpc.Reporter.
 func (r *recoverer) Missed(method string, isForAll bool) {
 	if r.Follows(method) {

@@ -38,7 +38,7 @@ const (
 
 func (m *Machine) reportLost(from peer.ID, address string, count uint64) {
 	if count > 0 {
-		m.add(Lost{from, address, count})
+		m.add(Lost{From: from, Address: address, Count: count})
 	}
 }
 

@@ -19,6 +19,8 @@ type header struct {
 	ref     uint64 // is equal in the call
 	size    int    // of the payload
 	targets *targets
+
+	isFollowed bool // see Outgoing.IsFollowed
 }
 
 // targets are the nodes that must expect the body of a header. They have names, so that the next process of a node reports a

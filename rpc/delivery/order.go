@@ -45,7 +45,8 @@ type slot struct {
 	deadline time.Time // of the call of the body
 	isLost   bool      // a gap takes its place
 
-	awaitedBy *sender // see awaitBody
+	isFollowed bool    // as its header says
+	awaitedBy  *sender // see awaitBody
 }
 
 const (
@@ -126,6 +127,7 @@ func (m *Machine) receiveHeader(from peer.ID, h header) {
 		m.sequences[at] = &sequence{sequenceKey: at}
 	}
 	place.since, place.size = m.now, h.size
+	place.isFollowed = h.isFollowed
 	m.awaitBody(place)
 	m.enter(m.sequences[at], place, slotSize)
 }
@@ -217,6 +219,10 @@ func (m *Machine) advance(s *sequence) {
 		}
 		s.slots[0], s.slots = nil, s.slots[1:]
 		out := m.release(place)
+		if out == nil && place.isFollowed {
+			m.add(Lost{From: s.from, Address: s.address, Count: 1, IsFollowed: true})
+			continue
+		}
 		if out == nil {
 			lost += place.messages()
 			continue

@@ -48,6 +48,8 @@ type Lost struct {
 	From    peer.ID
 	Address string
 	Count   uint64
+	// IsFollowed means that each one had Outgoing.IsFollowed.
+	IsFollowed bool
 }
 
 // MayBeLost reports that messages to some addresses may have been missed. An address must be in both sets.

@@ -21,6 +21,8 @@ type Outgoing struct {
 	// Absent has the names of further nodes that report a gap, if Expected has IDs. They are not known as members.
 	Absent  []string
 	Urgency flow.Urgency
+	// IsFollowed means that the sender makes up for the message on each node that does not confirm it.
+	IsFollowed bool
 }
 
 // Address returns the topic of a message, or the address of its method.
@@ -206,6 +208,7 @@ func (m *Machine) sendHeader(o *Outgoing) {
 		to.nodes = append(to.nodes, cmp.Or(m.nameOf(id), id.String()))
 	}
 	h := header{address: o.Address(), ref: o.Call.Ref, size: len(o.Call.Request.Payload), targets: to}
+	h.isFollowed = o.IsFollowed
 	t := &transfer{ref: h.ref, weight: headerWeight, header: &h}
 	if o.OneWay {
 		m.admit(t, weightOf(&o.Call.Request), m.targetsOf(o))

@@ -26,6 +26,7 @@ const (
 	othersKey     = api.BuiltInPrefix + "others"
 	placeKey      = api.BuiltInPrefix + "place"
 	sizeKey       = api.BuiltInPrefix + "size"
+	followedKey   = api.BuiltInPrefix + "followed"
 	countKey      = api.BuiltInPrefix + "count"
 	castKey       = api.BuiltInPrefix + "cast"
 	afterKey      = api.BuiltInPrefix + "after"
@@ -253,6 +254,9 @@ func encodeBroadcast(b broadcast) protocol.CastBody {
 		return body
 	case header:
 		meta := append(encodeBody(b.ref), protocol.Tag{Key: sizeKey, Value: strconv.Itoa(b.size)})
+		if b.isFollowed {
+			meta = append(meta, protocol.Tag{Key: followedKey, Value: "1"})
+		}
 		method := headerTopics[protocol.TopicStream(b.address)]
 		return protocol.CastBody{Method: method, ContentType: b.address, Payload: encodeTargets(b.targets), Meta: meta}
 	case ends:
@@ -291,7 +295,8 @@ func decodeBroadcast(body *protocol.CastBody) broadcast {
 		if !ok {
 			return nil
 		}
-		return header{r.ContentType, decodeBody(r), int(min(numberOf(r, sizeKey), protocol.MaxPayload)), to}
+		size := int(min(numberOf(r, sizeKey), protocol.MaxPayload))
+		return header{r.ContentType, decodeBody(r), size, to, tagOf(r, followedKey) != ""}
 	case strings.HasPrefix(method, endsPrefix):
 		var e ends
 		for rest := r.Payload; ; {

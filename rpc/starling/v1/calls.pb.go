@@ -964,7 +964,9 @@ type Request struct {
 	// Key-value pairs from the caller.
 	Metadata map[string]string `protobuf:"bytes,8,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// If greater than 0, up to this many earlier casts and abcasts to the method did not reach the
-	// applications of this node, for example because they were too slow or were restarted.
+	// applications of this node, for example because they were too slow or were restarted. It counts
+	// only what this sidecar knows of. An abcast that was sent while the sidecar was away is not
+	// counted; the key `recover` of the configuration makes up for it.
 	Missed uint32 `protobuf:"varint,9,opt,name=missed,proto3" json:"missed,omitempty"`
 	// If not 0, this is a batch of one-way requests, packed as in StartCall.count. It counts as one for
 	// Hello.requests, and needs one Reply after all its handlers. The field missed belongs to its first

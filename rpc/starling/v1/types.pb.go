@@ -167,9 +167,9 @@ type Selector struct {
 	Sample uint32 `protobuf:"varint,6,opt,name=sample,proto3" json:"sample,omitempty"`
 	// Do not select the local node.
 	ExcludeSelf bool `protobuf:"varint,7,opt,name=exclude_self,json=excludeSelf,proto3" json:"exclude_self,omitempty"`
-	// Which applications of a node serve a multicall. With `one`, the default, one application handles
-	// the call, even if several processes serve the method. With `all`, each of them handles it, and
-	// the response has one result for each. Other requests ignore this field.
+	// Which applications of a node serve a multicall, or an abcast to a method. With `one`, the default,
+	// one application handles it, even if several processes serve the method. With `all`, each of them
+	// handles it, and has a result of its own. Topics and other requests ignore this field.
 	Applications string `protobuf:"bytes,8,opt,name=applications,proto3" json:"applications,omitempty"`
 	// Select the pods of this Deployment, StatefulSet or DaemonSet, as [KIND/]NAME[.NAMESPACE], such as
 	// "cart" or "deployment/cart". This field and the following ones need a sidecar of 0.4.0 or later.

@@ -257,6 +257,9 @@ func Cast() *cobra.Command {
 	return c
 }
 
+// abcastToAllRevision is the first revision of the API whose abcasts can reach all applications of a node.
+const abcastToAllRevision = 8
+
 // Abcast is `starling abcast`.
 func Abcast() *cobra.Command {
 	c := &cobra.Command{
@@ -278,11 +281,16 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 	selectorFlags(c, r.Targets)
 	requireFlag(c, r.Targets)
 	c.Flags().StringVar(&r.Topic, "topic", "", "send to the subscribers of this `topic`; replaces METHOD")
+	c.Flags().StringVar(&r.Targets.Applications, "applications", "one",
+		"which applications of a node get the message, if several serve the method: one or all")
 	c.Flags().StringVar(&r.Confirm, "confirm", "none", "what to wait for on each node: none, node or handler")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if !slices.Contains([]string{"none", "node", "handler"}, r.GetConfirm()) {
 			return term.Usagef("invalid value %q for --confirm: use none, node or handler", r.GetConfirm())
+		}
+		if which := r.GetTargets().GetApplications(); which != "one" && which != "all" {
+			return term.Usagef("invalid value %q for --applications: use one or all", which)
 		}
 		if r.GetTopic() == "" {
 			if len(args) == 0 {
@@ -301,6 +309,11 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 		}
 		if err := checkSelector(c.Context(), sidecar, r.GetTargets()); err != nil {
 			return err
+		}
+		if r.GetTargets().GetApplications() == "all" {
+			if err := checkRevision(c.Context(), sidecar, abcastToAllRevision, "--applications"); err != nil {
+				return err
+			}
 		}
 		response, err := sidecar.Abcast(c.Context(), r)
 		warnIfUnserved(c, sidecar, r, response)

@@ -1,0 +1,38 @@
+package rpc
+
+import (
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// eachKey in the metadata marks an abcast for all applications whose sender does not wait for their handlers. Sidecars
+// before 0.8.0 ignore it. With applicationsKey, they would wait for replies that never come.
+const eachKey = api.BuiltInPrefix + "each"
+
+func isForEach(r *protocol.Request) bool { return attribute(r, eachKey) != "" }
+
+// placeEachLocked queues such an abcast for every application that serves its method, and returns their results.
+func (s *Service) placeEachLocked(d *protocol.Dispatch) (results []*starlingv1.NodeVerdict) {
+	s.noteEarlyLocked(d)
+	for _, a := range s.methods[d.Request.Method] {
+		result := queued
+		if !s.placeLocked(newTaskFor(a, d)) {
+			result = queueFull(a)
+		}
+		v := newVerdict(result.Outcome, &result)
+		v.Application = a.name
+		results = append(results, v)
+	}
+	return results
+}
+
+// newTaskFor returns a one-way task that no other application may take.
+func newTaskFor(a *App, d *protocol.Dispatch) *task {
+	oneWay := protocol.Dispatch{From: d.From, Request: d.Request}
+	oneWay.Request.Mode = protocol.ModeCast
+	t := newTask(&oneWay)
+	t.only = a
+	t.isForAll = true
+	return t
+}
