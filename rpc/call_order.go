@@ -35,6 +35,7 @@ type order struct {
 	table    *instances.Table      // at the start; nil unless the call has a result for each instance
 	plan     *plan                 // nil if one call of the overlay has all results
 	missing  []*instances.Instance // get their results at the end of a call without a plan
+	hanging  map[string]bool       // see Service.hangingFor
 	absent   []string              // see delivery.Outgoing.Absent
 	split    *split                // nil unless it belongs to a batch of messages that are sent one by one
 	isPart   bool                  // it is one of them, and not the last

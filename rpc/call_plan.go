@@ -246,6 +246,8 @@ func (s *Service) settleLocked(c *call, l *look, selected *instances.Instance) {
 		}
 		verdict, reason := i.Absence(l.now)
 		s.notSentLocked(c, i, verdict, reason)
+	case c.hanging[i.Name] && !p.restarts[i.Name]:
+		s.notSentLocked(c, i, protocol.NotAttempted, whyHanging)
 	case l.isEnough:
 		s.notSentLocked(c, i, protocol.NotAttempted, "the caller received enough replies")
 	default:

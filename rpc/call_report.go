@@ -20,6 +20,8 @@ type Reporter interface {
 	Follows(method string) bool
 	// Repeats reports whether this node allows repetitions of a method.
 	Repeats(method string) bool
+	// Hanging returns the names of the instances that a call need not wait for, because its request will be repeated.
+	Hanging(method string) map[string]bool
 	// Sent takes an abcast to a method with a recovery if its sender does not wait for the handlers. It has no results.
 	Sent(*Report)
 	// Report takes a call that has ended.
@@ -48,7 +50,9 @@ type Report struct {
 	IsFollowed      bool
 	IsRolling       bool
 	IsCut           bool // the call has not ended: it is slow, or the sidecar stops
+	IsUnsent        bool // see Service.ReportUnsent
 	AllApplications bool
+	Began           time.Time
 	Table           *instances.Table // at the start
 	Selector        *instances.Selector
 	Results         []Result
@@ -65,6 +69,9 @@ type Result struct {
 	Name, Verdict, Executed, Reason string
 	IsFailure                       bool // it has not succeeded, and counts
 	IsExtra                         bool
+	HasSucceeded                    bool
+	IsUnavailable                   bool          // see api.IsUnavailable
+	Elapsed                         time.Duration // since the request was sent
 }
 
 // A Caller describes a part of the sidecar that makes calls. The zero value is an application.
@@ -109,14 +116,17 @@ func (s *Service) keepResultLocked(c *call, nv *starlingv1.NodeVerdict) {
 	if c.isFollowed || isFailure && s.isReported(c.order) {
 		c.results = append(c.results, Result{
 			Name: nv.GetName(), Verdict: nv.GetVerdict(), Executed: nv.GetExecuted(), Reason: nv.GetReason(),
-			IsFailure: isFailure, IsExtra: nv.GetExtra(),
+			IsFailure: isFailure, IsExtra: nv.GetExtra(), HasSucceeded: api.Succeeded(nv),
+			IsUnavailable: api.IsUnavailable(nv), Elapsed: time.Duration(nv.GetElapsedSeconds() * float64(time.Second)),
 		})
 	}
 }
 
 // noteFollowUpsLocked sets the follow-up of results that keepResultLocked has had.
 func (s *Service) noteFollowUpsLocked(c *call, verdicts ...*starlingv1.NodeVerdict) {
-	isMiss := func(nv *starlingv1.NodeVerdict) bool { return nv.GetExecuted() != protocol.ExecutedYes.String() }
+	isMiss := func(nv *starlingv1.NodeVerdict) bool {
+		return nv.GetExecuted() != protocol.ExecutedYes.String() || api.IsUnavailable(nv)
+	}
 	if !c.isFollowed || !slices.ContainsFunc(verdicts, isMiss) {
 		return
 	}
@@ -159,7 +169,7 @@ func (c *call) newReport() *Report {
 	return &Report{
 		Method: c.call.Request.Method, Origin: c.caller.Origin, IsFollowed: c.isFollowed, AllApplications: c.all,
 		IsRolling: c.plan != nil && c.plan.isRolling, Table: c.table, Selector: &c.selector, Results: c.results,
-		Ref: c.firstRef, Request: c.repeatable, User: c.uid, Timeout: c.timeout,
+		Ref: c.firstRef, Request: c.repeatable, User: c.uid, Timeout: c.timeout, Began: c.started,
 	}
 }
 
@@ -179,6 +189,42 @@ func (s *Service) watchLocked(c *call) {
 	})
 	c.unwatch = func() { timer.Stop() }
 }
+
+// ReportUnsent reports a multicall that cannot be made now as missed by all of its instances. It returns what will make
+// up for it, as in NodeVerdict.follow_up. That is nothing for a rolling call, and for one that Multicall would refuse.
+func (s *Service) ReportUnsent(r *starlingv1.MulticallRequest, uid uint32) (followUp string) {
+	o, err := s.multicall(kindMulticall, r)
+	if err != nil || !o.isFollowed || r.GetRolling() != nil || s.cfg.Permit.Call(uid, r.GetMethod()) != nil {
+		return ""
+	}
+	o.uid = uid
+	report := (&call{order: o, started: time.Now(), repeatable: &o.call.Request}).newReport()
+	report.IsCut = true
+	report.IsUnsent = true
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.leaving {
+		report.Request = nil // a sidecar that stops has no time to repeat it
+	}
+	for _, next := range s.cfg.Reporter.FollowUps(report) {
+		if followUp != api.FollowUpRepetition {
+			followUp = next
+		}
+	}
+	s.cfg.Reporter.Report(report)
+	return followUp
+}
+
+// hangingFor returns the instances that a call leaves out. One that names its nodes or is rolling needs their replies.
+func (s *Service) hangingFor(o *order) map[string]bool {
+	if !o.isFollowed || o.plan != nil || o.selector.IDs != nil {
+		return nil
+	}
+	return s.cfg.Reporter.Hanging(o.call.Request.Method)
+}
+
+// whyHanging is the reason in the result of such an instance.
+const whyHanging = "its application has not responded to earlier requests, so the call has not waited for it"
 
 // Repeat sends the request of a Report to one node.
 func (s *Service) Repeat(

@@ -148,11 +148,12 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	o.stops = &s.stops
 	o.table, o.selector.Require = table, cmp.Or(o.selector.Require, table.DefaultRequire(method))
 	o.isFollowed = s.follows(o)
+	o.hanging = s.hangingFor(o)
 	switch {
 	case o.plan != nil:
 	case o.kind != kindAbcast && o.returning(now, table) != nil:
 		o.plan = &plan{}
-	case table.IsPlain(now, &o.selector):
+	case o.hanging == nil && table.IsPlain(now, &o.selector):
 	case o.kind != kindAbcast:
 		o.plan = &plan{}
 	default:
@@ -160,7 +161,7 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 		// or else an instance that is reported as not executed could get it from another node.
 		o.call.Select = protocol.Selector{IDs: []peer.ID{}, Draining: true}
 		for _, i := range table.Select(now, &o.selector) {
-			if i.IsMissing(now) {
+			if i.IsMissing(now) || o.hanging[i.Name] {
 				o.missing = append(o.missing, i)
 			} else {
 				o.call.Select.IDs = append(o.call.Select.IDs, i.Member.Entry.ID)
@@ -188,6 +189,10 @@ func (o *order) noteList() {
 // reportMissingLocked gives results to the missing instances of a call without a plan.
 func (s *Service) reportMissingLocked(c *call) {
 	for _, i := range c.missing {
+		if c.hanging[i.Name] {
+			s.notSentLocked(c, i, protocol.NotAttempted, whyHanging)
+			continue
+		}
 		verdict, reason := i.Absence(time.Now())
 		s.notSentLocked(c, i, verdict, reason)
 	}

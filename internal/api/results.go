@@ -15,6 +15,12 @@ func Succeeded(v *starlingv1.NodeVerdict) bool {
 	return v.GetVerdict() == "replied" || v.GetVerdict() == "delivered"
 }
 
+// IsUnavailable reports whether the application of a route has responded that it cannot serve requests at the moment.
+func IsUnavailable(v *starlingv1.NodeVerdict) bool {
+	code := v.GetError().GetCode()
+	return code == "http_502" || code == "http_503" || code == "http_504"
+}
+
 // LacksSidecar reports whether a verdict means that the sidecar of the instance has not responded.
 func LacksSidecar(verdict string) bool {
 	return slices.Contains([]string{"down", "lost", "unreachable", "left"}, verdict)

@@ -24,9 +24,7 @@ import (
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/memory"
-	"github.com/starlingmesh/starling/internal/forward"
 	"github.com/starlingmesh/starling/rpc"
-	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 const (
@@ -70,13 +68,19 @@ type Gateway struct {
 	turns      turns
 	running    chan struct{}  // has an item for each call; requests wait for it in the order of their arrival
 	unverified *memory.Budget // for bodies whose signature is not checked yet
-	closing    chan struct{}  // capacity 1; see ClosePort
+	closing    chan struct{}  // capacity 1; see Finish
+	unfinished tally          // the requests whose calls have not ended, except rolling ones
+	queued     tally          // those that wait for running
+	stopped    chan struct{}  // closed by stop, when no more calls begin
+	stop       func()
 }
 
 // New returns a gateway that makes its calls as the user uid.
 func New(calls *rpc.Service, cluster Cluster, uid uint32, s Settings, log *slog.Logger) *Gateway {
 	g := &Gateway{calls: calls, cluster: cluster, uid: uid, log: log, unverified: memory.New(unverifiedBytes)}
 	g.closing = make(chan struct{}, 1)
+	g.stopped = make(chan struct{})
+	g.stop = sync.OnceFunc(func() { close(g.stopped) })
 	g.conns.changed = make(chan struct{}, 1)
 	g.turns.queues = map[string][]chan struct{}{}
 	g.running = make(chan struct{}, min(CallsMax, max(calls.Limits().CallsMax*3/4, 1))) // the rest is for applications
@@ -121,14 +125,7 @@ func (g *Gateway) Serve(ctx context.Context, l net.Listener, certificate *Certif
 	return nil
 }
 
-// ClosePort closes the port and the idle connections, because the node is about to refuse calls. Open requests go on.
-// A load balancer tries another gateway after a refused connection, but passes the status 503 on to its client.
-func (g *Gateway) ClosePort() {
-	select {
-	case g.closing <- struct{}{}:
-	default:
-	}
-}
+func (g *Gateway) isLeaving() bool { return g.calls.Limits().Life.State().Phase() == life.Leaving }
 
 // allows reports whether the gateway may call a method.
 func (s *Settings) allows(method string, forwarded bool) bool {
@@ -174,46 +171,42 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serve makes the call and writes its results, or returns why nothing was sent.
 func (g *Gateway) serve(out *response, r *http.Request) *refusal {
-	settings, limits := g.settings.Load(), g.calls.Limits()
+	settings := g.settings.Load()
 	if refused := g.checkCaller(out, r, settings); refused != nil {
 		return refused
 	}
 	release, isCrowded := g.conns.admit(r)
 	if release == nil {
-		return refusef(http.StatusTooManyRequests, api.TooManyCalls,
-			"the gateway has %d open requests, which is the maximum; retry later", RequestsMax)
+		return g.overflow(out, r, settings)
 	}
 	defer release()
+	finished := g.unfinished.add()
+	defer finished()
 	if isCrowded {
 		out.Header().Set("Connection", "close")
 	}
-	c, refused := g.translate(r, settings)
+	c, refused := g.translate(r, settings, TransferTime/2) // the unread body must arrive within TransferTime
 	if refused != nil {
 		return refused
 	}
 	out.table = c.table
 	out.note("method", c.GetMethod(), "verb", r.Method)
-	budget := limits.Memory.User(g.uid)
-	body, held, refused := readBody(r, limits.MessageMax, budget)
-	defer budget.Give(held)
+	if c.GetRolling() != nil {
+		finished() // it can take hours
+	}
+	releaseBody, refused := g.readPayload(r, c)
+	defer releaseBody()
 	if refused != nil {
 		return refused
 	}
-	c.Payload = forward.Pack(c.Metadata, &starlingv1.Payload{
-		Body: &starlingv1.Payload_Data{Data: body}, ContentType: r.Header.Get("Content-Type"),
-	})
 	ctx := c.context(r)
 	leave, refused := g.begin(out, r, c)
 	defer leave()
 	if refused != nil {
 		return refused
 	}
-	queued := time.Now()
-	select {
-	case g.running <- struct{}{}:
-		c.waits.Add(api.WaitQueue, "", time.Since(queued))
-	case <-ctx.Done():
-		return refusef(http.StatusServiceUnavailable, api.TooManyCalls, "the caller disconnected in the queue")
+	if refused := g.awaitRoom(ctx, out, c); refused != nil {
+		return refused
 	}
 	ctx, written := g.calls.HoldResponse(rpc.WithCaller(ctx, g.callerOf(c, r)), g.uid)
 	defer written()
@@ -221,9 +214,10 @@ func (g *Gateway) serve(out *response, r *http.Request) *refusal {
 	<-g.running // before the response, which a slow caller can delay
 	leave()
 	if e, ok := errors.AsType[*api.Error](err); ok {
-		return &refusal{statusOf(e.Reason), e}
+		return g.refuseUnsent(out, c, e)
 	}
-	defer budget.Give(results.held)
+	finished()
+	defer g.calls.Limits().Memory.User(g.uid).Give(results.held)
 	out.finish(c, results)
 	return nil
 }
@@ -270,7 +264,7 @@ func (g *Gateway) begin(out *response, r *http.Request, c *call) (leave func(), 
 	queued := time.Now()
 	<-turn // a stop interrupts the running call, so this wait ends too
 	c.waits.Add(api.WaitTurn, "", time.Since(queued))
-	if g.calls.Limits().Life.State().Phase() == life.Leaving {
+	if g.isLeaving() {
 		out.note("why", "the sidecar stopped while this rolling call waited for an earlier one; send it again")
 		return leave, &refusal{http.StatusServiceUnavailable, api.ErrShuttingDown()}
 	}

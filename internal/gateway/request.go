@@ -119,12 +119,12 @@ func badRequest(format string, args ...any) *refusal {
 }
 
 // translate checks a request and returns its call without the payload. It uses the URL as it was sent, so that the application gets the
-// same escapes.
-func (g *Gateway) translate(r *http.Request, s *Settings) (*call, *refusal) {
+// same escapes. It waits at most waitMax for the routes.
+func (g *Gateway) translate(r *http.Request, s *Settings, waitMax time.Duration) (*call, *refusal) {
 	if s.isSecret(r.RequestURI) {
 		return nil, badRequest("the URL contains the token, which must not reach the applications; send it only in the header Authorization")
 	}
-	waited, refused := g.awaitRoutes(r, s)
+	waited, refused := g.awaitRoutes(r, s, waitMax)
 	if refused != nil {
 		return nil, refused
 	}
@@ -262,6 +262,17 @@ func (c *call) readOptions(header http.Header, query string) (string, *refusal) 
 func isOption(name string) bool {
 	n := len(optionPrefix) - 1
 	return len(name) > n && strings.EqualFold(name[:n], optionPrefix[:n]) && strings.Contains("-_.", name[n:n+1])
+}
+
+// readPayload reads the body of a request into its call. The caller must call release, also after a refusal.
+func (g *Gateway) readPayload(r *http.Request, c *call) (release func(), _ *refusal) {
+	limits := g.calls.Limits()
+	budget := limits.Memory.User(g.uid)
+	body, held, refused := readBody(r, limits.MessageMax, budget)
+	c.Payload = forward.Pack(c.Metadata, &starlingv1.Payload{
+		Body: &starlingv1.Payload_Data{Data: body}, ContentType: r.Header.Get("Content-Type"),
+	})
+	return func() { budget.Give(held) }, refused
 }
 
 // readBody returns the body, and the bytes that it took from the budget, also with a refusal.

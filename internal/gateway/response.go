@@ -31,6 +31,7 @@ type response struct {
 	status int // 0 until it is sent
 	// isAccepted means that the whole response was sent before the call.
 	isAccepted bool
+	followUp   string // what makes up for a request that was not sent, as in NodeVerdict
 
 	// These are for the log.
 	isSent, isRolling, succeeded bool
@@ -56,10 +57,11 @@ func (w *response) note(facts ...any) { w.facts = append(w.facts, facts...) }
 
 // outcome is the beginning of each JSON response, and of the last line of a stream.
 type outcome struct {
-	OK      bool     `json:"ok"`
-	Problem string   `json:"problem"`
-	Code    string   `json:"code,omitempty"` // set if nothing was sent
-	Dropped []string `json:"dropped_headers,omitempty"`
+	OK       bool     `json:"ok"`
+	Problem  string   `json:"problem"`
+	Code     string   `json:"code,omitempty"`      // set if nothing was sent
+	FollowUp string   `json:"follow_up,omitempty"` // what makes up for that
+	Dropped  []string `json:"dropped_headers,omitempty"`
 }
 
 // begin sends the status unless it was sent, and gives the client time for the next part.
@@ -103,6 +105,9 @@ func (w *response) accept(r *http.Request) {
 
 func (w *response) refuse(r *refusal) {
 	w.note("code", r.err.Reason) // the text can quote the request
+	if w.followUp != "" {
+		w.note("follow_up", w.followUp)
+	}
 	if w.isAccepted {
 		return
 	}
@@ -113,9 +118,12 @@ func (w *response) refuse(r *refusal) {
 	w.begin(r.status)
 	if w.table {
 		fmt.Fprintln(w, "failed:", visible(r.err.Text)) //nolint:gosec // it is text/plain with nosniff
+		if w.followUp != "" {
+			fmt.Fprintln(w, "follow-up:", w.followUp)
+		}
 		return
 	}
-	o := outcome{Problem: r.err.Text, Code: string(r.err.Reason)}
+	o := outcome{Problem: r.err.Text, Code: string(r.err.Reason), FollowUp: w.followUp}
 	_ = json.NewEncoder(w).Encode(o) //nolint:errchkjson // see response
 }
 

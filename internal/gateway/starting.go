@@ -10,7 +10,6 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/api/instances"
-	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
 )
@@ -25,6 +24,8 @@ type Cluster interface {
 	// Refused reports a request for all selected instances that was not sent, because no known member serves its method.
 	// If the method unless turns out to have a route, the request was for that one instead.
 	Refused(method, unless string, selector *instances.Selector)
+	// Repeats reports whether a member allows repetitions of a method.
+	Repeats(method string) bool
 }
 
 // doubt returns why a method may have routes that this node does not know yet, or an empty string.
@@ -43,7 +44,7 @@ func (g *Gateway) doubt(method string, s *Settings) string {
 }
 
 // awaitRoutes waits until it is known whether the method of a request has routes, and returns the time of that wait.
-func (g *Gateway) awaitRoutes(r *http.Request, s *Settings) (waited time.Duration, _ *refusal) {
+func (g *Gateway) awaitRoutes(r *http.Request, s *Settings, waitMax time.Duration) (waited time.Duration, _ *refusal) {
 	path, query, _ := strings.Cut(targetOf(r), "?")
 	method, _, _ := g.methodOf(path, s)
 	why := g.doubt(method, s)
@@ -58,12 +59,11 @@ func (g *Gateway) awaitRoutes(r *http.Request, s *Settings) (waited time.Duratio
 	if invalid != nil {
 		return 0, &refusal{http.StatusBadRequest, invalid}
 	}
-	// The body is still unread, and must arrive within TransferTime.
 	began := time.Now()
-	patience := min(rpc.Patience(timeout), TransferTime/2)
+	patience := min(rpc.Patience(timeout), waitMax)
 	ctx, cancel := context.WithTimeout(c.context(r), patience)
 	defer cancel()
-	for why != "" && ctx.Err() == nil && g.calls.Limits().Life.State().Phase() != life.Leaving {
+	for why != "" && ctx.Err() == nil && !g.isLeaving() {
 		select {
 		case <-time.After(rpc.LookEvery):
 		case <-ctx.Done():

@@ -14,6 +14,7 @@ import (
 	"github.com/starlingmesh/starling/internal/forward"
 	"github.com/starlingmesh/starling/internal/gateway"
 	"github.com/starlingmesh/starling/internal/recovery"
+	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -86,6 +87,13 @@ func (c gatewayCluster) Refused(method, unless string, selector *instances.Selec
 	c.node.recoverer.update(func(m *recovery.Machine) { m.Refused(time.Now(), method, unless, selector, table) })
 }
 
+// Repeats implements gateway.Cluster.
+func (c gatewayCluster) Repeats(method string) bool {
+	return slices.ContainsFunc(c.node.mesh.Roster().Members, func(m *protocol.Member) bool {
+		return !m.Superseded && recovery.Repeats(m.Entry, method)
+	})
+}
+
 func gatewaySettings(g config.Gateway) gateway.Settings {
 	return gateway.Settings{
 		Tokens: []string{g.Token.Reveal(), g.AcceptToken.Reveal()}, Networks: g.Networks(),
@@ -116,10 +124,10 @@ func (n *Node) serveGateway(ctx context.Context) error {
 	return n.plain.gateway.Serve(ctx, n.plain.listener, n.plain.certificate)
 }
 
-// closeGateway is called just before the node refuses calls.
-func (n *Node) closeGateway() {
+// finishGateway is called just before the node refuses calls.
+func (n *Node) finishGateway(ctx context.Context) {
 	if n.plain.gateway != nil {
-		n.plain.gateway.ClosePort()
+		n.plain.gateway.Finish(ctx)
 	}
 }
 

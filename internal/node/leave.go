@@ -43,9 +43,9 @@ func (n *Node) endCalls(ctx context.Context) {
 	handlers, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	n.calls.AwaitHandlers(handlers)
-	n.closeGateway()
 	results, cancel := context.WithTimeout(ctx, max(time.Until(end), restart.ResultsMin))
 	defer cancel()
+	n.finishGateway(results)
 	n.calls.EndFollowed(results)
 }
 

@@ -87,7 +87,7 @@ func limitsReference() string {
 		{
 			"missed requests that a caller keeps for a repetition",
 			fmt.Sprintf("%d MiB, or an eighth of the memory for requests", recovery.KeptBytesMax>>20),
-			fmt.Sprintf("instance: %s requests, for %.0f minutes", count(recovery.KeptMax), recovery.KeptFor.Minutes()),
+			fmt.Sprintf("for %.0f minutes", recovery.KeptFor.Minutes()),
 			"The instance gets its recovery instead.",
 		},
 		{"connections without a completed handshake", count(links.Handshakes), "address: its share", "The oldest one is closed, from the address that has the most."},

@@ -26,6 +26,11 @@ func recoveryMetrics() []metric {
 			read: func(s *sample, set setter) { set(float64(len(pendingRecoveries(s)))) },
 		},
 		{
+			name: "rpc_recovery_writes_total", kind: counter,
+			help: "Writes of this node to the replicated state about missed and slow calls. Every node receives each one.",
+			read: func(s *sample, set setter) { set(float64(s.recoverer.writeCount())) },
+		},
+		{
 			name: "rpc_recovery_pending_seconds", kind: gauge,
 			help: "Time since an instance first missed a call, for the 100 oldest pending recoveries.",
 			labels: []label{

@@ -264,6 +264,12 @@ func (r *recoverer) write(w recovery.Write) {
 	}
 }
 
+func (r *recoverer) writeCount() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.lastRef - firstMarkRef
+}
+
 // markUser is the ID of no user. So an application that has used up its share of the state leaves room for marks.
 const markUser = 1<<32 - 1
 

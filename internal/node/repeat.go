@@ -7,6 +7,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/recovery"
+	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -32,17 +33,24 @@ func (r *recoverer) repeat(ctx context.Context, order recovery.Repeat) {
 		timeout := max(order.Request.Timeout, rpc.DefaultTimeout)
 		asUser := api.WithUser(ctx, order.Request.User)
 		response, err := r.node.calls.Repeat(asUser, &order.Request.Request, order.Member.Entry.ID, timeout)
-		delivery := deliveryOf(response, err)
+		delivery := deliveryOf(order.Request, response, err)
 		r.update(func(m *recovery.Machine) { order, hasNext = m.Repeated(time.Now(), order, delivery) })
 	}
 }
 
-func deliveryOf(response *starlingv1.MulticallResponse, err error) recovery.Delivery {
+func deliveryOf(request *recovery.Request, response *starlingv1.MulticallResponse, err error) recovery.Delivery {
+	isOpen := func(v *starlingv1.NodeVerdict) bool {
+		return v.GetExecuted() != protocol.ExecutedYes.String() || api.IsUnavailable(v)
+	}
 	switch outcome := outcomeOf(response, err); {
 	case outcome.Problem == "", slices.ContainsFunc(response.GetVerdicts(), isRefusedVerdict):
 		return recovery.HasRun
 	case api.LacksSidecar(outcome.Verdict):
 		return recovery.IsCutOff
+	case len(response.GetVerdicts()) == 0, outcome.Verdict == protocol.TimedOut.String():
+		return recovery.IsUnanswered
+	case request.IsUnsent && !slices.ContainsFunc(response.GetVerdicts(), isOpen):
+		return recovery.HasRun // the error is as final as it would have been in the call, and must not flush all caches
 	default: // also an error of the application, because the sender does not learn of this one
 		return recovery.HasFailed
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -28,6 +29,13 @@ func (r *recoverer) Repeats(method string) bool {
 	roster := r.node.mesh.Roster()
 	self := roster.Get(roster.Self)
 	return self != nil && recovery.Repeats(self.Entry, method)
+}
+
+// Hanging implements rpc.Reporter.
+func (r *recoverer) Hanging(method string) map[string]bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machine.Hanging(method)
 }
 
 // Sent implements rpc.Reporter.
@@ -88,15 +96,17 @@ func (r *recoverer) Slow(report *rpc.Report) (ended func()) {
 func callOf(report *rpc.Report, table *instances.Table) *recovery.Call {
 	c := &recovery.Call{
 		Method: report.Method, Table: report.Table, Selector: report.Selector, AllApplications: report.AllApplications,
-		IsRolling: report.IsRolling, IsCut: report.IsCut,
+		IsRolling: report.IsRolling, IsCut: report.IsCut, Began: report.Began,
 	}
 	if report.Request != nil {
 		c.Request = &recovery.Request{Request: *report.Request, User: report.User, Timeout: report.Timeout}
+		c.Request.IsUnsent = report.IsUnsent
 	}
 	for _, result := range report.Results {
 		c.Results = append(c.Results, recovery.Result{
 			Name: result.Name, Executed: result.Executed == protocol.ExecutedYes.String(), IsRefused: isRefused(result),
-			IsAgainst: report.IsRolling && isAgainst(result, table),
+			IsAgainst: report.IsRolling && isAgainst(result, table), HasTimedOut: hasTimedOut(result, c.Method, table),
+			HasSucceeded: result.HasSucceeded, IsUnavailable: result.IsUnavailable,
 		})
 	}
 	return c
@@ -106,6 +116,20 @@ func callOf(report *rpc.Report, table *instances.Table) *recovery.Call {
 func isRefused(r rpc.Result) bool {
 	isDenied := r.Verdict == protocol.Rejected.String() && permit.IsDenial(r.Reason)
 	return isDenied || forward.IsRefusal(&starlingv1.NodeVerdict{Verdict: r.Verdict, Reason: r.Reason})
+}
+
+// hasTimedOut reports whether an application has not responded within the usual timeout of a method. A shorter one,
+// such as the rest after a wait, shows nothing about it.
+func hasTimedOut(r rpc.Result, method string, table *instances.Table) bool {
+	if r.Verdict != protocol.TimedOut.String() {
+		return false
+	}
+	i := table.Named(r.Name)
+	if i == nil || i.Member == nil {
+		return false
+	}
+	usual := cmp.Or(forward.OfferOf(i.Member.Entry.Groups, method).Timeout, rpc.DefaultTimeout)
+	return r.Elapsed >= usual*4/5 // each hop keeps a part of the timeout for the results
 }
 
 // isAgainst reports whether a rolling call may have broken an instance, or has skipped one that was not away.

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/restart"
-	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // If an instance has `repeat`, a caller keeps the requests that the instance has missed, and sends them
@@ -17,51 +15,16 @@ import (
 // caller gives up and adds a mark. In case that the caller is lost first, it has a hold in the state, see hold.go.
 
 const (
-	// KeptMax limits the requests that a caller keeps for one instance. Beyond it, a flush is the cheaper way.
-	KeptMax = 1000
 	// KeptBytesMax limits the requests for all instances. One that several have missed counts once.
 	KeptBytesMax = 8 << 20
 	// KeptFor limits the age of a kept request. An instance that is away for longer is not expected back soon.
 	KeptFor = restart.ExpectedBack
-	// DeliverWithin limits the time for which a request waits although its instance is reachable. It is the longest
-	// time for which a recovery would have waited.
+	// DeliverWithin limits the time in which no repetition succeeds although the instance is reachable. It is the
+	// longest time for which a recovery would have waited.
 	DeliverWithin = RepeatAfter
 	// repeatsMax limits the requests that a caller repeats at the same time on one instance.
 	repeatsMax = 8
-	// keptOverhead is the memory for a request beyond its texts, with its places in some debts.
-	keptOverhead = 512
 )
-
-// A Request is what a repetition sends. It is never changed.
-type Request struct {
-	protocol.Request
-
-	User    uint32
-	Timeout time.Duration
-}
-
-// kept is a request in one or more debts.
-type kept struct {
-	Request
-
-	at    time.Time // the end of its call
-	debts int       // that have it
-}
-
-func newKept(now time.Time, r *Request) *kept {
-	k := &kept{Request: *r, at: now}
-	k.Payload = bytes.Clone(r.Payload) // the original can be a part of a much larger buffer
-	return k
-}
-
-func (k *kept) size() int {
-	const tagSize = 32
-	size := keptOverhead + len(k.Method) + len(k.ContentType) + len(k.Payload)
-	for _, tag := range k.Meta {
-		size += tagSize + len(tag.Key) + len(tag.Value)
-	}
-	return size
-}
 
 // debt is what this node may owe to one instance. Its Mark counts the requests since it last owed nothing.
 type debt struct {
@@ -71,12 +34,15 @@ type debt struct {
 	newsAt     time.Time // the last miss, or the last start or end of a slow call
 	isLeftOpen bool      // see leaveOpen
 
-	waiting []*kept
-	sent    []*kept         // their repetitions are running
-	slow    map[uint64]bool // the calls that are open for long, and may turn out to miss the instance
-	retryAt time.Time       // after a failure
-	awayAt  time.Time       // when the instance was last known to be out of reach
-	maySend bool            // as the last Step has judged it
+	waiting   []*kept
+	isWaiting map[digest]bool
+	sent      []*kept             // their repetitions are running
+	bytes     int                 // of both
+	silences  map[string]*silence // by method, see hang.go
+	slow      map[uint64]bool     // the calls that are open for long, and may turn out to miss the instance
+	retryAt   time.Time           // after a failure
+	excusedAt time.Time           // when the instance last ran a repetition, or was out of reach
+	maySend   bool                // as the last Step has judged it
 }
 
 func (d *debt) owed() int { return len(d.waiting) + len(d.sent) }
@@ -115,7 +81,10 @@ func (m *Machine) openDebt(now time.Time, missed Mark) *debt {
 		return nil
 	}
 	if d == nil {
-		d = &debt{mark: mark{Mark: Mark{Key: missed.Key}}, slow: map[uint64]bool{}}
+		d = &debt{
+			mark: mark{Mark: Mark{Key: missed.Key}},
+			slow: map[uint64]bool{}, isWaiting: map[digest]bool{}, silences: map[string]*silence{},
+		}
 		m.debts[missed.Key] = d
 	}
 	d.Methods = union(d.Methods, missed.Methods)
@@ -129,29 +98,6 @@ func (m *Machine) openDebt(now time.Time, missed Mark) *debt {
 	return d
 }
 
-// keep adds a request to a debt.
-func (m *Machine) keep(now time.Time, d *debt, request *kept, missed Mark) {
-	d.Mark = d.plus(missed)
-	d.waiting = append(d.waiting, request)
-	if request.debts == 0 {
-		m.stats.KeptBytes += request.size()
-	}
-	request.debts++
-	switch {
-	case d.owed() > KeptMax:
-		m.giveUp(now, d, whyRequests)
-	case m.stats.KeptBytes > m.keptBytesMax:
-		m.giveUp(now, d, whyBytes)
-	}
-}
-
-func (m *Machine) release(request *kept) {
-	request.debts--
-	if request.debts == 0 {
-		m.stats.KeptBytes -= request.size()
-	}
-}
-
 // giveUp replaces the requests of a debt by a mark.
 func (m *Machine) giveUp(now time.Time, d *debt, why Reason) {
 	if d.owed() == 0 {
@@ -162,9 +108,13 @@ func (m *Machine) giveUp(now time.Time, d *debt, why Reason) {
 	m.add(now, missed)
 	m.stats.Replaced[why]++
 	for _, request := range slices.Concat(d.waiting, d.sent) {
-		m.release(request)
+		m.release(d, request)
+	}
+	if why != whyUndelivered && why != whyBytes {
+		clear(d.silences) // no repetition would notice the end of a hang
 	}
 	d.waiting = nil
+	d.isWaiting = map[digest]bool{}
 	d.sent = nil
 	d.Callers = nil
 	d.reported = Mark{}
@@ -195,7 +145,7 @@ func (m *Machine) whyGiveUp(v *view, d *debt) Reason {
 		return whyRoute
 	case slices.ContainsFunc(m.reloadsBefore(v, d.Key), (*mark).isBroken):
 		return whyReload // only a flush can run once more after it
-	case min(age, v.now.Sub(d.awayAt)) > DeliverWithin:
+	case min(age, v.now.Sub(d.excusedAt)) > DeliverWithin:
 		return whyUndelivered
 	default:
 		return ""
@@ -207,8 +157,11 @@ func (m *Machine) judgeDebt(v *view, d *debt) {
 	hasAccepted := d.acceptsCalls()
 	v.observe(&d.mark)
 	if !hasAccepted {
-		d.awayAt = v.now
+		d.excusedAt = v.now
 		d.retryAt = time.Time{} // its return is a reason to try again
+	}
+	if !d.acceptsCalls() {
+		clear(d.silences)
 	}
 	if d.owed() == 0 {
 		return
@@ -253,6 +206,7 @@ func (m *Machine) beginRepeats(v *view, d *debt) (out []Output) {
 func (d *debt) next() Repeat {
 	request := d.waiting[0]
 	d.waiting = slices.Delete(d.waiting, 0, 1)
+	delete(d.isWaiting, request.id)
 	d.sent = append(d.sent, request)
 	return Repeat{Key: d.Key, Member: d.instance.Member, Request: &request.Request}
 }
@@ -262,8 +216,9 @@ type Delivery uint8
 
 // The deliveries.
 const (
-	HasRun    Delivery = iota // or the instance accepts no such request, so that nothing is missing there
-	HasFailed                 // on the instance
+	HasRun       Delivery = iota // or the instance accepts no such request, so that nothing is missing there
+	HasFailed                    // on the instance
+	IsUnanswered                 // its application has not responded in time
 	// IsCutOff means that its sidecar has not responded. A caller that has lost its network needs a minute to see the
 	// members as down.
 	IsCutOff
@@ -276,21 +231,24 @@ func (m *Machine) Repeated(now time.Time, r Repeat, delivery Delivery) (next Rep
 	if d == nil {
 		return Repeat{}, false
 	}
+	if delivery == HasRun || delivery == HasFailed {
+		delete(d.silences, r.Request.Method)
+	}
 	n := slices.IndexFunc(d.sent, func(k *kept) bool { return &k.Request == r.Request })
 	if n < 0 { // the caller has given up meanwhile
 		return Repeat{}, false
 	}
 	request := d.sent[n]
 	d.sent = slices.Delete(d.sent, n, n+1)
-	if delivery == IsCutOff {
-		d.awayAt = now
+	if delivery == IsCutOff || delivery == HasRun {
+		d.excusedAt = now
 	}
 	if delivery != HasRun {
-		d.waiting = append(d.waiting, request) // last, so that a request which always fails blocks no other
+		m.keepAgain(d, request)
 		d.retryAt = now.Add(retryMin)
 		return Repeat{}, false
 	}
-	m.release(request)
+	m.release(d, request)
 	m.stats.Repeated++
 	if !d.maySend || len(d.waiting) == 0 {
 		return Repeat{}, false

@@ -26,10 +26,11 @@ type mark struct {
 	replica // see sharing.go
 	turn    // see turns.go
 
-	instance   *instances.Instance // as the last Step has seen it; nil if it is unknown
-	standing   Standing
-	standingAt time.Time // when the standing began
-	startingAt time.Time // when the instance was last seen starting
+	instance    *instances.Instance // as the last Step has seen it; nil if it is unknown
+	standing    Standing
+	standingAt  time.Time // when the standing began
+	startingAt  time.Time // when the instance was last seen starting
+	recoveredAt time.Time // when this node learned of the end of the last recovery
 
 	isShown   bool
 	isNote    bool

@@ -14,6 +14,7 @@ import (
 // A Call is a call that was meant for every instance that its selector matches.
 type Call struct {
 	Method          string
+	Began           time.Time
 	Table           *instances.Table // at its start
 	Selector        *instances.Selector
 	AllApplications bool
@@ -30,6 +31,10 @@ type Result struct {
 	IsRefused bool // the instance does not accept such a request, so that nothing is missing there
 	// IsAgainst means that a rolling call has failed on an instance that was not away, or has skipped one.
 	IsAgainst bool
+
+	HasSucceeded  bool
+	IsUnavailable bool // the application has responded that it cannot serve requests at the moment
+	HasTimedOut   bool // after the whole usual timeout
 }
 
 // CallEnded marks the instances that have missed a call. present has the instances now.
@@ -57,6 +62,7 @@ func (m *Machine) CallEnded(now time.Time, c *Call, present *instances.Table) {
 		}
 		m.keep(now, d, request, missed)
 	}
+	m.noteSilence(c)
 }
 
 // FollowUps returns what CallEnded would do about each instance that has missed a call, as NodeVerdict.follow_up.
@@ -113,7 +119,7 @@ func (m *Machine) missedBy(now time.Time, c *Call, present *instances.Table) (li
 	missed := map[string]*instances.Instance{}
 	for _, r := range c.Results {
 		hasResult[r.Name] = true
-		if i := cmp.Or(c.Table.Named(r.Name), present.Named(r.Name)); i != nil && !r.Executed && !r.IsRefused {
+		if i := cmp.Or(c.Table.Named(r.Name), present.Named(r.Name)); i != nil && c.hasMissed(i, r) {
 			missed[r.Name] = i
 		}
 	}
@@ -130,6 +136,16 @@ func (m *Machine) missedBy(now time.Time, c *Call, present *instances.Table) (li
 		}
 	}
 	return list
+}
+
+// hasMissed reports whether a result shows that its instance lacks the effect of the call, or may lack it.
+func (c *Call) hasMissed(i *instances.Instance, r Result) bool {
+	if !r.IsUnavailable {
+		return !r.Executed && !r.IsRefused
+	}
+	// If the request fails everywhere, it is at fault. Its repetitions would fail too, and end in a flush of all caches.
+	worksElsewhere := slices.ContainsFunc(c.Results, func(other Result) bool { return other.HasSucceeded })
+	return worksElsewhere && c.Request != nil && i.Member != nil && Repeats(i.Member.Entry, c.Method)
 }
 
 // needsRecovery reports whether the absent instances should have run the call.

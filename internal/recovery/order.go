@@ -94,14 +94,18 @@ func (m *Machine) ranTooEarly(now time.Time, c *Call, present *instances.Table) 
 		return nil
 	}
 	v := m.view(now, present)
-	isAwaited := func(k *mark) bool { return !k.isBroken() && k.standing != unconcerned }
+	isAwaited := func(k *mark) bool {
+		// A call that waits for another instance can end long after this one has run it.
+		hasEndedMeanwhile := k.recoveredAt.After(c.Began)
+		return hasEndedMeanwhile || (k.isOpen() && !k.isBroken() && k.standing != unconcerned)
+	}
 	for _, r := range c.Results {
 		i := present.Named(r.Name)
 		if !r.Executed || i == nil || !m.mayKeep(c, i) {
 			continue
 		}
 		key := Key{Instance: i.Name, Recovery: recoveryOf(now, m.settings.of(present.Roster, c.Method), i.Name)}
-		if slices.ContainsFunc(m.reloadsBefore(v, key), isAwaited) {
+		if slices.ContainsFunc(m.marksBefore(v, key), isAwaited) {
 			list = append(list, i)
 		}
 	}

@@ -22,10 +22,10 @@ const (
 
 // Reasons has the text for people of each reason.
 var Reasons = map[Reason]string{
-	whyRequests:    fmt.Sprintf("the instance has missed more than %d requests of one caller", KeptMax),
+	whyRequests:    "the instance has missed more than 1000 requests of a caller with 0.7.0",
 	whyBytes:       "the caller has no more memory for kept requests",
 	whyAge:         fmt.Sprintf("the instance was away for more than %.0f minutes", KeptFor.Minutes()),
-	whyUndelivered: fmt.Sprintf("the repeated requests have not succeeded within %v", DeliverWithin),
+	whyUndelivered: fmt.Sprintf("no repeated request has succeeded for %v", DeliverWithin),
 	whyStopped:     "the caller that kept the requests has stopped",
 	whyLost:        "the caller that kept the requests is down",
 	whyRoute:       "the instance no longer has repeat for the method",

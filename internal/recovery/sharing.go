@@ -72,6 +72,7 @@ func (m *Machine) Changed(now time.Time, e *protocol.SharedEntry) {
 	k.stored = e
 	k.storedMark = all
 	if before.isOpen() && !k.Recovered.Equal(before.Recovered) {
+		k.recoveredAt = now
 		m.queue.recovered(now)
 	}
 	if k.isNeedless() && !k.reported.isOpen() {

@@ -219,6 +219,7 @@ func (m *Machine) Done(now time.Time, key Key, outcome Outcome) {
 		k.Mark = Mark{Key: key, Adopted: k.Adopted}
 	}
 	k.Recovered = now
+	k.recoveredAt = now
 	k.turn = turn{missedAt: k.missedAt}
 	k.reported = covered
 	k.writtenAt = time.Time{} // the next instance waits for this write

@@ -203,11 +203,6 @@ func TestAnEarlierFlushCoversNoLaterRequest(t *testing.T) {
 
 func TestEachLimitOfKeptRequestsEndsInAFlush(t *testing.T) {
 	for reason, exceed := range map[string]func(s *shop){
-		"too_many": func(s *shop) {
-			for n := range recovery.KeptMax {
-				s.purge(n)
-			}
-		},
 		"too_large": func(s *shop) {
 			for range recovery.KeptBytesMax >> 19 {
 				s.send(s.gateways[0], "PURGE /all/purge/big", "Host: localhost\n", strings.Repeat("x", 1<<19))

@@ -51,9 +51,6 @@ func (i *Instance) source() facts {
 	}
 }
 
-// IsWithdrawn reports whether a complete list has dropped the instance.
-func (i *Instance) IsWithdrawn() bool { return i.source() == withdrawn }
-
 // AwayFor returns for how long a missing instance has had no sidecar.
 func (i *Instance) AwayFor(now time.Time) time.Duration {
 	if i.Member != nil {

@@ -10,7 +10,7 @@
 //	│          casts                     after HandlerPatience or
 //	│ ≤ T      waits for handlers        LeaderPatience, because the
 //	├ closes its gateway                 stop may wait for them
-//	│          waits for its own calls, at least ResultsMin
+//	│          waits for its own calls and the queue of the gateway, at least ResultsMin
 //	│ ≤ Notify hands over its entries, and notifies members
 //	├ has left ───────────────────────── are disconnected ────────── ┬
 //	│ ≤ T      saves its files,          try to connect, at least    │

@@ -8,7 +8,8 @@
 // They check the join and the majority, too.
 //
 // A third kind runs a shop with caches, a reload and two gateways, with and without `repeat`. It judges by the
-// content of the caches.
+// content of the caches. The same shop runs with handlers, whose workers invalidate each other's caches by multicall or
+// abcast. With 30 and 100 nodes that all call, it also counts writes and bytes.
 //
 // The rules in rules_test.go and service_rules_test.go know only the documentation. They use nothing of package
 // instances.
