@@ -16,8 +16,8 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// A cluster has sites whose routes have repeat. Unlike in a world, each sidecar has its own member list and its own copy
-// of the state, and writes take time. Everything follows from the seed.
+// A cluster has sites whose routes have repeat. Unlike in a world, each sidecar has its own member list and its own
+// copy of the state, and writes take time. Everything follows from the seed.
 type cluster struct {
 	t          *testing.T
 	random     *rand.Rand
@@ -28,7 +28,6 @@ type cluster struct {
 	delayMax   int    // of a write, in ticks
 
 	writes, bytes int
-	lists         int // the writes of holds with several instances
 }
 
 type event struct {
@@ -41,10 +40,12 @@ type site struct {
 	name    string
 	side    int // of a partition
 	isSick  bool
-	isFull  bool             // its sidecar refuses its own writes
-	isOlder bool             // its next sidecar does not announce ListsGroup
-	stale   map[string]*site // the missed pages, with their callers
+	isFull  bool            // its sidecar refuses its own writes
+	isOlder bool            // its next sidecar does not announce ListsGroup
+	stale   map[string]bool // the missed pages
 	flushes int
+
+	refusesMarks, refusesKeys bool // like isFull, but only for marks, or for new keys
 
 	entry   *protocol.Entry
 	hasLeft bool
@@ -67,7 +68,7 @@ func newCluster(t *testing.T, size int, seed uint64) *cluster {
 }
 
 func (c *cluster) addSite() *site {
-	s := &site{name: fmt.Sprintf("n%03d", len(c.sites)), stale: map[string]*site{}}
+	s := &site{name: fmt.Sprintf("n%03d", len(c.sites)), stale: map[string]bool{}}
 	c.sites = append(c.sites, s)
 	return s
 }
@@ -224,8 +225,9 @@ func (c *cluster) step(s *site) {
 func (c *cluster) write(s *site, in protocol.WriteShared) {
 	c.writes++
 	c.bytes += len(in.Value)
-	c.lists += strings.Count(in.Value, `"instances"`)
-	isRefused := s.isFull || len(in.Value) > protocol.MaxStateValue
+	isMark := !strings.HasPrefix(in.Key, holdPrefix)
+	lacksRoom := s.isFull || (s.refusesMarks && isMark) || (s.refusesKeys && s.state[in.Key] == nil)
+	isRefused := lacksRoom || len(in.Value) > protocol.MaxStateValue
 	defer s.machine.Written(in.Key, isRefused)
 	if isRefused {
 		return
@@ -234,7 +236,8 @@ func (c *cluster) write(s *site, in protocol.WriteShared) {
 		in.Seen = old.Seen()
 	}
 	c.serial++
-	version := protocol.SharedVersion{Writer: s.entry.ID, Stamp: uint64(c.now.UnixMilli())<<16 + c.serial, Value: in.Value}
+	stamp := uint64(c.now.UnixMilli())<<16 + c.serial
+	version := protocol.SharedVersion{Writer: s.entry.ID, Stamp: stamp, Value: in.Value}
 	c.merge(s, &protocol.SharedEntry{Key: in.Key, Versions: []protocol.SharedVersion{version}, Replaced: in.Seen})
 	e := s.state[in.Key]
 	for _, other := range c.peersOf(s) {
@@ -286,7 +289,7 @@ func (c *cluster) begin(s *site, page string) *Call {
 		}
 		delete(target.stale, page)
 		if !hasRun {
-			target.stale[page] = s
+			target.stale[page] = true
 		}
 	}
 	s.isWoken = true
@@ -343,6 +346,8 @@ func (c *cluster) heal() {
 		s.side = 0
 		s.isSick = false
 		s.isFull = false
+		s.refusesMarks = false
+		s.refusesKeys = false
 	}
 	for _, s := range c.sites {
 		if s.machine == nil {

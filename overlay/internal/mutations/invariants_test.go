@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var table = slices.Concat(links, broadcast, topics, directory, calls, state)
+var table = slices.Concat(links, broadcast, topics, directory, calls, state, recovery)
 
 // open has the codes of the invariants without a mutation, and the reasons.
 var open = map[string]string{}

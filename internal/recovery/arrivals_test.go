@@ -1,0 +1,101 @@
+package recovery
+
+import (
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+func (w *world) abcast(to ...peer.ID) {
+	c := &Call{Method: "purge", Table: w.table(), Selector: &instances.Selector{}}
+	c.Selector.IDs = to
+	w.machines["a"].Sent(w.now, c)
+}
+
+// succeed adds the next process of b, which must be the last member.
+func (w *world) succeed() {
+	entry := &protocol.Entry{
+		ID: peer.ID{'b', 2}, Name: "b", Handlers: []string{"flush", "purge"}, Started: uint64(w.now.UnixMilli()),
+	}
+	members := append([]*protocol.Member{}, w.roster.Members...)
+	members = append(members, &protocol.Member{Entry: entry, Status: protocol.StatusAlive})
+	w.roster = &protocol.Roster{Members: members, Revision: w.roster.Revision + 1}
+	w.machines["a"].MembersChanged(w.now, w.roster, w.table)
+}
+
+func TestAKnownNameIsRecoveredOnlyForWhatItMayHaveMissed(t *testing.T) {
+	type steps []func(*world)
+	call := func(w *world) { w.purge("a b") }
+	abcast := func(w *world) { w.abcast() }
+	abcastTo := func(name byte) func(*world) { return func(w *world) { w.abcast(peer.ID{name}) } }
+	stop := func(w *world) { w.stop("b") }
+	down := func(w *world) { w.set("b", protocol.StatusDown) }
+	alive := func(w *world) { w.set("b", protocol.StatusAlive) }
+	forget := func(w *world) {
+		w.forget("b")
+		w.machines["a"].MembersChanged(w.now, w.roster, w.table)
+	}
+	withdraw := func(w *world) { w.serve("b") }
+	idle := func(w *world) { w.run(2 * restart.ExpectedBack) }
+	replaceSender := func(w *world) {
+		w.machines["a"].Stop(w.now)
+		w.machines["a"].Step(w.now, w.table())
+		saved := w.machines["a"].Save(false, true)
+		w.upgrade("a")
+		w.machines["a"].Restore(w.now, saved)
+	}
+	start := (*world).succeed
+	for name, c := range map[string]struct {
+		steps   steps
+		flushes int
+	}{
+		"a restart after a call":           {steps{call, stop, start}, 0},
+		"a long stop after a call":         {steps{call, withdraw, stop, idle, start}, 0},
+		"a restart after an abcast":        {steps{abcast, stop, start}, 0},
+		"an abcast during a restart":       {steps{stop, abcast, start}, 1},
+		"an abcast that names it":          {steps{stop, abcastTo('b'), start}, 1},
+		"an abcast that names another":     {steps{stop, abcastTo('a'), start}, 0},
+		"an abcast before a crash is seen": {steps{abcast, down, start}, 1},
+		"an abcast long before a crash":    {steps{abcast, idle, down, start}, 0},
+		"an abcast during a partition":     {steps{down, abcast, alive}, 0},
+		"a stop behind a partition":        {steps{abcast, down, stop, start}, 1},
+		"a sender that stops meanwhile":    {steps{stop, abcast, replaceSender, start}, 1},
+		"the same during a partition":      {steps{down, abcast, replaceSender, alive}, 0},
+		"a call while it is forgotten":     {steps{down, forget, call, idle, start}, 1},
+		"no call while it is forgotten":    {steps{call, down, forget, start}, 0},
+		"a call long after its withdrawal": {steps{withdraw, idle, call, stop, idle, start}, 1},
+	} {
+		w := newWorld(t, "a", "b")
+		for _, step := range c.steps {
+			step(w)
+			w.run(5 * time.Second)
+		}
+		w.run(time.Minute)
+		if len(w.calls) != c.flushes {
+			t.Errorf("%s: the recoveries are %v, want %d", name, w.calls, c.flushes)
+		}
+	}
+}
+
+func TestANewInstanceCostsFewWritesHoweverManyNodesHaveCalled(t *testing.T) {
+	const size = 40
+	for _, callers := range []int{1, size} {
+		c := newCluster(t, size, 1)
+		for _, s := range c.sites[:callers] {
+			c.purge(s)
+		}
+		for range 3 {
+			c.run(time.Second)
+			newcomer := c.addSite()
+			c.boot(newcomer)
+			c.wantWrites(2*waveSize, func() { c.wait(5 * time.Second) })
+			if newcomer.flushes != 1 {
+				t.Errorf("%d callers have caused %d flushes", callers, newcomer.flushes)
+			}
+		}
+	}
+}

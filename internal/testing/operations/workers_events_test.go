@@ -1,0 +1,59 @@
+package operations
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+)
+
+func TestCachesOfWorkersStayRight(t *testing.T) {
+	ways := []string{byMulticall, byConfirmed, byPlain}
+	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic}
+	runs := *seeds
+	if testing.Short() {
+		runs = uint64(len(ways))
+	}
+	for seed := *from; seed < *from+runs; seed++ {
+		way := ways[seed%uint64(len(ways))]
+		kind := kinds[seed%uint64(len(kinds))]
+		t.Run(fmt.Sprint(way, "-", kind, "-", seed), func(t *testing.T) {
+			t.Parallel()
+			source := newSource(t, kind)
+			synctest.Test(t, func(t *testing.T) { newFarm(t, source, seed, way, 3, 3).liveThroughOutages() })
+		})
+	}
+}
+
+func (f *farm) liveThroughOutages() {
+	f.change(func() { f.takes = time.Duration(f.random.IntN(400)) * time.Millisecond })
+	for _, o := range []struct {
+		name       string
+		begin, end func(*instance)
+		lasts      time.Duration
+	}{
+		{"restart", (*instance).Stop, (*instance).Start, time.Duration(f.random.Int64N(int64(restart.Start)))},
+		{"partition", func(i *instance) { f.Partition(i.Node) }, func(*instance) { f.Heal() }, 10 * time.Second},
+		{"crash", (*instance).Kill, (*instance).Start, time.Duration(f.random.Int64N(int64(restart.Start)))},
+		{"long stop", (*instance).Stop, (*instance).Start, 20 * time.Second},
+	} {
+		hit := f.instances[f.random.IntN(len(f.instances))]
+		f.busy(330*time.Millisecond, func() {
+			f.Sleep(2100 * time.Millisecond)
+			f.t.Log(time.Since(f.began), o.name, "of", hit.Name)
+			o.begin(hit)
+			f.Sleep(o.lasts)
+			o.end(hit)
+			f.Sleep(5 * time.Second)
+		})
+		f.Sleep(settleTime)
+		f.wantFresh("the "+o.name+" of "+hit.Name, func(i *instance) int {
+			if f.way == byPlain && i == hit && o.name != "partition" {
+				return 1
+			}
+			return 0
+		})
+	}
+}

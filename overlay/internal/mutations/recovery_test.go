@@ -1,0 +1,200 @@
+package mutations
+
+// recovery has mutations of the holds and marks of package recovery.
+var recovery = []mutation{
+	{
+		"K1", "kept requests have no hold", "internal/recovery/hold.go",
+		"d.owed() > 0 || ", "",
+		test("internal/recovery", "TestNoMissIsLostUnderRandomFaults"), "",
+	},
+	{
+		"K1", "an open call has no hold", "internal/recovery/hold.go",
+		"len(d.slow) > 0 || ", "",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a hold ends before the state has its mark", "internal/recovery/hold.go",
+		"d.isLeftOpen || m.isUnshared(d.Key)", "d.isLeftOpen",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a node that stops drops its deferred misses", "internal/recovery/hold.go",
+		"d.isLeftOpen = true", "",
+		test("internal/recovery", "TestARemovedInstanceCostsNoWriteAndLosesNoMiss"), "",
+	},
+	{
+		"K1", "a later miss gets no new value", "internal/recovery/hold.go",
+		"return d.isDirty &&", "return false &&",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a new instance waits for the next regular write", "internal/recovery/hold.go",
+		"h.lacksDebt() || m.isStopping", "m.isStopping",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a write overtakes an earlier one", "internal/recovery/hold.go",
+		"h.writing != nil || !h.isOutdated()", "!h.isOutdated()",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a refused value is not written again", "internal/recovery/hold.go",
+		"d.isDirty || isRefused", "d.isDirty",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a list drops a debt before its new hold has it", "internal/recovery/hold.go",
+		" || m.holdsMovedDebt(h):", ":",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a list stays when an older sidecar joins", "internal/recovery/hold.go",
+		" && (mayList || len(d.hold.debts) == 0)", "",
+		test("internal/recovery", "TestAnOlderSidecarGetsOnlyHoldsThatItCanRead"), "",
+	},
+	{
+		"K1", "an older sidecar gets a new list", "internal/recovery/hold.go",
+		"mayList && isAlike", "isAlike",
+		test("internal/recovery", "TestAnOlderSidecarGetsOnlyHoldsThatItCanRead"), "",
+	},
+	{
+		"K1", "a list has several recoveries", "internal/recovery/hold.go",
+		" && h.debts[0].Recovery == d.Recovery", "",
+		test("internal/recovery", "TestAListHasOneRecoveryAndFitsIntoTheState"), "",
+	},
+	{
+		"K1", "a list has no limit", "internal/recovery/hold.go",
+		" && h.nameBytes < listBytesMax", "",
+		test("internal/recovery", "TestAListHasOneRecoveryAndFitsIntoTheState"), "",
+	},
+	{
+		"K1", "a holder does not open a closed hold again", "internal/recovery/adopt.go",
+		"own.stored = nil", "",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a new value counts as adopted", "internal/recovery/adopt.go",
+		" || known.id != open.id", "",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "the adoption of one part closes a list", "internal/recovery/adopt.go",
+		"len(h.waiting) == 0", "len(h.waiting) < len(h.instances)",
+		test("internal/recovery", "TestNoMissIsLostUnderRandomFaults"), "",
+	},
+	{
+		"K1", "a hold is closed before the state has its marks", "internal/recovery/adopt.go",
+		"return m.isUnshared(h.keyOf(instance))", "return false",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "an adopter closes values that it has not read", "internal/recovery/adopt.go",
+		"Stamp: read.Stamp}", "Stamp: read.Stamp * 2}",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a node that stops adopts nothing", "internal/recovery/adopt.go",
+		"m.isStopping || ", "",
+		test("internal/recovery", "TestAnOlderSidecarGetsOnlyHoldsThatItCanRead"), "",
+	},
+	{
+		"K1", "the last node does not save the holds of others", "internal/recovery/sharing.go",
+		"m.unsharedHolds()...", "[]Mark{}...",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a miss stays deferred when the state has no mark", "internal/recovery/sharing.go",
+		" && k.storedMark.covers(k.Mark)", "",
+		test("internal/recovery", "TestNoMissIsLostUnderRandomFaults"), "",
+	},
+	{
+		"K1", "a request is merged with one on its way", "internal/recovery/debt.go",
+		"delete(d.isWaiting, request.id)", "",
+		test("internal/recovery", "TestOnlyBytesAndAgeLimitKeptRequests"), "",
+	},
+	{
+		"K2", "a refused end counts as written", "internal/recovery/hold.go",
+		"if !isRefused {", "if true {",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K2", "a list does not shrink", "internal/recovery/hold.go",
+		"len(h.stored) > len(h.debts)", "(len(h.stored) > 0 && len(h.debts) == 0)",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
+	},
+	{
+		"K2", "a node that stops keeps its hold", "internal/recovery/hold.go",
+		"!m.isStopping && ", "",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
+	},
+	{
+		"K2", "a node that stops closes its hold late", "internal/recovery/hold.go",
+		"h.lacksDebt() || m.isStopping", "h.lacksDebt()",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
+	},
+	{
+		"K2", "a part is adopted twice", "internal/recovery/adopt.go",
+		"if m.isAdopted(h, instance) {", "if false {",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
+	},
+	{
+		"K2", "an instance adopts the whole list", "internal/recovery/adopt.go",
+		"instance == m.self.Name", "slices.Contains(h.instances, m.self.Name)",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
+	},
+	{
+		"K2", "a node that is cut off adopts soon", "internal/recovery/adopt.go",
+		"KeptFor + turn", "DeliverWithin + turn",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
+	},
+	{
+		"K2", "short absences of a holder add up", "internal/recovery/adopt.go",
+		"h.goneSince = time.Time{}", "",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
+	},
+	{
+		"K2", "an instance adopts just after its recovery has begun", "internal/recovery/adopt.go",
+		"return 0 //", "return 2 * quietFor //",
+		test("internal/recovery", "TestARemovedInstanceCostsNoWriteAndLosesNoMiss"), "",
+	},
+	{
+		"K3", "each slow call opens the hold again", "internal/recovery/hold.go",
+		"now.Sub(d.newsAt) < quietFor", "false",
+		test("internal/recovery", "TestSlowCallsCostFewWritesHoweverManyInstancesAreSlow"), "",
+	},
+	{
+		"K3", "each slow call writes a new value", "internal/recovery/hold.go",
+		"sinceWrite >= quietFor", "true",
+		test("internal/recovery", "TestSlowCallsCostFewWritesHoweverManyInstancesAreSlow"), "",
+	},
+	{
+		"K3", "a refused write is repeated at once", "internal/recovery/hold.go",
+		"sinceWrite >= recountEvery", "true",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K3", "keys are not used again", "internal/recovery/hold.go",
+		"unused = h\n", "",
+		test("internal/recovery", "TestSlowCallsCostFewWritesHoweverManyInstancesAreSlow"), "",
+	},
+	{
+		"K3", "each miss of a removed instance renews its hold", "internal/recovery/hold.go",
+		"d.standing != Removed", "true",
+		test("internal/recovery", "TestARemovedInstanceCostsNoWriteAndLosesNoMiss"), "",
+	},
+	{
+		"K3", "each miss of a removed instance renews its mark", "internal/recovery/sharing.go",
+		"k.standing == Removed || ", "",
+		test("internal/recovery", "TestARemovedInstanceCostsNoWriteAndLosesNoMiss"), "",
+	},
+	{
+		"K3", "a removed instance with a mark gets a hold", "internal/recovery/debt.go",
+		"standing == Removed &&", "false &&",
+		test("internal/recovery", "TestARemovedInstanceCostsNoWriteAndLosesNoMiss"), "",
+	},
+	{
+		"K3", "each caller marks a new instance", "internal/recovery/arrivals.go",
+		"wait == 0 ||", "true ||",
+		test("internal/recovery", "TestANewInstanceCostsFewWritesHoweverManyNodesHaveCalled"), "",
+	},
+}
