@@ -53,13 +53,14 @@ func TestBothVersionsKeepTheFieldsOfAMark(t *testing.T) {
 		}
 		text := must(json.Marshal(settings{
 			"format": 1, "cluster": "compat", "saved": time.Now(), "marks": []settings{mark},
+			"called": []settings{{"method": "purge", "at": time.Now(), "unsent": true}},
 			"unread": true, // no version knows this field, so it shows a file that was not written again
 		}))(t)
 		for _, v := range []version{from, to} {
 			dir := t.TempDir()
 			write(t, dir, "recoveries", string(text))
 			s := v.start(t, "a", settings{"state": settings{"folder": dir}})
-			eventually(t, func() error { return contains(s.run("check").stdout, "cache missed 1 call") })
+			s.do(t, "await 1 --timeout 1m")
 			s.stop()
 			text = must(os.ReadFile(filepath.Join(dir, "recoveries")))(t)
 			var saved struct {
@@ -70,6 +71,7 @@ func TestBothVersionsKeepTheFieldsOfAMark(t *testing.T) {
 			if saved.Unread || len(saved.Marks) != 1 {
 				t.Fatalf("%s has not saved one mark: %s", v.name, text)
 			}
+			check(t, contains(string(text), `"unsent":true`))
 			for field, want := range mark {
 				if got := saved.Marks[0][field]; !reflect.DeepEqual(got, want) {
 					t.Errorf("%s has saved %s as %v, want %v", v.name, field, got, want)
