@@ -51,7 +51,7 @@ func TestTheReadmeHasTheCommandsForANewMachine(t *testing.T) {
 func TestTheReadmeIsShortAndBeginsWithWhatStarlingIs(t *testing.T) {
 	readme := read(t, "README.md")
 	start, _, _ := strings.Cut(readme, "\n## ")
-	for _, word := range strings.Fields("membership HyParView overlay multicall abcast gossip libcluster Partisan") {
+	for word := range strings.FieldsSeq("membership HyParView overlay multicall abcast gossip libcluster Partisan") {
 		if !strings.Contains(start, word) {
 			t.Errorf("the first section of README.md lacks the word %s", word)
 		}
