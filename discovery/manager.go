@@ -31,7 +31,7 @@ const (
 
 	// Failed connections renew the inventory and the shared snapshot once there is one for each failuresShare candidates
 	// without a member. So the work for a failure does not grow with their number, and with few it shows at once.
-	failuresShare = 32
+	failuresShare = 8
 )
 
 // Manager runs the strategies, merges their results, and reports the contacts. The overlay reports live members and connections to

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -76,8 +77,8 @@ func (n *Names) unresolved(entries []Entry) int {
 // name.
 func (n *Names) Candidates(ctx context.Context, entries []Entry) ([]Candidate, error) {
 	failed := n.resolve(ctx, entries)
-	var cands []Candidate
-	seen := map[string]bool{}
+	cands := slices.Grow([]Candidate(nil), len(entries))
+	seen := make(map[string]bool, len(entries))
 	add := func(addr, host string, e Entry) {
 		if !seen[addr] {
 			seen[addr] = true
@@ -103,8 +104,11 @@ func (n *Names) Candidates(ctx context.Context, entries []Entry) ([]Candidate, e
 	return cands, firstErr
 }
 
-// splitName splits a valid address and reports whether its host is a name.
+// splitName splits an address if it is valid and its host is a name.
 func splitName(addr string) (host, port string, isName bool) {
+	if _, err := netip.ParseAddrPort(addr); err == nil { // far cheaper, which matters in long lists
+		return "", "", false
+	}
 	addr, err := ParseAddr(addr)
 	if err != nil {
 		return "", "", false

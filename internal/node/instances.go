@@ -100,7 +100,7 @@ func recordOf(item *discovery.Item) instances.Record {
 const (
 	missingEvery   = 500 * time.Millisecond
 	missingMax     = 4
-	missingForEach = time.Millisecond
+	missingForEach = 5 * time.Millisecond
 )
 
 // probeMissing connects to the instances that serve and are no members. The result is the reason that calls report. It also
