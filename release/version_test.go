@@ -13,12 +13,15 @@ var update = flag.Bool("update", false, "write the version into the files")
 // copies has the text before the version in each file.
 var copies = map[string]string{
 	"charts/example/Chart.yaml":       `name: starling\s+version: `,
-	"charts/starling/Chart.yaml":      `\nversion: `,
+	"charts/starling/Chart.yaml":      `\n(?:version|appVersion): `,
 	"clients/node/package-lock.json":  npmPackage,
 	"clients/node/package.json":       npmPackage,
 	"clients/python/pyproject.toml":   `\nversion = "`,
 	"examples/chat/package-lock.json": npmPackage,
 	"internal/node/version.go":        `const nextVersion = "`,
+
+	"cmd/starling/testdata/script/inject.txtar": `ghcr.io/starlingmesh/starling:`,
+	"release/image/main.go":                     `ghcr.io/starlingmesh/starling:`,
 }
 
 const npmPackage = `"name": "@starlingmesh/client",\s+"version": "`

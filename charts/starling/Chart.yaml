@@ -3,7 +3,7 @@ name: starling
 description: Sidecar for cluster membership, calls to all nodes and broadcasts. Contains templates for your own pods and a demo cluster.
 type: application
 version: 0.8.0
-appVersion: dev
+appVersion: 0.8.0
 kubeVersion: ">=1.25.0-0"
 home: https://github.com/starlingmesh/starling
 sources:

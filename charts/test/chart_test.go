@@ -224,7 +224,7 @@ func TestTheImageIsTheOneThatIsBuilt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	built := regexp.MustCompile(`const defaultName = "(.*)"`).FindStringSubmatch(string(source))
+	built := regexp.MustCompile(`const defaultNames = "([^,]+),`).FindStringSubmatch(string(source))
 	files, _ := newWorld(t, "{}").mustRender(t)
 	wanted := one[*appsv1.Deployment](t, objects(t, files)).Spec.Template.Spec.InitContainers[0].Image
 	if len(built) != 2 || built[1] != wanted {

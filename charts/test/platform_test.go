@@ -64,9 +64,11 @@ func TestTheValuesInTheReadmeInstallOnEachSupportedVersion(t *testing.T) {
 
 // TestImagesComeFromTheGlobalRegistry also checks the pull secrets, which can be strings or objects with a name.
 func TestImagesComeFromTheGlobalRegistry(t *testing.T) {
+	tag := newWorld(t, "{}").chart.Metadata.Version
 	for repository, want := range map[string]string{
-		"ghcr.io/starlingmesh/starling": "mirror.example.com/starlingmesh/starling:dev", "localhost:5000/starling": "mirror.example.com/starling:dev",
-		"starlingmesh/starling": "mirror.example.com/starlingmesh/starling:dev",
+		"ghcr.io/starlingmesh/starling": "mirror.example.com/starlingmesh/starling:" + tag,
+		"localhost:5000/starling":       "mirror.example.com/starling:" + tag,
+		"starlingmesh/starling":         "mirror.example.com/starlingmesh/starling:" + tag,
 	} {
 		files, _ := newWorld(t, "{global: {imageRegistry: mirror.example.com, imagePullSecrets: [a, {name: b}]}, image: {repository: '"+repository+"', pullSecrets: [{name: c}]}}").mustRender(t)
 		for name, p := range podsOf(objects(t, files)) {

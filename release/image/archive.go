@@ -69,6 +69,8 @@ type runConfig struct {
 	WorkingDir string            `json:"WorkingDir"`
 	StopSignal string            `json:"StopSignal"`
 	Labels     map[string]string `json:"Labels"`
+
+	Volumes map[string]struct{} `json:"Volumes"`
 }
 
 type rootFS struct {
@@ -105,12 +107,9 @@ type file struct {
 	text []byte
 }
 
-// assemble creates an image from one program for each architecture.
-func assemble(name, version string, programs []program) (*archive, error) {
-	repository, tag, ok := strings.Cut(name[strings.LastIndex(name, "/")+1:], ":")
-	if !ok || repository == "" || tag == "" {
-		return nil, fmt.Errorf("-name: must be name:tag, not %q", name)
-	}
+// assemble creates an image from one program for each architecture. Commas separate its names.
+func assemble(nameList, version string, programs []program) (*archive, error) {
+	names := strings.Split(nameList, ",")
 	a := &archive{}
 	var list []descriptor
 	var docker []dockerEntry
@@ -124,7 +123,8 @@ func assemble(name, version string, programs []program) (*archive, error) {
 		m := a.blob(typeManifest, encode(manifest{SchemaVersion: 2, MediaType: typeManifest, Config: c, Layers: []descriptor{l}}))
 		m.Platform = &platform{Architecture: p.arch, OS: "linux"}
 		list = append(list, m)
-		docker = append(docker, dockerEntry{Config: blobName(c.Digest), RepoTags: []string{name}, Layers: []string{blobName(l.Digest)}})
+		entry := dockerEntry{Config: blobName(c.Digest), RepoTags: names, Layers: []string{blobName(l.Digest)}}
+		docker = append(docker, entry)
 		a.platforms = append(a.platforms, platformImage{arch: p.arch, digest: m.Digest, size: l.Size})
 	}
 	top := list[0]
@@ -134,9 +134,17 @@ func assemble(name, version string, programs []program) (*archive, error) {
 		a.files = append(a.files, file{"manifest.json", encode(docker)})
 	}
 	a.digest = top.Digest
-	top.Annotations = map[string]string{"io.containerd.image.name": name, "org.opencontainers.image.ref.name": tag}
+	var named []descriptor
+	for _, name := range names {
+		repository, tag, ok := strings.Cut(name[strings.LastIndex(name, "/")+1:], ":")
+		if !ok || repository == "" || tag == "" {
+			return nil, fmt.Errorf("-name: must be name:tag, not %q", name)
+		}
+		top.Annotations = map[string]string{"io.containerd.image.name": name, "org.opencontainers.image.ref.name": tag}
+		named = append(named, top)
+	}
 	a.files = append(a.files,
-		file{"index.json", encode(index{SchemaVersion: 2, MediaType: typeIndex, Manifests: []descriptor{top}})},
+		file{"index.json", encode(index{SchemaVersion: 2, MediaType: typeIndex, Manifests: named})},
 		file{"oci-layout", []byte(`{"imageLayoutVersion":"1.0.0"}`)})
 	return a, nil
 }
@@ -157,6 +165,8 @@ func configOf(version, arch, layer string) imageConfig {
 		Config: runConfig{
 			User: fmt.Sprintf("%d:%d", user, user), Env: []string{"PATH=/"}, WorkingDir: "/", StopSignal: "SIGTERM",
 			Entrypoint: []string{"/starling"}, Cmd: []string{"agent"},
+			// ECS gives a volume the owner and mode of its directory only if the image declares it.
+			Volumes: map[string]struct{}{"/run/starling": {}},
 			Labels: map[string]string{
 				"org.opencontainers.image.title":    "starling",
 				"org.opencontainers.image.source":   "https://github.com/starlingmesh/starling",
@@ -175,7 +185,8 @@ func layerOf(p program) ([]byte, error) {
 	w := tar.NewWriter(&b)
 	for _, d := range []tar.Header{
 		{Name: "etc/", Mode: 0o755}, {Name: "etc/starling/", Mode: 0o755},
-		{Name: "run/", Mode: 0o755}, {Name: "run/starling/", Mode: 0o1777}, {Name: "tmp/", Mode: 0o1777},
+		{Name: "run/", Mode: 0o755}, {Name: "run/starling/", Mode: 0o1777, Uid: user, Gid: user},
+		{Name: "tmp/", Mode: 0o1777},
 	} {
 		d.Typeflag, d.ModTime, d.Format = tar.TypeDir, time.Unix(0, 0), tar.FormatUSTAR
 		if err := w.WriteHeader(&d); err != nil {

@@ -45,7 +45,8 @@ func untar(t *testing.T, raw []byte) map[string][]byte {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.ModTime.Unix() != 0 || h.Uid != 0 || h.Uname != "" {
+		owner := map[string]int{"run/starling/": user}[h.Name]
+		if h.ModTime.Unix() != 0 || h.Uid != owner || h.Uname != "" {
 			t.Errorf("%s tells of who wrote it, or when: %+v", h.Name, h)
 		}
 		if files[h.Name], err = io.ReadAll(r); err != nil {
@@ -175,5 +176,30 @@ func TestFailedBuildWritesNoImage(t *testing.T) {
 	}
 	if _, err := os.Stat(out); err == nil {
 		t.Error("an image was written")
+	}
+}
+
+func TestTheDefaultImageHasBothTagsAndTheVolumeForTheSocket(t *testing.T) {
+	a, err := assemble(defaultNames, "", two[:1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{}
+	for _, f := range a.files {
+		files[f.name] = string(f.text)
+	}
+	version, err := os.ReadFile("../../VERSION")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tag := range []string{strings.TrimSpace(string(version)), "dev"} {
+		for _, name := range []string{"index.json", "manifest.json"} {
+			if !strings.Contains(files[name], `"ghcr.io/starlingmesh/starling:`+tag+`"`) {
+				t.Errorf("%s lacks the tag %s: %s", name, tag, files[name])
+			}
+		}
+	}
+	if config := encode(configOf("", "amd64", "")); !bytes.Contains(config, []byte(`"Volumes":{"/run/starling":{}}`)) {
+		t.Errorf("the image has no volume: %s", config)
 	}
 }

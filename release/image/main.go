@@ -16,8 +16,8 @@ import (
 	"strings"
 )
 
-// defaultName is the image that the Helm chart uses by default.
-const defaultName = "ghcr.io/starlingmesh/starling:dev"
+// defaultNames has the default image of the Helm chart, and that of the charts up to 0.7.0.
+const defaultNames = "ghcr.io/starlingmesh/starling:0.8.0,ghcr.io/starlingmesh/starling:dev"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -30,7 +30,7 @@ func main() {
 
 func run(ctx context.Context, args []string, w io.Writer) error {
 	flags := flag.NewFlagSet("image", flag.ContinueOnError)
-	name := flags.String("name", defaultName, "name and tag of the image, as `name:tag`")
+	name := flags.String("name", defaultNames, "names of the image, each as `name:tag`, separated by commas")
 	out := flags.String("o", "bin/starling.tar", "`file` to write the image to")
 	arches := flags.String("arch", "amd64,arm64", "`architectures` to build for, separated by commas; Docker before version 25 can load only an image with one")
 	version := flags.String("version", "", "`version` of the release, for example v0.1.0")
@@ -63,7 +63,7 @@ func run(ctx context.Context, args []string, w io.Writer) error {
 	for _, p := range a.platforms {
 		fmt.Fprintf(w, "%s  linux/%s, %.1f MB\n", p.digest, p.arch, float64(p.size)/1e6)
 	}
-	fmt.Fprintf(w, "%s  %s, written to %s\n", a.digest, *name, *out)
+	fmt.Fprintf(w, "%s  %s, written to %s\n", a.digest, strings.ReplaceAll(*name, ",", ", "), *out)
 	return nil
 }
 

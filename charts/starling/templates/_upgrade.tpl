@@ -10,6 +10,19 @@ changes. A sidecar rejects keys that it does not know, so this ConfigMap has a f
 */}}
 
 {{/*
+starling.runningConfig is the configuration for these files. A pod without the annotation reads one of them in full, so
+they lack what sidecars of 0.7.0 reject, unless sidecar.keepConfig is false. New pods have it in their annotation.
+*/}}
+{{- define "starling.runningConfig" -}}
+{{- $config := include "starling.config" . | fromYaml -}}
+{{- if dig "keepConfig" true .Values.sidecar -}}
+{{- $_ := unset $config "repeat" -}}
+{{- if regexMatch "/[0-9]+}?$" (toString $config.advertise) }}{{ $_ := unset $config "advertise" }}{{ end -}}
+{{- end -}}
+{{- toYaml $config -}}
+{{- end -}}
+
+{{/*
 starling.ownConfig takes a configuration, and returns it without the keys that follow the release.
 */}}
 {{- define "starling.ownConfig" -}}
@@ -59,17 +72,18 @@ the configuration to work.
 
 {{/*
 starling.earlierConfigMaps is a JSON list of the ConfigMaps that pods of 0.4.0 can require. Their names have a checksum
-of the values. The list has the names that 0.4.0 gives to the present values, with the present image and with the tag
-0.4.0, and those in sidecar.earlierConfigMaps.
+of the values. The list has the names that 0.4.0 gives to the present values, with the present image and with the tags
+0.4.0 and dev, and those in sidecar.earlierConfigMaps.
 */}}
 {{- define "starling.earlierConfigMaps" -}}
 {{- $names := default list .Values.sidecar.earlierConfigMaps -}}
 {{- if dig "keepConfig" true .Values.sidecar -}}
-{{- $config := include "starling.configFor" (list (include "starling.config" . | fromYaml) "0.4.0") | fromYaml -}}
+{{- $config := include "starling.configFor" (list (include "starling.runningConfig" . | fromYaml) "0.4.0") | fromYaml -}}
 {{- $annotation := printf "starlingmesh.github.io/config: %q" (include "starling.ownConfig" $config | sha256sum | trunc 16) -}}
-{{- $tagged := dict "Values" (dict "image" (merge (dict "tag" "0.4.0") .Values.image) "global" .Values.global) "Chart" .Chart -}}
-{{- range list . $tagged -}}
-{{- $checksum := print $annotation (include "starling.needs" (list $ (include "starling.image" .))) | sha256sum | trunc 10 -}}
+{{- range list .Values.image.tag "0.4.0" "dev" -}}
+{{- $image := set (deepCopy $.Values.image) "tag" . -}}
+{{- $tagged := dict "Values" (dict "image" $image "global" $.Values.global) "Chart" $.Chart -}}
+{{- $checksum := print $annotation (include "starling.needs" (list $ (include "starling.image" $tagged))) | sha256sum | trunc 10 -}}
 {{- $names = append $names (printf "%s-config-%s" (include "starling.fullname" $) $checksum) -}}
 {{- end -}}
 {{- end -}}
@@ -85,7 +99,7 @@ revoke access.
 {{- define "starling.sharedConfig" -}}
 {{- $root := first . -}}
 {{- $present := include "starling.configFor" (list (include "starling.config" $root | fromYaml) "0.3.0") -}}
-{{- $config := fromYaml $present -}}
+{{- $config := include "starling.configFor" (list (include "starling.runningConfig" $root | fromYaml) "0.3.0") | fromYaml -}}
 {{- $needs := include "starling.needs" (list $root (include "starling.image" $root)) -}}
 {{- $live := lookup "v1" "ConfigMap" (last .) (include "starling.fullname" $root) -}}
 {{- $kept := dig "data" "config.yaml" "" $live | fromYaml -}}

@@ -1,4 +1,4 @@
-{{- $newest := include "starling.config" . }}
+{{- $newest := include "starling.runningConfig" . }}
 {{- $latest := include "starling.configFor" (list (fromYaml $newest) "0.4.0") }}
 {{- range include "starling.namespaces" . | fromJsonArray }}
 {{- $shared := include "starling.sharedConfig" (list $ .) | fromYaml }}

@@ -1,4 +1,4 @@
-{{- $config := include "starling.configFor" (list (include "starling.config" . | fromYaml) "0.4.0") }}
+{{- $config := include "starling.configFor" (list (include "starling.runningConfig" . | fromYaml) "0.4.0") }}
 {{- $names := include "starling.earlierConfigMaps" . | fromJsonArray }}
 {{- range $namespace := include "starling.namespaces" . | fromJsonArray }}
 {{- range $names }}

@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
 spec:
@@ -105,7 +105,7 @@ spec:
             JSONPatch{op: "add", path: "/spec/initContainers/0", value: {
               "args": dyn(["agent", "--wait-for-name", "1m"]),
               "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}, {"name": dyn("STARLING_LATEST_CONFIG"), "value": dyn("/etc/starling/newest.yaml:/etc/starling/latest.yaml:/etc/starling/shared.yaml")}]),
-              "image": dyn("mirror.example.com/starlingmesh/starling:dev"),
+              "image": dyn("mirror.example.com/starlingmesh/starling:0.8.0"),
               "imagePullPolicy": dyn("IfNotPresent"),
               "lifecycle": dyn({"preStop": dyn({"exec": dyn({"command": dyn(["/starling", "drain", "--terminating"])})})}),
               "livenessProbe": dyn({"failureThreshold": dyn(3), "httpGet": dyn({"path": dyn("/livez"), "port": dyn(7828)}), "initialDelaySeconds": dyn(300), "periodSeconds": dyn(10), "timeoutSeconds": dyn(5)}),
@@ -138,7 +138,7 @@ spec:
       applyConfiguration:
         expression: |-
           Object{
-            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"dc21afb9910a43b3"}},
+            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"66401a1d15ab5773"}},
             spec: Object.spec{
               initContainers: object.spec.initContainers.filter(c, c.name != "starling").map(c, Object.spec.initContainers{
                 name: c.name,
@@ -164,7 +164,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
 spec:
@@ -184,11 +184,11 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "13a3919a2eb97608"
+    starlingmesh.github.io/needs: "cfd76ac00c32f169"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -250,11 +250,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "dc21afb9910a43b3"
+        starlingmesh.github.io/definition: "66401a1d15ab5773"
     spec:
       initContainers:
         - name: starling
-          image: "mirror.example.com/starlingmesh/starling:dev"
+          image: "mirror.example.com/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -372,11 +372,11 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "13a3919a2eb97608"
+    starlingmesh.github.io/needs: "cfd76ac00c32f169"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -438,11 +438,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "dc21afb9910a43b3"
+        starlingmesh.github.io/definition: "66401a1d15ab5773"
     spec:
       initContainers:
         - name: starling
-          image: "mirror.example.com/starlingmesh/starling:dev"
+          image: "mirror.example.com/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -557,13 +557,13 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-2ce01b0988"
+  name: "cart-starling-config-0f759ba300"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
@@ -607,7 +607,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
@@ -646,12 +646,56 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: "cart-starling-config-2ce01b0988"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: starling-0.8.0
+    starlingmesh.github.io/config-of: cart-starling
+    team: platform
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        namespaces:
+        - shop
+        - checkout
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+---
+# Only pods of 0.4.0 use this ConfigMap. It is listed so that a tool that prunes keeps it. It is a hook as it was in
+# 0.4.0, because Helm does not adopt an existing object.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-0f759ba300"
   namespace: "checkout"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
@@ -695,7 +739,51 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: starling-0.8.0
+    starlingmesh.github.io/config-of: cart-starling
+    team: platform
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        namespaces:
+        - shop
+        - checkout
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+---
+# Only pods of 0.4.0 use this ConfigMap. It is listed so that a tool that prunes keeps it. It is a hook as it was in
+# 0.4.0, because Helm does not adopt an existing object.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-2ce01b0988"
+  namespace: "checkout"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
@@ -738,7 +826,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
 rules:
@@ -755,7 +843,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
 roleRef:
@@ -775,7 +863,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
 rules:
@@ -792,7 +880,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
 roleRef:
@@ -815,7 +903,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
   annotations:
@@ -835,7 +923,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
 spec:
@@ -857,7 +945,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     team: platform
 spec:
@@ -879,7 +967,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
     team: platform
@@ -888,7 +976,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "d050d71d40a4ee14"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "dc21afb9910a43b3"
+    starlingmesh.github.io/definition: "66401a1d15ab5773"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -896,7 +984,7 @@ spec:
     - name: "mirror"
   initContainers:
     - name: starling
-      image: "mirror.example.com/starlingmesh/starling:dev"
+      image: "mirror.example.com/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -966,7 +1054,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "mirror.example.com/starlingmesh/starling:dev"
+      image: "mirror.example.com/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   secretName: "cart-starling-tls"
@@ -34,10 +34,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
   annotations:
-    starlingmesh.github.io/needs: "06c6ae654bdf066a"
+    starlingmesh.github.io/needs: "808258c47d2d4e2e"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -97,11 +97,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "c9c578600cd59b83"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: shared\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "779aeaca4c67ad8d"
+        starlingmesh.github.io/definition: "369c84111d96fa87"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -213,7 +213,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   replicas: 5
@@ -228,7 +228,7 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: dev
+        app.kubernetes.io/version: 0.8.0
         helm.sh/chart: starling-0.8.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
@@ -257,13 +257,13 @@ spec:
             identity: shared
             key_file: /etc/starling-tls/tls.key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 779aeaca4c67ad8d
+        starlingmesh.github.io/definition: 369c84111d96fa87
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -330,7 +330,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -391,13 +391,13 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-6af29ce03b"
+  name: "cart-starling-config-1c1777f363"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
@@ -439,7 +439,49 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: starling-0.8.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      authority_file: /etc/starling-tls/ca.crt
+      certificate_file: /etc/starling-tls/tls.crt
+      identity: shared
+      key_file: /etc/starling-tls/tls.key
+    zone: ${STARLING_ZONE:-}
+---
+# Only pods of 0.4.0 use this ConfigMap. It is listed so that a tool that prunes keeps it. It is a hook as it was in
+# 0.4.0, because Helm does not adopt an existing object.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-6af29ce03b"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
@@ -480,7 +522,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -496,7 +538,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -517,7 +559,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
@@ -538,7 +580,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
@@ -546,13 +588,13 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c9c578600cd59b83"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: shared\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "779aeaca4c67ad8d"
+    starlingmesh.github.io/definition: "369c84111d96fa87"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:dev"
+      image: "ghcr.io/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -619,7 +661,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:dev"
+      image: "ghcr.io/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

@@ -9,10 +9,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
   annotations:
-    starlingmesh.github.io/needs: "06c6ae654bdf066a"
+    starlingmesh.github.io/needs: "808258c47d2d4e2e"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -72,11 +72,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "70d3e37f161c65ba"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: per_node\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "5e1babc78fa17b9c"
+        starlingmesh.github.io/definition: "c2a81e1d785c5bac"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -195,7 +195,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   replicas: 5
@@ -210,7 +210,7 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: dev
+        app.kubernetes.io/version: 0.8.0
         helm.sh/chart: starling-0.8.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
@@ -239,13 +239,13 @@ spec:
             identity: per_node
             key_file: /etc/starling-tls/tls.key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 5e1babc78fa17b9c
+        starlingmesh.github.io/definition: c2a81e1d785c5bac
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -312,7 +312,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -380,13 +380,13 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-949b971837"
+  name: "cart-starling-config-f1fc82cdc5"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
@@ -428,7 +428,49 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: starling-0.8.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: kubernetes
+        port: starling
+        resource: endpointslices
+        services:
+        - cart-starling
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      authority_file: /etc/starling-tls/ca.crt
+      certificate_file: /etc/starling-tls/tls.crt
+      identity: per_node
+      key_file: /etc/starling-tls/tls.key
+    zone: ${STARLING_ZONE:-}
+---
+# Only pods of 0.4.0 use this ConfigMap. It is listed so that a tool that prunes keeps it. It is a hook as it was in
+# 0.4.0, because Helm does not adopt an existing object.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-949b971837"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
@@ -469,7 +511,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -485,7 +527,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -506,7 +548,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
@@ -527,7 +569,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
@@ -535,13 +577,13 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "70d3e37f161c65ba"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: per_node\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "5e1babc78fa17b9c"
+    starlingmesh.github.io/definition: "c2a81e1d785c5bac"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:dev"
+      image: "ghcr.io/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -608,7 +650,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:dev"
+      image: "ghcr.io/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

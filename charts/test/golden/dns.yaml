@@ -9,10 +9,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
   annotations:
-    starlingmesh.github.io/needs: "cc0c08bcf8825d75"
+    starlingmesh.github.io/needs: "3e0bee58b02a9697"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -64,11 +64,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "5f6c1f3e042abb93"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "f57988c6a1e07f8e"
+        starlingmesh.github.io/definition: "14836b07ebb4086e"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -177,7 +177,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   replicas: 5
@@ -192,7 +192,7 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: dev
+        app.kubernetes.io/version: 0.8.0
         helm.sh/chart: starling-0.8.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
@@ -217,13 +217,13 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: f57988c6a1e07f8e
+        starlingmesh.github.io/definition: 14836b07ebb4086e
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -288,7 +288,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -348,13 +348,13 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-582149245a"
+  name: "cart-starling-config-2667f52276"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
@@ -392,7 +392,45 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: starling-0.8.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    cluster: shop/cart
+    discovery:
+      sources:
+      - kind: dns
+        names:
+        - _starling._tcp.cart-starling.shop.svc
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-info}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    zone: ${STARLING_ZONE:-}
+---
+# Only pods of 0.4.0 use this ConfigMap. It is listed so that a tool that prunes keeps it. It is a hook as it was in
+# 0.4.0, because Helm does not adopt an existing object.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-582149245a"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
@@ -431,7 +469,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
@@ -452,7 +490,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
@@ -460,13 +498,13 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "5f6c1f3e042abb93"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "f57988c6a1e07f8e"
+    starlingmesh.github.io/definition: "14836b07ebb4086e"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:dev"
+      image: "ghcr.io/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -531,7 +569,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:dev"
+      image: "ghcr.io/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

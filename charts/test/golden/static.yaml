@@ -9,10 +9,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
   annotations:
-    starlingmesh.github.io/needs: "cc0c08bcf8825d75"
+    starlingmesh.github.io/needs: "3e0bee58b02a9697"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -80,11 +80,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "dafe1fabc875b518"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\napi:\n  casts_per_second: 1000000\n  message_max: 1MiB\ncluster: shop/cart\ndiscovery:\n  grace: 1m\n  sources:\n  - contacts:\n    - seed.example:7827\n    kind: static\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-debug}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\ntags:\n  role: ${ROLE:-cart}\ntuning:\n  peers: 7\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "f57988c6a1e07f8e"
+        starlingmesh.github.io/definition: "14836b07ebb4086e"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -193,7 +193,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   replicas: 5
@@ -208,7 +208,7 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: dev
+        app.kubernetes.io/version: 0.8.0
         helm.sh/chart: starling-0.8.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
@@ -241,13 +241,13 @@ spec:
           tuning:
             peers: 7
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: f57988c6a1e07f8e
+        starlingmesh.github.io/definition: 14836b07ebb4086e
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -312,7 +312,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:dev"
+          image: "ghcr.io/starlingmesh/starling:0.8.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -372,13 +372,13 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-fdff2139af"
+  name: "cart-starling-config-30ccc1ee87"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
@@ -424,7 +424,53 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: starling-0.8.0
+    starlingmesh.github.io/config-of: cart-starling
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+data:
+  config.yaml: |
+    admin:
+      socket: /run/starling-admin/admin.sock
+    api:
+      casts_per_second: 1000000
+      message_max: 1MiB
+    cluster: shop/cart
+    discovery:
+      grace: 1m
+      sources:
+      - contacts:
+        - seed.example:7827
+        kind: static
+    http:
+      listen: :7828
+    listen: :7827
+    log:
+      format: json
+      level: ${STARLING_LOG_LEVEL:-debug}
+    name: ${STARLING_NAME:-}
+    security:
+      accept_key: file:/etc/starling/accept_key
+      key: file:/etc/starling/key
+    tags:
+      role: ${ROLE:-cart}
+    tuning:
+      peers: 7
+    zone: ${STARLING_ZONE:-}
+---
+# Only pods of 0.4.0 use this ConfigMap. It is listed so that a tool that prunes keeps it. It is a hook as it was in
+# 0.4.0, because Helm does not adopt an existing object.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "cart-starling-config-fdff2139af"
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/instance: cart
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
@@ -471,7 +517,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
 spec:
   clusterIP: None
@@ -492,7 +538,7 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: dev
+    app.kubernetes.io/version: 0.8.0
     helm.sh/chart: starling-0.8.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
@@ -500,13 +546,13 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "dafe1fabc875b518"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\napi:\n  casts_per_second: 1000000\n  message_max: 1MiB\ncluster: shop/cart\ndiscovery:\n  grace: 1m\n  sources:\n  - contacts:\n    - seed.example:7827\n    kind: static\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-debug}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\ntags:\n  role: ${ROLE:-cart}\ntuning:\n  peers: 7\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "f57988c6a1e07f8e"
+    starlingmesh.github.io/definition: "14836b07ebb4086e"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:dev"
+      image: "ghcr.io/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -571,7 +617,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:dev"
+      image: "ghcr.io/starlingmesh/starling:0.8.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

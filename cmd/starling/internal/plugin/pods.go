@@ -156,8 +156,11 @@ func (r *release) hasConfigOf(pod *corev1.PodTemplateSpec) bool {
 		return source == configSourceOf(&r.pod.Spec) && !isOlder
 	}
 	// The pod reads the ConfigMap of the release, which can be behind the values.
+	if current := r.Annotations[currentAnnotation]; current != "" {
+		return !isOlder && current == "true"
+	}
 	shared := r.Data["config.yaml"]
-	return !isOlder && (r.Annotations[currentAnnotation] == "true" || cmp.Or(r.Data["latest.yaml"], shared) == shared)
+	return !isOlder && cmp.Or(r.Data["latest.yaml"], shared) == shared
 }
 
 // checkPods returns a finding for each check, or one for each group of pods that need the same repair.
