@@ -103,3 +103,26 @@ func TestCallsDoNotFailForATaskThatTheEntryPointForECSHasStopped(t *testing.T) {
 		t.Errorf("%v:\n%s", err, out)
 	}
 }
+
+func TestTheEntryPointForECSPassesOnStopSignalsAndNeedsACommand(t *testing.T) {
+	t.Parallel()
+	entry := string(regexp.MustCompile("(?s)```sh\n(.*?)```").FindSubmatch(readPlatforms(t))[1])
+	run := func(command ...string) int {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		// The test itself can run in the background.
+		args := append([]string{"--default-signal", "sh", "-c", "starling() { :; }\n" + entry, "entry"}, command...)
+		c := exec.CommandContext(ctx, "env", args...)
+		_ = c.Run() // the exit code shows an error
+		return c.ProcessState.ExitCode()
+	}
+	if run() == 0 {
+		t.Error("it succeeds without a command")
+	}
+	const application = `trap "exit 7" $0; kill -s $0 $PPID; while kill -0 $PPID; do sleep 0.02; done`
+	for _, signal := range []string{"TERM", "INT", "QUIT"} {
+		if code := run("sh", "-c", application, signal); code != 7 {
+			t.Errorf("%s: exit code %d, want that of the application", signal, code)
+		}
+	}
+}
