@@ -81,10 +81,17 @@ func supported(sidecar *starlingv1.Welcome, start *starlingv1.StartCall) error {
 	if (start.GetMulticall().GetRolling() != nil || start.GetMulticallStream().GetRolling() != nil) && sidecar.GetRevision() < 4 {
 		return tooOld(sidecar, "rolling calls")
 	}
+	if sidecar.GetRevision() < 8 && confirmsAll(start.GetAbcast()) { // it would report one application as a success
+		return tooOld(sidecar, "AllApplications in a confirmed abcast")
+	}
 	if sidecar.GetRevision() < 6 && selectsInstances(selectorOf(start)) {
 		return tooOld(sidecar, "InWorkload, Labeled and Require")
 	}
 	return nil
+}
+
+func confirmsAll(r *starlingv1.AbcastRequest) bool {
+	return r.GetMethod() != "" && r.GetConfirm() != "" && r.GetTargets().GetApplications() != ""
 }
 
 func selectorOf(start *starlingv1.StartCall) *starlingv1.Selector {

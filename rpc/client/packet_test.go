@@ -70,3 +70,12 @@ func TestAWithdrawnMessageTakesItsMetadataAlong(t *testing.T) {
 		t.Errorf("the batch has %q, want %q", got, want)
 	}
 }
+
+func TestAnAbcastForAllApplicationsSharesNoBatchWithOthers(t *testing.T) {
+	var one, all address
+	collect(t.Context(), callTimeout, callTimeoutMax, nil).address(&message{method: "m"}, &one)
+	collect(t.Context(), callTimeout, callTimeoutMax, []CallOption{AllApplications()}).address(&message{method: "m"}, &all)
+	if waitingPacket(&one, 100).add(&all, nil) != nil || waitingPacket(&all, 100).add(&all, nil) == nil {
+		t.Error("it must join only a batch with the same option")
+	}
+}

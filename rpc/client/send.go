@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ func (c *Client) send(
 	ctx context.Context, o *callOptions, m *message, start *starlingv1.StartCall,
 ) (*starlingv1.CallDone, error) {
 	began := time.Now()
-	s, err := c.sessionFor(ctx, o.timeout, start)
+	s, err := c.sessionFor(ctx, o.timeout, reserveOf(start, o.timeout), start)
 	if err != nil {
 		return nil, err
 	}
@@ -102,6 +103,12 @@ func (b *outbox) submit(own *packet, sender *[]byte) *packet {
 func (c *Client) awaitPacket(
 	ctx context.Context, o *callOptions, began time.Time, p *packet, sender *[]byte,
 ) (*starlingv1.CallDone, error) {
+	if p.confirmed {
+		early := &callOptions{timeout: o.timeout - reserveOf(p.start, o.timeout), patient: o.patient}
+		if errors.Is(c.await(ctx, early, began, p.ended), errNoResponse) {
+			c.outbox.stopWaiting(p)
+		}
+	}
 	gaveUp := c.await(ctx, o, began, p.ended)
 	for errors.Is(gaveUp, errNoResponse) && ctx.Err() == nil && c.outbox.collects(p) {
 		gaveUp = c.await(ctx, &callOptions{timeout: grace}, time.Now(), p.ended)
@@ -125,6 +132,20 @@ func (c *Client) awaitPacket(
 	return nil, gaveUp
 }
 
+// stopWaiting ends a packet that waits for the next sidecar.
+func (b *outbox) stopWaiting(p *packet) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if (b.session == nil || p.lane.held) && slices.Contains(p.lane.queue, p) {
+		p.lane.queue = remove(p.lane.queue, p)
+		b.endLocked(p, nil, cmp.Or(p.refusal, noSidecarError()))
+	}
+}
+
+func noSidecarError() error {
+	return newError("NO_SIDECAR", "no connection to the sidecar, nothing was sent")
+}
+
 // withdraw removes a sender from its packet. It returns an error if the message was not sent, and never will be.
 func (b *outbox) withdraw(p *packet, sender *[]byte, why error) error {
 	b.mu.Lock()
@@ -144,7 +165,7 @@ func (b *outbox) withdraw(p *packet, sender *[]byte, why error) error {
 	case errors.Is(why, ErrClosed):
 		err = ErrClosed
 	case b.session == nil:
-		err = newError("NO_SIDECAR", "no connection to the sidecar, nothing was sent")
+		err = noSidecarError()
 	case err == nil:
 		err = tooSlowError(why)
 	}

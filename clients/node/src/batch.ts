@@ -15,7 +15,7 @@ const BATCH_BYTES = 24 << 10;
 const BATCH_MAX = 1024;
 
 /** The options with which the sidecar accepts a batch of abcasts. */
-const SHARED = new Set(['metadata', 'timeout', 'signal', 'confirm', 'excludeSelf', 'noWait']);
+const SHARED = new Set(['metadata', 'timeout', 'signal', 'confirm', 'excludeSelf', 'noWait', 'applications']);
 
 const EMPTY = Buffer.alloc(0);
 
@@ -86,7 +86,7 @@ export class Route {
     const { confirm } = options;
     if (kind === 'cast') return { case: 'cast', value: { method: name, target: target(options), payload, metadata } };
     const [method, topic] = kind === 'publish' ? ['', name] : [name, ''];
-    const targets = this.shares && !options.excludeSelf ? undefined : selector(options);
+    const targets = this.shares && !options.excludeSelf && !options.applications ? undefined : selector(options);
     return { case: 'abcast', value: { method, topic, targets, confirm, payload, metadata } };
   }
 }

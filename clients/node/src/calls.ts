@@ -114,6 +114,8 @@ export interface MulticallOptions extends StreamOptions, Retry {}
 export interface AbcastOptions extends Targets, Common, NoWait, Require {
   /** Wait until the sidecar, or the handler, of each node has received the message. */
   confirm?: 'node' | 'handler';
+  /** "all" reaches every process of a node that serves the method, not only one. Topics ignore it. */
+  applications?: 'one' | 'all';
 }
 
 export interface OwnerOptions extends Cancelable {
@@ -181,7 +183,14 @@ const OPTIONS = {
   flush: { ...CANCELABLE, timeout: true } satisfies Names<FlushOptions>,
   multicall: { ...STREAM, retry: true } satisfies Names<MulticallOptions>,
   multicallStream: STREAM,
-  abcast: { ...TARGETS, ...COMMON, confirm: true, noWait: true, require: true } satisfies Names<AbcastOptions>,
+  abcast: {
+    ...TARGETS,
+    ...COMMON,
+    confirm: true,
+    noWait: true,
+    require: true,
+    applications: true,
+  } satisfies Names<AbcastOptions>,
   members: { ...TARGETS, ...CANCELABLE, includeGone: true },
   owner: { ...CANCELABLE, group: true, method: true } satisfies Names<OwnerOptions>,
   rolling: { batch: true, pause: true, maxFailures: true, totalTimeout: true } satisfies Names<RollingOptions>,

@@ -269,7 +269,7 @@ export class Outbox {
       cancel: undefined,
       canceled: false,
       refusal: undefined,
-      stopTimer: after(timeout, () => this.#expire(op)),
+      stopTimer: after(timeout - reserveOf(call, timeout), () => this.#expire(op)),
       stopListening: signal ? onAbort(signal, () => this.#end(op, () => signal.throwIfAborted() as never)) : nothing,
     };
     return op;
@@ -439,6 +439,7 @@ export class Outbox {
     }
     if (op.canceled) end = -Infinity;
     else if (op.cancel && !op.batch) end += GRACE;
+    else if (!this.line.session || this.#parked.has(op) || op.lane.held) end -= reserveOf(op.call, op.timeout);
     const left = end - performance.now();
     if (left > 0) op.stopTimer = after(left, () => this.#expire(op));
     else if (op.cancel) this.#end(op, failure('NO_RESPONSE', 'the sidecar did not respond in time', 'maybe'));
@@ -493,6 +494,15 @@ function payloadSize(call: Call): number {
 
 function isConfirmed(call: Call): boolean {
   return call.case === 'abcast' && (call.value.confirm ?? 'none') !== 'none';
+}
+
+/**
+ * Returns the last part of its timeout, in which a call no longer waits for a sidecar. If a call to all nodes left with
+ * less, it would time out on the healthy ones, and each would get a recovery.
+ */
+function reserveOf(call: Call, timeout: number): number {
+  const isMulticall = (call.case === 'multicall' || call.case === 'multicallStream') && !call.value.rolling;
+  return isMulticall || isConfirmed(call) ? Math.min(timeout / 10, 500) : 0;
 }
 
 /** Sets the timeout of a call whose message has one. */

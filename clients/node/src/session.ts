@@ -206,6 +206,9 @@ export class Session {
   start(call: Call, callback: Callback, messages = 1, ownMetadata = false): { id: number; size: number } {
     const targets = call.value && 'targets' in call.value ? call.value.targets : undefined;
     if (targets?.applications === 'all') this.need(1, "{ applications: 'all' }");
+    if (targets?.applications === 'all' && call.case === 'abcast' && call.value.method && call.value.confirm) {
+      this.need(8, "{ applications: 'all' } in a confirmed abcast"); // it would report one application as a success
+    }
     const select = call.value && 'select' in call.value ? call.value.select : targets;
     if (select && (select.workload || select.require || Object.keys(select.labels ?? {}).length)) {
       this.need(6, 'the options workload, labels and require');

@@ -314,7 +314,12 @@ export class Request<T = any> extends Received<T> {
   readonly callerId: string;
   /** The caller does not wait for a reply. */
   readonly oneWay: boolean;
-  /** Up to this many earlier casts and abcasts to the method did not reach the applications of this node. */
+  /**
+   * Up to this many earlier casts and abcasts to the method did not reach the applications of this node.
+   * It counts only what the local sidecar knows of. An abcast without confirmation that is sent while that
+   * sidecar restarts or is killed is neither counted nor repeated. The instance then gets the recovery of the
+   * method, if the key `recover` configures one.
+   */
   readonly missed: number;
   /** It aborts when the caller gives up. Pass it on to what the handler waits for. */
   readonly signal: AbortSignal;

@@ -11,7 +11,7 @@ import {
 import { Outbox } from '../src/outbox.js';
 import { Sender } from '../src/sender.js';
 import { Server, Subscription } from '../src/server.js';
-import { Session, withLength } from '../src/session.js';
+import { type Call, Session, withLength } from '../src/session.js';
 import { StarlingError } from '../src/types.js';
 import { nothing } from '../src/waiting.js';
 import { block, Log, until } from './helpers.js';
@@ -172,4 +172,34 @@ test('the credit for a slow message is sent before the next one blocks the proce
   for (let i = 0; i < 4; i++) receive({ case: 'event', value: { topic: 't' } });
   while (server.busy) await turn();
   assert.deepEqual(before, [0, 1, 2, 3]);
+});
+
+test('a call to all nodes stops waiting for its sidecar before its timeout', t => {
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  t.mock.timers.enable({ apis: ['setTimeout', 'setImmediate'] });
+  const changes = { requested: 0, settled: 0 };
+  const why = new StarlingError('NO_SIDECAR');
+  const outbox = new Outbox({ session: undefined, why, changes, isInWork: () => false });
+  const ends: string[] = [];
+  const submit = (call: Call, timeout: number) =>
+    outbox.submit(call, timeout, undefined, outcome => {
+      assert.throws(outcome, { code: 'NO_SIDECAR', executed: 'no' });
+      ends.push(`${call.case} ${now}`);
+    });
+  submit({ case: 'multicall', value: {} }, 2000);
+  submit({ case: 'call', value: {} }, 2000);
+  submit({ case: 'abcast', value: { method: 'm', confirm: 'handler' } }, 20_000);
+  while (now < 20_000) {
+    now += 100;
+    t.mock.timers.tick(100);
+  }
+  assert.deepEqual(ends, ['multicall 1800', 'call 2000', 'abcast 19500']);
+});
+
+test('an older sidecar gets no confirmed abcast for all applications', () => {
+  const { sent, outbox } = connect();
+  const value = { method: 'm', confirm: 'handler', targets: { applications: 'all' } };
+  outbox.submit({ case: 'abcast', value }, Infinity, undefined, end => assert.throws(end, { code: 'SIDECAR_TOO_OLD' }));
+  assert.deepEqual(sent, []);
 });

@@ -179,7 +179,7 @@ export class Application implements Client {
         this.name = frame.value.application;
         this.#slots = frame.value.requests || 64;
         const { name, id: nodeId } = this.node;
-        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 6 };
+        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 8 };
         return this.send({ case: 'welcome', value: welcome });
       }
       case 'register':
@@ -274,7 +274,8 @@ export class Application implements Client {
       case 'abcast': {
         const { targets, confirm } = what.value;
         const signal = confirm === 'handler' ? call.signal : undefined;
-        const verdicts = await Promise.all(node.targets(targets).map(m => node.run(m, what.value, signal)));
+        const receivers = node.targets(targets).flatMap(m => node.serving(m, what.value));
+        const verdicts = await Promise.all(receivers.map(([m, app]) => node.run(m, what.value, signal, app)));
         for (const verdict of verdicts.filter(v => v.verdict === 'replied')) {
           verdict.verdict = 'delivered';
           delete verdict.payload;

@@ -244,8 +244,8 @@ export class Sidecar {
     return this.select(selector).at(-1) as Member;
   }
 
-  /** Returns a member with each app that a multicall goes to. Without an app, run() chooses one. */
-  serving(member: Member, { method, targets }: MulticallRequest): [Member, Client?][] {
+  /** Returns a member with each app that a call or an abcast goes to. Without an app, run() chooses one. */
+  serving(member: Member, { method, targets }: MulticallRequest | AbcastRequest): [Member, Client?][] {
     const node = this.reachable(this).find(n => n.id === member.nodeId);
     const apps = [...(node?.apps ?? [])].filter(app => app.methods.includes(method));
     return targets?.applications === 'all' && apps.length ? apps.map(app => [member, app]) : [[member]];

@@ -29,6 +29,9 @@ AWAIT_MAX = 3600
 MESSAGE_OVERHEAD = 100
 """The bytes that Python needs for a message that waits, in addition to its content."""
 
+BATCH_OPTIONS = {"metadata", "timeout", "confirm", "exclude_self", "applications"}
+"""The options with which the sidecar accepts a batch of abcasts."""
+
 INSTANCE_OPTIONS = "the options workload, labels and require"
 
 Retry = Literal["if_not_executed"]
@@ -42,6 +45,15 @@ class Ask(NamedTuple):
     message: Any
     timeout: float  # seconds
     total: float = 0  # of a rolling call, whose timeout applies to each batch
+
+    @property
+    def reserve(self) -> float:
+        """The last seconds of the timeout, in which the call no longer waits for a sidecar.
+
+        If a call to all nodes left with less, it would time out on the healthy ones, and each would get a recovery.
+        """
+        is_for_all = self.kind in ("multicall", "multicall_stream", "abcast")  # plain abcasts go through the outbox
+        return min(self.timeout / 10, 0.5) if is_for_all and not self.total else 0
 
 
 Plan = Generator[Ask | float, Any, T]
@@ -86,6 +98,7 @@ class AbcastOptions(Targets, total=False):
 
     confirm: Literal["node", "handler"]  # wait until the sidecar, or the handler, of each node has received the message
     timeout: float  # seconds to wait for confirmations
+    applications: Literal["one", "all"]  # "all" reaches every process that serves the method; topics ignore it
     require: Require  # which instances count for the outcome; "serving" excuses those that start or terminate
     metadata: Mapping[str, str]  # for the receivers
 
@@ -247,7 +260,7 @@ class Route:
         self.kind, self.timeout, self.selects_instances = ask.kind, ask.timeout, selects_instances(ask.message)
         self.destination = destination(ask)
         # Whether the sidecar accepts a batch.
-        self.shares = ask.kind == "cast" or self.options.keys() <= {"metadata", "timeout", "confirm", "exclude_self"}
+        self.shares = ask.kind == "cast" or self.options.keys() <= BATCH_OPTIONS
         # With pairs, the metadata is not in the head, and can differ within a batch.
         self.pairs = pack_pairs(self.options.get("metadata")) if self.shares and kind_of_name == "publish" else None
         if self.pairs:

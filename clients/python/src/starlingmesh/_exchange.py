@@ -39,6 +39,7 @@ class Exchange:
         self.engine = engine
         self.link: Connection | None = None
         self._bell = engine.bell()
+        self._reserve = ask.reserve
         self._in_work = is_in_work()
         self._responses: deque[Any] = deque()
         self.call = Call(ask, deadline, self._put)
@@ -56,7 +57,7 @@ class Exchange:
                 if started:
                     started()
             else:
-                yield from engine.wait_for_link(call.deadline)
+                yield from engine.wait_for_link(call.deadline - self._reserve)
         late = False
         while not self._responses:
             left = link.session.deadline(call) + GRACE - time.monotonic()
@@ -101,7 +102,7 @@ class Exchange:
                 engine.repeats[start] = None
                 if engine.link and engine.link is not old:
                     start(engine.link)
-            yield from engine.until(is_over, self.call.deadline)
+            yield from engine.until(is_over, self.call.deadline - self._reserve)
         finally:
             with engine.lock:
                 engine.repeats.pop(start, None)

@@ -157,9 +157,12 @@ def _send_confirmed(engine: Engine, ask: _calls.Ask, patient: bool) -> Waiting[R
             mark = Ticket(bell.ring, holds=True), Mark(destination, confirming=size), b""
             outbox.queue.append(mark)
             engine.push()
-            yield from _await(engine, mark, bell, ask.timeout, patient)
+            yield from _await(engine, mark, bell, ask.timeout - ask.reserve, patient)
             if not patient:
-                ask = ask._replace(timeout=ask.timeout - (monotonic() - began))
+                left = ask.timeout - (monotonic() - began)
+                if left < ask.reserve:
+                    raise Error(*_exchange.NOT_SENT.args)
+                ask = ask._replace(timeout=left)
         return read_results((yield from _exchange.make_call(engine, ask, release)).abcast)
     finally:
         release()

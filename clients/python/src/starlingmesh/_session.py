@@ -161,6 +161,8 @@ class Session:
             self._need(3, "entries and roles")
         elif ask.kind.startswith("multicall") and ask.message.targets.applications == "all":
             self._need(1, "applications='all'")
+        elif ask.kind == "abcast" and ask.message.method and ask.message.targets.applications == "all":
+            self._need(8, "applications='all' in a confirmed abcast")  # it would report one application as a success
         if self.node.revision < 6 and selects_instances(ask.message):
             raise self.too_old(INSTANCE_OPTIONS)
         if ask.total:

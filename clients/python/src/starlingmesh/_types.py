@@ -323,7 +323,10 @@ class Request(_Received):
         self.one_way = one_way
         """The caller does not wait for a reply."""
         self.missed = missed
-        """Up to this many earlier casts and abcasts to the method did not reach this node's applications."""
+        """Up to this many earlier casts and abcasts to the method did not reach the applications of this node.
+        It counts only what the local sidecar knows of. An abcast without confirmation that is sent while that
+        sidecar restarts or is killed is neither counted nor repeated. The instance then gets the recovery of the
+        method, if the key `recover` configures one."""
         self.gave_up = False
         self._deadline = time.monotonic() + timeout
 

@@ -84,7 +84,8 @@ class Calls(Application):
 
     async def _do_abcast(self, r: Any, _: int) -> dict[str, Any]:
         timeout = seconds(r.timeout) if r.confirm == "handler" else None
-        verdicts = await asyncio.gather(*(self.node.run(m, r, timeout) for m in self.node.targets(r.targets)))
+        receivers = [(m, app) for m in self.node.targets(r.targets) for app in self.node.serving(m, r)]
+        verdicts = await asyncio.gather(*(self.node.run(m, r, timeout, app) for m, app in receivers))
         for verdict in verdicts:
             if verdict["verdict"] == "replied":
                 verdict.update(verdict="delivered", payload=None)

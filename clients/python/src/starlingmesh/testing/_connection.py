@@ -129,7 +129,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
         self.name, self._handlers = hello.application, hello.requests or self._handlers
         limits = {"message_max": _limits.MESSAGE_MAX, "calls_max": _limits.CALLS_MAX}
         self.send(
-            welcome={"name": self.node.name, "node_id": self.node.id, "version": "memory", "revision": 6, **limits}
+            welcome={"name": self.node.name, "node_id": self.node.id, "version": "memory", "revision": 8, **limits}
         )
 
     def _on_register(self, r: Any) -> None:

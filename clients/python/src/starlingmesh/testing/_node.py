@@ -228,7 +228,7 @@ class Node:
         return 2 * sum(m.status == "alive" for m in members) > len(members)
 
     def serving(self, member: Any, request: Any) -> list[Application | None]:
-        """Return the apps of a member that a multicall goes to. None stands for the one that run() chooses."""
+        """Return the apps of a member that a call or an abcast goes to. None stands for the one that run() chooses."""
         if request.targets.applications != "all":
             return [None]
         apps = [
