@@ -12,7 +12,8 @@ import (
 )
 
 func TestWhatRunsInThePlaceOfARouteWithAMistake(t *testing.T) {
-	const a, b = "{method: a, url: 'http://localhost/1'}", "{method: b, url: 'http://localhost/2'}"
+	const a = "{method: a, url: 'http://localhost/1'}"
+	const b = "{method: b, url: 'http://localhost/2'}"
 	file := filepath.Join(t.TempDir(), "forward.yaml")
 	var routes []forward.Route
 	for _, step := range []struct{ forward, file, want string }{

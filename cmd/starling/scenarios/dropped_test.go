@@ -15,7 +15,7 @@ func TestACallWaitsForARestartUnlessTheListDroppedTheAddressWellBefore(t *testin
 				s.Sleep(ahead)
 				s.caches[0].Stop()
 				s.Go(func() {
-					time.Sleep(2500 * time.Millisecond)
+					<-time.After(2500 * time.Millisecond) // in virtual time
 					s.caches[0].Start()
 				})
 				_, text := s.purge(1)
