@@ -84,7 +84,7 @@ func TestAHoldLosesNoMiss(t *testing.T) {
 			c.purge(a)
 			c.step(a)
 			c.events[0].at = c.now.Add(5 * tick)
-			c.owe(a, y)
+			c.wantWrites(0, func() { c.owe(a, y) })
 			c.run(8 * tick)
 			c.crash(a)
 		},
@@ -129,7 +129,7 @@ func TestAHoldLosesNoMiss(t *testing.T) {
 			c.detect()
 			c.owe(a) // x is removed, so this writes nothing
 			c.copyState(x, a)
-			c.run(2 * tick)
+			c.wait(2 * tick)
 			c.crash(a)
 		},
 	})

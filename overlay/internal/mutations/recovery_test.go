@@ -73,9 +73,9 @@ var recovery = []mutation{
 		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
 	},
 	{
-		"K1", "a new value counts as adopted", "internal/recovery/adopt.go",
+		"K2", "a new value of a hold is ignored", "internal/recovery/adopt.go",
 		" || known.id != open.id", "",
-		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
 	},
 	{
 		"K1", "the adoption of one part closes a list", "internal/recovery/adopt.go",
