@@ -7,7 +7,6 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/api/instances"
-	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -82,6 +81,8 @@ type Caller struct {
 	SendsOnce bool
 	// HasQueue reports whether another rolling call waits for the end of this one. It must not block. It may be nil.
 	HasQueue func() bool
+	// OnResult gets the results of each target as they arrive, until the call returns. It must not block. It may be nil.
+	OnResult func(name string, results []*starlingv1.NodeVerdict)
 	// Waits has what the request has waited for so far. The call takes it over.
 	Waits api.Waits
 }
@@ -226,14 +227,13 @@ func (s *Service) hangingFor(o *order) map[string]bool {
 // whyHanging is the reason in the result of such an instance.
 const whyHanging = "its application has not responded to earlier requests, so the call has not waited for it"
 
-// Repeat sends the request of a Report to one node.
-func (s *Service) Repeat(
-	ctx context.Context, r *protocol.Request, node peer.ID, timeout time.Duration,
-) (*starlingv1.MulticallResponse, error) {
-	return s.Multicall(ctx, &starlingv1.MulticallRequest{
+// Repeat sends the request of a Report to some nodes, and returns when that call has ended. Caller.OnResult gets the
+// results. A call that is refused has none.
+func (s *Service) Repeat(ctx context.Context, r *protocol.Request, nodes []string, timeout time.Duration) {
+	_, _ = s.Multicall(ctx, &starlingv1.MulticallRequest{
 		Method: r.Method, Metadata: metadata(r), Timeout: timeout.String(),
 		Payload: &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: r.Payload}, ContentType: r.ContentType},
-		Targets: &starlingv1.Selector{Nodes: []string{node.String()}, Applications: attribute(r, applicationsKey)},
+		Targets: &starlingv1.Selector{Nodes: nodes, Applications: attribute(r, applicationsKey)},
 	})
 }
 

@@ -34,6 +34,9 @@ func (s *Service) callVerdictLocked(v *protocol.CallVerdict) {
 		}
 		return
 	}
+	if c.caller.OnResult != nil && !v.Extra {
+		c.caller.OnResult(s.targetNameLocked(c, v), c.verdictsOf(v, nil))
+	}
 	if !v.Extra && v.Stage >= protocol.StageReceived {
 		c.acknowledged++
 	}

@@ -44,14 +44,16 @@ type recoverer struct {
 	path         string         // see save
 	news         chan struct{}  // has a value if the machine may have work; capacity 1
 	failures     chan []any     // the fields of log lines, which the event loop must not wait for
+	running      sync.WaitGroup // the goroutines of recoveries and repetitions
 	isHandedOver atomic.Bool    // the node has left, and another one has its marks
 
 	mu        sync.Mutex // guards the next group; it can be taken while package rpc holds its lock
 	machine   *recovery.Machine
 	writes    map[uint64]string // their keys, by their references
 	lastRef   uint64
-	keptBytes int  // as memory counts them
-	isInUse   bool // as the node has published it
+	keptBytes int           // as memory counts them
+	lastPace  recovery.Pace // as run has seen it
+	isInUse   bool          // as the node has published it
 
 	publishing sync.Mutex // guards the rest; it is taken before the lock of package rpc
 	settings   []string   // the groups for the keys recover and repeat
@@ -70,13 +72,14 @@ func timeoutOf(m *protocol.Member, method string) time.Duration {
 	return cmp.Or(offer.CallTimeout(), recoveryTimeout)
 }
 
-// update changes the machine, and wakes run unless it has nothing to do.
+// update changes the machine, and wakes run if it needs steps sooner than before.
 func (r *recoverer) update(change func(*recovery.Machine)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	change(r.machine)
 	r.countKeptLocked()
-	if len(r.news) == 0 && (r.machine.Pace() != recovery.Idle || r.machine.IsInUse(r.node.mesh.Roster()) != r.isInUse) {
+	isFaster := r.lastPace < recovery.Fast && r.machine.Pace() > r.lastPace
+	if len(r.news) == 0 && (isFaster || r.machine.IsInUse(r.node.mesh.Roster()) != r.isInUse) {
 		r.news <- struct{}{} // only the holder of the lock sends
 	}
 }
@@ -149,8 +152,7 @@ func (r *recoverer) publish(change func()) {
 
 // run recovers instances until ctx ends.
 func (r *recoverer) run(ctx context.Context) error {
-	var calls sync.WaitGroup
-	defer calls.Wait()
+	defer r.running.Wait()
 	r.restore()
 	var look <-chan time.Time // nil while the machine is idle
 	news := r.news            // nil during the pause after a step
@@ -173,19 +175,25 @@ func (r *recoverer) run(ctx context.Context) error {
 			continue
 		}
 		r.publish(func() {})
-		for _, call := range r.step() {
-			panics.Handler(r.node.abort).Go(&calls, func() { call(ctx) })
-		}
+		r.start(ctx, r.step()...)
 		news = nil
 		// Roster.Pause does not apply, because a crash loses each miss that waits for the next step.
 		look = time.After(recoverEvery)
 	}
 }
 
+// start runs each call in a goroutine that run waits for.
+func (r *recoverer) start(ctx context.Context, calls ...func(context.Context)) {
+	for _, call := range calls {
+		panics.Handler(r.node.abort).Go(&r.running, func() { call(ctx) })
+	}
+}
+
 func (r *recoverer) pace() recovery.Pace {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.machine.Pace()
+	r.lastPace = r.machine.Pace()
+	return r.lastPace
 }
 
 // step carries out the outputs of a step, and returns those that are calls.
@@ -195,6 +203,7 @@ func (r *recoverer) step() (calls []func(context.Context)) {
 	outputs := r.machine.Step(time.Now(), table)
 	r.countKeptLocked()
 	r.mu.Unlock()
+	var repeats []recovery.Repeat
 	for _, out := range outputs {
 		switch log := r.node.log; out := out.(type) {
 		case recovery.Noticed:
@@ -216,10 +225,10 @@ func (r *recoverer) step() (calls []func(context.Context)) {
 		case recovery.Recover:
 			calls = append(calls, func(ctx context.Context) { r.recover(ctx, out) })
 		case recovery.Repeat:
-			calls = append(calls, func(ctx context.Context) { r.repeat(ctx, out) })
+			repeats = append(repeats, out)
 		}
 	}
-	return calls
+	return append(calls, r.callsFor(repeats)...)
 }
 
 func (r *recoverer) logNoticed(n recovery.Noticed) {

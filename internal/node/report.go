@@ -73,6 +73,9 @@ func (r *recoverer) Report(report *rpc.Report) {
 
 // FollowUps implements rpc.Reporter.
 func (r *recoverer) FollowUps(report *rpc.Report) map[string]string {
+	if report.Origin == recoveryOrigin {
+		return nil
+	}
 	table := r.node.calls.Instances()
 	r.mu.Lock()
 	defer r.mu.Unlock()

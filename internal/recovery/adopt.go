@@ -146,6 +146,8 @@ func (m *Machine) patienceFor(v *view, h *hold, instance string) time.Duration {
 	switch i := v.table.Named(instance); {
 	case isOwn && (holder == nil || hasEnded(holder)) && m.isMarked(h.keyOf(instance)):
 		return 0 // a recovery is about to run anyway, and a later adoption would cause a second one
+	case isOwn && holder != nil && !hasEnded(holder) && h.version.Written().After(holder.Since):
+		return quietMax // it has written while it seemed down, so a partition heals, and the member list will follow
 	case isOwn && (holder != nil || hasSuccessor):
 		return quietFor
 	case hasSuccessor, holder != nil && hasEnded(holder):

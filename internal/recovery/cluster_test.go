@@ -54,7 +54,6 @@ type site struct {
 	machine *Machine // nil while no sidecar runs
 	table   *instances.Table
 	state   map[string]*protocol.SharedEntry
-	isWoken bool
 }
 
 func newCluster(t *testing.T, size int, seed uint64) *cluster {
@@ -135,7 +134,6 @@ func (c *cluster) look(s *site) {
 	}
 	s.table = instances.Compare(c.now, roster, &instances.List{})
 	s.machine.MembersChanged(c.now, roster, func() *instances.Table { return s.table })
-	s.isWoken = true
 	for _, other := range c.peersOf(s) {
 		c.copyState(other, s)
 	}
@@ -165,7 +163,6 @@ func (c *cluster) merge(s *site, in *protocol.SharedEntry) {
 	s.state[e.Key] = e
 	if !slices.Equal(e.Versions, old.Versions) {
 		s.machine.Changed(c.now, e)
-		s.isWoken = true
 	}
 }
 
@@ -175,7 +172,6 @@ func (c *cluster) later(s *site, wait time.Duration, do func()) {
 	c.events = append(c.events, event{c.now.Add(wait), func() {
 		if s.machine == machine {
 			do()
-			s.isWoken = true
 		}
 	}})
 }
@@ -189,7 +185,7 @@ func (c *cluster) run(d time.Duration) {
 			if s.machine == nil {
 				continue
 			}
-			if pace := s.machine.Pace(); pace == Fast || (pace == Slow && (s.isWoken || c.now.Nanosecond() == 0)) {
+			if pace := s.machine.Pace(); pace == Fast || (pace == Slow && c.now.Nanosecond() == 0) {
 				c.step(s)
 			}
 		}
@@ -208,7 +204,6 @@ func (c *cluster) run(d time.Duration) {
 }
 
 func (c *cluster) step(s *site) {
-	s.isWoken = false
 	for _, out := range s.machine.Step(c.now, s.table) {
 		switch out := out.(type) {
 		case Write:
@@ -292,7 +287,6 @@ func (c *cluster) begin(s *site, page string) *Call {
 			target.stale[page] = true
 		}
 	}
-	s.isWoken = true
 	return call
 }
 

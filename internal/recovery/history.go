@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -42,6 +43,7 @@ func (m *Machine) MembersChanged(now time.Time, roster *protocol.Roster, table f
 	}
 	h.roster = roster
 	for before, after := range roster.Diff(old) {
+		m.hasNews = m.hasNews || m.dependsOn(cmp.Or(after, before).Entry)
 		switch {
 		case after == nil:
 			m.noteForgotten(now, before.Entry)

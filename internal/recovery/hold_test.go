@@ -83,7 +83,7 @@ func TestAHoldLosesNoMiss(t *testing.T) {
 			x.isSick = true
 			c.purge(a)
 			c.step(a)
-			c.events[0].at = c.now.Add(5 * tick)
+			c.events[len(c.events)-1].at = c.now.Add(5 * tick) // the write
 			c.wantWrites(0, func() { c.owe(a, y) })
 			c.run(8 * tick)
 			c.crash(a)
@@ -170,6 +170,15 @@ func TestAHoldCausesNoNeedlessFlush(t *testing.T) {
 				a.side = 1 - a.side
 				c.wait(time.Second)
 			}
+			c.heal()
+			c.wantFlushes(0, 0, 0, 0)
+		},
+		"a hold that arrives before the news of its holder's return": func(c *cluster, a, _, x, _ *site) {
+			a.side = 1
+			c.wait(time.Second)
+			c.owe(a)
+			c.copyState(a, x)
+			c.run(5 * time.Second)
 			c.heal()
 			c.wantFlushes(0, 0, 0, 0)
 		},
@@ -265,6 +274,16 @@ func TestSlowCallsCostFewWritesHoweverManyInstancesAreSlow(t *testing.T) {
 		t.Errorf("K3: the state has %d keys", len(a.state))
 	}
 	c.wantSettled()
+}
+
+func TestOnlyTheNodeThatActsTakesFastSteps(t *testing.T) {
+	runScripts(t, map[string]script{"a failing recovery": func(c *cluster, a, b, x, _ *site) {
+		c.owe(a, x)
+		c.run(2 * DeliverWithin)
+		if a.machine.Pace() != Slow || b.machine.Pace() != Slow || x.machine.Pace() != Fast {
+			c.t.Errorf("the paces are %v, %v and %v", a.machine.Pace(), b.machine.Pace(), x.machine.Pace())
+		}
+	}})
 }
 
 func TestAnOlderSidecarGetsOnlyHoldsThatItCanRead(t *testing.T) {

@@ -32,6 +32,7 @@ type mark struct {
 	startingAt  time.Time // when the instance was last seen starting
 	recoveredAt time.Time // when this node learned of the end of the last recovery
 
+	runsHere  bool // its instance is reachable, and this node is its executor
 	isShown   bool
 	isNote    bool
 	isDropped bool
@@ -110,6 +111,7 @@ type Machine struct {
 	keptBytesMax int
 	stats        Stats
 
+	hasNews       bool // since the last Step, see dependsOn
 	isStopping    bool
 	isHandingOver bool
 }
@@ -146,43 +148,6 @@ func (m *Machine) isMarked(key Key) bool {
 	return k != nil && k.isOpen()
 }
 
-// Pace is how often a Machine needs Step.
-type Pace uint8
-
-// The paces. Each other method of the Machine can change it.
-const (
-	Idle Pace = iota // never
-	Slow             // about once a second, because the marks wait for their instances
-	Fast             // several times a second
-)
-
-// Pace returns how often the machine needs Step.
-func (m *Machine) Pace() (pace Pace) {
-	if m.overflow > 0 || len(m.arrivals) > 0 || slices.ContainsFunc(m.ownHolds, (*ownHold).isOutdated) {
-		return Fast
-	}
-	for _, k := range m.marks { // any order: the result is the maximum
-		isActive := k.isOpen() && (k.standing == unjudged || k.standing == Reachable)
-		if k.awaitsWrite() || isActive || (k.reported.isOpen() && !k.isOpen()) {
-			return Fast
-		}
-		if k.isOpen() || k.hasSiblings() {
-			pace = Slow
-		}
-	}
-	for _, d := range m.debts { // any order: the result is the maximum
-		// Otherwise only the return of the instance or the age of the requests changes something.
-		if d.hold == nil || d.acceptsCalls() || d.owed() == 0 {
-			return Fast
-		}
-		pace = Slow
-	}
-	if len(m.holds) > 0 {
-		pace = Slow
-	}
-	return pace
-}
-
 // Step compares the marks with the present instances. It begins the calls and the writes that are due.
 func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 	m.MembersChanged(now, table.Roster, func() *instances.Table { return table })
@@ -190,6 +155,7 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 		out = append(out, Overflow{m.overflow})
 		m.overflow = 0
 	}
+	m.hasNews = false
 	v := m.view(now, table)
 	// These can add marks, which the same step writes.
 	if m.isStopping {
@@ -236,6 +202,7 @@ func (m *Machine) judge(v *view, k *mark) {
 	was := k.standing
 	wasDeferred := k.isDeferred()
 	v.observe(k)
+	k.runsHere = k.standing == Reachable && m.executes(v, k)
 	// Only a node that is older than the pod knows this. A write of its own would look like a further miss, which is
 	// harmless only while no recovery can run.
 	if isCold(k.instance) && !k.IsCold && k.Callers[m.self.Name] > 0 && (k.isDirty || k.standing != Reachable) {

@@ -168,11 +168,11 @@ func (m *Machine) Covers(now time.Time, roster *protocol.Roster, method string) 
 // recoveryOf returns the recovery for an instance, or an empty string. Its own setting decides. If it has none, for
 // example because its sidecar is older, that of any other member does.
 func recoveryOf(now time.Time, list []setting, name string) string {
+	if own := slices.IndexFunc(list, func(s setting) bool { return s.member.Entry.Name == name }); own >= 0 {
+		return list[own].recovery
+	}
 	var others []string
 	for _, s := range list {
-		if s.member.Entry.Name == name {
-			return s.recovery
-		}
 		if !isRetired(now, s.member) { // otherwise the setting could not be removed for a day
 			others = append(others, s.recovery)
 		}

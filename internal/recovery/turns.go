@@ -185,6 +185,9 @@ func (m *Machine) executors(v *view, k *mark) (names []string) {
 
 // keeps reports whether this node is the one that looks after a mark. If all nodes are denied, each one does.
 func (m *Machine) keeps(v *view, k *mark) bool {
+	if i := k.instance; i != nil && len(k.Denied) == 0 && m.canExecute(v, i.Name) {
+		return i.Name == m.self.Name // the usual case, which each node asks for each mark in each Step
+	}
 	names := m.executors(v, k)
 	return len(names) == 0 || names[0] == m.self.Name
 }

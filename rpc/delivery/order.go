@@ -45,7 +45,7 @@ type slot struct {
 	deadline time.Time // of the call of the body
 	isLost   bool      // a gap takes its place
 
-	isFollowed bool    // as its header says
+	isFollowed bool    // see Outgoing.IsFollowed
 	awaitedBy  *sender // see awaitBody
 }
 

@@ -13,7 +13,8 @@ import (
 
 func TestEachKindOfAbcastReachesAllWorkersInOrder(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
-		const workers, burst = 6, 50
+		const workers = 6
+		const burst = 50
 		var queues []chan string
 		for n := range workers {
 			got := make(chan string, 10*burst)

@@ -136,3 +136,22 @@ func TestAPurgeIsRepeatedIfALateReloadEndsWhileItIsOpen(t *testing.T) {
 		s.wantRuns("PURGE /1, "+inOrder, inOrder, inOrder)
 	})
 }
+
+func TestCachesShareARepetitionAndDoNotWaitForASlowOne(t *testing.T) {
+	inShop(t, withRepeat, func(t *testing.T, s *shop) {
+		const purges = 20
+		each(s.caches, func(n *nodetest.Node) { s.hosts[n].Kill() })
+		for n := range purges {
+			s.purge(n)
+		}
+		s.Sleep(spread / 2)
+		before := s.metric(s.gateways[0], "rpc_started_total", "multicall")
+		s.behave(s.caches[2], time.Hour, 0)
+		each(s.caches, s.open)
+		s.Sleep(3 * spread)
+		calls := s.metric(s.gateways[0], "rpc_started_total", "multicall") - before
+		if got := len(s.runsOf(s.caches[0])); got != purges || calls >= 2*purges {
+			t.Errorf("a healthy cache has run %d of %d purges, with %v calls", got, purges, calls)
+		}
+	})
+}

@@ -148,6 +148,11 @@ var recovery = []mutation{
 		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
 	},
 	{
+		"K2", "the end of a partition looks like a lost caller", "internal/recovery/adopt.go",
+		"return quietMax", "return quietFor",
+		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
+	},
+	{
 		"K2", "short absences of a holder add up", "internal/recovery/adopt.go",
 		"h.goneSince = time.Time{}", "",
 		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
