@@ -64,6 +64,7 @@ func warnIfUnserved(c *cobra.Command, sidecar API, r *starlingv1.AbcastRequest, 
 	}
 	selected := proto.CloneOf(r.GetTargets())
 	selected.Sample, selected.Require = 0, ""
+	selected.Applications = ""
 	if selected.GetHandler() == "" {
 		selected.Handler = method // keeps the response short
 	}
