@@ -14,16 +14,19 @@ from starlingmesh._engine import Engine
 def test_the_end_of_the_timeout_is_reserved(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, timeout: float, wait: float
 ) -> None:
-    deadlines: list[float] = []
+    waits: list[float] = []
+    now = time.monotonic()
 
     def give_up(_: Engine, deadline: float) -> None:
-        deadlines.append(deadline)
+        nonlocal now
+        assert deadline > now, "it tries again in the reserved time"
+        waits.append(deadline - now)
+        now = deadline
         raise Error("NO_SIDECAR", "away")
 
     monkeypatch.setenv("STARLING_SOCKET", str(tmp_path / "none"))
     with closing(App()) as app, monkeypatch.context() as patch:
         app.start(required=False)
-        now = time.monotonic()
         patch.setattr(time, "monotonic", lambda: now)
         patch.setattr(Engine, "wait_for_link", give_up)
         with pytest.raises(Error):
@@ -34,4 +37,4 @@ def test_the_end_of_the_timeout_is_reserved(
             app.abcast("m", confirm="handler", timeout=timeout)
         with pytest.raises(Error):
             app.call("m", node="a", timeout=timeout)
-    assert [deadline - now for deadline in deadlines] == pytest.approx([wait, wait, wait, timeout])
+    assert waits == pytest.approx([wait, wait, wait, timeout])

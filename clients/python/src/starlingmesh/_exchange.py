@@ -161,7 +161,7 @@ def make_call(engine: Engine, ask: Ask, started: Callable[[], object] | None = N
         except Error as error:
             pauses = pauses or delays(most=0.2)
             deadline, pause = exchange.call.deadline, next(pauses)
-            if error.code not in BUSY or error.executed != "no" or time.monotonic() + pause > deadline:
+            if error.code not in BUSY or error.executed != "no" or time.monotonic() + pause > deadline - ask.reserve:
                 raise
         finally:
             exchange.close()
