@@ -16,7 +16,8 @@ const (
 
 	// A result that repeats the previous one is only counted, for repeatForEach for each of its candidates, at most for
 	// repeatForMax. Applying it would discard all that was derived from the registry, which takes time for each candidate.
-	repeatForEach, repeatForMax = 50 * time.Millisecond, time.Minute
+	repeatForEach = 50 * time.Millisecond
+	repeatForMax  = time.Minute
 )
 
 // registry records which source lists which candidate, and what the overlay reports about their addresses. It is a pure state
