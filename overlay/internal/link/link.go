@@ -189,9 +189,14 @@ func (l *Link) queue(msg protocol.Message, frame Frame) {
 	if yields {
 		c = bulk
 	}
-	p := l.pipeFor(c)
-	if c == bulk && !yields && l.startsEarly(frame.size()) {
-		p = l.pipes[0]
+	p := l.pipes[0]
+	if c == bulk {
+		isEarly := !yields && l.startsEarly(frame.size())
+		if !isEarly {
+			p = l.lane()
+		} else if l.early >= bulkFrom/2 {
+			l.lane() // so that it is open when it is needed
+		}
 	}
 	p.mu.Lock()
 	p.hurry = p.hurry || c == bulk && p.q.size() == 0 && isAwaited(msg)
@@ -210,12 +215,9 @@ func (p *pipe) isCrowded() bool {
 	return p.q.bytes[control] > p.q.max[control]/2
 }
 
-// pipeFor returns the connection for a class. The first large frame opens an additional connection, unless the peer has
-// opened one. The caller holds mu.
-func (l *Link) pipeFor(c class) *pipe {
+// lane returns the connection for large frames. It opens one, unless the peer has done so. The caller holds mu.
+func (l *Link) lane() *pipe {
 	switch {
-	case c != bulk:
-		return l.pipes[0]
 	case l.bulk != nil:
 	case len(l.pipes) > 1:
 		l.bulk = l.pipes[1]
@@ -227,8 +229,9 @@ func (l *Link) pipeFor(c class) *pipe {
 	return l.bulk
 }
 
-// startsEarly reports whether a frame for the lane uses the main connection instead, because the lane is still being opened. Otherwise the
-// first broadcast would wait for a handshake at each hop. This is only for a few short frames, and only while none waits for the lane.
+// startsEarly reports whether a frame for the lane uses the main connection instead, because no lane is open yet.
+// Otherwise the first broadcast would wait for a handshake at each hop, and each link that replaces a lost one would
+// cost up to three. This is only for a few short frames, and only while none waits for the lane.
 // A later frame can overtake them, and the receiver of a broadcast restores the order. The caller holds mu.
 func (l *Link) startsEarly(size int) bool {
 	if l.early+size >= bulkFrom || slices.Contains(l.pipes, l.bulk) {

@@ -289,6 +289,24 @@ func TestTheFirstShortFramesDoNotWaitForTheLane(t *testing.T) {
 	})
 }
 
+func TestAFewShortFramesOpenNoLane(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newLink(1000)
+		a.lane = func() (Conn, *Frames, error) {
+			t.Error("the link opens a lane")
+			return nil, nil, errLanes
+		}
+		a.send(body(1, 100), body(2, 100))
+		synctest.Wait()
+		if got := order(b.received()); got != "b1 b2" {
+			t.Errorf("received %q", got)
+		}
+		a.Hangup(true)
+		<-a.over
+		<-b.over
+	})
+}
+
 // A new member of a large cluster checks thousands of signatures. It must reply to pings meanwhile, or else its peers accuse
 // it.
 func TestTheCheckOfALargeMessageDelaysNoControlMessage(t *testing.T) {
@@ -330,7 +348,7 @@ func TestAHangupFlushesAdditionalConnections(t *testing.T) {
 		a, b := newLink(1000)
 		laneA, laneB := pair(100)
 		a.lane = func() (Conn, *Frames, error) { return laneA, opened(laneA), nil }
-		a.send(body(1, 10))
+		a.send(body(1, 20_000))
 		synctest.Wait()
 		b.AddLane(laneB, opened(laneB))
 		a.send(body(2, 50_000))
