@@ -131,11 +131,14 @@ func (l *advertiser) sources(list []string) []netip.Addr {
 	return all
 }
 
-// setContacts sets the contacts to which this node needs a route.
-func (l *advertiser) setContacts(contacts []protocol.Contact) {
+// setContacts sets the contacts to which this node needs a route. It reports whether they can change its addresses,
+// which they cannot once a single one is confirmed. In an outage they change all the time, and an update takes about a
+// hundred system calls.
+func (l *advertiser) setContacts(contacts []protocol.Contact) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.contacts, l.changed = nil, true
+	l.contacts = nil
+	l.changed = l.changed || len(l.confirmed) != 1
 	for _, c := range contacts[:min(len(contacts), routesMax)] {
 		for _, addr := range c.Addrs[:min(len(c.Addrs), 2)] {
 			if _, err := netip.ParseAddrPort(addr); err == nil { // a host name would need a DNS query
@@ -143,6 +146,7 @@ func (l *advertiser) setContacts(contacts []protocol.Contact) {
 			}
 		}
 	}
+	return l.changed
 }
 
 // Toward names addresses on the machines of other nodes that are not contacts, such as the seeds of a gossip. This node

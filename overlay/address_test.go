@@ -132,3 +132,12 @@ func TestAnAddressInTheConfigurationIsNotChanged(t *testing.T) {
 		}
 	}
 }
+
+func TestNewContactsNeedNoUpdateOnceAnAddressIsConfirmed(t *testing.T) {
+	m := newMoving("127.0.0.1 10.0.2.15")
+	m.confirm(&net.TCPAddr{IP: net.IPv4(10, 0, 2, 15), Port: 7827})
+	m.look()
+	if m.setContacts([]protocol.Contact{{Addrs: []string{"10.0.2.16:7827"}}}) {
+		t.Error("the routes are looked up again")
+	}
+}

@@ -103,6 +103,10 @@ const (
 	missingForEach = 5 * time.Millisecond
 )
 
+// missingPairs is the number of members times that of missing instances up to which each member takes each turn. Beyond
+// it they skip turns, or in an outage or a deployment each member would dial each lost or new instance.
+const missingPairs = 64
+
 // probeMissing connects to the instances that serve and are no members. The result is the reason that calls report. It also
 // reveals an address that leads to a member, such as that of a load balancer.
 func (n *Node) probeMissing(ctx context.Context) error {
@@ -120,6 +124,10 @@ func (n *Node) probeMissing(ctx context.Context) error {
 			return i.State(time.Now()) != instances.Serving || time.Now().Before(i.Record.ProbeAt)
 		})
 		if len(due) == 0 || !n.life.State().Has(life.Entries) {
+			continue
+		}
+		alive := max(1, n.calls.Members.List().Alive)
+		if random.IntN(alive*min(len(due), alive)) >= missingPairs {
 			continue
 		}
 		random.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
