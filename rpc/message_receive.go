@@ -133,6 +133,7 @@ const singleGapsMax = 64
 // lost reports lost messages to a topic or method.
 func (c *courier) lost(l delivery.Lost) {
 	if method, is := delivery.MethodOf(l.Address); is {
+		c.svc.countManyLocked("dropped", "request_lost", int(min(l.Count, 1<<31-1))) // a route has no `missed`
 		c.svc.loseLocked(method, l)
 		return
 	}

@@ -88,6 +88,7 @@ func rpcMetrics() []metric {
 			labels: []label{{name: "reason", values: []value{
 				{"event_queue_full", "messages of a topic that a local application read too slowly"},
 				{"broadcast_lost", "broadcasts that did not reach this node"},
+				{"request_lost", "casts and abcasts to methods that this node learned of, but did not receive in time"},
 				{"abcast_while_draining", "broadcasts to handlers that arrived while the node was draining"},
 				{"cast_expired", "messages to handlers that arrived after their deadline"},
 				{"cast_overloaded", "messages to handlers for which the application's queue or the sidecar had no room"},
