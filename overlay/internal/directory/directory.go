@@ -77,7 +77,7 @@ type Directory struct {
 	row       int // probes of this sweep that succeeded in a row
 	window    int // number of probes that this sweep may run at once
 
-	graces  peer.Map[time.Time] // the ends of grace periods, see grace.go
+	graces  peer.Map[time.Time] // the beginnings of grace periods, see grace.go
 	graceAt time.Time           // the first of them; zero: none
 
 	// names, see name.go
@@ -238,6 +238,10 @@ func (d *Directory) tick(now time.Time) {
 		d.ticks, d.health = 0, max(0, d.health-1)
 	}
 	d.tickAt = d.nextTick(now)
+	if deadline.Due(now, d.strain.until) {
+		d.strain.until = time.Time{}
+		d.rosterChanged() // for its Pause
+	}
 }
 
 func (d *Directory) nextTick(now time.Time) time.Time {

@@ -91,7 +91,7 @@
 // strain.go.
 //
 // A report that may be from the other side of a partition takes effect only if its member does not refute it within
-// 3 s, see grace.go.
+// 3 s, or 15 s on a strained node; see grace.go.
 //
 // If a process has returned 16 times after it was declared down, other nodes ignore statements that it is down again for 10 s
 // after each return, see settle.go. Otherwise one hostile member could keep others out.

@@ -38,7 +38,7 @@ func (d *Directory) noteReport(now time.Time, rec *protocol.Record, origin peer.
 	case !d.mayBeOld(now, r, origin):
 		d.endGrace(now, r)
 	case !r.isInGrace():
-		d.graces.Put(r.id(), now.Add(graceFor))
+		d.graces.Put(r.id(), now)
 		d.graceAt = deadline.Earliest(d.graceAt, now.Add(graceFor))
 	}
 }
@@ -69,8 +69,13 @@ func (d *Directory) graceDue(now time.Time) {
 		return
 	}
 	d.graceAt = time.Time{}
+	lasts := graceFor
+	if d.isStrained() { // all members reply at once when a partition ends, which can be the cause
+		lasts *= strainFactor
+	}
 	for _, id := range d.graces.Keys() {
-		if end, _ := d.graces.Get(id); now.Before(end) {
+		began, _ := d.graces.Get(id)
+		if end := began.Add(lasts); now.Before(end) {
 			d.graceAt = deadline.Earliest(d.graceAt, end)
 		} else if r, known := d.records.Get(id); known {
 			d.endGrace(now, r)

@@ -92,7 +92,11 @@ func (t *Tree) NeighborUp(now time.Time, link protocol.LinkID, id peer.ID, versi
 	t.cache.expire(now, &t.cfg)
 	var recent []numbered
 	for e := range t.cache.all() {
-		if e.id.Origin != id {
+		// After a partition, each side would pass all old accusations of the other to all its nodes. The directory
+		// fetches their outcome in one exchange.
+		_, isOfMembers := e.body.(protocol.DirectoryBody)
+		isOutdated := isOfMembers && now.Sub(e.at) > t.cfg.GiveUpAfter
+		if e.id.Origin != id && !isOutdated {
 			recent = append(recent, e.numbered(protocol.RoundHistory))
 		}
 	}
@@ -125,6 +129,13 @@ func (t *Tree) NeighborDown(now time.Time, link protocol.LinkID, out *protocol.O
 
 // Trouble is called when a link or a member has failed. A node may soon request much, so the cache keeps all that it can.
 func (t *Tree) Trouble(now time.Time) { t.cache.fullUntil = now.Add(t.cfg.CacheFor) }
+
+// SetSlowness sets the factor for the times before an announcement and a request. In an overloaded cluster, a broadcast
+// is late but on its way. A request would cause a second copy of it, and of later ones until the link is lazy again.
+func (t *Tree) SetSlowness(factor int) {
+	t.cfg.GraftAfter = min(t.graftAfter*time.Duration(factor), t.cfg.GraftAfterMax)
+	t.cfg.AnnounceEvery = min(t.announceEvery*time.Duration(factor), t.cfg.GraftAfter)
+}
 
 // SetPaced sets whether all members have flow control. Then no healthy node requests a broadcast that is more than CacheAhead behind.
 func (t *Tree) SetPaced(paced bool) { t.cache.paced = paced }

@@ -93,7 +93,9 @@ func (t *Tree) accept(now time.Time, w *window, n *neighbor, e *cached, out *pro
 	r.noteArrival(n, e)
 	t.forward(now, e, r, out)
 	t.receive(now, w, e, out)
-	t.addMissingBelow(now, w, n, e.id.Seq, e.size)
+	if w.isOrdered() { // the directory needs only what is announced, see NeighborUp
+		t.addMissingBelow(now, w, n, e.id.Seq, e.size)
+	}
 	t.reschedule(w)
 }
 

@@ -28,6 +28,8 @@ const RefusedSize = "the message is larger than this node accepts"
 // Tree sends and receives the broadcasts of one node. It is not safe for concurrent use. The times that
 // its methods receive must never decrease.
 type Tree struct {
+	graftAfter, announceEvery time.Duration // as configured; SetSlowness changes those in cfg
+
 	self      peer.ID
 	cfg       Config
 	neighbors []*neighbor  // in the order in which their links came up
@@ -70,6 +72,7 @@ func New(self peer.ID, cfg Config) *Tree {
 		panic(err.Error())
 	}
 	return &Tree{
+		graftAfter: cfg.GraftAfter, announceEvery: cfg.AnnounceEvery,
 		self: self, cfg: cfg, routes: map[peer.ID]*route{}, cache: cache{runs: map[key]*run{}},
 		windows: map[key]*window{}, marks: marks{seqs: map[key]mark{}},
 	}

@@ -1,0 +1,36 @@
+package plumtree
+
+import (
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+func TestANewPeerIsOfferedOnlyRecentChangesOfMembers(t *testing.T) {
+	for age, want := range map[time.Duration]int{time.Second: 1, 10 * time.Second: 0} {
+		began := time.Unix(1000, 0)
+		tree := New(peer.ID{1}, Default())
+		tree.Publish(began, protocol.DirStream, protocol.DirectoryBody{}, &protocol.Out{})
+		var out protocol.Out
+		tree.NeighborUp(began.Add(age), 1, peer.ID{2}, protocol.VersionDirect, &out)
+		if len(out.List) != want {
+			t.Errorf("after %v, the peer gets %v", age, out.List)
+		}
+	}
+}
+
+func TestInASlowClusterABroadcastIsRequestedLater(t *testing.T) {
+	for _, factor := range []int{1, 5} {
+		now := time.Unix(1000, 0)
+		tree := New(peer.ID{1}, Default())
+		tree.SetSlowness(factor)
+		var out protocol.Out
+		tree.NeighborUp(now, 1, peer.ID{2}, protocol.VersionDirect, &out)
+		tree.Receive(now, 1, peer.ID{2}, protocol.IHave{Ranges: []protocol.Range{{Origin: peer.ID{3}, From: 1, To: 1}}}, &out)
+		if wait := tree.Deadline().Sub(now); wait != time.Duration(factor)*Default().GraftAfter {
+			t.Errorf("with the slowness %d, the request follows after %v", factor, wait)
+		}
+	}
+}
