@@ -41,6 +41,8 @@ const (
 	VersionOwnMeta = 7
 	// VersionDirect is the first protocol version with direct broadcasts.
 	VersionDirect = 7
+	// VersionUnlisted is the first protocol version in which only a forwarded call must list its targets.
+	VersionUnlisted = 8
 
 	// MaxBudget is the longest timeout of a call.
 	MaxBudget = 24 * time.Hour

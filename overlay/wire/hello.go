@@ -10,7 +10,7 @@ import (
 // supports. PROTOCOL.md explains which changes need a new version.
 const (
 	VersionMin = 4
-	VersionMax = protocol.VersionOwnMeta
+	VersionMax = protocol.VersionUnlisted
 )
 
 const (

@@ -85,7 +85,7 @@ func (c *Core) Step(now time.Time, inputs ...protocol.Input) []protocol.Output {
 	clear(c.outer)
 	c.outer = c.outer[:0]
 	onlyCalls := true
-	c.views.SetSlowness(c.dir.Slowness())
+	c.setSlowness(c.dir.Slowness())
 	for _, in := range inputs {
 		c.onlyCalls = false
 		c.input(now, in)
@@ -99,6 +99,16 @@ func (c *Core) Step(now time.Time, inputs ...protocol.Input) []protocol.Output {
 	c.wake(now)
 	c.check()
 	return c.outer
+}
+
+// setSlowness lets all parts wait longer for responses while the directory finds the cluster overloaded. Otherwise each
+// timeout would cause another message or handshake, and these the next timeouts.
+func (c *Core) setSlowness(factor int) {
+	c.views.SetSlowness(factor)
+	c.tree.SetSlowness(factor)
+	c.calls.SetSlowness(factor)
+	c.heal.isPatient = factor > 1
+	c.pool.isPatient = factor > 1
 }
 
 // Deadline returns the time at which the core needs a Wake. Zero means never.

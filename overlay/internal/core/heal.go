@@ -35,7 +35,8 @@ type heal struct {
 	rng   *rand.Rand
 	start time.Time
 
-	timeout time.Duration // of a probe; at least probeTimeout
+	timeout   time.Duration // of a probe; at least probeTimeout
+	isPatient bool          // see protocol.Dial
 
 	// isJoining is set while the node has never had a peer. It dials its contacts anyway then, and if many nodes start,
 	// probes would double the load on these.
@@ -181,7 +182,10 @@ func (h *heal) dial(t *target, out *protocol.Out) {
 	h.seq++
 	p := probe{tag: protocol.DialTag(protocol.OwnerHeal, h.seq), key: t.key}
 	h.probes = append(h.probes, p)
-	out.Add(protocol.Dial{Tag: p.tag, Owner: protocol.OwnerHeal, Kind: protocol.LinkProbe, Addrs: t.addrs, Timeout: h.timeout})
+	out.Add(protocol.Dial{
+		Tag: p.tag, Owner: protocol.OwnerHeal, Kind: protocol.LinkProbe, Addrs: t.addrs, Timeout: h.timeout,
+		IsPatient: h.isPatient,
+	})
 }
 
 func (h *heal) findProbe(tag uint64) int {

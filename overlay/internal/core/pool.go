@@ -16,6 +16,8 @@ type pool struct {
 	spare   []spare
 	dials   uint64
 	sweepAt time.Time
+
+	isPatient bool // see protocol.Dial
 }
 
 // pooled is the link over which messages to a node are sent, or the dial for it.
@@ -102,6 +104,7 @@ func (p *pool) dial(now time.Time, id peer.ID, addrs []string, queue []protocol.
 	p.entries.Put(id, e)
 	out.Add(protocol.Dial{
 		Tag: e.tag, Owner: owner, Kind: protocol.LinkPool, Addrs: addrs, Expect: id, Timeout: p.cfg.DialTimeout,
+		IsPatient: p.isPatient,
 	})
 	p.sweepLater(now)
 }

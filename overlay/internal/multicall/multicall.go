@@ -124,6 +124,9 @@ func (c *Calls) Leave() {
 	c.receiver.Leave()
 }
 
+// SetSlowness sets the factor for the time in which this node expects a response.
+func (c *Calls) SetSlowness(factor int) { c.links.SetSlowness(factor) }
+
 // LinkUp adds a connection of any kind. at is when it opened.
 func (c *Calls) LinkUp(at time.Time, id protocol.LinkID) { c.links.Open(at, id) }
 

@@ -26,6 +26,7 @@ type world struct {
 	hop    func() time.Duration
 	cfg    Config
 	sent   map[string]int // messages by type
+	listed int            // IDs in the selectors of all CALL and ASK messages
 	errs   []string
 }
 
@@ -36,6 +37,7 @@ type node struct {
 	roster  *protocol.Roster
 	entry   *protocol.Entry
 	dead    bool // crashed
+	refuses bool // new connections
 	paused  bool
 	queue   []func() // while paused
 	handler func(protocol.Dispatch) (time.Duration, protocol.Result)
@@ -302,6 +304,11 @@ func (n *node) send(id protocol.LinkID, m protocol.Message) {
 	w := n.w
 	l := w.wires[id]
 	w.sent[reflect.TypeOf(m).Name()]++
+	if call, ok := m.(protocol.Call); ok {
+		w.listed += len(call.Select.IDs)
+	} else if ask, ok := m.(protocol.Ask); ok {
+		w.listed += len(ask.Call.Select.IDs)
+	}
 	if l == nil || l.broken {
 		return
 	}
@@ -332,7 +339,7 @@ func (n *node) sendTo(o protocol.SendTo) {
 	}
 	to := w.node(o.Peer.ID)
 	w.at(w.hop()*2, func() {
-		if to.dead || to.paused || n.dead {
+		if to.dead || to.refuses || to.paused || n.dead {
 			n.step(func(out *protocol.Out) {
 				n.calls.SendFailed(w.now, o.Peer.ID, o.Msg, protocol.DialRefused, out)
 			})

@@ -64,8 +64,8 @@ var calls = []mutation{
 	},
 	{
 		"M7", "nobody tells what it knows before it knows all", "overlay/internal/multicall/echo/report.go",
-		"r.flushAt, r.aliveAt = time.Time{}, now.Add(r.interval)\n\tr.report(false, out)\n",
-		"r.flushAt, r.aliveAt = time.Time{}, now.Add(r.interval)\n",
+		"r.report(false, out)\n",
+		"",
 		test("overlay/internal/sim", "TestAPausedNodeDelaysOnlyItsOwnResult"), "",
 	},
 	{

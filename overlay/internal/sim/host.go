@@ -40,7 +40,7 @@ func (h *Host) version() uint16 {
 	if h.Unbatched {
 		return protocol.VersionBatches - 1
 	}
-	return protocol.VersionDirect
+	return protocol.VersionUnlisted
 }
 
 // OverlappingGroups puts every second host into the state group a, and every third one into b.

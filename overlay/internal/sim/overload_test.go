@@ -4,6 +4,8 @@ import (
 	"flag"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 var (
@@ -67,4 +69,38 @@ func TestAnOverloadedClusterStillNoticesADeadMember(t *testing.T) {
 			t.Log(waitFor(t, w, tt.within, func() string { return allSee(w, w.Nodes[5], false) }))
 		})
 	}
+}
+
+// TestAnOutageDoesNotFeedItself: the cores carry the cluster and its calls, but not a second copy of each late message.
+func TestAnOutageDoesNotFeedItself(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it simulates more than a minute of 60 busy nodes")
+	}
+	forSeeds(t, 2, func(t *testing.T, seed uint64) {
+		w := startSettled(t, seed, 60)
+		callFor := func(seconds int) (calls []*Call) {
+			for i := range 3 * seconds {
+				calls = append(calls, w.Nodes[i%2].Ask(protocol.Selector{}, 5*time.Second, 32, 0))
+				w.Run(time.Second / 3)
+			}
+			return calls
+		}
+		callFor(5)
+		cpu := &CPU{Cores: 0.8, nodes: w.Nodes}
+		for _, n := range w.Nodes {
+			n.cpu = cpu
+		}
+		w.Partition(w.Nodes[40:])
+		callFor(30)
+		w.Heal(w.Nodes[40:])
+		callFor(60)
+		calls := callFor(3)
+		w.Run(5 * time.Second)
+		mustBeValid(t, w)
+		for _, call := range calls {
+			if got := call.Verdicts(); got["replied"] != len(w.Nodes) {
+				t.Fatalf("seed %d: a minute after the partition, a call has the results %v", seed, got)
+			}
+		}
+	})
 }

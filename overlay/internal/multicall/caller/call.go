@@ -29,6 +29,7 @@ type call struct {
 	// A forwarded call.
 	branches    echo.Branches
 	sent        bool                // the call was sent over at least one link
+	hadOneHop   bool                // it began in round OneHop
 	spread      bool                // it has reached all nodes that it can reach
 	returned    bool                // all results that can return this way have returned
 	parents     map[peer.ID]peer.ID // from which node each node has received the call in this round
@@ -41,6 +42,7 @@ type call struct {
 
 	running   bool      // on this node
 	stopAt    time.Time // the handler on this node is canceled then
+	widenAt   time.Time // the requests to targets without a link have had their time then, see sendInOneHop
 	missingAt time.Time // targets that the call did not reach are called directly then
 	silentAt  time.Time // the same, for targets that may wait for a silent node
 	statusAt  time.Time // silent targets are asked for their progress then
@@ -116,7 +118,7 @@ func (c *Calls) update(now time.Time, k *call, out *protocol.Out) {
 	c.advance(now, k, out)
 	at := k.endAt
 	if !k.done {
-		at = deadline.Earliest(at, k.stopAt, k.missingAt, k.silentAt, k.statusAt, k.leftAt)
+		at = deadline.Earliest(at, k.stopAt, k.widenAt, k.missingAt, k.silentAt, k.statusAt, k.leftAt)
 		if !k.returned {
 			at = deadline.Earliest(at, k.branches.Deadline())
 		}

@@ -194,6 +194,12 @@ func (c *Calls) wake(now time.Time, k *call, out *protocol.Out) {
 			c.callBehindSilent(now, k, out)
 		}
 	}
+	if deadline.Due(now, k.widenAt) {
+		k.widenAt = time.Time{}
+		if k.hasUnreached() {
+			c.widen(now, k, out)
+		}
+	}
 	if deadline.Due(now, k.silentAt) {
 		k.silentAt = time.Time{}
 		c.callBehindSilent(now, k, out)

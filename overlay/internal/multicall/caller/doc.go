@@ -20,8 +20,11 @@
 //	individual   calls to a few nodes                                 ASK to each target, see package direct
 //
 // A call in one hop becomes a forwarded call if a target does not respond in time. The ID stays the same, so no node runs
-// it twice. A caller that calls all nodes more than three times in 10 s gets connections to those without a link; see
-// onehop.go.
+// it twice. A caller that calls many nodes more than three times in 10 s gets connections to those without a
+// link; see onehop.go.
+//
+// In an overloaded cluster, links to half of the targets are enough for one hop, and the others get an ASK. All waits
+// before a second copy are longer there, see links/pace.go.
 //
 // Targets that a forwarded call did not reach are called directly, as soon as the call has reached all others.
 //

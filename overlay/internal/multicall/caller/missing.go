@@ -25,6 +25,7 @@ func (c *Calls) advance(now time.Time, k *call, out *protocol.Out) {
 		}
 	}
 	switch {
+	case !k.done && !k.widenAt.IsZero():
 	case returned:
 		k.returned = true
 		if k.Round == echo.OneHop && len(c.links.Neighbors()) > 0 && k.missesOthers(c.self) {
@@ -91,6 +92,9 @@ func (c *Calls) callBehindSilent(now time.Time, k *call, out *protocol.Out) {
 	for i := range k.targets {
 		t := &k.targets[i]
 		id := t.id
+		if c.isOnlyLate(k, t) {
+			continue
+		}
 		if id != c.self && t.request.Idle() && !t.isGone() && (!t.confirmed() || k.behindSilent(id)) {
 			t.request.To = t.member
 			c.requests.Start(now, &t.request, out)
@@ -98,12 +102,22 @@ func (c *Calls) callBehindSilent(now time.Time, k *call, out *protocol.Out) {
 	}
 }
 
+// isOnlyLate reports whether another message to a target would just wait behind the call, which has used the same link.
+// Once a target has confirmed the call, its result can be stuck at a relay, so it is worth asking.
+func (c *Calls) isOnlyLate(k *call, t *target) bool {
+	if !k.hadOneHop || !c.links.IsSlow() || t.confirmed() {
+		return false
+	}
+	_, isLinked := c.links.To(t.id)
+	return isLinked
+}
+
 // askStatus asks the targets that are silent shortly before the deadline for their progress.
 func (c *Calls) askStatus(k *call, out *protocol.Out) {
 	asked := 0
 	for i := range k.targets {
 		t := &k.targets[i]
-		if t.id == c.self || !t.request.Idle() {
+		if t.id == c.self || !t.request.Idle() || c.isOnlyLate(k, t) {
 			continue
 		}
 		if asked++; asked > c.cfg.Requests.Unconfirmed {

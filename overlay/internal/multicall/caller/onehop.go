@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -11,11 +12,11 @@ import (
 )
 
 // A forwarded call needs about nine messages for each node, and a call in one hop needs two. So after a forwarded call, the
-// caller connects to the targets without a link, a few at a time. In a larger cluster, only a caller that calls all nodes
+// caller connects to the targets without a link, a few at a time. With many targets, only a caller that calls
 // again and again does so. The connections close when they are idle.
 
 const (
-	// frequentCalls forwarded calls to all nodes within frequentTime make a caller frequent.
+	// frequentCalls calls to many nodes within frequentTime make a caller frequent.
 	frequentCalls = 3
 	frequentTime  = 10 * time.Second
 	// rareMax is the number of other targets up to which one call is enough.
@@ -31,30 +32,79 @@ const (
 	oneHopMax = 128
 )
 
-// frequent counts the forwarded calls to all nodes.
+// frequent counts the calls to many nodes, with or without a selector.
 type frequent struct {
 	calls int
 	since time.Time
 }
 
-// linksToAll returns a link to each target except this node, or nil if one is missing.
-func (c *Calls) linksToAll(k *call) []links.Link {
-	if len(k.targets) > oneHopMax+1 {
-		return nil
+func (f *frequent) count(now time.Time) {
+	if now.Sub(f.since) > frequentTime {
+		*f = frequent{since: now}
 	}
-	all := make([]links.Link, 0, len(k.targets))
+	f.calls++
+}
+
+// sendInOneHop sends a call over the links to its targets, and reports whether it has enough of them. Usually it needs
+// all. In an overloaded cluster half are enough, and it connects to the rest at once. There each hop takes long, and
+// one new member would make each call four times as expensive.
+func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
+	if len(k.targets) > oneHopMax+1 || k.Size > echo.InlineOneHop {
+		return false
+	}
+	linked, rest := c.linksTo(k)
+	if len(rest) > 0 {
+		if !c.links.IsSlow() || len(rest) > len(linked) {
+			return false
+		}
+		k.widenAt = now.Add(min(direct.Patience*3, k.Deadline.Sub(now)/2)) // as long as a request waits for a connection
+	}
+	c.stats.OneHop++
+	c.remember(now, k)
+	k.hadOneHop = true
+	c.send(now, k, echo.OneHop, linked, out)
+	for _, t := range rest {
+		t.request.To = t.member
+		c.requests.Start(now, &t.request, out)
+	}
+	return true
+}
+
+// hasUnreached reports whether a target without a link has not confirmed its request.
+func (k *call) hasUnreached() bool {
+	for i := range k.targets {
+		if t := &k.targets[i]; !t.done && !t.request.Idle() && !t.confirmed() {
+			return true
+		}
+	}
+	return false
+}
+
+// linksTo returns the links to the targets except this node, and the targets without one.
+func (c *Calls) linksTo(k *call) (linked []links.Link, rest []*target) {
+	linked = make([]links.Link, 0, len(k.targets))
 	for i := range k.targets {
 		t := &k.targets[i]
 		if t.done || t.id == c.self {
 			continue
 		}
-		l, ok := c.links.To(t.id)
-		if !ok {
-			return nil
+		if l, ok := c.links.To(t.id); ok {
+			linked = append(linked, l)
+		} else {
+			rest = append(rest, t)
 		}
-		all = append(all, l)
 	}
-	return all
+	return linked, rest
+}
+
+// hasOldTarget reports whether a target would forward the selector of round OneHop in a later round.
+func (k *call) hasOldTarget() bool {
+	for i := range k.targets {
+		if t := &k.targets[i]; !t.done && t.member.Entry.VersionMax < protocol.VersionUnlisted {
+			return true
+		}
+	}
+	return false
 }
 
 // wanted are the targets of the last call to which this node connects if it has no link. It dials each at most once for a call.
@@ -75,17 +125,11 @@ func (c *Calls) remember(now time.Time, k *call) {
 	}
 }
 
-// openLinks opens connections to some of the targets without a link if this node calls all nodes frequently. Otherwise it
-// may plan them.
-func (c *Calls) openLinks(now time.Time, k *call, toAll bool, out *protocol.Out) {
-	if now.Sub(c.frequent.since) > frequentTime {
-		c.frequent = frequent{since: now}
-	}
-	if toAll {
-		c.frequent.calls++
-	}
+// openLinks opens connections to some of the targets without a link if this node calls frequently. Otherwise it may plan
+// them.
+func (c *Calls) openLinks(now time.Time, k *call, out *protocol.Out) {
 	switch {
-	case toAll && c.frequent.calls > frequentCalls && len(k.targets) <= oneHopMax+1:
+	case c.frequent.calls > frequentCalls && len(k.targets) <= oneHopMax+1:
 		c.remember(now, k)
 		c.openSome(now, out)
 	case len(k.targets) <= rareMax+1 && k.Size <= echo.InlineOneHop:

@@ -148,22 +148,20 @@ func (c *Calls) sendForwarded(now time.Time, k *call, out *protocol.Out) {
 		k.targets[i].request.Call = &k.Call
 	}
 	k.statusAt = k.Began.Add(k.Deadline.Sub(k.Began) * 4 / 5)
-	toAll := k.Select.MatchesAll()
+	c.frequent.count(now)
 	c.pin(k)
-	if all := c.linksToAll(k); all != nil && k.Size <= echo.InlineOneHop {
-		c.stats.OneHop++
-		c.remember(now, k)
-		c.send(now, k, echo.OneHop, all, out)
+	if c.sendInOneHop(now, k, out) {
 		return
 	}
 	c.stats.Forwarded++
-	c.openLinks(now, k, toAll, out)
+	c.openLinks(now, k, out)
 	c.send(now, k, echo.Forwarded, c.links.Neighbors(), out)
 }
 
 // widen sends a call in one hop again as a forwarded call. What is known about links belongs to the earlier round.
 func (c *Calls) widen(now time.Time, k *call, out *protocol.Out) {
 	c.stats.Widened++
+	k.widenAt = time.Time{}
 	k.parents, k.broken, k.missingAt = nil, nil, time.Time{}
 	c.send(now, k, echo.Forwarded, c.links.Neighbors(), out)
 }
@@ -171,7 +169,11 @@ func (c *Calls) widen(now time.Time, k *call, out *protocol.Out) {
 // send begins a round of a forwarded call.
 func (c *Calls) send(now time.Time, k *call, round uint8, to []links.Link, out *protocol.Out) {
 	k.Round, k.returned = round, false
-	k.branches = echo.Send(now, c.links.Message(now, &k.Call), to, out)
+	m := c.links.Message(now, &k.Call)
+	if round == echo.OneHop && !k.hasOldTarget() {
+		m.Select.IDs = nil // only targets get it, and the list would make the bytes grow with the square of their number
+	}
+	k.branches = echo.Send(now, m, to, c.links.Pace(k.Deadline.Sub(now)), out)
 	k.sent = k.sent || k.branches.Len() > 0
 	c.stats.Sent += uint64(k.branches.Len())
 	c.runHere(now, k, out)

@@ -205,6 +205,9 @@ func (q *Requests) try(now time.Time, r *Request, out *protocol.Out) {
 	if r.ReplySize > 0 || r.mayPull() {
 		m.Call.Request.Payload = nil
 	}
+	if r.To.Entry.VersionMax >= protocol.VersionUnlisted {
+		m.Call.Select.IDs = nil // only this target gets the message
+	}
 	patience := Patience
 	_, linked := q.links.Neighbor(to.ID)
 	switch {
@@ -238,6 +241,7 @@ func (q *Requests) try(now time.Time, r *Request, out *protocol.Out) {
 	q.set(now, r, sent)
 	r.timer.Owner = r
 	r.sentAt = now
+	patience = q.links.Pace(r.Call.Deadline.Sub(now)).Stretch(patience)
 	if size := len(m.Call.Request.Payload) + r.ReplySize; size > smallBytes {
 		patience += time.Duration(min(size, slowRate)) * time.Second / slowRate
 		if l, ok := q.links.To(to.ID); ok {
@@ -282,7 +286,11 @@ func (q *Requests) chooseHelper(r *Request) (links.Link, bool) {
 	others := slices.DeleteFunc(q.links.Neighbors(), func(l links.Link) bool {
 		return l.Node == r.To.Entry.ID || slices.Contains(r.helpers, l.Node)
 	})
-	if len(others) == 0 || len(r.helpers) >= helpersMax {
+	most := helpersMax
+	if q.links.IsSlow() { // each helper needs a connection of its own to the target
+		most = 1
+	}
+	if len(others) == 0 || len(r.helpers) >= most {
 		return links.Link{}, false
 	}
 	return others[q.rng.IntN(len(others))], true
@@ -363,9 +371,10 @@ func noConnection(why protocol.DialWhy) string {
 }
 
 // End ends a request because its target has a verdict. If this is not the target's own result, the target may still work
-// for the call, and is notified.
+// for the call, and is notified. After the deadline it stops by itself, and the notice could need a new connection.
 func (q *Requests) End(now time.Time, r *Request, own bool, out *protocol.Out) {
-	if !own && r.MaybeSent > 0 && (r.state == sent || r.state == confirmed || r.state == pausing) {
+	mayWork := !own && r.MaybeSent > 0 && (r.state == sent || r.state == confirmed || r.state == pausing)
+	if mayWork && now.Before(r.Call.Deadline) {
 		out.Add(protocol.SendTo{Owner: protocol.OwnerCalls, Peer: r.To.Entry.Info(), Msg: protocol.Cancel{ID: r.Call.ID}})
 	}
 	q.set(now, r, ended)

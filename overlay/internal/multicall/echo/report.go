@@ -40,7 +40,8 @@ func (u *updates) add(more updates) {
 // flush sends a PART.
 func (r *Relay) flush(now time.Time, out *protocol.Out) {
 	r.interval = AliveMin
-	r.flushAt, r.aliveAt = time.Time{}, now.Add(r.interval)
+	r.flushAt = time.Time{}
+	r.aliveAt = now.Add(r.pace.Stretch(r.interval))
 	r.report(false, out)
 }
 

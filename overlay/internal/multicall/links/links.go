@@ -38,6 +38,7 @@ type Table struct {
 	neighbors []Link                     // links of the active view, in the order in which they were added
 	pooled    []Link                     // connections to other nodes, on which this node may send
 	busy      peer.Map[time.Time]        // by node: until when one of its connections is busy
+	slowness  int                        // see pace.go
 }
 
 // New returns an empty table. started is the zero of this node's clock.

@@ -45,8 +45,12 @@ func (r *Calls) join(now time.Time, c *call, on protocol.LinkID, from protocol.P
 	if len(c.Request.Payload) == 0 && m.Size == c.Size { // a forged copy can have another size
 		r.setPayload(c, m.Request.Payload, from.ID)
 	}
+	if c.Select.IDs == nil { // a copy for this node alone has omitted them
+		c.Select.IDs = m.Select.IDs
+	}
 	c.Round, c.sources, c.payload.tried = m.Round, []protocol.LinkID{on}, 0
-	c.joined = echo.Join(now, r.self, links.Link{ID: on, Node: from.ID}, &c.Call.Call, out)
+	pace := r.links.Pace(c.Deadline.Sub(now))
+	c.joined = echo.Join(now, r.self, links.Link{ID: on, Node: from.ID}, &c.Call.Call, pace, out)
 	c.relay = &c.joined
 	if c.state == finished { // in an earlier round, or for a direct request
 		c.relay.Finished(r.relayed(c))
