@@ -175,6 +175,8 @@ func TestAnInstanceThatTheListHasDroppedIsNeitherAwaitedNorPending(t *testing.T)
 		for _, n := range s.Nodes() {
 			listInFile(n, slices.Delete(slices.Clone(shopList), 2, 3)...)
 		}
+		s.must(s.gateways[1], "drain") // so that the nodes read their lists well before the stop
+		s.Sleep(3 * time.Second)
 		removed.Stop() // before its cache, so it announces its return
 		s.Sleep(spread)
 		began := time.Now()
