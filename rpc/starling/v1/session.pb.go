@@ -747,7 +747,7 @@ type Welcome struct {
 	CallsMax uint32 `protobuf:"varint,5,opt,name=calls_max,json=callsMax,proto3" json:"calls_max,omitempty"`
 	// The revision of the API. It increases when requests get new fields. An older sidecar ignores
 	// these fields, so a client library must not send them if this number is too low. The release 0.1.0
-	// sends 0, 0.2.0 sends 3, 0.3.0 sends 5, and 0.4.0 sends 7.
+	// sends 0, 0.2.0 sends 3, 0.3.0 sends 5, 0.4.0 sends 7, and 0.8.0 sends 8.
 	Revision uint32 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The maximum size of the packed payloads of a batch, in bytes. With 0, the application must
 	// send no batches.
