@@ -1,9 +1,7 @@
 package rpc
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -28,25 +26,7 @@ func (s *Service) addressAll(o *order) {
 
 // hasMemberWithoutEach reports whether a living member serves a method, and ignores eachKey.
 func (s *Service) hasMemberWithoutEach(method string) bool {
-	roster := s.mesh.Roster()
-	own := versionOf(roster.Get(roster.Self))
-	return slices.ContainsFunc(roster.Members, func(m *protocol.Member) bool {
-		return m.TakesPart() && versionOf(m) != own && hasMethod(m, method) && !knowsEach(versionOf(m))
+	return slices.ContainsFunc(s.mesh.Roster().Members, func(m *protocol.Member) bool {
+		return m.Entry.VersionMax < protocol.VersionEach && m.TakesPart() && hasMethod(m, method)
 	})
-}
-
-// versionOf returns the version of the sidecar of a member, which can be nil.
-func versionOf(m *protocol.Member) string {
-	if m == nil {
-		return ""
-	}
-	version, _ := m.Entry.Tag(protocol.TagProgram)
-	return version
-}
-
-// knowsEach reports whether a version is 0.8.0 or later. One in another format counts as older.
-func knowsEach(version string) bool {
-	var major, minor int
-	_, err := fmt.Sscanf(strings.TrimPrefix(version, "v"), "%d.%d", &major, &minor)
-	return err == nil && (major > 0 || minor >= 8)
 }

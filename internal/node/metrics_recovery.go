@@ -26,7 +26,7 @@ func recoveryMetrics() []metric {
 			read: func(s *sample, set setter) { set(float64(len(pendingRecoveries(s)))) },
 		},
 		{
-			name: "rpc_recovery_writes_total", kind: counter,
+			name: "recovery_writes_total", kind: counter,
 			help: "Writes of this node to the replicated state about missed and slow calls. Every node receives each one.",
 			read: func(s *sample, set setter) { set(float64(s.recoverer.writeCount())) },
 		},

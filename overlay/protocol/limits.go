@@ -43,6 +43,8 @@ const (
 	VersionDirect = 7
 	// VersionUnlisted is the first protocol version in which only a forwarded call must list its targets.
 	VersionUnlisted = 8
+	// VersionEach is the first protocol version whose nodes can pass a one-way abcast to all of their applications.
+	VersionEach = 8
 
 	// MaxBudget is the longest timeout of a call.
 	MaxBudget = 24 * time.Hour

@@ -19,7 +19,7 @@ func TestEachKindOfAbcastReachesAllWorkersInOrder(t *testing.T) {
 		for n := range workers {
 			got := make(chan string, 10*burst)
 			queues = append(queues, got)
-			app := w.Node(1 + n%2).Connect(client.Options{})
+			app := w.Node(1 + n%2).Connect(client.Options{Handlers: 1})
 			app.Serve("note", func(_ context.Context, r *client.Request) (client.Payload, error) {
 				got <- r.Payload.String()
 				return client.Payload{}, nil

@@ -204,8 +204,8 @@ func TestAnEarlierFlushCoversNoLaterRequest(t *testing.T) {
 func TestEachLimitOfKeptRequestsEndsInAFlush(t *testing.T) {
 	for reason, exceed := range map[string]func(s *shop){
 		"too_large": func(s *shop) {
-			for range recovery.KeptBytesMax >> 19 {
-				s.send(s.gateways[0], "PURGE /all/purge/big", "Host: localhost\n", strings.Repeat("x", 1<<19))
+			for n := range recovery.KeptBytesMax >> 19 {
+				s.send(s.gateways[0], fmt.Sprint("PURGE /all/purge/", n), "Host: localhost\n", strings.Repeat("x", 1<<19))
 			}
 		},
 		"too_old": func(s *shop) { s.Sleep(recovery.KeptFor + time.Minute) },

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	writesMetric = "starling_rpc_recovery_writes_total"
+	writesMetric = "starling_recovery_writes_total"
 	bytesMetric  = `starling_overlay_bytes_total{direction="out"}`
 	callEvery    = 250 * time.Millisecond
 )

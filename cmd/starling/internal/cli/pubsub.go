@@ -17,6 +17,7 @@ func Publish() *cobra.Command {
 	c.Use, c.Short = "publish TOPIC [PAYLOAD]", "Send a message to the subscribers of a topic"
 	c.Long = `Is the same as "starling abcast --topic TOPIC [PAYLOAD]".` + PayloadHelp
 	c.Example = "  starling publish prices '{\"sku\": 7}'"
+	c.Flag("applications").Hidden = true // each subscriber of a topic gets the message anyway
 	return withTopicArgument(c, 1)
 }
 
