@@ -119,7 +119,7 @@ func (w *response) refuse(r *refusal) {
 	if w.table {
 		fmt.Fprintln(w, "failed:", visible(r.err.Text)) //nolint:gosec // it is text/plain with nosniff
 		if w.followUp != "" {
-			fmt.Fprintln(w, "follow-up:", w.followUp)
+			fmt.Fprintln(w, "follow-up:", w.followUp) //nolint:gosec // the same
 		}
 		return
 	}
