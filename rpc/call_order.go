@@ -46,6 +46,7 @@ type order struct {
 	stops    *instances.Stops
 
 	isFollowed bool // see Reporter.Follows
+	isRepeated bool // it is also an abcast, and this node has repeat for its method
 
 	urgency    flow.Urgency
 	slowed     bool // flow control has made it wait

@@ -148,6 +148,7 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	o.stops = &s.stops
 	o.table, o.selector.Require = table, cmp.Or(o.selector.Require, table.DefaultRequire(method))
 	o.isFollowed = s.follows(o)
+	o.isRepeated = o.isFollowed && o.kind == kindAbcast && s.cfg.Reporter.Repeats(method)
 	o.hanging = s.hangingFor(o)
 	switch {
 	case o.plan != nil:

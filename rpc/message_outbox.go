@@ -68,7 +68,7 @@ func (o *order) outgoing() *delivery.Outgoing {
 	}
 	return &delivery.Outgoing{
 		Call: &o.call, IsCast: o.kind == kindCast, OneWay: o.oneWay, Expected: expected, Absent: o.absent,
-		Urgency: o.urgency, IsFollowed: o.isFollowed,
+		Urgency: o.urgency, IsFollowed: o.isFollowed, IsRepeated: o.isRepeated,
 	}
 }
 

@@ -109,7 +109,9 @@ func (m *Machine) deliverAlike(from peer.ID, r *protocol.Request) {
 
 // receiveHeader reserves the slot of an abcast if it is for this node.
 func (m *Machine) receiveHeader(from peer.ID, h header) {
-	m.noteAddress(from, h.address)
+	if !h.isFollowed { // otherwise only the entry of the sender decides, see Outgoing.IsRepeated
+		m.noteAddress(from, h.address)
+	}
 	key := slotKey{from, h.ref}
 	name, _ := MethodOf(h.address)
 	place := m.slots[key]

@@ -23,6 +23,9 @@ type Outgoing struct {
 	Urgency flow.Urgency
 	// IsFollowed means that the sender makes up for the message on each node that does not confirm it.
 	IsFollowed bool
+	// IsRepeated means that it does so with a repetition. A gap would cause a needless recovery, so the address is not
+	// announced.
+	IsRepeated bool
 }
 
 // Address returns the topic of a message, or the address of its method.
@@ -167,7 +170,7 @@ func (m *Machine) Send(now time.Time, o *Outgoing) {
 		return
 	}
 	// Announced first, so that the other nodes know which subscribers need a gap if this node fails.
-	if before := m.addresses; !before.Has(o.Address()) {
+	if before := m.addresses; !before.Has(o.Address()) && !o.IsRepeated {
 		m.addresses = before.with(HashOf(o.Address()))
 		m.add(Announce{})
 	}

@@ -38,6 +38,7 @@ func (f *farm) liveThroughOutages() {
 		{"partition", func(i *instance) { f.Partition(i.Node) }, func(*instance) { f.Heal() }, 10 * time.Second},
 		{"crash", (*instance).Kill, (*instance).Start, time.Duration(f.random.Int64N(int64(restart.Start)))},
 		{"long stop", (*instance).Stop, (*instance).Start, 20 * time.Second},
+		{"long partition", func(i *instance) { f.Partition(i.Node) }, func(*instance) { f.Heal() }, 100 * time.Second},
 	} {
 		hit := f.instances[f.random.IntN(len(f.instances))]
 		f.busy(330*time.Millisecond, func() {
@@ -50,6 +51,9 @@ func (f *farm) liveThroughOutages() {
 		})
 		f.Sleep(settleTime)
 		f.wantFresh("the "+o.name+" of "+hit.Name, func(i *instance) int {
+			if f.way == byPlain && o.name == "long partition" {
+				return 2 // both sides have lost messages, and can notice that for each sender
+			}
 			if f.way == byPlain && i == hit && o.name != "partition" {
 				return 1
 			}
