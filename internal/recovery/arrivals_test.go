@@ -99,3 +99,34 @@ func TestANewInstanceCostsFewWritesHoweverManyNodesHaveCalled(t *testing.T) {
 		}
 	}
 }
+
+// restarted returns a world whose only node has just restarted. Its application has not connected again yet.
+func restarted(t *testing.T) *world {
+	w := newWorld(t, "a")
+	earlier := *w.table().Named("a").Member.Entry
+	earlier.ID = peer.ID{'z'}
+	earlier.Started--
+	w.serve("a")
+	w.upgrade("a")
+	m := w.machines["a"]
+	left := &protocol.Member{Entry: &earlier, Status: protocol.StatusLeft, Since: w.now}
+	w.roster = &protocol.Roster{Members: []*protocol.Member{w.roster.Members[0], left}, Revision: w.roster.Revision + 1}
+	m.MembersChanged(w.now, w.roster, w.table)
+	w.change("a", func(m *protocol.Member) { m.Entry.Groups = union(m.Entry.Groups, []string{RepeatGroupOf("purge")}) })
+	return w
+}
+
+func TestARestartedNodeMakesUpForItsOwnRequestsToALateApplication(t *testing.T) {
+	w := restarted(t)
+	w.abcast()
+	w.serve("a", "flush", "purge")
+	w.run(5 * time.Second)
+	w.want("a@1.5s", "")
+
+	w = restarted(t)
+	c := &Call{Method: "purge", Table: w.table(), Selector: &instances.Selector{}, Request: &Request{}}
+	w.machines["a"].CallEnded(w.now, c, c.Table)
+	w.serve("a", "flush", "purge")
+	w.run(5 * time.Second)
+	w.want("", "a:1") // the request is kept
+}

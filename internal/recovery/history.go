@@ -29,7 +29,7 @@ type past struct {
 	withdrawn time.Time
 	isOutside bool // it has stopped without being a pod of Kubernetes
 
-	absences map[string]*absence // by method; only for those with a recovery
+	absences map[string]*absence // by method
 	sent     map[string]Called   // the last plain abcasts that have named it, by method
 }
 
@@ -76,11 +76,17 @@ func (h *history) isEarlier(e *protocol.Entry) bool {
 // call of the first one would make the others look like new ones.
 func (h *history) notePredecessor(now time.Time, earlier *protocol.Member) {
 	p := h.byName[earlier.Entry.Name]
-	if p.former == nil && now.Sub(earlier.Since) <= restart.ExpectedBack {
-		p.former = earlier.Entry
-		p.withdrawn = now
-		h.byName[earlier.Entry.Name] = p
+	if p.former != nil || now.Sub(earlier.Since) > restart.ExpectedBack {
+		return
 	}
+	p.former = earlier.Entry
+	p.withdrawn = now
+	for _, method := range earlier.Entry.Handlers {
+		if !serves(p.last, method) {
+			p.absences[method] = &absence{since: now, process: earlier.Entry.ID}
+		}
+	}
+	h.byName[earlier.Entry.Name] = p
 }
 
 func (h *history) noteSent(now time.Time, name string, c *Call) {

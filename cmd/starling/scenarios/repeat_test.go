@@ -342,3 +342,22 @@ func TestARepetitionHasTheWholeRequestOfAnApplication(t *testing.T) {
 		}
 	})
 }
+
+func TestACallerSharesAMissWithinASecondAlsoAfterAnOverload(t *testing.T) {
+	inShop(t, withRepeat, func(t *testing.T, s *shop) {
+		gateway := s.gateways[0]
+		each(s.Except(gateway), (*nodetest.Node).Pause)
+		s.Sleep(2 * time.Second)
+		each(s.Except(gateway), (*nodetest.Node).Resume)
+		s.gateways[1].Stop() // the member list changes while the gateway is strained
+		for page, n := range s.caches[1:] {
+			s.hosts[n].Kill()
+			before := gateway.Metrics()["starling_recovery_writes_total"]
+			s.purge(page)
+			s.Sleep(spread / 2)
+			if gateway.Metrics()["starling_recovery_writes_total"] == before {
+				t.Errorf("the miss of %s is not written", n.Name)
+			}
+		}
+	})
+}
