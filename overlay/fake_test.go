@@ -77,6 +77,7 @@ type want struct {
 type recorder struct {
 	mu   sync.Mutex
 	told []protocol.Output
+	runs []int // the number of events of each HandleCalls
 	do   func(out protocol.Output)
 }
 
@@ -258,4 +259,13 @@ func (g *pendingConns) handshakes() (n int) {
 		}
 	}
 	return n
+}
+
+func (u *recorder) HandleCalls(events []protocol.Output) {
+	u.mu.Lock()
+	u.runs = append(u.runs, len(events))
+	u.mu.Unlock()
+	for _, event := range events {
+		u.Handle(event)
+	}
 }

@@ -155,6 +155,15 @@ func (s *Service) Handle(out protocol.Output) {
 	s.courier.handle(out)
 }
 
+// HandleCalls is Handle for several events of this node's calls, which then wait for the lock only once.
+func (s *Service) HandleCalls(events []protocol.Output) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, event := range events {
+		s.courier.handle(event)
+	}
+}
+
 // handleLocked processes an output that is not for package delivery alone.
 func (s *Service) handleLocked(out protocol.Output) {
 	switch out := out.(type) {

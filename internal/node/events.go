@@ -82,3 +82,6 @@ func (n *Node) memberChanged(c protocol.MemberChange) {
 	default: // discovery keeps the addresses of suspected members
 	}
 }
+
+// HandleCalls implements overlay.Handler.
+func (n *Node) HandleCalls(events []protocol.Output) { n.calls.HandleCalls(events) }

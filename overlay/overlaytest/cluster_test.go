@@ -241,3 +241,9 @@ func (c *cluster) listen(name string, respond func(protocol.Message) []protocol.
 	go Listen(l, who, respond)
 	return who
 }
+
+func (n *node) HandleCalls(events []protocol.Output) {
+	for _, event := range events {
+		n.Handle(event)
+	}
+}

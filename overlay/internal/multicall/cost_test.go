@@ -98,7 +98,7 @@ func TestASlowHandlerCostsOnlyAReceiptInOneHop(t *testing.T) {
 func TestInASlowClusterLateRepliesCauseNoCopies(t *testing.T) {
 	w := linkedToAll(t, 20)
 	w.nodes[0].calls.SetSlowness(5)
-	w.hop = func() time.Duration { return 300 * time.Millisecond }
+	w.hop = func() time.Duration { return 600 * time.Millisecond }
 	w.wantReplies(allNodes, 20)
 	if w.sent["Call"] != 19 || w.sent["Ask"] != 0 {
 		t.Errorf("messages %v, want one request for each target", w.sent)
@@ -108,7 +108,7 @@ func TestInASlowClusterLateRepliesCauseNoCopies(t *testing.T) {
 func TestInASlowClusterASilentLinkIsStillBypassedInTime(t *testing.T) {
 	w := linkedToAll(t, 20)
 	w.nodes[0].calls.SetSlowness(100)
-	for _, n := range w.nodes[1:] {
+	for _, n := range w.nodes[1:9] {
 		w.wires[w.nodes[0].pools[n.id]].at[n] = w.now.Add(time.Minute)
 	}
 	w.wantReplies(allNodes, 20)

@@ -77,7 +77,8 @@ var directory = []mutation{
 	{
 		"D10", "a source that fails withdraws its contacts", "discovery/registry.go",
 		"s.suspicion = suspicion{}\n\ts.noteFailure",
-		"for _, rec := range r.records {\n\t\tr.withdraw(now, rec.by(source))\n\t}\n\ts.suspicion = suspicion{}\n\ts.noteFailure",
+		"for _, rec := range r.records {\n\t\tr.withdraw(now, rec.by(source))\n\t}\n" +
+			"\ts.suspicion = suspicion{}\n\ts.noteFailure",
 		test("discovery", "TestAFailureWithdrawsNothing"), "",
 	},
 	{

@@ -189,7 +189,7 @@ func (c *Calls) wake(now time.Time, k *call, out *protocol.Out) {
 			k.report(r)
 		}
 		if k.Round == echo.OneHop {
-			c.widen(now, k, out)
+			c.widenUnlessLate(now, k, out)
 		} else {
 			c.callBehindSilent(now, k, out)
 		}
@@ -197,7 +197,7 @@ func (c *Calls) wake(now time.Time, k *call, out *protocol.Out) {
 	if deadline.Due(now, k.widenAt) {
 		k.widenAt = time.Time{}
 		if k.hasUnreached() {
-			c.widen(now, k, out)
+			c.widenUnlessLate(now, k, out)
 		}
 	}
 	if deadline.Due(now, k.silentAt) {

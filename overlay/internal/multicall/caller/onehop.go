@@ -70,6 +70,20 @@ func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 	return true
 }
 
+// widenUnlessLate forwards a call because targets are silent. If most of them are silent in an overloaded cluster, this
+// node is probably behind with reading their replies, and would only get each one twice.
+func (c *Calls) widenUnlessLate(now time.Time, k *call, out *protocol.Out) {
+	silent := 0
+	for i := range k.targets {
+		if t := &k.targets[i]; !t.done && !t.confirmed() {
+			silent++
+		}
+	}
+	if !c.links.IsSlow() || silent <= len(k.targets)/2 {
+		c.widen(now, k, out)
+	}
+}
+
 // hasUnreached reports whether a target without a link has not confirmed its request.
 func (k *call) hasUnreached() bool {
 	for i := range k.targets {
@@ -125,8 +139,8 @@ func (c *Calls) remember(now time.Time, k *call) {
 	}
 }
 
-// openLinks opens connections to some of the targets without a link if this node calls frequently. Otherwise it may plan
-// them.
+// openLinks opens connections to some of the targets without a link if this node calls frequently. Otherwise it may
+// plan them.
 func (c *Calls) openLinks(now time.Time, k *call, out *protocol.Out) {
 	switch {
 	case c.frequent.calls > frequentCalls && len(k.targets) <= oneHopMax+1:
