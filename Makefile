@@ -108,8 +108,12 @@ soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name 
 bench: ## compare Starling with NATS, Redis, Erlang, Serf and dskit (10 minutes; N=32 for another number of nodes; as root; needs erlang-base, redis-server, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
+# BENCHFLAGS="-systems starling -n 50 -simulated=" runs a part. BENCHFLAGS=-help prints all options.
+bench-scale: ## measure 10, 30 and 100 nodes beside Serf and NATS, and 1,000 simulated ones (10 minutes; as root; needs iproute2)
+	cd bench && go run . scale $(BENCHFLAGS)
+
 # BENCHFLAGS="-systems starling -operations partition-5 -seeds 1" runs a part. BENCHFLAGS=-help prints all options.
-bench-outages: ## compare how right caches stay in outages with Starling, a loop, NATS and JetStream (11 minutes; as root; installs what is missing)
+bench-outages: ## compare how right caches stay in outages with Starling, a loop, NATS and JetStream (15 minutes; as root; installs what is missing)
 	@command -v ip >/dev/null || { apt-get update -q && apt-get install -qy --no-install-recommends iproute2; }
 	cd bench && go run . outages $(BENCHFLAGS)
 

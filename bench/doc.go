@@ -8,5 +8,5 @@
 // common. The applications in Python and Node are in the directories bench of the client libraries.
 //
 // With the argument outages, it measures instead how right caches stay during outages. The package outages has that
-// method.
+// method. With the argument scale, it measures how costs grow with the number of nodes; see scale_steps.go.
 package main

@@ -16,17 +16,19 @@ import (
 
 // Paths of the source tree, and of the files in it that -report writes.
 const (
-	root        = ".."
-	resultsFile = "docs/figures/benchmarks.json"
-	outagesFile = "docs/figures/outages.json"
-	plotFile    = "docs/figures/benchmarks.svg"
-	pageFile    = "docs/benchmarks.md"
-	readmeFile  = "README.md"
+	root          = ".."
+	resultsFile   = "docs/figures/benchmarks.json"
+	outagesFile   = "docs/figures/outages.json"
+	scaleFile     = "docs/figures/scale.json"
+	scalePlotFile = "docs/figures/scale.svg"
+	plotFile      = "docs/figures/benchmarks.svg"
+	pageFile      = "docs/benchmarks.md"
+	readmeFile    = "README.md"
 )
 
 // The generated part of the README lies between these lines.
 const (
-	tableBegins = "<!-- `make bench` and `make bench-outages` write the following part from bench/readme.md.tmpl, " +
+	tableBegins = "<!-- `make bench` and `make bench-scale` write the following part from bench/readme.md.tmpl, " +
 		"with BENCHFLAGS=-report. -->\n"
 	tableEnds = "<!-- The generated part ends here. -->\n"
 )
@@ -55,25 +57,35 @@ func publish(root string, p page) error {
 
 // publishOutages replaces the stored run of the benchmark of outages, and writes the pages.
 func publishOutages(root string, run *outageRun) error {
+	return publishRows(root, outagesFile, run, "operation")
+}
+
+// publishRows stores a run with a line for each row, and writes the pages. firstKey is the first field of a row.
+func publishRows(root, file string, run any, firstKey string) error {
 	text, err := json.Marshal(run)
 	if err != nil {
 		return fmt.Errorf("encode the results: %w", err)
 	}
-	rowsOnLines := strings.ReplaceAll(string(text), `{"operation"`, "\n"+`{"operation"`)
-	if err := writeFile(root, outagesFile, rowsOnLines+"\n"); err != nil {
+	rowBegins := `{"` + firstKey + `"`
+	rowsOnLines := strings.ReplaceAll(string(text), rowBegins, "\n"+rowBegins)
+	if err := writeFile(root, file, rowsOnLines+"\n"); err != nil {
 		return err
 	}
 	return publishAgain(root)
 }
 
-// A document has the stored runs of both benchmarks, for the templates.
+// A document has the stored runs of all benchmarks, for the templates.
 type document struct {
 	page
 	Outages *outageRun // nil if there is none
+	Scale   *scaleRun  // nil if there is none
 }
 
 // Operations returns the operations of the benchmark of outages.
 func (document) Operations() []outages.Operation { return outages.Operations }
+
+// Imports returns its operations with thousands of purges.
+func (document) Imports() []outages.Operation { return outages.Imports }
 
 func readJSON(root, name string, value any) error {
 	stored, err := os.ReadFile(filepath.Join(root, name))
@@ -95,6 +107,9 @@ func publishAgain(root string) error {
 	if err := readJSON(root, outagesFile, &p.Outages); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+	if err := readJSON(root, scaleFile, &p.Scale); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
 	if len(p.page) == 0 {
 		return fmt.Errorf("%s has no results", resultsFile)
 	}
@@ -102,7 +117,10 @@ func publishAgain(root string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(writeFile(root, pageFile, text), writeFile(root, plotFile, p.plot()), p.updateReadme(root))
+	if p.Scale != nil {
+		err = writeFile(root, scalePlotFile, p.Scale.plot())
+	}
+	return errors.Join(err, writeFile(root, pageFile, text), writeFile(root, plotFile, p.plot()), p.updateReadme(root))
 }
 
 func (p document) updateReadme(root string) error {

@@ -15,6 +15,7 @@ import (
 
 // A network is what lies between the nodes. The zero value is the loopback interface of the machine.
 type network struct {
+	counted   bool          // a plain loopback interface, whose counters have only the packets of these nodes
 	shaped    bool          // the connections between the nodes share 100 Mbit/s
 	roundTrip time.Duration // of each TCP connection
 	mbits     int           // per second, which all connections with a round trip share; 0: no limit
@@ -27,6 +28,9 @@ func (n network) isolated() bool { return n != network{} }
 func (l *lab) isolate() error {
 	if err := syscall.Unshare(syscall.CLONE_NEWNET); err != nil {
 		return fmt.Errorf("create a network namespace, which needs root: %w", err)
+	}
+	if l.counted {
+		return process.Run("ip link set lo up")
 	}
 	if l.shaped {
 		return shape()

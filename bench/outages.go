@@ -49,8 +49,9 @@ func parseOutages(args []string) (o outageOptions, err error) {
 	f := flag.NewFlagSet("bench outages", flag.ContinueOnError)
 	systemName := func(s outages.System) string { return s.Name }
 	operationName := func(o outages.Operation) string { return o.Name }
+	all := slices.Concat(outages.Operations, outages.Imports)
 	systems := f.String("systems", names(outages.Systems, systemName), "systems to measure")
-	operations := f.String("operations", names(outages.Operations, operationName), "what happens to each shop")
+	operations := f.String("operations", names(all, operationName), "what happens to each shop")
 	seeds := f.String("seeds", "1,2,3", "each seed chooses victims and times of purges, equally for all systems")
 	f.StringVar(&o.sidecar, "starling", "", "the `binary` of Starling (default: built from this source tree)")
 	f.DurationVar(&o.settle, "settle", outages.Settle, "time after each operation; with less, late purges seem lost")
@@ -64,7 +65,7 @@ func parseOutages(args []string) (o outageOptions, err error) {
 	if err != nil {
 		return o, fmt.Errorf("-systems: %w", err)
 	}
-	o.operations, err = pick(outages.Operations, operationName, *operations)
+	o.operations, err = pick(all, operationName, *operations)
 	if err != nil {
 		return o, fmt.Errorf("-operations: %w", err)
 	}
@@ -78,7 +79,7 @@ func parseOutages(args []string) (o outageOptions, err error) {
 	if len(o.seeds) == 0 || o.parallel < 1 || o.settle < 0 || f.NArg() > 0 {
 		return o, errors.New("want a seed, a positive -parallel, no negative -settle and no other arguments")
 	}
-	whole := len(o.systems) == len(outages.Systems) && len(o.operations) == len(outages.Operations)
+	whole := len(o.systems) == len(outages.Systems) && len(o.operations) == len(all)
 	if o.report && (!whole || len(o.seeds) < 3 || o.settle != outages.Settle) {
 		return o, errors.New("-report publishes a whole run with at least three seeds; " +
 			"remove -systems, -operations, -seeds and -settle")
@@ -127,7 +128,8 @@ func runOutages(ctx context.Context, args []string) error {
 	began := time.Now()
 	err = run.measure(ctx, o, files, dir)
 	run.Rows.Print(os.Stdout)
-	fmt.Printf("%s\n%s\n%s\n", run.Rows.ByOperation(), run.Rows.Totals("all operations"), run.About())
+	fmt.Printf("%s\n%s\n", run.Rows.ByOperation(), run.Rows.Totals("all operations"))
+	fmt.Printf("%s\n%s\n", run.Rows.OfImports(), run.About())
 	say("the run has taken %v", time.Since(began).Round(time.Second))
 	if run.Delay > delayMax {
 		say("WARNING: the machine was too busy, which has disturbed the figures; stop other work, or lower -parallel")
@@ -145,8 +147,26 @@ func runOutages(ctx context.Context, args []string) error {
 // stagger lies between the starts of two shops. Otherwise all of them would restart their processes at the same moment.
 const stagger = 2 * time.Second
 
-// measure runs a shop for each system and seed. They mostly wait, so several run at once.
+// measure runs a shop for each system and seed, and then one for the imports of each system. These keep the machine
+// busy on purpose, so they do not count for Busy and Delay.
 func (r *outageRun) measure(ctx context.Context, o outageOptions, files outages.Files, dir string) error {
+	usual := slices.DeleteFunc(slices.Clone(o.operations), outages.Operation.IsImport)
+	imports := o.operations[len(usual):]
+	use := watchMachineUse()
+	delays, err := r.runShops(ctx, o.trials(files, usual, o.seeds), o.parallel, filepath.Join(dir, "usual"))
+	if len(delays) > 0 {
+		r.Busy = use()
+		r.Delay = quantile(delays, 0.99)
+	}
+	_, err2 := r.runShops(ctx, o.trials(files, imports, o.seeds[:1]), o.parallel, filepath.Join(dir, "imports"))
+	return errors.Join(err, err2, ctx.Err())
+}
+
+// runShops returns how many milliseconds each purge was late. Shops mostly wait, so several run at once.
+func (r *outageRun) runShops(ctx context.Context, trials []outages.Trial, parallel int, dir string) ([]float64, error) {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
 	var mu sync.Mutex // guards r.Rows, delays and failed
 	var delays []float64
 	var failed error
@@ -156,10 +176,9 @@ func (r *outageRun) measure(ctx context.Context, o outageOptions, files outages.
 		r.Rows = append(r.Rows, row)
 		say("%s, %s, seed %d: %.0f stale page-seconds", row.Operation, row.System, row.Seed, row.StaleSeconds)
 	}
-	use := watchMachineUse()
-	running := make(chan struct{}, o.parallel)
+	running := make(chan struct{}, parallel)
 	var wg sync.WaitGroup
-	for _, t := range o.trials(files) {
+	for _, t := range trials {
 		running <- struct{}{}
 		if ctx.Err() != nil {
 			break
@@ -181,17 +200,18 @@ func (r *outageRun) measure(ctx context.Context, o outageOptions, files outages.
 		time.Sleep(stagger)
 	}
 	wg.Wait()
-	r.Busy = use()
-	if len(delays) > 0 {
-		r.Delay = quantile(delays, 0.99)
-	}
-	return errors.Join(failed, ctx.Err())
+	return delays, failed
 }
 
-func (o outageOptions) trials(files outages.Files) (trials []outages.Trial) {
-	for _, seed := range o.seeds {
+func (o outageOptions) trials(files outages.Files, operations []outages.Operation, seeds []int) []outages.Trial {
+	if len(operations) == 0 {
+		return nil
+	}
+	var trials []outages.Trial
+	var turn sync.Mutex
+	for _, seed := range seeds {
 		for _, system := range o.systems {
-			t := outages.Trial{Files: files, System: system, Seed: seed, Operations: o.operations, Settle: o.settle}
+			t := outages.Trial{Files: files, System: system, Seed: seed, Operations: operations, Settle: o.settle, Turn: &turn}
 			trials = append(trials, t)
 		}
 	}

@@ -18,6 +18,7 @@ func TestEachBenchmarkKeepsTheFiguresOfTheOther(t *testing.T) {
 	run := &outageRun{Seeds: []int{1, 2}, Rows: outages.Rows{
 		{Operation: "cut-entry", System: "starling", Seed: 1, Figures: first},
 		{Operation: "nothing", System: "starling", Seed: 2, Figures: second},
+		{Operation: "import-serial", System: "starling", Seed: 1, Figures: first, ImportSeconds: 14, HealthySeconds: 5},
 		{Operation: "nothing", System: "loop", Seed: 2, Figures: second},
 	}}
 	const total = "| Starling | 1,021 | 8 (4) | 1 | 7 (2) | 3 of 1,005 |\n"
@@ -29,7 +30,8 @@ func TestEachBenchmarkKeepsTheFiguresOfTheOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantText(t, read(t, dir, pageFile), total, "| NATS | 400 | 100 |",
-			"| `cut-entry` | Starling | 1,000 | 8 (4) | 1 | 0 | 3 of 900 |\n\n## Speed\n")
+			"| `cut-entry` | Starling | 1,000 | 8 (4) | 1 | 0 | 3 of 900 |\n\n#",
+			"| `import-serial` | Starling | 14.0 (5.0) | 1,000 | 8 (4) | 1 (0) |\n")
 		wantText(t, read(t, dir, readmeFile), "4.0 × faster")
 	}
 }

@@ -108,9 +108,11 @@ func copyOfPages(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	if stored, err := os.ReadFile(filepath.Join(root, outagesFile)); err == nil {
-		if err := writeFile(dir, outagesFile, string(stored)); err != nil {
-			t.Fatal(err)
+	for _, name := range []string{outagesFile, scaleFile} {
+		if stored, err := os.ReadFile(filepath.Join(root, name)); err == nil {
+			if err := writeFile(dir, name, string(stored)); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
 	return dir
@@ -135,8 +137,8 @@ func wantText(t *testing.T, text string, parts ...string) {
 func TestARunReplacesAllFiguresOfThePages(t *testing.T) {
 	dir := copyOfPages(t)
 	run := page{
-		result("typical", 400, "NATS", 100), result("plain", 99, "Redis", 100),
-		result("multicall", 1, "NATS", 100), result("steady", 6, "NATS", 2),
+		result("typical", 400, "NATS", 100), result("multicall", 1, "NATS", 100),
+		result("multicall-20ms", 99, "NATS", 100), result("steady", 6, "NATS", 2),
 	}
 	run[0].Series[1].Lost = 7
 	if err := publish(dir, run); err != nil {
@@ -151,7 +153,7 @@ func TestARunReplacesAllFiguresOfThePages(t *testing.T) {
 	wantText(t, read(t, dir, plotFile), ">100</text>") // a hundredth of the time is 100 times the speed
 	wantText(t, read(t, dir, readmeFile), "with 7 cores,", "\n## Documentation\n",
 		"| 400 per second | NATS: 100 per second, 7 lost | 4.0 × faster |",
-		"| 99 per second | Redis: 100 per second | about as fast |",
+		"| 99 ms | NATS: 100 ms | about as fast |",
 		"| 6 ms | NATS: 2 ms | 3.0 × slower |")
 }
 
@@ -159,17 +161,17 @@ func TestAFailureLeavesTheOtherResultsOnThePages(t *testing.T) {
 	dir := copyOfPages(t)
 	run := page{
 		{Workload: "typical", Nodes: 10, Failed: []string{"Starling"}},
-		result("plain", 300, "Redis", 100),
-		result("multicall", 1, "Erlang", 2),
+		result("steady", 100, "NATS", 300),
+		result("multicall-20ms", 1, "Erlang", 2),
 	}
 	run[2].Failed = []string{"NATS"}
 	if err := publish(dir, run); err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, read(t, dir, pageFile), "each message: Starling\n* a multicall: NATS\n",
-		"| Redis | 300 |", "| Erlang | 1 |")
+	wantText(t, read(t, dir, pageFile), "each message: Starling\n* a multicall, round trip 20 ms: NATS\n",
+		"| NATS | 100 | 300 |", "| Erlang | 1 |")
 	wantText(t, read(t, dir, readmeFile), "3.0 × faster", "each message | - | - | the measurement has failed |",
-		"median | - | - | the measurement has failed |")
+		"20 ms | - | - | the measurement has failed |")
 }
 
 func TestOnlyAWholeRunIsPublished(t *testing.T) {

@@ -47,6 +47,7 @@ func (a *Application) call(ctx context.Context, request Request, callers int, du
 		a.callers = append(a.callers, call)
 	}
 	took, complete, failed := make([][]time.Duration, callers), make([]int, callers), make([]error, callers)
+	replied := make([]int, callers)
 	began := time.Now()
 	var wg sync.WaitGroup
 	for i, call := range a.callers[:callers] {
@@ -56,6 +57,7 @@ func (a *Application) call(ctx context.Context, request Request, callers int, du
 				if replies, failed[i] = call(ctx, request); replies == request.Replies {
 					complete[i]++
 				}
+				replied[i] += replies
 				took[i] = append(took[i], time.Since(from))
 				time.Sleep(pause)
 			}
@@ -65,6 +67,7 @@ func (a *Application) call(ctx context.Context, request Request, callers int, du
 	r := Result{Seconds: time.Since(began).Seconds()}
 	for i := range callers {
 		r.Count, r.Complete = r.Count+len(took[i]), r.Complete+complete[i]
+		r.Replies += replied[i]
 	}
 	r.P50 = medianMilliseconds(slices.Concat(took...))
 	return r, errors.Join(failed...)

@@ -50,7 +50,10 @@ type Application struct {
 	Put func(ctx context.Context, key string, value []byte) error
 	// Delete deletes such an entry.
 	Delete func(ctx context.Context, key string) error
+	// Watch keeps Members current until ctx ends.
+	Watch func(ctx context.Context)
 
+	Members Members
 	Inbox   Inbox
 	Counter Counter
 
@@ -63,6 +66,7 @@ type Application struct {
 type Result struct {
 	Count    int     `json:"count,omitempty"`    // calls that were made, or messages that were sent or have arrived
 	Complete int     `json:"complete,omitempty"` // calls with all replies
+	Replies  int     `json:"replies,omitempty"`  // to all calls
 	P50      float64 `json:"p50_ms,omitempty"`
 	Seconds  float64 `json:"seconds,omitempty"` // duration of the calls
 	Last     int64   `json:"last,omitempty"`    // when the last message arrived, in nanoseconds since 1970
@@ -89,6 +93,8 @@ func (a *Application) Serve(ctx context.Context) error {
 //
 //	ready NODES                                 wait until a call reaches this number of nodes
 //	call TARGET REPLIES CALLERS SIZE TIME PAUSE call a node or all nodes again and again, at least once
+//	watch                                       follow the member list
+//	members COUNT                               wait until it has this many running nodes, and return since when
 //	subscribe TOPICS
 //	slow TOPIC RATE                             subscribe, and process this many bytes per second
 //	flood SIZE PAUSE                            keep publishing to the topic Slow
@@ -116,6 +122,11 @@ func (a *Application) obey(ctx context.Context, words []string) (Result, error) 
 		return Result{}, a.ready(ctx, number(1))
 	case "call":
 		return a.call(ctx, Request{words[1], number(2), make([]byte, number(4))}, number(3), ms(5), ms(6))
+	case "watch":
+		go a.Watch(ctx)
+		return Result{}, nil
+	case "members":
+		return a.Members.await(ctx, number(1))
 	case "subscribe":
 		return Result{}, a.subscribe(ctx, topics)
 	case "slow":

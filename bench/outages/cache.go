@@ -46,9 +46,17 @@ func (c *cache) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// unreachableFor waits while users cannot get pages from the cache.
-func (c *cache) unreachableFor(d time.Duration) {
+// hang lets all requests wait while a function runs.
+func (c *cache) hang(meanwhile func()) {
+	c.shop.note("%s hangs", c.name)
+	c.stall.Lock()
+	defer c.stall.Unlock()
+	c.unreachable(meanwhile)
+}
+
+// unreachable records that users cannot get pages from the cache while a function runs.
+func (c *cache) unreachable(meanwhile func()) {
 	c.shop.judge.setReachable(time.Now(), c.name, false)
-	c.shop.sleep(d)
+	meanwhile()
 	c.shop.judge.setReachable(time.Now(), c.name, true)
 }

@@ -67,6 +67,7 @@ type judge struct {
 	began     time.Time          // the current operation
 	countedAt time.Time          // figures has the stale seconds up to this time
 	figures   Figures
+	warm      []string // the cache of each flush in figures
 	notes     []string
 }
 
@@ -126,10 +127,18 @@ func (j *judge) flushed(now time.Time, cache string) {
 	c := j.caches[cache]
 	if now.Sub(c.emptiedAt) > warmAfter {
 		j.figures.Flushes++
+		j.warm = append(j.warm, cache)
 		j.noteLocked(now, "%s is flushed while it is warm; stale pages in it: %d", cache, len(c.old))
 	}
 	clear(c.old)
 	c.emptiedAt = now
+}
+
+// flushesExcept returns the flushes of the other warm caches in the current operation.
+func (j *judge) flushesExcept(cache string) int {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return len(slices.DeleteFunc(slices.Clone(j.warm), func(name string) bool { return name == cache }))
 }
 
 // responded records the response to a purge. If that is a success, it returns the caches that make it untrue.
@@ -186,6 +195,7 @@ func (j *judge) finish(now time.Time) (Figures, []string) {
 	figures := j.figures
 	notes := j.notes
 	j.figures = Figures{}
+	j.warm = nil
 	j.notes = nil
 	j.began = now
 	return figures, notes

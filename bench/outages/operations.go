@@ -21,9 +21,10 @@ type victims struct {
 	*shop
 	cache *cache
 	entry *machine
+	row   *Row // for what the operation measures itself
 }
 
-// Operations lists all operations. An agent is the process of the system next to a cache.
+// Operations lists the operations with the usual traffic. An agent is the process of the system next to a cache.
 var Operations = []Operation{
 	{"nothing", "nothing fails", func(v victims) { v.sleep(5 * time.Second) }},
 	{"roll-agents", "the agents restart one after another", rollAgents},
@@ -61,15 +62,10 @@ func killAgent(v victims) {
 }
 
 func partition(d time.Duration) func(victims) {
-	return func(v victims) { v.cache.cutOff(func() { v.cache.unreachableFor(d) }) }
+	return func(v victims) { v.cache.cutOff(func() { v.cache.unreachable(func() { v.sleep(d) }) }) }
 }
 
-func stallCache(v victims) {
-	v.note("%s hangs", v.cache.name)
-	v.cache.stall.Lock()
-	defer v.cache.stall.Unlock()
-	v.cache.unreachableFor(12 * time.Second)
-}
+func stallCache(v victims) { v.cache.hang(func() { v.sleep(hangMin) }) }
 
 // replaceCache gives the successor the same name and address.
 func replaceCache(v victims) {

@@ -28,6 +28,7 @@ type Trial struct {
 	Seed       int // chooses the victims and the times of the purges
 	Operations []Operation
 	Settle     time.Duration // after each operation; it counts for that operation
+	Turn       *sync.Mutex   // shared by all trials, so that only one imports at a time
 }
 
 // A shop has the machines of a trial. After the first error, all its waits return at once.
@@ -135,16 +136,17 @@ func (s *shop) open() {
 func (s *shop) measure(o Operation, settle time.Duration) Row {
 	// Each operation has its own random numbers, so they do not depend on how long a system has needed for the others.
 	random := rand.New(rand.NewPCG(uint64(s.Seed), uint64(crc32.ChecksumIEEE([]byte(o.Name)))))
-	v := victims{s, s.caches[random.IntN(len(s.caches))], s.entries[random.IntN(len(s.entries))]}
+	row := Row{Operation: o.Name, System: s.System.Name, Seed: s.Seed, Began: time.Now()}
+	v := victims{s, s.caches[random.IntN(len(s.caches))], s.entries[random.IntN(len(s.entries))], &row}
 	ctx, stop := context.WithCancel(s.ctx)
 	var changes sync.WaitGroup
 	changes.Go(func() { s.changePages(ctx, random) })
-	row := Row{Operation: o.Name, System: s.System.Name, Seed: s.Seed, Began: time.Now()}
 	o.run(v)
 	s.sleep(settle)
 	stop()
 	changes.Wait()
 	together(s.machines, (*machine).mustRun)
+	row.OtherFlushes = s.judge.flushesExcept(v.cache.name)
 	row.Figures, row.Notes = s.judge.finish(time.Now())
 	return row
 }

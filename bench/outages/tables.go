@@ -16,6 +16,10 @@ type Row struct {
 	System    string `json:"system"`
 	Seed      int    `json:"seed"`
 	Figures
+	OtherFlushes   int     `json:"other_flushes,omitempty"`   // the part of Flushes that is not of the chosen cache
+	ImportSeconds  float64 `json:"import_seconds,omitempty"`  // until the last response, while a cache hangs
+	HealthySeconds float64 `json:"healthy_seconds,omitempty"` // the same with healthy caches
+
 	Began time.Time `json:"-"`
 	Notes []string  `json:"-"` // the faults, each flush of a warm cache, and each page that stays stale
 }
@@ -23,10 +27,11 @@ type Row struct {
 // Rows has the results of a run.
 type Rows []Row
 
-// sum returns the figures of a system in one operation, or in all if the name is empty.
+// sum returns the figures of a system in one operation, or in all except the imports if the name is empty.
 func (rows Rows) sum(system, operation string) (sum Figures) {
 	for _, r := range rows {
-		if r.System == system && (operation == "" || r.Operation == operation) {
+		isInTotal := operation == "" && !Operation{Name: r.Operation}.IsImport()
+		if r.System == system && (isInTotal || r.Operation == operation) {
 			sum.add(r.Figures)
 		}
 	}
@@ -59,6 +64,29 @@ func (rows Rows) ByOperation() string {
 		}
 	}
 	return b.String()
+}
+
+// OfImports returns a table in Markdown with the rows of the imports, or nothing if there are none.
+func (rows Rows) OfImports() string {
+	var b strings.Builder
+	for _, r := range slices.SortedFunc(slices.Values(rows), compare) {
+		if !(Operation{Name: r.Operation}).IsImport() {
+			continue
+		}
+		seconds := fmt.Sprintf("%.1f", r.ImportSeconds)
+		if r.HealthySeconds > 0 {
+			seconds += fmt.Sprintf(" (%.1f)", r.HealthySeconds)
+		}
+		system := Systems[slices.IndexFunc(Systems, func(s System) bool { return s.Name == r.System })]
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s |\n", r.Operation, system.About, seconds,
+			commas(int(math.Round(r.StaleSeconds))), withPart(r.AtEnd, r.Unanswered), withPart(r.Flushes, r.OtherFlushes))
+	}
+	if b.Len() == 0 {
+		return ""
+	}
+	return "| operation | system | seconds (with healthy caches) | stale page-seconds | " +
+		"pages stale at the end (sender got no response) | flushes of warm caches (healthy ones) |\n" +
+		"|---|---|---|---|---|---|\n" + b.String()
 }
 
 const headings = "stale page-seconds | pages stale at the end (sender got no response) | flushes of warm caches | " +
@@ -115,7 +143,7 @@ func (r Row) firstNotes() []string {
 func compare(a, b Row) int {
 	rank := func(r Row) []int {
 		return []int{
-			slices.IndexFunc(Operations, func(o Operation) bool { return o.Name == r.Operation }),
+			slices.IndexFunc(slices.Concat(Operations, Imports), func(o Operation) bool { return o.Name == r.Operation }),
 			slices.IndexFunc(Systems, func(s System) bool { return s.Name == r.System }),
 			r.Seed,
 		}

@@ -36,8 +36,10 @@ func (s *shop) changePages(ctx context.Context, random *rand.Rand) {
 func (s *shop) change(page string, first int) {
 	s.judge.changed(time.Now(), page)
 	if behind := s.judge.responded(page, s.balance(page, first)); len(behind) > 0 {
-		s.sleep(time.Second)
-		s.judge.recheck(page, behind)
+		s.background.Go(func() {
+			s.sleep(time.Second)
+			s.judge.recheck(page, behind)
+		})
 	}
 }
 

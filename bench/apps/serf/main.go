@@ -27,11 +27,16 @@ func run(name, host, join string) error {
 	if err != nil {
 		return err
 	}
+	app := load.Application{
+		Caller: func() (load.Call, error) { return query(node), nil },
+		Put:    func(_ context.Context, _ string, value []byte) error { return node.UserEvent(load.Timed, value, false) },
+		// Each node gets all events anyway.
+		Subscribe: func(context.Context, string, func([]byte)) error { return nil },
+		Watch:     func(context.Context) {},
+	}
 	go func() {
 		for e := range events {
-			if q, ok := e.(*serf.Query); ok {
-				_ = q.Respond(q.Payload) // an error means that the response is too late
-			}
+			handle(&app, e)
 		}
 	}()
 	for join != host {
@@ -40,8 +45,20 @@ func run(name, host, join string) error {
 		}
 		time.Sleep(100 * time.Millisecond) // the other node has not started yet
 	}
-	app := load.Application{Caller: func() (load.Call, error) { return query(node), nil }}
 	return app.Serve(context.Background())
+}
+
+func handle(app *load.Application, event serf.Event) {
+	switch e := event.(type) {
+	case *serf.Query:
+		_ = e.Respond(e.Payload) // an error means that the response is too late
+	case serf.UserEvent:
+		app.Inbox.Add(e.Payload)
+	case serf.MemberEvent:
+		for _, m := range e.Members {
+			app.Members.Set(m.Name, m.Status == serf.StatusAlive)
+		}
+	}
 }
 
 // query sends a query to all nodes. Serf does not know which nodes received it, so the caller must know when it has all replies.

@@ -38,6 +38,7 @@ func Serve(ctx context.Context, c *client.Client, name string) error {
 		Flush: c.Flush,
 		Put:   func(ctx context.Context, _ string, value []byte) error { return plain(ctx, load.Timed, value) },
 	}
+	app.Watch = func(ctx context.Context) { watch(ctx, c, &app.Members) }
 	if name != load.Guest {
 		err := errors.Join(
 			c.Handle(ctx, "bench.count", func(_ context.Context, r *client.Request) (client.Payload, error) {
@@ -67,6 +68,15 @@ func Subscribe(ctx context.Context, c *client.Client, topic string, receive func
 		if event.Gap == 0 {
 			receive(event.Payload.Data)
 		}
+	}
+}
+
+func watch(ctx context.Context, c *client.Client, members *load.Members) {
+	for change, err := range c.Watch(ctx) {
+		if err != nil {
+			load.Exit(err)
+		}
+		members.Set(change.Member.Name, change.Event != "down" && change.Event != "left")
 	}
 }
 

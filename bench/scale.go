@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// scaleSystems are the systems of the benchmark of sizes.
+var scaleSystems = []*system{starling, serf, nats}
+
+// simulated is the name of Starling in the simulator.
+const simulated = "Starling, simulated"
+
+// scaleOptions select what the benchmark of sizes measures.
+type scaleOptions struct {
+	systems   []*system
+	sizes     []int
+	simulated []int
+	tree      string
+	report    bool
+	keep      bool
+}
+
+// A scaleRun has the results of the benchmark of sizes. Its exported methods are for the templates.
+type scaleRun struct {
+	Setting
+	Rows []scaleRow `json:"rows"`
+}
+
+// A scaleRow has the results of one system with one number of nodes.
+type scaleRow struct {
+	System  string             `json:"system"`
+	Version string             `json:"version,omitempty"`
+	Nodes   int                `json:"nodes"`
+	Others  float64            `json:"others_percent"` // of the machine's CPU time, before the cluster started
+	Figures map[string]float64 `json:"figures"`        // by the key of a quantity; missing: the system lacks the feature
+}
+
+func parseScale(args []string) (o scaleOptions, err error) {
+	f := flag.NewFlagSet("bench scale", flag.ContinueOnError)
+	program := func(s *system) string { return s.program }
+	systems := f.String("systems", names(scaleSystems, program), "systems to measure")
+	sizes := f.String("n", "10,30,100", "numbers of real nodes")
+	simulatedSizes := f.String("simulated", "100,1000", "numbers of simulated nodes; empty: no simulation")
+	f.StringVar(&o.tree, "starling", root, "the source `directory` of the real sidecars")
+	f.BoolVar(&o.report, "report", false, "after a whole run, write docs/benchmarks.md, its plot and the README's table")
+	f.BoolVar(&o.keep, "keep", false, "keep the temporary directories with configurations and logs")
+	if err := f.Parse(args); err != nil {
+		return o, err
+	}
+	o.systems, err = pick(scaleSystems, program, *systems)
+	if err != nil {
+		return o, fmt.Errorf("-systems: %w", err)
+	}
+	o.sizes, err = parseSizes(*sizes, 250)
+	if err != nil {
+		return o, fmt.Errorf("-n: %w", err)
+	}
+	o.simulated, err = parseSizes(*simulatedSizes, 5000)
+	if err != nil {
+		return o, fmt.Errorf("-simulated: %w", err)
+	}
+	if f.NArg() > 0 || len(o.sizes)+len(o.simulated) == 0 {
+		return o, errors.New("want a number of nodes in -n or -simulated, and no other arguments")
+	}
+	f.Visit(func(set *flag.Flag) {
+		if o.report && set.Name != "report" && set.Name != "keep" {
+			err = fmt.Errorf("-report publishes a whole run of this source tree; remove -%s", set.Name)
+		}
+	})
+	return o, err
+}
+
+func parseSizes(text string, most int) (sizes []int, err error) {
+	const least = 8 // some must survive all failures
+	for _, word := range list(text) {
+		n, err := strconv.Atoi(word)
+		if err != nil || n < least || n > most {
+			return nil, fmt.Errorf("want a comma-separated list of numbers from %d to %d, not %s", least, most, text)
+		}
+		sizes = append(sizes, n)
+	}
+	slices.Sort(sizes)
+	return slices.Compact(sizes), nil
+}
+
+// runScale runs the benchmark of sizes. If a cluster fails, it prints the other results, and publishes nothing.
+func runScale(ctx context.Context, args []string) error {
+	o, err := parseScale(args)
+	if err != nil {
+		return err
+	}
+	b, err := newBuilder([]string{o.tree})
+	if err != nil {
+		return err
+	}
+	run := &scaleRun{Setting: Setting{Machine: machine(), Load: loadAverage()}}
+	began := time.Now()
+	var failed error
+	add := func(row scaleRow, err error) {
+		if err != nil {
+			say("FAILED: %v", err)
+			failed = errors.Join(failed, fmt.Errorf("%s with %d nodes has failed", row.System, row.Nodes))
+			return
+		}
+		say("%s with %d nodes is measured", row.System, row.Nodes)
+		run.Rows = append(run.Rows, row)
+	}
+	// Only one cluster runs at a time, because a hundred idle nodes would disturb the others.
+	for _, size := range o.sizes {
+		for _, s := range o.systems {
+			add(measureSize(ctx, b, s, size, o.keep))
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+		}
+	}
+	for _, size := range o.simulated {
+		add(simulate(ctx, b, size))
+	}
+	fmt.Printf("%s\n%s\n", run.Table(), run.About())
+	say("the run has taken %v", time.Since(began).Round(time.Second))
+	if o.report && failed == nil {
+		return publishRows(root, scaleFile, run, "system")
+	}
+	return failed
+}
+
+// simulate takes the same steps in the simulator. That is internal to package overlay, so a test there runs it.
+func simulate(ctx context.Context, b *builder, size int) (scaleRow, error) {
+	const name = "simulated.json"
+	row := scaleRow{System: simulated, Nodes: size}
+	_, err := b.run(ctx, b.own, "go", "test", "./overlay/internal/sim/figures", "-count=1", "-timeout=0",
+		"-run=TestWhatAClusterOfOneSizeCosts", "-args", "-nodes", strconv.Itoa(size), "-costs", filepath.Join(b.dir, name))
+	if err != nil {
+		return row, err
+	}
+	err = readJSON(b.dir, name, &row.Figures)
+	return row, err
+}

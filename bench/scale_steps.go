@@ -1,0 +1,214 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/starlingmesh/starling/bench/load"
+	"github.com/starlingmesh/starling/bench/process"
+)
+
+const (
+	// restTime is the time between the start of a cluster and its idle measurement, and the duration of that.
+	restTime = 10 * time.Second
+	// abcastPause lies between two abcasts. Serf gossips at this pace.
+	abcastPause = 200 * time.Millisecond
+)
+
+// A sizing takes one cluster through the steps of the benchmark of sizes. The first node calls, and the last one sends
+// abcasts. The nodes between them fail.
+type sizing struct {
+	*cluster
+	figures  map[string]float64
+	idleRate float64 // bytes per second of all nodes
+}
+
+// measureSize measures one system with one number of nodes.
+func measureSize(ctx context.Context, b *builder, of *system, size int, keep bool) (scaleRow, error) {
+	row := scaleRow{System: of.name, Nodes: size, Figures: map[string]float64{}}
+	s := &sizing{cluster: &cluster{system: of}, figures: row.Figures}
+	if err := b.prepare(ctx, workload{}, s.cluster); err != nil {
+		return row, err
+	}
+	row.Version = s.version
+	row.Others = machineUse()
+	l, err := newLab(network{counted: true})
+	if err != nil {
+		return row, err
+	}
+	defer context.AfterFunc(ctx, l.KillAll)() // this also ends pending orders
+	s.lab = l
+	s.hosts = l.hosts(size)
+	s.nodes = make([]node, size)
+	for _, step := range []func() error{s.form, s.idle, s.abcasts, s.multicalls, s.detection, s.killHalf} {
+		if err := step(); err != nil {
+			return row, errors.Join(cmp.Or(s.ended(), err), l.close(keep))
+		}
+	}
+	return row, l.close(keep)
+}
+
+// hasMembers reports whether the applications of the system learn which nodes run.
+func (s *sizing) hasMembers() bool { return s.system != nats }
+
+// form starts the nodes. It makes no call with Starling, because a caller opens more connections.
+func (s *sizing) form() error {
+	if err := s.start(s.cluster); err != nil {
+		return err
+	}
+	if _, err := doAll(s.apps, "subscribe", load.Timed); err != nil || !s.hasMembers() {
+		return err
+	}
+	_, err := doAll(s.apps, "watch")
+	_, err2 := doAll(s.apps, "members", len(s.apps))
+	time.Sleep(restTime)
+	return cmp.Or(err, err2)
+}
+
+// networked returns the process of each node that talks to other machines.
+func (s *sizing) networked() []*process.Child {
+	sidecars, apps := s.processes()
+	if s.system == starling {
+		return sidecars
+	}
+	return apps
+}
+
+// traffic returns the bytes that all nodes send while work runs, without those of the idle cluster.
+func (s *sizing) traffic(work func() error) (float64, error) {
+	began := time.Now()
+	before, err := loopbackBytes(s.apps[0].PID)
+	err2 := work()
+	after, err3 := loopbackBytes(s.apps[0].PID)
+	return max(0, after-before-s.idleRate*time.Since(began).Seconds()), cmp.Or(err2, err, err3)
+}
+
+func (s *sizing) idle() error {
+	var use cpuUse
+	sent, err := s.traffic(func() (err error) {
+		use, err = s.cpuDuring(func() error {
+			time.Sleep(restTime)
+			return nil
+		})
+		return err
+	})
+	counts, err2 := connections(s.networked())
+	memory, _, err3 := s.memory()
+	if err := cmp.Or(err, err2, err3); err != nil {
+		return err
+	}
+	size := float64(len(s.apps))
+	s.idleRate = sent / restTime.Seconds()
+	s.figures["connections"] = quantile(counts, 0.5)
+	s.figures["idle_cpu"] = 1000 * (use.sidecars + use.apps).Seconds() / restTime.Seconds() / size
+	s.figures["idle_bytes"] = s.idleRate / size
+	s.figures["memory"] = memory
+	return nil
+}
+
+// rounds repeats a measurement after a warm-up, and stores its figures under keys that begin with the name.
+func (s *sizing) rounds(name string, m measurement) error {
+	const count = 5
+	if _, err := m(s.cluster, 2*time.Second); err != nil {
+		return err
+	}
+	s.series = Series{}
+	sent, err := s.traffic(func() (err error) {
+		for round := 0; round < count && err == nil; round++ {
+			err = s.addRound(workload{measure: m}, 3*abcastPause)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	size := float64(len(s.apps))
+	s.figures[name] = s.series.median()
+	s.figures[name+"_bytes"] = sent / float64(s.series.Operations) / size
+	s.figures[name+"_cpu"] = s.series.cpu() / size
+	s.figures["lost"] += float64(s.series.Lost)
+	return nil
+}
+
+func (s *sizing) abcasts() error {
+	return s.rounds("abcast", func(c *cluster, during time.Duration) (sample, error) {
+		arrival, _, err := c.put(during, abcastPause, small)
+		return arrival, err
+	})
+}
+
+func (s *sizing) multicalls() error {
+	if err := s.rounds("multicall", callTime(multicall)); err != nil {
+		return err
+	}
+	counts, err := connections(slices.Concat(s.processes()))
+	if err != nil {
+		return err
+	}
+	s.figures["connections_max"] = slices.Max(counts)
+	if s.system == serf { // its queue of broadcasts would still be full in the next steps
+		return nil
+	}
+	return s.rounds("callers", callRate(multicall, 16, small))
+}
+
+// fail sends a signal to the processes of some nodes, and removes these nodes from the cluster.
+func (s *sizing) fail(count int, signal syscall.Signal) {
+	for i := 1; i <= count; i++ {
+		if sidecar := s.nodes[i].process; sidecar != nil {
+			sidecar.Signal(signal)
+		}
+		s.apps[i].Signal(signal)
+	}
+	s.nodes = slices.Delete(s.nodes, 1, 1+count)
+	s.apps = slices.Delete(s.apps, 1, 1+count)
+}
+
+// detection measures how long the last node needs to notice a killed node, and then one that hangs. Only the kernel of
+// the first closes its connections.
+func (s *sizing) detection() error {
+	if !s.hasMembers() {
+		return nil
+	}
+	return errors.Join(s.notice("crash", syscall.SIGKILL), s.notice("hang", syscall.SIGSTOP))
+}
+
+func (s *sizing) notice(key string, signal syscall.Signal) error {
+	began := time.Now()
+	s.fail(1, signal)
+	lists, err := doAll(s.apps, "members", len(s.apps))
+	if err != nil {
+		return fmt.Errorf("notice a %s: %w", key, err)
+	}
+	for _, r := range lists {
+		s.figures[key] = max(s.figures[key], time.Unix(0, r.Last).Sub(began).Seconds())
+	}
+	return nil
+}
+
+// killHalf makes a multicall and sends abcasts right after the kill, before any node has noticed it.
+func (s *sizing) killHalf() error {
+	const abcasts = 20
+	s.fail(len(s.apps)/2, syscall.SIGKILL)
+	survivors := len(s.apps)
+	var called load.Result
+	var callErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { called, callErr = s.apps[0].do("call", load.All, survivors, 1, small, 0) })
+	s.runs++
+	sent, err := s.lastApp()[0].do("put", s.runs, abcasts, small, abcastPause.Milliseconds())
+	wg.Wait()
+	received, err2 := doAll(s.apps, "arrived", s.runs)
+	if err := cmp.Or(callErr, err, err2); err != nil {
+		return err
+	}
+	s.figures["half_abcast"] = 100 - 100*float64(arrivalTime(sent.Times, received).lost)/float64(abcasts*survivors)
+	s.figures["half_multicall"] = 100 * float64(called.Replies) / float64(survivors)
+	return nil
+}

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A quantity is what the benchmark of sizes measures with each system and size.
+type quantity struct {
+	key, about string
+	isPlotted  bool
+}
+
+var quantities = []quantity{
+	{"connections", "connections of an idle node", true},
+	{"connections_max", "connections of a frequent caller, or of the server", false},
+	{"idle_cpu", "idle: millicores per node", true},
+	{"idle_bytes", "idle: bytes per second and node", true},
+	{"memory", "idle: private memory of a sidecar, agent or server, MiB", false},
+	{"multicall", "multicall: ms", true},
+	{"multicall_bytes", "multicall: bytes per node", true},
+	{"callers", "16 callers: multicalls per second", false},
+	{"callers_cpu", "16 callers: µs of CPU time per call and node", false},
+	{"crash", "until all notice a killed node, s", true},
+	{"hang", "until all notice a node that hangs, s", false},
+	{"abcast", "abcast: ms", true},
+	{"abcast_bytes", "abcast: bytes per node", true},
+	{"lost", "no failure: incomplete calls and lost deliveries", false},
+	{"half_abcast", "half killed: abcasts delivered, %", true},
+	{"half_multicall", "half killed: survivors that reply, %", false},
+}
+
+// scaleNames has the systems in the order of tables and plots.
+var scaleNames = []string{starling.name, simulated, serf.name, nats.name}
+
+// About names the machine and the versions, and what else used the machine.
+func (r *scaleRun) About() string {
+	var versions []string
+	var others []float64
+	for _, row := range r.Rows {
+		if row.System == simulated {
+			continue
+		}
+		others = append(others, row.Others)
+		if !slices.Contains(versions, row.Version) {
+			versions = append(versions, row.Version)
+		}
+	}
+	if others == nil {
+		return "No real cluster was measured."
+	}
+	return fmt.Sprintf("Machine: %s. Versions: %s. Load average at the start: %s. "+
+		"Between the clusters, other processes used %.0f %% of the CPU time (median), at most %.0f %%.",
+		r.Machine, strings.Join(versions, ", "), r.Load, quantile(others, 0.5), slices.Max(others))
+}
+
+func (r *scaleRun) sizes() (sizes []int) {
+	for _, row := range r.Rows {
+		sizes = append(sizes, row.Nodes)
+	}
+	slices.Sort(sizes)
+	return slices.Compact(sizes)
+}
+
+// having returns the rows of a system that have a quantity.
+func (r *scaleRun) having(key, system string) []scaleRow {
+	return slices.DeleteFunc(slices.Clone(r.Rows), func(row scaleRow) bool {
+		_, has := row.Figures[key]
+		return !has || row.System != system
+	})
+}
+
+// Of returns one figure, or a dash if it was not measured.
+func (r *scaleRun) Of(key, system string, size int) string {
+	for _, row := range r.having(key, system) {
+		if row.Nodes == size {
+			return figure(row.Figures[key])
+		}
+	}
+	return "-"
+}
+
+// Headline returns the cells of a quantity for Starling with 10 and 100 nodes, and for Serf and NATS with 100.
+func (r *scaleRun) Headline(key string) string {
+	return strings.Join([]string{
+		r.Of(key, starling.name, 10), r.Of(key, starling.name, 100), r.Of(key, serf.name, 100), r.Of(key, nats.name, 100),
+	}, " | ")
+}
+
+// Table returns all figures in Markdown, with a column for each size.
+func (r *scaleRun) Table() string {
+	var b strings.Builder
+	b.WriteString("| measurement | system |")
+	for _, size := range r.sizes() {
+		fmt.Fprintf(&b, " %s nodes |", figure(float64(size)))
+	}
+	fmt.Fprintf(&b, "\n|---|---|%s\n", strings.Repeat("---|", len(r.sizes())))
+	for _, q := range quantities {
+		title := q.about
+		for _, system := range scaleNames {
+			if len(r.having(q.key, system)) == 0 {
+				continue
+			}
+			fmt.Fprintf(&b, "| %s | %s |", title, system)
+			for _, size := range r.sizes() {
+				fmt.Fprintf(&b, " %s |", r.Of(q.key, system, size))
+			}
+			b.WriteString("\n")
+			title = ""
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"encoding/xml"
+	"strings"
+	"testing"
+)
+
+func TestARunOfSizesReplacesItsFiguresOnAllPages(t *testing.T) {
+	dir := copyOfPages(t)
+	run := &scaleRun{Rows: []scaleRow{
+		{System: "Starling", Nodes: 10, Figures: map[string]float64{"multicall": 0.5, "connections": 6}},
+		{System: "Starling", Nodes: 100, Figures: map[string]float64{"multicall": 7, "connections": 9}},
+		{System: "Serf", Nodes: 100, Figures: map[string]float64{"multicall": 1234, "connections": 0}},
+	}}
+	if err := publishRows(dir, scaleFile, run, "system"); err != nil {
+		t.Fatal(err)
+	}
+	wantText(t, read(t, dir, pageFile), "| multicall: ms | Starling | 0.5 | 7 |\n|  | Serf | - | 1,230 |\n")
+	wantText(t, read(t, dir, readmeFile), "| 0.5 | 7 | 1,230 | - |", "| 6 | 9 | 0 | - |")
+	plot := read(t, dir, scalePlotFile)
+	wantText(t, plot, "multicall: ms (log scale)", ">10,000<")
+	if err := xml.Unmarshal([]byte(plot), new(any)); err != nil || strings.Contains(plot, "NaN") {
+		t.Errorf("the plot is not valid (%v):\n%s", err, plot)
+	}
+}
+
+func TestAMistakeInTheOptionsOfSizesIsRefused(t *testing.T) {
+	for _, wrong := range []string{"-n 3", "-n x", "-n= -simulated=", "-systems redis", "-report -n 10", "more"} {
+		if _, err := parseScale(strings.Fields(wrong)); err == nil {
+			t.Errorf("%s is accepted", wrong)
+		}
+	}
+	if _, err := parseScale([]string{"-report", "-keep"}); err != nil {
+		t.Error(err)
+	}
+}
