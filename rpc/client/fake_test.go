@@ -1,9 +1,11 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"net"
 	"net/http"
 	"net/netip"
@@ -303,5 +305,26 @@ func TestTextThatIsNotUTF8CannotBeSentAsAName(t *testing.T) {
 	}
 	if err := c.JoinGroup(t.Context(), "g"); err != nil {
 		t.Errorf("the session does not work after the error: %v", err)
+	}
+}
+
+func TestAnAbcastForAllApplicationsWarnsOrFailsWithAnOlderSidecar(t *testing.T) {
+	var logged bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	c := dialFake(t, func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
+		done := &starlingv1.CallDone{Id: f.GetStart().GetId()}
+		return []*starlingv1.ServerFrame{{Frame: &starlingv1.ServerFrame_Done{Done: done}}}
+	})
+	for range 2 {
+		if _, err := c.Abcast(t.Context(), "m", client.Payload{}, client.AllApplications()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if bytes.Count(logged.Bytes(), []byte("reaches only one")) != 1 {
+		t.Errorf("want one warning, got %q", &logged)
+	}
+	if _, err := c.Abcast(t.Context(), "m", client.Payload{}, client.AllApplications(), client.ConfirmNode()); err == nil {
+		t.Error("a confirmed abcast succeeds")
 	}
 }

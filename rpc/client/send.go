@@ -21,6 +21,8 @@ const (
 	flushPatience = 10 * time.Second
 
 	tooSlow = "the sidecar did not accept the earlier messages in time"
+
+	reachesOne = "an abcast for all applications reaches only one on each node; update the sidecar to 0.8.0 or later"
 )
 
 // write sends a write. While it waits for the next sidecar, it is not in its lane, where it would delay those of
@@ -63,6 +65,9 @@ func (c *Client) send(
 	if !isWrite && o.address(m, &p.to) && first <= most/2 {
 		p.room = most - first
 		p.mixes = m.topic != "" && s.isolates() && p.to.hasValidMetadata()
+	}
+	if p.to.forAll && s.welcome.GetRevision() < 8 {
+		c.warnOfOneWorker.Do(func() { c.loud().Warn(reachesOne) })
 	}
 	if !p.to.isValid() { // NoWait would report it only later
 		return nil, newError("BAD_REQUEST", "the name of a topic, method, node, key or group is not valid UTF-8")

@@ -37,6 +37,7 @@ export class Sender implements Owner {
   readonly #progress = new Occasion();
   readonly #last = new Map<string, Batch>(); // the newest open one of each destination
   #lastNumber = 0;
+  #hasWarned = false; // of an abcast that reaches only one application
   readonly #routes = new Map<string, Route>(); // the last one of each topic or method
   #stopWatchingExit: Stop = nothing;
   // The rest is about messages with noWait.
@@ -88,6 +89,12 @@ export class Sender implements Owner {
   }
 
   ended(batch: Batch, response: Outcome<Response>): void {
+    if (batch.route.isForAllApplications && !this.#hasWarned && (this.line.session?.node.revision ?? 8) < 8) {
+      this.#hasWarned = true;
+      this.log.warn(
+        'starling: an abcast for all applications reaches only one on each node; update the sidecar to 0.8.0 or later',
+      );
+    }
     this.#open.delete(batch);
     if (!this.#open.size) this.#stopWatchingExit();
     if (batch === this.#last.get(batch.route.destination)) this.#last.delete(batch.route.destination);

@@ -46,7 +46,8 @@ function connect(server = new Server(console)) {
   };
   session.receive(Buffer.from('HTTP/1.1 101 Switching Protocols\r\n\r\n'));
   receive({ case: 'welcome', value: { revision: 7, messageMax: 4 << 20, callsMax: 512 } });
-  return { sent, credits, receive, outbox, server, sender: new Sender(line, outbox, new Log(), nothing) };
+  const log = new Log();
+  return { sent, credits, receive, outbox, server, log, sender: new Sender(line, outbox, log, nothing) };
 }
 
 test('a full window delays only its own topic, which keeps its order', async () => {
@@ -202,4 +203,14 @@ test('an older sidecar gets no confirmed abcast for all applications', () => {
   const value = { method: 'm', confirm: 'handler', targets: { applications: 'all' } };
   outbox.submit({ case: 'abcast', value }, Infinity, undefined, end => assert.throws(end, { code: 'SIDECAR_TOO_OLD' }));
   assert.deepEqual(sent, []);
+});
+
+test('a plain abcast for all applications warns once of an older sidecar', async () => {
+  const { sender, receive, log } = connect();
+  for (const id of [1, 2]) {
+    const sending = sender.send('abcast', 'm', '', { applications: 'all' });
+    receive({ case: 'done', value: { id } });
+    await sending;
+  }
+  assert.equal(log.text.match(/reaches only one/g)?.length, 1);
 });

@@ -503,3 +503,11 @@ def test_the_rest_of_a_batch_survives_a_failing_function_but_not_unsubscribe(app
         assert left.wait(PATIENCE)
         assert app.publish("t", confirm="handler", timeout=PATIENCE)[0].ok
     assert seen == list(range(51))
+
+
+@pytest.mark.parametrize(("kind", "revision", "warnings"), [("abcast", 7, 1), ("abcast", 8, 0), ("publish", 7, 0)])
+def test_an_abcast_for_all_applications_warns_once_of_an_older_sidecar(
+    caplog: pytest.LogCaptureFixture, kind: str, revision: int, warnings: int
+) -> None:
+    queued([b"1", b"2"], Route(kind, "m", "", {"applications": "all"}), revision=revision)
+    assert caplog.text.count("reaches only one") == warnings

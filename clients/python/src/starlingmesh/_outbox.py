@@ -107,6 +107,7 @@ class Outbox:
         self._all_confirming = 0
         self.sent_at = self.progress = 0.0  # when gathering began, and when the sidecar last ended a batch
         self.failure: Error | None = None  # of the first message without a ticket that has failed since take_failure()
+        self._has_warned = False  # of an abcast that reaches only one application
         self._failed = self._logged = 0  # how many have failed, and of how many the log knows
         self._last_failure = Error("")
         self.closing = False  # no message waits for the next sidecar
@@ -286,6 +287,8 @@ class Outbox:
             _, route, data = queue[taken]
             if isinstance(route, Mark) or (taken and (route.selects_instances or len(data) > WINDOW_BYTES)):
                 break
+            if session.node.revision < 8:
+                self._warn_if_for_all(route)
             if not _session_has_room(lane, session, queue[taken], own, len(batches), size):
                 break
             payloads = _run(queue, taken, route, session.batch_bytes) or [data]
@@ -361,6 +364,13 @@ class Outbox:
             self.failure, self._last_failure, self._failed = self.failure or outcome, outcome, self._failed + failed
             if log_first and is_first:
                 self.log_failures()
+
+    def _warn_if_for_all(self, route: Route) -> None:
+        if route.kind_of_name == "abcast" and route.options.get("applications") == "all" and not self._has_warned:
+            self._has_warned = True
+            log.warning(
+                "an abcast for all applications reaches only one on each node; update the sidecar to 0.8.0 or later"
+            )
 
 
 def _check(session: Session, route: Route, data: bytes) -> Error | None:
