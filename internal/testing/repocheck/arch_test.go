@@ -36,7 +36,7 @@ var layers = []layer{
 	{"the comparison of members and instances is pure", []string{"internal/api/instances"}, []string{"overlay/peer", "overlay/protocol"}},
 	{
 		"the recovery of instances is pure", []string{"internal/recovery"},
-		[]string{"overlay/protocol", "internal/api", "internal/api/instances"},
+		[]string{"overlay/peer", "overlay/protocol", "internal/api", "internal/api/instances"},
 	},
 	{"the overlay knows neither discovery nor applications", []string{"overlay/..."}, nil},
 	{"discovery knows only addresses", []string{"discovery/..."}, nil},
