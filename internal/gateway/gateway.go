@@ -73,6 +73,7 @@ type Gateway struct {
 	queued     tally          // those that wait for running
 	stopped    chan struct{}  // closed by stop, when no more calls begin
 	stop       func()
+	burst      burst
 }
 
 // New returns a gateway that makes its calls as the user uid.

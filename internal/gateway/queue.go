@@ -33,6 +33,29 @@ func (t *tally) await(ctx context.Context) {
 	}
 }
 
+// sharedWithin is the time in which the other nodes learn that this one keeps requests.
+const sharedWithin = 2 * rpc.SlowAfter
+
+// burst is a series of requests that were kept because the queue was full. A sender that reads `follow_up` does not
+// retry. So the first responses wait until a crash of the gateway would cause a recovery.
+type burst struct {
+	mu    sync.Mutex // guards the rest
+	first time.Time  // request
+	last  time.Time  // response
+}
+
+// untilShared notes a kept request, and returns how long its response must wait.
+func (b *burst) untilShared(now time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if now.Sub(b.last) > rpc.SlowAfter {
+		b.first = now
+	}
+	wait := max(sharedWithin-now.Sub(b.first), 0)
+	b.last = now.Add(wait)
+	return wait
+}
+
 // Finish closes the port, and waits for the calls of the admitted requests, except rolling ones. Those that have not
 // begun when ctx ends are reported as missed. Call it before the node refuses calls: a load balancer tries another
 // gateway after a refused connection, but passes the status 503 on to its client.
@@ -68,6 +91,12 @@ func (g *Gateway) refuseUnsent(out *response, c *call, err *api.Error) *refusal 
 	isStopping := g.isLeaving() && (err.Reason == api.ShuttingDown || err.Reason == api.CallRefused)
 	if isFull || isStopping {
 		out.followUp = g.calls.ReportUnsent(c.MulticallRequest, g.uid)
+	}
+	if out.followUp == api.FollowUpRepetition {
+		select {
+		case <-time.After(g.burst.untilShared(time.Now())):
+		case <-g.stopped:
+		}
 	}
 	return &refusal{statusOf(err.Reason), err}
 }

@@ -85,6 +85,11 @@ func TestAFullQueueLosesNoPurge(t *testing.T) {
 			s.purgeAndForget(fmt.Sprint(n%10, "?starling-timeout=10s"))
 		}
 		s.Sleep(spread)
+		written := s.gateways[0].Metrics()["starling_recovery_writes_total"]
+		s.wantWait("late", true)
+		if s.gateways[0].Metrics()["starling_recovery_writes_total"] == written {
+			t.Error("a repetition was promised before the other nodes knew of it")
+		}
 		for page, isKept := range map[string]bool{"late": true, "r?starling-batch=1": false, "x?starling-no=1": false} {
 			status, text := s.purge(page)
 			if status != http.StatusTooManyRequests || strings.Contains(text, `"follow_up":"repetition"`) != isKept {
