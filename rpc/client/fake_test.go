@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
@@ -63,6 +63,13 @@ func (f *fakeSidecar) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 // dialFake returns a client of the fake sidecar. They are connected in memory, so it also works in virtual time.
 func dialFake(t *testing.T, receive func(n int, f *starlingv1.ClientFrame, conn *rawsession.Conn) []*starlingv1.ServerFrame) *client.Client {
 	t.Helper()
+	return dialFakeWith(t, client.Options{}, receive)
+}
+
+func dialFakeWith(
+	t *testing.T, o client.Options, receive func(int, *starlingv1.ClientFrame, *rawsession.Conn) []*starlingv1.ServerFrame,
+) *client.Client {
+	t.Helper()
 	host := memnet.New(0).Host(netip.MustParseAddr("10.0.0.1"))
 	l, err := host.Listen(t.Context(), ":1")
 	if err != nil {
@@ -71,7 +78,8 @@ func dialFake(t *testing.T, receive func(n int, f *starlingv1.ClientFrame, conn 
 	server := &http.Server{Handler: &fakeSidecar{receive: receive}, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(l) }() // until server.Close
 	t.Cleanup(func() { _ = server.Close() })
-	c, err := client.Dial(t.Context(), client.Options{Dial: func(ctx context.Context) (net.Conn, error) { return host.Dial(ctx, l.Addr().String()) }})
+	o.Dial = func(ctx context.Context) (net.Conn, error) { return host.Dial(ctx, l.Addr().String()) }
+	c, err := client.Dial(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -310,9 +318,8 @@ func TestTextThatIsNotUTF8CannotBeSentAsAName(t *testing.T) {
 
 func TestAnAbcastForAllApplicationsWarnsOrFailsWithAnOlderSidecar(t *testing.T) {
 	var logged bytes.Buffer
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged)
-	c := dialFake(t, func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
+	o := client.Options{Log: slog.New(slog.NewTextHandler(&logged, nil))}
+	c := dialFakeWith(t, o, func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
 		done := &starlingv1.CallDone{Id: f.GetStart().GetId()}
 		return []*starlingv1.ServerFrame{{Frame: &starlingv1.ServerFrame_Done{Done: done}}}
 	})
