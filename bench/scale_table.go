@@ -16,7 +16,7 @@ var quantities = []quantity{
 	{"connections", "connections of an idle node", true},
 	{"connections_max", "connections of a frequent caller, or of the server", false},
 	{"idle_cpu", "idle: millicores per node", true},
-	{"idle_bytes", "idle: bytes per second and node", true},
+	{"idle_bytes", "idle: bytes/s per node", true},
 	{"memory", "idle: private memory of a sidecar, agent or server, MiB", false},
 	{"multicall", "multicall: ms", true},
 	{"multicall_bytes", "multicall: bytes per node", true},
