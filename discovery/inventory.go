@@ -166,8 +166,13 @@ func (i *Inventory) addSource(s *sourceState) {
 		i.Answered = true
 		i.Partial = i.Partial || s.isPartial
 		i.At = deadline.Earliest(i.At, s.health.LastSuccess)
-		if failing && (i.Failing == "" || s.failingSince.Before(i.FailingSince)) {
-			i.Failing, i.FailingSince = s.name, s.failingSince
+		since := s.failingSince
+		if s.health.LastSuccess.After(since) { // a name in the list has failed for longer, but the list was read
+			since = s.health.LastSuccess
+		}
+		if failing && (i.Failing == "" || since.Before(i.FailingSince)) {
+			i.Failing = s.name
+			i.FailingSince = since
 		}
 	}
 }

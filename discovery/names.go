@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -32,6 +33,7 @@ type Entry struct {
 type Names struct {
 	lookup Lookup
 	known  map[string][]netip.Addr
+	silent map[string]*silentName // at most namesAtATime
 }
 
 // NewNames returns Names that use lookup, or the resolver of the operating system if lookup is nil.
@@ -128,29 +130,45 @@ func (n *Names) resolve(ctx context.Context, entries []Entry) map[string]error {
 	}
 	n.known = known
 
-	var mu sync.Mutex // guards failed and found
+	var mu sync.Mutex // guards failed, found and silent
 	failed, found := map[string]error{}, map[string][]netip.Addr{}
+	silent := map[string]*silentName{}
 	var group errgroup.Group
 	group.SetLimit(namesAtATime)
 	for host := range known {
 		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, nameTimeout)
-			defer cancel()
-			ips, err := n.lookup(ctx, host)
-			if err == nil && len(ips) == 0 {
-				err = Classed(NotFound, "no such host")
-			}
+			r := n.resolveOne(ctx, host)
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil {
-				failed[host] = err
-			} else {
-				found[host] = ips
+			if r.err == nil {
+				found[host] = r.ips
+				return nil
+			}
+			failed[host] = r.err
+			if ClassOf(r.err) == Timeout && len(silent) < namesAtATime {
+				silent[host] = cmp.Or(n.silent[host], &silentName{last: r})
 			}
 			return nil
 		})
 	}
 	_ = group.Wait() // the errors are in failed
 	maps.Copy(n.known, found)
+	n.silent = silent
 	return failed
+}
+
+func (n *Names) resolveOne(ctx context.Context, host string) resolved {
+	lookup := func() resolved {
+		ctx, cancel := context.WithTimeout(ctx, nameTimeout)
+		defer cancel()
+		ips, err := n.lookup(ctx, host)
+		if err == nil && len(ips) == 0 {
+			err = Classed(NotFound, "no such host")
+		}
+		return resolved{ips, err}
+	}
+	if s := n.silent[host]; s != nil {
+		return s.resolve(ctx, lookup)
+	}
+	return lookup()
 }

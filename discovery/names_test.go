@@ -3,6 +3,7 @@ package discovery
 import (
 	"context"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -33,16 +34,56 @@ func TestANameThatDoesNotResolveLeavesTheRestOfTheListInForce(t *testing.T) {
 				if got := listedOf(r); got != want {
 					t.Errorf("%v: got %s, want %s", lines, got, want)
 				}
+				if age := time.Since(r.inventory(time.Now()).FailingSince); age != 0 {
+					t.Errorf("a list that was just read is %v old", age)
+				}
 				if h := r.health(time.Now())[0]; h.State != StateFailing || !h.InForce || h.Unresolved != 1 {
 					t.Errorf("%v: %+v", lines, h)
 				}
 			}
 			read("1 2 3", "10.0.0.1", "10.0.0.2", "three", "retired")
 			isBroken = true
+			<-time.After(time.Second)
 			read("1 2- 3 4", "10.0.0.1", "three", "10.0.0.4", "retired")
 			r.fail(time.Now(), 0, Classed(class, "no file"))
 			if r.health(time.Now())[0].InForce {
 				t.Error("a list that cannot be read counts as current")
+			}
+		})
+	}
+}
+
+func TestANameWhoseServerIsSilentDelaysOnlyOneRound(t *testing.T) {
+	for _, latency := range []time.Duration{0, time.Second} {
+		bubble(t, func(t *testing.T) {
+			repairedAt := time.Now().Add(time.Minute)
+			var running atomic.Int32
+			names := NewNames(func(ctx context.Context, _ string) ([]netip.Addr, error) {
+				if running.Add(1) > 1 {
+					t.Error("lookups of one name pile up")
+				}
+				defer running.Add(-1)
+				if time.Now().Before(repairedAt) {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				<-time.After(latency)
+				return []netip.Addr{netip.MustParseAddr("10.0.0.2")}, nil
+			})
+			entries := []Entry{{Addr: "10.0.0.1:7827"}, {Addr: "silent:7827"}}
+			found, err := names.Candidates(t.Context(), entries)
+			for err != nil {
+				began := <-time.After(queryGap)
+				found, err = names.Candidates(t.Context(), entries)
+				if time.Since(began) >= confirmWait {
+					t.Fatalf("a round took %v", time.Since(began))
+				}
+				if time.Since(repairedAt) > 2*nameTimeout {
+					t.Fatalf("the name still fails: %v", err)
+				}
+			}
+			if len(found) != 2 {
+				t.Errorf("no error, but the candidates are %v", found)
 			}
 		})
 	}
