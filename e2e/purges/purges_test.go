@@ -66,6 +66,12 @@ func (s *shop) purgeInEachWay() {
 }
 
 func (s *shop) sendWhatIsRefused() {
+	// Varnish rejects these patterns, so a success would leave the pages stale.
+	for request, name := range map[string]string{"BAN /": "Cache-Tags", "PURGE /": "X-Magento-Tags-Pattern"} {
+		for _, pattern := range []string{"a b", "a|("} {
+			check(s.t, s.purger.expect(http.StatusBadGateway, proxyPort, request, http.Header{name: {pattern}}))
+		}
+	}
 	// Behind a local proxy, the requests of all users reach Varnish from 127.0.0.1, as these do.
 	for _, request := range []string{"FLUSH /", "PURGE /untouched", "BAN /"} {
 		for _, header := range []http.Header{nil, {"X-Starling-Secret": {"wrong"}}} {
