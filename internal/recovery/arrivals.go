@@ -169,6 +169,7 @@ func (m *Machine) markArrivals(now time.Time) {
 		switch k := m.marks[key.inState()]; {
 		case k != nil && k.storedMark.covers(a.Mark) && k.openedAt.After(a.missedAt):
 			// An older value would prove nothing: behind a partition, its recovery can have run before the last call.
+			k.coversOwn = true
 			delete(m.arrivals, key)
 		case m.isStopping || !now.Before(a.dueAt):
 			m.add(now, a.Mark)

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -129,4 +130,53 @@ func TestARestartedNodeMakesUpForItsOwnRequestsToALateApplication(t *testing.T) 
 	w.serve("a", "flush", "purge")
 	w.run(5 * time.Second)
 	w.want("", "a:1") // the request is kept
+}
+
+func TestEachCallerShowsTheMarkThatAnotherHasWrittenForIt(t *testing.T) {
+	names := strings.Fields("a b c d e f g h i")
+	w := newWorld(t, names...)
+	w.upgrade(names...)
+	callers := names[1:]
+	for _, caller := range callers {
+		w.purgeAt(caller, strings.Join(names, " "))
+	}
+	w.run(time.Second)
+	w.outcomes["new"] = Outcome{Problem: "the port is closed"}
+	w.join("new")
+	w.run(2 * startTime)
+	for _, caller := range callers {
+		if shown := w.machines[caller].Pending(); len(shown) != 1 || shown[0].IsNote {
+			t.Errorf("%s shows %+v", caller, shown)
+		}
+	}
+
+	delete(w.outcomes, "new")
+	w.run(time.Minute)
+	w.purge(strings.Join(names, " ") + " new:no")
+	w.run(time.Second)
+	for _, caller := range callers {
+		if shown := w.machines[caller].Pending(); len(shown) != 0 {
+			t.Errorf("%s shows the miss of another caller: %+v", caller, shown)
+		}
+	}
+}
+
+func TestTheRecoveryAfterACrashIsNoPartOfADeployment(t *testing.T) {
+	for name, send := range map[string]func(*world){
+		"call":   func(w *world) { w.purge("a b:no") },
+		"abcast": func(w *world) { w.abcast() },
+	} {
+		// The next process can join before the crash is noticed.
+		for _, status := range []protocol.Status{protocol.StatusAlive, protocol.StatusDown, protocol.StatusLeft} {
+			w := newWorld(t, "a", "b")
+			w.set("b", status)
+			send(w)
+			w.run(tick)
+			w.succeed()
+			w.run(time.Second)
+			if shown := w.machines["a"].Pending(); len(shown) != 1 || shown[0].IsNote != (status == protocol.StatusLeft) {
+				t.Errorf("%s, %v: pending %+v", name, status, shown)
+			}
+		}
+	}
 }

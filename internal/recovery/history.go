@@ -29,6 +29,8 @@ type past struct {
 	withdrawn time.Time
 	isOutside bool // it has stopped without being a pod of Kubernetes
 
+	followsCrash bool // the process before the last one has not stopped in an orderly way
+
 	absences map[string]*absence // by method
 	sent     map[string]Called   // the last plain abcasts that have named it, by method
 }
@@ -111,6 +113,10 @@ func (h *history) note(now time.Time, e *protocol.Entry) {
 	if p.last == nil {
 		p.absences = map[string]*absence{}
 		p.sent = map[string]Called{}
+	}
+	if p.last != nil && p.last.ID != e.ID {
+		old := h.roster.Get(p.last.ID)
+		p.followsCrash = old != nil && old.Status != protocol.StatusLeft && !old.Entry.Draining
 	}
 	p.last = e
 	h.byName[e.Name] = p

@@ -33,6 +33,7 @@ type mark struct {
 	recoveredAt time.Time // when this node learned of the end of the last recovery
 
 	runsHere  bool // its instance is reachable, and this node is its executor
+	coversOwn bool // it stands for a miss of this node too, which has therefore not added itself to Callers
 	isShown   bool
 	isNote    bool
 	isDropped bool
@@ -197,6 +198,7 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 func (m *Machine) judge(v *view, k *mark) {
 	if !k.isOpen() {
 		k.standing = unjudged
+		k.coversOwn = false
 		return
 	}
 	was := k.standing
@@ -245,7 +247,7 @@ func (m *Machine) shows(v *view, k *mark) bool {
 	if !k.isOpen() || !k.standing.isPending() {
 		return false
 	}
-	return k.Callers[m.self.Name] > 0 || (len(m.livingCallers(v, k)) == 0 && m.keeps(v, k))
+	return k.Callers[m.self.Name] > 0 || k.coversOwn || (len(m.livingCallers(v, k)) == 0 && m.keeps(v, k))
 }
 
 // report returns what has happened to a mark since the last Step.

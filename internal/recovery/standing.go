@@ -162,6 +162,8 @@ func (v *view) isStarting(k *mark) bool {
 		return i.Record.State == instances.Starting
 	case i.Member == nil || !i.Member.TakesPart():
 		return false
+	case v.history.byName[i.Name].followsCrash: // its application can have served users all the time
+		return false
 	default:
 		// In a cluster that starts as a whole, an instance that misses a call is more likely to be broken.
 		started := startOf(i.Member.Entry)

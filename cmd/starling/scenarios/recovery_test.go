@@ -471,6 +471,18 @@ func TestCheckShowsWhyARecoveryFails(t *testing.T) {
 	})
 }
 
+func TestCheckFailsUntilTheInstanceOfACrashedSidecarIsRecovered(t *testing.T) {
+	withCaches(t, func(t *testing.T, c *caches) {
+		c.Node(3).Kill()
+		c.purge()
+		c.hosts["node-3"].Kill() // so that the recovery stays pending
+		c.Sleep(10 * time.Second)
+		c.Node(3).Start()
+		c.Sleep(10 * time.Second)
+		c.awaitFinding(c.Node(1), spread, "fail  instances that missed a call are recovered")
+	})
+}
+
 func TestAForgottenMemberHasNoPendingRecovery(t *testing.T) {
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.Node(3).Stop()
