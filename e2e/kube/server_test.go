@@ -32,9 +32,28 @@ func begin(t *testing.T, user func(*world) api.AuthInfo) (*world, *lookout, *wir
 	w.allow()
 	w.serve(service)
 	w.start(three...)
+	w.awaitEndpoints()
 	l := w.look(w.config(w.kubeconfig(line.url(), user(w))))
 	l.want(three...)
 	return w, l, line
+}
+
+// awaitEndpoints waits until Kubernetes lists a pod. After an earlier test has stopped the API server, the controller
+// for EndpointSlices can pause for a minute.
+func (w *world) awaitEndpoints() {
+	w.t.Helper()
+	w.await("the controller has written an endpoint", 2*time.Minute, func() error {
+		list, err := w.api.DiscoveryV1().EndpointSlices(w.ns).List(w.t.Context(), metav1.ListOptions{})
+		if err != nil {
+			return err
+		}
+		for _, slice := range list.Items {
+			if len(slice.Endpoints) > 0 {
+				return nil
+			}
+		}
+		return fmt.Errorf("%d slices have none", len(list.Items))
+	})
 }
 
 // newsArrive checks that the source discovers one more pod, and that no pod was lost.
