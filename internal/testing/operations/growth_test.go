@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/testing/race"
 )
 
 const (
@@ -55,7 +57,7 @@ func (f *farm) replaceAll() {
 }
 
 func TestDeploymentsDoNotMakeTheCallsOfThirtyNodesDearer(t *testing.T) {
-	inCrowd(t, 30, func(t *testing.T, f *farm) {
+	inCrowd(t, race.Size(30, 8), func(t *testing.T, f *farm) {
 		f.costOfACall() // the callers open their connections
 		_, before := f.costOfACall()
 		for range 3 {
@@ -72,7 +74,7 @@ func TestDeploymentsDoNotMakeTheCallsOfThirtyNodesDearer(t *testing.T) {
 }
 
 func TestAHundredSlowCallersNeitherFailNorFlush(t *testing.T) {
-	inCrowd(t, 100, func(t *testing.T, f *farm) {
+	inCrowd(t, race.Size(100, 20), func(t *testing.T, f *farm) {
 		f.change(func() { f.takes = 700 * time.Millisecond })
 		writes, bytes := f.costOfACall()
 		t.Logf("%d calls; per call: %.2f writes, %.0f bytes", f.calls, writes, bytes)
