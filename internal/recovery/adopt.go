@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api/instances"
@@ -20,34 +21,46 @@ import (
 
 // hold is an open hold of another process.
 type hold struct {
-	each      Mark     // what each instance needs
-	instances []string // all that it names
-	waiting   []string // those whose parts are not adopted yet
-
 	id        string // of this value, for Mark.Adopted
 	version   protocol.SharedVersion
 	goneSince time.Time // zero while its holder takes part
+
+	// Each node gets each value, and nearly all are replaced while their holder lives. So only parse sets the rest.
+	isParsed  bool
+	each      Mark     // what each instance needs
+	instances []string // all that it names
+	waiting   []string // those whose parts are not adopted yet
 }
 
 // openHold returns the newest open value of an entry, or nil.
 func openHold(e *protocol.SharedEntry) *hold {
 	for _, version := range e.Versions {
-		var value holdValue
-		if json.Unmarshal([]byte(version.Value), &value) != nil {
-			continue
-		}
-		if value.Mark != nil {
-			value = holdValue{Each: value.Mark, Instances: []string{value.Mark.Instance}}
-		}
-		if value.Each != nil {
+		if strings.Contains(version.Value, `"each":`) || strings.Contains(version.Value, `"hold":`) {
 			id := rendezvous.Rank(e.Key, strconv.FormatUint(version.Stamp, 16))
-			return &hold{
-				each: *value.Each, instances: value.Instances, waiting: value.Instances,
-				id: strconv.FormatUint(id, 16), version: version,
-			}
+			return &hold{id: strconv.FormatUint(id, 16), version: version}
 		}
 	}
 	return nil
+}
+
+// parse reads the value of a hold. An invalid one names no instance.
+func (h *hold) parse() {
+	if h.isParsed {
+		return
+	}
+	h.isParsed = true
+	var value holdValue
+	if json.Unmarshal([]byte(h.version.Value), &value) != nil {
+		return
+	}
+	if value.Mark != nil {
+		value = holdValue{Each: value.Mark, Instances: []string{value.Mark.Instance}}
+	}
+	if value.Each != nil {
+		h.each = *value.Each
+		h.instances = value.Instances
+		h.waiting = value.Instances
+	}
 }
 
 // holdChanged takes the present content of the entry of a hold.
@@ -77,22 +90,37 @@ func (h *hold) partOf(instance string) Mark {
 	return missed
 }
 
-// adoptHolds adds the marks of the holds whose holders are lost.
-func (m *Machine) adoptHolds(v *view) {
-	for _, key := range slices.Sorted(maps.Keys(m.holds)) {
-		h := m.holds[key]
-		holder := v.table.Roster.Get(h.version.Writer)
-		if holder != nil && holder.Status != protocol.StatusDown && holder.Status != protocol.StatusLeft {
+// isGone reports whether a holder, which can be nil, may be lost.
+func isGone(holder *protocol.Member) bool {
+	return holder == nil || holder.Status == protocol.StatusDown || holder.Status == protocol.StatusLeft
+}
+
+// orphans returns the holds whose holders are gone.
+func (m *Machine) orphans(v *view) (orphans []*hold) {
+	for _, h := range m.holds { // any order: the result is sorted
+		if !isGone(v.table.Roster.Get(h.version.Writer)) {
 			h.goneSince = time.Time{}
 			continue
 		}
 		if h.goneSince.IsZero() {
 			h.goneSince = v.now
 		}
+		h.parse()
+		orphans = append(orphans, h)
+	}
+	slices.SortFunc(orphans, func(a, b *hold) int { return strings.Compare(a.id, b.id) })
+	return orphans
+}
+
+// adoptHolds adds the marks of the holds whose holders are lost.
+func (m *Machine) adoptHolds(v *view) {
+	for _, h := range m.orphans(v) {
+		holder := v.table.Roster.Get(h.version.Writer)
+		patienceFor := m.patience(v, h, holder)
 		var waiting []string
 		for _, name := range h.waiting {
 			// The next sidecar here can be one of an earlier release, which adopts nothing.
-			if m.isStopping || v.now.Sub(h.goneSince) >= m.patienceFor(v, h, name) {
+			if m.isStopping || v.now.Sub(h.goneSince) >= patienceFor(name) {
 				m.adopt(v.now, h, name, holder)
 			} else {
 				waiting = append(waiting, name)
@@ -133,29 +161,30 @@ func (m *Machine) stillOpen(adopted []string) (open []string) {
 	return open[:min(len(open), namesMax)]
 }
 
-// patienceFor returns for how long this node sees the holder gone before it adopts the part of an instance.
-func (m *Machine) patienceFor(v *view, h *hold, instance string) time.Duration {
-	holder := v.table.Roster.Get(h.version.Writer)
+// patience returns for how long this node sees the holder gone before it adopts the part of each instance.
+func (m *Machine) patience(v *view, h *hold, holder *protocol.Member) func(instance string) time.Duration {
 	// A node that has just started can have the hold from its state file, and know neither the holder nor a successor.
 	isKnown := func(name string) bool { return v.table.Named(name) != nil }
 	hasSuccessor := holder == nil && slices.ContainsFunc(slices.Sorted(maps.Keys(h.each.Callers)), isKnown)
-	isOwn := instance == m.self.Name
 	// The others act only if the sidecar of the instance does not, one after another.
 	position, _ := slices.BinarySearch(m.settings.executors(v.table.Roster), m.self.Name)
 	turn := time.Duration(position) * writeEvery
-	switch i := v.table.Named(instance); {
-	case isOwn && (holder == nil || hasEnded(holder)) && m.isMarked(h.keyOf(instance)):
-		return 0 // a recovery is about to run anyway, and a later adoption would cause a second one
-	case isOwn && holder != nil && !hasEnded(holder) && h.version.Written().After(holder.Since):
-		return quietMax // it has written while it seemed down, so a partition heals, and the member list will follow
-	case isOwn && (holder != nil || hasSuccessor):
-		return quietFor
-	case hasSuccessor, holder != nil && hasEnded(holder):
-		return 2*quietFor + turn // no partition hides the holder, so it will deliver nothing
-	case i == nil || i.Member == nil || i.Member.Status == protocol.StatusDown:
-		return KeptFor + turn // this node may be the one that is cut off, and no recovery could run now anyway
-	default:
-		return DeliverWithin + turn
+	return func(instance string) time.Duration {
+		isOwn := instance == m.self.Name
+		switch i := v.table.Named(instance); {
+		case isOwn && (holder == nil || hasEnded(holder)) && m.isMarked(h.keyOf(instance)):
+			return 0 // a recovery is about to run anyway, and a later adoption would cause a second one
+		case isOwn && holder != nil && !hasEnded(holder) && h.version.Written().After(holder.Since):
+			return quietMax // it has written while it seemed down, so a partition heals, and the member list will follow
+		case isOwn && (holder != nil || hasSuccessor):
+			return quietFor
+		case hasSuccessor, holder != nil && hasEnded(holder):
+			return 2*quietFor + turn // no partition hides the holder, so it will deliver nothing
+		case i == nil || i.Member == nil || i.Member.Status == protocol.StatusDown:
+			return KeptFor + turn // this node may be the one that is cut off, and no recovery could run now anyway
+		default:
+			return DeliverWithin + turn
+		}
 	}
 }
 
@@ -168,7 +197,7 @@ func hasEnded(m *protocol.Member) bool {
 func (m *Machine) closable() (keys []string) {
 	for key, h := range m.holds { // any order: the result is sorted
 		isUnshared := func(instance string) bool { return m.isUnshared(h.keyOf(instance)) }
-		if len(h.waiting) == 0 && !slices.ContainsFunc(h.instances, isUnshared) {
+		if h.isParsed && len(h.waiting) == 0 && !slices.ContainsFunc(h.instances, isUnshared) {
 			keys = append(keys, key)
 		}
 	}
@@ -197,6 +226,7 @@ func (m *Machine) unsharedHolds() (marks []Mark) {
 		if holder != nil && (holder.Status == protocol.StatusLeft || hasTag(holder, instances.LeavingTag)) {
 			continue
 		}
+		h.parse()
 		for _, name := range h.waiting {
 			marks = append(marks, h.partOf(name))
 		}

@@ -257,9 +257,7 @@ func (m *Machine) Repeated(now time.Time, r Repeat, delivery Delivery) (next Rep
 }
 
 func (m *Machine) sortedDebts() []*debt {
-	return slices.SortedFunc(maps.Values(m.debts), func(a, b *debt) int {
-		return cmp.Or(cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.Recovery, b.Recovery))
-	})
+	return slices.SortedFunc(maps.Values(m.debts), func(a, b *debt) int { return a.compare(b.Key) })
 }
 
 // Stats are the figures of the repetitions.

@@ -45,7 +45,7 @@ func (m *Machine) MembersChanged(now time.Time, roster *protocol.Roster, table f
 	}
 	h.roster = roster
 	for before, after := range roster.Diff(old) {
-		m.hasNews = m.hasNews || m.dependsOn(cmp.Or(after, before).Entry)
+		m.hasNews = m.hasNews || m.dependsOn(cmp.Or(after, before))
 		switch {
 		case after == nil:
 			m.noteForgotten(now, before.Entry)

@@ -316,6 +316,7 @@ func TestAListHasOneRecoveryAndFitsIntoTheState(t *testing.T) {
 	named := 0
 	for _, e := range c.sites[0].state {
 		h := openHold(e)
+		h.parse()
 		for _, name := range h.instances {
 			if m.debts[h.keyOf(name)] != nil {
 				named++
@@ -335,7 +336,8 @@ func TestTheJSONOfHoldsStaysReadable(t *testing.T) {
 		`{"each":{"instance":"",` + rest + `,"instances":["x","y"]}`: "x y",
 	} {
 		h := openHold(&protocol.SharedEntry{Versions: []protocol.SharedVersion{{Value: text}}})
-		if h == nil || strings.Join(h.instances, " ") != want || h.partOf("x").Key != (Key{"x", "flush"}) {
+		h.parse()
+		if strings.Join(h.instances, " ") != want || h.partOf("x").Key != (Key{"x", "flush"}) {
 			t.Errorf("%s is read as %+v", text, h)
 		}
 	}

@@ -1,8 +1,6 @@
 package recovery
 
 import (
-	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -103,6 +101,7 @@ type Machine struct {
 	firstCall time.Time // of this node, to a method with a recovery
 
 	marks    map[string]*mark // by Key.inState
+	order    []*mark          // the same, see sorted
 	queue    queue
 	overflow int
 
@@ -112,7 +111,9 @@ type Machine struct {
 	keptBytesMax int
 	stats        Stats
 
-	hasNews       bool // since the last Step, see dependsOn
+	marksPace     Pace            // see notePace
+	watched       map[string]bool // see watch
+	hasNews       bool            // since the last Step, see dependsOn
 	isStopping    bool
 	isHandingOver bool
 }
@@ -120,10 +121,10 @@ type Machine struct {
 // New returns a Machine without marks for a node. timeoutOf returns the timeout of a recovery on a member.
 func New(self protocol.PeerInfo, timeoutOf func(m *protocol.Member, method string) time.Duration) *Machine {
 	return &Machine{
-		self: self, timeoutOf: timeoutOf,
+		self: self, timeoutOf: timeoutOf, settings: settings{byMethod: map[string][]setting{}},
 		history: history{byName: map[string]past{}}, called: map[string]Called{}, marks: map[string]*mark{},
 		debts: map[Key]*debt{}, holds: map[string]*hold{}, keptBytesMax: KeptBytesMax,
-		arrivals: map[Key]arrival{}, stats: Stats{Replaced: map[Reason]uint64{}},
+		arrivals: map[Key]arrival{}, stats: Stats{Replaced: map[Reason]uint64{}}, watched: map[string]bool{},
 	}
 }
 
@@ -136,11 +137,22 @@ func (m *Machine) add(now time.Time, missed Mark) {
 	}
 	if k == nil {
 		k = &mark{Mark: Mark{Key: missed.Key}}
-		m.marks[missed.inState()] = k
+		m.remember(k)
 	}
 	k.Mark = k.plus(missed)
 	k.isDirty = true
 	k.noteMiss(now)
+	m.notePace(k)
+}
+
+func (m *Machine) remember(k *mark) {
+	m.marks[k.inState()] = k
+	m.order = append(m.order, k)
+}
+
+func (m *Machine) forget(k *mark) {
+	delete(m.marks, k.inState())
+	m.order = slices.DeleteFunc(m.order, func(other *mark) bool { return other == k })
 }
 
 // isMarked reports whether a recovery is pending.
@@ -183,7 +195,7 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 		if write, isDue := m.write(v, k); isDue {
 			out = append(out, write)
 		} else if k.isNeedless() {
-			delete(m.marks, k.inState())
+			m.forget(k)
 		}
 	}
 	for _, d := range debts {
@@ -191,6 +203,7 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 		out = append(out, m.beginRepeats(v, d)...)
 	}
 	m.assignHolds(v, debts)
+	m.watch()
 	return slices.Concat(out, m.writeHolds(now), m.closeAdopted())
 }
 
@@ -247,7 +260,7 @@ func (m *Machine) shows(v *view, k *mark) bool {
 	if !k.isOpen() || !k.standing.isPending() {
 		return false
 	}
-	return k.Callers[m.self.Name] > 0 || k.coversOwn || (len(m.livingCallers(v, k)) == 0 && m.keeps(v, k))
+	return k.Callers[m.self.Name] > 0 || k.coversOwn || (!m.hasLivingCaller(v, k) && m.keeps(v, k))
 }
 
 // report returns what has happened to a mark since the last Step.
@@ -309,9 +322,12 @@ func (m *Machine) Pending() (list []Pending) {
 
 // sorted returns the marks in the order of their turns, which is the same on all nodes.
 func (m *Machine) sorted() []*mark {
-	return slices.SortedFunc(maps.Values(m.marks), func(a, b *mark) int {
-		return cmp.Or(
-			a.Since.Compare(b.Since), cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.Recovery, b.Recovery),
-		)
+	// Few marks move between two calls, so this is mostly a single pass.
+	slices.SortFunc(m.order, func(a, b *mark) int {
+		if byAge := a.Since.Compare(b.Since); byAge != 0 {
+			return byAge
+		}
+		return a.compare(b.Key)
 	})
+	return slices.Clone(m.order)
 }

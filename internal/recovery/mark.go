@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/rendezvous"
@@ -27,6 +28,10 @@ func (k Key) inState() string {
 		return fmt.Sprintf("%s/%x", protocol.OwnBucket, rendezvous.Rank(key))
 	}
 	return key
+}
+
+func (k Key) compare(other Key) int {
+	return cmp.Or(strings.Compare(k.Instance, other.Instance), strings.Compare(k.Recovery, other.Recovery))
 }
 
 // A Mark records that an instance has not run some calls, or may not have. Without callers, it only records the last
@@ -87,10 +92,19 @@ func (m Mark) merge(other Mark) Mark {
 func (m Mark) join(other Mark, count func(a, b int) int) Mark {
 	callers := map[string]int{}
 	maps.Copy(callers, m.Callers)
-	for _, name := range slices.Sorted(maps.Keys(other.Callers)) {
+	var added []string
+	for name, calls := range other.Callers { // any order: added is sorted
+		if known := callers[name]; known > 0 {
+			callers[name] = count(known, calls)
+		} else {
+			added = append(added, name)
+		}
+	}
+	slices.Sort(added)
+	for _, name := range added {
 		calls := other.Callers[name]
-		if callers[name] == 0 && len(callers) == namesMax {
-			name = slices.Sorted(maps.Keys(callers))[0]
+		if len(callers) == namesMax {
+			name = slices.Min(slices.Collect(maps.Keys(callers))) // any order: a minimum
 		}
 		callers[name] = count(callers[name], calls)
 	}

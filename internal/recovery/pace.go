@@ -20,17 +20,11 @@ const (
 
 // Pace returns how often the machine needs Step.
 func (m *Machine) Pace() (pace Pace) {
-	if m.hasNews || m.overflow > 0 || len(m.arrivals) > 0 || slices.ContainsFunc(m.ownHolds, (*ownHold).isOutdated) {
+	hasWork := m.hasNews || m.marksPace == Fast || m.overflow > 0 || len(m.arrivals) > 0
+	if hasWork || slices.ContainsFunc(m.ownHolds, (*ownHold).isOutdated) {
 		return Fast
 	}
-	for _, k := range m.marks { // any order: the result is the maximum
-		if m.isUrgent(k) {
-			return Fast
-		}
-		if k.isOpen() || k.hasSiblings() {
-			pace = Slow
-		}
-	}
+	pace = m.marksPace
 	for _, d := range m.debts { // any order: the result is the maximum
 		// Otherwise only the return of the instance or the age of the requests changes something.
 		if d.hold == nil || d.acceptsCalls() || d.owed() == 0 {
@@ -44,6 +38,16 @@ func (m *Machine) Pace() (pace Pace) {
 	return pace
 }
 
+// notePace takes a mark that has changed. The node asks for the pace after each event, so Pace looks at no mark.
+func (m *Machine) notePace(k *mark) {
+	switch {
+	case m.isUrgent(k):
+		m.marksPace = Fast
+	case k.isOpen() || k.hasSiblings():
+		m.marksPace = max(m.marksPace, Slow)
+	}
+}
+
 // isUrgent reports whether this node has to write, report or execute a mark soon.
 func (m *Machine) isUrgent(k *mark) bool {
 	switch {
@@ -54,24 +58,36 @@ func (m *Machine) isUrgent(k *mark) bool {
 	case k.standing == unjudged:
 		return k.Instance == m.self.Name || k.Callers[m.self.Name] > 0
 	default:
-		return k.runsHere
+		// In a deployment, most nodes wait for a turn. Slow steps notice in time that it comes near.
+		return k.runsHere && k.startsIn <= pauseMax
 	}
 }
 
-// dependsOn reports whether a change of a member can change what a mark, a debt or a hold waits for.
-func (m *Machine) dependsOn(e *protocol.Entry) bool {
-	for _, k := range m.marks { // any order: one is enough
-		if k.isOpen() && (k.Instance == e.Name || slices.Contains(e.Addrs, k.Address)) {
-			return true
+// watch ends a Step. It notes the pace, and the names and addresses of the instances whose changes this node may have
+// to act on. The other marks only determine the order of the turns, so they can wait for a slow step.
+func (m *Machine) watch() {
+	clear(m.watched)
+	m.marksPace = Idle
+	for _, k := range m.order {
+		m.notePace(k)
+		if k.isOpen() && (k.isShown || k.isDirty || k.Instance == m.self.Name || k.Callers[m.self.Name] > 0) {
+			m.watched[k.Instance] = true
+			m.watched[k.Address] = true
 		}
 	}
-	for key := range m.debts { // any order: one is enough
-		if key.Instance == e.Name {
-			return true
-		}
+	for _, d := range m.debts { // any order: the result is a set
+		m.watched[d.Instance] = true
+	}
+}
+
+// dependsOn reports whether a change of a member can give this node work for a mark, a debt or a hold.
+func (m *Machine) dependsOn(member *protocol.Member) bool {
+	e := member.Entry
+	if m.watched[e.Name] || slices.ContainsFunc(e.Addrs, func(address string) bool { return m.watched[address] }) {
+		return true
 	}
 	for _, h := range m.holds { // any order: one is enough
-		if h.version.Writer == e.ID {
+		if h.version.Writer == e.ID && (isGone(member) || !h.goneSince.IsZero()) {
 			return true
 		}
 	}

@@ -3,6 +3,7 @@ package recovery
 import (
 	"net/url"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -130,28 +131,65 @@ func (s *settings) allReadLists(now time.Time, roster *protocol.Roster) bool {
 	})
 }
 
+// read moves the settings to another roster. It parses only the groups of the members that differ.
 func (s *settings) read(roster *protocol.Roster) {
 	if s.roster == roster {
 		return
 	}
-	*s = settings{roster: roster, byMethod: map[string][]setting{}}
-	for _, m := range roster.Members {
-		if m.TakesPart() && inGroup(m.Entry, ExecutorGroup) {
-			s.living = append(s.living, m.Entry.Name)
-			if inGroup(m.Entry, AdopterGroup) {
-				s.adopters++
-			}
+	for before, after := range roster.Diff(s.roster) {
+		if before != nil {
+			s.remove(before)
 		}
-		if inGroup(m.Entry, ExecutorGroup) && !inGroup(m.Entry, ListsGroup) && !m.Superseded {
-			s.older = append(s.older, m)
-		}
-		for _, group := range m.Entry.Groups {
-			if routed, recovery := settingOf(group); IsMethod(recovery) && !m.Superseded {
-				s.byMethod[routed] = append(s.byMethod[routed], setting{recovery, m})
-			}
+		if after != nil {
+			s.add(after)
 		}
 	}
-	slices.Sort(s.living)
+	s.roster = roster
+	s.ranks = nil
+}
+
+func isExecutor(m *protocol.Member) bool { return m.TakesPart() && inGroup(m.Entry, ExecutorGroup) }
+
+func (s *settings) add(m *protocol.Member) {
+	if isExecutor(m) {
+		at, _ := slices.BinarySearch(s.living, m.Entry.Name)
+		s.living = slices.Insert(s.living, at, m.Entry.Name)
+		if inGroup(m.Entry, AdopterGroup) {
+			s.adopters++
+		}
+	}
+	if m.Superseded {
+		return
+	}
+	if inGroup(m.Entry, ExecutorGroup) && !inGroup(m.Entry, ListsGroup) {
+		s.older = append(s.older, m)
+	}
+	for _, group := range m.Entry.Groups {
+		if method, recovery := settingOf(group); IsMethod(recovery) {
+			// In the order of the roster, so that all nodes choose alike between two processes with one name.
+			list := s.byMethod[method]
+			at := sort.Search(len(list), func(n int) bool { return m.Entry.ID.Less(list[n].member.Entry.ID) })
+			s.byMethod[method] = slices.Insert(list, at, setting{recovery, m})
+		}
+	}
+}
+
+// remove undoes add.
+func (s *settings) remove(m *protocol.Member) {
+	if isExecutor(m) {
+		at, _ := slices.BinarySearch(s.living, m.Entry.Name)
+		s.living = slices.Delete(s.living, at, at+1)
+		if inGroup(m.Entry, AdopterGroup) {
+			s.adopters--
+		}
+	}
+	s.older = slices.DeleteFunc(s.older, func(other *protocol.Member) bool { return other == m })
+	for method, list := range s.byMethod { // any order: they are independent
+		s.byMethod[method] = slices.DeleteFunc(list, func(other setting) bool { return other.member == m })
+		if len(s.byMethod[method]) == 0 {
+			delete(s.byMethod, method)
+		}
+	}
 }
 
 // IsInUse reports whether a member names a recovery, or this node has a mark. Only then the node joins ExecutorGroup,

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -28,6 +29,7 @@ const (
 // replica is the relation of a mark to its entry in the replicated state.
 type replica struct {
 	stored     *protocol.SharedEntry // nil if the state has no value
+	values     []storedValue         // its valid ones
 	storedMark Mark                  // its merged values
 	openedAt   time.Time             // when the newest open one was written, by the clock of its writer
 	isDirty    bool                  // the mark has changes that the state lacks
@@ -37,54 +39,74 @@ type replica struct {
 	writtenAt  time.Time
 }
 
+// storedValue is a version of an entry, parsed.
+type storedValue struct {
+	writer peer.ID
+	stamp  uint64
+	mark   Mark
+}
+
 // Changed takes the present content of an entry in protocol.OwnBucket.
 func (m *Machine) Changed(now time.Time, e *protocol.SharedEntry) {
 	if strings.HasPrefix(e.Key, holdPrefix) {
 		m.holdChanged(e)
 		return
 	}
-	k := m.marks[e.Key]
-	if k == nil {
+	k, isKnown := m.marks[e.Key]
+	if !isKnown {
 		k = &mark{}
 	}
-	var all, news Mark
-	for _, version := range e.Versions {
-		var value Mark
-		if json.Unmarshal([]byte(version.Value), &value) != nil || value.inState() != e.Key {
-			continue
-		}
-		all = value.merge(all)
-		if value.isOpen() && version.Written().After(k.openedAt) {
-			k.openedAt = version.Written()
-		}
-		if version.Writer != m.self.ID && !k.hasRead(version) {
-			news = value.merge(news)
-		}
-	}
-	if all.Instance == "" { // it has expired
+	all, news := k.read(now, e, m.self.ID)
+	switch {
+	case all.Instance == "": // it has expired
 		all.Key = k.Key
 		e = nil
-	} else {
-		m.marks[e.Key] = k
+	case !isKnown:
+		k.Key = all.Key
+		m.remember(k)
 	}
 	before := k.Mark
 	k.absorb(now, all, news)
 	k.stored = e
 	k.storedMark = all
+	m.notePace(k)
 	if before.isOpen() && !k.Recovered.Equal(before.Recovered) {
 		k.recoveredAt = now
 		m.queue.recovered(now)
 	}
 	if k.isNeedless() && !k.reported.isOpen() {
-		delete(m.marks, k.inState())
+		m.forget(k)
 	}
 }
 
-func (r *replica) hasRead(version protocol.SharedVersion) bool {
-	return r.stored != nil && slices.ContainsFunc(r.stored.Versions, func(old protocol.SharedVersion) bool {
-		return old.Writer == version.Writer && old.Stamp == version.Stamp
-	})
+// read merges the values of an entry, and separately the new ones of other nodes. It parses each value only once.
+func (r *replica) read(now time.Time, e *protocol.SharedEntry, self peer.ID) (all, news Mark) {
+	known := r.values
+	r.values = nil
+	for _, version := range e.Versions {
+		value := storedValue{writer: version.Writer, stamp: version.Stamp}
+		isSame := func(old storedValue) bool { return old.writer == value.writer && old.stamp == value.stamp }
+		switch n := slices.IndexFunc(known, isSame); {
+		case n >= 0 && !version.Deleted:
+			value = known[n]
+		case json.Unmarshal([]byte(version.Value), &value.mark) != nil || value.mark.inState() != e.Key:
+			continue
+		default:
+			if value.mark.isOpen() {
+				// A writer whose clock is ahead must not make its value seem newer than the next misses.
+				r.openedAt = latest(r.openedAt, slices.MinFunc([]time.Time{version.Written(), now}, time.Time.Compare))
+			}
+			if version.Writer != self {
+				news = value.mark.merge(news)
+			}
+		}
+		all = value.mark.merge(all)
+		r.values = append(r.values, value)
+	}
+	return all, news
 }
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
 // absorb updates a mark from its entry. all has all of its values, and news those of other nodes that are new.
 func (k *mark) absorb(now time.Time, all, news Mark) {
@@ -182,6 +204,7 @@ func (m *Machine) Written(key string, isRefused bool) {
 	k.isWriting = false
 	k.isRefused = isRefused
 	k.isDirty = k.isDirty || isRefused
+	m.notePace(k)
 }
 
 // Stop replaces the kept requests by marks. Each further Step writes all changes at once, and begins no call.
@@ -199,7 +222,7 @@ func (m *Machine) HandOver() { m.isHandingOver = true }
 // HasUnwritten reports whether the state lacks a change that it has not refused.
 func (m *Machine) HasUnwritten() bool {
 	return len(m.closable()) > 0 || slices.ContainsFunc(m.ownHolds, m.isUnwritten) ||
-		slices.ContainsFunc(m.sorted(), func(k *mark) bool { return k.isWriting || (k.isDirty && !k.isRefused) })
+		slices.ContainsFunc(m.order, func(k *mark) bool { return k.isWriting || (k.isDirty && !k.isRefused) })
 }
 
 // Saved is what a node leaves to its next process.

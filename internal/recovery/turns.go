@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"maps"
 	"slices"
 	"time"
 )
@@ -31,9 +30,10 @@ const (
 
 // turn is the progress of the recovery of a mark.
 type turn struct {
-	missedAt     time.Time // when this node last learned of a miss
-	waitingSince time.Time // for quiet; zero while it cannot be recovered
-	isOverdue    bool      // see takeOverAfter
+	missedAt     time.Time     // when this node last learned of a miss
+	waitingSince time.Time     // for quiet; zero while it cannot be recovered
+	isOverdue    bool          // see takeOverAfter
+	startsIn     time.Duration // the least time from the last Step until its turn
 
 	// These are set only on the node that executes it.
 	covered  Mark      // what the running recovery makes up for; not open if none runs
@@ -68,9 +68,9 @@ type queue struct {
 	nextAt    time.Time // the end of the pause after a recovery
 }
 
-func (q *queue) recovered(now time.Time) {
-	q.nextAt = now.Add(min(pauseMax, pausesMax/time.Duration(max(q.crowd, 1))))
-}
+func (q *queue) pause() time.Duration { return min(pauseMax, pausesMax/time.Duration(max(q.crowd, 1))) }
+
+func (q *queue) recovered(now time.Time) { q.nextAt = now.Add(q.pause()) }
 
 // begin returns the recoveries that this node has to begin now. A mark that has failed leaves the queue, so that it
 // blocks no other. A cold pod needs no turn, because its cache is empty anyway.
@@ -89,6 +89,7 @@ func (m *Machine) begin(v *view, marks []*mark) (out []Output) {
 	}
 	for _, k := range marks {
 		k.hasJustFailed = false
+		k.startsIn = k.restFor(v.now)
 	}
 	if head := m.advance(v.now, queued); head != nil {
 		due = append(due, head)
@@ -107,14 +108,21 @@ func (m *Machine) begin(v *view, marks []*mark) (out []Output) {
 	return out
 }
 
+// restFor returns what is left of RepeatAfter.
+func (k *mark) restFor(now time.Time) time.Duration {
+	if k.standing != Reachable || k.Recovered.IsZero() {
+		return 0
+	}
+	if k.IsCold && k.Recovered.Before(startOf(k.instance.Member.Entry)) {
+		return 0 // that was an earlier pod with this name
+	}
+	// Another clock has set Recovered. The absolute value limits the wait if that one is wrong.
+	return max(0, RepeatAfter-now.Sub(k.Recovered).Abs())
+}
+
 // isReady reports whether a mark waits only for its turn.
 func (k *mark) isReady(now time.Time) bool {
-	// Another clock has set Recovered. The absolute value limits the wait if that one is wrong.
-	isRecent := now.Sub(k.Recovered).Abs() < RepeatAfter
-	if k.IsCold && k.standing == Reachable && k.Recovered.Before(startOf(k.instance.Member.Entry)) {
-		isRecent = false // that was an earlier pod with this name
-	}
-	if !k.isOpen() || k.standing != Reachable || k.instance.Name != k.Instance || isRecent {
+	if !k.isOpen() || k.standing != Reachable || k.instance.Name != k.Instance || k.restFor(now) > 0 {
 		k.waitingSince = time.Time{}
 		k.isOverdue = false
 		k.retryIn = 0 // its return is a reason to try again
@@ -136,6 +144,9 @@ func (m *Machine) advance(now time.Time, queued []*mark) *mark {
 		return nil
 	}
 	q.crowd = max(q.crowd, len(queued))
+	for ahead, k := range queued {
+		k.startsIn = time.Duration(ahead) * q.pause()
+	}
 	head := queued[0]
 	if head.Key != q.head {
 		q.head = head.Key
@@ -148,14 +159,32 @@ func (m *Machine) advance(now time.Time, queued []*mark) *mark {
 	return head
 }
 
-// livingCallers returns the sorted names of the callers of a mark that can execute it.
-func (m *Machine) livingCallers(v *view, k *mark) []string {
-	callers := k.Callers
-	if k.isDeferred() { // all nodes must derive the same executor
-		callers = k.storedMark.Callers
+// sharedCallers returns the callers of a mark from which all nodes derive the same executor.
+func (k *mark) sharedCallers() map[string]int {
+	if k.isDeferred() {
+		return k.storedMark.Callers
 	}
-	names := slices.Sorted(maps.Keys(callers))
-	return slices.DeleteFunc(names, func(name string) bool { return !m.canExecute(v, name) })
+	return k.Callers
+}
+
+// livingCallers returns the sorted names of the callers of a mark that can execute it.
+func (m *Machine) livingCallers(v *view, k *mark) (names []string) {
+	for name := range k.sharedCallers() { // any order: the result is sorted
+		if m.canExecute(v, name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (m *Machine) hasLivingCaller(v *view, k *mark) bool {
+	for name := range k.sharedCallers() { // any order: one is enough
+		if m.canExecute(v, name) {
+			return true
+		}
+	}
+	return false
 }
 
 func (m *Machine) canExecute(v *view, name string) bool {
@@ -207,6 +236,7 @@ type Outcome struct {
 // Done ends the call of a Recover.
 func (m *Machine) Done(now time.Time, key Key, outcome Outcome) {
 	k := m.marks[key.inState()]
+	defer m.notePace(k)
 	covered := k.covered
 	k.covered = Mark{}
 	k.isDirty = true
