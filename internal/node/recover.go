@@ -14,6 +14,7 @@ import (
 	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/internal/base/beat"
+	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/base/panics"
 	"github.com/starlingmesh/starling/internal/forward"
@@ -199,7 +200,10 @@ func (r *recoverer) pace() recovery.Pace {
 // step carries out the outputs of a step, and returns those that are calls.
 func (r *recoverer) step() (calls []func(context.Context)) {
 	table := r.node.calls.Instances()
+	isOverloaded := table.Roster.Pause > recoverSlowlyEvery // otherwise it is a millisecond for each member
+	hasEntries := r.node.life.State().Has(life.Entries)
 	r.mu.Lock()
+	r.machine.SetBehind(isOverloaded || !hasEntries)
 	outputs := r.machine.Step(time.Now(), table)
 	r.countKeptLocked()
 	r.mu.Unlock()

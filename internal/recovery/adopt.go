@@ -23,7 +23,9 @@ import (
 type hold struct {
 	id        string // of this value, for Mark.Adopted
 	version   protocol.SharedVersion
-	goneSince time.Time // zero while its holder takes part
+	goneSince time.Time     // zero while its holder takes part
+	seenAt    time.Time     // the last Step since then
+	behindFor time.Duration // the part of that time in which this node was behind
 
 	// Each node gets each value, and nearly all are replaced while their holder lives. So only parse sets the rest.
 	isParsed  bool
@@ -104,7 +106,11 @@ func (m *Machine) orphans(v *view) (orphans []*hold) {
 		}
 		if h.goneSince.IsZero() {
 			h.goneSince = v.now
+			h.behindFor = 0
+		} else if m.isBehind {
+			h.behindFor = min(h.behindFor+v.now.Sub(h.seenAt), behindMax)
 		}
+		h.seenAt = v.now
 		h.parse()
 		orphans = append(orphans, h)
 	}
@@ -119,8 +125,7 @@ func (m *Machine) adoptHolds(v *view) {
 		patienceFor := m.patience(v, h, holder)
 		var waiting []string
 		for _, name := range h.waiting {
-			// The next sidecar here can be one of an earlier release, which adopts nothing.
-			if m.isStopping || v.now.Sub(h.goneSince) >= patienceFor(name) {
+			if m.adoptsAtOnce(holder) || m.goneFor(h, holder, name) >= patienceFor(name) {
 				m.adopt(v.now, h, name, holder)
 			} else {
 				waiting = append(waiting, name)
@@ -128,6 +133,24 @@ func (m *Machine) adoptHolds(v *view) {
 		}
 		h.waiting = waiting
 	}
+}
+
+// adoptsAtOnce reports whether this node stops, and cannot leave a hold to others. Its next sidecar can be one of an
+// earlier release, which adopts nothing. In an overload, a wrong suspicion must not make each stop flush all caches.
+func (m *Machine) adoptsAtOnce(holder *protocol.Member) bool {
+	mayBeLate := m.isBehind && holder != nil && !hasEnded(holder)
+	return m.isStopping && (!mayBeLate || m.settings.adopters <= 1)
+}
+
+// goneFor returns for how long a holder counts as gone for the part of an instance. While this node is behind, the
+// holder may only be late, or the hold closed long ago, and each node would write the mark of each instance. So that
+// time counts only for the node's own part, and only if the holder has certainly ended.
+func (m *Machine) goneFor(h *hold, holder *protocol.Member, instance string) time.Duration {
+	goneFor := h.seenAt.Sub(h.goneSince)
+	if instance == m.self.Name && holder != nil && hasEnded(holder) {
+		return goneFor
+	}
+	return goneFor - h.behindFor
 }
 
 // adopt adds the mark of one instance, unless another node has done so. The holder can be nil.
@@ -176,6 +199,8 @@ func (m *Machine) patience(v *view, h *hold, holder *protocol.Member) func(insta
 			return 0 // a recovery is about to run anyway, and a later adoption would cause a second one
 		case isOwn && holder != nil && !hasEnded(holder) && h.version.Written().After(holder.Since):
 			return quietMax // it has written while it seemed down, so a partition heals, and the member list will follow
+		case isOwn && !m.isBehind && m.isMarked(h.keyOf(instance)):
+			return 0 // as in the first case; the holder has probably lost power while the instance was away
 		case isOwn && (holder != nil || hasSuccessor):
 			return quietFor
 		case hasSuccessor, holder != nil && hasEnded(holder):

@@ -141,15 +141,19 @@ func (m *Machine) expect(now time.Time, present *instances.Table, name string, c
 		m.add(now, missed)
 		return
 	}
-	known := m.arrivals[missed.Key]
-	m.arrivals[missed.Key] = arrival{
-		Mark: missed.plus(known.Mark), dueAt: cmp.Or(known.dueAt, now.Add(wait)),
-		missedAt: slices.MaxFunc([]time.Time{known.missedAt, called.At, called.sentAt}, time.Time.Compare),
+	m.await(arrival{Mark: missed, missedAt: latest(called.At, called.sentAt), dueAt: now.Add(wait)})
+}
+
+// await lets a mark wait for its wave.
+func (m *Machine) await(a arrival) {
+	known := m.arrivals[a.Key]
+	m.arrivals[a.Key] = arrival{
+		Mark: a.plus(known.Mark), missedAt: latest(known.missedAt, a.missedAt), dueAt: cmp.Or(known.dueAt, a.dueAt),
 	}
 }
 
 // waveFor returns for how long this node leaves the mark of an instance to others.
-func (m *Machine) waveFor(roster *protocol.Roster, instance string) (wait time.Duration) {
+func (m *Machine) waveFor(roster *protocol.Roster, instance string) time.Duration {
 	own := rendezvous.Rank(instance, m.self.Name)
 	ahead := 0
 	for _, name := range m.settings.executors(roster) {
@@ -157,18 +161,28 @@ func (m *Machine) waveFor(roster *protocol.Roster, instance string) (wait time.D
 			ahead++
 		}
 	}
+	return waveAfter(ahead)
+}
+
+// waveAfter returns the wait of a node that has some others ahead of it.
+func waveAfter(ahead int) (wait time.Duration) {
 	for ; ahead >= waveSize; ahead /= waveSize {
 		wait += writeEvery
 	}
 	return wait
 }
 
+// makesUpFor reports whether the state has an open value that was written after some misses. An older one would prove
+// nothing: behind a partition, its recovery can have run before the last call.
+func (k *mark) makesUpFor(a arrival) bool {
+	return k.storedMark.covers(a.Mark) && k.openedAt.After(a.missedAt)
+}
+
 // markArrivals adds the marks whose wave has come, and drops those that the state has.
 func (m *Machine) markArrivals(now time.Time) {
 	for key, a := range m.arrivals { // any order: they are independent
 		switch k := m.marks[key.inState()]; {
-		case k != nil && k.storedMark.covers(a.Mark) && k.openedAt.After(a.missedAt):
-			// An older value would prove nothing: behind a partition, its recovery can have run before the last call.
+		case k != nil && k.makesUpFor(a):
 			k.coversOwn = true
 			delete(m.arrivals, key)
 		case m.isStopping || !now.Before(a.dueAt):

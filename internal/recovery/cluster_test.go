@@ -27,6 +27,9 @@ type cluster struct {
 	serial     uint64 // of processes, calls and stamps
 	delayMax   int    // of a write, in ticks
 
+	isForAll bool // the next calls are for all workers
+	isUnkept bool // they cannot be repeated
+
 	writes, bytes int
 }
 
@@ -35,14 +38,34 @@ type event struct {
 	do func()
 }
 
+// cached is a page in one of the two workers of a site. The second one gets only the calls for all workers.
+type cached struct {
+	page     string
+	isSecond bool
+}
+
+// A miss is the last purge that a worker has not run.
+type miss struct {
+	caller *Machine
+	at     time.Time
+}
+
+func copiesOf(page string, isForAll bool) []cached {
+	if isForAll {
+		return []cached{{page, false}, {page, true}}
+	}
+	return []cached{{page, false}}
+}
+
 // A site is a cache with its sidecar.
 type site struct {
 	name    string
 	side    int // of a partition
 	isSick  bool
-	isFull  bool            // its sidecar refuses its own writes
-	isOlder bool            // its next sidecar does not announce ListsGroup
-	stale   map[string]bool // the missed pages
+	isFull  bool      // its sidecar refuses its own writes
+	fullAt  time.Time // when that last changed
+	isOlder bool      // its next sidecar does not announce ListsGroup
+	stale   map[cached]miss
 	flushes int
 
 	refusesMarks, refusesKeys bool // like isFull, but only for marks, or for new keys
@@ -50,6 +73,7 @@ type site struct {
 	entry   *protocol.Entry
 	hasLeft bool
 	saved   Saved
+	file    map[string]*protocol.SharedEntry // the state at the last save
 
 	machine *Machine // nil while no sidecar runs
 	table   *instances.Table
@@ -67,7 +91,7 @@ func newCluster(t *testing.T, size int, seed uint64) *cluster {
 }
 
 func (c *cluster) addSite() *site {
-	s := &site{name: fmt.Sprintf("n%03d", len(c.sites)), stale: map[string]bool{}}
+	s := &site{name: fmt.Sprintf("n%03d", len(c.sites)), stale: map[cached]miss{}}
 	c.sites = append(c.sites, s)
 	return s
 }
@@ -93,6 +117,7 @@ func (c *cluster) boot(s *site) {
 	s.hasLeft = false
 	s.state = map[string]*protocol.SharedEntry{}
 	s.table = &instances.Table{Roster: &protocol.Roster{}}
+	c.copyState(&site{state: s.file}, s)
 	c.look(s)
 }
 
@@ -148,6 +173,9 @@ func (c *cluster) copyState(from, to *site) {
 // merge joins two copies of an entry, like the policy siblings.
 func (c *cluster) merge(s *site, in *protocol.SharedEntry) {
 	old := cmp.Or(s.state[in.Key], &protocol.SharedEntry{})
+	if slices.Equal(old.Versions, in.Versions) && slices.Equal(old.Replaced, in.Replaced) {
+		return
+	}
 	e := &protocol.SharedEntry{Key: in.Key, Replaced: slices.Concat(old.Replaced, in.Replaced)}
 	slices.SortFunc(e.Replaced, func(a, b protocol.SharedReplaced) int {
 		return cmp.Or(a.Writer.Compare(b.Writer), cmp.Compare(b.Stamp, a.Stamp))
@@ -155,7 +183,7 @@ func (c *cluster) merge(s *site, in *protocol.SharedEntry) {
 	e.Replaced = slices.CompactFunc(e.Replaced, func(a, b protocol.SharedReplaced) bool { return a.Writer == b.Writer })
 	for _, v := range slices.Concat(in.Versions, old.Versions) {
 		replaces := func(r protocol.SharedReplaced) bool { return r.Writer == v.Writer && r.Stamp >= v.Stamp }
-		if !slices.Contains(e.Versions, v) && !slices.ContainsFunc(e.Replaced, replaces) {
+		if !c.hasExpired(v) && !slices.Contains(e.Versions, v) && !slices.ContainsFunc(e.Replaced, replaces) {
 			e.Versions = append(e.Versions, v)
 		}
 	}
@@ -164,6 +192,23 @@ func (c *cluster) merge(s *site, in *protocol.SharedEntry) {
 	if !slices.Equal(e.Versions, old.Versions) {
 		s.machine.Changed(c.now, e)
 	}
+}
+
+func stampOf(at time.Time) uint64 { return uint64(at.UnixMilli()) << 16 }
+
+func (c *cluster) hasExpired(v protocol.SharedVersion) bool { return v.Expires <= stampOf(c.now) }
+
+// tidyEvery is the time between two regular saves of the state.
+const tidyEvery = 10 * time.Second
+
+// tidy removes the expired values of a sidecar, and saves its state.
+func (c *cluster) tidy(s *site) {
+	for _, key := range slices.Sorted(maps.Keys(s.state)) {
+		if slices.ContainsFunc(s.state[key].Versions, c.hasExpired) {
+			c.merge(s, &protocol.SharedEntry{Key: key})
+		}
+	}
+	s.file = maps.Clone(s.state)
 }
 
 // later does something after a time, unless the sidecar has ended by then.
@@ -184,6 +229,9 @@ func (c *cluster) run(d time.Duration) {
 		for _, s := range c.sites {
 			if s.machine == nil {
 				continue
+			}
+			if c.now.Sub(c.start)%tidyEvery == 0 {
+				c.tidy(s)
 			}
 			if pace := s.machine.Pace(); pace == Fast || (pace == Slow && c.now.Nanosecond() == 0) {
 				c.step(s)
@@ -207,7 +255,12 @@ func (c *cluster) step(s *site) {
 	for _, out := range s.machine.Step(c.now, s.table) {
 		switch out := out.(type) {
 		case Write:
-			c.later(s, c.delay(), func() { c.write(s, out.Input) })
+			c.later(s, c.delay(), func() {
+				c.write(s, out.Input)
+				if out.IsNew {
+					s.file = maps.Clone(s.state)
+				}
+			})
 		case Repeat:
 			c.repeat(s, out)
 		case Recover:
@@ -231,8 +284,9 @@ func (c *cluster) write(s *site, in protocol.WriteShared) {
 		in.Seen = old.Seen()
 	}
 	c.serial++
-	stamp := uint64(c.now.UnixMilli())<<16 + c.serial
+	stamp := stampOf(c.now) + c.serial
 	version := protocol.SharedVersion{Writer: s.entry.ID, Stamp: stamp, Value: in.Value}
+	version.Expires = stampOf(c.now.Add(in.Keep))
 	c.merge(s, &protocol.SharedEntry{Key: in.Key, Versions: []protocol.SharedVersion{version}, Replaced: in.Seen})
 	e := s.state[in.Key]
 	for _, other := range c.peersOf(s) {
@@ -252,7 +306,9 @@ func (c *cluster) repeat(s *site, r Repeat) {
 	case target.isSick:
 		delivery = HasFailed
 	default:
-		delete(target.stale, string(r.Request.Payload))
+		for _, purged := range copiesOf(string(r.Request.Payload), len(r.Request.Meta) > 0) {
+			delete(target.stale, purged)
+		}
 	}
 	c.later(s, tick, func() {
 		if next, hasNext := s.machine.Repeated(c.now, r, delivery); hasNext {
@@ -265,7 +321,7 @@ func (c *cluster) flush(s *site, r Recover) {
 	outcome := Outcome{Problem: "it does not respond"}
 	if target := c.named(r.Instance); s.reaches(target) && !target.isSick {
 		c.log(s.name, "flushes", target.name)
-		clear(target.stale)
+		maps.DeleteFunc(target.stale, func(p cached, _ miss) bool { return r.AllApplications || !p.isSecond })
 		target.flushes++
 		outcome = Outcome{}
 	}
@@ -276,15 +332,24 @@ func (c *cluster) flush(s *site, r Recover) {
 func (c *cluster) begin(s *site, page string) *Call {
 	call := &Call{Method: "purge", Table: s.table, Selector: &instances.Selector{}, Request: &Request{}}
 	call.Request.Payload = []byte(page)
+	if c.isForAll {
+		call.AllApplications = true
+		call.Request.Meta = []protocol.Tag{{Key: "applications", Value: "all"}}
+	}
+	if c.isUnkept {
+		call.Request = nil
+	}
 	for _, target := range c.sites {
 		i := s.table.Named(target.name)
 		hasRun := i != nil && i.IsLiving(c.now) && s.reaches(target) && !target.isSick
 		if i != nil && i.IsTarget(c.now) {
 			call.Results = append(call.Results, Result{Name: target.name, Executed: hasRun})
 		}
-		delete(target.stale, page)
-		if !hasRun {
-			target.stale[page] = true
+		for _, changed := range copiesOf(page, c.isForAll) {
+			delete(target.stale, changed)
+			if !hasRun {
+				target.stale[changed] = miss{s.machine, c.now}
+			}
 		}
 	}
 	return call
@@ -312,7 +377,13 @@ func (c *cluster) purgeSlowly(s *site, takes time.Duration) {
 }
 
 // crash ends a sidecar and its files.
-func (c *cluster) crash(s *site) { s.machine = nil }
+func (c *cluster) crash(s *site) {
+	c.kill(s)
+	s.file = nil
+}
+
+// kill ends a sidecar, and keeps its state file.
+func (c *cluster) kill(s *site) { s.machine = nil }
 
 // stop ends a sidecar in the order of package node.
 func (c *cluster) stop(s *site) {
@@ -331,6 +402,7 @@ func (c *cluster) stop(s *site) {
 	}
 	s.saved = s.machine.Save(len(c.peersOf(s)) > 0, true)
 	s.machine = nil
+	s.file = nil // so that only what it has handed over or returned from Save survives
 	s.hasLeft = true
 }
 
@@ -347,9 +419,12 @@ func (c *cluster) heal() {
 		if s.machine == nil {
 			c.boot(s)
 		}
+		s.machine.SetBehind(false)
 	}
 	c.detect()
-	c.run(2 * time.Minute)
+	c.run(time.Second)
+	c.detect() // a new sidecar lacks the writes that were on their way at its start
+	c.run(2*time.Minute - time.Second)
 }
 
 // wantSettled checks that no cache has an old page, and that no machine has work left.
@@ -357,7 +432,7 @@ func (c *cluster) wantSettled() {
 	c.t.Helper()
 	for _, s := range c.sites {
 		if len(s.stale) > 0 {
-			c.t.Errorf("K1: %s has the old pages %v", s.name, slices.Sorted(maps.Keys(s.stale)))
+			c.t.Errorf("K1: %s has the old pages %v", s.name, slices.Collect(maps.Keys(s.stale)))
 		}
 		if s.machine.Pace() != Idle || s.machine.KeptBytes() != 0 {
 			c.t.Errorf("K2: %s is not idle: %+v", s.name, s.machine.Pending())

@@ -29,6 +29,7 @@ const (
 // debt is what this node may owe to one instance. Its Mark counts the requests since it last owed nothing.
 type debt struct {
 	mark
+	postponement // see crowd.go
 
 	hold       *ownHold  // nil until the next Step
 	newsAt     time.Time // the last miss, or the last start or end of a slow call
@@ -100,12 +101,15 @@ func (m *Machine) openDebt(now time.Time, missed Mark) *debt {
 
 // giveUp replaces the requests of a debt by a mark.
 func (m *Machine) giveUp(now time.Time, d *debt, why Reason) {
-	if d.owed() == 0 {
-		return
+	if d.owed() > 0 {
+		m.add(now, m.dropRequests(d, why))
 	}
+}
+
+// dropRequests empties a debt, and returns the mark that must take the place of its requests.
+func (m *Machine) dropRequests(d *debt, why Reason) Mark {
 	missed := m.asMark(d)
 	missed.Why = why
-	m.add(now, missed)
 	m.stats.Replaced[why]++
 	for _, request := range slices.Concat(d.waiting, d.sent) {
 		m.release(d, request)
@@ -118,6 +122,7 @@ func (m *Machine) giveUp(now time.Time, d *debt, why Reason) {
 	d.sent = nil
 	d.Callers = nil
 	d.reported = Mark{}
+	return missed
 }
 
 // asMark returns the mark that makes up for what a debt has now.
@@ -167,7 +172,7 @@ func (m *Machine) judgeDebt(v *view, d *debt) {
 		return
 	}
 	if why := m.whyGiveUp(v, d); why != "" {
-		m.giveUp(v.now, d, why)
+		m.addOrPostpone(v, m.dropRequests(d, why))
 	}
 }
 

@@ -81,7 +81,7 @@ func (d *debt) hasNews() bool { return d.isDirty && (d.standing != Removed || d.
 
 // needsHold reports whether the loss of this node could lose a miss of a debt.
 func (m *Machine) needsHold(now time.Time, d *debt) bool {
-	if d.isLeftOpen || m.isUnshared(d.Key) {
+	if d.isLeftOpen || m.isUnshared(d.Key) || m.hasPostponed(d) {
 		return true
 	}
 	// Without this time, each call to a slow cache would write twice.
@@ -152,6 +152,12 @@ func (m *Machine) holdsMovedDebt(h *ownHold) bool {
 	return false
 }
 
+// shrinksSlowly reports whether a write would only remove some names from a hold, and has to give way to other work.
+// A name that stays too long loses nothing, but costs a flush if the holder crashes.
+func (m *Machine) shrinksSlowly(h *ownHold) bool {
+	return m.isBehind && len(h.debts) > 0 && !h.lacksDebt() && !slices.ContainsFunc(h.debts, (*debt).hasNews)
+}
+
 // isHoldDue reports whether a hold is written now.
 func (m *Machine) isHoldDue(now time.Time, h *ownHold) bool {
 	switch sinceWrite := now.Sub(h.writtenAt); {
@@ -161,6 +167,9 @@ func (m *Machine) isHoldDue(now time.Time, h *ownHold) bool {
 		return sinceWrite >= recountEvery
 	case h.lacksDebt() || m.isStopping:
 		return true
+	case m.shrinksSlowly(h):
+		// All holders together then write as often as a single one.
+		return sinceWrite >= min(quietFor*time.Duration(1+len(m.holds)), behindMax)
 	default:
 		// No recovery follows a value sooner, so a miss after such a recovery is always written at once.
 		return sinceWrite >= quietFor
@@ -212,7 +221,7 @@ func (h *ownHold) written(isRefused bool) {
 // isUnwritten reports whether a node that stops has to wait for the hold. It stays open while the state refuses a mark
 // that replaces it.
 func (m *Machine) isUnwritten(h *ownHold) bool {
-	hasEnded := func(d *debt) bool { return !d.isLeftOpen && !m.isUnshared(d.Key) }
+	hasEnded := func(d *debt) bool { return !d.isLeftOpen && !m.isUnshared(d.Key) && !m.hasPostponed(d) }
 	isDue := h.isOutdated() || slices.ContainsFunc(h.debts, hasEnded)
 	return h.writing != nil || (isDue && !h.isRefused && !m.holdsMovedDebt(h))
 }

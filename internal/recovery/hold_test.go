@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -120,6 +121,35 @@ func TestAHoldLosesNoMiss(t *testing.T) {
 				c.crash(s)
 			}
 			c.stop(b)
+		},
+		"an end of an old value that is newer than the next value": func(c *cluster, a, b, x, y *site) {
+			c.owe(a, x, y)
+			c.flushBehindCut(x)
+			c.owe(a)
+			c.stop(x) // it adopts the rest of the value that it has, and closes it
+			c.crash(a)
+			c.copyState(x, b)
+		},
+		"a call for all workers": func(c *cluster, a, _, x, y *site) {
+			c.isForAll = true
+			c.owe(a, x, y)
+			c.crash(a)
+		},
+		"a long outage of all nodes": func(c *cluster, a, _, x, _ *site) {
+			c.crash(x)
+			c.detect()
+			c.owe(a)
+			for _, s := range c.peersOf(a) {
+				c.crash(s)
+			}
+			c.kill(a)
+			c.run(KeptFor)
+		},
+		"a caller that is alone and keeps its file": func(c *cluster, a, _, _, _ *site) {
+			a.side = 1
+			c.wait(time.Second)
+			c.owe(a)
+			c.kill(a)
 		},
 		"a hold that is closed while its holder lives": func(c *cluster, a, _, x, _ *site) {
 			c.owe(a, x)
@@ -249,6 +279,11 @@ func TestARemovedInstanceCostsNoWriteAndLosesNoMiss(t *testing.T) {
 			c.wantFlushes(0, 0, 1, 1)
 		},
 		"it returns behind a cut": missAfterReturn,
+		"and then the caller stops while the state is full": func(c *cluster, a, b, x, y *site) {
+			missAfterReturn(c, a, b, x, y)
+			a.isFull = true
+			c.stop(a)
+		},
 		"and then the caller stops": func(c *cluster, a, b, x, y *site) {
 			missAfterReturn(c, a, b, x, y)
 			c.stop(a)
@@ -325,6 +360,27 @@ func TestAListHasOneRecoveryAndFitsIntoTheState(t *testing.T) {
 	}
 	if named != 1000 {
 		t.Errorf("the holds name %d debts", named)
+	}
+}
+
+// The mark of a pod is dropped when Kubernetes does not list it, which holds for each instance outside.
+func TestAnAdoptionTakesOnlyPodsForPods(t *testing.T) {
+	c := newCluster(t, 1, 1)
+	isPod := map[string]bool{"pod-1": true, "pod-2": true, "vm-1": false, "vm-2": false}
+	for name := range isPod {
+		c.sites[0].machine.openDebt(c.now, Mark{Key: Key{name, "flush"}, Methods: []string{"purge"}, IsPod: isPod[name]})
+	}
+	c.run(tick)
+	got := map[string]bool{}
+	for _, e := range c.sites[0].state {
+		h := openHold(e)
+		h.parse()
+		for _, name := range h.instances {
+			got[name] = h.partOf(name).IsPod
+		}
+	}
+	if !maps.Equal(got, isPod) {
+		t.Errorf("K1: the pods are %v", got)
 	}
 }
 

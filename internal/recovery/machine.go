@@ -114,6 +114,7 @@ type Machine struct {
 	marksPace     Pace            // see notePace
 	watched       map[string]bool // see watch
 	hasNews       bool            // since the last Step, see dependsOn
+	isBehind      bool            // see SetBehind
 	isStopping    bool
 	isHandingOver bool
 }
@@ -127,6 +128,13 @@ func New(self protocol.PeerInfo, timeoutOf func(m *protocol.Member, method strin
 		arrivals: map[Key]arrival{}, stats: Stats{Replaced: map[Reason]uint64{}}, watched: map[string]bool{},
 	}
 }
+
+// behindMax limits each delay that SetBehind causes.
+const behindMax = DeliverWithin
+
+// SetBehind sets whether this node may be far behind the others: the cluster is overloaded, or the node has only the
+// entries of its state file. It then delays the writes that time can make needless, see isHoldDue and adoptHolds.
+func (m *Machine) SetBehind(isBehind bool) { m.isBehind = isBehind }
 
 // add adds missed calls to the mark of their instance.
 func (m *Machine) add(now time.Time, missed Mark) {
@@ -174,9 +182,12 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 	if m.isStopping {
 		m.markAbsent(v)
 	}
+	debts := m.sortedDebts()
+	for _, d := range debts {
+		m.resume(v, d)
+	}
 	m.markArrivals(now)
 	m.adoptHolds(v)
-	debts := m.sortedDebts()
 	for _, d := range debts {
 		m.judgeDebt(v, d)
 	}
@@ -212,6 +223,9 @@ func (m *Machine) judge(v *view, k *mark) {
 	if !k.isOpen() {
 		k.standing = unjudged
 		k.coversOwn = false
+		if k.hasSiblings() {
+			k.instance = v.find(&k.Mark) // so that all nodes agree on the one that merges them
+		}
 		return
 	}
 	was := k.standing
@@ -307,7 +321,11 @@ type Pending struct {
 func (m *Machine) Pending() (list []Pending) {
 	for _, k := range m.sorted() {
 		if k.isShown && k.isOpen() {
-			list = append(list, Pending{Mark: k.Mark, Standing: k.standing, IsNote: k.isNote, IsDropped: k.isDropped})
+			shown := k.Mark
+			if d := m.debts[k.Key]; d != nil {
+				shown = shown.plus(d.postponed.Mark)
+			}
+			list = append(list, Pending{Mark: shown, Standing: k.standing, IsNote: k.isNote, IsDropped: k.isDropped})
 		}
 	}
 	for _, d := range m.sortedDebts() {

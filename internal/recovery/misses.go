@@ -54,7 +54,7 @@ func (m *Machine) CallEnded(now time.Time, c *Call, present *instances.Table) {
 		}
 		d := m.debtFor(v, c, i, missed)
 		if d == nil {
-			m.add(now, missed)
+			m.addOrPostpone(v, missed)
 			continue
 		}
 		if request == nil {

@@ -21,13 +21,14 @@ const (
 // Pace returns how often the machine needs Step.
 func (m *Machine) Pace() (pace Pace) {
 	hasWork := m.hasNews || m.marksPace == Fast || m.overflow > 0 || len(m.arrivals) > 0
-	if hasWork || slices.ContainsFunc(m.ownHolds, (*ownHold).isOutdated) {
+	isDueSoon := func(h *ownHold) bool { return h.isOutdated() && !m.shrinksSlowly(h) }
+	if hasWork || slices.ContainsFunc(m.ownHolds, isDueSoon) {
 		return Fast
 	}
 	pace = m.marksPace
 	for _, d := range m.debts { // any order: the result is the maximum
 		// Otherwise only the return of the instance or the age of the requests changes something.
-		if d.hold == nil || d.acceptsCalls() || d.owed() == 0 {
+		if d.hold == nil || d.acceptsCalls() || (d.owed() == 0 && !d.postponed.isOpen()) {
 			return Fast
 		}
 		pace = Slow

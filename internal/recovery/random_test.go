@@ -3,9 +3,12 @@ package recovery
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 var (
@@ -53,7 +56,9 @@ func (c *cluster) disturb(s *site) {
 		c.boot(s)
 		return
 	}
-	switch c.random.IntN(12) {
+	c.isForAll = c.random.IntN(3) == 0
+	c.isUnkept = false
+	switch c.random.IntN(16) {
 	case 0, 1:
 		s.side = 1 - s.side
 		c.log(s.name, "moves to the side", s.side)
@@ -62,6 +67,7 @@ func (c *cluster) disturb(s *site) {
 		c.log(s.name, "is sick:", s.isSick)
 	case 4:
 		s.isFull = !s.isFull
+		s.fullAt = c.now
 		c.log(s.name, "refuses writes:", s.isFull)
 	case 5, 6:
 		c.crashAfterSharing(s)
@@ -72,6 +78,18 @@ func (c *cluster) disturb(s *site) {
 	case 8:
 		c.log(s.name, "purges slowly", c.serial+1)
 		c.purgeSlowly(s, slowFor)
+	case 9:
+		c.killAtOnce(s)
+	case 10:
+		s.machine.SetBehind(!s.machine.isBehind)
+		c.log(s.name, "is behind:", s.machine.isBehind)
+	case 11, 12:
+		c.isUnkept = c.random.IntN(2) == 0
+		c.log("the peers of", s.name, "purge; without repetitions:", c.isUnkept)
+		for _, caller := range c.peersOf(s) {
+			c.purge(caller)
+			c.run(tick)
+		}
 	default:
 		page := fmt.Sprint("/page-", c.random.IntN(8)) // so that some requests are equal
 		c.log(s.name, "purges", page)
@@ -93,4 +111,19 @@ func (c *cluster) crashAfterSharing(s *site) {
 	c.run(recountEvery + time.Second)
 	c.log(s.name, "crashes")
 	c.crash(s)
+}
+
+// killAtOnce ends a sidecar at any moment, also in a call, during a write or while it is alone. Only the misses that the
+// reference lists as exceptions may get lost.
+func (c *cluster) killAtOnce(s *site) {
+	c.log(s.name, "is killed")
+	wasFull := s.isFull || c.now.Sub(s.fullAt) < recountEvery+time.Second
+	for _, other := range c.sites {
+		known := s.table.Named(other.name).Member
+		hasReturned := known.Status == protocol.StatusLeft && known.Entry != other.entry
+		maps.DeleteFunc(other.stale, func(_ cached, m miss) bool {
+			return m.caller == s.machine && (c.now.Sub(m.at) < time.Second || wasFull || hasReturned)
+		})
+	}
+	c.kill(s)
 }

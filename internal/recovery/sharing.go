@@ -210,10 +210,14 @@ func (m *Machine) Written(key string, isRefused bool) {
 // Stop replaces the kept requests by marks. Each further Step writes all changes at once, and begins no call.
 func (m *Machine) Stop(now time.Time) {
 	m.isStopping = true
-	m.markArrivals(now)
 	for _, d := range m.sortedDebts() {
 		m.giveUp(now, d, whyStopped)
+		if d.postponed.isOpen() {
+			m.await(d.postponed)
+			d.postponed = arrival{}
+		}
 	}
+	m.markArrivals(now)
 }
 
 // HandOver notes that the node begins to hand over its entries.

@@ -178,3 +178,16 @@ func TestTheJSONOfAMarkStaysReadable(t *testing.T) {
 		t.Errorf("the key has %d bytes", len(key))
 	}
 }
+
+func TestTwoEndsOfAMarkAreMergedThoughItsInstanceNeverSawItOpen(t *testing.T) {
+	runScripts(t, map[string]script{"full states": func(c *cluster, a, b, x, _ *site) {
+		c.isUnkept = true
+		for _, s := range []*site{a, b} {
+			s.isFull = true
+			x.isSick = true
+			c.purge(s)
+		}
+		x.isSick = false
+		c.run(3 * time.Second) // each caller executes its own mark
+	}})
+}

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api/instances"
@@ -58,7 +59,11 @@ func (v *view) current(old *instances.Instance) *instances.Instance {
 
 // find returns the instance of a mark, or nil. It has another name if it was no member then, and has joined since.
 func (v *view) find(m *Mark) *instances.Instance {
-	if i := v.table.Named(m.Instance); i != nil || m.Address == "" {
+	address := m.Address
+	if address == "" && strings.Contains(m.Instance, ":") {
+		address = m.Instance // a hold has only the name, which is the address until the instance joins
+	}
+	if i := v.table.Named(m.Instance); i != nil || address == "" {
 		return i
 	}
 	if v.byAddress == nil {
@@ -67,7 +72,7 @@ func (v *view) find(m *Mark) *instances.Instance {
 			v.addAddresses(v.table.Named(member.Entry.Name))
 		}
 	}
-	return v.byAddress[m.Address]
+	return v.byAddress[address]
 }
 
 func (v *view) addAddresses(i *instances.Instance) {

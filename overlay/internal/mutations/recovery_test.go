@@ -94,7 +94,7 @@ var recovery = []mutation{
 	},
 	{
 		"K1", "a node that stops adopts nothing", "internal/recovery/adopt.go",
-		"m.isStopping || ", "",
+		"m.adoptsAtOnce(holder) || ", "",
 		test("internal/recovery", "TestAnOlderSidecarGetsOnlyHoldsThatItCanRead"), "",
 	},
 	{
@@ -139,7 +139,7 @@ var recovery = []mutation{
 	},
 	{
 		"K2", "an instance adopts the whole list", "internal/recovery/adopt.go",
-		"instance == m.self.Name", "slices.Contains(h.instances, m.self.Name)",
+		"isOwn := instance == m.self.Name", "isOwn := slices.Contains(h.instances, m.self.Name)",
 		test("internal/recovery", "TestAHoldCausesNoNeedlessFlush"), "",
 	},
 	{
@@ -159,7 +159,7 @@ var recovery = []mutation{
 	},
 	{
 		"K2", "an instance adopts just after its recovery has begun", "internal/recovery/adopt.go",
-		"return 0 //", "return 2 * quietFor //",
+		"return 0 // a recovery", "return 2 * quietFor // a recovery",
 		test("internal/recovery", "TestARemovedInstanceCostsNoWriteAndLosesNoMiss"), "",
 	},
 	{
@@ -201,5 +201,95 @@ var recovery = []mutation{
 		"K3", "each caller marks a new instance", "internal/recovery/arrivals.go",
 		"wait == 0 ||", "true ||",
 		test("internal/recovery", "TestANewInstanceCostsFewWritesHoweverManyNodesHaveCalled"), "",
+	},
+	{
+		"K1", "only the newest sibling of a hold is read", "internal/recovery/adopt.go",
+		"range e.Versions {", "range e.Versions[:min(1, len(e.Versions))] {",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "an adoption forgets that a call was for all workers", "internal/recovery/adopt.go",
+		"missed.Why = whyLost", "missed.Why, missed.IsForAll = whyLost, false",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "holds expire after two minutes", "internal/recovery/hold.go",
+		"Keep: KeepFor", "Keep: 2 * time.Minute",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "a new hold is not saved at once", "internal/recovery/hold.go",
+		", IsNew: h.lacksDebt()", "",
+		test("internal/recovery", "TestAHoldLosesNoMiss"), "",
+	},
+	{
+		"K1", "pods and other instances share a list", "internal/recovery/hold.go",
+		" && h.debts[0].IsPod == d.IsPod", "",
+		test("internal/recovery", "TestAnAdoptionTakesOnlyPodsForPods"), "",
+	},
+	{
+		"K1", "a node that stops does not save its deferred misses", "internal/recovery/sharing.go",
+		"isShared && d.isLeftOpen", "false && d.isLeftOpen",
+		test("internal/recovery", "TestARemovedInstanceCostsNoWriteAndLosesNoMiss"), "",
+	},
+	{
+		"K1", "postponed misses have no hold", "internal/recovery/hold.go",
+		" || m.hasPostponed(d)", "",
+		test("internal/recovery", "TestAPostponedMissIsNotLost"), "",
+	},
+	{
+		"K1", "a node that stops drops its postponed misses", "internal/recovery/sharing.go",
+		"m.await(d.postponed)", "",
+		test("internal/recovery", "TestAPostponedMissIsNotLost"), "",
+	},
+	{
+		"K1", "a mark makes up for later misses", "internal/recovery/arrivals.go",
+		" && k.openedAt.After(a.missedAt)", "",
+		test("internal/recovery", "TestAPostponedMissIsNotLost"), "",
+	},
+	{
+		"K1", "a further postponed miss counts as made up for", "internal/recovery/crowd.go",
+		"d.isMadeUpFor = false", "",
+		test("internal/recovery", "TestAPostponedMissIsNotLost"), "",
+	},
+	{
+		"K1", "an overload delays adoptions without limit", "internal/recovery/adopt.go",
+		"h.seenAt), behindMax)", "h.seenAt), KeepFor)",
+		test("internal/recovery", "TestANodeThatIsBehindDelaysOnlyDoubtfulAdoptions"), "",
+	},
+	{
+		"K2", "a node that is behind adopts as soon as others", "internal/recovery/adopt.go",
+		"goneFor - h.behindFor", "goneFor",
+		test("internal/recovery", "TestANodeThatIsBehindDelaysOnlyDoubtfulAdoptions"), "",
+	},
+	{
+		"K2", "a stop in an overload adopts the hold of a late caller", "internal/recovery/adopt.go",
+		"m.isBehind && holder != nil", "false && holder != nil",
+		test("internal/recovery", "TestANodeThatIsBehindDelaysOnlyDoubtfulAdoptions"), "",
+	},
+	{
+		"K2", "no node merges two ends of a mark", "internal/recovery/machine.go",
+		"if k.hasSiblings() {", "if false {",
+		test("internal/recovery", "TestTwoEndsOfAMarkAreMergedThoughItsInstanceNeverSawItOpen"), "",
+	},
+	{
+		"K3", "each caller writes the mark of an absent instance", "internal/recovery/crowd.go",
+		"return isCrowd &&", "return false && isCrowd &&",
+		test("internal/recovery", "TestACrowdOfCallersSharesTheMarksOfAbsentInstances"), "",
+	},
+	{
+		"K3", "each caller writes the mark of an instance that returns", "internal/recovery/crowd.go",
+		"waveAfter(ahead)", "waveAfter(0)",
+		test("internal/recovery", "TestACrowdOfCallersSharesTheMarksOfAbsentInstances"), "",
+	},
+	{
+		"K3", "holds shrink as often in an overload", "internal/recovery/hold.go",
+		"return m.isBehind &&", "return false &&",
+		test("internal/recovery", "TestInAnOverloadHoldsShrinkRarelyAndGrowAtOnce"), "",
+	},
+	{
+		"K3", "each node that waits for its turn takes fast steps", "internal/recovery/pace.go",
+		" && k.startsIn <= pauseMax", "",
+		test("internal/recovery", "TestNodesThatWaitForTheirTurnTakeSlowSteps"), "",
 	},
 }

@@ -1,0 +1,76 @@
+package recovery
+
+import (
+	"testing"
+	"time"
+)
+
+func (c *cluster) overload() {
+	for _, s := range c.sites {
+		s.machine.SetBehind(true)
+	}
+}
+
+func TestANodeThatIsBehindDelaysOnlyDoubtfulAdoptions(t *testing.T) {
+	seemLost := func(c *cluster, a *site) {
+		c.overload()
+		c.purgeSlowly(a, time.Minute)
+		c.run(2 * tick)
+		a.side = 1
+		c.detect()
+	}
+	runScripts(t, map[string]script{
+		"a holder that is only late": func(c *cluster, a, b, _, _ *site) {
+			seemLost(c, a)
+			c.run(behindMax / 2)
+			c.stop(b)
+			c.heal()
+			c.wantFlushes(0, 0, 0, 0)
+		},
+		"an overload that does not end": func(c *cluster, a, _, _, _ *site) {
+			seemLost(c, a)
+			c.run(behindMax + 15*time.Second)
+			c.wantFlushes(0, 1, 1, 1)
+		},
+		"a holder that has exited": func(c *cluster, a, _, x, _ *site) {
+			c.overload()
+			c.owe(a, x)
+			x.isSick = false
+			c.crash(a)
+			c.wait(5 * time.Second)
+			c.wantFlushes(0, 0, 1, 0)
+		},
+		"a closed hold in an old state file": func(c *cluster, a, _, x, _ *site) {
+			c.run(tick)
+			c.owe(a, x)
+			x.isSick = false
+			c.run(5 * time.Second)
+			c.kill(a)
+			a.side = 1
+			c.boot(a)
+			a.machine.SetBehind(true)
+			c.run(behindMax / 2)
+			c.heal()
+			c.wantFlushes(0, 0, 0, 0)
+		},
+	})
+}
+
+func TestInAnOverloadHoldsShrinkRarelyAndGrowAtOnce(t *testing.T) {
+	c := newCluster(t, 20, 1)
+	c.overload()
+	sick, callers := c.sites[:8], c.sites[8:]
+	for _, s := range callers {
+		c.owe(s, sick...)
+	}
+	c.wantWrites(len(callers), func() {
+		for _, s := range sick[1:] {
+			s.isSick = false
+			c.run(2 * quietFor)
+		}
+	})
+	c.owe(callers[0], callers[1])
+	c.crash(callers[0])
+	c.heal()
+	c.wantSettled()
+}

@@ -1,0 +1,117 @@
+package recovery
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// purgeInTurn lets each site purge once.
+func (c *cluster) purgeInTurn(callers []*site) {
+	for _, s := range callers {
+		c.purge(s)
+		c.run(5 * tick)
+	}
+}
+
+func TestACrowdOfCallersSharesTheMarksOfAbsentInstances(t *testing.T) { loseAThird(t, 36) }
+
+func TestTheWritesOfAHundredCallersInAnOutageAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test above is its small version")
+	}
+	loseAThird(t, 100)
+}
+
+// loseAThird checks that the writes grow with the callers and with the absent instances, but not with their product.
+func loseAThird(t *testing.T, size int) {
+	for _, isUnkept := range []bool{false, true} {
+		t.Run(fmt.Sprint("repeat=", !isUnkept), func(t *testing.T) {
+			c := newCluster(t, size, 1)
+			c.isUnkept = isUnkept
+			lost, callers := c.sites[:size/3], c.sites[size/3:]
+			c.wantWrites(4*len(callers)+4*waveSize*len(lost), func() {
+				for _, s := range lost[1:] {
+					c.crash(s)
+				}
+				c.detect()
+				c.purgeInTurn(callers)
+				c.owe(lost[0])
+				c.crash(lost[0]) // its hold becomes a mark for each absent instance
+				c.wait(5 * time.Second)
+				c.purgeInTurn(callers)
+				c.heal()
+			})
+			t.Logf("%d writes with %d bytes", c.writes, c.bytes)
+			c.wantSettled()
+			for n, s := range c.sites {
+				if s.flushes > 1 || (n >= len(lost) && s.flushes > 0) {
+					t.Errorf("K2: %s has had %d flushes", s.name, s.flushes)
+				}
+			}
+		})
+	}
+}
+
+// In each script, x is away, and its mark has so many callers that a postpones its misses.
+func TestAPostponedMissIsNotLost(t *testing.T) {
+	missAfterFlush := func(c *cluster, a, x *site) {
+		x.side = 1
+		x.file = a.state
+		c.boot(x)
+		c.wait(5 * time.Second)
+		c.wantFlushes(1)
+		c.owe(a)
+		c.run(5 * time.Second)
+	}
+	closeMark := func(c *cluster, x *site) {
+		x.side = 0
+		c.detect()
+	}
+	for name, run := range map[string]func(c *cluster, a, x *site){
+		"the instance was flushed behind a cut": missAfterFlush,
+		"and then the caller crashes": func(c *cluster, a, x *site) {
+			missAfterFlush(c, a, x)
+			c.crash(a)
+		},
+		"and then the caller stops": func(c *cluster, a, x *site) {
+			missAfterFlush(c, a, x)
+			c.stop(a)
+		},
+		"and then the state refuses the mark": func(c *cluster, a, x *site) {
+			missAfterFlush(c, a, x)
+			a.refusesMarks = true
+			x.isSick = true
+			closeMark(c, x)
+			c.run(5 * time.Second)
+			c.crash(a)
+		},
+		"an earlier miss was made up for": func(c *cluster, a, x *site) {
+			c.owe(a)
+			c.isForAll = true // so the mark is written again
+			c.owe(c.sites[2])
+			c.run(2 * recountEvery)
+			missAfterFlush(c, a, x)
+		},
+		"the caller loses power, which costs no second flush": func(c *cluster, a, x *site) {
+			c.owe(a)
+			a.side = 1
+			c.crash(a)
+			c.wait(5 * time.Second)
+			c.boot(x)
+			c.wait(time.Minute)
+			c.wantFlushes(1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 2+waveSize, 1)
+			c.isUnkept = true
+			c.crash(c.sites[0])
+			c.detect()
+			c.purgeInTurn(c.sites[2:])
+			run(c, c.sites[1], c.sites[0])
+			c.heal()
+			c.wantSettled()
+		})
+	}
+}
