@@ -21,11 +21,13 @@ func (m *Machine) noteSilence(c *Call) {
 		hasResponded[r.Name] = hasResponded[r.Name] || r.Executed
 		hasTimedOut[r.Name] = hasTimedOut[r.Name] || r.HasTimedOut
 	}
+	// A request that is slow everywhere shows nothing about one instance.
+	isEvidence := c.Request != nil && c.hasSucceededSomewhere()
 	for _, d := range m.debts { // any order: they are independent
 		switch known := d.silences[c.Method]; {
 		case hasResponded[d.Instance]:
 			delete(d.silences, c.Method)
-		case !hasTimedOut[d.Instance] || c.Request == nil:
+		case !hasTimedOut[d.Instance] || !isEvidence:
 		case known == nil:
 			d.silences[c.Method] = &silence{first: c.Request.digest()}
 		default:

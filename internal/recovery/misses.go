@@ -144,8 +144,11 @@ func (c *Call) hasMissed(i *instances.Instance, r Result) bool {
 		return !r.Executed && !r.IsRefused
 	}
 	// If the request fails everywhere, it is at fault. Its repetitions would fail too, and end in a flush of all caches.
-	worksElsewhere := slices.ContainsFunc(c.Results, func(other Result) bool { return other.HasSucceeded })
-	return worksElsewhere && c.Request != nil && i.Member != nil && Repeats(i.Member.Entry, c.Method)
+	return c.hasSucceededSomewhere() && c.Request != nil && i.Member != nil && Repeats(i.Member.Entry, c.Method)
+}
+
+func (c *Call) hasSucceededSomewhere() bool {
+	return slices.ContainsFunc(c.Results, func(r Result) bool { return r.HasSucceeded })
 }
 
 // needsRecovery reports whether the absent instances should have run the call.
