@@ -1,0 +1,55 @@
+package operations
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// Package recovery checks this with a hundred callers, which would need minutes as whole nodes.
+func TestACallInAnOutageDoesNotWriteForEachAbsentInstance(t *testing.T) {
+	t.Parallel()
+	source := newSource(t, kindFile)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFarm(t, source, *from, byMulticall, 12, 1)
+		all := slices.Clone(f.all)
+		callers, lost := all[:7], all[7:]
+		writes := func() (sum float64) {
+			for _, w := range callers {
+				sum += w.of.Metrics()[writesMetric]
+			}
+			return sum
+		}
+		round := func() {
+			for n := range callers {
+				f.change(func() { f.calls = len(all) + n - 1 }) // the next call is that of this worker
+				f.invalidate()
+				f.Sleep(time.Second)
+			}
+		}
+		for _, w := range lost[1:] {
+			w.of.Kill()
+		}
+		f.Sleep(10 * time.Second)
+		round()
+		f.invalidate()
+		lost[0].of.Stop() // the request that it has just kept becomes a mark for each absent instance
+		before := writes()
+		round()
+		round()
+		if perCall := (writes() - before) / float64(2*len(callers)); perCall > 3 {
+			t.Errorf("%.1f writes per call", perCall)
+		}
+		for _, w := range lost {
+			w.of.Start()
+		}
+		f.Sleep(settleTime)
+		f.wantFresh("the outage", func(i *instance) int {
+			if slices.Index(f.instances, i) < len(callers) {
+				return 0
+			}
+			return 1
+		})
+	})
+}
