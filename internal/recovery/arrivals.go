@@ -18,7 +18,7 @@ import (
 //   - A new name has missed each call so far, because its application can be much older than its sidecar.
 //   - A forgotten name has missed the calls of its absence.
 //   - A new sidecar of a known name has missed the plain abcasts of its absence. A sidecar that was only cut off
-//     fetches them, or notices their loss itself.
+//     fetches them, or notices their loss itself, as long as their sender runs.
 
 // absence is the time in which an instance that has served a method may not have received its requests.
 type absence struct {
@@ -81,7 +81,8 @@ func (m *Machine) follow(now time.Time, member *protocol.Member, isBack bool, ta
 	m.noteAbsences(now, e, member) // it can be gone already when this node first hears of it
 }
 
-// endAbsence marks an instance for what it has missed in an absence. hasRestarted means that its sidecar has ended.
+// endAbsence marks an instance for what it has missed in an absence. hasRestarted means that its sidecar has ended,
+// or that this one ends.
 func (m *Machine) endAbsence(now time.Time, name, method string, hasRestarted bool, table func() *instances.Table) {
 	p := m.history.byName[name]
 	a := p.absences[method]
@@ -99,14 +100,15 @@ func (m *Machine) endAbsence(now time.Time, name, method string, hasRestarted bo
 	}
 }
 
-// markAbsent ends the absences of the instances whose sidecars have ended. This node stops, and will not see the next
-// ones.
+// markAbsent ends the absences of the instances whose sidecars have ended or are silent. This node stops, so it will
+// not see the next sidecars, and a silent one cannot fetch its abcasts any more.
 func (m *Machine) markAbsent(v *view) {
 	for _, name := range slices.Sorted(maps.Keys(m.history.byName)) {
 		p := m.history.byName[name]
 		for _, method := range slices.Sorted(maps.Keys(p.absences)) {
-			old := v.table.Roster.Get(p.absences[method].process)
-			if (old == nil || hasEnded(old)) && !v.isDeleted(v.table.Named(name), !p.isOutside) {
+			a := p.absences[method]
+			old := v.table.Roster.Get(a.process)
+			if (old == nil || hasEnded(old) || a.wasSilent) && !v.isDeleted(v.table.Named(name), !p.isOutside) {
 				m.endAbsence(v.now, name, method, true, func() *instances.Table { return v.table })
 			}
 		}

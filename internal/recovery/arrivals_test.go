@@ -35,6 +35,8 @@ func TestAKnownNameIsRecoveredOnlyForWhatItMayHaveMissed(t *testing.T) {
 	abcastTo := func(name byte) func(*world) { return func(w *world) { w.abcast(peer.ID{name}) } }
 	stop := func(w *world) { w.stop("b") }
 	down := func(w *world) { w.set("b", protocol.StatusDown) }
+	suspect := func(w *world) { w.set("b", protocol.StatusSuspect) }
+	drain := func(w *world) { w.change("b", func(m *protocol.Member) { m.Entry.Draining = true }) }
 	alive := func(w *world) { w.set("b", protocol.StatusAlive) }
 	forget := func(w *world) {
 		w.forget("b")
@@ -65,7 +67,11 @@ func TestAKnownNameIsRecoveredOnlyForWhatItMayHaveMissed(t *testing.T) {
 		"an abcast during a partition":     {steps{down, abcast, alive}, 0},
 		"a stop behind a partition":        {steps{abcast, down, stop, start}, 1},
 		"a sender that stops meanwhile":    {steps{stop, abcast, replaceSender, start}, 1},
-		"the same during a partition":      {steps{down, abcast, replaceSender, alive}, 0},
+		"the same during a partition":      {steps{down, abcast, replaceSender, alive}, 1},
+		"the same during a hang":           {steps{abcast, suspect, replaceSender, alive}, 1},
+		"the same long after the abcast":   {steps{abcast, idle, down, replaceSender, alive}, 0},
+		"the same after the partition":     {steps{down, abcast, alive, replaceSender}, 0},
+		"the same while the other drains":  {steps{abcast, drain, replaceSender, stop, start}, 0},
 		"a call while it is forgotten":     {steps{down, forget, call, idle, start}, 1},
 		"no call while it is forgotten":    {steps{call, down, forget, start}, 0},
 		"a call long after its withdrawal": {steps{withdraw, idle, call, stop, idle, start}, 1},
