@@ -59,7 +59,8 @@ func TestANodeThatIsBehindDelaysOnlyDoubtfulAdoptions(t *testing.T) {
 func TestInAnOverloadHoldsShrinkRarelyAndGrowAtOnce(t *testing.T) {
 	c := newCluster(t, 20, 1)
 	c.overload()
-	sick, callers := c.sites[:8], c.sites[8:]
+	sick := c.sites[:8]
+	callers := c.sites[8:]
 	for _, s := range callers {
 		c.owe(s, sick...)
 	}

@@ -8,7 +8,7 @@ import (
 
 // In an outage, each call misses each absent instance, and one open mark makes up for all of these calls. So if there
 // are many callers, they postpone their own additions to it, and only name the instance in their holds. That costs one
-// write for all instances. They cannot drop these misses, because behind a partition, the recovery may have run already.
+// write for all instances. They cannot drop these misses: behind a partition, the recovery may have run already.
 // When the instance returns, they add them in waves, like those of a new one (arrivals.go).
 
 // postponement is the part of a debt that has no requests.

@@ -29,7 +29,8 @@ func loseAThird(t *testing.T, size int) {
 		t.Run(fmt.Sprint("repeat=", !isUnkept), func(t *testing.T) {
 			c := newCluster(t, size, 1)
 			c.isUnkept = isUnkept
-			lost, callers := c.sites[:size/3], c.sites[size/3:]
+			lost := c.sites[:size/3]
+			callers := c.sites[size/3:]
 			c.wantWrites(4*len(callers)+4*waveSize*len(lost), func() {
 				for _, s := range lost[1:] {
 					c.crash(s)

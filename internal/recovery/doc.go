@@ -11,7 +11,7 @@
 //
 // If an instance allows it, the caller first tries to do without a mark: it keeps the missed requests and
 // repeats them (debt.go). The state has a hold meanwhile, which becomes a mark if the caller is lost (hold.go,
-// adopt.go).
+// adopt.go). Many callers also use their holds to share the mark of an absent instance (crowd.go).
 //
 // The package is a pure state machine. It reads no clock and makes no call: package node does that with its outputs.
 package recovery

@@ -53,7 +53,8 @@ func TestSettingsThatFollowChangesEqualFreshOnes(t *testing.T) {
 	for seed := range uint64(5) {
 		for _, s := range runRandomly(t, seed).sites {
 			for _, roster := range []*protocol.Roster{s.table.Roster, {Members: s.table.Roster.Members[1:]}} {
-				got, want := &s.machine.settings, &New(protocol.PeerInfo{}, nil).settings
+				got := &s.machine.settings
+				want := &New(protocol.PeerInfo{}, nil).settings
 				got.read(roster)
 				want.read(roster)
 				facts := func(s *settings) []any { return []any{s.byMethod, s.living, s.adopters, len(s.older)} }

@@ -113,8 +113,8 @@ func (c *cluster) crashAfterSharing(s *site) {
 	c.crash(s)
 }
 
-// killAtOnce ends a sidecar at any moment, also in a call, during a write or while it is alone. Only the misses that the
-// reference lists as exceptions may get lost.
+// killAtOnce ends a sidecar at any moment, also in a call, during a write or while it is alone. Only the misses that
+// the reference lists as exceptions may get lost.
 func (c *cluster) killAtOnce(s *site) {
 	c.log(s.name, "is killed")
 	wasFull := s.isFull || c.now.Sub(s.fullAt) < recountEvery+time.Second

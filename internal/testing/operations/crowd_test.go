@@ -14,7 +14,8 @@ func TestACallInAnOutageDoesNotWriteForEachAbsentInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFarm(t, source, *from, byMulticall, 12, 1)
 		all := slices.Clone(f.all)
-		callers, lost := all[:7], all[7:]
+		callers := all[:7]
+		lost := all[7:]
 		writes := func() (sum float64) {
 			for _, w := range callers {
 				sum += w.of.Metrics()[writesMetric]
