@@ -43,6 +43,38 @@ func TestASidecarAdoptsTheHoldOfTheOtherVersion(t *testing.T) {
 	})
 }
 
+// From 0.8.0 on, one hold names both instances. Next to a sidecar of 0.7.0, each has its own.
+func TestEachInstanceInAHoldOfTheOtherVersionIsRecovered(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, from, to version) {
+		dir := t.TempDir()
+		caller := from.start(t, "a", settings{"state": settings{"folder": dir}})
+		heir := to.start(t, "b", caller.joining())
+		apps := []*origin{newOrigin(t), newOrigin(t)}
+		apps[1].name = "second"
+		caches := []*sidecar{apps[0].startSidecar(t, to, caller), apps[1].startSidecar(t, to, caller)}
+		caller.do(t, "await 4 --timeout 1m")
+		for _, cache := range caches {
+			cache.stop()
+		}
+		caller.run("multicall purge --serving purge")
+		want := `"instances":["cache","second"]`
+		if old.name == "0.7.0" {
+			want = `{"hold":{"instance":"second"`
+		}
+		eventually(t, func() error {
+			text, _ := os.ReadFile(filepath.Join(dir, "entries")) // it may not exist yet
+			return contains(string(text), want)
+		})
+		awaitWrites(t, caller, heir)
+		check(t, caller.agent.Kill())
+
+		for _, app := range apps {
+			app.startSidecar(t, to, heir)
+			app.awaitFirst(t, "/flush")
+		}
+	})
+}
+
 // Each sidecar decodes the file and encodes it again, so a field that one of them does not know gets lost.
 func TestBothVersionsKeepTheFieldsOfAMark(t *testing.T) {
 	inBothDirections(t, func(t *testing.T, from, to version) {

@@ -8,15 +8,16 @@ import (
 	"testing"
 )
 
-// An origin is the application of the instance "cache". It notes the first request that it gets.
+// An origin is the application of an instance. It notes the first request that it gets.
 type origin struct {
+	name  string
 	url   string
 	first atomic.Pointer[string]
 }
 
 func newOrigin(t *testing.T) *origin {
 	t.Helper()
-	o := &origin{}
+	o := &origin{name: "cache"}
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		o.first.CompareAndSwap(nil, &r.URL.Path)
 	}))
@@ -37,7 +38,7 @@ func (o *origin) startSidecar(t *testing.T, v version, contact *sidecar) *sideca
 	}
 	config := contact.joining()
 	config["forward"] = []settings{purge, {"method": "flush", "url": o.url + "/flush"}}
-	return v.start(t, "cache", config)
+	return v.start(t, o.name, config)
 }
 
 func (o *origin) awaitFirst(t *testing.T, want string) {

@@ -2,7 +2,9 @@ package compat
 
 import (
 	"context"
+	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/starlingmesh/starling/rpc/client"
@@ -29,4 +31,27 @@ func TestAConfirmedAbcastReachesAllWorkersOfAnOldSidecar(t *testing.T) {
 			t.Errorf("with --confirm %s, not each worker has a result: %s", confirm, said)
 		}
 	}
+}
+
+// Protocol version 8 has the attribute for that.
+func TestAPlainAbcastReachesAllWorkersOfTheOtherVersion(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, from, to version) {
+		if old.name == "0.7.0" {
+			t.Skip("this release passes it to one worker")
+		}
+		receiver := to.start(t, "receiver", nil)
+		var runs [3]atomic.Int32
+		for n := range runs {
+			app := must(client.Dial(t.Context(), client.Options{Socket: receiver.socket()}))(t)
+			defer app.Close()
+			check(t, app.Handle(t.Context(), "cache.delete", func(context.Context, *client.Request) (client.Payload, error) {
+				runs[n].Add(1)
+				return client.Payload{}, nil
+			}))
+		}
+		sender := from.start(t, "sender", receiver.joining())
+		sender.do(t, "await 1 --serving cache.delete --timeout 1m")
+		sender.do(t, "abcast cache.delete --applications all")
+		eventually(t, func() error { return contains(fmt.Sprint(runs[0].Load(), runs[1].Load(), runs[2].Load()), "1 1 1") })
+	})
 }
