@@ -8,8 +8,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
 spec:
   failurePolicy: Fail
@@ -105,7 +105,7 @@ spec:
             JSONPatch{op: "add", path: "/spec/initContainers/0", value: {
               "args": dyn(["agent", "--wait-for-name", "1m"]),
               "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}, {"name": dyn("STARLING_LATEST_CONFIG"), "value": dyn("/etc/starling/newest.yaml:/etc/starling/latest.yaml:/etc/starling/shared.yaml")}]),
-              "image": dyn("mirror.example.com/starlingmesh/starling:0.8.0"),
+              "image": dyn("mirror.example.com/starlingmesh/starling:0.9.0"),
               "imagePullPolicy": dyn("IfNotPresent"),
               "lifecycle": dyn({"preStop": dyn({"exec": dyn({"command": dyn(["/starling", "drain", "--terminating"])})})}),
               "livenessProbe": dyn({"failureThreshold": dyn(3), "httpGet": dyn({"path": dyn("/livez"), "port": dyn(7828)}), "initialDelaySeconds": dyn(300), "periodSeconds": dyn(10), "timeoutSeconds": dyn(5)}),
@@ -138,7 +138,7 @@ spec:
       applyConfiguration:
         expression: |-
           Object{
-            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"66401a1d15ab5773"}},
+            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"568c8e37dd992560"}},
             spec: Object.spec{
               initContainers: object.spec.initContainers.filter(c, c.name != "starling").map(c, Object.spec.initContainers{
                 name: c.name,
@@ -164,8 +164,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
 spec:
   policyName: "shop.cart-starling"
@@ -184,11 +184,11 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "cfd76ac00c32f169"
+    starlingmesh.github.io/needs: "83d5318837a2c074"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -250,11 +250,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "66401a1d15ab5773"
+        starlingmesh.github.io/definition: "568c8e37dd992560"
     spec:
       initContainers:
         - name: starling
-          image: "mirror.example.com/starlingmesh/starling:0.8.0"
+          image: "mirror.example.com/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -372,11 +372,11 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "cfd76ac00c32f169"
+    starlingmesh.github.io/needs: "83d5318837a2c074"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -438,11 +438,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "66401a1d15ab5773"
+        starlingmesh.github.io/definition: "568c8e37dd992560"
     spec:
       initContainers:
         - name: starling
-          image: "mirror.example.com/starlingmesh/starling:0.8.0"
+          image: "mirror.example.com/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -557,14 +557,14 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-0f759ba300"
+  name: "cart-starling-config-2f613d2a0a"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -607,8 +607,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -651,8 +651,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -689,14 +689,14 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-0f759ba300"
+  name: "cart-starling-config-2f613d2a0a"
   namespace: "checkout"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -739,8 +739,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -783,8 +783,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -826,8 +826,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -843,8 +843,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -863,8 +863,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -880,8 +880,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -903,8 +903,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -923,8 +923,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
 spec:
   clusterIP: None
@@ -945,8 +945,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     team: platform
 spec:
   clusterIP: None
@@ -967,8 +967,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/cluster: cart-starling
     team: platform
   annotations:
@@ -976,7 +976,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "d050d71d40a4ee14"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "66401a1d15ab5773"
+    starlingmesh.github.io/definition: "568c8e37dd992560"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -984,7 +984,7 @@ spec:
     - name: "mirror"
   initContainers:
     - name: starling
-      image: "mirror.example.com/starlingmesh/starling:0.8.0"
+      image: "mirror.example.com/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -1054,7 +1054,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "mirror.example.com/starlingmesh/starling:0.8.0"
+      image: "mirror.example.com/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

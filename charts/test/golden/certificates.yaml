@@ -9,10 +9,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
   annotations:
-    starlingmesh.github.io/needs: "808258c47d2d4e2e"
+    starlingmesh.github.io/needs: "ea587e4445bd421e"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -72,11 +72,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "c9c578600cd59b83"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: shared\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "b4617bc8c9c6ddc0"
+        starlingmesh.github.io/definition: "0f5b085caafb8624"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -188,8 +188,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   replicas: 5
   selector:
@@ -203,8 +203,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: starling-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: starling-0.9.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: c9c578600cd59b83
@@ -232,13 +232,13 @@ spec:
             identity: shared
             key_file: /etc/starling-tls/tls.key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: b4617bc8c9c6ddc0
+        starlingmesh.github.io/definition: 0f5b085caafb8624
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -305,7 +305,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -366,14 +366,14 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-1c1777f363"
+  name: "cart-starling-config-0eda589d22"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -414,8 +414,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -456,8 +456,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -497,8 +497,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -513,8 +513,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -534,8 +534,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -555,21 +555,21 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c9c578600cd59b83"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: shared\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "b4617bc8c9c6ddc0"
+    starlingmesh.github.io/definition: "0f5b085caafb8624"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:0.8.0"
+      image: "ghcr.io/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -636,7 +636,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:0.8.0"
+      image: "ghcr.io/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

@@ -9,10 +9,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
   annotations:
-    starlingmesh.github.io/needs: "e634ed10052b4e9b"
+    starlingmesh.github.io/needs: "9d55deab11fc16f1"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -72,11 +72,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "c417de3307177765"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - '*'\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "38eaaf4102dd81b0"
+        starlingmesh.github.io/definition: "b8fdc7f931fb87d3"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -196,8 +196,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   replicas: 5
   selector:
@@ -211,8 +211,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: starling-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: starling-0.9.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: c417de3307177765
@@ -240,13 +240,13 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 38eaaf4102dd81b0
+        starlingmesh.github.io/definition: b8fdc7f931fb87d3
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -316,7 +316,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -387,8 +387,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   podSelector:
     matchLabels:
@@ -420,14 +420,14 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-9a7f127fa3"
+  name: "cart-starling-config-f989d51893"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -468,8 +468,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -510,8 +510,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -550,8 +550,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -565,8 +565,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -586,8 +586,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -607,21 +607,21 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c417de3307177765"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - '*'\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "38eaaf4102dd81b0"
+    starlingmesh.github.io/definition: "b8fdc7f931fb87d3"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:0.8.0"
+      image: "ghcr.io/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -691,7 +691,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:0.8.0"
+      image: "ghcr.io/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

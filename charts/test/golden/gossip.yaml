@@ -9,10 +9,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
   annotations:
-    starlingmesh.github.io/needs: "3e0bee58b02a9697"
+    starlingmesh.github.io/needs: "2675e00c6d9123ab"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -66,11 +66,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "2e1ec7b019d24557"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - bind: :7946\n    join:\n    - cart-starling.shop.svc:7946\n    kind: gossip\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "fd2e7a4276baa8ca"
+        starlingmesh.github.io/definition: "74ad20c8b5111af6"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -181,8 +181,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   replicas: 5
   selector:
@@ -196,8 +196,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: starling-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: starling-0.9.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: 2e1ec7b019d24557
@@ -222,13 +222,13 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: fd2e7a4276baa8ca
+        starlingmesh.github.io/definition: 74ad20c8b5111af6
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -295,7 +295,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -360,8 +360,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   podSelector:
     matchLabels:
@@ -393,14 +393,14 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-22a903ef3d"
+  name: "cart-starling-config-20d912ebc0"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -438,8 +438,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -477,8 +477,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -517,8 +517,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -539,21 +539,21 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "2e1ec7b019d24557"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - bind: :7946\n    join:\n    - cart-starling.shop.svc:7946\n    kind: gossip\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "fd2e7a4276baa8ca"
+    starlingmesh.github.io/definition: "74ad20c8b5111af6"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:0.8.0"
+      image: "ghcr.io/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -620,7 +620,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:0.8.0"
+      image: "ghcr.io/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

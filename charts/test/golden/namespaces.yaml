@@ -9,10 +9,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
   annotations:
-    starlingmesh.github.io/needs: "6096de43cf6e8038"
+    starlingmesh.github.io/needs: "e043fc30f9ac15bf"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -74,11 +74,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "c72925b47a3d07cb"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "38eaaf4102dd81b0"
+        starlingmesh.github.io/definition: "b8fdc7f931fb87d3"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -196,10 +196,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
   annotations:
-    starlingmesh.github.io/needs: "6096de43cf6e8038"
+    starlingmesh.github.io/needs: "e043fc30f9ac15bf"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -261,11 +261,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "c72925b47a3d07cb"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "38eaaf4102dd81b0"
+        starlingmesh.github.io/definition: "b8fdc7f931fb87d3"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -385,8 +385,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   replicas: 5
   selector:
@@ -400,8 +400,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: starling-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: starling-0.9.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: c72925b47a3d07cb
@@ -430,13 +430,13 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 38eaaf4102dd81b0
+        starlingmesh.github.io/definition: b8fdc7f931fb87d3
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -506,7 +506,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:0.8.0"
+          image: "ghcr.io/starlingmesh/starling:0.9.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -577,8 +577,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   podSelector:
     matchLabels:
@@ -612,8 +612,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   podSelector:
     matchLabels:
@@ -643,14 +643,14 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-aec73b1e31"
+  name: "cart-starling-config-0805f18b45"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -692,8 +692,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -735,8 +735,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -772,14 +772,14 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-aec73b1e31"
+  name: "cart-starling-config-0805f18b45"
   namespace: "checkout"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -821,8 +821,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -864,8 +864,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -905,8 +905,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   selector:
     matchLabels:
@@ -928,8 +928,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -944,8 +944,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -963,8 +963,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -979,8 +979,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1001,8 +1001,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
 stringData:
@@ -1020,8 +1020,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1041,8 +1041,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1062,21 +1062,21 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: starling-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: starling-0.9.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c72925b47a3d07cb"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "38eaaf4102dd81b0"
+    starlingmesh.github.io/definition: "b8fdc7f931fb87d3"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:0.8.0"
+      image: "ghcr.io/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -1146,7 +1146,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:0.8.0"
+      image: "ghcr.io/starlingmesh/starling:0.9.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:
