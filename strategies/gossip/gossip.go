@@ -18,6 +18,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -42,6 +43,9 @@ type Gossip struct {
 
 	tune func(*serf.Config) // tests change timers of the library with it
 
+	mu    sync.Mutex         // guards seeds
+	seeds [][]netip.AddrPort // the last addresses of each entry of join
+
 	// Only Run uses the fields below.
 	addrs   []string          // addresses of this node in the current session
 	tags    map[string]string // nil for a command that only queries the source
@@ -63,6 +67,10 @@ func New(cfg Config, self discovery.Sidecar, ring *keyring.Ring) (*Gossip, error
 		cfg: cfg, self: self, ring: ring, mark: mark, log: self.Log, library: newLibraryLog(self.Log),
 		refresh: make(chan struct{}, 1), tune: func(*serf.Config) {},
 		tracker: tracker{mark: mark, forgetAfter: cfg.ForgetAfter, known: map[string]known{}},
+		seeds:   make([][]netip.AddrPort, len(cfg.Join)),
+	}
+	if len(self.Addrs()) == 0 { // the node gets one before Run
+		return g, nil
 	}
 	return g, g.updateAddrs()
 }
@@ -94,7 +102,7 @@ func (g *Gossip) Counters() map[string]uint64 { return g.library.counters() }
 
 // Run takes part in the gossip until ctx ends, and then leaves it.
 func (g *Gossip) Run(ctx context.Context, sink discovery.Sink) error {
-	_, _ = g.resolve(ctx) // only for the address of this node; the session reports the error
+	_, _ = g.resolve(ctx, lookupTimeout) // only for the address of this node; the session reports the error
 	for ctx.Err() == nil {
 		if err := g.updateAddrs(); err != nil {
 			return err

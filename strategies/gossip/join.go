@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
@@ -21,6 +22,10 @@ const (
 	triesMax      = 16 // nodes to contact in one attempt; each can take as long as a connection timeout
 	lookupTimeout = 10 * time.Second
 	joinGap       = time.Second // minimum time between two attempts
+
+	// laterLookupTimeout applies once the start no longer waits. A name server that is down costs the resolver 5 s for
+	// each search domain.
+	laterLookupTimeout = 6 * lookupTimeout
 )
 
 // keepJoining contacts other nodes and sends the result of each attempt to results. It continues after it has found nodes: it
@@ -35,8 +40,8 @@ func (s *session) keepJoining(ctx context.Context, results chan<- error) {
 		}
 	}
 	var backoff discovery.Backoff
-	for {
-		err := s.join(ctx, snapshot)
+	for timeout := lookupTimeout; ; timeout = laterLookupTimeout {
+		err := s.join(ctx, snapshot, timeout)
 		wait := discovery.Jitter(s.cfg.RejoinEvery)
 		if err != nil {
 			s.library.count(countFailedJoins)
@@ -62,10 +67,11 @@ func (s *session) keepJoining(ctx context.Context, results chan<- error) {
 }
 
 // join contacts nodes until one responds. It returns an error if this node knows no other node although it should.
-func (s *session) join(ctx context.Context, snapshot []netip.AddrPort) error {
-	configured, err := s.resolve(ctx)
+func (s *session) join(ctx context.Context, snapshot []netip.AddrPort, lookupFor time.Duration) error {
+	configured, err := s.resolve(ctx, lookupFor)
+	isSeed := slices.ContainsFunc(configured, s.isSelf)
 	alone := s.alone()
-	targets := s.withoutLive(configured)
+	targets := s.withoutLive(slices.Clone(configured))
 	if alone {
 		targets = append(targets, s.remembered(snapshot)...)
 	}
@@ -74,12 +80,15 @@ func (s *session) join(ctx context.Context, snapshot []netip.AddrPort) error {
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // its end was requested
 		}
-		if _, err = s.serf.Join([]string{to.String()}, true); err == nil {
-			s.library.count(countJoins)
-			s.log.Info("gossip: joined", "addr", to.String(), "members", s.serf.Memberlist().NumMembers())
+		failed := s.contact(to)
+		if failed == nil {
 			return nil
 		}
-		err = fmt.Errorf("last error, from %s: %s", to, explain(err))
+		// The name of a seed often has more addresses than the one on which it listens.
+		mayBeSelf := isSeed && slices.Contains(configured, to) && isLocal(to.Addr())
+		if !mayBeSelf || !isUnanswered(failed) {
+			err = fmt.Errorf("last error, from %s: %s", to, explain(failed))
+		}
 	}
 	if err == nil || !alone {
 		return nil
@@ -94,6 +103,19 @@ func (s *session) join(ctx context.Context, snapshot []netip.AddrPort) error {
 	return discovery.Classed(class, "gossip: no node responded (tried %d); %w", len(targets), err)
 }
 
+// contact exchanges the members with the node at an address.
+func (s *session) contact(to netip.AddrPort) error {
+	if _, err := s.serf.Join([]string{to.String()}, true); err != nil {
+		return err
+	}
+	s.library.count(countJoins)
+	s.log.Info("gossip: joined", "addr", to.String(), "members", s.serf.Memberlist().NumMembers())
+	return nil
+}
+
+// isUnanswered reports whether no connection was opened. The library keeps only the text of that error.
+func isUnanswered(err error) bool { return strings.Contains(err.Error(), "dial tcp") }
+
 // explain returns an error of the library on one line, with the usual cause if the other node closed the connection.
 func explain(err error) string {
 	text := strings.TrimPrefix(strings.Join(strings.Fields(err.Error()), " "), "1 error occurred: * ")
@@ -105,40 +127,61 @@ func explain(err error) string {
 
 // resolve returns the IP addresses of the nodes in join. If a name cannot be resolved, it returns the others and an error.
 // The node chooses its own address by the routes to them.
-func (g *Gossip) resolve(ctx context.Context) ([]netip.AddrPort, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+func (g *Gossip) resolve(ctx context.Context, timeout time.Duration) ([]netip.AddrPort, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var addrs []netip.AddrPort
-	var failed error
-	for _, a := range g.cfg.Join {
-		host, portText, err := net.SplitHostPort(a)
-		if err != nil {
-			panic(err) // Validate has parsed it
-		}
-		port, err := strconv.ParseUint(portText, 10, 16)
-		if err != nil {
-			panic(err) // the same
-		}
-		ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // also accepts an IP address
-		failed = errors.Join(failed, err)
-		for _, ip := range ips {
-			addrs = append(addrs, netip.AddrPortFrom(ip.Unmap(), uint16(port)))
+	found := make([][]netip.AddrPort, len(g.cfg.Join))
+	failed := make([]error, len(g.cfg.Join))
+	var lookups sync.WaitGroup
+	for i, entry := range g.cfg.Join { // all at once, or slow names would use up the time of the others
+		lookups.Go(func() { found[i], failed[i] = lookUp(ctx, entry) })
+	}
+	lookups.Wait()
+	g.mu.Lock()
+	for i, addrs := range found {
+		if len(addrs) > 0 { // the name of a container disappears while it restarts
+			g.seeds[i] = addrs
 		}
 	}
+	g.mu.Unlock()
+	addrs := slices.Concat(found...)
 	if g.self.Toward != nil && len(addrs) > 0 {
 		g.self.Toward(addrs)
 	}
-	return addrs, failed
+	return addrs, errors.Join(failed...)
+}
+
+// lookUp returns the addresses of an entry of join.
+func lookUp(ctx context.Context, entry string) (addrs []netip.AddrPort, err error) {
+	host, portText, err := net.SplitHostPort(entry)
+	if err != nil {
+		panic(err) // Validate has parsed it
+	}
+	port, err := strconv.ParseUint(portText, 10, 16)
+	if err != nil {
+		panic(err) // the same
+	}
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // also accepts an IP address
+	for _, ip := range ips {
+		addrs = append(addrs, netip.AddrPortFrom(ip.Unmap(), uint16(port)))
+	}
+	return addrs, err
+}
+
+// liveAddrs returns the gossip addresses of the live members.
+func liveAddrs(members []serf.Member) map[netip.AddrPort]bool {
+	live := map[netip.AddrPort]bool{}
+	for _, m := range members {
+		if addr, ok := gossipAddr(m); ok && m.Status == serf.StatusAlive && !hasLeft(m) {
+			live[addr] = true
+		}
+	}
+	return live
 }
 
 // withoutLive returns the addresses that are not those of live members, in a random order.
 func (s *session) withoutLive(addrs []netip.AddrPort) []netip.AddrPort {
-	live := map[netip.AddrPort]bool{}
-	for _, m := range s.serf.Members() {
-		if addr, ok := gossipAddr(m); ok && m.Status == serf.StatusAlive {
-			live[addr] = true
-		}
-	}
+	live := liveAddrs(s.serf.Members())
 	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return live[a] || s.isSelf(a) })
 	shuffle(addrs)
 	return addrs
@@ -175,12 +218,19 @@ func standsFor(a, bound netip.AddrPort) bool {
 		return false
 	case !ip.IsUnspecified() && ip.Is4() == a.Addr().Is4():
 		return a == bound
-	case a.Addr().IsLoopback(): // the interface lists only one of them
+	default:
+		return isLocal(a.Addr())
+	}
+}
+
+// isLocal reports whether an address belongs to this machine.
+func isLocal(ip netip.Addr) bool {
+	if ip.IsLoopback() { // the interface lists only one of them
 		return true
 	}
 	local, err := net.InterfaceAddrs()
 	return err == nil && slices.ContainsFunc(local, func(l net.Addr) bool {
 		n, ok := l.(*net.IPNet)
-		return ok && n.IP.Equal(a.Addr().AsSlice())
+		return ok && n.IP.Equal(ip.AsSlice())
 	})
 }

@@ -47,6 +47,7 @@ func (s *session) run(ctx context.Context) {
 	defer cancel() // stop waits for the joiner
 	joins := make(chan error)
 	s.joiner.Go(func() { s.keepJoining(ctx, joins) })
+	s.joiner.Go(func() { s.awaitSeeds(ctx) })
 	check := time.NewTicker(checkEvery)
 	defer check.Stop()
 	var collect <-chan time.Time // nil: no change waits
@@ -143,7 +144,7 @@ func (s *session) mayLeave(ctx context.Context, lastChange time.Time) bool {
 	if s.cfg.LeaveAfter == 0 || time.Since(lastChange) < s.cfg.LeaveAfter || s.alone() {
 		return false
 	}
-	join, err := s.resolve(ctx)
+	join, err := s.resolve(ctx, lookupTimeout)
 	if err != nil || slices.ContainsFunc(join, s.isSelf) {
 		return false
 	}
@@ -219,6 +220,9 @@ func (s *session) stop() {
 		if s.tags != nil {
 			tags := maps.Clone(s.tags)
 			tags[tagLeft] = "1"
+			if s.isLoneSeed() {
+				tags[tagLeft] = leftAsLoneSeed
+			}
 			_ = s.serf.SetTags(tags)
 		}
 		_ = s.serf.Leave()

@@ -24,6 +24,12 @@ const (
 	tagLeft = "left"
 )
 
+// leftAsLoneSeed is the value of tagLeft with which a seed asks the members to look for it. They cannot recognize it
+// themselves if their join has another of its addresses.
+const leftAsLoneSeed = "s"
+
+func hasLeft(m serf.Member) bool { return m.Status == serf.StatusLeft || m.Tags[tagLeft] != "" }
+
 const (
 	tagsMax    = 512 // bytes of all tags, encoded
 	skippedMax = 64
@@ -62,13 +68,12 @@ func (t *tracker) compare(now time.Time, session int, members []serf.Member) cha
 	left := map[string]bool{}           // keys
 	for _, m := range members {
 		addrs, why := t.addrsOf(m)
-		hasLeft := m.Status == serf.StatusLeft || m.Tags[tagLeft] != ""
 		switch {
 		case why != "":
-			if len(c.skipped) < skippedMax && !hasLeft {
+			if len(c.skipped) < skippedMax && !hasLeft(m) {
 				c.skipped = append(c.skipped, discovery.Skipped{What: m.Name, Why: why})
 			}
-		case hasLeft:
+		case hasLeft(m):
 			left[addrs[0]] = true
 		default:
 			if other, ok := current[addrs[0]]; !ok || preferred(m, other) {

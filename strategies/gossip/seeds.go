@@ -1,0 +1,78 @@
+package gossip
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/serf/serf"
+)
+
+// A seed that restarts may know no other node, and would take itself for the whole cluster. The overlay looks for a
+// failed one, which stays listed. One that has left is withdrawn, so the gossip must look for it.
+
+// seedProbers is about how many members contact a departed seed in each joinGap, whatever the size of the cluster.
+const seedProbers = 8
+
+// departedSeeds has the seeds that have left, by gossip address, at most joinMax. Serf forgets them after an hour.
+type departedSeeds map[netip.AddrPort]departure
+
+type departure struct {
+	at     time.Time
+	isLone bool // see leftAsLoneSeed
+}
+
+// update adds the seeds that have left. It removes those that are back, are no longer in join, or left before oldest.
+func (d departedSeeds) update(now, oldest time.Time, join []netip.AddrPort, members []serf.Member) {
+	for _, m := range members {
+		addr, ok := gossipAddr(m)
+		_, isKnown := d[addr]
+		isLone := m.Tags[tagLeft] == leftAsLoneSeed
+		if ok && !isKnown && hasLeft(m) && (isLone || slices.Contains(join, addr)) && len(d) < joinMax {
+			d[addr] = departure{at: now, isLone: isLone}
+		}
+	}
+	if len(d) == 0 {
+		return
+	}
+	live := liveAddrs(members)
+	maps.DeleteFunc(d, func(addr netip.AddrPort, left departure) bool {
+		return live[addr] || left.at.Before(oldest) || (!left.isLone && !slices.Contains(join, addr))
+	})
+}
+
+// awaitSeeds contacts the seeds that have left, until ctx ends.
+func (s *session) awaitSeeds(ctx context.Context) {
+	departed := departedSeeds{}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-time.After(joinGap):
+			departed.update(now, now.Add(-s.cfg.ForgetAfter), s.lastSeeds(), s.serf.Members())
+		}
+		if len(departed) == 0 || rand.IntN(max(1, s.serf.Memberlist().NumMembers())) >= seedProbers {
+			continue
+		}
+		addrs := slices.Collect(maps.Keys(departed))
+		_ = s.contact(addrs[rand.IntN(len(addrs))]) // it may have left for good
+	}
+}
+
+// lastSeeds returns the addresses in join as they were last resolved.
+func (g *Gossip) lastSeeds() []netip.AddrPort {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.Concat(g.seeds...)
+}
+
+// isLoneSeed reports whether this node is a seed whose join would lead it to no other member after a restart.
+func (s *session) isLoneSeed() bool {
+	seeds := s.lastSeeds()
+	live := liveAddrs(s.serf.Members())
+	hasOther := slices.ContainsFunc(seeds, func(a netip.AddrPort) bool { return live[a] && !s.isSelf(a) })
+	return len(s.cfg.Join) == 0 || (slices.ContainsFunc(seeds, s.isSelf) && !hasOther)
+}
