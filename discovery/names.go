@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	nameTimeout  = 5 * time.Second // for one host name
+	nameTimeout  = 5 * time.Second // how long a round waits for one host name
 	namesAtATime = 16
 )
 
@@ -33,7 +33,7 @@ type Entry struct {
 type Names struct {
 	lookup Lookup
 	known  map[string][]netip.Addr
-	silent map[string]*silentName // at most namesAtATime
+	silent map[string]*hostName // at most silentMax
 }
 
 // NewNames returns Names that use lookup, or the resolver of the operating system if lookup is nil.
@@ -76,7 +76,7 @@ func (n *Names) unresolved(entries []Entry) int {
 
 // Candidates returns one candidate for each IP address of the entries. Its key is the address; if the address comes from a host
 // name, its Host is that name. If a name cannot be resolved, Candidates returns an error and uses the last addresses of the
-// name.
+// name. Slow lookups go on in the background until ctx ends, so ctx should outlast the call.
 func (n *Names) Candidates(ctx context.Context, entries []Entry) ([]Candidate, error) {
 	failed := n.resolve(ctx, entries)
 	cands := slices.Grow([]Candidate(nil), len(entries))
@@ -132,21 +132,22 @@ func (n *Names) resolve(ctx context.Context, entries []Entry) map[string]error {
 
 	var mu sync.Mutex // guards failed, found and silent
 	failed, found := map[string]error{}, map[string][]netip.Addr{}
-	silent := map[string]*silentName{}
+	silent := map[string]*hostName{}
 	var group errgroup.Group
 	group.SetLimit(namesAtATime)
 	for host := range known {
 		group.Go(func() error {
-			r := n.resolveOne(ctx, host)
+			name := cmp.Or(n.silent[host], &hostName{})
+			r := name.resolve(ctx, func() resolved { return n.resolveOne(ctx, host) })
 			mu.Lock()
 			defer mu.Unlock()
 			if r.err == nil {
 				found[host] = r.ips
-				return nil
+			} else {
+				failed[host] = r.err
 			}
-			failed[host] = r.err
-			if ClassOf(r.err) == Timeout && len(silent) < namesAtATime {
-				silent[host] = cmp.Or(n.silent[host], &silentName{last: r})
+			if r.isSlow && len(silent) < silentMax {
+				silent[host] = name
 			}
 			return nil
 		})
@@ -158,17 +159,13 @@ func (n *Names) resolve(ctx context.Context, entries []Entry) map[string]error {
 }
 
 func (n *Names) resolveOne(ctx context.Context, host string) resolved {
-	lookup := func() resolved {
-		ctx, cancel := context.WithTimeout(ctx, nameTimeout)
-		defer cancel()
-		ips, err := n.lookup(ctx, host)
-		if err == nil && len(ips) == 0 {
-			err = Classed(NotFound, "no such host")
-		}
-		return resolved{ips, err}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	began := time.Now()
+	ips, err := n.lookup(ctx, host)
+	if err == nil && len(ips) == 0 {
+		err = Classed(NotFound, "no such host")
 	}
-	if s := n.silent[host]; s != nil {
-		return s.resolve(ctx, lookup)
-	}
-	return lookup()
+	hasTimedOut := err != nil && ClassOf(err) == Timeout
+	return resolved{ips: ips, err: err, isSlow: hasTimedOut || time.Since(began) >= nameTimeout}
 }

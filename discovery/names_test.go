@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"sync/atomic"
 	"testing"
@@ -84,6 +85,39 @@ func TestANameWhoseServerIsSilentDelaysOnlyOneRound(t *testing.T) {
 			}
 			if len(found) != 2 {
 				t.Errorf("no error, but the candidates are %v", found)
+			}
+		})
+	}
+}
+
+func TestNamesResolveWhileTheFirstNameServerIsDown(t *testing.T) {
+	for _, c := range []struct{ names, searchDomains int }{{1, 1}, {2, 5}, {3 * namesAtATime, 1}} {
+		bubble(t, func(t *testing.T) {
+			latency := time.Duration(c.searchDomains)*nameTimeout + time.Millisecond
+			names := NewNames(func(ctx context.Context, _ string) ([]netip.Addr, error) {
+				select {
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				case <-time.After(latency):
+					return []netip.Addr{netip.MustParseAddr("10.0.0.2")}, nil
+				}
+			})
+			var entries []Entry
+			for i := range c.names {
+				entries = append(entries, Entry{Addr: fmt.Sprintf("n%d:%d", i, 7000+i)})
+			}
+			began := time.Now()
+			names.Round(t.Context(), entries, true)
+			if took := time.Since(began); took > time.Duration(max(1, c.names/namesAtATime))*nameTimeout {
+				t.Errorf("%+v: the start waited for %v", c, took)
+			}
+			<-time.After(latency)
+			for range 60 {
+				began = <-time.After(queryGap)
+				found, err := names.Candidates(t.Context(), entries)
+				if err != nil || len(found) != c.names || time.Since(began) >= queryGap {
+					t.Fatalf("%+v: %d addresses after %v: %v", c, len(found), time.Since(began), err)
+				}
 			}
 		})
 	}

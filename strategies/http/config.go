@@ -23,7 +23,7 @@ type Config struct {
 	Port int `yaml:"port" range:"1..65535"`
 	// Interval between requests. If the server supports ETag, an unchanged list is not transferred again.
 	Refresh time.Duration `yaml:"refresh" range:"1s..1h"`
-	// Timeout for a request, until the response is complete.
+	// Timeout for a request, until the response is complete. The duration of the last DNS lookup of the server is added.
 	Timeout time.Duration `yaml:"timeout" range:"100ms..1m"`
 	// Whether the response lists all nodes. If true, an address that is missing from a later response is removed. Set it to
 	// false if the response lists only some nodes.

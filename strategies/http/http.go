@@ -12,9 +12,11 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -34,6 +36,8 @@ type HTTP struct {
 	cfg   Config
 	url   *url.URL
 	names *discovery.Names
+
+	lookupTook atomic.Int64 // nanoseconds of the last successful lookup of the server
 
 	// The last valid response. Only query uses these fields.
 	known    bool // there was one
@@ -77,13 +81,28 @@ func (h *HTTP) Describe() discovery.Description {
 func withoutSecrets(u *url.URL) string { return u.Scheme + "://" + u.Host + u.EscapedPath() }
 
 func (h *HTTP) query(ctx context.Context) discovery.Round {
-	ctxRequest, cancel := context.WithTimeout(ctx, h.cfg.Timeout)
+	ctxRequest, cancel := h.withTimeout(ctx)
 	defer cancel()
 	pause, err := h.update(ctxRequest)
 	if err != nil {
 		return discovery.Round{Err: err, Pause: pause}
 	}
 	return h.names.Round(ctx, h.entries, h.cfg.Complete)
+}
+
+// withTimeout returns the context of a request. It adds the time of the last lookup, because the resolver's wait for a
+// name server that is down can use up the whole timeout. Package http finishes a lookup even if its request has ended.
+func (h *HTTP) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	var began atomic.Pointer[time.Time]
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(httptrace.DNSStartInfo) { began.Store(new(time.Now())) },
+		DNSDone: func(result httptrace.DNSDoneInfo) {
+			if result.Err == nil {
+				h.lookupTook.Store(int64(time.Since(*began.Load())))
+			}
+		},
+	})
+	return context.WithTimeout(ctx, h.cfg.Timeout+time.Duration(h.lookupTook.Load()))
 }
 
 // update sends a request and updates entries. After an error, it returns how long the server wants no request.

@@ -12,12 +12,14 @@ import (
 	"math/big"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -408,4 +410,23 @@ func TestCallsBackOffFromTheServer(t *testing.T) {
 	if source, err := cfg.Source(discovery.Sidecar{}); err != nil || !source.Costly {
 		t.Errorf("costly: %t, error: %v", source.Costly, err)
 	}
+}
+
+func TestASlowLookupExtendsOnlyTheNextRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &HTTP{cfg: Default()}
+		var before time.Duration
+		for _, lookup := range []time.Duration{6 * time.Second, 0, 0} {
+			ctx, cancel := h.withTimeout(t.Context())
+			if end, _ := ctx.Deadline(); time.Until(end) != h.cfg.Timeout+before {
+				t.Errorf("after a lookup of %v, a request has %v", before, time.Until(end))
+			}
+			trace := httptrace.ContextClientTrace(ctx)
+			trace.DNSStart(httptrace.DNSStartInfo{})
+			<-time.After(lookup)
+			trace.DNSDone(httptrace.DNSDoneInfo{})
+			cancel()
+			before = lookup
+		}
+	})
 }
