@@ -34,6 +34,7 @@ type Sidecar struct {
 	Name string // name of the node
 	Zone string // can be empty
 	// Addrs returns the current addresses of the node ("host:port"), the preferred one first. They can change at any time.
+	// There can be none before the strategy runs.
 	Addrs func() []string
 	// Toward can be nil. A source that must send Addrs before it has found a node calls it with addresses on the machines
 	// of other nodes. Unless the configuration sets them, Addrs soon has the address from which this node reaches those.

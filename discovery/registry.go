@@ -141,6 +141,7 @@ func (r *registry) observe(now time.Time, source int, o Observation) {
 	s.health.LastSuccess = now
 	s.health.Observations++
 	s.last, s.repeatsTo = Complete{}, time.Time{}
+	s.health.Truncated = false
 	switch o := o.(type) {
 	case Complete:
 		s.last, s.repeatsTo = o, now.Add(min(time.Duration(len(o.Candidates))*repeatForEach, repeatForMax))
@@ -153,6 +154,7 @@ func (r *registry) observe(now time.Time, source int, o Observation) {
 	case Partial:
 		seen := r.add(now, source, o.Candidates, o.Skipped)
 		s.isPartial = true
+		s.health.Truncated = o.Truncated
 		if o.Sample {
 			r.observeSample(now, source, seen, !o.Unproven)
 		}

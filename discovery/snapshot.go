@@ -52,6 +52,8 @@ type Health struct {
 	InForce bool `json:"-"`
 	// Unresolved is [Complete.Unresolved] of its last result.
 	Unresolved int `json:"-"`
+	// Truncated is [Partial.Truncated] of its last result.
+	Truncated bool `json:"truncated,omitempty"`
 
 	failures [classes]uint64
 }

@@ -70,6 +70,8 @@ type Partial struct {
 	// Unproven means that the other nodes of a sample have more likely been replaced. They only remain contacts.
 	// Otherwise they also count for the majority, until their members have left.
 	Unproven bool
+	// Truncated means that the nodes did not fit into the response. `starling check` shows a note.
+	Truncated bool
 }
 
 // Delta is a change: Upserts are added or replaced, and the candidates with the keys in Withdrawn are withdrawn. A delta names

@@ -60,7 +60,7 @@ func (r *registry) noteAbsent(now time.Time, source int, seen map[string]*record
 func (r *registry) observeSample(now time.Time, source int, seen map[string]*record, isProven bool) {
 	r.sources[source].suspicion = suspicion{} // the suspicious result was not repeated
 	r.noteAbsent(now, source, seen)
-	isRefuted := r.returnsAreReuses(now, source, seen)
+	isRefuted := r.returnsAreReuses(now, source, seen) && !r.sources[source].health.Truncated
 	r.sources[source].isPartial = isProven && !isRefuted
 	for _, rec := range r.records {
 		switch l := rec.by(source); {

@@ -31,10 +31,12 @@ type answer struct {
 	srvs  []service               // of the name
 	glue  map[string][]netip.Addr // of the services' targets
 	ttl   time.Duration           // of the shortest-lived record
-	part  bool                    // the rest could not be received
+	part  bool                    // a server that can have more records has failed
 	bare  bool                    // the name exists, but has no such records
 	alias string                  // name to query instead, because the server did not follow the CNAME
 	size  int                     // in bytes
+
+	truncated bool // the records did not fit into the response
 }
 
 func (a answer) empty() bool { return len(a.addrs) == 0 && len(a.srvs) == 0 }
@@ -120,8 +122,8 @@ func (m *miekg) queryOnce(ctx context.Context, server, name string, k kind) (ans
 	if err != nil {
 		return answer{}, err
 	}
-	a.part = a.part || truncated || reply.Truncated
-	if a.part && a.empty() {
+	a.truncated = truncated || reply.Truncated
+	if a.truncated && a.empty() { // as an empty sample, it would make each node take itself for the only one
 		return answer{}, discovery.Classed(discovery.Unavailable, "the response was truncated, and the query over TCP failed")
 	}
 	return a, nil

@@ -17,7 +17,7 @@ type Config struct {
 	// Type of the records to query. auto queries SRV records for names that begin with an underscore, and A and AAAA records
 	// for other names.
 	Type string `yaml:"type" oneof:"auto,a,aaaa,srv"`
-	// Port of the nodes that are found by A and AAAA records. SRV records contain the port.
+	// Port of the nodes that are found by A and AAAA records, or by SRV records with the port 0.
 	Port int `yaml:"port" range:"1..65535"`
 	// Name servers to query (ip or ip:port), in order of preference. Defaults to the name servers in resolv_conf.
 	Nameservers []string `yaml:"nameservers" eg:"[10.96.0.10]"`

@@ -43,6 +43,8 @@ type DNS struct {
 	warned   bool
 	memory   memory
 
+	wasTruncated bool // in the last round
+
 	changedAt   time.Time // of fullName
 	earlierAt   time.Time // when the search domains before those of fullName were last asked
 	asksEarlier bool      // in this round
@@ -105,7 +107,10 @@ func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 	isWhole, isSample, isProven := true, false, false
 	for i, f := range founds {
 		isWhole = isWhole && !f.part && (errs[i] == nil || d.cfg.Complete) // seeds need no whole list
-		if (errs[i] == nil || (len(f.cands) > 0 && !f.part)) && d.sampled(names[i], f) {
+		if f.truncated {
+			isSample = true
+			isProven = true
+		} else if (errs[i] == nil || (len(f.cands) > 0 && !f.part)) && d.sampled(names[i], f) {
 			isSample = true
 			isProven = isProven || d.samplers[names[i]].isProven
 		}
@@ -123,12 +128,13 @@ func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 	round.TTL = all.ttl
 	switch {
 	case len(all.cands) == 0 && round.Err != nil:
-	case isWhole && (!isSample || len(all.cands) == 0): // an empty response is no selection, and must be confirmed
+	case isWhole && !all.truncated && (!isSample || len(all.cands) == 0):
+		// An empty response is no selection, and must be confirmed.
 		round.Seen = discovery.Complete{Candidates: all.cands, Skipped: all.skipped, LookupErr: round.Err}
 	default:
 		round.Seen = discovery.Partial{
 			Candidates: all.cands, Skipped: all.skipped,
-			Sample: isWhole, Unproven: isSample && !isProven,
+			Sample: isWhole, Unproven: isSample && !isProven, Truncated: all.truncated,
 		}
 	}
 	return round
@@ -166,6 +172,11 @@ func (d *DNS) warn(f found) {
 			"services", f.services, "bytes", f.size)
 	}
 	d.warned = many
+	if f.truncated && !d.wasTruncated {
+		d.log.Warn("dns: a response was truncated, and TCP did not return the rest; calls expect only the instances in it",
+			"names", d.cfg.Names, "addresses", len(f.cands), "fix", "allow TCP connections to the name servers")
+	}
+	d.wasTruncated = f.truncated
 }
 
 // found contains the nodes that were found under one or more names.
@@ -177,6 +188,8 @@ type found struct {
 	part     bool // there can be more nodes
 	services int  // number of SRV records
 	size     int  // of the largest response, in bytes
+
+	truncated bool // see answer
 }
 
 func (f *found) merge(g found) {
@@ -193,6 +206,7 @@ func (f *found) merge(g found) {
 	f.skipped = append(f.skipped, g.skipped...)
 	f.ttl = shorter(f.ttl, g.ttl)
 	f.part = f.part || g.part
+	f.truncated = f.truncated || g.truncated
 	f.services += g.services
 	f.size = max(f.size, g.size)
 }

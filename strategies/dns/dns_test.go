@@ -471,3 +471,35 @@ func ndots5(t *testing.T) string {
 	}
 	return path
 }
+
+func TestATruncatedResponseIsASampleAndIsLoggedOnce(t *testing.T) {
+	for _, sampling := range []string{auto, always, never} {
+		s := newServer(t)
+		s.set("mesh.example.", "A", ips(200)...)
+		s.setTCPDown(true)
+		cfg := testConfig(s)
+		cfg.Sampling = sampling
+		d := mustNew(t, cfg)
+		var log bytes.Buffer
+		d.log = slog.New(slog.NewTextHandler(&log, nil))
+		for range 2 {
+			r := d.queryAll(t.Context())
+			if p, _ := r.Seen.(discovery.Partial); !p.Sample || p.Unproven || !p.Truncated || r.Err != nil {
+				t.Errorf("%s: %+v", sampling, r)
+			}
+		}
+		if strings.Count(log.String(), "truncated") != 1 {
+			t.Errorf("%s: the log is %q", sampling, log.String())
+		}
+	}
+}
+
+func TestAnSRVRecordWithoutAPortUsesTheConfiguredOne(t *testing.T) {
+	s := newServer(t)
+	s.set("mesh.example.", "SRV", "1 1 0 a.example.", "1 1 0 b.example.", "1 1 7001 b.example.", "0 0 0 .")
+	s.set("a.example.", "A", "10.0.0.1")
+	s.set("b.example.", "A", "10.0.0.2")
+	cfg := testConfig(s)
+	cfg.Type = srv
+	wantResult(t, mustNew(t, cfg), "complete", "10.0.0.1:7000 10.0.0.2:7001", "")
+}

@@ -50,7 +50,9 @@ func (d *DNS) find(ctx context.Context, name string) (found, error) {
 		if len(g.cands) > 0 || (err != nil && full == d.fullName[name]) {
 			return g, firstErr
 		}
-		f = found{ttl: shorter(f.ttl, g.ttl), skipped: g.skipped, part: f.part || g.part}
+		f = found{
+			ttl: shorter(f.ttl, g.ttl), skipped: g.skipped, part: f.part || g.part, truncated: f.truncated || g.truncated,
+		}
 	}
 	return f, firstErr
 }
@@ -81,7 +83,7 @@ func (d *DNS) findFull(ctx context.Context, name string) (found, error) {
 		return d.findServices(ctx, name)
 	}
 	a, err := d.addresses(ctx, name)
-	f := found{ttl: a.ttl, part: a.part, size: a.size}
+	f := found{ttl: a.ttl, part: a.part, truncated: a.truncated, size: a.size}
 	for _, ip := range a.addrs {
 		addr := join(ip, uint16(d.cfg.Port))
 		f.cands = append(f.cands, discovery.Candidate{Key: addr, Addrs: []string{addr}, Host: host(name)})
@@ -137,6 +139,7 @@ func (a *answer) join(b answer) {
 	}
 	a.ttl = shorter(a.ttl, b.ttl)
 	a.part = a.part || b.part
+	a.truncated = a.truncated || b.truncated
 	a.bare = a.bare || b.bare
 	a.size = max(a.size, b.size)
 }
@@ -164,7 +167,7 @@ func (d *DNS) queryServers(ctx context.Context, name string, k kind) (answer, er
 			case err != nil:
 				retry = append(retry, server)
 				failed = err
-			case !a.empty() && !a.part && !d.cfg.AllServers:
+			case !a.empty() && !a.truncated && !d.cfg.AllServers:
 				return a, nil
 			case all.empty() == a.empty():
 				all.join(a)
@@ -185,19 +188,26 @@ func (d *DNS) queryServers(ctx context.Context, name string, k kind) (answer, er
 // findServices resolves an SRV name and its targets.
 func (d *DNS) findServices(ctx context.Context, name string) (found, error) {
 	a, err := d.query(ctx, name, kindSRV)
-	f := found{ttl: a.ttl, part: a.part, services: len(a.srvs), size: a.size}
+	f := found{ttl: a.ttl, part: a.part, truncated: a.truncated, services: len(a.srvs), size: a.size}
 	var missing []string
 	seen := map[string]bool{}
+	hasPort := map[string]bool{}
 	for _, s := range a.srvs {
 		if d.wanted(a.glue[s.target]) == nil && !seen[s.target] {
 			missing = append(missing, s.target)
 		}
 		seen[s.target] = true
+		hasPort[s.target] = hasPort[s.target] || s.port != 0
 	}
 	ttl, err2 := d.resolveTargets(ctx, missing, a.glue)
 	f.ttl = shorter(f.ttl, ttl)
 	added := map[string]bool{}
 	for _, s := range a.srvs {
+		if s.port == 0 && hasPort[s.target] { // a guessed port would add an instance that does not exist
+			f.skipped = append(f.skipped, discovery.Skipped{What: s.target + ":0", Why: "another record names its port"})
+			continue
+		}
+		s.port = cmp.Or(s.port, uint16(d.cfg.Port))
 		key := net.JoinHostPort(s.target, strconv.Itoa(int(s.port)))
 		ips := d.wanted(a.glue[s.target])
 		switch {

@@ -79,7 +79,7 @@ func (a *answer) add(rr dns.RR) {
 		a.addrs = append(a.addrs, ip)
 	}
 	// The target "." means that the service does not exist (RFC 2782).
-	if s, ok := rr.(*dns.SRV); ok && s.Target != "." && s.Port != 0 {
+	if s, ok := rr.(*dns.SRV); ok && s.Target != "." {
 		a.srvs = append(a.srvs, service{host(s.Target), s.Port, s.Priority, s.Weight})
 	}
 }
