@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -106,13 +107,16 @@ func connect(c *Config) (*api, error) {
 	if err != nil {
 		return nil, discovery.Classed(discovery.Misconfigured, "read the certificates for the API server: %w", err)
 	}
-	t := utilnet.SetTransportDefaults(&http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: connectTimeout, TLSClientConfig: tlsConfig,
-		ResponseHeaderTimeout: requestTimeout, MaxIdleConnsPerHost: 2, DialContext: a.conns.DialContext,
+	t := followAuthority(config, tlsConfig, func(c *tls.Config) *http.Transport {
+		t := utilnet.SetTransportDefaults(&http.Transport{
+			Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: connectTimeout, TLSClientConfig: c,
+			ResponseHeaderTimeout: requestTimeout, MaxIdleConnsPerHost: 2, DialContext: a.conns.DialContext,
+		})
+		if config.Proxy != nil {
+			t.Proxy = config.Proxy
+		}
+		return t
 	})
-	if config.Proxy != nil {
-		t.Proxy = config.Proxy
-	}
 	wrapped, err := rest.HTTPWrappersForConfig(config, reportingTransport{t})
 	if err != nil {
 		return nil, discovery.Classed(discovery.Misconfigured, "read the credentials for the API server: %w", err)

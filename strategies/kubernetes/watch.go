@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
@@ -32,6 +33,8 @@ const (
 	// A watch that ends within shortWatch and without an event has not worked. shortWatchesMax of them in a row are a failure.
 	shortWatch      = time.Second
 	shortWatchesMax = 2
+	// After failedWatchesMax errors in a row, all objects are read again.
+	failedWatchesMax = 2
 )
 
 // watcher watches the objects of one namespace. It does not use the Reflector of client-go, which retries some errors without
@@ -46,6 +49,7 @@ type watcher struct {
 	objects map[string][]pod // by a name that identifies the object
 	pods    int              // number of pods in the last update
 	short   int              // number of watches in a row that have not worked; see shortWatch
+	failed  int              // number of watches in a row that have ended with an error
 }
 
 // run reports all pods after each change, and each failure, until ctx ends.
@@ -64,6 +68,7 @@ func (w *watcher) run(ctx context.Context, report func(delegate.Update)) {
 		case err != nil:
 			report(w.update(fmt.Errorf("watch %s in namespace %s: %w", w.cfg.Resource, w.namespace, err)))
 		}
+		w.countFailure(err)
 		timer := time.NewTimer(backoff.Next())
 		select {
 		case <-ctx.Done():
@@ -71,6 +76,21 @@ func (w *watcher) run(ctx context.Context, report func(delegate.Update)) {
 			return
 		case <-timer.C:
 		}
+	}
+}
+
+// countFailure gives up the version after repeated errors, because it can be their cause, as after a restore of etcd.
+// Like client-go, it spares a server that is restarting or overloaded the lists of all its clients.
+func (w *watcher) countFailure(err error) {
+	switch {
+	case err == nil:
+		w.failed = 0
+	case !utilnet.IsConnectionRefused(err) && !apierrors.IsTooManyRequests(err):
+		w.failed++
+	}
+	if w.failed >= failedWatchesMax {
+		w.version = ""
+		w.failed = 0
 	}
 }
 
@@ -109,6 +129,7 @@ func (w *watcher) watch(ctx context.Context, report func(delegate.Update)) error
 				return err
 			}
 			w.version = m.GetResourceVersion()
+			w.failed = 0
 			if collect == nil && event.Type != watch.Bookmark {
 				collect = time.After(collectFor + time.Duration(w.pods)*collectForEach)
 			}

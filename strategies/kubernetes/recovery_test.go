@@ -1,0 +1,79 @@
+package kubernetes
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/starlingmesh/starling/discovery"
+)
+
+func TestANewCAIsUsedWithoutARestart(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.apply(sliceOf("cart-a", ip(1)))
+	secure := httptest.NewTLSServer(s)
+	t.Cleanup(secure.Close)
+	file := filepath.Join(t.TempDir(), "ca.crt")
+	trust := func(der []byte) {
+		if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	template := &x509.Certificate{IsCA: true, BasicConstraintsValid: true}
+	retired, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	trust(retired)
+	c := s.config(EndpointSlices)
+	c.Kubeconfig = writeKubeconfig(t, "server: "+secure.URL+", certificate-authority: "+file, "token: sesame")
+	l := listen(t, mustNew(t, c, nil))
+	l.waitForFailure(discovery.Auth, "certificate authority")
+	trust(secure.Certificate().Raw)
+	l.waitFor("10.5.0.2:7827")
+
+	trust([]byte("half a certificate"))
+	secure.CloseClientConnections()
+	s.apply(sliceOf("cart-b", ip(2)))
+	l.waitFor("10.5.0.2:7827", "10.5.0.3:7827")
+}
+
+func TestAWatchThatKeepsFailingIsReplacedByAList(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.apply(sliceOf("cart-a", ip(1)))
+	l := listen(t, mustNew(t, s.config(EndpointSlices), nil))
+	l.waitFor("10.5.0.2:7827")
+	s.fail(func(r *http.Request) (int, metav1.StatusReason) {
+		if r.URL.Query().Get("resourceVersion") == "" {
+			return 0, ""
+		}
+		return http.StatusGatewayTimeout, metav1.StatusReasonTimeout // "Too large resource version"
+	})
+	s.apply(sliceOf("cart-b", ip(2)))
+	l.waitFor("10.5.0.2:7827", "10.5.0.3:7827")
+	l.wantNoneLost()
+}
+
+func TestAServerThatRestartsOrThrottlesGetsNoLists(t *testing.T) {
+	w := &watcher{version: "7"}
+	for range failedWatchesMax {
+		w.countFailure(syscall.ECONNREFUSED)
+		w.countFailure(apierrors.NewTooManyRequests("busy", 1))
+	}
+	if w.version == "" {
+		t.Error("the watcher has given up its version")
+	}
+}
