@@ -107,7 +107,8 @@ type file struct {
 	text []byte
 }
 
-// assemble creates an image from one program for each architecture. Commas separate its names.
+// assemble creates an image from one program for each architecture. Commas separate its names. Only Docker's
+// manifest has more than the first one.
 func assemble(nameList, version string, programs []program) (*archive, error) {
 	names := strings.Split(nameList, ",")
 	a := &archive{}
@@ -143,8 +144,9 @@ func assemble(nameList, version string, programs []program) (*archive, error) {
 		top.Annotations = map[string]string{"io.containerd.image.name": name, "org.opencontainers.image.ref.name": tag}
 		named = append(named, top)
 	}
+	// Podman and Skopeo reject an index with several entries, even if all are the same image.
 	a.files = append(a.files,
-		file{"index.json", encode(index{SchemaVersion: 2, MediaType: typeIndex, Manifests: named})},
+		file{"index.json", encode(index{SchemaVersion: 2, MediaType: typeIndex, Manifests: named[:1]})},
 		file{"oci-layout", []byte(`{"imageLayoutVersion":"1.0.0"}`)})
 	return a, nil
 }

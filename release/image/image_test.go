@@ -192,12 +192,12 @@ func TestTheDefaultImageHasBothTagsAndTheVolumeForTheSocket(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, tag := range []string{strings.TrimSpace(string(version)), "dev"} {
-		for _, name := range []string{"index.json", "manifest.json"} {
-			if !strings.Contains(files[name], `"ghcr.io/starlingmesh/starling:`+tag+`"`) {
-				t.Errorf("%s lacks the tag %s: %s", name, tag, files[name])
-			}
-		}
+	current := `"ghcr.io/starlingmesh/starling:` + strings.TrimSpace(string(version)) + `"`
+	if !strings.Contains(files["manifest.json"], current+`,"ghcr.io/starlingmesh/starling:dev"`) {
+		t.Errorf("Docker's manifest lacks a tag: %s", files["manifest.json"])
+	}
+	if top := files["index.json"]; !strings.Contains(top, current) || strings.Count(top, `"digest"`) != 1 {
+		t.Errorf("Podman and Skopeo need one entry, which must have the version: %s", top)
 	}
 	if config := encode(configOf("", "amd64", "")); !bytes.Contains(config, []byte(`"Volumes":{"/run/starling":{}}`)) {
 		t.Errorf("the image has no volume: %s", config)

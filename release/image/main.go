@@ -30,7 +30,8 @@ func main() {
 
 func run(ctx context.Context, args []string, w io.Writer) error {
 	flags := flag.NewFlagSet("image", flag.ContinueOnError)
-	name := flags.String("name", defaultNames, "names of the image, each as `name:tag`, separated by commas")
+	name := flags.String("name", defaultNames, "names of the image, each as `name:tag`, separated by commas; "+
+		"most tools load only the first one")
 	out := flags.String("o", "bin/starling.tar", "`file` to write the image to")
 	arches := flags.String("arch", "amd64,arm64", "`architectures` to build for, separated by commas; Docker before version 25 can load only an image with one")
 	version := flags.String("version", "", "`version` of the release, for example v0.1.0")
@@ -63,9 +64,18 @@ func run(ctx context.Context, args []string, w io.Writer) error {
 	for _, p := range a.platforms {
 		fmt.Fprintf(w, "%s  linux/%s, %.1f MB\n", p.digest, p.arch, float64(p.size)/1e6)
 	}
-	fmt.Fprintf(w, "%s  %s, written to %s\n", a.digest, strings.ReplaceAll(*name, ",", ", "), *out)
+	names := strings.Split(*name, ",")
+	fmt.Fprintf(w, "%s  %s, written to %s\n", a.digest, names[0], *out)
+	for _, other := range names[1:] {
+		fmt.Fprintf(w, otherNameNote, other)
+	}
 	return nil
 }
+
+// otherNameNote keeps users of a second name from running an old image without noticing it.
+const otherNameNote = `note: most tools load only that name, so %s can remain an older image.
+      If your pods use it, run: make image NAME=%[1]s
+`
 
 // A program is a static binary for one architecture.
 type program struct {
