@@ -223,15 +223,23 @@ faults: {allowed: %t}
 
 // AwaitAll waits until each node, without the excepted ones, knows the given number of live members that serve the application's
 // methods, and has noticed the end of the sidecars that Restart has replaced.
+// It fails as soon as a process of one of these nodes has exited.
 func (f *Cluster) AwaitAll(ctx context.Context, alive int, except ...*Node) error {
+	var wg, watchers sync.WaitGroup
+	defer watchers.Wait()
+	running, exited := context.WithCancelCause(ctx)
+	defer exited(nil)
 	failed := make([]error, len(f.nodes))
-	var wg sync.WaitGroup
 	for i, b := range f.nodes {
 		if b.client != nil && !slices.Contains(except, b) {
-			wg.Go(func() { failed[i] = f.awaitServing(ctx, b, alive) })
+			watchers.Go(func() { b.reportExit(running, exited) })
+			wg.Go(func() { failed[i] = f.awaitServing(running, b, alive) })
 		}
 	}
 	wg.Wait()
+	if running.Err() != nil && ctx.Err() == nil {
+		return context.Cause(running)
+	}
 	return errors.Join(failed...)
 }
 

@@ -46,7 +46,7 @@ func (b *Node) connect(ctx context.Context) error {
 	if b.client == nil {
 		c, err := client.Dial(ctx, client.Options{Socket: b.Socket(), Application: "starling dev", Wait: true})
 		if err != nil {
-			return fmt.Errorf("%s: %w%s", b.Name, errors.Join(err, context.Cause(ctx)), b.lastWords())
+			return fmt.Errorf("%s: %w%s", b.Name, errors.Join(err, context.Cause(ctx)), b.lastWords("log"))
 		}
 		b.client = c
 	}
@@ -59,7 +59,7 @@ func (b *Node) connect(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w%s", b.Name, err, b.lastWords())
+		return fmt.Errorf("%s: %w%s", b.Name, err, b.lastWords("log"))
 	}
 	b.id = status.GetSelf().GetNodeId()
 	if addresses := status.GetSelf().GetAddresses(); len(addresses) > 0 {
@@ -68,14 +68,29 @@ func (b *Node) connect(ctx context.Context) error {
 	return nil
 }
 
-// lastWords returns the end of the log, for an error message.
-func (b *Node) lastWords() string {
+// lastWords returns the end of a log, for an error message.
+func (b *Node) lastWords(kind string) string {
 	const most = 2000
-	text, err := os.ReadFile(b.file("log"))
+	text, err := os.ReadFile(b.file(kind))
 	if err != nil || len(text) == 0 {
 		return ""
 	}
 	return "\n" + string(bytes.TrimSpace(text[max(0, len(text)-most):]))
+}
+
+// reportExit calls report if a process of the node has exited, or exits before ctx ends.
+func (b *Node) reportExit(ctx context.Context, report func(error)) {
+	var appGone <-chan struct{}
+	if b.app != nil {
+		appGone = b.app.gone.Done()
+	}
+	select {
+	case <-ctx.Done():
+	case <-b.sidecar.gone.Done():
+		report(fmt.Errorf("the sidecar of %s has exited (%v)%s", b.Name, b.sidecar.state, b.lastWords("log")))
+	case <-appGone:
+		report(fmt.Errorf("the application of %s has exited (%v)%s", b.Name, b.app.state, b.lastWords("app.log")))
+	}
 }
 
 // Kill ends the sidecar with SIGKILL.

@@ -36,7 +36,8 @@ func (s *spawner) close() { close(s.jobs) }
 // A process is a started process.
 type process struct {
 	pid    int
-	gone   context.Context // canceled when the process has ended
+	gone   context.Context  // canceled when the process has ended
+	state  *os.ProcessState // set before that
 	paused bool
 }
 
@@ -56,11 +57,13 @@ func (s *spawner) start(logFile, name string, args ...string) (*process, error) 
 		return nil, err
 	}
 	gone, reaped := context.WithCancel(context.Background())
+	p := &process{pid: cmd.Process.Pid, gone: gone}
 	go func() { // runs until the process ends
 		_ = cmd.Wait() // the log contains the reason
+		p.state = cmd.ProcessState
 		reaped()
 	}()
-	return &process{pid: cmd.Process.Pid, gone: gone}, nil
+	return p, nil
 }
 
 // signal sends a signal to the process and its descendants.

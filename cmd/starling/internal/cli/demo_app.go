@@ -38,7 +38,11 @@ func serveDemo(ctx context.Context, socket string) error {
 		},
 	}
 	for name, h := range methods {
-		if err := sidecar.Handle(ctx, name, h); err != nil {
+		err := sidecar.Handle(ctx, name, h)
+		for errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil { // many nodes start on a busy machine
+			err = sidecar.Handle(ctx, name, h)
+		}
+		if err != nil {
 			return errors.Join(err, sidecar.Close())
 		}
 	}
