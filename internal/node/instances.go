@@ -107,27 +107,61 @@ const (
 // it they skip turns, or in an outage or a deployment each member would dial each lost or new instance.
 const missingPairs = 64
 
+// firstList has the keys of the instances that this node has missed since its first list, and has not tried. They need
+// no turn: they may be other addresses of members, which each node must find out itself before its calls succeed. It is
+// nil before that list.
+type firstList map[string]bool
+
+func hasList(inventory *discovery.Inventory) bool {
+	return len(inventory.Items) > 0 && !inventory.Starting
+}
+
+// untried returns what remains of the list. A member that is lost later never enters it.
+func (f firstList) untried(missing []*instances.Instance, finder *discovery.Manager) firstList {
+	rest := firstList{}
+	for _, i := range missing {
+		if i.Record == nil || (f != nil && !f[i.Record.Key]) {
+			continue
+		}
+		if tried, _ := finder.LastDial(i.Record.Key); !tried { // the result does not matter
+			rest[i.Record.Key] = true
+		}
+	}
+	return rest
+}
+
 // probeMissing connects to the instances that serve and are no members. The result is the reason that calls report. It also
 // reveals an address that leads to a member, such as that of a load balancer.
 func (n *Node) probeMissing(ctx context.Context) error {
 	random := chance.From(ctx).For("missing").Rand()
 	var pause time.Duration
+	var first firstList
 	for {
 		select {
 		case <-beat.Next(ctx, max(missingEvery, pause, n.mesh.Roster().Pause)):
 		case <-ctx.Done():
 			return nil
 		}
+		if !n.life.State().Has(life.Entries) {
+			continue
+		}
+		begins := first == nil && hasList(n.finder.Inventory())
 		missing := n.calls.MissingInstances()
+		if begins || len(first) > 0 {
+			first = first.untried(missing, n.finder)
+		}
 		pause = time.Duration(len(missing)) * missingForEach
 		due := slices.DeleteFunc(missing, func(i *instances.Instance) bool {
 			return i.State(time.Now()) != instances.Serving || time.Now().Before(i.Record.ProbeAt)
 		})
-		if len(due) == 0 || !n.life.State().Has(life.Entries) {
+		if len(due) == 0 {
 			continue
 		}
 		alive := max(1, n.calls.Members.List().Alive)
 		if random.IntN(alive*min(len(due), alive)) >= missingPairs {
+			due = slices.DeleteFunc(due, func(i *instances.Instance) bool { return !first[i.Record.Key] })
+		}
+		if len(due) == 0 {
 			continue
 		}
 		random.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
