@@ -189,8 +189,9 @@ func riskOf(c census, l Listing, st standing) string {
 	case members == 1:
 		return ""
 	case l.All == 0 && members > l.Seeds:
-		return fmt.Sprintf("discovery does not list all %d members, so nodes that are new or have lost their saved "+
-			"members cannot know that they are a minority; list all nodes in discovery.sources", members)
+		return fmt.Sprintf("discovery does not list all %d members, so nodes that start during a network partition "+
+			"could elect a second leader; if you use leader election or rely on the majority, "+
+			"list all nodes in discovery.sources", members)
 	case st.saveErr != nil:
 		return fmt.Sprintf("this node cannot save its members (%v), so after a restart it counts only the nodes "+
 			"that discovery lists then; set state.folder to a writable directory", st.saveErr)

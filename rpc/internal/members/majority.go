@@ -24,7 +24,8 @@ const ReconnectFor = 2 * time.Second
 // settleFor is the time after the return of a forgotten member at which all members that are not down know about it.
 const settleFor = time.Minute
 
-const tooFewMembers = "this node does not reach more than half of the known members"
+const tooFewMembers = "this node does not reach more than half of the known members; " +
+	"failed members still count, so if their machines are gone for good, run `starling forget --force` with their names"
 
 // IsMajority reports whether the local node reaches more than half of the members, or of the expected number if that is higher. Members
 // that left did so in an orderly way, so they do not count. alone is when the last link of the node ended, or zero. Without links it reaches
