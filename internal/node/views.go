@@ -17,6 +17,7 @@ func (n *Node) completeStatus(s *starlingv1.GetStatusResponse) {
 		Active:            namesInView(roster, stats.Core.Active),
 		Passive:           namesInView(roster, stats.Core.Passive),
 		DirectConnections: uint32(stats.Links[protocol.LinkPool.String()]),
+		Direct:            slices.Compact(namesInView(roster, n.mesh.Direct())),
 	}
 }
 

@@ -24,7 +24,7 @@ type Member struct {
 	Groups      []string
 	Handlers    []string
 	Self        bool
-	Linked      bool   // the local node has an open connection to it
+	Linked      bool   // it is in the local node's active view; a direct connection for calls does not count
 	Version     string // of its sidecar
 }
 

@@ -389,7 +389,7 @@ export interface Member {
   addresses: readonly string[];
   /** It increases each time the node returns after it was down. */
   incarnation: number;
-  /** The local node has an open connection to it. */
+  /** It is in the local node's active view. A direct connection for calls does not count. */
   linked: boolean;
 }
 

@@ -43,6 +43,7 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 	down := downFinding(v.Members, now)
 	others := nodeFindings(nodes, v.Status.GetSelf().GetNodeId())
 	findings := slices.Concat([]health.Finding{down}, v.Findings, others)
+	findings = slices.DeleteFunc(findings, health.Finding.IsAboutSeeds) // see seedsNote
 	causes := newCauses(findings, v.Members)
 	// A problem begins with the finding that describes its cause.
 	follows := func(f health.Finding) bool { return causes.of(f) != cmp.Or(f.Name, f.What) }
@@ -79,6 +80,15 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 		}
 	}
 	return list
+}
+
+// seedsNote returns the note that discovery lists only some members. It stands beside the sources, because in the
+// banner it would make an ordinary configuration look broken.
+func seedsNote(findings []health.Finding) string {
+	if i := slices.IndexFunc(findings, health.Finding.IsAboutSeeds); i >= 0 {
+		return findings[i].Saw + "; " + findings[i].Fix
+	}
+	return ""
 }
 
 // causes assigns findings to the event behind them.

@@ -109,3 +109,14 @@ func TestOneEventIsOneProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestAListOfSeedsIsANoteBesideTheSourcesAndOtherRisksAreInTheBanner(t *testing.T) {
+	for risk, want := range map[string]bool{"discovery does not list all 3 members": false, "it cannot save": true} {
+		v := &View{Status: &starlingv1.GetStatusResponse{Majority: true, MajorityRisk: risk + "; correct it"}}
+		v.Findings = health.Named(health.Findings(v.Status, nil, nil, 0), nil, nil)
+		inBanner := slices.ContainsFunc(problems(v, nil, time.Now()), func(p *problem) bool { return p.Saw == risk })
+		if note := seedsNote(v.Findings); inBanner != want || inBanner != (note == "") {
+			t.Errorf("%s: in the banner %v, note %q", risk, inBanner, note)
+		}
+	}
+}

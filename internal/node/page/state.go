@@ -56,6 +56,8 @@ func describe(v *View, nodes map[string]*health.NodeSample) (state, error) {
 	facts := map[string]any{
 		"node":      summary{v.Cluster, v.Status.GetSelf().GetName(), v.Status.GetVersion(), v.Status.GetAlive(), v.Status.GetSuspect()},
 		"findings":  problems(v, nodes, time.Now()),
+		"seeds":     seedsNote(v.Findings),
+		"direct":    v.Status.GetViews().GetDirect(),
 		"faults":    v.Faults,
 		"unreached": v.Unreached,
 		"verdicts":  explanations(),

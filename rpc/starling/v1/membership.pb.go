@@ -863,8 +863,10 @@ type Views struct {
 	Passive []string `protobuf:"bytes,2,rep,name=passive,proto3" json:"passive,omitempty"`
 	// The number of connections outside of the overlay, which this node or others have opened for calls and messages.
 	DirectConnections uint32 `protobuf:"varint,3,opt,name=direct_connections,json=directConnections,proto3" json:"direct_connections,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The members at the other end of these connections. Sidecars up to 0.8.0 leave it empty.
+	Direct        []string `protobuf:"bytes,4,rep,name=direct,proto3" json:"direct,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Views) Reset() {
@@ -916,6 +918,13 @@ func (x *Views) GetDirectConnections() uint32 {
 		return x.DirectConnections
 	}
 	return 0
+}
+
+func (x *Views) GetDirect() []string {
+	if x != nil {
+		return x.Direct
+	}
+	return nil
 }
 
 // Finding is the result of one check.
@@ -1178,11 +1187,12 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x05views\x18\x18 \x01(\v2\x12.starling.v1.ViewsR\x05views\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"h\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x80\x01\n" +
 	"\x05Views\x12\x16\n" +
 	"\x06active\x18\x01 \x03(\tR\x06active\x12\x18\n" +
 	"\apassive\x18\x02 \x03(\tR\apassive\x12-\n" +
-	"\x12direct_connections\x18\x03 \x01(\rR\x11directConnections\"Q\n" +
+	"\x12direct_connections\x18\x03 \x01(\rR\x11directConnections\x12\x16\n" +
+	"\x06direct\x18\x04 \x03(\tR\x06direct\"Q\n" +
 	"\aFinding\x12\x0e\n" +
 	"\x02ok\x18\x01 \x01(\bR\x02ok\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x10\n" +

@@ -1036,7 +1036,8 @@ type Member struct {
 	Handlers []string `protobuf:"bytes,9,rep,name=handlers,proto3" json:"handlers,omitempty"`
 	// This member is the local node.
 	Self bool `protobuf:"varint,10,opt,name=self,proto3" json:"self,omitempty"`
-	// The local node has an open connection to this member.
+	// This member is in the local node's active view, so the two keep an overlay link. A direct connection for calls
+	// does not set it; the status lists those in `views.direct`.
 	Linked bool `protobuf:"varint,11,opt,name=linked,proto3" json:"linked,omitempty"`
 	// The version of the member's sidecar. Empty if it is so old that it does not publish its version.
 	Version       string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`

@@ -434,7 +434,7 @@ class Member:
     incarnation: int
     """It increases each time the node returns after it was down."""
     linked: bool
-    """The local node has an open connection to it."""
+    """It is in the local node's active view. A direct connection for calls does not count."""
 
 
 class MemberChange(NamedTuple):

@@ -221,9 +221,10 @@ func (d *dev) order(ctx context.Context, words []string) error {
 	case "ask":
 		return d.ask(ctx, d.Nodes()[0], args)
 	case "members":
-		r, err := Connect(d.Nodes()[0].Socket()).ListMembers(ctx, &starlingv1.ListMembersRequest{IncludeGone: true})
+		sidecar := Connect(d.Nodes()[0].Socket())
+		r, err := sidecar.ListMembers(ctx, &starlingv1.ListMembersRequest{IncludeGone: true})
 		if err == nil {
-			PrintMembers(d.w, r)
+			PrintMembers(d.w, r, directMembers(ctx, sidecar)...)
 		}
 		return err
 	case "heal":

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"context"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -18,7 +20,8 @@ func Members() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "members",
 		Short: "List the members of the cluster",
-		Long: `Lists the members of the cluster as the local sidecar knows them.
+		Long: `Lists the members of the cluster as the local sidecar knows them. CONNECTED is "yes" for a peer in
+the overlay, "direct" for a member with a direct connection for calls, and otherwise "no".
 
 With --why, it explains the state of one member: the discovery sources that list its address, the
 last contact with it, and the members that report it as unreachable or reachable. This needs access
@@ -53,14 +56,20 @@ to the admin socket.`,
 		case *output == "json":
 			return WriteJSON(c.OutOrStdout(), response, false)
 		}
-		PrintMembers(c.OutOrStdout(), response)
+		PrintMembers(c.OutOrStdout(), response, directMembers(c.Context(), sidecar)...)
 		return nil
 	}
 	return c
 }
 
-// PrintMembers prints the members as a table.
-func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse) {
+// directMembers returns the names of the members with a direct connection.
+func directMembers(ctx context.Context, sidecar API) []string {
+	status, _ := sidecar.GetStatus(ctx, &starlingv1.GetStatusRequest{}) // the list is useful without them
+	return status.GetViews().GetDirect()
+}
+
+// PrintMembers prints the members as a table. direct has the names of those with a direct connection.
+func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse, direct ...string) {
 	t := term.NewTable("name", "status", "id", "address", "zone", "version", "connected", "handlers")
 	for _, m := range r.GetMembers() {
 		connected := "no"
@@ -69,6 +78,8 @@ func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse) {
 			connected = "self"
 		case m.GetLinked():
 			connected = "yes"
+		case m.GetStatus() != "down" && m.GetStatus() != "left" && slices.Contains(direct, m.GetName()):
+			connected = "direct"
 		}
 		t.Row(m.GetName(), term.Paint(m.GetStatus(), statusColor(m.GetStatus())), shortID(m.GetNodeId()), strings.Join(m.GetAddresses(), " "),
 			m.GetZone(), m.GetVersion(), connected, human.ShortList(m.GetHandlers()))

@@ -99,8 +99,11 @@ function label(m, { x, y }) {
 }
 
 function describe(self, peers, others, unreached) {
-  const text = `${self[0]?.name ?? 'This node'} is connected to ${peers.map((m) => m.name).join(', ') || 'no other member'}`;
-  const reached = others.filter((m) => m.status !== 'down').length;
-  const more = reached ? `. It reaches ${reached} more through them` : '';
+  const text = `${self[0]?.name ?? 'This node'} has links to ${peers.map((m) => m.name).join(', ') || 'no other member'}`;
+  const running = others.filter((m) => m.status !== 'down');
+  const direct = running.filter((m) => m.direct).length;
+  const ways = [[direct, 'over direct connections for calls'], [running.length - direct, 'through its peers']]
+    .filter(([number]) => number > 0).map(([number, way]) => `${number} more ${way}`);
+  const more = ways.length ? `. It reaches ${ways.join(', and ')}` : '';
   return `${text}${more}.${unreached.length ? ` Dashed lines: ${unreached.length} failed connections.` : ''}`;
 }

@@ -92,7 +92,10 @@ function explain(m, stats) {
   if (m.member.self) {
     return 'this node';
   }
-  return m.member.linked ? 'connected to this node' : 'replies through other members';
+  if (m.member.linked) {
+    return 'connected to this node as a peer';
+  }
+  return m.member.direct ? 'connected to this node for calls' : 'replies through other members';
 }
 
 function fillDetails(body) {

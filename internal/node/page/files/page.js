@@ -54,7 +54,8 @@ function update() {
   document.body.classList.remove('lost');
   find('lost').hidden = true;
   updateHealth();
-  updateMembers(facts, now, any('member', 'stats'));
+  markDirect();
+  updateMembers(facts, now, any('member', 'stats', 'direct'));
   if (any('call', 'skipped', 'verdicts')) {
     updateCalls(facts);
   }
@@ -68,10 +69,18 @@ function update() {
   if (any('faults')) {
     updateFaults();
   }
-  current &&= !any('member', 'stats', 'unreached');
+  current &&= !any('member', 'stats', 'unreached', 'direct');
   drawGraph();
   changed.clear();
   performance.measure('update', { start: began, end: performance.now() });
+}
+
+// markDirect notes with which members this node has a direct connection for calls.
+function markDirect() {
+  const names = new Set(facts.direct);
+  for (const { member } of facts.member.values()) {
+    member.direct = names.has(member.name);
+  }
 }
 
 // The graph is the slowest part of an update with hundreds of members. While it is not visible, it is drawn less often.
@@ -121,6 +130,7 @@ const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 function updateSources(now) {
   const sources = [...facts.source];
   find('no-sources').hidden = sources.length > 0;
+  setText(find('seeds'), facts.seeds ? `Note: ${facts.seeds}.` : '');
   const colors = { ok: 'good', failing: 'bad', suspicious: 'warn', starting: 'warn' };
   updateList(find('sources'), sources, () => element('li', {}, element('span', { class: 'mark' }), element('strong'), element('span')), (e, s) => {
     setClass(e, colors[s.state] ?? 'warn');
