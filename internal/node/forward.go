@@ -10,6 +10,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/base/sock"
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/forward"
 	"github.com/starlingmesh/starling/internal/gateway"
@@ -49,7 +50,7 @@ func (n *Node) wireHTTP(ctx context.Context, o Options) (err error) {
 		n.plain.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", g.Listen)
 	}
 	if err != nil {
-		return fmt.Errorf("gateway.listen: %w", err)
+		return fmt.Errorf("gateway.listen: %w", sock.ExplainListen(err, "gateway.listen"))
 	}
 	n.plain.gateway = gateway.New(n.calls, gatewayCluster{n, time.Now()}, uid, gatewaySettings(g), n.log.Logger)
 	return nil

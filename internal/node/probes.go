@@ -29,7 +29,7 @@ func newProbes(ctx context.Context, n *Node) (*probes, error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", n.cfg.HTTP.Listen)
 	if err != nil {
-		return nil, fmt.Errorf("http.listen: %w", err)
+		return nil, fmt.Errorf("http.listen: %w", sock.ExplainListen(err, "http.listen"))
 	}
 	p.listener = l
 	return p, nil

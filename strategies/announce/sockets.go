@@ -16,6 +16,7 @@ import (
 	xipv6 "golang.org/x/net/ipv6"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/base/sock"
 )
 
 // network sends and receives packets.
@@ -81,7 +82,7 @@ func (s *sockets) listen(ctx context.Context, network string) (net.PacketConn, e
 	lc := net.ListenConfig{Control: reuse}
 	c, err := lc.ListenPacket(ctx, network, fmt.Sprintf(":%d", s.cfg.Port))
 	if err != nil {
-		return nil, fmt.Errorf("announce: %w", err)
+		return nil, fmt.Errorf("announce: %w", sock.ExplainListen(err, "port"))
 	}
 	return c, nil
 }

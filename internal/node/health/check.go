@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/overlay"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -62,6 +63,26 @@ func Named(findings []*starlingv1.Finding, known []Finding, pinged *starlingv1.M
 	return named
 }
 
+// DoubtKeys corrects a passed comparison of the members' keys if the node has not joined. Nodes with another key never
+// become members, so the comparison has not seen them.
+func DoubtKeys(keys *starlingv1.Finding, s *starlingv1.GetStatusResponse) {
+	if !keys.GetOk() || s.GetJoined() {
+		return
+	}
+	for _, cause := range []overlay.Cause{overlay.CauseKey, overlay.CauseOurs} {
+		hasCause := func(f *starlingv1.Finding) bool { return !f.GetOk() && strings.Contains(f.GetSaw(), cause.Text()) }
+		if slices.ContainsFunc(s.GetFindings(), hasCause) {
+			keys.Ok = false
+			keys.Saw = strings.TrimSuffix("a node that discovery lists does not accept this key; "+keys.GetSaw(), "; ")
+			keys.Fix = cause.Remedy()
+			return
+		}
+	}
+	if s.GetAlive() <= 1 {
+		keys.Fix = "this node is alone, so its key was not compared; `starling check` on another node shows the key there"
+	}
+}
+
 func missesPing(v *starlingv1.NodeVerdict) bool {
 	return v.GetVerdict() != "replied" && !v.GetExcused()
 }
@@ -70,6 +91,9 @@ func checkName(self *starlingv1.Member, members []*starlingv1.Member) *starlingv
 	f := &starlingv1.Finding{
 		Ok: true, What: "no other node has the name of this node", Saw: fmt.Sprintf("%s is at %s", self.GetName(), strings.Join(self.GetAddresses(), ", ")),
 		Fix: "give one of the two nodes another name (`name` in the configuration; the default is the host name)",
+	}
+	if len(self.GetAddresses()) == 0 {
+		f.Saw = self.GetName() + " has no address yet"
 	}
 	for _, m := range members {
 		if !m.GetSelf() && m.GetName() == self.GetName() && slices.Contains([]string{"alive", "suspect"}, m.GetStatus()) {

@@ -115,9 +115,11 @@ func checkNode(ctx context.Context, sidecar API, version string, expect uint32) 
 	if err != nil {
 		return nil, err
 	}
+	keys := checkKeys(stats.GetVerdicts())
+	health.DoubtKeys(keys, s)
 	return append([]*starlingv1.Finding{
 		{Ok: true, What: "the sidecar is running", Saw: fmt.Sprintf("%s at %s", s.GetSelf().GetName(), sidecar.Socket)}, checkVersion(s, version),
-		checkKeys(stats.GetVerdicts()),
+		keys,
 	}, health.Findings(s, members.GetMembers(), pinged, expect)...), nil
 }
 

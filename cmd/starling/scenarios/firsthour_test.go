@@ -1,0 +1,45 @@
+package scenarios
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/overlay/keys"
+)
+
+func TestMembersShowsDirectConnections(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 10}, func(t *testing.T, w world) {
+		w.Await("no member is shown as unconnected", time.Minute, func() error {
+			w.Node(1).Multicall()
+			said := w.must(w.Node(1), "members")
+			if strings.Contains(said, " no ") {
+				return fmt.Errorf("the members are:\n%s", said)
+			}
+			return hasWords(said, "self", "yes", "direct")
+		})
+	})
+}
+
+func TestAWrongKeyFailsTheCheckOfTheKeys(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
+		w.Key = keys.New()
+		stranger := w.Add("stranger")
+		stranger.Start()
+		w.awaitFinding(stranger, time.Minute, "fail all members accept each other's key")
+		if said, _ := w.run(stranger, "check"); strings.Contains(said, "check the network") {
+			t.Errorf("the check blames the network:\n%s", said)
+		}
+	})
+}
+
+func TestANodeWithoutAMajorityNamesTheCommandThatForgetsMembers(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(_ *testing.T, w world) {
+		w.Sleep(time.Minute)
+		w.Node(2).Kill()
+		w.Node(3).Kill()
+		w.awaitOutput(w.Node(1), time.Minute, "status", 0, "starling forget --force")
+	})
+}
