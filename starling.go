@@ -41,7 +41,8 @@ type Config struct {
 	// Listen is the address for connections from other nodes. The default is ":7827". Port 0 selects a free port.
 	Listen string
 	// Advertise is the address (host:port) at which other nodes reach this one, for example behind NAT. The default is
-	// the address of Listen. A subnet, such as "10.0.0.0/8", selects the only local address in it.
+	// the address of Listen. A subnet, such as "10.0.0.0/8", selects a local address in it. The node waits
+	// until the machine has one.
 	Advertise string
 	// Zone in which this node runs, for example an availability zone. Calls can select nodes by zone.
 	Zone string

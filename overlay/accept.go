@@ -14,6 +14,9 @@ import (
 
 // accept accepts connections until the listener is closed.
 func (o *Overlay) accept(ctx context.Context) {
+	if !o.AwaitAddress(ctx) { // no node could connect to a member without an address
+		return
+	}
 	for {
 		c, err := sock.Accept(ctx, o.listener.Accept, func(err error, first bool) {
 			o.acceptErrors.Add(1)

@@ -23,11 +23,13 @@ type machineAddrs struct {
 	contacts     []netip.Addr // the source address of packets to each contact
 	defaultRoute []netip.Addr // the source address of packets to the internet
 	v4           bool         // the listener takes IPv4 only
+	subnet       netip.Prefix // if it is valid, local has only addresses in it
 }
 
 // best returns the addresses to advertise, the preferred one first. These are the addresses that had a connection with
 // another node, or else the source addresses of packets to seeds, or to contacts. The one that is used for most
 // contacts comes first. Without contacts, it is one address: that of the default route, or the first global one.
+// Only a subnet can leave none.
 func (w machineAddrs) best() []netip.Addr {
 	used := map[netip.Addr]int{}
 	for _, a := range append(w.defaultRoute, w.contacts...) {
@@ -47,6 +49,12 @@ func (w machineAddrs) best() []netip.Addr {
 		if len(good) > 0 {
 			return good[:1]
 		}
+	}
+	if w.subnet.IsValid() {
+		if base := w.subnet.Addr(); base.IsLoopback() || base.IsLinkLocalUnicast() { // the user wants such an address
+			return w.local[:min(len(w.local), 1)]
+		}
+		return nil
 	}
 	if !w.v4 && len(w.local) > 0 && !slices.ContainsFunc(w.local, netip.Addr.Is4) {
 		return []netip.Addr{netip.IPv6Loopback()}
@@ -73,6 +81,9 @@ type advertiser struct {
 	here  func() ([]netip.Addr, error)       // returns the addresses of interfaces that are up; tests replace it
 	route func(to string) (netip.Addr, bool) // returns the source address of packets to host:port; tests replace it
 
+	subnet netip.Prefix  // see restrict
+	found  chan struct{} // closed with the first address in subnet; nil without a subnet
+
 	mu        sync.Mutex   // guards the rest; held while changed is called, so that changes keep their order
 	seen      []netip.Addr // the result of here in the last update
 	confirmed []netip.Addr
@@ -80,6 +91,7 @@ type advertiser struct {
 	contacts  []string
 	changed   bool // confirmed, seeds or contacts have changed since the last update
 	current   []string
+	isCurrent bool // false while the machine has no address in subnet
 }
 
 const (
@@ -108,17 +120,23 @@ func (l *advertiser) update(changed func(addrs []string)) {
 	// An address that was removed is confirmed again only by a new connection.
 	l.confirmed = slices.DeleteFunc(l.confirmed, func(a netip.Addr) bool { return !slices.Contains(here, a) })
 	w := machineAddrs{
-		local: here, v4: l.v4, confirmed: l.confirmed, seeds: l.sources(l.seeds), contacts: l.sources(l.contacts),
+		subnet: l.subnet,
+		local:  here, v4: l.v4, confirmed: l.confirmed, seeds: l.sources(l.seeds), contacts: l.sources(l.contacts),
 		defaultRoute: l.sources([]string{"192.0.2.1:9", "[2001:db8::1]:9"}), // addresses for documentation (RFC 5737, RFC 3849)
 	}
 	var addrs []string
 	for _, a := range w.best() {
 		addrs = append(addrs, netip.AddrPortFrom(a, l.port).String())
 	}
-	if !slices.Equal(addrs, l.current) {
-		l.current = addrs
-		changed(addrs)
+	l.isCurrent = len(addrs) > 0
+	if !l.isCurrent || slices.Equal(addrs, l.current) { // a VPN that reconnects usually gets its last address again
+		return
 	}
+	if l.found != nil && len(l.current) == 0 {
+		defer close(l.found)
+	}
+	l.current = addrs
+	changed(addrs)
 }
 
 func (l *advertiser) sources(list []string) []netip.Addr {
@@ -178,7 +196,8 @@ func (l *advertiser) confirm(end net.Addr) bool {
 	a := tcp.AddrPort().Addr().Unmap()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.fixed || !a.IsGlobalUnicast() || slices.Contains(l.confirmed, a) {
+	isExcluded := l.subnet.IsValid() && !slices.Contains(l.seen, a)
+	if l.fixed || isExcluded || !a.IsGlobalUnicast() || slices.Contains(l.confirmed, a) {
 		return false
 	}
 	l.confirmed, l.changed = append(l.confirmed, a), true
@@ -227,7 +246,17 @@ func (o *Overlay) followAddrs(ctx context.Context) {
 
 // hostAddrs returns the addresses of all interfaces that are up and connected.
 func hostAddrs() ([]netip.Addr, error) {
+	networks, err := hostNetworks()
 	var all []netip.Addr
+	for _, p := range networks {
+		all = append(all, p.Addr().Unmap())
+	}
+	return all, err
+}
+
+// hostNetworks is like hostAddrs, with the length of each address's network.
+func hostNetworks() ([]netip.Prefix, error) {
+	var all []netip.Prefix
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return nil, fmt.Errorf("read the interfaces: %w", err)
@@ -242,7 +271,7 @@ func hostAddrs() ([]netip.Addr, error) {
 		}
 		for _, a := range addrs {
 			if prefix, err := netip.ParsePrefix(a.String()); err == nil {
-				all = append(all, prefix.Addr().Unmap())
+				all = append(all, prefix)
 			}
 		}
 	}
@@ -266,6 +295,9 @@ func sourceOf(to string) (netip.Addr, bool) {
 // advertiser returns the advertiser of a node that listens on an address. Addresses in the configuration are fixed,
 // unless they have no host.
 func (c *Config) advertiser(listening *net.TCPAddr) (*advertiser, error) {
+	if err := CheckSubnet(c.Subnet, listening.String()); err != nil {
+		return nil, err
+	}
 	addrs := c.Advertise
 	if len(addrs) == 0 {
 		addrs = []string{listening.String()}
@@ -281,7 +313,11 @@ func (c *Config) advertiser(listening *net.TCPAddr) (*advertiser, error) {
 			port = uint16(n)
 		}
 		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-			return newAdvertiser(port, listening.IP.To4() != nil), nil
+			l = newAdvertiser(port, listening.IP.To4() != nil)
+			if c.Subnet.IsValid() {
+				l.restrict(c.Subnet, hostNetworks)
+			}
+			return l, nil
 		}
 		l.current = append(l.current, net.JoinHostPort(host, strconv.Itoa(int(port))))
 	}

@@ -31,6 +31,9 @@ type Config struct {
 	// Port 0 is the port on which the node listens. If it is empty or has no host, the node determines its addresses
 	// itself, and follows their changes.
 	Advertise []string
+	// Subnet, if it is valid, limits the addresses that the node determines itself. Until the machine has one in it, the
+	// node advertises none and accepts no connection, see Overlay.AwaitAddress.
+	Subnet netip.Prefix
 	// Zone and Tags describe the node. UpdateSelf changes them.
 	Zone string
 	Tags []protocol.Tag

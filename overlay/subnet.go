@@ -1,38 +1,82 @@
 package overlay
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
 )
 
-// AddressIn returns the address in a subnet at which a node that listens on listen (host:port) accepts connections.
-// It is an error if the machine has no such address, or several.
-func AddressIn(subnet netip.Prefix, listen string) (netip.Addr, error) {
-	if on, err := netip.ParseAddrPort(listen); err == nil && !on.Addr().IsUnspecified() {
-		return onlyAddressIn(subnet, []netip.Addr{on.Addr().Unmap()})
-	}
-	local, err := hostAddrs()
-	if err != nil {
-		return netip.Addr{}, err
-	}
-	return onlyAddressIn(subnet, local)
-}
-
-func onlyAddressIn(subnet netip.Prefix, local []netip.Addr) (netip.Addr, error) {
-	var found []netip.Addr
-	for _, a := range local {
-		if subnet.Contains(a) && !slices.Contains(found, a) { // two interfaces can have the same address
-			found = append(found, a)
+// inSubnet returns the addresses in a subnet, of those that the interfaces have with their networks.
+//
+// An address without a network (/32) comes last. Within the network of another one, it is left out: it is a floating
+// address, as keepalived moves them between machines. Otherwise it can be that of a VPN.
+func inSubnet(subnet netip.Prefix, local []netip.Prefix) []netip.Addr {
+	var own, single []netip.Addr
+	var networks []netip.Prefix
+	for _, p := range local {
+		switch {
+		case !subnet.Contains(p.Addr()):
+		case p.IsSingleIP():
+			single = append(single, p.Addr())
+		default:
+			own = append(own, p.Addr())
+			networks = append(networks, p)
 		}
 	}
-	switch len(found) {
-	case 0:
-		return netip.Addr{}, fmt.Errorf("this node has no address in the subnet %v; it listens on %v", subnet, local)
-	case 1:
-		return found[0], nil
-	default:
-		return netip.Addr{}, fmt.Errorf("this node has several addresses in the subnet %v: %v; "+
-			"use a smaller subnet, or host:port", subnet, found)
+	isFloating := func(a netip.Addr) bool {
+		return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(a) })
 	}
+	return append(own, slices.DeleteFunc(single, isFloating)...)
+}
+
+// restrict limits the choice to a subnet. networks is hostNetworks, except in tests.
+func (l *advertiser) restrict(subnet netip.Prefix, networks func() ([]netip.Prefix, error)) {
+	l.subnet = subnet
+	l.found = make(chan struct{})
+	l.here = func() ([]netip.Addr, error) {
+		local, err := networks()
+		return inSubnet(subnet, local), err
+	}
+}
+
+// CheckSubnet returns an error if a node that listens on listen (host:port) can never have an address in a subnet.
+func CheckSubnet(subnet netip.Prefix, listen string) error {
+	on, _ := netip.ParseAddrPort(listen) // it can lack the host, or have a name
+	ip := on.Addr().Unmap()
+	if !subnet.IsValid() || !ip.IsValid() || ip.IsUnspecified() || subnet.Contains(ip) {
+		return nil
+	}
+	return fmt.Errorf("advertise: this node has no address in the subnet %v, because it listens only on %v; "+
+		"correct listen or advertise", subnet, ip)
+}
+
+// AwaitAddress waits until this node has an address to advertise, which takes time only with Config.Subnet. It returns
+// false if ctx ends first.
+func (o *Overlay) AwaitAddress(ctx context.Context) bool {
+	if o.addrs.found == nil {
+		return true
+	}
+	select {
+	case <-o.addrs.found:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// MissingAddress describes the addresses of this machine if none is in Config.Subnet. Otherwise it is empty.
+func (o *Overlay) MissingAddress() string {
+	o.addrs.mu.Lock()
+	isMissing := o.addrs.subnet.IsValid() && !o.addrs.isCurrent
+	o.addrs.mu.Unlock()
+	if !isMissing {
+		return ""
+	}
+	text := fmt.Sprintf("this node has no address in the subnet %v", o.addrs.subnet)
+	local, err := hostAddrs()
+	if err != nil {
+		return fmt.Sprintf("%s: %v", text, err)
+	}
+	return fmt.Sprintf("%s; its addresses are %v", text, local)
 }

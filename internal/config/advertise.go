@@ -1,28 +1,21 @@
 package config
 
 import (
-	"fmt"
 	"net/netip"
 	"strings"
 
 	"github.com/starlingmesh/starling/overlay"
 )
 
-// Advertised returns the value of [overlay.Config.Advertise]. For a subnet, it reads the addresses of this machine.
-// Validate does not, because other machines can share the file.
-func (c *Config) Advertised() ([]string, error) {
-	if c.Advertise == "" {
-		return nil, nil
+// Advertised returns the values of [overlay.Config.Advertise] and [overlay.Config.Subnet].
+func (c *Config) Advertised() (addrs []string, subnet netip.Prefix, err error) {
+	subnet, _ = netip.ParsePrefix(c.Advertise) // Validate reports a mistake
+	if subnet.IsValid() {
+		subnet = unmapped(subnet)
+	} else if c.Advertise != "" {
+		addrs = []string{c.Advertise}
 	}
-	subnet, _ := netip.ParsePrefix(c.Advertise) // Validate reports a mistake
-	if !subnet.IsValid() {
-		return []string{c.Advertise}, nil
-	}
-	ip, err := overlay.AddressIn(unmapped(subnet), c.Listen)
-	if err != nil {
-		return nil, fmt.Errorf("advertise: %w", err)
-	}
-	return []string{netip.AddrPortFrom(ip, 0).String()}, nil // 0 stands for the port of the listener
+	return addrs, subnet, overlay.CheckSubnet(subnet, c.Listen)
 }
 
 func (v *validation) advertise(value string) {

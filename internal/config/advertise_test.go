@@ -9,8 +9,8 @@ import (
 func TestAdvertiseIsAnAddressOrASubnet(t *testing.T) {
 	for _, c := range []struct{ listen, advertise, want string }{
 		{":7827", "cart.example:80", "[cart.example:80]"},
-		{":7827", "127.0.0.0/31", "[127.0.0.1:0]"},
-		{"127.0.0.2:7827", "127.0.0.0/8", "[127.0.0.2:0]"},
+		{":7827", "127.0.0.0/31", "[] 127.0.0.0/31 <nil>"},
+		{"127.0.0.2:7827", "127.0.0.0/8", "[] 127.0.0.0/8 <nil>"},
 		{"127.0.0.2:7827", "10.0.0.0/8", "advertise: this node has no address in the subnet 10.0.0.0/8"},
 		{":7827", "10.0.0.0/33", "a subnet without a port"},
 		{":7827", "10.0.0.0/8:7827", "a subnet without a port"},

@@ -55,8 +55,8 @@ type Config struct {
 	Listen string `yaml:"listen"`
 	// Address (host:port) that other nodes use to connect to this node, if it is behind NAT or a load balancer. Defaults to the
 	// listen address. If that has no host, the node uses the local address from which it reaches other nodes.
-	// A subnet, such as 10.0.0.0/8, selects the local address in it, with the port of listen. The node does not start
-	// if it has no such address, or several.
+	// A subnet, such as 10.0.0.0/8, limits that choice to the addresses in it. Until the machine has one, the node
+	// waits and is not ready.
 	Advertise string `yaml:"advertise" eg:"10.1.2.3:7827"`
 
 	// Maximum number of CPU cores that the sidecar uses at the same time. 0 uses all cores. One core is enough for

@@ -26,7 +26,7 @@ func (n *Node) followJoin(ctx context.Context) error {
 	began, logged := time.Now(), life.Starting
 	for {
 		up := time.Since(began)
-		found, open := n.search(up)
+		found, open := n.search(n.searchedFor())
 		verdict := n.life.Searched(found)
 		s := n.life.State()
 		if phase := s.Phase(); phase != logged {

@@ -53,7 +53,7 @@ func withoutLeft(found discovery.Snapshot, roster *protocol.Roster) discovery.Sn
 func (n *Node) voterList() discovery.Snapshot { return withoutLeft(n.finder.Shared(), n.mesh.Roster()) }
 
 // listingOf returns what the sources report about the size of the cluster. Those that list all nodes are needed for
-// that. Without such a source, any answer will do. up is the time since the start of the node.
+// that. Without such a source, any answer will do. up is the time since the start of discovery.
 func listingOf(sources []discovery.Source, found discovery.Snapshot, up time.Duration) (l rpc.Listing) {
 	hasComplete := slices.ContainsFunc(sources, func(s discovery.Source) bool { return !s.SelfOptional })
 	answered, unresolved, seedLists := false, 0, map[string]time.Time{}

@@ -84,6 +84,8 @@ type Node struct {
 	membersPath string // empty if the node has no place for files
 	missedPath  string // see saveMissed
 
+	searchBegan atomic.Pointer[time.Time] // nil until discovery runs
+
 	hasUnconfirmed atomic.Bool // the node has left with entries that no other node has confirmed
 
 	nameInUse atomic.Bool   // the node stopped because another one has its name

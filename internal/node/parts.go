@@ -46,7 +46,7 @@ func (n *Node) overlayConfig(ctx context.Context, options Options) (overlay.Conf
 	o.Seed = chance.From(ctx)
 	o.Dialed = n.dialed
 	o.Core.AwaitSearch = true // followJoin reports what discovery has found
-	o.Advertise, err = c.Advertised()
+	o.Advertise, o.Subnet, err = c.Advertised()
 	if err != nil {
 		return o, err
 	}
@@ -126,7 +126,6 @@ func saverConfig(c config.Config, o *overlay.Config) buckets.SaverConfig {
 func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, missed map[string]uint32) rpc.Config {
 	c := n.cfg
 	log := n.log.Logger
-	began := time.Now()
 	return rpc.Config{
 		Version: n.version,
 		Cluster: c.Cluster,
@@ -152,7 +151,7 @@ func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, miss
 		Missed:        missed,
 
 		Expected:         countExpected(sources, n.voterList),
-		Listing:          func() rpc.Listing { return listingOf(sources, n.voterList(), time.Since(began)) },
+		Listing:          func() rpc.Listing { return listingOf(sources, n.voterList(), n.searchedFor()) },
 		Instances:        listInstances(n.finder),
 		ConfirmInstances: n.finder.ConfirmMissing,
 

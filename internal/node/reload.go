@@ -78,7 +78,7 @@ func (n *Node) judgeConfig(cfg config.Config) config.Files {
 	if result.NextStart == nil && len(result.Restart) > 0 {
 		_, badSource := QuerySources(cfg, cfg.Discovery.Sources, slog.New(slog.DiscardHandler))
 		_, badSocket := socketConfig(cfg.API)
-		_, badSubnet := cfg.Advertised()
+		_, _, badSubnet := cfg.Advertised()
 		result.NextStart = errors.Join(badSource, badSocket, badSubnet)
 	}
 	if len(cfg.Skipped) > 0 {

@@ -25,7 +25,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.configureHTTP(n.cfg)
 	parts, work := errgroup.WithContext(beat.With(work, n.mesh.Beat()))
 	for _, run := range []func(context.Context) error{
-		n.finder.Run,
+		n.discover,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n) },
 		func(ctx context.Context) error {
 			n.calls.Members.ForgetWithdrawn(ctx, n.finder, n.log.Logger)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -40,6 +41,26 @@ func newSources(blocks []config.Source, self discovery.Sidecar) ([]discovery.Sou
 		sources = append(sources, s)
 	}
 	return sources, nil
+}
+
+// discover runs discovery once this node has an address, which the sources and the first connections pass on.
+func (n *Node) discover(ctx context.Context) error {
+	if why := n.mesh.MissingAddress(); why != "" {
+		n.log.Warn("waiting for an address to advertise", "why", why)
+	}
+	if !n.mesh.AwaitAddress(ctx) {
+		return nil
+	}
+	n.searchBegan.Store(new(time.Now()))
+	return n.finder.Run(ctx)
+}
+
+// searchedFor returns how long discovery has run. The wait for an address is no evidence that this node is alone.
+func (n *Node) searchedFor() time.Duration {
+	if began := n.searchBegan.Load(); began != nil {
+		return time.Since(*began)
+	}
+	return 0
 }
 
 // describeSelf returns what sources need to know about this node.

@@ -70,9 +70,6 @@ func New(cfg Config, self discovery.Sidecar, ring *keyring.Ring) (*Announce, err
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("announce: %w", err)
 	}
-	if self.ID != "" && len(self.Addrs()) == 0 {
-		return nil, errors.New("announce: this node has no address to announce")
-	}
 	return &Announce{
 		cfg: cfg, self: self, ring: ring, log: self.Log, refresh: make(chan struct{}, 1), open: openSockets,
 		known: map[string]discovery.Candidate{}, counts: map[string]uint64{},
@@ -122,6 +119,9 @@ func (a *Announce) count(what string) {
 
 // Run sends and receives announcements until ctx ends.
 func (a *Announce) Run(ctx context.Context, sink discovery.Sink) error {
+	if a.self.ID != "" && len(a.self.Addrs()) == 0 {
+		return errors.New("announce: this node has no address to announce")
+	}
 	conn, err := a.open(ctx, a.cfg)
 	if err != nil {
 		return err

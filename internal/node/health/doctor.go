@@ -173,7 +173,7 @@ func (d *Doctor) facts(now time.Time) Facts {
 		State: State{
 			Up: seconds(s.GetUptimeSeconds()), Links: int(s.GetLinks()), Members: int(s.GetAlive() + s.GetSuspect()),
 			Draining: s.GetDraining(), WasReady: d.wasReady, Expect: d.Expect, Unchanged: seconds(s.GetStableSeconds()), StableFor: d.StableFor,
-			Sources: sourcesOf(found), Contacts: contactsOf(found),
+			Sources: sourcesOf(found), Contacts: contactsOf(found), NoAddress: d.Mesh.MissingAddress(),
 		},
 		Now: now, Self: d.Mesh.Self().Name, Version: s.GetVersion(), Config: d.config, Recoveries: d.Recoveries(),
 		SlowFiles: disk.Slow(),
@@ -241,7 +241,7 @@ func nodesOf(roster *protocol.Roster) []Node {
 func sourcesOf(found discovery.Snapshot) []Source {
 	list := make([]Source, 0, len(found.Sources))
 	for _, s := range found.Sources {
-		source := Source{Name: s.Source}
+		source := Source{Name: s.Source, IsTruncated: s.Truncated}
 		switch {
 		case s.State == discovery.StateStarting:
 			source.Trouble = "no response yet"

@@ -167,7 +167,7 @@ func (f Facts) check(nodes nodeFindings) (Status, []Finding) {
 	findings = append(findings, f.Config.finding())
 	return status, slices.Concat( // their notes have a Fix
 		findings, f.instances(), f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(),
-		f.slowFiles(), f.recoveries(), []Finding{nodes.versions}, f.strangers(),
+		f.slowFiles(), f.recoveries(), []Finding{nodes.versions}, f.strangers(), f.truncated(), f.lostAddress(),
 	)
 }
 
@@ -302,6 +302,14 @@ func (f Facts) reach() (findings []Finding) {
 		findings = append(findings, Finding{Name: CheckReach, OK: true, What: what, Saw: "no failed connection to a living member"})
 	}
 	return findings[:min(len(findings), findingsMax)]
+}
+
+// lostAddress reports a missing address while other interfaces keep the node in its cluster. Otherwise joined does.
+func (f Facts) lostAddress() []Finding {
+	if f.NoAddress == "" || f.Links == 0 {
+		return nil
+	}
+	return []Finding{{Name: CheckReach, What: "this node has its advertised address", Saw: f.NoAddress, Fix: noAddressFix}}
 }
 
 // findingsMax limits the findings of one check.

@@ -2,10 +2,12 @@ package health
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -120,5 +122,26 @@ func TestTheEntriesAreNotReportedAsSavedBesideAProblemOfTheirFolder(t *testing.T
 		if got := saved.written([]string{trouble}); len(got) != want {
 			t.Errorf("beside %q: %+v", trouble, got)
 		}
+	}
+}
+
+func TestANodeWithoutAnAddressNeverBecomesReadyAndSaysWhy(t *testing.T) {
+	f := Facts{State: State{Up: time.Hour, Members: 1, NoAddress: "no address in the subnet"}}
+	for f.Links = range 2 {
+		f.WasReady = f.Links > 0
+		status, findings := Check(f)
+		findings = slices.DeleteFunc(findings, func(c Finding) bool { return c.OK || c.Saw != f.NoAddress })
+		if status.Ready != f.WasReady || len(findings) != 1 {
+			t.Errorf("%d links: %+v, %+v", f.Links, status, findings)
+		}
+	}
+}
+
+func TestATruncatedResponseIsANote(t *testing.T) {
+	found := discovery.Snapshot{Sources: []discovery.Health{{Source: "dns", Truncated: true}}}
+	status, findings := Check(Facts{State: State{Sources: sourcesOf(found)}})
+	isNote := func(f Finding) bool { return f.OK && f.Fix != "" && strings.Contains(f.Saw, "truncated") }
+	if !status.Ready || !slices.ContainsFunc(findings, isNote) {
+		t.Errorf("%+v, %+v", status, findings)
 	}
 }

@@ -8,6 +8,7 @@
 //	------------------------------------------------------------------  ----------  ----------------
 //	drains                                                                          no
 //	was ready before                                                                yes
+//	has no address in the subnet of advertise, and no connection        no          no
 //	knows fewer live members than bootstrap.expect                      no          no
 //	saw the number of members change during bootstrap.stable_for                    no
 //	has a connection, but more nodes reject it than there are members   no          no
@@ -51,6 +52,8 @@ type State struct {
 	Idle     time.Duration // while Syncing: since it has last received some, or since its start
 	Isolated string        // why it has stopped waiting for them; empty: it has not
 
+	NoAddress string // why it has no address to advertise; empty: it has one
+
 	Expect               int           // bootstrap.expect
 	Unchanged, StableFor time.Duration // since the last change of the members, and bootstrap.stable_for
 
@@ -62,6 +65,8 @@ type State struct {
 type Source struct {
 	Name    string
 	Trouble string // why its result is missing; empty if there is one
+
+	IsTruncated bool // its last response had no room for all nodes
 }
 
 // Outcome is the result of the last connection attempt to a contact.
@@ -151,6 +156,9 @@ func (s State) missing() (problems []Problem, wait bool) {
 			Fix: rejecting[0].Fix,
 		}}, true
 	}
+	if s.NoAddress != "" {
+		return []Problem{{Saw: s.NoAddress, Fix: noAddressFix}}, true
+	}
 	if s.Members > 1 {
 		problems = append(problems, Problem{
 			Saw: fmt.Sprintf("no connection to any of the %d other members", s.Members-1),
@@ -174,6 +182,8 @@ func (s State) missing() (problems []Problem, wait bool) {
 	}
 	return problems, wait
 }
+
+const noAddressFix = "start the interface or VPN of that subnet, or correct `advertise`"
 
 // shown is the maximum number of names or addresses in a problem.
 const shown = 3

@@ -85,3 +85,17 @@ func (f Facts) instance(m *starlingv1.MissingInstance) Finding {
 	}
 	return finding
 }
+
+// truncated returns a note for each source whose last response was truncated.
+func (f Facts) truncated() (notes []Finding) {
+	for _, s := range f.Sources {
+		if s.IsTruncated {
+			notes = append(notes, Finding{
+				OK: true, What: "discovery lists all instances",
+				Saw: "the response of source " + s.Name + " was truncated, so calls may overlook an instance without a sidecar",
+				Fix: "allow TCP connections to the name servers, or use another kind of source",
+			})
+		}
+	}
+	return notes
+}
