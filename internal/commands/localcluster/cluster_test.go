@@ -10,7 +10,8 @@ import (
 )
 
 func TestTheWaitForTheClusterEndsWithTheLastWordsOfAProcess(t *testing.T) {
-	const runs, fails = "sleep 600", "echo no luck; exit 3"
+	const runs = "sleep 600"
+	const fails = "echo no luck; exit 3"
 	for _, c := range []struct{ who, sidecar, app string }{{"application", runs, fails}, {"sidecar", fails, runs}} {
 		t.Run(c.who, func(t *testing.T) {
 			must := func(err error) {
