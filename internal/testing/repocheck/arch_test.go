@@ -31,7 +31,7 @@ var layers = []layer{
 	{
 		"the state machines do not know each other",
 		[]string{"overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory", "overlay/internal/state/...", "overlay/internal/multicall/..."},
-		[]string{"overlay/peer", "overlay/protocol"},
+		[]string{"overlay/peer", "overlay/protocol", "overlay/internal/overload"},
 	},
 	{"the comparison of members and instances is pure", []string{"internal/api/instances"}, []string{"overlay/peer", "overlay/protocol"}},
 	{

@@ -22,6 +22,7 @@ import (
 var pure = []string{
 	"internal/base/batch", "internal/base/deadline", "internal/base/histogram", "internal/base/rendezvous", "rpc/flow", "rpc/delivery",
 	"rpc/backlog", "internal/recovery", "overlay/peer", "overlay/protocol", "overlay/wire",
+	"overlay/internal/overload",
 	"overlay/internal/core", "overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory",
 	"overlay/internal/state", "overlay/internal/state/shared", "overlay/internal/multicall",
 	"overlay/internal/multicall/caller", "overlay/internal/multicall/direct", "overlay/internal/multicall/echo",

@@ -9,6 +9,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/internal/directory"
 	"github.com/starlingmesh/starling/overlay/internal/hyparview"
 	"github.com/starlingmesh/starling/overlay/internal/multicall"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/internal/plumtree"
 	"github.com/starlingmesh/starling/overlay/internal/state"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -85,7 +86,7 @@ func (c *Core) Step(now time.Time, inputs ...protocol.Input) []protocol.Output {
 	clear(c.outer)
 	c.outer = c.outer[:0]
 	onlyCalls := true
-	c.setSlowness(c.dir.Slowness())
+	c.setLevel(c.dir.Level())
 	for _, in := range inputs {
 		c.onlyCalls = false
 		c.input(now, in)
@@ -101,14 +102,13 @@ func (c *Core) Step(now time.Time, inputs ...protocol.Input) []protocol.Output {
 	return c.outer
 }
 
-// setSlowness lets all parts wait longer for responses while the directory finds the cluster overloaded. Otherwise each
-// timeout would cause another message or handshake, and these the next timeouts.
-func (c *Core) setSlowness(factor int) {
-	c.views.SetSlowness(factor)
-	c.tree.SetSlowness(factor)
-	c.calls.SetSlowness(factor)
-	c.heal.isPatient = factor > 1
-	c.pool.isPatient = factor > 1
+// setLevel passes the overload that the directory sees to the other parts.
+func (c *Core) setLevel(level overload.Level) {
+	c.views.SetLevel(level)
+	c.tree.SetLevel(level)
+	c.calls.SetLevel(level)
+	c.heal.isPatient = level.AwaitsHandshakes()
+	c.pool.isPatient = level.AwaitsHandshakes()
 }
 
 // Deadline returns the time at which the core needs a Wake. Zero means never.

@@ -3,6 +3,7 @@ package core
 import (
 	"github.com/starlingmesh/starling/internal/base/histogram"
 	"github.com/starlingmesh/starling/overlay/internal/multicall"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/internal/state"
 	"github.com/starlingmesh/starling/overlay/peer"
 )
@@ -12,6 +13,7 @@ type Stats struct {
 	Active, Passive []peer.ID           // the views in the order of the IDs
 	Component       peer.ID             // zero: unknown
 	Health          int                 // of this node; 0 is healthy
+	Overload        overload.Scope      // what is short of CPU time
 	Pooled          int                 // number of pooled links, including those that are being opened
 	Running         int                 // number of calls that applications are processing
 	RoundTrips      histogram.Histogram // of pings to peers
@@ -28,7 +30,8 @@ func (c *Core) Held() (all, kept int) {
 // Stats returns the statistics.
 func (c *Core) Stats() Stats {
 	return Stats{
-		Active: c.views.Active(), Passive: c.views.Passive(), Component: c.heal.Component(), Health: c.dir.Health(),
+		Active: c.views.Active(), Passive: c.views.Passive(), Component: c.heal.Component(),
+		Health: c.dir.Level().Score, Overload: c.dir.Level().Scope(),
 		Pooled: c.pool.entries.Len(), Running: c.running, RoundTrips: c.roundTrips, Calls: c.calls.Stats(), State: c.state.Stats(),
 	}
 }

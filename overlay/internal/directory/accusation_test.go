@@ -80,7 +80,7 @@ func TestAccusersThatAreNotHealthyCountHalf(t *testing.T) {
 	c.breakLink(1)
 	c.failDial(c.takeDial(1), protocol.DialRefused)
 	c.run(900*time.Millisecond, 2)
-	c.d.health = 4
+	c.beLate(4)
 	c.run(100*time.Millisecond, 2)
 	r, _ := c.d.records.Get(idOf(1))
 	c.expect("half an accuser does not make member 1 suspect", r.opinionOf(idOf(0)).HalfWeight && c.status(1) == protocol.StatusAlive)

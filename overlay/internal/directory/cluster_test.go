@@ -180,7 +180,7 @@ func (c *cluster) perform(n *node, out protocol.Output) {
 		n.ignored[o.Why]++
 	case protocol.LinkTiming:
 		limit := 10 * time.Second
-		if n.d.isStrained() { // it waits longer for a Pong, and may get no faster one
+		if n.d.Level().IsStrained { // it waits longer for a Pong, and may get no faster one
 			limit = n.d.silentAfter()
 		}
 		if o.RTT < 0 || o.RTT > limit {

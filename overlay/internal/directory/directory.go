@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -92,9 +93,7 @@ type Directory struct {
 	tickAt     time.Time
 	gapAt      time.Time // the end of the last long delay of the event loop
 	quietUntil time.Time // until then this node accuses no member
-	health     int       // 0: healthy
-	ticks      int       // punctual calls in a row
-	strain     strain
+	meter      overload.Meter
 	growth     growth
 }
 
@@ -115,7 +114,7 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, start time.Time) *Dire
 	d := &Directory{
 		cfg: cfg, rng: rng, start: start, unpublished: true, component: self.ID, names: map[string][]claim{},
 		aloneSince: start, last: start, purgeAt: start.Add(purgeEvery),
-		quietUntil: start, living: 1,
+		quietUntil: start, living: 1, meter: overload.Meter{ScoreMax: cfg.HealthMax},
 	}
 	d.beat = start.Add(-time.Duration(rng.Int64N(int64(cfg.PingEvery))))
 	d.tickAt = d.nextTick(start)
@@ -212,8 +211,8 @@ func (d *Directory) stop(why string, out *protocol.Out) {
 // afterGap discards all measurements that a delay of this node's own event loop has affected.
 func (d *Directory) afterGap(now time.Time) {
 	d.gapAt, d.quietUntil = now, now.Add(d.cfg.GapMax)
-	d.health = min(d.cfg.HealthMax, d.health+2)
-	d.ticks, d.tickAt = 0, d.nextTick(now)
+	d.meter.NotePause()
+	d.tickAt = d.nextTick(now)
 	for i := range d.links {
 		l := &d.links[i]
 		l.unanswered, l.pingAt = time.Time{}, now
@@ -225,21 +224,19 @@ func (d *Directory) afterGap(now time.Time) {
 	}
 }
 
-// tick measures the node's own health (Lifeguard, section IV-A). It runs twice per GapMax. A
-// late call makes the health worse, and two punctual calls make it better.
+// tick measures whether this node runs on time. It is called twice per GapMax.
 func (d *Directory) tick(now time.Time) {
 	if now.Before(d.tickAt) {
 		return
 	}
 	if late := now.Sub(d.tickAt); late > d.cfg.GapMax/10 {
-		d.lessHealthy()
-		d.noteLoad(now, d.self.id(), d.load())
-	} else if d.ticks++; d.ticks >= 2 {
-		d.ticks, d.health = 0, max(0, d.health-1)
+		d.meter.NoteLate()
+		d.meter.NoteLoad(now, d.self.id(), d.meter.Load())
+	} else {
+		d.meter.NotePunctual()
 	}
 	d.tickAt = d.nextTick(now)
-	if deadline.Due(now, d.strain.until) {
-		d.strain.until = time.Time{}
+	if d.meter.EndStrain(now) {
 		d.rosterChanged() // for its Pause
 	}
 }
@@ -252,10 +249,8 @@ func (d *Directory) nextTick(now time.Time) time.Time {
 // node ping it at different times, and one of them soon detects its failure.
 func (d *Directory) Beat() time.Time { return d.beat }
 
-func (d *Directory) lessHealthy() { d.health, d.ticks = min(d.cfg.HealthMax, d.health+1), 0 }
-
-// Health returns the health of this node. 0 is healthy.
-func (d *Directory) Health() int { return d.health }
+// Level returns the overload that this node sees.
+func (d *Directory) Level() overload.Level { return d.meter.Level(d.last) }
 
 // SetComponent sets the lowest node ID from which this node recently received a beacon.
 func (d *Directory) SetComponent(id peer.ID) {

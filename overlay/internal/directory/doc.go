@@ -88,7 +88,7 @@
 // cause timeouts.
 //
 // If several members are slow but alive, or many are joining, a node needs more evidence and makes fewer probes, see
-// strain.go.
+// package overload.
 //
 // A report that may be from the other side of a partition takes effect only if its member does not refute it within
 // 3 s, or 15 s on a strained node; see grace.go.

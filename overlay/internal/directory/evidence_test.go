@@ -56,9 +56,9 @@ func TestThreeMissedPingsAndAFailedConnectionAccuse(t *testing.T) {
 		c.run(c.d.link(1).pingAt.Sub(c.now), 2) // the first ping without a response
 		began := c.now
 		c.out.List = nil
-		c.d.health = health
+		c.beLate(health)
 		for c.dials() == 0 {
-			c.d.ticks = 0 // the health stays the same
+			c.beLate(health - c.d.Level().Score)
 			c.run(time.Millisecond, 2)
 		}
 		if got, want := c.now.Sub(began), 3*time.Second*time.Duration(health+1); got.Round(time.Millisecond) != want {
@@ -145,7 +145,7 @@ func TestAProbeHasMoreTimeIfTheNodeIsNotHealthy(t *testing.T) {
 	c := newChecker(t, 8, nil)
 	c.link(1)
 	c.link(2)
-	c.d.health = 2
+	c.beLate(2)
 	c.breakLink(1)
 	if dial := c.takeDial(1); dial.Timeout != 3*time.Second {
 		t.Errorf("the timeout is %v, want 3 s", dial.Timeout)

@@ -69,10 +69,7 @@ func (d *Directory) graceDue(now time.Time) {
 		return
 	}
 	d.graceAt = time.Time{}
-	lasts := graceFor
-	if d.isStrained() { // all members reply at once when a partition ends, which can be the cause
-		lasts *= strainFactor
-	}
+	lasts := d.Level().Grace(graceFor)
 	for _, id := range d.graces.Keys() {
 		began, _ := d.graces.Get(id)
 		if end := began.Add(lasts); now.Before(end) {

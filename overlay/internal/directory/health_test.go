@@ -66,11 +66,11 @@ func TestHealthDependsOnTheDelayOfWake(t *testing.T) {
 		c.now = c.d.Deadline().Add(110 * time.Millisecond) // more than a tenth of GapMax
 		c.d.Wake(c.now, &c.out)
 	}
-	if h := c.d.Health(); h < 3 || h > 8 {
+	if h := c.d.Level().Score; h < 3 || h > 8 {
 		t.Fatalf("the health is %d after 20 delayed calls, want 3 to 8", h)
 	}
 	c.run(9*time.Second, 1)
-	if h := c.d.Health(); h != 0 {
+	if h := c.d.Level().Score; h != 0 {
 		t.Fatalf("the health is %d after 9 s without delays, want 0", h)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -228,7 +229,7 @@ func (d *Directory) followAccusation(now time.Time, q *inquiry, r *record, out *
 	}
 	stretch := 1
 	if d.isUnsure(r) {
-		stretch = strainFactor
+		stretch = overload.StrainFactor
 	}
 	round := int(now.Sub(q.from) / d.cfg.RankEvery)
 	hasEnough := stretch > 1 && e.weight >= 2*d.cfg.Committee // further probes and opinions would only add load

@@ -102,11 +102,11 @@ func (d *Directory) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg
 	switch m := msg.(type) {
 	case protocol.Ping:
 		d.complain(now, from, m.Unreached)
-		d.noteLoad(now, from, m.Load)
+		d.meter.NoteLoad(now, from, m.Load)
 		clock := d.clock(now)
 		out.Add(protocol.Send{Link: id, Msg: protocol.Pong{
 			Seq: m.Seq, Echo: m.Sent, Received: clock, Sent: clock,
-			Digest: d.digest, Component: d.component, Size: d.size(), Load: d.load(),
+			Digest: d.digest, Component: d.component, Size: d.size(), Load: d.meter.Load(),
 		}})
 		d.compare(now, id, m.Digest, m.Size, out)
 	case protocol.Pong:
@@ -153,12 +153,11 @@ func (d *Directory) size() uint32 {
 	return uint32(d.living)
 }
 
-func (d *Directory) load() uint8 { return uint8(min(d.health, 255)) }
-
 func (d *Directory) newPing(now time.Time) protocol.Ping {
 	d.pingSeq++
 	return protocol.Ping{
-		Seq: d.pingSeq, Sent: d.clock(now), Digest: d.digest, Component: d.component, Size: d.size(), Load: d.load(),
+		Seq: d.pingSeq, Sent: d.clock(now), Digest: d.digest, Component: d.component, Size: d.size(),
+		Load: d.meter.Load(),
 	}
 }
 
@@ -206,7 +205,7 @@ func (d *Directory) silentAt(l *link) time.Time {
 }
 
 func (d *Directory) silentAfter() time.Duration {
-	return time.Duration(d.cfg.MissedMax*d.Slowness()) * d.cfg.PingEvery
+	return d.Level().Timeout(time.Duration(d.cfg.MissedMax) * d.cfg.PingEvery)
 }
 
 func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m protocol.Pong, out *protocol.Out) {
@@ -244,6 +243,19 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 		d.Measure(now, id, out)
 	}
 	d.compare(now, id, m.Digest, m.Size, out)
+}
+
+// lateBy is the delay, beyond the fastest round trip of a link, from which a Pong is a sign of an overload.
+const lateBy = 300 * time.Millisecond
+
+// noteRoundTrip is called with the time that a Pong of a peer has needed.
+func (d *Directory) noteRoundTrip(now time.Time, l *link, rtt time.Duration) {
+	if l.fastest == 0 || rtt < l.fastest {
+		l.fastest = max(1, rtt)
+	}
+	if rtt-l.fastest >= lateBy {
+		d.meter.NoteSlow(now, l.peer)
+	}
 }
 
 // Measure sends a Ping over a link that is not in the active view. The LinkTiming of its Pong has

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -49,7 +50,7 @@ func (d *Directory) probe(now time.Time, who protocol.PeerInfo, why purpose, out
 		return false
 	}
 	d.dials++
-	timeout := d.cfg.ProbeTimeout * time.Duration(d.Slowness())
+	timeout := d.Level().Timeout(d.cfg.ProbeTimeout)
 	p := &probe{target: who.ID, purpose: why, tag: protocol.DialTag(protocol.OwnerDirectory, d.dials), began: now, ends: now.Add(timeout)}
 	d.probes.Put(p.target, p)
 	out.Add(protocol.Dial{
@@ -133,7 +134,7 @@ func (d *Directory) closeProbe(p *probe, out *protocol.Out) {
 // probeSucceeded is called when the Pong has arrived. sent is the time of the Ping.
 func (d *Directory) probeSucceeded(now time.Time, p *probe, sent time.Time, out *protocol.Out) {
 	if now.Sub(sent) >= d.cfg.ProbeTimeout/2 {
-		d.noteSlow(now, p.target)
+		d.meter.NoteSlow(now, p.target)
 	}
 	if r, ok := d.records.Get(p.target); ok {
 		if r.down > 0 || len(r.opinions) > 0 {
@@ -177,7 +178,7 @@ func (d *Directory) probeFailed(now time.Time, p *probe, strong bool, out *proto
 	replaced := p.purpose&forName != 0 && !d.unpublished // a new process probably takes its name
 	if ok && r.isLiving() && (p.purpose == forReach || d.isTrusted(now, r)) {
 		replaced = false
-		if strong || d.health == 0 {
+		if strong || !d.Level().DoubtsItself() {
 			d.countMiss(r)
 		}
 		if q, open := d.inquiries.Get(p.target); !open {
@@ -199,7 +200,7 @@ func (d *Directory) probeFailed(now time.Time, p *probe, strong bool, out *proto
 		}
 	}
 	if p.purpose&forNewcomer != 0 {
-		d.tested(now, false, strong || d.Slowness() == 1)
+		d.tested(now, false, strong || d.Level().TrustsTimeouts())
 	}
 	if p.purpose&forName != 0 {
 		d.nameProbed(now, p.target, "")
@@ -258,8 +259,8 @@ func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 
 // probePause returns the time between two probes of a sweep, or two tests of newcomers.
 func (d *Directory) probePause() time.Duration {
-	if d.isStrained() {
-		return d.cfg.ProbeTimeout * strainFactor
+	if d.Level().DefersChecks() {
+		return d.cfg.ProbeTimeout * overload.StrainFactor
 	}
 	return d.cfg.SweepEvery
 }

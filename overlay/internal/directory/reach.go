@@ -72,7 +72,7 @@ func (d *Directory) reachDue(now time.Time, out *protocol.Out) {
 	default:
 		d.reachAt = now.Add(d.jitter(d.cfg.ProbeEvery / 10))
 	}
-	if !now.Before(d.quietUntil) && !d.isStrained() {
+	if !now.Before(d.quietUntil) && !d.Level().DefersChecks() {
 		d.probe(now, r.entry.Info(), forReach, out)
 	}
 }

@@ -39,9 +39,7 @@ func (d *Directory) Roster() *protocol.Roster {
 		Self: d.self.id(), Revision: d.revision, Component: d.component, Members: d.listed.Values(),
 		Unreached: d.listUnreached(), Pause: time.Duration(max(0, d.living-len(d.downs))) * pausePerMember,
 	}
-	if d.isStrained() {
-		d.roster.Pause = max(d.roster.Pause, strainPause)
-	}
+	d.roster.Pause = d.Level().ListPause(d.roster.Pause)
 	return d.roster
 }
 

@@ -112,7 +112,7 @@ func (d *Directory) applyToSelf(now time.Time, rec *protocol.Record, from peer.I
 		return d.returnAfter(now, e.Incarnation, d.newTombstone(&e, e.Incarnation).Proof, out)
 	}
 	e.Version++
-	d.lessHealthy()
+	d.meter.NoteLate()
 	d.setSelf(now, &e)
 	return true
 }
@@ -128,7 +128,7 @@ func (d *Directory) returnAfter(now time.Time, down uint64, proof protocol.Proof
 	}
 	d.self.down, d.self.downProof = down, proof
 	d.self.returned = now
-	d.lessHealthy()
+	d.meter.NoteLate()
 	d.setSelf(now, &e)
 	return true
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -12,14 +13,22 @@ func TestAStrainedNodeDeclaresAMemberDownInTheTimeThatOthersAssume(t *testing.T)
 	c := Default()
 	silence := time.Duration(c.MissedMax) * c.PingEvery
 	probes := time.Duration(c.ProbeTries) * c.ProbeTimeout
-	if longest := strainFactor * (silence + probes + c.SuspectMax); longest > restart.DownWithin {
+	// A node that is late itself takes longer, but it learns the result from the others.
+	level := overload.Level{IsStrained: true}
+	if longest := level.Timeout(silence+probes) + level.Grace(c.SuspectMax); longest > restart.DownWithin {
 		t.Errorf("it takes up to %v, but restart.DownWithin is %v", longest, restart.DownWithin)
 	}
 }
 
+func (c *checker) beLate(times int) {
+	for range times {
+		c.d.meter.NoteLate()
+	}
+}
+
 func (c *checker) strain() {
-	for range slowMin {
-		c.d.noteSlow(c.now, idOf(2+c.d.strain.slow.Len()))
+	for i := range 3 {
+		c.d.meter.NoteSlow(c.now, idOf(2+i))
 	}
 }
 
@@ -27,8 +36,8 @@ func TestThePauseOfTheRosterEndsWithTheStrain(t *testing.T) {
 	c := newChecker(t, 10, nil)
 	c.strain()
 	c.d.rosterChanged()
-	c.expect("the pause is long", c.d.Roster().Pause == strainPause)
-	c.run(StrainFor + time.Second)
+	c.expect("the pause is long", c.d.Roster().Pause == overload.StrainPause)
+	c.run(overload.StrainFor + time.Second)
 	c.expect("the pause is short again", c.d.Roster().Pause < time.Second)
 }
 
@@ -37,7 +46,7 @@ func TestAStrainedNodeGivesAMemberMoreTimeToRefuteAnOldReport(t *testing.T) {
 	report := protocol.Record{Entry: entryOf(1, "m1", 1000), Down: 1000}
 	c.d.Receive(c.now, 2, idOf(2), protocol.SyncRecords{Records: []protocol.Record{report}}, &c.out)
 	c.strain()
-	c.run(strainFactor*graceFor - time.Millisecond)
+	c.run(overload.StrainFactor*graceFor - time.Millisecond)
 	c.expect("member 1 is alive", c.status(1) == protocol.StatusAlive)
 	c.run(time.Millisecond)
 	c.expect("member 1 is down", c.status(1) == protocol.StatusDown)

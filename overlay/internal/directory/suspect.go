@@ -160,7 +160,7 @@ func (d *Directory) addOpinion(now time.Time, r *record, accuse bool) {
 	d.counter++
 	o := protocol.Opinion{
 		Accused: r.id(), Incarnation: r.entry.Incarnation, Version: r.entry.Version, Author: d.self.id(),
-		Counter: d.counter, Accuse: accuse, HalfWeight: accuse && d.health > 0,
+		Counter: d.counter, Accuse: accuse, HalfWeight: accuse && d.Level().DoubtsItself(),
 	}
 	d.cfg.Sign(&o)
 	r.putOpinion(now, o)

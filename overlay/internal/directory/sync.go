@@ -32,22 +32,13 @@ func (d *Directory) compare(now time.Time, id protocol.LinkID, digest uint64, si
 		d.compareAsNew(now, l, out)
 	case digest == d.digest:
 		l.differences, l.newsAt = 0, time.Time{}
-	case d.isStrained() && now.Before(l.syncAt):
+	case d.Level().DefersChecks() && now.Before(l.syncAt):
 	case (lasts || deadline.Due(now, l.newsAt)) && !d.isSending(id):
 		l.differences = 0
 		l.newsAt = time.Time{}
-		l.syncAt = now.Add(d.syncPause())
+		l.syncAt = now.Add(d.Level().ListPause(d.cfg.SyncEvery))
 		out.Add(protocol.Send{Link: id, Msg: d.hashes()})
 	}
-}
-
-// syncPause returns the least time between two exchanges on a link. In an overloaded cluster the digests differ all the
-// time, because broadcasts are late, and each exchange would send their records once more.
-func (d *Directory) syncPause() time.Duration {
-	if d.isStrained() {
-		return max(d.cfg.SyncEvery, strainPause)
-	}
-	return d.cfg.SyncEvery
 }
 
 // hashes returns the message that starts an exchange.

@@ -78,7 +78,7 @@ func (v *Views) accepted(now time.Time, l *link, out *protocol.Out) {
 		return
 	}
 	l.state = stateIdle
-	l.deadline = now.Add(time.Duration(2*v.slowness) * v.cfg.RequestTimeout) // the other node may see the link later
+	l.deadline = now.Add(v.level.Timeout(2 * v.cfg.RequestTimeout)) // the other node may see the link later
 }
 
 // LinkDown is called when a connection has ended. The end of a link that was replaced or closed changes

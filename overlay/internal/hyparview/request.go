@@ -108,7 +108,7 @@ func (v *Views) dial(now time.Time, a attempt, addrs []string, kind protocol.Lin
 	v.dials = append(v.dials, a)
 	out.Add(protocol.Dial{
 		Tag: a.tag, Owner: protocol.OwnerViews, Kind: kind, Addrs: addrs, Expect: a.peer.ID,
-		Timeout: time.Duration(v.slowness) * v.cfg.DialTimeout, IsPatient: a.isRetry,
+		Timeout: v.level.Timeout(v.cfg.DialTimeout), IsPatient: a.isRetry,
 	})
 }
 
@@ -181,12 +181,12 @@ func (v *Views) dialed(now time.Time, l *link, out *protocol.Out) {
 		v.hangup(l, why, false, out)
 		return
 	}
-	factor := v.slowness
+	timeout := v.level.Timeout(v.cfg.RequestTimeout)
 	if a.isRetry {
-		factor = max(factor, retryFactor)
+		timeout = max(timeout, retryFactor*v.cfg.RequestTimeout)
 	}
 	l.state = stateRequested
-	l.deadline = now.Add(time.Duration(factor) * v.cfg.RequestTimeout)
+	l.deadline = now.Add(timeout)
 	if a.purpose == forContact {
 		out.Add(protocol.Send{Link: l.id, Msg: protocol.Join{Self: v.self}})
 		return

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -18,7 +19,7 @@ type Views struct {
 	self protocol.PeerInfo
 	rng  *rand.Rand
 
-	slowness int // see SetSlowness
+	level overload.Level
 
 	active   peer.Map[*link]
 	passive  peer.Map[candidate] // nodes to try; none of them is in the active view
@@ -49,7 +50,6 @@ func New(cfg Config, self protocol.PeerInfo, now time.Time, rng *rand.Rand) *Vie
 	}
 	mustHold(!self.ID.IsZero(), "a node has an ID")
 	v := &Views{cfg: cfg, self: self, rng: rng, refillWait: cfg.RefillEvery, isolatedWait: cfg.IsolatedAfter}
-	v.slowness = 1
 	v.shuffleAt = now.Add(v.upTo(cfg.ShuffleEvery))
 	v.endStep(now, nil)
 	return v
@@ -61,14 +61,13 @@ func (v *Views) SetSelf(self protocol.PeerInfo) {
 	v.self = self
 }
 
-// SetSlowness sets the factor for the timeouts of dials and requests. On an overloaded machine, a timeout wastes a
+// SetLevel adapts the timeouts of dials and requests. On an overloaded machine, a timeout wastes a
 // handshake and causes the next one.
-func (v *Views) SetSlowness(factor int) { v.slowness = factor }
+func (v *Views) SetLevel(level overload.Level) { v.level = level }
 
 // savesHandshakes reports whether this node is so slow that it opens only the connections that it needs.
 func (v *Views) savesHandshakes() bool {
-	const slownessMin = 5
-	return v.slowness >= slownessMin && v.active.Len() >= v.cfg.Floor-1
+	return v.level.SavesHandshakes() && v.active.Len() >= v.cfg.Floor-1
 }
 
 // Learn sets the living members that the directory knows, sorted by ID. They are candidates for both

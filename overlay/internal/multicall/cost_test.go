@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/internal/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -97,7 +98,7 @@ func TestASlowHandlerCostsOnlyAReceiptInOneHop(t *testing.T) {
 
 func TestInASlowClusterLateRepliesCauseNoCopies(t *testing.T) {
 	w := linkedToAll(t, 20)
-	w.nodes[0].calls.SetSlowness(5)
+	w.nodes[0].calls.SetLevel(overload.Level{IsStrained: true})
 	w.hop = func() time.Duration { return 600 * time.Millisecond }
 	w.wantReplies(allNodes, 20)
 	if w.sent["Call"] != 19 || w.sent["Ask"] != 0 {
@@ -107,7 +108,7 @@ func TestInASlowClusterLateRepliesCauseNoCopies(t *testing.T) {
 
 func TestInASlowClusterASilentLinkIsStillBypassedInTime(t *testing.T) {
 	w := linkedToAll(t, 20)
-	w.nodes[0].calls.SetSlowness(100)
+	w.nodes[0].calls.SetLevel(overload.Level{Score: 99})
 	for _, n := range w.nodes[1:9] {
 		w.wires[w.nodes[0].pools[n.id]].at[n] = w.now.Add(time.Minute)
 	}
@@ -119,7 +120,7 @@ func TestInASlowClusterANewMemberDoesNotMakeACallAForwardedOne(t *testing.T) {
 	w.add()
 	w.link(20, 5)
 	w.run(time.Second)
-	w.nodes[0].calls.SetSlowness(5)
+	w.nodes[0].calls.SetLevel(overload.Level{IsStrained: true})
 	w.wantReplies(allNodes, 21)
 	if w.sent["Call"] != 19 || w.sent["Ask"] != 1 {
 		t.Errorf("messages %v, want one request for each target", w.sent)
@@ -132,7 +133,7 @@ func TestRandomFaultsDuringACallInASlowCluster(t *testing.T) {
 		w.connectRandomly(4)
 		for i, n := range w.nodes {
 			n.entry.VersionMax = protocol.VersionUnlisted
-			n.calls.SetSlowness(5)
+			n.calls.SetLevel(overload.Level{IsStrained: true})
 			if i > 5 {
 				w.pool(w.nodes[0], n)
 			}
@@ -156,6 +157,6 @@ func TestInASlowClusterAMemberBehindAFirewallIsStillReached(t *testing.T) {
 	w.link(20, 5)
 	w.link(21, 20)
 	w.run(time.Second)
-	w.nodes[0].calls.SetSlowness(5)
+	w.nodes[0].calls.SetLevel(overload.Level{IsStrained: true})
 	w.wantReplies(allNodes, 22)
 }

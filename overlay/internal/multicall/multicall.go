@@ -10,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/receiver"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -124,8 +125,8 @@ func (c *Calls) Leave() {
 	c.receiver.Leave()
 }
 
-// SetSlowness sets the factor for the time in which this node expects a response.
-func (c *Calls) SetSlowness(factor int) { c.links.SetSlowness(factor) }
+// SetLevel sets the overload that this node sees.
+func (c *Calls) SetLevel(level overload.Level) { c.links.Level = level }
 
 // LinkUp adds a connection of any kind. at is when it opened.
 func (c *Calls) LinkUp(at time.Time, id protocol.LinkID) { c.links.Open(at, id) }

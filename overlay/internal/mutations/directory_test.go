@@ -28,8 +28,8 @@ var directory = []mutation{
 	},
 	{
 		"D4", "an accused node does not reply", "overlay/internal/directory/self.go",
-		"e.Version++\n\td.lessHealthy()\n\td.setSelf(now, &e)",
-		"d.lessHealthy()",
+		"e.Version++\n\td.meter.NoteLate()\n\td.setSelf(now, &e)",
+		"d.meter.NoteLate()",
 		swarm(3), "",
 	},
 	{

@@ -130,7 +130,7 @@ func (t *Tree) fillMissing(now time.Time, w *window, s span, h hint) bool {
 	for i := w.findMissing(s.from); s.from <= s.to; i++ {
 		if i == len(w.missing) || w.missing[i].from > s.from {
 			m := missing{
-				span: s, size: h.size, since: now, at: now.Add(h.peer.timeout(&t.cfg)), ends: now.Add(t.cfg.GiveUpAfter),
+				span: s, size: h.size, since: now, at: now.Add(t.timeout(h.peer)), ends: now.Add(t.cfg.GiveUpAfter),
 				sources: []source{{h.peer.link, h.guess}},
 			}
 			if i < len(w.missing) {
@@ -232,27 +232,27 @@ func (t *Tree) askNext(now time.Time, w *window, m *missing) {
 		t.sentGraft(n, w.stream, w.origin)
 		t.grafts.add(n.link, w.key, m.span)
 		m.asked, m.askedAt = n.link, now
-		m.at = deadline.Earliest(m.ends, now.Add(n.timeout(&t.cfg)/2))
+		m.at = deadline.Earliest(m.ends, now.Add(t.timeout(n)/2))
 		return
 	}
 	m.asked = 0
 	m.at = m.ends
 	if len(m.sources) == 0 {
-		m.at = deadline.Earliest(m.ends, now.Add(t.cfg.GraftAfter/2))
+		m.at = deadline.Earliest(m.ends, now.Add(t.graftAfter()/2))
 	}
 }
 
 // requestDue requests the missing broadcasts whose deadline has passed, and gives up those that no peer can send.
 func (t *Tree) requestDue(now time.Time, w *window) {
 	w.missingAt = time.Time{}
-	arriving, highest := w.heardAt.Add(t.cfg.GraftAfter), w.highest()
+	arriving, highest := w.heardAt.Add(t.graftAfter()), w.highest()
 	for i := 0; i < len(w.missing); {
 		m := &w.missing[i]
 		if !m.tried && m.from > highest { // announcements overtake broadcasts, so it is on its way while earlier ones arrive
 			m.at = deadline.Earliest(m.ends, deadline.Later(m.at, arriving))
 		}
 		if n := t.neighbor(m.asked); n != nil { // while the peer is sending other requested broadcasts, this one can follow
-			m.at = deadline.Earliest(m.ends, deadline.Later(m.at, n.responded.Add(n.timeout(&t.cfg)/2)))
+			m.at = deadline.Earliest(m.ends, deadline.Later(m.at, n.responded.Add(t.timeout(n)/2)))
 		}
 		if !now.Before(m.at) {
 			m.at = deadline.Earliest(m.ends, deadline.Later(m.at, t.recheckAt(now, w, m)))

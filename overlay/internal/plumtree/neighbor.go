@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -52,8 +53,8 @@ func (n *neighbor) setEager(stream uint8)    { n.lazy &^= 1 << stream }
 
 // timeout returns T1 of the link: three round trips, within the configured limits. A single slow round trip does not count, because
 // the node would request missing broadcasts so late that its peers do not have them any more.
-func (n *neighbor) timeout(cfg *Config) time.Duration {
-	return min(max(cfg.GraftAfter, 3*n.rtt), cfg.GraftAfterMax)
+func (t *Tree) timeout(n *neighbor) time.Duration {
+	return min(max(t.graftAfter(), 3*n.rtt), t.cfg.GraftAfterMax)
 }
 
 // bucket is a token bucket. It refills with the rate per second up to burst. The zero bucket is full.
@@ -130,11 +131,16 @@ func (t *Tree) NeighborDown(now time.Time, link protocol.LinkID, out *protocol.O
 // Trouble is called when a link or a member has failed. A node may soon request much, so the cache keeps all that it can.
 func (t *Tree) Trouble(now time.Time) { t.cache.fullUntil = now.Add(t.cfg.CacheFor) }
 
-// SetSlowness sets the factor for the times before an announcement and a request. In an overloaded cluster, a broadcast
-// is late but on its way. A request would cause a second copy of it, and of later ones until the link is lazy again.
-func (t *Tree) SetSlowness(factor int) {
-	t.cfg.GraftAfter = min(t.graftAfter*time.Duration(factor), t.cfg.GraftAfterMax)
-	t.cfg.AnnounceEvery = min(t.announceEvery*time.Duration(factor), t.cfg.GraftAfter)
+// SetLevel adapts the times before an announcement and a request. In an overloaded cluster, a broadcast is late but on
+// its way. A request would cause a second copy of it, and of later ones until the link is lazy again.
+func (t *Tree) SetLevel(level overload.Level) { t.level = level }
+
+func (t *Tree) graftAfter() time.Duration {
+	return min(t.level.Timeout(t.cfg.GraftAfter), t.cfg.GraftAfterMax)
+}
+
+func (t *Tree) announceEvery() time.Duration {
+	return min(t.level.Timeout(t.cfg.AnnounceEvery), t.graftAfter())
 }
 
 // SetPaced sets whether all members have flow control. Then no healthy node requests a broadcast that is more than CacheAhead behind.

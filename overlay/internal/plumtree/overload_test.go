@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -25,7 +26,7 @@ func TestInASlowClusterABroadcastIsRequestedLater(t *testing.T) {
 	for _, factor := range []int{1, 5} {
 		now := time.Unix(1000, 0)
 		tree := New(peer.ID{1}, Default())
-		tree.SetSlowness(factor)
+		tree.SetLevel(overload.Level{Score: factor - 1})
 		var out protocol.Out
 		tree.NeighborUp(now, 1, peer.ID{2}, protocol.VersionDirect, &out)
 		tree.Receive(now, 1, peer.ID{2}, protocol.IHave{Ranges: []protocol.Range{{Origin: peer.ID{3}, From: 1, To: 1}}}, &out)

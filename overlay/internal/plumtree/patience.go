@@ -37,9 +37,10 @@ func (p *patience) left(now time.Time) time.Duration {
 }
 
 // raise doubles the patience, once for all broadcasts that had arrived until now.
-func (p *patience) raise(now, arrived time.Time, cfg *Config) {
+func (p *patience) raise(now, arrived time.Time, least, most time.Duration) {
 	if arrived.After(p.raisedAt) {
-		p.extra, p.raisedAt = min(max(2*p.left(now), cfg.GraftAfter), cfg.ExpectFor/2), now
+		p.extra = min(max(2*p.left(now), least), most)
+		p.raisedAt = now
 	}
 }
 
@@ -116,7 +117,7 @@ func (t *Tree) pushedUntil(now time.Time, w *window, m *missing) time.Time {
 	if n == nil {
 		return time.Time{}
 	}
-	return t.expectedUntil(now, w, m, n, m.since, n.timeout(&t.cfg))
+	return t.expectedUntil(now, w, m, n, m.since, t.timeout(n))
 }
 
 // recheckAt is called when the deadline of a missing broadcast has passed. If it is probably on its way, the result is a later time. That is
@@ -124,9 +125,9 @@ func (t *Tree) pushedUntil(now time.Time, w *window, m *missing) time.Time {
 func (t *Tree) recheckAt(now time.Time, w *window, m *missing) time.Time {
 	var until time.Time
 	if n := t.neighbor(m.asked); n != nil {
-		until = t.expectedUntil(now, w, m, n, m.askedAt, n.timeout(&t.cfg)/2)
+		until = t.expectedUntil(now, w, m, n, m.askedAt, t.timeout(n)/2)
 	} else if !m.tried {
 		until = t.pushedUntil(now, w, m)
 	}
-	return deadline.Earliest(deadline.Later(now, until), now.Add(t.cfg.GraftAfter))
+	return deadline.Earliest(deadline.Later(now, until), now.Add(t.graftAfter()))
 }

@@ -132,7 +132,7 @@ func (t *Tree) prune(now time.Time, n *neighbor, id protocol.MsgID, out *protoco
 		}
 		m.Origin, last = id.Origin, &r.pruned[r.findPruned(n.link)].at
 	}
-	if !last.IsZero() && now.Sub(*last) < n.timeout(&t.cfg) {
+	if !last.IsZero() && now.Sub(*last) < t.timeout(n) {
 		return
 	}
 	if *last = now; !n.hasRoutes(id.Stream) {
@@ -177,14 +177,15 @@ func (t *Tree) duplicate(now time.Time, n *neighbor, m *protocol.Gossip, e *cach
 		first = t.neighbor(r.latest)
 	}
 	if e != nil && e.asked && r != nil && first != n {
-		t.patience.raise(now, e.at, &t.cfg)
+		t.patience.raise(now, e.at, t.graftAfter(), t.cfg.ExpectFor/2)
 	}
 	if first == nil || first == n || first.isSide {
 		return
 	}
 	isParent := r != nil && r.parent == n.link
 	// A copy that has passed this node has at least three more hops.
-	if isParent && recent && n.hasRoutes(stream) && int(m.Round) < int(e.hops)+3 && now.Sub(e.at) < n.timeout(&t.cfg)+t.patience.left(now) {
+	if isParent && recent && n.hasRoutes(stream) && int(m.Round) < int(e.hops)+3 &&
+		now.Sub(e.at) < t.timeout(n)+t.patience.left(now) {
 		t.prune(now, first, m.ID, out)
 	} else if first.pushes(stream, r) {
 		if t.prune(now, n, m.ID, out); isParent {

@@ -56,7 +56,7 @@ const (
 // announce collects the announcement of a broadcast.
 func (t *Tree) announce(now time.Time, n *neighbor, e *cached, out *protocol.Out) {
 	n.announce, n.announceBytes = append(n.announce, e), n.announceBytes+e.size
-	at := now.Add(t.cfg.AnnounceEvery)
+	at := now.Add(t.announceEvery())
 	if pause := t.cfg.AnnouncePause; n.hasRoutes(e.id.Stream) {
 		if n.announceBytes >= busyFrom {
 			pause /= 2

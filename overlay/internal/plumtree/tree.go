@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -28,7 +29,7 @@ const RefusedSize = "the message is larger than this node accepts"
 // Tree sends and receives the broadcasts of one node. It is not safe for concurrent use. The times that
 // its methods receive must never decrease.
 type Tree struct {
-	graftAfter, announceEvery time.Duration // as configured; SetSlowness changes those in cfg
+	level overload.Level
 
 	self      peer.ID
 	cfg       Config
@@ -72,7 +73,6 @@ func New(self peer.ID, cfg Config) *Tree {
 		panic(err.Error())
 	}
 	return &Tree{
-		graftAfter: cfg.GraftAfter, announceEvery: cfg.AnnounceEvery,
 		self: self, cfg: cfg, routes: map[peer.ID]*route{}, cache: cache{runs: map[key]*run{}},
 		windows: map[key]*window{}, marks: marks{seqs: map[key]mark{}},
 	}

@@ -183,9 +183,9 @@ func (t *Tree) waitsUntil(w *window, since time.Time) time.Time {
 	if requested || !w.isOrdered() {
 		return since.Add(t.cfg.GiveUpAfter)
 	}
-	timeout := t.cfg.GraftAfter
+	timeout := t.graftAfter()
 	for _, n := range t.neighbors {
-		timeout = max(timeout, n.timeout(&t.cfg))
+		timeout = max(timeout, t.timeout(n))
 	}
 	return since.Add(min(timeout+timeout/2, t.cfg.GiveUpAfter))
 }

@@ -32,7 +32,8 @@ type Behavior struct {
 	Refusing float64 // the application has no handler, or too many calls
 	Large    float64 // the reply is large
 
-	ReplySize int // the minimum size of all replies, in bytes
+	ReplySize int           // the minimum size of all replies, in bytes
+	Work      time.Duration // the minimum duration of all handlers
 }
 
 // SetBehavior sets how applications handle calls.
@@ -154,7 +155,7 @@ func (a *apps) dispatch(n *Node, d protocol.Dispatch) {
 	}
 	size = max(size, b.ReplySize)
 	result := protocol.Result{Outcome: protocol.Replied, Executed: protocol.ExecutedYes, Stage: protocol.StageFinished, ContentType: "x", Payload: payload(ref, n.Index, size)}
-	duration := w.between(10*time.Microsecond, 500*time.Microsecond)
+	duration := b.Work + w.between(10*time.Microsecond, 500*time.Microsecond)
 	switch p := w.rng.Float64(); {
 	case p < b.Slow:
 		w.Report.Faults["slow handler"]++

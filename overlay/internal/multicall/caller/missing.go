@@ -105,7 +105,7 @@ func (c *Calls) callBehindSilent(now time.Time, k *call, out *protocol.Out) {
 // isOnlyLate reports whether another message to a target would just wait behind the call, which has used the same link.
 // Once a target has confirmed the call, its result can be stuck at a relay, so it is worth asking.
 func (c *Calls) isOnlyLate(k *call, t *target) bool {
-	if !k.hadOneHop || !c.links.IsSlow() || t.confirmed() {
+	if !k.hadOneHop || !c.links.Level.SavesMessages() || t.confirmed() {
 		return false
 	}
 	_, isLinked := c.links.To(t.id)

@@ -54,7 +54,7 @@ func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 	}
 	linked, rest := c.linksTo(k)
 	if len(rest) > 0 {
-		if !c.links.IsSlow() || len(rest) > len(linked) {
+		if !c.links.Level.SavesMessages() || len(rest) > len(linked) {
 			return false
 		}
 		k.widenAt = now.Add(min(direct.Patience*3, k.Deadline.Sub(now)/2)) // as long as a request waits for a connection
@@ -79,7 +79,7 @@ func (c *Calls) widenUnlessLate(now time.Time, k *call, out *protocol.Out) {
 			silent++
 		}
 	}
-	if !c.links.IsSlow() || silent <= len(k.targets)/2 {
+	if !c.links.Level.SavesMessages() || silent <= len(k.targets)/2 {
 		c.widen(now, k, out)
 	}
 }

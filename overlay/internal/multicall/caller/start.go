@@ -173,7 +173,7 @@ func (c *Calls) send(now time.Time, k *call, round uint8, to []links.Link, out *
 	if round == echo.OneHop && !k.hasOldTarget() {
 		m.Select.IDs = nil // only targets get it, and the list would make the bytes grow with the square of their number
 	}
-	k.branches = echo.Send(now, m, to, c.links.Pace(k.Deadline.Sub(now)), out)
+	k.branches = echo.Send(now, m, to, c.links.Waits(k.Deadline.Sub(now)), out)
 	k.sent = k.sent || k.branches.Len() > 0
 	c.stats.Sent += uint64(k.branches.Len())
 	c.runHere(now, k, out)

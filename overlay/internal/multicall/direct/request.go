@@ -241,7 +241,7 @@ func (q *Requests) try(now time.Time, r *Request, out *protocol.Out) {
 	q.set(now, r, sent)
 	r.timer.Owner = r
 	r.sentAt = now
-	patience = q.links.Pace(r.Call.Deadline.Sub(now)).Stretch(patience)
+	patience = q.links.Waits(r.Call.Deadline.Sub(now)).Stretch(patience)
 	if size := len(m.Call.Request.Payload) + r.ReplySize; size > smallBytes {
 		patience += time.Duration(min(size, slowRate)) * time.Second / slowRate
 		if l, ok := q.links.To(to.ID); ok {
@@ -287,7 +287,7 @@ func (q *Requests) chooseHelper(r *Request) (links.Link, bool) {
 		return l.Node == r.To.Entry.ID || slices.Contains(r.helpers, l.Node)
 	})
 	most := helpersMax
-	if q.links.IsSlow() { // each helper needs a connection of its own to the target
+	if q.links.Level.SavesMessages() { // each helper needs a connection of its own to the target
 		most = 1
 	}
 	if len(others) == 0 || len(r.helpers) >= most {

@@ -37,7 +37,7 @@ const (
 // Branches are the links on which a node has sent a call in one round. The zero value has none.
 type Branches struct {
 	round    uint8
-	pace     links.Pace
+	waits    links.Waits
 	list     []branch
 	silentAt time.Time // a branch may have become silent by then
 }
@@ -62,11 +62,11 @@ const (
 
 // Send sends a call over links and returns them as branches. m is the call as of now. Where the round trip leaves no time
 // for a handler, nothing is sent.
-func Send(now time.Time, m protocol.Call, to []links.Link, pace links.Pace, out *protocol.Out) Branches {
+func Send(now time.Time, m protocol.Call, to []links.Link, waits links.Waits, out *protocol.Out) Branches {
 	if m.Round > OneHop && int(m.Size) > InlineRequest {
 		m.Request.Payload = nil
 	}
-	b := Branches{round: m.Round, pace: pace, list: make([]branch, 0, len(to))}
+	b := Branches{round: m.Round, waits: waits, list: make([]branch, 0, len(to))}
 	remaining := m.Remaining
 	// With a round trip in full milliseconds, most links share one message, which is large.
 	type timed struct {
@@ -210,9 +210,9 @@ func (b *Branches) Silent(now time.Time, witness peer.ID) []protocol.PeerReport 
 // the same time, so the caller needs longer to read their replies the more there are.
 func (b *Branches) patience(interval, rtt time.Duration) time.Duration {
 	if b.round == OneHop {
-		return b.pace.Stretch(Silence*time.Duration(8+len(b.list))/8) + rtt
+		return b.waits.Stretch(Silence*time.Duration(8+len(b.list))/8) + rtt
 	}
-	return b.pace.Stretch(4*interval) + 4*max(rtt, HopMin)
+	return b.waits.Stretch(4*interval) + 4*max(rtt, HopMin)
 }
 
 // Pending returns a report for each branch that is not resolved.

@@ -48,18 +48,18 @@ type Relay struct {
 }
 
 // Join makes a node part of a call that it has received from a parent. In round Forwarded, Forward must follow.
-func Join(now time.Time, self peer.ID, parent links.Link, m *protocol.Call, pace links.Pace, out *protocol.Out) Relay {
+func Join(now time.Time, self peer.ID, parent links.Link, m *protocol.Call, waits links.Waits, out *protocol.Out) Relay {
 	r := Relay{
-		Branches: Branches{round: m.Round, pace: pace}, self: self, id: m.ID, caller: m.From, parent: parent,
+		Branches: Branches{round: m.Round, waits: waits}, self: self, id: m.ID, caller: m.From, parent: parent,
 		interval: AliveMin,
 	}
 	if m.Round == OneHop {
 		r.forwarded = true
 		r.spread = true
-		r.receiptAt = now.Add(pace.Stretch(ReceiptAfter))
+		r.receiptAt = now.Add(waits.Stretch(ReceiptAfter))
 		return r // without empty PARTs: the caller needs only the receipt, and no node waits behind this one
 	}
-	r.aliveAt = now.Add(pace.Stretch(AliveMin))
+	r.aliveAt = now.Add(waits.Stretch(AliveMin))
 	out.Add(protocol.Send{Link: parent.ID, Msg: protocol.CallAccepted{ID: m.ID, Round: m.Round}})
 	r.unsent.receipts = []protocol.Receipt{{Node: self, Parent: parent.Node, Round: m.Round}}
 	return r
@@ -68,7 +68,7 @@ func Join(now time.Time, self peer.ID, parent links.Link, m *protocol.Call, pace
 // Forward forwards the call over links. m is the call as of now.
 func (r *Relay) Forward(now time.Time, m protocol.Call, to []links.Link, out *protocol.Out) {
 	r.forwarded = true
-	r.Branches = Send(now, m, to, r.pace, out)
+	r.Branches = Send(now, m, to, r.waits, out)
 }
 
 // Forwarded reports whether the call was forwarded.
@@ -155,7 +155,7 @@ func (r *Relay) Wake(now time.Time, out *protocol.Out) {
 		r.flush(now, out)
 	case alive:
 		r.interval = min(2*r.interval, aliveMax)
-		r.aliveAt = now.Add(r.pace.Stretch(r.interval))
+		r.aliveAt = now.Add(r.waits.Stretch(r.interval))
 		r.report(false, out)
 	}
 	r.unsent.reports = append(r.unsent.reports, r.Silent(now, r.self)...)

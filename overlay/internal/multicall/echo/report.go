@@ -41,7 +41,7 @@ func (u *updates) add(more updates) {
 func (r *Relay) flush(now time.Time, out *protocol.Out) {
 	r.interval = AliveMin
 	r.flushAt = time.Time{}
-	r.aliveAt = now.Add(r.pace.Stretch(r.interval))
+	r.aliveAt = now.Add(r.waits.Stretch(r.interval))
 	r.report(false, out)
 }
 

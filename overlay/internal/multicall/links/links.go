@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -33,12 +34,13 @@ func (l Link) BusyUntil() time.Time { return l.clock.busyUntil }
 
 // Table has the open connections of one node. It is not safe for concurrent use.
 type Table struct {
+	Level overload.Level // that this node sees
+
 	started   time.Time
 	clocks    map[protocol.LinkID]*clock // of every open connection
 	neighbors []Link                     // links of the active view, in the order in which they were added
 	pooled    []Link                     // connections to other nodes, on which this node may send
 	busy      peer.Map[time.Time]        // by node: until when one of its connections is busy
-	slowness  int                        // see pace.go
 }
 
 // New returns an empty table. started is the zero of this node's clock.

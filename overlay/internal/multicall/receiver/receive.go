@@ -49,8 +49,8 @@ func (r *Calls) join(now time.Time, c *call, on protocol.LinkID, from protocol.P
 		c.Select.IDs = m.Select.IDs
 	}
 	c.Round, c.sources, c.payload.tried = m.Round, []protocol.LinkID{on}, 0
-	pace := r.links.Pace(c.Deadline.Sub(now))
-	c.joined = echo.Join(now, r.self, links.Link{ID: on, Node: from.ID}, &c.Call.Call, pace, out)
+	waits := r.links.Waits(c.Deadline.Sub(now))
+	c.joined = echo.Join(now, r.self, links.Link{ID: on, Node: from.ID}, &c.Call.Call, waits, out)
 	c.relay = &c.joined
 	if c.state == finished { // in an earlier round, or for a direct request
 		c.relay.Finished(r.relayed(c))

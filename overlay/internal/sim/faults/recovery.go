@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/internal/core"
-	"github.com/starlingmesh/starling/overlay/internal/directory"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/internal/sim"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -99,7 +99,7 @@ func (s *Schedule) mustStaySettled(nodes []*sim.Node, d time.Duration) {
 	// After a stalled link is given up, the node does not connect to this peer for the cool-down.
 	effects := time.Duration(cfg.Directory.MissedMax+1)*cfg.Directory.PingEvery + cfg.Views.CoolDown*9/8
 	// A strained node saves handshakes, and does with one link less.
-	effects = max(effects, directory.StrainFor)
+	effects = max(effects, overload.StrainFor)
 	hadLinks := w.Now()
 	for end := w.Now() + d; w.Now() < end && w.Failed() == ""; {
 		w.Run(time.Second)
