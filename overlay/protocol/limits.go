@@ -46,6 +46,9 @@ const (
 	// VersionEach is the first protocol version whose nodes can pass a one-way abcast to all of their applications.
 	VersionEach = 8
 
+	// CalmFactor is how much rarer shuffles and random probes are in a calm cluster. Each costs two nodes a handshake.
+	CalmFactor = 8
+
 	// MaxBudget is the longest timeout of a call.
 	MaxBudget = 24 * time.Hour
 )

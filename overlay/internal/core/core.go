@@ -74,6 +74,7 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, now time.Time) *Core {
 	c.state = state.NewStates(cfg.State, c.dir, now)
 	c.heal = newHeal(self.ID, rng, now)
 	c.heal.isJoining = true
+	c.heal.beat = c.dir.Beat()
 	c.heal.timeout = max(probeTimeout, cfg.DialTimeout)
 	c.dir.SetComponent(c.heal.Component())
 	c.next = c.deadline()

@@ -34,6 +34,7 @@ type heal struct {
 	self  peer.ID
 	rng   *rand.Rand
 	start time.Time
+	beat  time.Time // ticks share the wake-ups of the pings
 
 	timeout   time.Duration // of a probe; at least probeTimeout
 	isPatient bool          // see protocol.Dial
@@ -81,6 +82,7 @@ type healWants struct {
 
 func newHeal(self peer.ID, rng *rand.Rand, now time.Time) *heal {
 	h := &heal{self: self, rng: rng, start: now, timeout: probeTimeout, size: 1, stale: true, tickAt: now.Add(time.Second)}
+	h.beat = now
 	h.beaconAt = now.Add(beaconEvery + h.upTo(beaconEvery)) // random, because the first beacon stops those of higher IDs
 	return h
 }
@@ -142,7 +144,7 @@ func (h *heal) Wake(now time.Time, roster *protocol.Roster, out *protocol.Out) h
 		wants.Swap = h.returned(now, roster)
 	}
 	if deadline.Due(now, h.tickAt) {
-		h.tickAt = now.Add(time.Second)
+		h.tickAt = deadline.Next(now, h.beat, time.Second)
 		h.endProbes(now, out)
 		changed := h.revision != roster.Revision && now.Sub(h.updated) >= roster.Pause
 		if h.stale || changed || deadline.Due(now, h.lostUntil) {

@@ -91,7 +91,7 @@ func (c *Core) linkUp(now time.Time, in protocol.LinkUp) {
 		if c.pool.up(now, in, c.calls.Delayed, out) {
 			c.calls.PoolUp(in.Link, in.Peer.ID)
 		}
-		c.dir.Measure(now, in.Link, out)
+		c.dir.PoolUp(now, in.Link, out)
 	case in.Kind == protocol.LinkProbe && l.owner == protocol.OwnerDirectory:
 		c.dir.LinkUp(now, in, out)
 	case in.Kind == protocol.LinkProbe && l.owner == protocol.OwnerHeal:
@@ -115,6 +115,7 @@ func (c *Core) linkDown(now time.Time, in protocol.LinkDown) {
 		c.views.LinkDown(now, in, out)
 	case l.kind == protocol.LinkPool:
 		c.pool.down(in.Link, l.peer.ID)
+		c.dir.PoolDown(in.Link)
 		c.tree.NeighborDown(now, in.Link, out)
 	case l.owner == protocol.OwnerDirectory:
 		c.dir.LinkDown(now, in, out)

@@ -62,6 +62,10 @@ type Directory struct {
 	pingSeq    uint64
 	beat       time.Time // see Beat
 
+	// other links, see Measure
+	unmeasured map[protocol.LinkID]bool
+	pingBudget overload.Budget
+
 	// members to which connections fail, see reach.go
 	unreached  peer.Set            // living members to which this node cannot connect
 	complaints peer.Map[time.Time] // peers that cannot connect to this node, and when they last reported it
@@ -77,6 +81,9 @@ type Directory struct {
 	sweepAt   time.Time
 	row       int // probes of this sweep that succeeded in a row
 	window    int // number of probes that this sweep may run at once
+
+	probeTurns int       // turns for such a probe that a calm node still skips
+	inquiredAt time.Time // when this node last doubted a member
 
 	graces  peer.Map[time.Time] // the beginnings of grace periods, see grace.go
 	graceAt time.Time           // the first of them; zero: none
@@ -113,7 +120,7 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, start time.Time) *Dire
 	cfg.Sign(&self)
 	d := &Directory{
 		cfg: cfg, rng: rng, start: start, unpublished: true, component: self.ID, names: map[string][]claim{},
-		aloneSince: start, last: start, purgeAt: start.Add(purgeEvery),
+		aloneSince: start, last: start, purgeAt: start.Add(purgeEvery), unmeasured: map[protocol.LinkID]bool{},
 		quietUntil: start, living: 1, meter: overload.Meter{ScoreMax: cfg.HealthMax},
 	}
 	d.beat = start.Add(-time.Duration(rng.Int64N(int64(cfg.PingEvery))))
@@ -136,6 +143,7 @@ func (d *Directory) Wake(now time.Time, out *protocol.Out) {
 		d.probeDue(now, id, out)
 	}
 	for _, id := range d.inquiries.Keys() {
+		d.inquiredAt = now
 		d.inquiryDue(now, id, out)
 	}
 	d.graceDue(now)

@@ -57,8 +57,9 @@ func TestThreeMissedPingsAndAFailedConnectionAccuse(t *testing.T) {
 		began := c.now
 		c.out.List = nil
 		c.beLate(health)
+		meter := c.d.meter
 		for c.dials() == 0 {
-			c.beLate(health - c.d.Level().Score)
+			c.d.meter = meter // the health stays the same
 			c.run(time.Millisecond, 2)
 		}
 		if got, want := c.now.Sub(began), 3*time.Second*time.Duration(health+1); got.Round(time.Millisecond) != want {

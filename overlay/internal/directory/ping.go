@@ -15,11 +15,14 @@ type link struct {
 	id         protocol.LinkID
 	peer       peer.ID
 	pingAt     time.Time     // the next ping
+	pingedAt   time.Time     // the last ping of this node
 	unanswered time.Time     // the first ping after the last Pong; zero: none
 	digest     uint64        // the last digest of the peer
 	syncAt     time.Time     // no new exchange of records before
 	addr       string        // the address to which this node connected; empty: the peer opened the connection
 	fastest    time.Duration // round trip; zero: none was measured
+	latest     time.Duration // round trip
+	shiftedAt  time.Time     // when it last differed much from the one before
 
 	differences    int       // comparisons in a row with another digest, since the last exchange
 	newsAt         time.Time // from then on a single difference starts an exchange, see compareSoon; zero: never
@@ -109,6 +112,7 @@ func (d *Directory) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg
 			Digest: d.digest, Component: d.component, Size: d.size(), Load: d.meter.Load(),
 		}})
 		d.compare(now, id, m.Digest, m.Size, out)
+		d.takeTurns(now, id, m)
 	case protocol.Pong:
 		d.pong(now, id, from, m, out)
 	case protocol.SyncHashes:
@@ -165,6 +169,7 @@ func (d *Directory) ping(now time.Time, l *link, out *protocol.Out) {
 	ping := d.newPing(now)
 	ping.Unreached = d.unreached.Has(l.peer)
 	out.Add(protocol.Send{Link: l.id, Msg: ping})
+	l.pingedAt = now
 	if l.unanswered.IsZero() {
 		l.unanswered = now
 	}
@@ -174,6 +179,32 @@ func (d *Directory) ping(now time.Time, l *link, out *protocol.Out) {
 func (d *Directory) nextPing(now time.Time) time.Time {
 	return deadline.Next(now, d.beat, d.cfg.PingEvery)
 }
+
+// turnPings is the number of pings after which it is the other node's turn. Only its own pings measure the round trip and
+// the clock of its peer.
+const turnPings = 8
+
+// takeTurns is called with a Ping of the peer. One exchange shows both nodes that the other is alive, so this node puts
+// off its own ping until the peer's next one is overdue. Silence still counts from an own ping, so no member is down
+// sooner, whatever the version and the settings of the peer. With any sign of trouble, both nodes ping.
+func (d *Directory) takeTurns(now time.Time, id protocol.LinkID, m protocol.Ping) {
+	l := d.link(id)
+	if l == nil {
+		return
+	}
+	isLinkWell := l.unanswered.IsZero() && l.differences == 0 && !d.inquiries.Has(l.peer) && !d.unreached.Has(l.peer)
+	isPunctual := m.Load == 0 && d.Level().TrustsTimeouts() && !d.meter.HasSlowMember(now)
+	// Timeouts derive from the round trip, so it is measured until it is steady again.
+	turn := (turnPings - 1) * d.cfg.PingEvery
+	if isLinkWell && isPunctual && now.Sub(l.shiftedAt) > turn && now.Sub(l.pingedAt) < turn {
+		l.pingAt = now.Add(d.cfg.PingEvery + d.pingSlack())
+	} else {
+		l.pingAt = deadline.Earliest(l.pingAt, d.nextPing(now))
+	}
+}
+
+// pingSlack returns by how much a ping may be late without being a sign of trouble.
+func (d *Directory) pingSlack() time.Duration { return d.cfg.PingEvery / 25 }
 
 // pingDue sends pings, and finds links without responses.
 func (d *Directory) pingDue(now time.Time, out *protocol.Out) {
@@ -226,6 +257,7 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 		// The ping has waited behind the window, so it measures nothing.
 		d.sendParts(id, l.transfer.parts, out)
 	} else if !delayed {
+		delete(d.unmeasured, id)
 		out.Add(protocol.LinkTiming{Link: id, RTT: rtt, Offset: m.Echo + (now.Sub(sent)-busy)/2 - m.Received})
 	}
 	if l := d.link(id); l != nil {
@@ -239,7 +271,7 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 			}
 			d.responded(now, q, sent, out)
 		}
-	} else if delayed || rtt > d.cfg.PingEvery {
+	} else if (delayed || rtt > d.cfg.PingEvery) && (d.unmeasured[id] || d.pingBudget.Spend(now)) {
 		d.Measure(now, id, out)
 	}
 	d.compare(now, id, m.Digest, m.Size, out)
@@ -253,15 +285,30 @@ func (d *Directory) noteRoundTrip(now time.Time, l *link, rtt time.Duration) {
 	if l.fastest == 0 || rtt < l.fastest {
 		l.fastest = max(1, rtt)
 	}
+	if (rtt - l.latest).Abs() > d.pingSlack() {
+		l.shiftedAt = now
+	}
+	l.latest = rtt
 	if rtt-l.fastest >= lateBy {
 		d.meter.NoteSlow(now, l.peer)
 	}
 }
 
 // Measure sends a Ping over a link that is not in the active view. The LinkTiming of its Pong has
-// the difference of the clocks. If the Pong is delayed, the directory sends another Ping.
+// the difference of the clocks. If the Pong is delayed, the directory sends another Ping, within a budget:
+// with one on each of a hundred links, these pings alone would keep each other late.
 func (d *Directory) Measure(now time.Time, id protocol.LinkID, out *protocol.Out) {
 	if d.enter(now, out) {
 		out.Add(protocol.Send{Link: id, Msg: d.newPing(now)})
 	}
 }
+
+// PoolUp measures a new link outside of the active view. That needs no budget, because calls over a link without a
+// measurement are rejected as too late.
+func (d *Directory) PoolUp(now time.Time, id protocol.LinkID, out *protocol.Out) {
+	d.unmeasured[id] = true
+	d.Measure(now, id, out)
+}
+
+// PoolDown is called when such a link has ended.
+func (d *Directory) PoolDown(id protocol.LinkID) { delete(d.unmeasured, id) }

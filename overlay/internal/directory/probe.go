@@ -233,8 +233,8 @@ func (d *Directory) probeAgain(now time.Time, p *probe) {
 	}
 }
 
-// watchDue probes random members without a link to this node: one per ProbeEvery, and many in a
-// sweep.
+// watchDue probes random members without a link to this node: one per ProbeEvery, fewer in a calm
+// cluster, and many in a sweep.
 //
 // A sweep must not cause the timeouts that it finds. Each probe costs two nodes a handshake, and on
 // busy machines probes make other probes fail. So the number of concurrent probes of a sweep has a
@@ -242,8 +242,13 @@ func (d *Directory) probeAgain(now time.Time, p *probe) {
 // a refused connection, and shrinks with each timeout.
 func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 	if !now.Before(d.probeAt) {
-		d.probeAt = now.Add(d.jitter(d.cfg.ProbeEvery))
-		d.probeRandom(now, forWatch, out)
+		d.probeAt = d.nextTick(now.Add(d.jitter(d.cfg.ProbeEvery)))
+		d.retryUnreached(now, out)
+		d.probeTurns--
+		if !d.isCalm(now) || d.probeTurns < 0 {
+			d.probeTurns = d.rng.IntN(2 * protocol.CalmFactor)
+			d.probeRandom(now, forWatch, out)
+		}
 	}
 	if !d.sweeping || now.Before(d.sweepAt) {
 		return
@@ -255,6 +260,11 @@ func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 	case d.watching() < d.window:
 		d.sweeping = d.probeRandom(now, forWatch, out)
 	}
+}
+
+// isCalm reports whether each member probably has a peer that watches it. It loses them only if others go down.
+func (d *Directory) isCalm(now time.Time) bool {
+	return now.Sub(deadline.Later(d.lastDown, d.inquiredAt)) >= d.cfg.RecentFor
 }
 
 // probePause returns the time between two probes of a sweep, or two tests of newcomers.

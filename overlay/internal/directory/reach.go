@@ -77,6 +77,18 @@ func (d *Directory) reachDue(now time.Time, out *protocol.Out) {
 	}
 }
 
+// retryUnreached tries to connect to one of the members that have refused before. Random probes are too rare to notice
+// that a firewall has been repaired. reachDue does the same for peers.
+func (d *Directory) retryUnreached(now time.Time, out *protocol.Out) {
+	ids := d.unreached.IDs()
+	if len(ids) == 0 || d.Level().DefersChecks() {
+		return
+	}
+	if r, ok := d.records.Get(ids[d.rng.IntN(len(ids))]); ok && r.isLiving() && d.linkTo(r.id()) == nil {
+		d.probe(now, r.entry.Info(), forReach, out)
+	}
+}
+
 // connected notes that this node has connected to a member.
 func (d *Directory) connected(r *record, addr string) {
 	if l := d.linkTo(r.id()); l != nil {

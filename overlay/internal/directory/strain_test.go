@@ -51,3 +51,28 @@ func TestAStrainedNodeGivesAMemberMoreTimeToRefuteAnOldReport(t *testing.T) {
 	c.run(time.Millisecond)
 	c.expect("member 1 is down", c.status(1) == protocol.StatusDown)
 }
+
+func TestOnlyTheFirstMeasurementOfALinkIsRepeatedWithoutABudget(t *testing.T) {
+	c := newChecker(t, 3, nil)
+	c.run(10 * time.Second)
+	pingsAfter := func(rtt time.Duration) (pings int) {
+		var out protocol.Out
+		for id := range protocol.LinkID(50) {
+			c.d.Receive(c.now, 100+id, idOf(1), protocol.Pong{Echo: c.d.clock(c.now) - rtt}, &out)
+		}
+		for _, o := range out.List {
+			if _, isSent := o.(protocol.Send); isSent {
+				pings++
+			}
+		}
+		return pings
+	}
+	for id := range protocol.LinkID(50) {
+		c.d.PoolUp(c.now, 100+id, &c.out)
+	}
+	c.expect("each link without a measurement gets another ping", pingsAfter(5*time.Second) == 50)
+	c.expect("a quick Pong causes none", pingsAfter(time.Millisecond) == 0)
+	c.expect("late Pongs use up the budget", pingsAfter(5*time.Second) == overload.BudgetSize)
+	c.run(time.Second)
+	c.expect("the budget fills again", pingsAfter(2*time.Second) == 1)
+}

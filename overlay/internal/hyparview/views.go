@@ -170,7 +170,7 @@ func (v *Views) Wake(now time.Time, out *protocol.Out) {
 			v.refillNow = true
 		}
 		if deadline.Due(now, v.shuffleAt) {
-			v.shuffle(now, out)
+			v.shuffleDue(now, out)
 		}
 	}
 	v.endStep(now, out)

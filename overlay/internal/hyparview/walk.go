@@ -81,17 +81,33 @@ func (v *Views) nextHop(from, origin peer.ID) *link {
 	return others[v.rng.IntN(len(others))]
 }
 
-// shuffle starts a shuffle, and probes a node of the passive view.
-func (v *Views) shuffle(now time.Time, out *protocol.Out) {
+// shuffleDue plans the next shuffle, and starts this one if it is worth its handshakes.
+func (v *Views) shuffleDue(now time.Time, out *protocol.Out) {
 	v.shuffleAt = now.Add(v.cfg.ShuffleEvery*4/5 + v.upTo(v.cfg.ShuffleEvery*2/5))
-	if v.savesHandshakes() {
+	if v.savesHandshakes() || (v.isCalm() && v.rng.IntN(protocol.CalmFactor) > 0) {
 		return
 	}
+	v.shuffle(now, out)
+}
+
+// shuffle starts a shuffle, and probes a node of the passive view.
+func (v *Views) shuffle(now time.Time, out *protocol.Out) {
 	if n := v.active.Len(); n > 0 {
 		_, l := v.active.At(v.rng.IntN(n))
 		v.shuffleWith(now, l, out)
 	}
 	v.probe(now, out)
+}
+
+// isCalm reports whether the member list vouches for the whole passive view, which leaves little for shuffles to do.
+func (v *Views) isCalm() bool {
+	living := 0
+	for _, e := range v.members {
+		if v.passive.Has(e.ID) {
+			living++
+		}
+	}
+	return len(v.members) > 0 && living == v.passive.Len()
 }
 
 // shuffleWith sends random nodes of both views over a link (HyParView, section 4.4).

@@ -34,7 +34,7 @@ var broadcast = []mutation{
 	},
 	{
 		"P6", "the next peer has no time to respond", "overlay/internal/plumtree/missing.go",
-		`m.at = deadline.Earliest(m.ends, now.Add(n.timeout(&t.cfg)/2))`,
+		`m.at = deadline.Earliest(m.ends, now.Add(t.timeout(n)/2))`,
 		`m.at = time.Time{}`,
 		swarm(4), "P6: each missing broadcast has a deadline",
 	},
