@@ -46,6 +46,12 @@ func Default() Config {
 	}
 }
 
+// LimitDirect lowers the number of other nodes to which calls and broadcasts connect in advance.
+func (c *Config) LimitDirect(others int) {
+	c.Calls.Caller.DirectMax = min(c.Calls.Caller.DirectMax, others)
+	c.DirectMax = min(c.DirectMax, others+1)
+}
+
 // Validate returns errors for all invalid values.
 func (c *Config) Validate() error {
 	errs := []error{c.Views.Validate(), c.Broadcast.Validate(), c.Directory.Validate(), c.Calls.Validate(), c.State.Validate()}

@@ -10,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/internal/multicall"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/caller"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/receiver"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -78,12 +79,35 @@ func newCallWorld(n, size int, edges [][2]int) *callWorld {
 	for _, e := range edges {
 		w.join(e[0], e[1], protocol.LinkOverlay)
 	}
+	w.start(size)
+	return w
+}
+
+// callAgain finishes the call without faults and starts another one, which follows its tree.
+func (w *callWorld) callAgain() {
+	for moves := w.pending(); len(moves) > 0; moves = w.pending() {
+		moves[0].Do()
+	}
+	w.done = false
+	clear(w.replies)
+	for _, a := range w.nodes {
+		a.runs = 0
+		clear(a.verdict)
+	}
+	w.start(0)
+	for key := range w.replies {
+		if key.round != echo.Tree {
+			w.fail("the second call begins in round %d", key.round)
+		}
+	}
+}
+
+func (w *callWorld) start(size int) {
 	w.step(0, func(v *multicall.Calls, out *protocol.Out) {
 		v.Start(w.now, protocol.StartCall{Ref: callRef, Budget: callBudget, Request: protocol.Request{
 			Mode: protocol.ModeCall, Method: "m", Payload: make([]byte, size),
 		}}, out)
 	})
-	return w
 }
 
 // join opens a connection.
@@ -344,6 +368,32 @@ func TestACallGivesEachNodeOneCorrectVerdict(t *testing.T) {
 		visitAll(t, c.what, func() World {
 			w := newCallWorld(c.nodes, c.size, c.edges)
 			w.adds, w.crashes, w.breaks, w.ticks, w.timeWaits = c.adds, c.crashes, c.breaks, c.ticks, !*deep
+			w.noFaults = c.crashes+c.breaks == 0
+			return w
+		})
+	}
+}
+
+func TestACallOnTheTreeGivesEachNodeOneCorrectVerdict(t *testing.T) {
+	square := [][2]int{{0, 1}, {0, 2}, {1, 3}, {2, 3}}
+	ring := [][2]int{{0, 1}, {1, 2}, {2, 3}, {3, 1}}
+	for _, c := range []struct {
+		what            string
+		edges, adds     [][2]int
+		crashes, breaks int
+	}{
+		{"the tree of a square, a crash", square, nil, 1, 0},
+		{"the tree of a square, a link removed", square, nil, 0, 1},
+		{"the tree of a square, links added", square, [][2]int{{1, 2}, {0, 3}}, 0, 0},
+		{"the tree of a ring behind a node, a link removed", ring, nil, 0, 1},
+	} {
+		visitAll(t, c.what, func() World {
+			w := newCallWorld(4, 0, c.edges)
+			w.callAgain()
+			w.adds = c.adds
+			w.crashes = c.crashes
+			w.breaks = c.breaks
+			w.timeWaits = true
 			w.noFaults = c.crashes+c.breaks == 0
 			return w
 		})

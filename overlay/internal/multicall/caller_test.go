@@ -309,7 +309,7 @@ func TestSilentTargetsAreAskedForTheirStatusBeforeTheDeadline(t *testing.T) {
 	s.from(2, results(id, 1, true, 2))
 	s.from(1, protocol.Echo{ID: id, Round: 1, Spread: true})
 	s.on(s.pooled(3), 3, protocol.Answer{ID: id, Node: nodeID(3)}) // it was called directly, and returns its result
-	s.pass(7999 * time.Millisecond)
+	s.passWith(7999*time.Millisecond, id, 1)
 	s.did()
 	s.pass(time.Millisecond)
 	s.want("StatusAsk=>1")

@@ -103,7 +103,7 @@ func TestALateReceiptDoesNotReplaceAnOrphansPath(t *testing.T) {
 	s.on(s.pooled(3), 3, protocol.OrphanResults{Echo: protocol.Echo{ID: id, Round: 1, Spread: true}})
 	s.did()
 	s.from(1, protocol.Echo{ID: id, Round: 1, Spread: true, Receipts: receipts([2]int{3, 2}), PeerReports: []protocol.PeerReport{reset(1, 2)}})
-	s.pass(orphanWait)
+	s.passWith(orphanWait, id, 1)
 	s.want("Ask=>2")
 }
 
@@ -116,7 +116,9 @@ func TestTargetsBehindASilentNodeAreCalledDirectly(t *testing.T) {
 	s.from(1, protocol.Echo{ID: id, Round: 1, Receipts: receipts([2]int{2, 1}, [2]int{3, 2}), PeerReports: []protocol.PeerReport{
 		{Witness: nodeID(1), Node: nodeID(2), Kind: protocol.ReportSilent},
 	}})
-	s.want("Ask=>3 Ask=>4 Ask=>5") // the result of 3 would have to pass 2
+	s.want("") // the call has just reached more targets
+	s.pass(4 * echo.AliveMin)
+	s.want("Ask=>2 Ask=>3 Ask=>4 Ask=>5") // the result of 3 would have to pass 2
 }
 
 func TestTargetsBehindASilentNeighborAreCalledDirectly(t *testing.T) {
@@ -130,5 +132,5 @@ func TestTargetsBehindASilentNeighborAreCalledDirectly(t *testing.T) {
 	s.pass(4*echo.AliveMin + 4*echo.HopMin - time.Millisecond)
 	s.want("")
 	s.pass(time.Millisecond)
-	s.want("Ask=>3 Ask=>4")
+	s.want("Ask=>1 Ask=>2 Ask=>3 Ask=>4")
 }

@@ -26,7 +26,7 @@ type Config struct {
 func Default() Config {
 	return Config{
 		Caller: caller.Config{
-			OpenMax: 2048, IndividualMax: 8, TargetsMax: 65536,
+			OpenMax: 2048, IndividualMax: 8, TargetsMax: 65536, DirectMax: caller.OneHopMax,
 			Requests: direct.Config{Unconfirmed: 256, Fetches: 32, FetchBytes: 128 << 20},
 		},
 		Receiver: receiver.Config{
@@ -161,6 +161,7 @@ func (c *Calls) LinkDown(now time.Time, id protocol.LinkID, node peer.ID, out *p
 // MemberChanged handles a change of a member.
 func (c *Calls) MemberChanged(now time.Time, ch protocol.MemberChange, out *protocol.Out) {
 	c.caller.MemberChanged(now, ch, out)
+	c.receiver.ForgetTree(ch.Member.Entry.ID)
 }
 
 // SendFailed handles a SendTo of which nothing was sent.

@@ -35,6 +35,34 @@ func TestACallSelectsOnlyItsTargetsIfOneMayHaveASuccessor(t *testing.T) {
 	}
 }
 
+func TestACallThatExcludesEachEndedTargetListsNone(t *testing.T) {
+	for _, isDraining := range []bool{false, true} {
+		s := newSingle(t, 5)
+		s.linked(1)
+		for _, m := range s.roster.Members {
+			m.Entry.VersionMax = protocol.VersionUnlisted
+		}
+		s.roster.Members[3].Since = s.now
+		s.roster.Members[3].Status = protocol.StatusDown
+		s.roster.Members[4].Entry.Draining = isDraining
+		callAll(s)
+		call := outputs[protocol.Call](s)[0]
+		if (call.Select.IDs != nil) != isDraining || !slices.Equal(call.Excluded, []peer.ID{nodeID(3)}) {
+			t.Errorf("draining %v: the call lists %v and excludes %v", isDraining, call.Select.IDs, call.Excluded)
+		}
+	}
+}
+
+func TestANodeThatKnowsNeitherTheCallerNorTheExcludedOnlyForwards(t *testing.T) {
+	s := newSingle(t, 3)
+	s.linked(1, 2)
+	s.from(1, s.call(1, 1, func(m *protocol.Call) {
+		m.ID.Caller = nodeID(8)
+		m.Excluded = []peer.ID{nodeID(7)}
+	}))
+	s.want("CallAccepted>1 Call>2")
+}
+
 func TestATargetThatHasLeftSinceItsSelectionGetsACertainNo(t *testing.T) {
 	s := newSingle(t, 3)
 	s.linked(1)

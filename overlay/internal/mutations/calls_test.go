@@ -10,8 +10,8 @@ var calls = []mutation{
 	},
 	{
 		"M1", "a CALL that crosses ours is answered, too", "overlay/internal/multicall/receiver/receive.go",
-		"if !c.relay.CallDuplicate(on, m.Round) {",
-		"if c.relay.CallDuplicate(on, m.Round); true {",
+		"if !r.duplicate(c, on, m.Round) {",
+		"if r.duplicate(c, on, m.Round); true {",
 		test("overlay/internal/explore", "TestACallGivesEachNodeOneCorrectVerdict"), "M1:",
 	},
 	{

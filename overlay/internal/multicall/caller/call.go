@@ -27,28 +27,34 @@ type call struct {
 	unsure    bool // a verdict is not the target's own result, so the target may still work
 
 	// A forwarded call.
-	branches    echo.Branches
-	sent        bool                // the call was sent over at least one link
-	hadOneHop   bool                // it began in round OneHop
-	spread      bool                // it has reached all nodes that it can reach
-	returned    bool                // all results that can return this way have returned
-	parents     map[peer.ID]peer.ID // from which node each node has received the call in this round
-	broken      map[edge]bool       // links that broke in this round
-	silent      peer.Set            // nodes that do not respond
-	orphans     []*orphan
-	nodes       int       // limits each of parents, broken and silent, because other nodes can report nodes that do not exist
-	confirmedAt time.Time // last receipt of a target
-	extras      peer.Set  // nodes that returned a result and are not targets
+	branches echo.Branches
+	sent     bool // the call was sent over at least one link
+	paths
+	orphans []*orphan
+	nodes   int      // limits each of parents, broken and silent, because other nodes can report nodes that do not exist
+	extras  peer.Set // nodes that returned a result and are not targets
 
-	running   bool      // on this node
-	stopAt    time.Time // the handler on this node is canceled then
-	widenAt   time.Time // the requests to targets without a link have had their time then, see sendInOneHop
-	missingAt time.Time // targets that the call did not reach are called directly then
-	silentAt  time.Time // the same, for targets that may wait for a silent node
-	statusAt  time.Time // silent targets are asked for their progress then
-	leftAt    time.Time // targets that have left get their verdicts then
-	endAt     time.Time // all targets get their verdicts then; if they have them, the call is removed
-	timer     deadline.Timer[*call]
+	running  bool      // on this node
+	stopAt   time.Time // the handler on this node is canceled then
+	statusAt time.Time // silent targets are asked for their progress then
+	leftAt   time.Time // targets that have left get their verdicts then
+	endAt    time.Time // all targets get their verdicts then; if they have them, the call is removed
+	timer    deadline.Timer[*call]
+}
+
+// paths is what the caller knows about the present round of a forwarded call.
+type paths struct {
+	spread   bool                // it has reached all nodes that it can reach
+	returned bool                // all results that can return this way have returned
+	parents  map[peer.ID]peer.ID // from which node each node has received the call
+	broken   map[edge]bool       // links that broke
+	silent   peer.Set            // nodes that do not respond
+
+	missingAt  time.Time // targets that the call did not reach are called again then
+	roundAt    time.Time // when the round began
+	reachedAt  time.Time // when the call last reached another target
+	progressAt time.Time // the later of these, or when a silent node last responded
+	doubtAt    time.Time // from then on a response is overdue, see stalledAt; zero: none is
 }
 
 // edge is a link over which a call was forwarded.
@@ -83,8 +89,14 @@ func (t *target) hasLeft() bool { return t.member.Status == protocol.StatusLeft 
 // confirmed reports whether the target is known to have the call.
 func (t *target) confirmed() bool { return t.stage >= protocol.StageReceived }
 
-// confirm records that the target has the call.
-func (t *target) confirm(stage protocol.Stage) { t.stage = max(t.stage, stage, protocol.StageReceived) }
+// confirm records that a target has the call.
+func (k *call) confirm(now time.Time, t *target, stage protocol.Stage) {
+	if !t.confirmed() {
+		k.reachedAt = now
+		k.progressAt = now
+	}
+	t.stage = max(t.stage, stage, protocol.StageReceived)
+}
 
 // find returns a call and one of its targets, or nil.
 func (c *Calls) find(id protocol.CallID, node peer.ID) (*call, *target) {
@@ -118,7 +130,7 @@ func (c *Calls) update(now time.Time, k *call, out *protocol.Out) {
 	c.advance(now, k, out)
 	at := k.endAt
 	if !k.done {
-		at = deadline.Earliest(at, k.stopAt, k.widenAt, k.missingAt, k.silentAt, k.statusAt, k.leftAt)
+		at = deadline.Earliest(at, k.stopAt, k.missingAt, c.stalledAt(k), k.statusAt, k.leftAt)
 		if !k.returned {
 			at = deadline.Earliest(at, k.branches.Deadline())
 		}

@@ -22,6 +22,9 @@ type Config struct {
 	IndividualMax int
 	// TargetsMax is the number of targets whose sequence numbers are remembered.
 	TargetsMax int
+	// DirectMax is the number of other targets up to which the caller connects to all of them in advance. Values above
+	// OneHopMax have no effect.
+	DirectMax int
 	// Requests limits the direct requests.
 	Requests direct.Config
 }
@@ -61,6 +64,7 @@ type Calls struct {
 	timers     deadline.Queue[*call]
 	frequent   frequent
 	wanted     wanted
+	treeUntil  time.Time // calls can follow the tree of the last flood until then
 }
 
 // New returns the calls of a node.
@@ -104,9 +108,9 @@ func (c *Calls) Cancel(now time.Time, ref uint64, out *protocol.Out) {
 func (c *Calls) LinkDown(now time.Time, id protocol.LinkID, node peer.ID, out *protocol.Out) {
 	for _, k := range slices.Clone(c.calls) {
 		if report, lost := k.branches.Down(now, id, c.self); lost && !k.returned && !k.done {
-			k.report(report)
+			k.report(now, report)
 			if k.Round == echo.OneHop {
-				c.widen(now, k, out)
+				c.flood(now, k, out)
 			} else {
 				c.linkBroke(now, k)
 			}
@@ -128,6 +132,7 @@ func (c *Calls) MemberChanged(now time.Time, ch protocol.MemberChange, out *prot
 	if ch.Kind != protocol.ChangeDown && ch.Kind != protocol.ChangeLeft {
 		return
 	}
+	c.forgetTree()
 	for _, k := range slices.Clone(c.calls) {
 		t := k.target(ch.Member.Entry.ID)
 		if t == nil || t.done {
@@ -184,25 +189,11 @@ func (c *Calls) wake(now time.Time, k *call, out *protocol.Out) {
 			}
 		}
 	}
-	if reports := k.branches.Silent(now, c.self); len(reports) > 0 && !k.done && !k.returned {
-		for _, r := range reports {
-			k.report(r)
-		}
-		if k.Round == echo.OneHop {
-			c.widenUnlessLate(now, k, out)
-		} else {
-			c.callBehindSilent(now, k, out)
-		}
+	for _, r := range k.branches.Silent(now, c.self) {
+		k.report(now, r)
 	}
-	if deadline.Due(now, k.widenAt) {
-		k.widenAt = time.Time{}
-		if k.hasUnreached() {
-			c.widenUnlessLate(now, k, out)
-		}
-	}
-	if deadline.Due(now, k.silentAt) {
-		k.silentAt = time.Time{}
-		c.callBehindSilent(now, k, out)
+	if deadline.Due(now, c.stalledAt(k)) {
+		c.tryOtherPaths(now, k, out)
 	}
 	if deadline.Due(now, k.missingAt) {
 		k.missingAt = time.Time{}
@@ -210,7 +201,7 @@ func (c *Calls) wake(now time.Time, k *call, out *protocol.Out) {
 	}
 	if deadline.Due(now, k.statusAt) {
 		k.statusAt = time.Time{}
-		c.askStatus(k, out)
+		c.askStatus(now, k, out)
 	}
 	c.update(now, k, out)
 }

@@ -17,14 +17,15 @@
 //	form         when                                                 how
 //	one hop      A has a link to every target                         CALL only to the targets
 //	forwarded    calls to all nodes, or to many                       CALL along all links, see package echo
+//	tree         the same, after such a flood                         CALL along the links that it needed, see tree.go
 //	individual   calls to a few nodes                                 ASK to each target, see package direct
 //
-// A call in one hop becomes a forwarded call if a target does not respond in time. The ID stays the same, so no node runs
+// A call in one hop or on the tree is flooded if it stalls; see progress.go. The ID stays the same, so no node runs
 // it twice. A caller that calls many nodes more than three times in 10 s gets connections to those without a
 // link; see onehop.go.
 //
 // In an overloaded cluster, links to half of the targets are enough for one hop, and the others get an ASK. All waits
-// before a second copy are longer there, see links/pace.go.
+// before a second copy are longer there, see links/waits.go, and its connections have a budget.
 //
 // Targets that a forwarded call did not reach are called directly, as soon as the call has reached all others.
 //

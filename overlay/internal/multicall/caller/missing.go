@@ -10,7 +10,7 @@ import (
 )
 
 // A forwarded call can miss targets: a link breaks, or a node that should forward the call stops. The functions in this file
-// find these targets and call them directly.
+// find these targets and call them again. Those in progress.go handle paths that are only silent.
 
 // advance continues with a forwarded call: when all results have returned, or when the call has reached all nodes that it
 // can reach, the missing targets are called.
@@ -25,12 +25,10 @@ func (c *Calls) advance(now time.Time, k *call, out *protocol.Out) {
 		}
 	}
 	switch {
-	case !k.done && !k.widenAt.IsZero():
+	case !k.done && k.Round == echo.OneHop && !k.doubtAt.IsZero(): // direct requests may still reach the rest
 	case returned:
 		k.returned = true
-		if k.Round == echo.OneHop && len(c.links.Neighbors()) > 0 && k.missesOthers(c.self) {
-			c.widen(now, k, out)
-		} else if !k.done {
+		if !k.done {
 			c.callMissingSoon(now, k, out)
 		}
 	case spread && !k.spread && !k.done && k.Round > echo.OneHop:
@@ -39,10 +37,25 @@ func (c *Calls) advance(now time.Time, k *call, out *protocol.Out) {
 	}
 }
 
-// missesOthers reports whether a target other than this node has no verdict.
-func (k *call) missesOthers(self peer.ID) bool {
-	own := k.target(self)
-	return k.open > 1 || k.open == 1 && (own == nil || own.done)
+// isMissed reports whether the present round will not return the result of a target.
+func (k *call) isMissed(t *target) bool {
+	if t.done || t.id == k.ID.Caller || t.request.ReplySize > 0 {
+		return false
+	}
+	return k.returned || !k.returns(t.id)
+}
+
+// needsFlood reports whether a round that did not use all links has missed a target.
+func (c *Calls) needsFlood(k *call) bool {
+	if echo.IsFlood(k.Round) {
+		return false
+	}
+	for i := range k.targets {
+		if t := &k.targets[i]; k.isMissed(t) && !t.request.IsConfirmed() {
+			return len(c.links.Neighbors()) > 0
+		}
+	}
+	return false
 }
 
 // linkBroke waits for the results of the nodes behind a broken link, and then calls them directly. Before the call has
@@ -55,7 +68,7 @@ func (c *Calls) linkBroke(now time.Time, k *call) {
 
 // callMissingSoon calls the missing targets now, or a little later if nodes behind a broken link may still respond.
 func (c *Calls) callMissingSoon(now time.Time, k *call, out *protocol.Out) {
-	if len(k.broken) > 0 {
+	if len(k.broken) > 0 && echo.IsFlood(k.Round) {
 		k.missingAt = deadline.Earliest(k.missingAt, now.Add(orphanWait))
 	} else {
 		c.callMissing(now, k, out)
@@ -65,75 +78,34 @@ func (c *Calls) callMissingSoon(now time.Time, k *call, out *protocol.Out) {
 // callMissing calls the targets directly of which the forwarded call will not return a result. A target that was known to
 // be down is not called, because the forwarded call would have found it.
 func (c *Calls) callMissing(now time.Time, k *call, out *protocol.Out) {
+	if c.needsFlood(k) {
+		c.flood(now, k, out)
+		return
+	}
 	for i := range k.targets {
 		t := &k.targets[i]
-		id := t.id
 		switch {
-		case t.done, id == c.self, t.request.ReplySize > 0, !k.returned && k.returns(id):
+		case !k.isMissed(t):
 		case t.request.Failed():
 			c.give(now, k, t, k.unreachable(t), out)
 		case !t.request.Idle():
 		case t.isGone() && !t.confirmed():
 			c.give(now, k, t, k.gone(t), out)
 		default:
+			c.forgetTree()
 			t.request.To = t.member
 			c.requests.Start(now, &t.request, out)
 		}
-	}
-}
-
-// callBehindSilent calls the targets directly that may wait for a silent node: those without a receipt, and those whose
-// results must pass it. A large request needs longer to reach all nodes. Then this waits until no more receipts arrive.
-func (c *Calls) callBehindSilent(now time.Time, k *call, out *protocol.Out) {
-	if pause := k.confirmedAt.Add(orphanWait); k.Size > echo.InlineRequest && now.Before(pause) {
-		k.silentAt = pause
-		return
-	}
-	for i := range k.targets {
-		t := &k.targets[i]
-		id := t.id
-		if c.isOnlyLate(k, t) {
-			continue
-		}
-		if id != c.self && t.request.Idle() && !t.isGone() && (!t.confirmed() || k.behindSilent(id)) {
-			t.request.To = t.member
-			c.requests.Start(now, &t.request, out)
-		}
-	}
-}
-
-// isOnlyLate reports whether another message to a target would just wait behind the call, which has used the same link.
-// Once a target has confirmed the call, its result can be stuck at a relay, so it is worth asking.
-func (c *Calls) isOnlyLate(k *call, t *target) bool {
-	if !k.hadOneHop || !c.links.Level.SavesMessages() || t.confirmed() {
-		return false
-	}
-	_, isLinked := c.links.To(t.id)
-	return isLinked
-}
-
-// askStatus asks the targets that are silent shortly before the deadline for their progress.
-func (c *Calls) askStatus(k *call, out *protocol.Out) {
-	asked := 0
-	for i := range k.targets {
-		t := &k.targets[i]
-		if t.id == c.self || !t.request.Idle() || c.isOnlyLate(k, t) {
-			continue
-		}
-		if asked++; asked > c.cfg.Requests.Unconfirmed {
-			return
-		}
-		out.Add(protocol.SendTo{Owner: protocol.OwnerCalls, Peer: t.member.Entry.Info(), Msg: protocol.StatusAsk{ID: k.ID}})
 	}
 }
 
 // receipt records that a node has the call, and from which node. An orphan returns its results to this node, even if an older
 // receipt names another parent.
 func (k *call) receipt(now time.Time, r protocol.Receipt) {
-	if t := k.target(r.Node); t != nil && !t.confirmed() {
-		t.confirm(protocol.StageReceived)
-		k.confirmedAt = now
+	if t := k.target(r.Node); t != nil {
+		k.confirm(now, t, protocol.StageReceived)
 	}
+	k.silent.Remove(r.Node)
 	if r.Round == echo.OneHop { // there are no parents
 		return
 	}
@@ -149,18 +121,21 @@ func (k *call) receipt(now time.Time, r protocol.Receipt) {
 }
 
 // report records what a node reports about a neighbor that does not respond.
-func (k *call) report(r protocol.PeerReport) {
+func (k *call) report(now time.Time, r protocol.PeerReport) {
 	switch r.Kind {
 	case protocol.ReportReset:
 		k.breakEdge(edge{r.Witness, r.Node})
 	case protocol.ReportSilent:
-		if k.silent.Len() < k.nodes {
+		k.doubtAt = now
+		// Only a parent carries results. A node that owes it no more than CALL_DUPLICATE holds none up.
+		if parent, ok := k.parents[r.Node]; (!ok || parent == r.Witness) && k.silent.Len() < k.nodes {
 			k.silent.Add(r.Node)
+			k.progressAt = deadline.Later(k.progressAt, now.Add(-max(0, r.Ago)))
 		}
 	case protocol.ReportPending:
 	}
 	if t := k.target(r.Node); t != nil && r.Received {
-		t.confirm(protocol.StageReceived)
+		k.confirm(now, t, protocol.StageReceived)
 	}
 }
 
@@ -187,16 +162,6 @@ func (k *call) returns(id peer.ID) bool {
 		id = parent
 	}
 	return false // a circle, because the receipts are of different times
-}
-
-// behindSilent reports whether the result of a node must pass a silent node on its way.
-func (k *call) behindSilent(id peer.ID) bool {
-	for range len(k.parents) {
-		if id = k.parents[id]; k.silent.Has(id) {
-			return true
-		}
-	}
-	return false
 }
 
 // mayReturn reports whether the forwarded call can still return the result of a target.

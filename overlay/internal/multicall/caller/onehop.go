@@ -4,14 +4,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// A forwarded call needs about nine messages for each node, and a call in one hop needs two. So after a forwarded call, the
+// A forwarded call needs several hops, so it is slower than a call in one hop. So after a forwarded call, the
 // caller connects to the targets without a link, a few at a time. With many targets, only a caller that calls
 // again and again does so. The connections close when they are idle.
 
@@ -27,9 +26,9 @@ const (
 	openEvery = 500 * time.Millisecond
 	// wantFor is how long after a call the caller replaces a link to one of its targets that the other side has closed.
 	wantFor = 5 * time.Minute
-	// oneHopMax is the number of other nodes up to which calls are sent in one hop. Each connection costs both nodes about
+	// OneHopMax is the number of other nodes up to which calls are sent in one hop. Each connection costs both nodes about
 	// 60 KB.
-	oneHopMax = 128
+	OneHopMax = 128
 )
 
 // frequent counts the calls to many nodes, with or without a selector.
@@ -49,49 +48,24 @@ func (f *frequent) count(now time.Time) {
 // all. In an overloaded cluster half are enough, and it connects to the rest at once. There each hop takes long, and
 // one new member would make each call four times as expensive.
 func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
-	if len(k.targets) > oneHopMax+1 || k.Size > echo.InlineOneHop {
+	if len(k.targets) > OneHopMax+1 || k.Size > echo.InlineOneHop {
 		return false
 	}
 	linked, rest := c.linksTo(k)
 	if len(rest) > 0 {
-		if !c.links.Level.SavesMessages() || len(rest) > len(linked) {
+		if !c.links.Level.SavesMessages() || len(rest) > len(linked) || !c.mayConnectToAll(k) {
 			return false
 		}
-		k.widenAt = now.Add(min(direct.Patience*3, k.Deadline.Sub(now)/2)) // as long as a request waits for a connection
+		c.awaitRequests(now, k)
 	}
 	c.stats.OneHop++
 	c.remember(now, k)
-	k.hadOneHop = true
 	c.send(now, k, echo.OneHop, linked, out)
 	for _, t := range rest {
 		t.request.To = t.member
 		c.requests.Start(now, &t.request, out)
 	}
 	return true
-}
-
-// widenUnlessLate forwards a call because targets are silent. If most of them are silent in an overloaded cluster, this
-// node is probably behind with reading their replies, and would only get each one twice.
-func (c *Calls) widenUnlessLate(now time.Time, k *call, out *protocol.Out) {
-	silent := 0
-	for i := range k.targets {
-		if t := &k.targets[i]; !t.done && !t.confirmed() {
-			silent++
-		}
-	}
-	if !c.links.Level.SavesMessages() || silent <= len(k.targets)/2 {
-		c.widen(now, k, out)
-	}
-}
-
-// hasUnreached reports whether a target without a link has not confirmed its request.
-func (k *call) hasUnreached() bool {
-	for i := range k.targets {
-		if t := &k.targets[i]; !t.done && !t.request.Idle() && !t.confirmed() {
-			return true
-		}
-	}
-	return false
 }
 
 // linksTo returns the links to the targets except this node, and the targets without one.
@@ -128,10 +102,22 @@ type wanted struct {
 	openAt time.Time // it looks for missing links then
 }
 
+// mayConnectToAll reports whether Config.DirectMax allows connections to all targets of a call.
+func (c *Calls) mayConnectToAll(k *call) bool {
+	others := len(k.targets)
+	if k.target(c.self) != nil {
+		others--
+	}
+	return others <= c.cfg.DirectMax
+}
+
 // remember makes the targets of a call the wanted nodes.
 func (c *Calls) remember(now time.Time, k *call) {
 	w := &c.wanted
 	w.nodes, w.until = w.nodes[:0], now.Add(wantFor)
+	if !c.mayConnectToAll(k) {
+		return
+	}
 	for i := range k.targets {
 		if t := &k.targets[i]; !t.done && t.id != c.self {
 			w.nodes = append(w.nodes, t.id)
@@ -143,7 +129,7 @@ func (c *Calls) remember(now time.Time, k *call) {
 // plan them.
 func (c *Calls) openLinks(now time.Time, k *call, out *protocol.Out) {
 	switch {
-	case c.frequent.calls > frequentCalls && len(k.targets) <= oneHopMax+1:
+	case c.frequent.calls > frequentCalls && len(k.targets) <= OneHopMax+1:
 		c.remember(now, k)
 		c.openSome(now, out)
 	case len(k.targets) <= rareMax+1 && k.Size <= echo.InlineOneHop:

@@ -3,7 +3,6 @@ package caller
 import (
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/once"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -86,20 +85,19 @@ func (c *Calls) reported(now time.Time, k *call, from peer.ID, m *protocol.Echo,
 		if r.Round = m.Round; m.Round == k.Round {
 			k.receipt(now, r)
 		} else if t := k.target(r.Node); t != nil {
-			t.confirm(protocol.StageReceived)
+			k.confirm(now, t, protocol.StageReceived)
 		}
 	}
-	silent, broken := false, false
+	broken := false
 	for _, r := range m.PeerReports {
-		k.report(r)
-		silent = silent || r.Kind == protocol.ReportSilent
+		if r.Kind == protocol.ReportSilent && m.Round != k.Round {
+			continue // the call has taken other paths since
+		}
+		k.report(now, r)
 		broken = broken || r.Kind == protocol.ReportReset
 	}
 	for _, r := range m.Results {
 		c.remoteResult(now, k, from, r, out)
-	}
-	if silent && m.Round == k.Round && m.Round > echo.OneHop && !k.done {
-		c.callBehindSilent(now, k, out)
 	}
 	if broken {
 		c.linkBroke(now, k)
@@ -121,7 +119,7 @@ func (c *Calls) Answer(now time.Time, from peer.ID, m protocol.Answer, out *prot
 		}
 		c.remoteResult(now, k, from, *m.Result, out)
 	default:
-		t.confirm(protocol.StageReceived)
+		k.confirm(now, t, protocol.StageReceived)
 		c.requests.Confirmed(now, &t.request)
 	}
 	c.update(now, k, out)
@@ -151,7 +149,8 @@ func (c *Calls) Status(now time.Time, from peer.ID, m protocol.StatusAnswer, out
 	case m.Node == c.self:
 		out.Add(protocol.Ignored{Why: "forged_own_result", Peer: from})
 	default:
-		t.confirm(m.Stage)
+		k.confirm(now, t, m.Stage)
+		k.branches.SetAwaited(now, t.id, false)
 		if m.Result != nil {
 			m.Result.Node = m.Node
 			c.remoteResult(now, k, from, *m.Result, out)
@@ -215,14 +214,14 @@ func (c *Calls) result(now time.Time, k *call, r protocol.NodeResult, out *proto
 		k.late++
 		c.stats.Late++
 	case int(r.Result.Size) > len(r.Result.Payload):
-		t.confirm(protocol.StageFinished)
+		k.confirm(now, t, protocol.StageFinished)
 		t.request.To = t.member
 		c.requests.Fetch(now, &t.request, int(r.Result.Size))
 	default:
 		if r.Result.Outcome == protocol.Replied {
 			k.replied++
 		}
-		t.confirm(r.Result.Stage)
+		k.confirm(now, t, r.Result.Stage)
 		c.give(now, k, t, protocol.CallVerdict{
 			Verdict: r.Result.Outcome, Executed: r.Result.Executed, Stage: max(r.Result.Stage, protocol.StageReceived),
 			Reason: r.Result.Reason, Result: r.Result,

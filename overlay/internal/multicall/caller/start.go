@@ -13,7 +13,7 @@ import (
 
 const (
 	// pinMax is the number of targets up to which a call lists them, see pin. Each one adds 16 bytes to each message.
-	pinMax = oneHopMax + 1
+	pinMax = OneHopMax + 1
 	// linger is how long a forwarded call may continue when all targets have their verdicts. Until then, no node can forget
 	// later calls of this node.
 	linger = time.Second
@@ -102,18 +102,22 @@ func withVanished(
 }
 
 // pin restricts a forwarded call to its targets if one of them may have a successor that this node does not know yet. The
-// successor must not run a call that is reported as not executed for its name. In larger clusters the successor itself
-// refrains, because the call excludes its predecessor. Nodes of earlier versions do not.
+// successor must not run a call that is reported as not executed for its name. If the call excludes its predecessor, it
+// refrains by itself, and the list is needless. Nodes of earlier versions may not.
 func (c *Calls) pin(k *call) {
 	limit := 0
 	for i := range k.targets {
-		switch m := k.targets[i].member; {
-		case m.Entry.ID == c.self, m.Status == protocol.StatusAlive && !m.Entry.Draining:
+		t := &k.targets[i]
+		switch m := t.member; {
+		case m.Status == protocol.StatusAlive && !m.Entry.Draining, t.id == c.self:
 		case isOtherVersion(m.Entry, c.members.Self()):
 			limit = protocol.MaxSelectIDs
-		default:
+		case !slices.Contains(k.Excluded, t.id):
 			limit = max(limit, pinMax)
 		}
+	}
+	if len(k.Excluded) > 0 && k.hasOldTarget() { // during a rollback, the successor is older than its predecessor
+		limit = max(limit, pinMax)
 	}
 	if k.Select.IDs != nil || len(k.targets) > limit {
 		return
@@ -155,21 +159,19 @@ func (c *Calls) sendForwarded(now time.Time, k *call, out *protocol.Out) {
 	}
 	c.stats.Forwarded++
 	c.openLinks(now, k, out)
-	c.send(now, k, echo.Forwarded, c.links.Neighbors(), out)
-}
-
-// widen sends a call in one hop again as a forwarded call. What is known about links belongs to the earlier round.
-func (c *Calls) widen(now time.Time, k *call, out *protocol.Out) {
-	c.stats.Widened++
-	k.widenAt = time.Time{}
-	k.parents, k.broken, k.missingAt = nil, nil, time.Time{}
-	c.send(now, k, echo.Forwarded, c.links.Neighbors(), out)
+	c.send(now, k, c.firstRound(now, k), c.links.Neighbors(), out)
 }
 
 // send begins a round of a forwarded call.
 func (c *Calls) send(now time.Time, k *call, round uint8, to []links.Link, out *protocol.Out) {
 	k.Round, k.returned = round, false
+	k.roundAt = now
+	k.reachedAt = now
+	k.progressAt = now
 	m := c.links.Message(now, &k.Call)
+	if echo.BuildsTree(&m) {
+		c.treeUntil = now.Add(wantFor)
+	}
 	if round == echo.OneHop && !k.hasOldTarget() {
 		m.Select.IDs = nil // only targets get it, and the list would make the bytes grow with the square of their number
 	}
@@ -219,7 +221,7 @@ func (c *Calls) runHere(now time.Time, k *call, out *protocol.Out) {
 		return
 	}
 	k.running, k.stopAt = true, k.Deadline
-	t.confirm(protocol.StageStarted)
+	k.confirm(now, t, protocol.StageStarted)
 	if why := once.Unwilling(c.members.Self(), c.leaving, k.Select.Draining); why != "" {
 		c.ownResult(now, k, once.Rejected(why), out)
 		return

@@ -8,6 +8,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -45,6 +46,8 @@ const (
 type Request struct {
 	Call *links.Call
 	To   *protocol.Member
+	// Detour can be a neighbor that is asked to help before the usual paths, because the link to the target is silent.
+	Detour peer.ID
 
 	Attempts  int    // messages that were sent, to the target or to a helper
 	MaybeSent int    // of these, those of which a byte may have left this node
@@ -67,7 +70,7 @@ const (
 	queued          // until there are fewer unconfirmed requests
 	sent            // not confirmed
 	confirmed       // only the result is missing
-	pausing         // before all paths are tried again
+	pausing         // before all paths are tried again, or until the budget allows it
 	failed          // all paths failed twice
 	ended           // the target has its verdict
 )
@@ -76,6 +79,7 @@ type path uint8
 
 const (
 	pathNone path = iota
+	pathDetour
 	pathLink
 	pathPool
 	pathHelp
@@ -84,12 +88,15 @@ const (
 // Idle reports whether the request was not started.
 func (r *Request) Idle() bool { return r.state == idle }
 
+// IsConfirmed reports whether the target has the request, and will send its result.
+func (r *Request) IsConfirmed() bool { return r.state == confirmed }
+
 // Failed reports whether all paths have failed.
 func (r *Request) Failed() bool { return r.state == failed }
 
 // helper returns the neighbor that now sends the request for this node, or zero.
 func (r *Request) helper() peer.ID {
-	if r.path != pathHelp || len(r.helpers) == 0 {
+	if (r.path != pathHelp && r.path != pathDetour) || len(r.helpers) == 0 {
 		return peer.ID{}
 	}
 	return r.helpers[len(r.helpers)-1]
@@ -113,6 +120,7 @@ type Requests struct {
 	queue       []*Request
 	timers      deadline.Queue[*Request]
 	unreachable peer.Map[attempt]
+	budget      overload.Budget // see budget.go
 
 	fetches    []*Request // replies that wait to be fetched
 	fetching   int
@@ -210,8 +218,12 @@ func (q *Requests) try(now time.Time, r *Request, out *protocol.Out) {
 	}
 	patience := Patience
 	_, linked := q.links.Neighbor(to.ID)
+	detour, hasDetour := q.links.Neighbor(r.Detour)
 	switch {
-	case r.path == pathNone && linked:
+	case r.path == pathNone && hasDetour:
+		r.path = pathDetour
+		q.askHelper(r, detour, m, out)
+	case r.path < pathLink && linked:
 		r.path = pathLink
 		q.Asked++
 		out.Add(protocol.SendTo{Owner: protocol.OwnerCalls, Peer: to, Msg: m})
@@ -227,14 +239,8 @@ func (q *Requests) try(now time.Time, r *Request, out *protocol.Out) {
 			q.giveUp(now, r)
 			return
 		}
-		r.helpers = append(r.helpers, h.Node)
-		q.Helped++
 		patience *= 2
-		m.Via = h.Node
-		if r.ReplySize == 0 { // the target may be unable to pull it from this node
-			m.Call.Request.Payload = r.Call.Request.Payload
-		}
-		out.Add(protocol.Send{Link: h.ID, Msg: protocol.Help{Target: to, Ask: m}})
+		q.askHelper(r, h, m, out)
 	}
 	r.Attempts++
 	r.MaybeSent++
@@ -251,6 +257,16 @@ func (q *Requests) try(now time.Time, r *Request, out *protocol.Out) {
 	q.timers.Set(&r.timer, now.Add(patience))
 }
 
+func (q *Requests) askHelper(r *Request, helper links.Link, m protocol.Ask, out *protocol.Out) {
+	r.helpers = append(r.helpers, helper.Node)
+	q.Helped++
+	m.Via = helper.Node
+	if r.ReplySize == 0 { // the target may be unable to pull it from this node
+		m.Call.Request.Payload = r.Call.Request.Payload
+	}
+	out.Add(protocol.Send{Link: helper.ID, Msg: protocol.Help{Target: r.To.Entry.Info(), Ask: m}})
+}
+
 // mayPull reports whether the call was forwarded without its payload.
 func (r *Request) mayPull() bool {
 	return r.Call.Round > echo.OneHop && r.Call.Size > echo.InlineRequest
@@ -260,8 +276,8 @@ func (r *Request) mayPull() bool {
 // over a slow network, it returns a later time. Another path would only add a second copy to the load.
 func (q *Requests) awaitedUntil(now time.Time, r *Request) time.Time {
 	via := r.To.Entry.ID
-	if r.path == pathHelp {
-		via = r.helper()
+	if helper := r.helper(); !helper.IsZero() {
+		via = helper
 	}
 	until := q.links.NodeBusyUntil(via)
 	isLarge := int(r.Call.Size)+r.ReplySize > echo.InlineRequest
@@ -286,11 +302,7 @@ func (q *Requests) chooseHelper(r *Request) (links.Link, bool) {
 	others := slices.DeleteFunc(q.links.Neighbors(), func(l links.Link) bool {
 		return l.Node == r.To.Entry.ID || slices.Contains(r.helpers, l.Node)
 	})
-	most := helpersMax
-	if q.links.Level.SavesMessages() { // each helper needs a connection of its own to the target
-		most = 1
-	}
-	if len(others) == 0 || len(r.helpers) >= most {
+	if len(others) == 0 || len(r.helpers) >= helpersMax {
 		return links.Link{}, false
 	}
 	return others[q.rng.IntN(len(others))], true
@@ -408,12 +420,9 @@ func (q *Requests) Wake(now time.Time, out *protocol.Out) (gaveUp []*Request) {
 	for t := q.timers.Due(now); t != nil; t = q.timers.Due(now) {
 		r := t.Owner
 		if r.state != sent {
-			q.Start(now, r, out)
-		} else if until := q.awaitedUntil(now, r); now.Before(until) {
-			q.timers.Set(&r.timer, until)
+			q.StartCopy(now, r, out)
 		} else {
-			r.Failure = "the node did not acknowledge the request"
-			q.try(now, r, out)
+			q.overdue(now, r, out)
 		}
 	}
 	q.queue = slices.DeleteFunc(q.queue, func(r *Request) bool {

@@ -13,8 +13,16 @@ import (
 // The rounds of a call.
 const (
 	OneHop    = uint8(0) // the caller sends the call to each target, and no node forwards it
-	Forwarded = uint8(1) // each node forwards the call over all its links
+	Forwarded = uint8(1) // each node forwards the call over all its links: a flood
+	Tree      = uint8(2) // each node skips the links that the caller's last flood did not need; those before 0.9.0 flood
+	Repair    = uint8(3) // a flood after round Tree
 )
+
+// IsFlood reports whether a round uses all links.
+func IsFlood(round uint8) bool { return round != OneHop && round != Tree }
+
+// BuildsTree reports whether later calls can follow the paths of a call. Those of a large one depend on its payload.
+func BuildsTree(m *protocol.Call) bool { return IsFlood(m.Round) && m.Size <= InlineRequest }
 
 const (
 	// InlineRequest is the largest request, in bytes, that a forwarded CALL contains. The receiver fetches a larger one.
@@ -44,12 +52,13 @@ type Branches struct {
 
 type branch struct {
 	links.Link
-	state    state
-	spread   bool          // the child has reported that the call has reached all nodes behind it
-	silent   bool          // reported as silent, and nothing received since
-	reports  int           // how often it was reported as silent
-	heard    time.Time     // last message
-	interval time.Duration // the time in which the next message is expected
+	state     state
+	spread    bool          // the child has reported that the call has reached all nodes behind it
+	silent    bool          // reported as silent, and nothing received since
+	isAwaited bool          // in round OneHop: the child owes a STATUS_ANSWER
+	reports   int           // how often it was reported as silent
+	heard     time.Time     // last message
+	interval  time.Duration // the time in which the next message is expected
 }
 
 type state uint8
@@ -75,7 +84,9 @@ func Send(now time.Time, m protocol.Call, to []links.Link, waits links.Waits, ou
 	}
 	messages := make([]timed, 0, 4)
 	for _, l := range to {
-		left := remaining - (2*l.RTT() + time.Millisecond - 1).Truncate(time.Millisecond) - 2*Flush
+		// One late Pong must not leave the calls of the next seconds without time.
+		reserve := max(2*l.BaseRTT(), min(2*l.RTT(), remaining/8))
+		left := remaining - (reserve + time.Millisecond - 1).Truncate(time.Millisecond) - 2*Flush
 		if left <= 0 {
 			continue
 		}
@@ -122,7 +133,9 @@ func (b *Branches) CallAccepted(now time.Time, on protocol.LinkID, round uint8) 
 	if s == nil || s.state != called {
 		return false
 	}
-	s.state, s.heard, s.spread = child, now, round == OneHop
+	s.state = child
+	s.spread = round == OneHop
+	b.hear(now, s)
 	return true
 }
 
@@ -143,15 +156,11 @@ func (b *Branches) Echo(now time.Time, on protocol.LinkID, m *protocol.Echo) (fi
 	if s == nil {
 		return false
 	}
-	s.heard = now
+	b.hear(now, s)
 	if len(m.Results)+len(m.Receipts)+len(m.PeerReports) == 0 {
 		s.interval = min(2*s.interval, aliveMax)
 	} else {
 		s.interval = AliveMin
-	}
-	if s.silent {
-		s.silent = false
-		b.silentAt = deadline.Earliest(b.silentAt, now.Add(b.patience(AliveMin, 0)))
 	}
 	first = s.state == called
 	if first {
@@ -187,10 +196,13 @@ func (b *Branches) Silent(now time.Time, witness peer.ID) []protocol.PeerReport 
 	var reports []protocol.PeerReport
 	for i := range b.list {
 		s := &b.list[i]
-		if s.state == resolved || s.silent || b.round == OneHop && s.state == child { // there only the handler is slow
+		onlyHandles := b.round == OneHop && s.state == child && !s.isAwaited
+		if s.state == resolved || s.silent || onlyHandles {
 			continue
 		}
-		at := s.heard.Add(b.patience(s.interval, s.RTT()))
+		// A response can wait behind other data, so a busy link counts as heard until its next LinkBusy is due.
+		heard := deadline.Later(s.heard, s.BusyUntil().Add(protocol.BusyAfter-protocol.BusyFor))
+		at := heard.Add(b.patience(s.interval, s.RTT()))
 		if b.round == OneHop { // the request and the reply can be large, and a forwarded call would repeat both
 			at = deadline.Later(at, s.BusyUntil())
 		}
@@ -206,13 +218,50 @@ func (b *Branches) Silent(now time.Time, witness peer.ID) []protocol.PeerReport 
 	return reports
 }
 
-// patience is how long a branch may be silent: four of its intervals and four hops. In round OneHop all targets reply at
-// the same time, so the caller needs longer to read their replies the more there are.
+// hear is called with each message of a branch.
+func (b *Branches) hear(now time.Time, s *branch) {
+	s.heard = now
+	if s.silent || s.isAwaited {
+		s.silent = false
+		b.silentAt = deadline.Earliest(b.silentAt, now.Add(b.patience(AliveMin, 0)))
+	}
+}
+
+// SetAwaited sets whether a child of round OneHop owes a response, although its handler may still run.
+func (b *Branches) SetAwaited(now time.Time, node peer.ID, isAwaited bool) {
+	i := slices.IndexFunc(b.list, func(s branch) bool { return s.Node == node && s.state == child })
+	if i >= 0 && b.round == OneHop {
+		b.list[i].isAwaited = isAwaited
+		b.hear(now, &b.list[i])
+	}
+}
+
+// IsSilent reports whether a response is overdue on the link to a node.
+func (b *Branches) IsSilent(node peer.ID) bool {
+	return slices.ContainsFunc(b.list, func(s branch) bool { return s.silent && s.state != resolved && s.Node == node })
+}
+
+// IsInDoubt reports whether the link to a node is silent, or has not carried a response yet.
+func (b *Branches) IsInDoubt(node peer.ID) bool {
+	isUnanswered := func(s branch) bool { return s.state == called && s.Node == node }
+	return b.IsSilent(node) || slices.ContainsFunc(b.list, isUnanswered)
+}
+
+// UsualSilence returns how long a healthy node on a LAN may take for its first response. In round OneHop all targets
+// reply at the same time, so the caller needs longer to read their replies the more there are.
+func (b *Branches) UsualSilence() time.Duration {
+	if b.round == OneHop {
+		return Silence * time.Duration(8+len(b.list)) / 8
+	}
+	return 4 * AliveMin
+}
+
+// patience is how long a branch may be silent. A later response may be as late as the first one.
 func (b *Branches) patience(interval, rtt time.Duration) time.Duration {
 	if b.round == OneHop {
-		return b.waits.Stretch(Silence*time.Duration(8+len(b.list))/8) + rtt
+		return b.waits.Stretch(b.UsualSilence()) + rtt
 	}
-	return b.waits.Stretch(4*interval) + 4*max(rtt, HopMin)
+	return b.waits.Stretch(b.UsualSilence()+interval-AliveMin) + 4*max(rtt, HopMin)
 }
 
 // Pending returns a report for each branch that is not resolved.

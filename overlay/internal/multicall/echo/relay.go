@@ -41,26 +41,29 @@ type Relay struct {
 	resend bool    // what was sent is lost: the next report repeats it
 	spread bool    // Spread in the last report
 
+	joinedAt  time.Time
 	receiptAt time.Time // CALL_ACCEPTED is sent then, in round OneHop
 	flushAt   time.Time // a PART with news is sent then
 	aliveAt   time.Time // an empty PART is sent then
 	interval  time.Duration
 }
 
-// Join makes a node part of a call that it has received from a parent. In round Forwarded, Forward must follow.
+// Join makes a node part of a call that it has received from a parent. Except in round OneHop, Forward must follow.
 func Join(now time.Time, self peer.ID, parent links.Link, m *protocol.Call, waits links.Waits, out *protocol.Out) Relay {
 	r := Relay{
 		Branches: Branches{round: m.Round, waits: waits}, self: self, id: m.ID, caller: m.From, parent: parent,
-		interval: AliveMin,
+		interval: AliveMin, joinedAt: now,
 	}
 	if m.Round == OneHop {
 		r.forwarded = true
 		r.spread = true
-		r.receiptAt = now.Add(waits.Stretch(ReceiptAfter))
+		r.receiptAt = now.Add(waits.Delay(ReceiptAfter))
 		return r // without empty PARTs: the caller needs only the receipt, and no node waits behind this one
 	}
-	r.aliveAt = now.Add(waits.Stretch(AliveMin))
-	out.Add(protocol.Send{Link: parent.ID, Msg: protocol.CallAccepted{ID: m.ID, Round: m.Round}})
+	r.aliveAt = now.Add(waits.Delay(AliveMin))
+	if m.Round != Tree {
+		out.Add(protocol.Send{Link: parent.ID, Msg: protocol.CallAccepted{ID: m.ID, Round: m.Round}})
+	}
 	r.unsent.receipts = []protocol.Receipt{{Node: self, Parent: parent.Node, Round: m.Round}}
 	return r
 }
@@ -105,12 +108,17 @@ func (r *Relay) Finished(result protocol.NodeResult) {
 
 // Echo adds what a child reports.
 func (r *Relay) Echo(now time.Time, on protocol.LinkID, m *protocol.Echo) {
+	if s := r.find(on, m.Round); s != nil && s.silent && s.reports <= reportsMax {
+		// The child was only late. Another receipt takes the report back.
+		r.unsent.receipts = append(r.unsent.receipts, protocol.Receipt{Node: s.Node, Parent: r.self, Round: r.round})
+	}
 	r.Branches.Echo(now, on, m)
 	for _, result := range m.Results {
 		if r.unsent.bytes+r.sent.bytes+len(result.Result.Payload) > RelayBytes {
 			result.Result.Payload = nil
 		}
 		r.unsent.addResult(result)
+		r.unsent.hasWaited = r.unsent.hasWaited || !m.Final
 	}
 	if m.Round == r.round { // receipts of an earlier round name parents that are no longer valid
 		r.unsent.receipts = append(r.unsent.receipts, m.Receipts...)
@@ -128,9 +136,27 @@ func (r *Relay) Update(now time.Time, ready bool, out *protocol.Out) {
 	case r.unsent.empty() && r.spread == r.Spread():
 	case r.unsent.bytes >= FlushBytes || len(r.unsent.results) >= FlushResults:
 		r.flush(now, out)
-	case r.flushAt.IsZero():
-		r.flushAt = now.Add(Flush)
+	default:
+		r.flushAt = deadline.Earliest(r.flushAt, now.Add(r.mergeFor(now)))
 	}
+}
+
+// mergeFor returns how long news may wait for more. If each node passed each result on at once, the messages would grow
+// with the depth of the tree, and the nodes near the caller would fall behind.
+func (r *Relay) mergeFor(now time.Time) time.Duration {
+	switch longest := r.waits.Delay(AliveMin); {
+	case longest > AliveMin: // an overload
+		return longest
+	case r.unsent.hasWaited || len(r.unsent.reports) > 0:
+		return Flush
+	case r.round == Tree && r.sent.empty(): // usually one ECHO is the only response
+		return AliveMin
+	case r.spread != r.Spread():
+		return Flush
+	case len(r.unsent.results) == 0:
+		return AliveMin
+	}
+	return min(max(Flush, now.Sub(r.joinedAt)), AliveMin)
 }
 
 // Deadline returns when Wake should be called next, or zero.
@@ -155,7 +181,7 @@ func (r *Relay) Wake(now time.Time, out *protocol.Out) {
 		r.flush(now, out)
 	case alive:
 		r.interval = min(2*r.interval, aliveMax)
-		r.aliveAt = now.Add(r.waits.Stretch(r.interval))
+		r.aliveAt = now.Add(r.waits.Delay(r.interval))
 		r.report(false, out)
 	}
 	r.unsent.reports = append(r.unsent.reports, r.Silent(now, r.self)...)

@@ -14,6 +14,8 @@ type updates struct {
 	reports  []protocol.PeerReport
 	bytes    int // of the replies
 	reasons  int // bytes of the reasons and names in the results
+
+	hasWaited bool // another relay has held back one of the results
 }
 
 // memory returns the approximate memory of the updates, in bytes.
@@ -41,7 +43,7 @@ func (u *updates) add(more updates) {
 func (r *Relay) flush(now time.Time, out *protocol.Out) {
 	r.interval = AliveMin
 	r.flushAt = time.Time{}
-	r.aliveAt = now.Add(r.waits.Stretch(r.interval))
+	r.aliveAt = now.Add(r.waits.Delay(r.interval))
 	r.report(false, out)
 }
 

@@ -29,6 +29,9 @@ type Link struct {
 // RTT returns the latest round-trip time of the link, or 0 if it was not measured yet.
 func (l Link) RTT() time.Duration { return l.clock.rtt }
 
+// BaseRTT returns about the shortest recent round-trip time, which is that of the network without any load.
+func (l Link) BaseRTT() time.Duration { return l.clock.doubt }
+
 // BusyUntil returns until when the link counts as busy, see protocol.LinkBusy.
 func (l Link) BusyUntil() time.Time { return l.clock.busyUntil }
 
@@ -60,6 +63,14 @@ func (t *Table) RTT(id protocol.LinkID) time.Duration {
 		return c.rtt
 	}
 	return 0
+}
+
+// BaseRTT returns the longest Link.BaseRTT of the neighbors.
+func (t *Table) BaseRTT() (longest time.Duration) {
+	for _, l := range t.neighbors {
+		longest = max(longest, l.BaseRTT())
+	}
+	return longest
 }
 
 // SetBusy records that a connection to a node is busy.

@@ -19,3 +19,12 @@ func (t *Table) Waits(remaining time.Duration) Waits { return Waits{t.Level, rem
 func (w Waits) Stretch(usual time.Duration) time.Duration {
 	return max(usual, min(w.level.Timeout(usual), w.most))
 }
+
+// Delay returns how long a relay may stay quiet instead of the usual time. It keeps to that time if it is only a little
+// late, because its parent would take it for silent.
+func (w Waits) Delay(usual time.Duration) time.Duration {
+	if w.level.SavesMessages() {
+		return w.Stretch(usual)
+	}
+	return usual
+}

@@ -23,7 +23,7 @@ func (r *Calls) Call(now time.Time, on protocol.LinkID, from protocol.PeerInfo, 
 	case how == isOld:
 		seen()
 	case c.relay != nil && m.Round <= c.relay.Round():
-		if !c.relay.CallDuplicate(on, m.Round) {
+		if !r.duplicate(c, on, m.Round) {
 			seen()
 		}
 		r.addSource(now, c, on, out)
@@ -49,6 +49,7 @@ func (r *Calls) join(now time.Time, c *call, on protocol.LinkID, from protocol.P
 		c.Select.IDs = m.Select.IDs
 	}
 	c.Round, c.sources, c.payload.tried = m.Round, []protocol.LinkID{on}, 0
+	r.plantTree(c)
 	waits := r.links.Waits(c.Deadline.Sub(now))
 	c.joined = echo.Join(now, r.self, links.Link{ID: on, Node: from.ID}, &c.Call.Call, waits, out)
 	c.relay = &c.joined
@@ -68,7 +69,9 @@ func (r *Calls) needsPayload(now time.Time, c *call) bool {
 
 // others returns the links over which a call is forwarded: those to neighbors that are not known to have it.
 func (r *Calls) others(c *call) []links.Link {
-	return slices.DeleteFunc(r.links.Neighbors(), func(l links.Link) bool { return slices.Contains(c.sources, l.ID) })
+	return slices.DeleteFunc(r.links.Neighbors(), func(l links.Link) bool {
+		return slices.Contains(c.sources, l.ID) || r.isOffTree(c, l.ID)
+	})
 }
 
 // forward forwards a call.
@@ -160,7 +163,7 @@ func (r *Calls) CallAccepted(now time.Time, on protocol.LinkID, m protocol.CallA
 
 // CallDuplicate handles CALL_DUPLICATE.
 func (r *Calls) CallDuplicate(now time.Time, on protocol.LinkID, m protocol.CallDuplicate, out *protocol.Out) {
-	if c := r.calls[m.ID]; c != nil && c.relay != nil && c.relay.CallDuplicate(on, m.Round) {
+	if c := r.calls[m.ID]; c != nil && c.relay != nil && r.duplicate(c, on, m.Round) {
 		r.update(now, c, out)
 	}
 }

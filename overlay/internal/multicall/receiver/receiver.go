@@ -67,6 +67,7 @@ type Calls struct {
 	timers  deadline.Queue[*call]
 	pace    time.Duration // see payload.go
 	series  series
+	trees   map[peer.ID]*tree // by caller
 
 	pulled map[protocol.LinkID]int // bytes of the payloads that are requested over each link
 }
@@ -74,7 +75,7 @@ type Calls struct {
 // New returns the calls of a node that started at the given time.
 func New(cfg Config, self peer.ID, members Members, table *links.Table, started time.Time) *Calls {
 	return &Calls{
-		cfg: cfg, self: self, started: started, members: members, links: table, pace: firstPace,
+		cfg: cfg, self: self, started: started, members: members, links: table, pace: firstPace, trees: map[peer.ID]*tree{},
 		calls: map[protocol.CallID]*call{}, callers: once.NewCallers(cfg.CallersMax), pulled: map[protocol.LinkID]int{},
 	}
 }

@@ -129,13 +129,24 @@ func (r *Calls) admit(now time.Time, on protocol.LinkID, from protocol.PeerInfo,
 	c := r.newCall()
 	c.direct, c.sent, c.caller, c.arrivedAt = direct, direct, caller, now
 	c.Call = links.Call{Call: m, Began: began, Deadline: now.Add(min(m.Remaining-age, protocol.MaxBudget))}
-	if slices.Contains(m.Excluded, r.self) || r.members.Succeeds(m.Excluded) { // the caller reports "executed: no" for this name
+	if r.isExcluded(&m) {
 		c.state = skipped
 	}
 	c.stopAt, c.forgetAt = c.Deadline, c.Deadline.Add(Keep)
 	r.calls[m.ID], c.place = c, r.order.PushBack(c)
 	r.reopen(c)
 	return c, isNew
+}
+
+// isExcluded reports whether the caller may report "executed: no" for the name of this node.
+func (r *Calls) isExcluded(m *protocol.Call) bool {
+	if slices.Contains(m.Excluded, r.self) || r.members.Succeeds(m.Excluded) {
+		return true
+	}
+	// When two parts of a cluster meet, a call can overtake the member list, which would show the predecessor.
+	isUnknown := func(id peer.ID) bool { return r.members.Member(id) == nil }
+	isForAnyNode := m.Round > echo.OneHop && m.Select.IDs == nil
+	return isForAnyNode && slices.ContainsFunc(m.Excluded, isUnknown) && isUnknown(m.ID.Caller)
 }
 
 // hasRoom reports whether the node can hold one more request of this size. One caller can use three quarters of the memory.
