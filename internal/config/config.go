@@ -300,6 +300,10 @@ type Tuning struct {
 	HandshakesMax int `yaml:"handshakes_max" range:"1..10000"`
 	// Maximum number of open connections to other nodes. Each uses about 60 KiB of memory.
 	LinksMax int `yaml:"links_max" range:"8..100000"`
+	// Maximum number of other nodes that this node connects to in advance, so that its calls and broadcasts take one hop.
+	// With more targets, peers forward them along a tree, which is slower but needs no extra connections. With 0, they
+	// always do. Repairs, large replies and calls to a few nodes still connect directly. Values above 128 act like 128.
+	DirectMax int `yaml:"direct_max" range:"0..100000"`
 	// How long sending data to a node can block before the connection is closed. With lower values, slow networks break
 	// connections; with higher values, a node that stopped reading is detected later.
 	WriteTimeout time.Duration `yaml:"write_timeout" range:"100ms..1m"`
@@ -327,7 +331,7 @@ func Default() Config {
 		Tuning: Tuning{
 			Peers: links.Core.Views.Active, DetectionFactor: 1, DialTimeout: links.Core.DialTimeout,
 			HandshakeTimeout: links.Limits.Handshake, HandshakesMax: links.Limits.Handshakes, LinksMax: links.Limits.Links,
-			WriteTimeout: links.Limits.Link.WriteStall,
+			WriteTimeout: links.Limits.Link.WriteStall, DirectMax: links.Core.Calls.Caller.DirectMax,
 		},
 	}
 }

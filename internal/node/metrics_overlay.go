@@ -88,6 +88,13 @@ func overlayMetrics() []metric {
 			read:  func(s *sample, set setter) { set(float64(s.overlay.Core.Health)) },
 		},
 		{
+			name: "overlay_overload", kind: gauge,
+			help: "Overload that this node sees: 0 is none, 1 means that this node is slow, and 2 that several members are. " +
+				"During an overload, the node waits longer for responses and opens fewer connections.",
+			watch: "Above 0 for minutes: give the sidecars more CPU time, or make fewer calls.",
+			read:  func(s *sample, set setter) { set(float64(s.overlay.Core.Overload)) },
+		},
+		{
 			name: "overlay_refused_total", kind: counter, help: "Connections that were rejected or failed during the handshake, by reason. The log has the details; a repeated warning is logged once in 10 minutes, with its count.",
 			watch:  "The table lists the meaning of each reason and what to do.",
 			labels: []label{{name: "reason", values: refusedReasons}},

@@ -77,6 +77,7 @@ func tuneCore(all *overlay.Config, c config.Config) {
 	o.DialTimeout, o.Views.DialTimeout = c.Tuning.DialTimeout, c.Tuning.DialTimeout
 	o.Views.RequestTimeout = max(o.Views.RequestTimeout, c.Tuning.DialTimeout/2) // where connections are slow, responses are too
 	o.Views.Active, o.Views.Floor, o.Views.Passive = c.Tuning.Peers, c.Tuning.Peers-1, 6*c.Tuning.Peers
+	o.LimitDirect(c.Tuning.DirectMax)
 	dir := &o.Directory
 	for _, d := range []*time.Duration{
 		&dir.PingEvery, &dir.ProbeTimeout, &dir.ProbeEvery, &dir.RankEvery, &dir.SuspectMin, &dir.SuspectMax, &dir.DenyFor,

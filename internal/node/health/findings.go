@@ -101,6 +101,7 @@ type Facts struct {
 	StateFull                        bool // entries of other nodes were ignored in the last minute, because there are too many
 
 	// These numbers are of the last minute.
+	Overload  string // none, node or cluster
 	Delays    uint64 // how often the event loop was delayed for a long time
 	Throttled uint64 // how often a CPU limit stopped the process
 	Overdue   uint64 // requests that applications of this node did not reply to in time
@@ -154,6 +155,7 @@ func (f Facts) check(nodes nodeFindings) (Status, []Finding) {
 	findings = append(findings, f.injected()...)
 	findings = append(findings, f.violations()...)
 	findings = append(findings, f.cpu())
+	findings = append(findings, f.overload()...)
 	findings = append(findings, f.cache()...)
 	findings = append(findings, f.applications()...)
 	findings = append(findings, f.state()...)

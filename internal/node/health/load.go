@@ -26,6 +26,19 @@ func (f Facts) cpu() Finding {
 	return c
 }
 
+// overload returns a note while the overlay adapts to an overload.
+func (f Facts) overload() []Finding {
+	cause := map[string]string{"node": "this node runs late", "cluster": "several members respond late"}[f.Overload]
+	if cause == "" {
+		return nil
+	}
+	return []Finding{{
+		Name: CheckCPU, OK: true, What: "the nodes respond in time",
+		Saw: "overload: " + cause + ", so this node waits longer for responses and detects failures later",
+		Fix: "if this lasts for minutes, give the sidecars more CPU time or bandwidth, or make fewer calls",
+	}}
+}
+
 // cache returns a finding only if there is a cache file.
 func (f Facts) cache() []Finding {
 	if f.CacheFile == "" {
