@@ -78,7 +78,7 @@ func printMemberEvidence(w io.Writer, e *starlingv1.MemberEvidence) {
 	case m.GetLinked():
 		row("last contact", "connected now; the connection is checked by pings")
 	case e.GetHeard() == nil:
-		row("last contact", "never directly; other members report its state")
+		row("last contact", "not a peer in the overlay; other members report its state")
 	default:
 		row("last contact", human.Ago(e.GetHeard()))
 	}
