@@ -17,7 +17,6 @@ type Decoder struct {
 	Tag uint64
 
 	in     []byte
-	field  int             // index of the current tag
 	at     int             // index of the next byte
 	end    int             // index of the end of the message
 	texts  strings.Builder // see Text
@@ -31,7 +30,6 @@ func (d *Decoder) Next() bool {
 	if d.at >= d.end || d.failed {
 		return false
 	}
-	d.field = d.at
 	d.Tag = d.Number()
 	if number := d.Tag >> 3; number < uint64(protowire.MinValidNumber) || number > uint64(protowire.MaxValidNumber) {
 		d.failed = true
@@ -107,13 +105,14 @@ func (d *Decoder) Bytes() []byte {
 
 // Count returns how many fields with the current tag follow each other, including the current one. The tag must be that of a message.
 func (d *Decoder) Count() int {
-	tag, field, at := d.Tag, d.field, d.at
+	tag, at := d.Tag, d.at
 	n := 0
 	for more := true; more && d.Tag == tag; more = d.Next() {
 		d.view()
 		n++
 	}
-	d.Tag, d.field, d.at = tag, field, at
+	d.Tag = tag
+	d.at = at
 	return n
 }
 
@@ -162,7 +161,8 @@ func (e *entry) Decode(d *Decoder) {
 
 // Unknown appends the current field, which the message does not have, to the others.
 func (d *Decoder) Unknown(others []byte) []byte {
-	_, _, size := protowire.ConsumeField(d.in[d.field:d.end])
-	d.at = d.field
+	number, kind := protowire.DecodeTag(d.Tag)
+	size := protowire.ConsumeFieldValue(number, kind, d.in[d.at:d.end])
+	others = protowire.AppendVarint(others, d.Tag) // in its shortest form, as package proto keeps it
 	return append(others, d.advance(size)...)
 }
