@@ -145,6 +145,23 @@ func TestOnlyNewPodsGetASubnetInAdvertise(t *testing.T) {
 	wantEqual(t, "advertise without keepConfig", live.restart(t, sharing(pod)).Advertise, subnet)
 }
 
+// Other kinds of sources have always had this key, so its path alone does not show that it is new.
+func TestOnlyNewPodsGetACompleteStaticList(t *testing.T) {
+	const sources = "[{kind: static, contacts: ['a:1'], complete: true}, {kind: file, path: /a, complete: false}]"
+	live := configMaps{}
+	live.applyAndPrune(t, "{config: {discovery: {sources: "+sources+"}}}")
+	files := live["cart-starling"].Data
+	wantEqual(t, "new pods have the key", strings.Contains(files["pod.yaml"], "complete: true"), true)
+	wantEqual(t, "a file keeps its key", strings.Contains(files["config.yaml"], "complete: false"), true)
+	for name, m := range live {
+		for file, text := range m.Data {
+			if file != "pod.yaml" && strings.Contains(text, "complete: true") {
+				t.Errorf("%s of %s has the key", file, name)
+			}
+		}
+	}
+}
+
 func TestPruningKeepsTheConfigMapOfPodsWithTheTagDev(t *testing.T) {
 	live := configMaps{}
 	pod := live.add(t, earlierWorld(t, commit040, "dev", "{}"))

@@ -1,7 +1,7 @@
 // Package static uses a fixed list of addresses. Host names in the list are resolved regularly. Addresses in the list are never
 // removed.
 //
-// The list never counts as complete, so nodes that are not in it are not affected.
+// By default, the list does not count as complete, so nodes that are not in it are not affected.
 package static
 
 import (
@@ -22,6 +22,9 @@ type Config struct {
 	Refresh time.Duration `yaml:"refresh" range:"1s..1h"`
 	// How long this node keeps an address after its host name no longer resolves to it. Must not be less than refresh.
 	Keep time.Duration `yaml:"keep" range:"1s..168h"`
+	// Whether contacts lists all nodes, including this one. If true, a call has a result for each of them, however long
+	// it has been down, and keep has no effect. If false, calls leave out a node that has been down for a minute.
+	Complete bool `yaml:"complete"`
 }
 
 const contactsMax = 1024
@@ -47,7 +50,11 @@ func (c Config) Source(discovery.Sidecar) (discovery.Source, error) {
 	if err != nil {
 		return discovery.Source{}, err
 	}
-	return discovery.Source{Strategy: s, SelfOptional: true, Entries: len(c.Contacts), Refresh: s.Refresh, Describe: s.Describe}, nil
+	source := discovery.Source{Strategy: s, SelfOptional: !c.Complete, Refresh: s.Refresh, Describe: s.Describe}
+	if !c.Complete { // a complete list reports its unresolved names itself
+		source.Entries = len(c.Contacts)
+	}
+	return source, nil
 }
 
 // Static is the strategy.
@@ -79,6 +86,9 @@ func (s *Static) query(ctx context.Context) discovery.Round {
 	entries := make([]discovery.Entry, len(s.cfg.Contacts))
 	for i, a := range s.cfg.Contacts {
 		entries[i].Addr = a
+	}
+	if s.cfg.Complete {
+		return s.names.Round(ctx, entries, true)
 	}
 	cands, err := s.names.Candidates(ctx, entries)
 	for i := range cands {

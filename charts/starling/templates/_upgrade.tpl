@@ -17,6 +17,7 @@ they lack what sidecars of 0.7.0 reject, unless sidecar.keepConfig is false. New
 {{- $config := include "starling.config" . | fromYaml -}}
 {{- if dig "keepConfig" true .Values.sidecar -}}
 {{- $_ := unset $config "repeat" -}}
+{{- range $config.discovery.sources }}{{ if eq (toString .kind) "static" }}{{ $_ := unset . "complete" }}{{ end }}{{ end -}}
 {{- if regexMatch "/[0-9]+}?$" (toString $config.advertise) }}{{ $_ := unset $config "advertise" }}{{ end -}}
 {{- end -}}
 {{- toYaml $config -}}
