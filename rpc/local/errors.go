@@ -106,6 +106,9 @@ func (i interceptor) translate(err error) error {
 func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
 		received(ctx, r.Header(), r.Any())
+		if err := deferredError(r.Any()); err != nil {
+			return nil, i.translate(err)
+		}
 		out, err := next(ctx, r)
 		return out, i.translate(err)
 	}
@@ -135,6 +138,9 @@ type receiver struct {
 func (r receiver) Receive(m any) error {
 	err := r.StreamingHandlerConn.Receive(m)
 	received(r.ctx, r.RequestHeader(), m)
+	if err == nil {
+		return toConnect(deferredError(m))
+	}
 	return err //nolint:wrapcheck // package connect checks for io.EOF
 }
 

@@ -142,6 +142,27 @@ func TestErrorsOfTheHTTPRequestAreJSON(t *testing.T) {
 	}
 }
 
+func TestAMalformedRequestHasAnErrorCode(t *testing.T) {
+	s := newSidecar(t)
+	for _, c := range []struct{ method, contentType, body string }{
+		{"RpcService/Call", "application/json", `{"node": "a", "method": "m", "payload": "hi"}`},
+		{"RpcService/Multicall", "application/json", `{"method": "starling.ping"`},
+		{"MembershipService/GetStatus", "application/json", "\xff"},
+		{"MembershipService/GetStatus", "application/proto", "\xff"},
+		{"MembershipService/WatchMembers", "application/connect+json", "\x00\x00\x00\x00\x01{"},
+	} {
+		_, text := s.exchange(func(conn io.Writer) {
+			const request = "POST /starling.v1.%s HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\nContent-Type: %s\r\n\r\n%s"
+			_, _ = fmt.Fprintf(conn, request, c.method, len(c.body), c.contentType, c.body)
+		})
+		for _, want := range []string{"invalid_argument", "unmarshal message", "BAD_REQUEST"} {
+			if !strings.Contains(text, want) {
+				t.Errorf("%q: the response %q lacks %s", c, text, want)
+			}
+		}
+	}
+}
+
 func TestARequestOfUnknownSizeIsRejectedAtTheLimit(t *testing.T) {
 	s := newSidecar(t, func(c *rpc.Config, _ *Socket) { c.MessageMax, c.QueueBytes, c.ReplyBytes = 2048, 4096, 4096 })
 	code, text := s.exchange(func(conn io.Writer) {

@@ -167,8 +167,8 @@ func (s *Server) handle(service string, create func() (path string, _ http.Handl
 // Their size is limited by body.
 func (s *Server) options() []connect.HandlerOption {
 	return []connect.HandlerOption{
-		connect.WithCodec(jsonCodec{&speller{log: s.log}}), connect.WithCodec(binaryCodec{}), connect.WithCompression("gzip", nil, nil),
-		connect.WithInterceptors(interceptor{s.svc}),
+		connect.WithCodec(deferringJSON{jsonCodec{&speller{log: s.log}}}), connect.WithCodec(deferringBinary{}),
+		connect.WithCompression("gzip", nil, nil), connect.WithInterceptors(interceptor{s.svc}),
 	}
 }
 
