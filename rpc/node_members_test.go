@@ -74,7 +74,7 @@ func TestAWatchReportsEachIncarnationOnce(t *testing.T) { // D11, M11
 			want    string
 		}{
 			{[]*protocol.Member{self, b, newTestMember(3, "c", suspect)}, "updated a, updated b, suspect c"},
-			{[]*protocol.Member{self, b, newTestMember(3, "c", returned)}, "down c, up c"},
+			{[]*protocol.Member{self, b, newTestMember(3, "c", returned)}, "updated c"},
 			{[]*protocol.Member{self, b, newTestMember(3, "c", returned, down)}, "down c"},
 			{[]*protocol.Member{self, b, newTestMember(3, "c", returned, returned), newTestMember(4, "d", down)}, "up c"},
 			{[]*protocol.Member{self, newTestMember(2, "b", left), newTestMember(4, "d", suspect)}, "left b, down c, up d, suspect d"},
@@ -95,6 +95,41 @@ func TestAWatchReportsEachIncarnationOnce(t *testing.T) { // D11, M11
 			t.Errorf("after the end: %v", frames)
 		}
 	})
+}
+
+func TestASlowWatchGetsOnlyTheDownsOfTheLocalNode(t *testing.T) {
+	second := func(m *protocol.Member) { m.Second = true }
+	b, back := newTestMember(2, "b"), newTestMember(2, "b", returned)
+	for name, c := range map[string]struct {
+		lists [][]*protocol.Member
+		want  string
+	}{
+		"down elsewhere": {[][]*protocol.Member{{back}}, "updated b"},
+		"down here":      {[][]*protocol.Member{{newTestMember(2, "b", down)}, {back}}, "down b, up b"},
+		"forgotten":      {[][]*protocol.Member{{}, {back}}, "down b, up b"},
+		"second process": {[][]*protocol.Member{{b, newTestMember(3, "b", second)}}, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newTestService(t)
+			self := newTestMember(1, "a")
+			s.setMembers(self, b)
+			resume, got := make(chan struct{}), ""
+			go s.Members.Watch(t.Context(), func(u *starlingv1.WatchMembersResponse) error {
+				<-resume
+				got += describe(u.GetChanges())
+				return nil
+			})
+			synctest.Wait()
+			for _, list := range c.lists {
+				s.setMembers(append(list, self)...)
+			}
+			close(resume)
+			synctest.Wait()
+			if got != c.want {
+				t.Errorf("%s: got %q, want %q", name, got, c.want)
+			}
+		})
+	}
 }
 
 func TestAwaitPeers(t *testing.T) {

@@ -21,6 +21,7 @@ type membersModel struct {
 	processes []*protocol.Member // replaced, never changed; the first one is the local node
 	started   int
 	watches   []*watchModel
+	wasDown   map[float64]bool // the incarnations that a member list has had as down; no two processes share one
 }
 
 // watchModel is a watch and what it has reported.
@@ -43,6 +44,7 @@ func TestAWatchReportsOneUpAndOneEndForEachName(t *testing.T) {
 func checkWatches(t *testing.T, rt *rapid.T) {
 	t.Helper()
 	c := &membersModel{testService: newOpenService(t), rt: rt, processes: []*protocol.Member{newTestMember(1, "a")}, started: 1}
+	c.wasDown = map[float64]bool{}
 	defer c.Close()
 	c.publish()
 	rt.Repeat(map[string]func(*rapid.T){
@@ -69,7 +71,14 @@ func checkWatches(t *testing.T, rt *rapid.T) {
 }
 
 // publish gives the present processes to the service as its member list.
-func (c *membersModel) publish() { c.setMembers(slices.Clone(c.processes)...) }
+func (c *membersModel) publish() {
+	for _, m := range c.processes {
+		if m.Status == protocol.StatusDown {
+			c.wasDown[float64(m.Entry.Incarnation)] = true
+		}
+	}
+	c.setMembers(slices.Clone(c.processes)...)
+}
 
 // drawProcess returns the index of a process for which ok holds, but not the local node.
 func (c *membersModel) drawProcess(ok func(*protocol.Member) bool) int {
@@ -210,14 +219,14 @@ func (c *membersModel) read() {
 	synctest.Wait()
 	for _, w := range c.watches {
 		for _, u := range w.updates {
-			w.check(c.rt, u)
+			w.check(c.rt, u, c.wasDown)
 		}
 		w.updates = nil
 	}
 }
 
 // check checks one update.
-func (w *watchModel) check(rt *rapid.T, u *starlingv1.WatchMembersResponse) {
+func (w *watchModel) check(rt *rapid.T, u *starlingv1.WatchMembersResponse, wasDown map[float64]bool) {
 	switch {
 	case u.GetRevision() < w.revision:
 		rt.Fatalf("D11: revision %d after %d", u.GetRevision(), w.revision)
@@ -231,7 +240,7 @@ func (w *watchModel) check(rt *rapid.T, u *starlingv1.WatchMembersResponse) {
 	for _, ch := range u.GetChanges() {
 		m := ch.GetMember()
 		known := w.up[m.GetName()]
-		same := known != nil && known.GetNodeId() == m.GetNodeId() && known.GetIncarnation() == m.GetIncarnation()
+		same := known != nil && known.GetNodeId() == m.GetNodeId() && known.GetIncarnation() <= m.GetIncarnation()
 		switch {
 		case ch.GetEvent() == "up":
 			w.begin(rt, m)
@@ -240,6 +249,8 @@ func (w *watchModel) check(rt *rapid.T, u *starlingv1.WatchMembersResponse) {
 		case ch.GetEvent() == "down" || ch.GetEvent() == "left":
 			delete(w.up, m.GetName())
 			w.ended[m.GetNodeId()] = known.GetIncarnation()
+		case known.GetIncarnation() != m.GetIncarnation() && wasDown[known.GetIncarnation()]:
+			rt.Fatalf("D11: %s of %v, which was down in between", ch.GetEvent(), m)
 		default:
 			w.up[m.GetName()] = m
 		}

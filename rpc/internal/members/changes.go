@@ -9,6 +9,8 @@ import (
 
 // memberCache keeps the newest list and the changes that led to it.
 type memberCache struct {
+	downs downs
+
 	mu       sync.Mutex // guards the rest
 	newest   *List
 	from, to *List // of changes
@@ -30,40 +32,48 @@ func (c *memberCache) Changes(from, to *List) []*starlingv1.MemberChange {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.from != from || c.to != to {
-		c.from, c.to, c.changes = from, to, compare(from, to)
+		c.from = from
+		c.to = to
+		c.changes = compare(from, to, &c.downs)
 	}
 	return c.changes
 }
 
-// compare returns the changes from one member list to a newer one. Each incarnation of a member gets one `up` and later one
+// isUp reports whether a watch has a member. Of two living processes with one name it has only the one that calls
+// reach, because the end of the other would remove the name from the table of an application.
+func isUp(m *protocol.Member) bool { return m != nil && isAlive(m) && !m.Second }
+
+// compare returns the changes from one member list to a newer one. A member gets one `up` and later one
 // `down` or `left`, also if the member went down and returned between the lists. The ends come before the beginnings, so that two
 // members with the same name are never up at the same time.
-func compare(from, to *List) []*starlingv1.MemberChange {
+func compare(from, to *List, d *downs) []*starlingv1.MemberChange {
 	var changes []*starlingv1.MemberChange
 	add := func(k protocol.ChangeKind, m *starlingv1.Member) {
 		changes = append(changes, &starlingv1.MemberChange{Event: k.String(), Member: m})
 	}
-	same := func(a, b *protocol.Member) bool { return a.Entry.Incarnation == b.Entry.Incarnation }
+	same := func(a, b *protocol.Member) bool { return b != nil && !d.hasReturned(a, b) }
 	describe := func(m *protocol.Member) *starlingv1.Member { return to.Describe(to.Get(m.Entry.ID)) }
+	interrupted := map[*protocol.Member]bool{} // d can change between the two passes
 	diff := to.Roster.Diff(from.Roster)
 	for old, m := range diff {
 		switch {
-		case old == nil || !isAlive(old) || m != nil && same(old, m) && isAlive(m):
-		case m != nil && same(old, m) && m.Status == protocol.StatusLeft:
+		case !isUp(old), isUp(m) && same(old, m):
+		case same(old, m) && m.Status == protocol.StatusLeft:
 			add(protocol.ChangeLeft, describe(m))
-		case m != nil && same(old, m):
+		case same(old, m) && m.Status == protocol.StatusDown:
 			add(protocol.ChangeDown, describe(m))
-		default: // it returned in a newer incarnation, or was removed from the list
+		default: // it returned in a newer incarnation, was removed from the list, or another process has its name
+			interrupted[old] = true
 			ended := *old
 			ended.Status = protocol.StatusDown
 			add(protocol.ChangeDown, newMember(&ended, false, false))
 		}
 	}
 	for old, m := range diff {
-		if m == nil || !isAlive(m) {
+		if !isUp(m) {
 			continue
 		}
-		if old == nil || !isAlive(old) || !same(old, m) {
+		if !isUp(old) || interrupted[old] {
 			add(protocol.ChangeUp, describe(m))
 			old = &protocol.Member{Entry: m.Entry, Status: protocol.StatusAlive}
 		}

@@ -67,7 +67,7 @@ func TestAChangeDoesNotReadTheOtherMembers(t *testing.T) {
 		m.Entry = nil
 	}
 	members[1] = numbered(1, "node-0001", protocol.StatusLeft)
-	changes := compare(old, newList(rosterFrom(members), linked, old))
+	changes := compare(old, newList(rosterFrom(members), linked, old), &downs{})
 	if len(changes) != 2 || changes[0].GetEvent() != "left" || changes[1].GetEvent() != "up" {
 		t.Errorf("got %v, want one member that left and a new one", changes)
 	}

@@ -66,6 +66,7 @@ func New(mesh buckets.Mesh, cfg Config) *Service {
 		watchers: map[*Watcher]struct{}{}, watchesOf: quota.New(watchersMax),
 	}
 	s.links.Store(&linkSet{})
+	s.lists.downs.note(mesh.Roster())
 	return s
 }
 
@@ -74,6 +75,7 @@ func (s *Service) List() *List { return s.lists.List(s.mesh.Roster(), s.links.Lo
 
 // Changed processes changes of the members. Like NeighborUp and NeighborDown, it runs on the event loop of the overlay.
 func (s *Service) Changed(changes []protocol.MemberChange) {
+	s.lists.downs.note(s.mesh.Roster())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range changes {

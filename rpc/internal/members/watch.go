@@ -5,7 +5,6 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/life"
-	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -50,7 +49,11 @@ func (w *Watcher) Close() {
 func (w *Watcher) next(l *List) *starlingv1.WatchMembersResponse {
 	u := &starlingv1.WatchMembersResponse{Revision: uint32(l.Roster.Revision)}
 	if w.seen == nil {
-		u.Members = l.Selected(&protocol.Selector{}, false)
+		for _, i := range l.byName {
+			if isUp(l.Roster.Members[i]) {
+				u.Members = append(u.Members, l.Describe(i))
+			}
+		}
 	} else if w.seen.Roster != l.Roster {
 		u.Changes = w.svc.lists.Changes(w.seen, l)
 	}
