@@ -266,6 +266,7 @@ func (s *Service) callStartedLocked(out protocol.CallStarted) {
 		c.held = 0
 	}
 	c.targets = len(out.Targets)
+	s.noteLeftOutLocked(c)
 	if c.observed {
 		s.observeLocked(c.step(CallStarted))
 	}
@@ -350,7 +351,7 @@ func (s *Service) finishLocked(c *call, err *api.Error) {
 		if c.targets > 0 {
 			c.snapshot.Coverage = float64(c.acknowledged) / float64(c.targets)
 		}
-		api.SetOutcome(c.summary, c.snapshot)
+		c.summary.Outcome, c.summary.Problem = api.Outcome(c.summary, c.snapshot, c.expect)
 	}
 	done, size := &starlingv1.CallDone{Id: c.id}, c.replyBytes+frameSize*len(c.verdicts)
 	switch {

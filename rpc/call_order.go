@@ -27,6 +27,7 @@ type order struct {
 	memory   *memory.Budget     // of the user
 	call     protocol.StartCall // without Ref and Budget
 	timeout  time.Duration
+	expect   uint32                // replies that the outcome `all` needs
 	oneWay   bool                  // the caller does not wait for the targets
 	all      bool                  // of all applications on each target
 	snapshot *starlingv1.Snapshot  // nil for a call or cast to one node
@@ -104,6 +105,7 @@ func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order
 		return nil, err
 	}
 	o.call.MinReplies = int(r.GetMinReplies())
+	o.expect = max(r.GetExpect(), r.GetMinReplies())
 	switch which := r.GetTargets().GetApplications(); which {
 	case "", "one":
 	case "all":
@@ -126,6 +128,7 @@ func (s *Service) abcast(r *starlingv1.AbcastRequest) (*order, *api.Error) {
 	if err != nil {
 		return nil, err
 	}
+	o.expect = r.GetExpect()
 	topic := r.GetTopic() != ""
 	switch r.GetConfirm() {
 	case "", "none", "node":

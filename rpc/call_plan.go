@@ -130,6 +130,7 @@ func (s *Service) startPlanLocked(c *call) {
 	c.table, c.roster = table, table.Roster
 	c.noteList()
 	p.later, p.answered = table.Select(time.Now(), &c.selector), map[string]bool{}
+	s.noteLeftOutLocked(c)
 	p.restarts = map[string]bool{}
 	c.addReturning(table)
 	c.targets = len(p.later)

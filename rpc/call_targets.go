@@ -146,6 +146,7 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	}
 	now := time.Now()
 	o.stops = &s.stops
+	o.selector.Predecessors = !o.isSample
 	o.table, o.selector.Require = table, cmp.Or(o.selector.Require, table.DefaultRequire(method))
 	o.isFollowed = s.follows(o)
 	o.isRepeated = o.isFollowed && o.kind == kindAbcast && s.cfg.Reporter.Repeats(method)
@@ -173,8 +174,10 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 		return nil
 	}
 	o.noteList()
-	if len(table.List.Records) > 0 { // a listed instance needs a result, also if it leaves before the call starts
-		o.call.Known = table.Roster
+	// A listed instance needs a result, also if it leaves before the call starts. So does one whose sidecar is replaced
+	// by then, because the successor has no methods and groups yet.
+	if len(table.List.Records) > 0 || (!o.isSample && (o.selector.Handler != "" || o.selector.Group != "")) {
+		o.call.Known = &table.Targets
 		o.call.KnownAt = now
 	}
 	return nil
@@ -185,6 +188,17 @@ func (o *order) noteList() {
 	if o.selector.IDs == nil {
 		o.snapshot.Incomplete = cmp.Or(o.snapshot.GetIncomplete(), o.table.List.Incomplete())
 	}
+}
+
+// noteLeftOutLocked names the members that have been down for too long to be targets. Call it after the targets were
+// selected, or else a member can be neither.
+func (s *Service) noteLeftOutLocked(c *call) {
+	if c.table == nil {
+		return
+	}
+	l := s.leftOut.Of(time.Now(), c.table, &c.selector)
+	c.summary.LeftOut = l.Names
+	c.summary.LeftOutCount = uint32(l.Count)
 }
 
 // reportMissingLocked gives results to the missing instances of a call without a plan.

@@ -75,6 +75,7 @@ type Service struct {
 	callsOf  *quota.Users // open calls
 	waits    instances.Waits
 	repliers repliers
+	leftOut  instances.LeftOutCache
 
 	// The requests that they serve, see serve*.go.
 	tasks   map[protocol.CallID]*task

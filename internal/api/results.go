@@ -97,6 +97,15 @@ func DescribeSummary(s *starlingv1.Summary) string {
 		s.GetReplied(), s.GetAsked(), excused, s.GetExecutedYes(), s.GetExecutedNo(), s.GetExecutedMaybe(), human.Duration(s.GetElapsedSeconds()))
 }
 
+// DescribeLeftOut returns the names of the members that a call has left out.
+func DescribeLeftOut(s *starlingv1.Summary) string {
+	names := strings.Join(s.GetLeftOut(), " ")
+	if more := int(s.GetLeftOutCount()) - len(s.GetLeftOut()); more > 0 {
+		return fmt.Sprintf("%s and %d more", names, more)
+	}
+	return names
+}
+
 // The outcomes of a call with a result for each instance.
 const (
 	OutcomeAll     = "all"

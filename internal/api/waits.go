@@ -89,17 +89,26 @@ const (
 	FollowUpRecovery   = "recovery"
 )
 
-// DescribeCourse returns the lines between a table of results and its summary: what the call has waited for, and what
-// will make up for its failures.
-func DescribeCourse(s *starlingv1.Summary, results []*starlingv1.NodeVerdict) (lines []string) {
+// DescribeWaits returns a line for each wait of a call.
+func DescribeWaits(s *starlingv1.Summary) (lines []string) {
 	for _, wait := range s.GetWaits() {
 		lines = append(lines, wait.GetText())
 	}
+	return lines
+}
+
+// DescribeCourse returns the lines between a table of results and its summary: what the call has waited for, what
+// will make up for its failures, and which members it has left out.
+func DescribeCourse(s *starlingv1.Summary, results []*starlingv1.NodeVerdict) []string {
+	lines := DescribeWaits(s)
 	if names := FollowedUp(results, FollowUpRepetition); len(names) > 0 {
 		lines = append(lines, "the request is kept, and will be repeated on "+human.ShortList(names))
 	}
 	if names := FollowedUp(results, FollowUpRecovery); len(names) > 0 {
 		lines = append(lines, "a recovery will make up for the call on "+human.ShortList(names))
+	}
+	if s.GetLeftOutCount() > 0 {
+		lines = append(lines, "left out: "+DescribeLeftOut(s)+" (down for more than a minute)")
 	}
 	return lines
 }

@@ -168,7 +168,7 @@ func summaryOf(list []*starlingv1.NodeVerdict) *starlingv1.Summary {
 // judge returns the status of the response, and the reason if it is not 200.
 func (c *call) judge(r *results) (status int, problem string) {
 	s := r.GetSummary()
-	outcome, problem := api.Outcome(s, r.GetSnapshot(), c.expect)
+	outcome, problem := api.Outcome(s, r.GetSnapshot(), c.GetExpect())
 	refusal := slices.IndexFunc(r.GetVerdicts(), forward.IsRefusal)
 	lost := forward.NamingPages(c.dropped)
 	switch {
@@ -198,8 +198,11 @@ func (r *results) facts(c *call) []any {
 	if r.interruption != "" {
 		facts = append(facts, "why", r.interruption)
 	}
-	if waits := api.DescribeCourse(r.GetSummary(), nil); len(waits) > 0 {
+	if waits := api.DescribeWaits(r.GetSummary()); len(waits) > 0 {
 		facts = append(facts, "waits", strings.Join(waits, "; "))
+	}
+	if r.GetSummary().GetLeftOutCount() > 0 {
+		facts = append(facts, "left_out", api.DescribeLeftOut(r.GetSummary()))
 	}
 	lists := map[string][]string{
 		"dropped_headers": c.dropped,

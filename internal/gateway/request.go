@@ -27,7 +27,6 @@ const optionPrefix = "starling-"
 // call is a translated request.
 type call struct {
 	*starlingv1.MulticallRequest
-	expect        uint32
 	table, stream bool
 	async         bool      // the caller gets the status 202 before the call
 	waits         api.Waits // in the gateway
@@ -67,7 +66,7 @@ var options = map[string]func(c *call, value string) error{
 	"applications": func(c *call, v string) error { c.Targets.Applications = v; return nil },
 	"sample":       func(c *call, v string) error { return count(&c.Targets.Sample, v) },
 	"timeout":      func(c *call, v string) error { c.Timeout = v; return nil },
-	"expect":       func(c *call, v string) error { return count(&c.expect, v) },
+	"expect":       func(c *call, v string) error { return count(&c.Expect, v) },
 	"batch":        func(c *call, v string) error { c.rolling().Batch = v; return nil },
 	"pause":        func(c *call, v string) error { c.rolling().Pause = v; return nil },
 	"max-failures": func(c *call, v string) error { return count(&c.rolling().MaxFailures, v) },

@@ -15,7 +15,9 @@ type Selector struct {
 	Labels   map[string]string
 	// WholeWorkloads lets each pod of a workload match Handler if one of them does.
 	WholeWorkloads bool
-	Require        Require
+	// Predecessors lets a sidecar that has just replaced one of its name match with the methods and groups of that one.
+	Predecessors bool
+	Require      Require
 }
 
 // NeedsTable reports whether the member list is not enough to apply the selector.
@@ -28,6 +30,9 @@ func (s *Selector) NeedsTable() bool {
 func (t *Table) IsPlain(now time.Time, s *Selector) bool {
 	needsPlan := func(i *Instance) bool {
 		return !i.IsTarget(now) && s.Require.expects(now, i) || i.NeedsCurrentList(now)
+	}
+	if slices.ContainsFunc(t.heirs, func(i *Instance) bool { return i.inherits(now, s) }) {
+		return false
 	}
 	return !s.NeedsTable() && (s.IDs != nil || !t.List.Starting && !slices.ContainsFunc(t.doubtful, needsPlan))
 }
@@ -107,6 +112,8 @@ func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
 			return s.IDs == nil && !otherZone && (hasMatch[i.workload] || !hasMember[i.workload])
 		case s.NotSelf && i.Member.Entry.ID == t.Roster.Self:
 			return false
+		case i.inherits(now, s):
+			return true
 		case s.WholeWorkloads && i.isPod() && hasHandler[i.workload]:
 			return withoutHandler.Match(i.Member.Entry)
 		case !i.Member.TakesPart() && i.IsListed():

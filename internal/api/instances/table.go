@@ -22,12 +22,17 @@ type Instance struct {
 	// See explainUnlisted.
 	isWithdrawn bool
 	isReplaced  bool // another instance has its address
+	// See notePredecessors.
+	predecessor *protocol.Entry
+	inheritsTo  time.Time
 }
 
 // Table has each instance once. It is never changed, so that all calls can share it.
 type Table struct {
 	Roster *protocol.Roster
 	List   *List
+	// Targets has only the members of Roster that were targets of calls when the table was made.
+	Targets protocol.Roster
 	// NeedsNewerList means that only a newer list can show whether a member that is down was withdrawn.
 	NeedsNewerList bool
 
@@ -35,6 +40,8 @@ type Table struct {
 	byName   map[string]*Instance
 	byKey    map[string]*Instance // by Record.Key
 	doubtful []*Instance          // the listed ones without a living member, which are missing now or soon
+	down     []*Instance          // see noteDown
+	heirs    []*Instance          // those with a predecessor
 	// servingOnly has the methods whose routes set RequireServing.
 	servingOnly map[string]bool
 }
@@ -49,6 +56,9 @@ func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
 	}
 	for _, m := range roster.Members {
 		t.addMember(now, m)
+		if m.IsTarget(now) {
+			t.Targets.Members = append(t.Targets.Members, m)
+		}
 	}
 	t.addRecords()
 	t.all = slices.SortedFunc(maps.Values(t.byName), func(a, b *Instance) int { return cmp.Compare(a.Name, b.Name) })
@@ -60,6 +70,8 @@ func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
 			t.doubtful = append(t.doubtful, i)
 		}
 	}
+	t.noteDown()
+	t.notePredecessors(now)
 	return t
 }
 

@@ -14,12 +14,12 @@ import (
 )
 
 var (
-	seeds = flag.Uint64("seeds", 8, "the number of runs; the kinds of sources take turns")
+	seeds = flag.Uint64("seeds", 10, "the number of runs; the kinds of sources take turns")
 	from  = flag.Uint64("from", 1, "the first seed")
 )
 
 func TestOutcomesAreTrueInOrdinaryOperation(t *testing.T) {
-	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic}
+	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic, kindGossip}
 	for seed := *from; seed < *from+*seeds; seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
 		t.Run(fmt.Sprint(kind, "-", seed), func(t *testing.T) {
@@ -34,7 +34,7 @@ func TestOutcomesAreTrueInOrdinaryOperation(t *testing.T) {
 
 // Few random runs would miss some operations.
 func TestOutcomesAreTrueInEachOperation(t *testing.T) {
-	for _, kind := range []string{kindKubernetes, kindDNS} {
+	for _, kind := range []string{kindKubernetes, kindDNS, kindStatic, kindGossip} {
 		t.Run(kind, func(t *testing.T) {
 			run(t, kind, *from, func(w *world) {
 				for _, o := range operations {

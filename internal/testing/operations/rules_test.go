@@ -24,7 +24,7 @@ type rule func(w *world, c *call, earlier []*call) string
 var rules = []rule{
 	(*world).executedIsTrue, (*world).nothingIsOverlooked, (*world).nothingFailsInVain,
 	(*world).healthyInstancesDoNotWait, (*world).onlyTheFirstCallWaits, (*world).missesAreRecovered,
-	(*world).onlyTheWorkloadIsCalled,
+	(*world).onlyTheWorkloadIsCalled, (*world).noMemberIsHidden,
 }
 
 // check reports the first call that breaks each rule.
@@ -110,6 +110,22 @@ func (w *world) nothingIsOverlooked(c *call, _ []*call) string {
 			return i.Name + " has no result"
 		case c.Outcome == client.OutcomeAll && i.always(known, c.ended, func(f facts) bool { return f.serves }):
 			return "it succeeded without " + i.Name
+		}
+	}
+	return ""
+}
+
+// With any source, a member that counts and did not run the call is left out by name, or the outcome is not `all`.
+// That ends when it leaves or is forgotten, which here happens only after a complete list has dropped it.
+func (w *world) noMemberIsHidden(c *call, _ []*call) string {
+	isMember := func(f facts) bool { return f.hasSidecar && !f.hasLeft && (f.listed || !w.source.isComplete()) }
+	for _, i := range w.selected(c) {
+		v := c.resultOf(i)
+		switch {
+		case c.Outcome != client.OutcomeAll, len(i.runsOf(c.body)) > 0, slices.Contains(c.LeftOut, i.Name):
+		case v != nil && (v.Excused || v.Extra): // nothingIsOverlooked judges whether it counts
+		case i.always(c.began.Add(-allowance), c.ended, func(f facts) bool { return isMember(f) && !f.terminating }):
+			return "it hides " + i.Name
 		}
 	}
 	return ""

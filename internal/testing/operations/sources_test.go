@@ -26,7 +26,8 @@ const (
 	kindKubernetes = "kubernetes"
 	kindDNS        = "dns"
 	kindFile       = "file"
-	kindStatic     = "static"
+	kindStatic     = "static" // a list of seeds
+	kindGossip     = "gossip"
 )
 
 const (
@@ -69,6 +70,8 @@ func (s *source) configure() []config.Source {
 	switch s.kind {
 	case kindKubernetes:
 		return []config.Source{{Kind: s.kind, Options: s}}
+	case kindGossip:
+		return []config.Source{{Kind: s.kind, Options: gossip{s}}}
 	case kindDNS:
 		c := dns.Default()
 		c.Names, c.Type, c.Nameservers, c.ResolvConf = []string{"cart."}, "a", []string{s.address}, ""
@@ -82,14 +85,19 @@ func (s *source) configure() []config.Source {
 	}
 }
 
-func (s *source) isComplete() bool { return s.kind != kindStatic }
+func (s *source) isComplete() bool { return s.kind != kindStatic && s.kind != kindGossip }
 
 // publish replaces the list.
 func (s *source) publish(all []*instance, away bool) {
 	var listed []discovery.Candidate
 	var lines strings.Builder
 	for _, i := range all {
-		if f := i.now(); f.listed {
+		f := i.now()
+		if s.kind == kindGossip {
+			if f.hasSidecar && !f.hasLeft {
+				listed = append(listed, discovery.Candidate{Key: i.Address(), Addrs: []string{i.Address()}})
+			}
+		} else if f.listed {
 			lines.WriteString(i.Address() + "\n")
 			listed = append(listed, discovery.Candidate{
 				Key: i.Name, Host: i.Name, Addrs: []string{i.Address()},
@@ -158,6 +166,35 @@ func (s *source) Run(ctx context.Context, sink discovery.Sink) error {
 			sink.Observe(discovery.Complete{Candidates: slices.DeleteFunc(slices.Clone(listed), isTerminating)})
 		}
 		wasAway = away
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(watchLag):
+		}
+	}
+}
+
+// gossip reports like the strategy of this name, whose sockets cannot run in virtual time: its list is never complete,
+// it keeps a sidecar that has failed, and it withdraws one that has left.
+type gossip struct{ *source }
+
+func (g gossip) Source(discovery.Sidecar) (discovery.Source, error) {
+	return discovery.Source{Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second}, nil
+}
+
+func (g gossip) Run(ctx context.Context, sink discovery.Sink) error {
+	var known []discovery.Candidate
+	for {
+		listed, _ := g.read() // gossip has no server that could be away
+		for _, c := range known {
+			if !slices.ContainsFunc(listed, c.Equal) {
+				sink.Observe(discovery.Delta{Withdrawn: []string{c.Key}})
+			}
+		}
+		if !slices.EqualFunc(listed, known, discovery.Candidate.Equal) {
+			sink.Observe(discovery.Partial{Candidates: slices.Clone(listed)})
+		}
+		known = listed
 		select {
 		case <-ctx.Done():
 			return nil

@@ -17,6 +17,7 @@ type facts struct {
 	serves     bool // users
 	callable   bool // the sidecar runs, is connected, and has a route that works
 	hasSidecar bool // a sidecar runs, or has run
+	hasLeft    bool // its last sidecar stops or has stopped in an orderly way
 	hasServed  bool
 
 	listed      bool // by the source

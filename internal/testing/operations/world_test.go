@@ -46,7 +46,7 @@ type world struct {
 func newWorld(t *testing.T, s *source, seed uint64) *world {
 	w := &world{t: t, random: rand.New(rand.NewPCG(seed, 1)), source: s, began: time.Now()}
 	o := nodetest.Options{NoApps: true, Seed: seed, Sources: s.configure(), ConfigOf: w.routesOf}
-	if s.isComplete() {
+	if s.kind != kindStatic {
 		o.Config = "discovery: {sources: []}"
 	}
 	w.Cluster = nodetest.New(t, o)
@@ -96,7 +96,10 @@ func (w *world) create() *instance {
 func (w *world) startSidecar(i *instance) {
 	i.Start()
 	w.purgers.add(i)
-	w.set(i, func(f *facts) { f.callable = true })
+	w.set(i, func(f *facts) {
+		f.callable = true
+		f.hasLeft = false
+	})
 }
 
 // stopSidecar stops it in an orderly way, often while it has a slow request.
@@ -105,7 +108,10 @@ func (w *world) stopSidecar(i *instance) {
 		w.Go(func() { w.caller.Client().Call(w.t.Context(), i.Name, method, client.Text(slowBody)) })
 		w.Sleep(100 * time.Millisecond)
 	}
-	w.set(i, func(f *facts) { f.callable = false })
+	w.set(i, func(f *facts) {
+		f.callable = false
+		f.hasLeft = true
+	})
 	i.Stop()
 }
 

@@ -38,7 +38,7 @@ type MulticallRequest struct {
 	// is earlier, it applies instead.
 	Timeout string `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Return as soon as this many targets have replied. The remaining targets get the verdict
-	// `abandoned`. 0 waits for all targets.
+	// `abandoned`. 0 waits for all targets. It implies an `expect` of the same number.
 	MinReplies uint32 `protobuf:"varint,5,opt,name=min_replies,json=minReplies,proto3" json:"min_replies,omitempty"`
 	// Key-value pairs for the handlers. At most 32 pairs. A key has at most 255 bytes, a value at most
 	// 1,024 bytes. Keys that begin with "starling." are reserved. The headers traceparent and tracestate
@@ -46,7 +46,10 @@ type MulticallRequest struct {
 	Metadata map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Call the targets in batches. A sidecar before 0.3.0 rejects this field in JSON, but ignores it
 	// in the binary encoding: check Welcome.revision or GetStatusResponse.api_revision.
-	Rolling       *Rolling `protobuf:"bytes,7,opt,name=rolling,proto3" json:"rolling,omitempty"`
+	Rolling *Rolling `protobuf:"bytes,7,opt,name=rolling,proto3" json:"rolling,omitempty"`
+	// With fewer replies than this, the outcome is `unknown` instead of `all`. The call does not wait for
+	// more nodes. A sidecar before 0.9.0 rejects this field in JSON, and ignores it in the binary encoding.
+	Expect        uint32 `protobuf:"varint,8,opt,name=expect,proto3" json:"expect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -128,6 +131,13 @@ func (x *MulticallRequest) GetRolling() *Rolling {
 		return x.Rolling
 	}
 	return nil
+}
+
+func (x *MulticallRequest) GetExpect() uint32 {
+	if x != nil {
+		return x.Expect
+	}
+	return 0
 }
 
 // Rolling makes a multicall call its targets in batches, in the order of their names. A batch begins
@@ -790,7 +800,10 @@ type AbcastRequest struct {
 	// confirmation.
 	Timeout string `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Key-value pairs for the receivers, as in MulticallRequest.
-	Metadata      map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Metadata map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The number of confirmations that the outcome `all` needs, as in MulticallRequest. It has no effect
+	// without a confirmation.
+	Expect        uint32 `protobuf:"varint,8,opt,name=expect,proto3" json:"expect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -872,6 +885,13 @@ func (x *AbcastRequest) GetMetadata() map[string]string {
 		return x.Metadata
 	}
 	return nil
+}
+
+func (x *AbcastRequest) GetExpect() uint32 {
+	if x != nil {
+		return x.Expect
+	}
+	return 0
 }
 
 // AbcastResponse has one result for each target if a confirmation was requested. Without a
@@ -1906,7 +1926,7 @@ var File_starling_v1_calls_proto protoreflect.FileDescriptor
 
 const file_starling_v1_calls_proto_rawDesc = "" +
 	"\n" +
-	"\x17starling/v1/calls.proto\x12\vstarling.v1\x1a\x17starling/v1/types.proto\"\xfc\x02\n" +
+	"\x17starling/v1/calls.proto\x12\vstarling.v1\x1a\x17starling/v1/types.proto\"\x94\x03\n" +
 	"\x10MulticallRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12.\n" +
 	"\apayload\x18\x02 \x01(\v2\x14.starling.v1.PayloadR\apayload\x12/\n" +
@@ -1915,7 +1935,8 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\vmin_replies\x18\x05 \x01(\rR\n" +
 	"minReplies\x12G\n" +
 	"\bmetadata\x18\x06 \x03(\v2+.starling.v1.MulticallRequest.MetadataEntryR\bmetadata\x12.\n" +
-	"\arolling\x18\a \x01(\v2\x14.starling.v1.RollingR\arolling\x1a;\n" +
+	"\arolling\x18\a \x01(\v2\x14.starling.v1.RollingR\arolling\x12\x16\n" +
+	"\x06expect\x18\b \x01(\rR\x06expect\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"}\n" +
@@ -1966,7 +1987,7 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\tR\n" +
-	"incomplete\"\xd5\x02\n" +
+	"incomplete\"\xed\x02\n" +
 	"\rAbcastRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12.\n" +
@@ -1974,7 +1995,8 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\atargets\x18\x04 \x01(\v2\x15.starling.v1.SelectorR\atargets\x12\x18\n" +
 	"\aconfirm\x18\x05 \x01(\tR\aconfirm\x12\x18\n" +
 	"\atimeout\x18\x06 \x01(\tR\atimeout\x12D\n" +
-	"\bmetadata\x18\a \x03(\v2(.starling.v1.AbcastRequest.MetadataEntryR\bmetadata\x1a;\n" +
+	"\bmetadata\x18\a \x03(\v2(.starling.v1.AbcastRequest.MetadataEntryR\bmetadata\x12\x16\n" +
+	"\x06expect\x18\b \x01(\rR\x06expect\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x01\n" +

@@ -249,7 +249,8 @@ type MemberChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What happened: `up` (the member is new, or returned after it was down), `suspect` (some members
 	// report that it is down, others are checking it), `down`, `left`, or `updated` (its handlers,
-	// groups, tags or addresses changed, or it is no longer suspect).
+	// groups, tags or addresses changed, it is no longer suspect, or it has a new incarnation because only
+	// other nodes had it as down).
 	Event string `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"`
 	// The member in its new state.
 	Member        *Member `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`

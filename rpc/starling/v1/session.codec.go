@@ -1615,6 +1615,9 @@ func (m *MulticallRequest) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Expect != 0 {
+		e.Number(8, uint64(m.Expect))
+	}
 	if m.Rolling != nil {
 		e.Message(7, m.Rolling)
 	}
@@ -1663,6 +1666,8 @@ func (m *MulticallRequest) Decode(d *codec.Decoder) {
 				m.Rolling = &Rolling{}
 			}
 			d.Message(m.Rolling)
+		case 8<<3 | 0:
+			m.Expect = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -1788,6 +1793,9 @@ func (m *AbcastRequest) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Expect != 0 {
+		e.Number(8, uint64(m.Expect))
+	}
 	e.Map(7, m.Metadata)
 	if m.Timeout != "" {
 		e.Text(6, m.Timeout)
@@ -1833,6 +1841,8 @@ func (m *AbcastRequest) Decode(d *codec.Decoder) {
 			m.Timeout = d.Text()
 		case 7<<3 | 2:
 			d.Map(&m.Metadata)
+		case 8<<3 | 0:
+			m.Expect = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -3428,6 +3438,12 @@ func (m *Summary) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.LeftOutCount != 0 {
+		e.Number(12, uint64(m.LeftOutCount))
+	}
+	for _, v := range slices.Backward(m.LeftOut) {
+		e.Text(11, v)
+	}
 	for _, v := range slices.Backward(m.Waits) {
 		e.Message(10, v)
 	}
@@ -3492,6 +3508,10 @@ func (m *Summary) Decode(d *codec.Decoder) {
 				d.Message(&list[i])
 				m.Waits = append(m.Waits, &list[i])
 			}
+		case 11<<3 | 2:
+			m.LeftOut = append(m.LeftOut, d.Text())
+		case 12<<3 | 0:
+			m.LeftOutCount = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

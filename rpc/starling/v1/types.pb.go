@@ -149,11 +149,13 @@ func (*Payload_Json) isPayload_Body() {}
 // Selector selects the target nodes of a call. A node is selected only if it matches every field
 // that is set. An unset selector selects all members that are alive, suspect, or down for less than
 // 60 seconds, including the local node. A call with results also selects the missing instances, which
-// a discovery source reports as serving and which are no members.
+// a discovery source reports as serving and which are no members. For 1.2 seconds after a sidecar has
+// replaced one of its name, such a call also matches the methods and groups of the previous sidecar,
+// unless it takes a sample.
 type Selector struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Select these nodes by name or ID, at most 4,096. If one of them is not a member, the call
-	// fails with the error code NODE_UNKNOWN.
+	// fails with the error code NODE_UNKNOWN. An empty list selects all nodes.
 	Nodes []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Select members that have all of these tags with these values.
 	Tags map[string]string `protobuf:"bytes,2,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -741,8 +743,8 @@ type Summary struct {
 	// The duration of the call.
 	ElapsedSeconds float64 `protobuf:"fixed64,6,opt,name=elapsed_seconds,json=elapsedSeconds,proto3" json:"elapsed_seconds,omitempty"`
 	// The outcome of the whole call: `all` (it succeeded on each instance that counts), `some`, `none`
-	// (it succeeded nowhere), or `unknown` (no instance failed, but some may be unknown). Sidecars before
-	// 0.4.0 leave it empty.
+	// (it succeeded nowhere), or `unknown` (no instance failed, but some may be unknown, or fewer replied
+	// than expected). Sidecars before 0.4.0 leave it empty.
 	Outcome string `protobuf:"bytes,7,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// Why the outcome is not `all`, for people.
 	Problem string `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`
@@ -750,7 +752,13 @@ type Summary struct {
 	Excused uint32 `protobuf:"varint,9,opt,name=excused,proto3" json:"excused,omitempty"`
 	// What the call has waited for before it was sent, the longest wait first. It has at most 8, and none
 	// below 0.1 seconds. Waits for different instances can overlap.
-	Waits         []*Wait `protobuf:"bytes,10,rep,name=waits,proto3" json:"waits,omitempty"`
+	Waits []*Wait `protobuf:"bytes,10,rep,name=waits,proto3" json:"waits,omitempty"`
+	// The members that match the selection but have no result, because they have been down for more than
+	// a minute: the first 16 names, sorted. They do not affect the outcome. A member is listed until it
+	// returns, is replaced or is forgotten. Sidecars before 0.9.0 leave it empty.
+	LeftOut []string `protobuf:"bytes,11,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	// The number of these members, including those beyond the first 16.
+	LeftOutCount  uint32 `protobuf:"varint,12,opt,name=left_out_count,json=leftOutCount,proto3" json:"left_out_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -853,6 +861,20 @@ func (x *Summary) GetWaits() []*Wait {
 		return x.Waits
 	}
 	return nil
+}
+
+func (x *Summary) GetLeftOut() []string {
+	if x != nil {
+		return x.LeftOut
+	}
+	return nil
+}
+
+func (x *Summary) GetLeftOutCount() uint32 {
+	if x != nil {
+		return x.LeftOutCount
+	}
+	return 0
 }
 
 // Wait is a time in which a call was not sent yet, to one instance or to all.
@@ -1226,7 +1248,7 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"incomplete\x18\a \x01(\tR\n" +
 	"incomplete\x12!\n" +
 	"\fstale_source\x18\b \x01(\tR\vstaleSource\x12#\n" +
-	"\rstale_seconds\x18\t \x01(\x01R\fstaleSeconds\"\xc4\x02\n" +
+	"\rstale_seconds\x18\t \x01(\x01R\fstaleSeconds\"\x85\x03\n" +
 	"\aSummary\x12\x14\n" +
 	"\x05asked\x18\x01 \x01(\rR\x05asked\x12\x18\n" +
 	"\areplied\x18\x02 \x01(\rR\areplied\x12!\n" +
@@ -1239,7 +1261,9 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\x12\x18\n" +
 	"\aexcused\x18\t \x01(\rR\aexcused\x12'\n" +
 	"\x05waits\x18\n" +
-	" \x03(\v2\x11.starling.v1.WaitR\x05waits\"h\n" +
+	" \x03(\v2\x11.starling.v1.WaitR\x05waits\x12\x19\n" +
+	"\bleft_out\x18\v \x03(\tR\aleftOut\x12$\n" +
+	"\x0eleft_out_count\x18\f \x01(\rR\fleftOutCount\"h\n" +
 	"\x04Wait\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12\x18\n" +

@@ -56,9 +56,9 @@ const (
 type MembershipServiceClient interface {
 	// ListMembers returns the current members.
 	ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error)
-	// WatchMembers sends the current members, and then each change. For each incarnation of a member
-	// it sends one `up` and later one `down` or `left`. If the watcher reads slowly, several
-	// changes arrive in one message, but no `up`, `down` or `left` is lost.
+	// WatchMembers sends the current members, and then each change. For each name, `up` alternates
+	// with `down` or `left`. It sends `down` only if the local node had the member as down. If the watcher
+	// reads slowly, several changes arrive in one message, but no `up`, `down` or `left` is lost.
 	WatchMembers(context.Context, *v1.WatchMembersRequest) (*connect.ServerStreamForClient[v1.WatchMembersResponse], error)
 	// GetOwner returns the member that owns a key. Calls by key select the same member.
 	GetOwner(context.Context, *v1.GetOwnerRequest) (*v1.GetOwnerResponse, error)
@@ -167,9 +167,9 @@ func (c *membershipServiceClient) GetStatus(ctx context.Context, req *v1.GetStat
 type MembershipServiceHandler interface {
 	// ListMembers returns the current members.
 	ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error)
-	// WatchMembers sends the current members, and then each change. For each incarnation of a member
-	// it sends one `up` and later one `down` or `left`. If the watcher reads slowly, several
-	// changes arrive in one message, but no `up`, `down` or `left` is lost.
+	// WatchMembers sends the current members, and then each change. For each name, `up` alternates
+	// with `down` or `left`. It sends `down` only if the local node had the member as down. If the watcher
+	// reads slowly, several changes arrive in one message, but no `up`, `down` or `left` is lost.
 	WatchMembers(context.Context, *v1.WatchMembersRequest, *connect.ServerStream[v1.WatchMembersResponse]) error
 	// GetOwner returns the member that owns a key. Calls by key select the same member.
 	GetOwner(context.Context, *v1.GetOwnerRequest) (*v1.GetOwnerResponse, error)

@@ -1,0 +1,102 @@
+package instances
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+const (
+	// LeftOutMax is the number of names that a LeftOut has at most.
+	LeftOutMax = 16
+	// selectorsMax is the number of selectors that a LeftOutCache remembers. One more replaces the oldest.
+	selectorsMax = 64
+)
+
+// LeftOut describes the members that match a selector and have no result, because they have been down for too long.
+type LeftOut struct {
+	Names []string // the first ones, sorted; calls share the list
+	Count int
+}
+
+// noteDown lists the instances whose last sidecar is down, and may still run or return.
+func (t *Table) noteDown() {
+	for _, i := range t.all {
+		if m := i.Member; m != nil && m.Status == protocol.StatusDown && !m.Superseded && !m.Doubtful {
+			t.down = append(t.down, i)
+		}
+	}
+	if len(t.down) > 0 {
+		holders := HoldersOf(t.Roster)
+		t.down = slices.DeleteFunc(t.down, func(i *Instance) bool { return holders.HasReplaced(i.Member) })
+	}
+}
+
+// leftOut returns the members that Select omits although they match.
+func (t *Table) leftOut(now time.Time, s *Selector) (l LeftOut) {
+	matches := t.Matcher(now, s)
+	for _, i := range t.down {
+		if i.IsTarget(now) || s.Require.expects(now, i) || !matches(i) {
+			continue
+		}
+		l.Count++
+		if l.Count <= LeftOutMax {
+			l.Names = append(l.Names, i.Name)
+		}
+	}
+	return l
+}
+
+// nextLapse returns a time before which no member that is down stops being a target.
+func (t *Table) nextLapse(now time.Time) time.Time {
+	oldest := now
+	for _, i := range t.down {
+		if i.IsTarget(now) && i.Member.Since.Before(oldest) {
+			oldest = i.Member.Since
+		}
+	}
+	return oldest.Add(protocol.RecentlyDown)
+}
+
+// LeftOutCache remembers whom recent selectors leave out, so that the cost of a call does not grow with the number of
+// members that are down. The zero value is empty. It is not safe for concurrent use.
+type LeftOutCache struct {
+	table   *Table
+	expires time.Time
+	known   []leftOutBy
+}
+
+type leftOutBy struct {
+	selector Selector
+	leftOut  LeftOut
+}
+
+// Of returns the members that a call leaves out. A call that names its nodes has a result for each.
+func (c *LeftOutCache) Of(now time.Time, t *Table, s *Selector) LeftOut {
+	if len(t.down) == 0 || s.IDs != nil {
+		return LeftOut{}
+	}
+	if c.table != t || !now.Before(c.expires) {
+		*c = LeftOutCache{table: t, expires: t.nextLapse(now)}
+	}
+	for n := range c.known {
+		if c.known[n].selector.leavesOutLike(s) {
+			return c.known[n].leftOut
+		}
+	}
+	if len(c.known) == selectorsMax {
+		c.known = slices.Delete(c.known, 0, 1)
+	}
+	l := t.leftOut(now, s)
+	c.known = append(c.known, leftOutBy{*s, l})
+	return l
+}
+
+// leavesOutLike compares the fields that concern members that are down.
+func (s *Selector) leavesOutLike(o *Selector) bool {
+	return s.Handler == o.Handler && s.Group == o.Group && s.Zone == o.Zone && slices.Equal(s.Tags, o.Tags) &&
+		s.Workload == o.Workload && maps.Equal(s.Labels, o.Labels) && s.WholeWorkloads == o.WholeWorkloads &&
+		s.Require == o.Require
+}

@@ -1,0 +1,20 @@
+package health
+
+import (
+	"github.com/starlingmesh/starling/internal/api"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// checkLeftOut returns a note if a ping of all members has left some out. It is not a failure, because they may have
+// been removed on purpose.
+func checkLeftOut(pinged *starlingv1.MulticallResponse) []*starlingv1.Finding {
+	if pinged.GetSummary().GetLeftOutCount() == 0 {
+		return nil
+	}
+	return []*starlingv1.Finding{{
+		Ok: true, What: "calls leave out members that are down",
+		Saw: "left out: " + api.DescribeLeftOut(pinged.GetSummary()),
+		Fix: "they have been down for more than a minute, so calls succeed without them; start their sidecars, " +
+			"or run `starling forget NODE...` if they have stopped for good",
+	}}
+}
