@@ -132,6 +132,10 @@ func (st *stage) do(s *step) error {
 			return fmt.Errorf("%w: %s", err, output)
 		}
 		return nil
+	case "after": // DURATION
+		d, err := time.ParseDuration(s.words[1])
+		<-time.After(d)
+		return err
 	case "eventually":
 		return st.eventually(s)
 	}

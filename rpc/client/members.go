@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"reflect"
+	"slices"
 	"time"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -60,6 +61,7 @@ func (c *Client) Members(ctx context.Context, opts ...CallOption) ([]Member, err
 // ListMembers is like Members, and also describes the list. Snapshot.Incomplete is set if members can be missing.
 func (c *Client) ListMembers(ctx context.Context, opts ...CallOption) ([]Member, Snapshot, error) {
 	o := collect(ctx, callTimeout, callTimeoutMax, opts)
+	c.warnOfEmptyList(o)
 	o.list.Select = o.targets
 	done, err := c.call(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_ListMembers{ListMembers: &o.list}})
 	if err != nil {
@@ -106,10 +108,12 @@ func (r roster) update(u *starlingv1.WatchMembersResponse) []MemberChange {
 			}
 			delete(before, m.NodeID)
 		}
+		var ends []MemberChange
 		for _, gone := range before {
 			gone.Status = "down"
-			changes = append(changes, MemberChange{"down", gone})
+			ends = append(ends, MemberChange{"down", gone})
 		}
+		changes = slices.Concat(ends, changes) // a new process can have the name of one that has ended
 	}
 	for _, c := range u.GetChanges() {
 		m := member(c.GetMember())
@@ -129,6 +133,7 @@ func (c *Client) AwaitPeers(ctx context.Context, count int, opts ...CallOption) 
 	if end, ok := ctx.Deadline(); ok {
 		o.timeout = min(o.timeout, max(time.Until(end)/10*9, time.Millisecond)) // the result must arrive before the deadline
 	}
+	c.warnOfEmptyList(o)
 	r := &o.await
 	r.Count, r.Select = uint32(max(count, 0)), o.targets
 	var p *starlingv1.AwaitPeersResponse

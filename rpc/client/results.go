@@ -2,6 +2,7 @@ package client
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -59,7 +60,7 @@ const (
 	OutcomeAll     Outcome = "all"     // the call succeeded on each instance that counts
 	OutcomeSome    Outcome = "some"    // it succeeded on some, and failed on others
 	OutcomeNone    Outcome = "none"    // it succeeded nowhere
-	OutcomeUnknown Outcome = "unknown" // it failed nowhere, but instances can be unknown; see Snapshot.Incomplete
+	OutcomeUnknown Outcome = "unknown" // it failed nowhere, but instances can be unknown, or too few replied
 )
 
 // NodeVerdict is the result of a call on one node.
@@ -139,11 +140,18 @@ type Results struct {
 	Summary  Summary
 	Outcome  Outcome  // empty after an abcast without confirmation
 	Waits    []string // for people: what the call has waited for before it was sent
+
+	// LeftOut has the first 16 names of the members that match the selection but have no result, because they have been
+	// down for more than a minute. They do not affect the outcome. Sidecars before 0.9.0 report none.
+	LeftOut      []string
+	LeftOutCount int // of all such members
 }
 
 // Complete reports whether the call succeeded on all targets that count, and the local node knew the members of its cluster.
-// Unlike [OutcomeAll], it is also true if there was no target.
-func (r *Results) Complete() bool { return r.Snapshot.Incomplete == "" && len(r.Failed()) == 0 }
+// Unlike [OutcomeAll], it is also true if there was no target. It is false with [OutcomeUnknown].
+func (r *Results) Complete() bool {
+	return r.Snapshot.Incomplete == "" && len(r.Failed()) == 0 && r.Outcome != OutcomeUnknown
+}
 
 // Failed returns the results of the targets on which the call did not succeed, except the excused ones.
 func (r *Results) Failed() []NodeVerdict {
@@ -170,6 +178,18 @@ func (r *Results) setOutcome(reported string) {
 	default:
 		r.Outcome = OutcomeAll
 	}
+}
+
+// expect applies the option Expect. The sidecar knows nothing of retries, and an older one ignores the option.
+func (r *Results) expect(replies int) {
+	if r.Outcome == OutcomeAll && r.Summary.Replied < replies {
+		r.Outcome = OutcomeUnknown
+	}
+}
+
+func (r *Results) setLeftOut(s *starlingv1.Summary) {
+	r.LeftOut = slices.Clone(s.GetLeftOut()) // a node in this process shares the list with other calls
+	r.LeftOutCount = int(s.GetLeftOutCount())
 }
 
 func nodeVerdict(v *starlingv1.NodeVerdict) NodeVerdict {

@@ -28,7 +28,9 @@ type workers struct {
 // job is a request, or a batch of them.
 type job struct {
 	request *starlingv1.Request
+	session *session
 	handler Handler
+	ordered bool // it takes its turn, and one worker runs all of a batch
 	ctx     requestContext
 	delayed bool // it may have waited for a batch
 
@@ -41,20 +43,36 @@ type job struct {
 func (c *Client) handleRequest(s *session, r *starlingv1.Request) {
 	j := &job{request: r, ctx: requestContext{session: s.ctx, deadline: time.Now().Add(seconds(r.GetRemainingSeconds()))}}
 	c.mu.Lock()
-	j.handler = c.handlers[r.GetMethod()]
+	served := c.handlers[r.GetMethod()]
 	c.mu.Unlock()
+	j.session = s
+	j.handler = served.handler
+	j.ordered = served.isOrdered && r.GetOneWay()
 	s.mu.Lock()
 	s.requests[r.GetId()] = &j.ctx
 	s.mu.Unlock()
 	c.handling.Add(1)
-	w := &s.workers
+	if !j.ordered || c.turns.add(j) {
+		c.queueJob(j)
+	}
+}
+
+// queueJob gives a job to the workers of its session. If they have exited while it waited for its turn, it is dropped.
+func (c *Client) queueJob(j *job) {
+	w := &j.session.workers
 	w.mu.Lock()
+	if w.ended {
+		w.mu.Unlock()
+		c.endJob(j.session, j, &starlingv1.Reply{Id: j.request.GetId()})
+		return
+	}
 	defer w.mu.Unlock()
-	if j.delayed = w.batches > 0; r.GetCount() > 0 {
+	j.delayed = w.batches > 0
+	if j.request.GetCount() > 0 {
 		w.batches++
 	}
 	w.jobs = append(w.jobs, j)
-	c.callWorkerLocked(s)
+	c.callWorkerLocked(j.session)
 }
 
 func (c *Client) callWorkerLocked(s *session) {
@@ -106,7 +124,7 @@ func (c *Client) nextJob(s *session, wasCalled bool) *job {
 	}
 }
 
-// takeLocked returns the oldest job, or nil. A batch stays in the queue until all its handlers have begun.
+// takeLocked returns the oldest job, or nil. An unordered batch stays in the queue until all its handlers have begun.
 func (w *workers) takeLocked() *job {
 	for len(w.jobs) > 0 {
 		j := w.jobs[0]
@@ -114,7 +132,7 @@ func (w *workers) takeLocked() *job {
 		if isBatch && j.requests == nil {
 			j.requests = unpack(j.request)
 		}
-		if int(j.begun.Load()) < len(j.requests) {
+		if !j.ordered && int(j.begun.Load()) < len(j.requests) {
 			return j
 		}
 		if w.jobs[0] = nil; len(w.jobs) == 1 {
@@ -122,7 +140,7 @@ func (w *workers) takeLocked() *job {
 		} else {
 			w.jobs = w.jobs[1:]
 		}
-		if !isBatch {
+		if !isBatch || j.ordered {
 			return j
 		}
 	}
@@ -177,5 +195,10 @@ func (c *Client) endJob(s *session, j *job, reply *starlingv1.Reply) {
 	s.mu.Unlock()
 	_ = s.send(&starlingv1.ClientFrame{Frame: &starlingv1.ClientFrame_Reply{Reply: reply}}) // fails only if the session has ended
 	j.ctx.close()
+	if j.ordered {
+		for _, next := range c.turns.end(j) {
+			c.queueJob(next)
+		}
+	}
 	c.handling.Done()
 }

@@ -116,6 +116,10 @@ export class App {
    * The function receives a Request. It returns a string, bytes, or a value that JSON can encode. To return an error, it
    * throws an AppError. If a group is given, the application joins it.
    *
+   * Handlers run concurrently. With { ordered: true }, the function gets the one-way messages of each sending node one
+   * after the other, in the order of their arrival. Those are casts, and abcasts without { confirm: 'handler' }. Messages
+   * that wait for their turn count for the app's limit `handlers`.
+   *
    * If the app is running, the promise resolves when the local sidecar has registered the method, and is rejected if the
    * sidecar refuses it. Before that, it resolves at once, and start() reports a refusal. After a start with
    * { required: false }, it waits for a sidecar that is away only if you give a timeout.
@@ -123,14 +127,19 @@ export class App {
   handle<T = any>(
     method: string,
     handler: Handler<T>,
-    options: { group?: string } & RegistrationOptions = {},
+    options: { group?: string; ordered?: boolean } & RegistrationOptions = {},
   ): Promise<void> {
-    const { methods } = this.#server;
+    const { methods, turns } = this.#server;
     checkTimeout(options.timeout);
     if (methods.has(method)) throw new Error(`the method ${method} already has a handler`);
     methods.set(method, handler);
+    if (options.ordered) turns.methods.add(method);
+    const dropped = () => {
+      methods.delete(method);
+      turns.methods.delete(method);
+    };
     const groups = options.group ? [options.group] : [];
-    const part = { name: `the method ${method}`, methods: [method], groups, dropped: () => methods.delete(method) };
+    const part = { name: `the method ${method}`, methods: [method], groups, dropped };
     return this.#inEffect(this.#connection.changes.add(part), options);
   }
 
@@ -301,7 +310,8 @@ export class App {
     const { timeout = DEFAULT_TIMEOUT, retry, signal, minReplies = 0 } = checked('multicall', options);
     const request = multicallRequest(method, value, options);
     const attempts = new Attempts(timeout, signal);
-    let results = toResults(await this.#connection.ask('multicall', request, timeout, signal));
+    const expect = Math.max(options.expect ?? 0, minReplies); // applied here, because the sidecar knows nothing of retries
+    let results = toResults(await this.#connection.ask('multicall', request, timeout, signal), { expect });
     // A retry of a rolling call would reach the nodes that its stop has protected.
     while (retry && !request.rolling) {
       const executed = new Set(results.filter(r => r.executed !== 'no').map(r => r.nodeId)); // by any application
@@ -315,7 +325,8 @@ export class App {
         const newer = toResults(await this.#connection.ask('multicall', again, attempts.left, signal));
         const kept = results.filter(r => !newer.some(n => n.nodeId === r.nodeId));
         const sorted = [...kept, ...newer].sort((a, b) => Number(a.node > b.node) - Number(a.node < b.node));
-        results = new Results(sorted, results.extra, results.snapshot);
+        const { extra, snapshot, leftOut, leftOutCount } = results;
+        results = new Results(sorted, extra, snapshot, undefined, [], { leftOut, leftOutCount, expect });
       } catch {
         signal?.throwIfAborted();
         break; // the results so far are worth more than the error
@@ -373,9 +384,10 @@ export class App {
   }
 
   async #confirmed(to: { method: string } | { topic: string }, value: unknown, options: AbcastOptions) {
-    const { confirm, timeout, signal, metadata } = checked('abcast', options);
+    const { confirm, timeout, signal, metadata, expect = 0 } = checked('abcast', options);
     const request = { ...to, confirm, targets: selector(options), ...content(value, metadata) };
-    return toResults(await this.#connection.ask('abcast', request, timeout, signal));
+    const unconfirmed = String(confirm) === 'none'; // JavaScript code can pass this value of the API
+    return toResults(await this.#connection.ask('abcast', request, timeout, signal), { expect, unconfirmed });
   }
 
   /**

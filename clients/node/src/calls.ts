@@ -1,6 +1,7 @@
 /** The options of the calls that an application can make, and the messages for them. */
 
 import { isDeepStrictEqual } from 'node:util';
+import { shareValue } from './copies.js';
 import type { AbcastResponse, MulticallResponse } from './gen/starling/v1/calls_pb.js';
 import type { MembersUpdate } from './gen/starling/v1/session_pb.js';
 import type { Member as MemberMessage, NodeVerdict, Snapshot as SnapshotMessage } from './gen/starling/v1/types_pb.js';
@@ -17,6 +18,7 @@ import {
   Results,
   type Snapshot,
 } from './types.js';
+import { settings } from './values.js';
 import { backoff, checkTimeout, FOREVER, sleep } from './waiting.js';
 
 export const DEFAULT_TIMEOUT = 5000;
@@ -25,7 +27,7 @@ export const CALL_MAX = 600_000;
 
 /** Selects nodes. A node must match every option. Without options, all members are selected. */
 export interface Targets {
-  /** Names or IDs. */
+  /** Names or IDs. An empty list selects all nodes, and the first one of a process causes a warning. */
   nodes?: string[];
   /** An application on the node joined the group. */
   group?: string;
@@ -61,6 +63,11 @@ interface Require {
    * 'all' also counts starting ones that have not joined.
    */
   require?: 'members' | 'serving' | 'all';
+}
+
+interface Expect {
+  /** With fewer replies or confirmations, the outcome is "unknown" instead of "all". minReplies implies it. */
+  expect?: number;
 }
 
 interface Retry {
@@ -109,9 +116,9 @@ export interface StreamOptions extends Targets, Common, Require {
   /** "all" calls every process of a node that serves the method, not only one. */
   applications?: 'one' | 'all';
 }
-export interface MulticallOptions extends StreamOptions, Retry {}
+export interface MulticallOptions extends StreamOptions, Retry, Expect {}
 
-export interface AbcastOptions extends Targets, Common, NoWait, Require {
+export interface AbcastOptions extends Targets, Common, NoWait, Require, Expect {
   /** Wait until the sidecar, or the handler, of each node has received the message. */
   confirm?: 'node' | 'handler';
   /** "all" reaches every process of a node that serves the method, not only one. Topics ignore it. */
@@ -181,12 +188,13 @@ const OPTIONS = {
   call: { ...COMMON, node: true, key: true, group: true, retry: true },
   cast: { ...CANCELABLE, metadata: true, node: true, key: true, group: true, noWait: true },
   flush: { ...CANCELABLE, timeout: true } satisfies Names<FlushOptions>,
-  multicall: { ...STREAM, retry: true } satisfies Names<MulticallOptions>,
+  multicall: { ...STREAM, retry: true, expect: true } satisfies Names<MulticallOptions>,
   multicallStream: STREAM,
   abcast: {
     ...TARGETS,
     ...COMMON,
     confirm: true,
+    expect: true,
     noWait: true,
     require: true,
     applications: true,
@@ -210,7 +218,9 @@ export function checked<T extends object>(method: keyof typeof OPTIONS, options:
       throw new TypeError(`unknown option ${name}; the options are ${Object.keys(names).join(', ')}`);
     }
   }
-  const { retry, timeout } = (options ?? {}) as { retry?: unknown; timeout?: unknown };
+  const { retry, timeout, expect = 0 } = (options ?? {}) as { retry?: unknown; timeout?: unknown } & Expect;
+  if (!Number.isInteger(expect) || expect < 0)
+    throw new TypeError(`expect must be a number of replies; it is ${expect}`);
   checkTimeout(timeout);
   if (retry && retry !== 'if_not_executed') {
     throw new TypeError(`retry: '${retry}' is not supported; use retry: 'if_not_executed'`);
@@ -241,9 +251,20 @@ export function target(options: Target) {
   return node ? ({ case: 'node', value: node } as const) : ({ case: 'key', value: { key, group } } as const);
 }
 
+const emptyList = shareValue('emptyList', () => ({ hasWarned: false }));
+
+function warnOfEmptyList(): void {
+  if (emptyList.hasWarned) return;
+  emptyList.hasWarned = true;
+  settings.log.warn(
+    'starling: an empty list in the option nodes selects all nodes; skip the call if it is meant for none',
+  );
+}
+
 export function selector(options: Targets & Require & Pick<StreamOptions, 'applications'>) {
   const { nodes = [], group, serving: handler, zone, sample, excludeSelf, applications, workload } = options;
   if (!Array.isArray(nodes)) throw new TypeError(`nodes must be an array; use { nodes: ['${nodes}'] }`);
+  if (options.nodes?.length === 0) warnOfEmptyList();
   const copies = { nodes: [...nodes], tags: { ...options.tags }, labels: { ...options.labels } };
   return { ...copies, group, handler, zone, sample, excludeSelf, applications, workload, require: options.require };
 }
@@ -281,13 +302,14 @@ function details(payload: Payload): unknown {
   }
 }
 
-export function toResults(r: AbcastResponse | MulticallResponse): Results {
+export function toResults(r: AbcastResponse | MulticallResponse, { expect = 0, unconfirmed = false } = {}): Results {
   return new Results(
     r.verdicts.map(v => toResult(v)),
     'extra' in r ? r.extra.map(v => toResult(v)) : [],
     r.snapshot && toSnapshot(r.snapshot),
     r.summary?.outcome as CallOutcome | undefined,
     r.summary?.waits.map(wait => wait.text),
+    { leftOut: r.summary?.leftOut, leftOutCount: r.summary?.leftOutCount, expect, unconfirmed },
   );
 }
 

@@ -29,7 +29,8 @@ interface Backlog {
   room?: Promise<unknown> | undefined;
 }
 
-const NO_RESULTS = Object.freeze(new Results([])) as Results;
+const UNCONFIRMED = { unconfirmed: true };
+const NO_RESULTS = Object.freeze(new Results([], [], undefined, undefined, [], UNCONFIRMED)) as Results;
 const AT_ONCE = { cast: Promise.resolve(), abcast: Promise.resolve(NO_RESULTS) };
 
 export class Sender implements Owner {
@@ -120,7 +121,7 @@ export class Sender implements Owner {
   async #ask(route: Route, data: Uint8Array, options: AbcastOptions): Promise<Results | undefined> {
     const response = await new Promise<Outcome<Response>>(resolve => this.#add(route, data, options, resolve));
     const { result } = response() as CallDone;
-    return result.case === 'abcast' ? toResults(result.value) : undefined;
+    return result.case === 'abcast' ? toResults(result.value, UNCONFIRMED) : undefined;
   }
 
   #post(kind: Kind, route: Route, data: Uint8Array, options: AbcastOptions): Promise<unknown> {

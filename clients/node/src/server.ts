@@ -7,6 +7,7 @@ import type { Credit } from './credit.js';
 import type { Message } from './message.js';
 import { onExit } from './process.js';
 import type { Receiver } from './session.js';
+import { Turns } from './turns.js';
 import { AppError, type Event, type Logger, Payload, type Request } from './types.js';
 import { nothing, Occasion, type Outcome, Queue, type Stop } from './waiting.js';
 
@@ -52,6 +53,7 @@ export class Subscription<T = any> {
 
 export class Server implements Receiver {
   readonly methods = new Map<string, Handler>();
+  readonly turns = new Turns();
   readonly subscriptions = new Map<string, Subscription>();
   /** Makes `inside` exact. Only writes need that, and before Node 24 it slows down all promises while a handler runs. */
   tracksHandlers = false;

@@ -27,6 +27,7 @@ import {
 } from './gen/starling/v1/session_pb.js';
 import { Message, Source } from './message.js';
 import { Unpacker } from './packing.js';
+import { type Keys, Turns } from './turns.js';
 import { AppError, type Executed, type Node, Payload, Request, StarlingError } from './types.js';
 import { type Outcome, Queue } from './waiting.js';
 
@@ -89,6 +90,8 @@ export type Callback = (response: Outcome<Response>, end?: string, notBegun?: bo
 
 /** Reacts to what the sidecar sends without being asked. */
 export interface Receiver {
+  /** Without it, no handler is ordered. */
+  readonly turns?: Turns;
   /** Serves a request. It must call reply exactly once after it has returned, also after the caller gave up. */
   request(request: Request, reply: (outcome: Outcome) => void): void;
   /** Processes a message or a batch, or a gap if there is none. A gap without a topic applies to all topics. */
@@ -125,8 +128,9 @@ export class Session {
   #calls = new Map<number, Callback>();
   #requests = new Map<number, AbortController>();
   #free = 64; // handlers
-  /** Each call of a function starts a request, and returns whether there is another one. A batch has many. */
-  readonly #backlog = new Queue<() => boolean>();
+  /** Each call of `start` starts a request, and returns whether there is another one. A batch has many. */
+  readonly #backlog = new Queue<{ keys: Keys; start: () => boolean }>();
+  readonly #turns: Turns;
   #lastId = 0;
   #ended: Outcome<never> | undefined;
   readonly #credit = new Credit(frame => {
@@ -138,7 +142,10 @@ export class Session {
   constructor(
     private readonly transport: Transport,
     private readonly receiver: Receiver,
-  ) {}
+  ) {
+    this.#turns = receiver.turns ?? new Turns();
+    this.#turns.resume = () => this.#startRequests();
+  }
 
   get ended(): boolean {
     return this.#ended !== undefined;
@@ -357,6 +364,7 @@ export class Session {
     const { buffer, byteOffset, length } = whole.data;
     const parts = count ? new Unpacker(Buffer.from(buffer, byteOffset, length)) : undefined;
     if (parts) setMaxListeners(0, signal); // the requests share it
+    const keys = this.#turns.keys(r);
     let { missed } = r;
     let unstarted = count || 1;
     let unfinished = unstarted;
@@ -366,24 +374,38 @@ export class Session {
         this.#requests.delete(id);
         this.#send({ case: 'reply', value: parts ? { id } : this.#reply(id, outcome) });
       }
-      this.#startRequests();
+      this.#turns.end(keys);
+      this.#turns.resume();
     };
     this.#requests.set(id, canceled);
-    this.#backlog.add(() => {
+    const start = () => {
       const payload = parts ? new Payload(parts.next(), whole.contentType) : whole;
       const more = { caller, callerId, oneWay, missed, signal, metadata: parts ? { ...r.metadata } : r.metadata };
       missed = 0; // only the first request of a batch reports them
       if (signal.aborted && !parts) queueMicrotask(() => reply(() => undefined));
       else this.receiver.request(new Request(method, payload, more), reply);
       return --unstarted > 0;
-    });
+    };
+    this.#backlog.add({ keys, start });
     this.#startRequests();
   }
 
   #startRequests(): void {
-    while (this.#free > 0 && this.#backlog.first && !this.#ended) {
-      this.#free--;
-      if (!this.#backlog.first.item()) this.#backlog.shift();
+    let skipped: Set<string> | undefined; // the keys of requests that wait for their turn
+    const mustWait = (key: string) => this.#turns.isTaken(key) || skipped?.has(key);
+    let link = this.#backlog.first;
+    while (link && this.#free > 0 && !this.#ended) {
+      const { item, next } = link;
+      if (item.keys.some(mustWait)) {
+        skipped ??= new Set();
+        for (const key of item.keys) skipped.add(key);
+      } else {
+        this.#free--;
+        this.#turns.begin(item.keys);
+        if (item.start()) continue;
+        this.#backlog.remove(link);
+      }
+      link = next;
     }
   }
 

@@ -226,6 +226,16 @@ export interface Snapshot {
   stale?: number;
 }
 
+/** What Results have besides the results. */
+interface Course {
+  leftOut?: readonly string[] | undefined;
+  leftOutCount?: number | undefined;
+  /** The number of replies that the outcome "all" needs. */
+  expect?: number;
+  /** They are those of an abcast without confirmation. */
+  unconfirmed?: boolean;
+}
+
 /**
  * An array with one result for each node, sorted by the name of the node. With { applications: 'all' }, there is one for
  * each application.
@@ -233,6 +243,7 @@ export interface Snapshot {
 export class Results<T = any> extends Array<Result<T>> {
   readonly #outcome: CallOutcome | undefined;
   readonly #waits: readonly string[];
+  readonly #course: Course;
 
   /** The methods of an array, such as filter, return a plain array. */
   static override get [Symbol.species](): ArrayConstructor {
@@ -247,20 +258,45 @@ export class Results<T = any> extends Array<Result<T>> {
     readonly snapshot?: Snapshot,
     outcome?: CallOutcome,
     waits: readonly string[] = [],
+    course: Course = {},
   ) {
     super();
     this.#outcome = outcome;
     this.#waits = waits;
+    this.#course = course;
     for (const result of results) this.push(result);
   }
 
-  /** Whether the call succeeded on all instances that count, on some or on none. */
+  /**
+   * Whether the call succeeded on all instances that count, on some or on none. It is "unknown" if fewer have replied
+   * than expected. After an abcast without confirmation it is empty, which `!results.outcome` tests.
+   */
   get outcome(): CallOutcome {
-    if (this.#outcome) return this.#outcome;
-    // An older sidecar reports no outcome, and a retry makes it outdated.
+    const { expect, unconfirmed } = this.#course;
+    // With '' in the type, programs that handle each outcome of a multicall would no longer compile.
+    if (unconfirmed) return '' as CallOutcome;
+    const outcome = this.#outcome || this.#deriveOutcome();
+    return outcome === 'all' && expect && this.filter(r => r.ok).length < expect ? 'unknown' : outcome;
+  }
+
+  /** An older sidecar reports no outcome, and a retry makes it outdated. */
+  #deriveOutcome(): CallOutcome {
     if (!this.some(r => r.ok) && (this.length || !this.incomplete)) return 'none';
     if (this.failed.length) return 'some';
     return this.incomplete ? 'unknown' : 'all';
+  }
+
+  /**
+   * The first 16 names of the members that match the selection but have no result, because they have been down for more
+   * than a minute. They do not affect the outcome. Sidecars before 0.9.0 report none.
+   */
+  get leftOut(): readonly string[] {
+    return this.#course.leftOut ?? [];
+  }
+
+  /** The number of all such members. */
+  get leftOutCount(): number {
+    return this.#course.leftOutCount ?? 0;
   }
 
   /** For people: what the call has waited for before it was sent. */

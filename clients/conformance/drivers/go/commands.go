@@ -119,8 +119,12 @@ func (d *driver) membership(ctx context.Context, c *command) (object, error) {
 
 func (c *command) options() []client.CallOption {
 	options := []client.CallOption{
-		client.To(c.Nodes...), client.InGroup(c.Group), client.InZone(c.Zone), client.Serving(c.Serving), client.Sample(c.Sample),
+		client.InGroup(c.Group), client.InZone(c.Zone), client.Serving(c.Serving), client.Sample(c.Sample),
+		client.Expect(c.Expect),
 		client.MinReplies(c.MinReplies), client.Timeout(time.Duration(c.Timeout * float64(time.Second))),
+	}
+	if c.Nodes != nil {
+		options = append(options, client.To(c.Nodes...))
 	}
 	for key, value := range c.Tags {
 		options = append(options, client.Tagged(key, value))
@@ -206,5 +210,8 @@ func results(r *client.Results, err error) (object, error) {
 		}
 		return list
 	}
-	return object{"results": all(r.Verdicts), "extra": all(r.Extra)}, nil
+	return object{
+		"results": all(r.Verdicts), "extra": all(r.Extra), "outcome": r.Outcome,
+		"left_out": r.LeftOut, "left_out_count": r.LeftOutCount,
+	}, nil
 }

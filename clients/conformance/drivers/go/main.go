@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"os"
 	"slices"
 	"sync"
@@ -35,6 +36,8 @@ type command struct {
 	Metadata    map[string]string
 	Retry       string
 	MinReplies  int `json:"min_replies"`
+	Expect      int
+	Ordered     bool
 	Confirm     string
 	Count       int
 	Call        int
@@ -87,6 +90,7 @@ func main() {
 	d := &driver{open: map[int]context.CancelFunc{}, subscriptions: map[string]context.CancelFunc{}}
 	d.released, d.release = context.WithCancel(context.Background())
 	d.closing, d.terminate = context.WithCancel(context.Background())
+	slog.SetDefault(slog.New(slog.NewTextHandler(d, nil)))
 	d.byCommand = slices.Contains(os.Args[1:], "command")
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		c := &command{}
@@ -129,6 +133,12 @@ func (d *driver) show(message object) {
 	fmt.Println(string(line))
 }
 
+// Write shows a line of the library's log.
+func (d *driver) Write(line []byte) (int, error) {
+	d.show(object{"saw": "log", "text": string(line)})
+	return len(line), nil
+}
+
 // failure describes the error of a command.
 func failure(ctx context.Context, err error) object {
 	if ctx.Err() != nil {
@@ -163,7 +173,11 @@ func (d *driver) serve(ctx context.Context, c *command) error {
 	if c.Topic != "" {
 		return d.subscribe(context.WithoutCancel(ctx), c.Topic)
 	}
-	if err := d.client.Handle(ctx, c.Method, d.handler(c)); err != nil || c.Group == "" {
+	handle := d.client.Handle
+	if c.Ordered {
+		handle = d.client.HandleOrdered
+	}
+	if err := handle(ctx, c.Method, d.handler(c)); err != nil || c.Group == "" {
 		return err
 	}
 	return d.client.JoinGroup(ctx, c.Group)

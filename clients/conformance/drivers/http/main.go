@@ -149,7 +149,8 @@ func (d *driver) do(ctx context.Context, c object) (object, error) {
 // common returns the fields that all requests have in the same form.
 func common(c object) object {
 	request := object{}
-	for _, name := range []string{"method", "topic", "metadata", "min_replies", "confirm", "count", "include_gone"} {
+	names := []string{"method", "topic", "metadata", "min_replies", "expect", "confirm", "count", "include_gone"}
+	for _, name := range names {
 		if value, ok := c[name]; ok {
 			request[name] = value
 		}
@@ -205,6 +206,9 @@ func results(response object, err error) (object, error) {
 		return nil, err
 	}
 	out := object{"results": []any{}, "extra": []any{}}
+	for _, name := range []string{"outcome", "left_out", "left_out_count"} {
+		out[name] = field(response, "summary", name)
+	}
 	for from, to := range map[string]string{"verdicts": "results", "extra": "extra"} {
 		list, _ := response[from].([]any)
 		converted := []any{}

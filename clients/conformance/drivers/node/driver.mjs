@@ -14,8 +14,8 @@ const released = new Promise(resolve => (release = resolve));
 
 /** The commands. Those with a value receive it as their second argument. */
 const commands = {
-  handle({ method, group, ...behavior }) {
-    return serve(() => app.handle(method, request => handle(request, behavior), { group }));
+  handle({ method, group, ordered, ...behavior }) {
+    return serve(() => app.handle(method, request => handle(request, behavior), { group, ordered }));
   },
   subscribe({ topic }) {
     const received = event => show({ saw: 'event', topic, value: encode(event.value), origin: event.origin });
@@ -23,7 +23,8 @@ const commands = {
   },
   unsubscribe: ({ topic }) => app.unsubscribe(topic),
   async start({ handlers, tags, required }) {
-    app = new App('conformance', { handlers, tags });
+    const logger = { warn: text => show({ saw: 'log', text }), error: console.error };
+    app = new App('conformance', { handlers, tags, logger });
     for (const register of served) register();
     await app.start({ required });
     return { node: app.node.name };
@@ -155,7 +156,8 @@ function result(r) {
 }
 
 function results(r) {
-  return { results: r.map(result), extra: r.extra.map(result) };
+  const summary = { outcome: r.outcome, left_out: r.leftOut, left_out_count: r.leftOutCount };
+  return { results: r.map(result), extra: r.extra.map(result), ...summary };
 }
 
 for await (const line of createInterface({ input: process.stdin })) void respond(JSON.parse(line));

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import logging
 import os
 import sys
 import threading
@@ -75,9 +76,9 @@ class Driver:
         else:
             self.served.append(register)
 
-    async def handle(self, method: str, group: str = "", **behavior: Any) -> None:
+    async def handle(self, method: str, group: str = "", ordered: bool = False, **behavior: Any) -> None:
         handler = (handle_async if ASYNCIO else handle)(method, behavior)
-        self.serve(lambda app: app.handle(method, group=group)(handler))
+        self.serve(lambda app: app.handle(method, group=group, ordered=ordered)(handler))
 
     async def subscribe(self, topic: str) -> None:
         def received(event: starlingmesh.Event) -> None:
@@ -216,6 +217,11 @@ def show(**message: Any) -> None:
     os.write(1, json.dumps(message).encode() + b"\n")
 
 
+def saw_log(record: logging.LogRecord) -> bool:
+    show(saw="log", text=record.getMessage())
+    return True
+
+
 def saw_request(r: starlingmesh.Request) -> None:
     value, metadata = encode(r.value), dict(r.metadata)
     show(saw="request", method=r.method, value=value, caller=r.caller, metadata=metadata, missed=r.missed)
@@ -293,8 +299,10 @@ def result(r: starlingmesh.Result) -> dict[str, Any]:
 
 
 def results(r: starlingmesh.Results) -> dict[str, Any]:
-    return {"results": [result(one) for one in r], "extra": [result(one) for one in r.extra]}
+    summary = {"outcome": r.outcome, "left_out": r.left_out, "left_out_count": r.left_out_count}
+    return {"results": [result(one) for one in r], "extra": [result(one) for one in r.extra], **summary}
 
 
 if __name__ == "__main__":
+    logging.getLogger("starlingmesh").addFilter(saw_log)
     asyncio.run(Driver().run())

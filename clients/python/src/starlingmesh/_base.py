@@ -51,18 +51,24 @@ class Base(ABC):
         self._engine.check()
         return self._engine.node
 
-    def handle(self, method: str, *, group: str = "") -> Callable[[Callable[[Request], T]], Callable[[Request], T]]:
+    def handle(
+        self, method: str, *, group: str = "", ordered: bool = False
+    ) -> Callable[[Callable[[Request], T]], Callable[[Request], T]]:
         """Serve a method with the decorated function.
 
         The function receives a Request. It returns a str, bytes, or a value that JSON can encode. To return an
         error, it raises an AppError. If a group is given, the application joins it.
+
+        Handlers run concurrently. With ordered=True, the function gets the one-way messages of each sending node one
+        after the other, in the order of their arrival. Those are casts, and abcasts without confirm="handler". Messages
+        that wait for their turn count for the app's limit `handlers`.
 
         On a running App, the decorator waits until this is in effect, and raises an Error if the sidecar refuses it.
         With aio.App, await registered() for that.
         """
 
         def decorate(function: Callable[[Request], T]) -> Callable[[Request], T]:
-            self._add(Item(method=method, group=group, function=function))
+            self._add(Item(method=method, group=group, function=function, ordered=ordered))
             return function
 
         return decorate

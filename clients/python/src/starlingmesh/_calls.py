@@ -4,10 +4,13 @@ Each function returns a plan: a generator that yields what to do next, and retur
 send, and receives the response, or a number of seconds to wait. Threads and asyncio carry out the same plans.
 """
 
+import logging
 import math
+import os
 import random
 import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
+from functools import cache
 from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
 from ._packing import pack_pairs
@@ -16,6 +19,8 @@ from ._schema import message
 from ._types import Error, IncompleteError, Member, Members, Payload, Result, Results, Status, encode_value
 
 T = TypeVar("T")
+
+log = logging.getLogger("starlingmesh")
 
 CALL_MAX = 600
 """The longest timeout of a call that the sidecar accepts, in seconds."""
@@ -62,7 +67,7 @@ Plan = Generator[Ask | float, Any, T]
 class Targets(TypedDict, total=False):
     """Select nodes. A node must match every option. Without options, all members are selected."""
 
-    nodes: Sequence[str]  # names or IDs
+    nodes: Sequence[str]  # names or IDs; an empty list selects all nodes, and the first one causes a warning
     group: str  # an application on the node joined the group
     serving: str  # an application on the node serves the method
     zone: str
@@ -91,6 +96,7 @@ class MulticallOptions(StreamOptions, total=False):
     """Options of multicall()."""
 
     retry: Retry  # until the timeout, call nodes again whose handler did not run; not with batch
+    expect: int  # with fewer replies, the outcome is "unknown" instead of "all"; min_replies implies it
 
 
 class AbcastOptions(Targets, total=False):
@@ -98,6 +104,7 @@ class AbcastOptions(Targets, total=False):
 
     confirm: Literal["node", "handler"]  # wait until the sidecar, or the handler, of each node has received the message
     timeout: float  # seconds to wait for confirmations
+    expect: int  # with fewer confirmations, the outcome is "unknown" instead of "all"
     applications: Literal["one", "all"]  # "all" reaches every process that serves the method; topics ignore it
     require: Require  # which instances count for the outcome; "serving" excuses those that start or terminate
     metadata: Mapping[str, str]  # for the receivers
@@ -171,14 +178,17 @@ def multicall(
     retry: Retry | None = None,
     timeout: float = 5,
     min_replies: int = 0,
+    expect: int = 0,
     **options: Any,
 ) -> Plan[Results]:
+    _check_expect(expect)
     _check_retry(retry)
     deadline, pauses = time.monotonic() + timeout, delays()
     ask = multicall_stream(method, value, timeout, min_replies, **options)
     request = ask.message
     done = yield ask._replace(kind="multicall")
-    results = read_results(done.multicall)
+    expect = max(expect, min_replies)  # applied here, because the sidecar knows nothing of retries
+    results = read_results(done.multicall, expect)
     while retry and not ask.total:  # a retry would call the nodes that the stop of a rolling call has protected
         executed = {r.node_id for r in results if r.executed != "no"}  # on the node, or in one of its applications
         missing = {r.node_id for r in results.failed if r.node_id} - executed  # the sidecar waited for the others
@@ -198,7 +208,16 @@ def multicall(
         replaced = {r.node_id for r in newer}
         kept = [r for r in results if r.node_id not in replaced]
         merged = sorted([*kept, *newer], key=lambda r: r.node)
-        results = Results(merged, results.extra, results.snapshot, results.incomplete, stale=results.stale)
+        results = Results(
+            merged,
+            results.extra,
+            results.snapshot,
+            results.incomplete,
+            stale=results.stale,
+            left_out=results.left_out,
+            left_out_count=results.left_out_count,
+            expect=expect,
+        )
     return results
 
 
@@ -321,9 +340,12 @@ def abcast(
     confirm: str = "none",
     timeout: float = 5,
     metadata: Mapping[str, str] | None = None,
+    expect: int = 0,
     **targets: Any,
 ) -> Ask:
+    _check_expect(expect)
     request = _request("AbcastRequest", method, value, metadata)
+    request.expect = expect
     request.topic, request.confirm = topic, confirm
     if targets:
         request.targets.CopyFrom(_selector(**targets))
@@ -403,6 +425,17 @@ def _check_retry(retry: str | None) -> None:
         raise ValueError(f'retry={retry!r} is not supported; use retry="if_not_executed"')
 
 
+def _check_expect(expect: int) -> None:
+    if not isinstance(expect, int) or expect < 0:
+        raise ValueError(f"expect must be a number of replies, not {expect!r}")
+
+
+@cache
+def _warn_of_empty_list(pid: int) -> None:
+    """Warn once for each process ID, so that a forked worker warns too."""
+    log.warning("an empty list in the option nodes selects all nodes; skip the call if it is meant for none")
+
+
 def _set_target(request: Any, node: str = "", key: str = "", group: str = "") -> None:
     if bool(node) == bool(key):
         raise TypeError("set either node or key")
@@ -413,7 +446,7 @@ def _set_target(request: Any, node: str = "", key: str = "", group: str = "") ->
 
 
 def _selector(
-    nodes: Sequence[str] = (),
+    nodes: Sequence[str] | None = None,
     group: str = "",
     serving: str = "",
     zone: str = "",
@@ -427,7 +460,7 @@ def _selector(
 ) -> Any:
     if isinstance(nodes, str):
         raise TypeError(f"nodes must be a list; use nodes=[{nodes!r}]")
-    return message("Selector")(
+    selector = message("Selector")(
         nodes=nodes,
         group=group,
         handler=serving,
@@ -440,6 +473,9 @@ def _selector(
         labels=labels or {},
         require=require,
     )
+    if nodes is not None and not selector.nodes:
+        _warn_of_empty_list(os.getpid())
+    return selector
 
 
 def selects_instances(request: Any) -> bool:

@@ -19,6 +19,7 @@ from ._registry import Item, Registration, Registry
 from ._session import EARLY, Canceled
 from ._socket import connect
 from ._topics import Delivery, Topics
+from ._turns import Turns
 from ._types import AppError, Error, Event, Node, Payload, Request
 from ._wait import Bell, Wait, Waiting
 
@@ -83,6 +84,7 @@ class Engine(ABC):
         self.routes: dict[str, Route] = {}  # the last one of each topic or method
         self._push_at = 0.0  # when the timer of push_within() is due
         self._topics = Topics()
+        self._turns = Turns(registry.is_ordered)
         self._bells: dict[Bell, None] = {}  # of those that wait in until()
         self._pauses = delays()
         self._restoring = self._starting = False
@@ -403,6 +405,7 @@ class Engine(ABC):
                 return
             try:
                 self.opened = link = Connection(connect(self.registry.path))
+                link.session.turns = self._turns
                 link.session.open(self.registry.name, self.registry.handlers)
                 self._watch(link)
                 self.flush(link)
@@ -604,10 +607,11 @@ class Engine(ABC):
         with self.lock:
             link.session.reply(request, outcome)
             self.busy.pop(request, None)
-            if link.session.backlog and link is self.opened:
-                self._serve_backlog(link)
-        if link is self.opened and link.session.outbox:
-            self.flush(link)
+            opened = self.opened  # an ordered message of a later connection can wait for this handler
+            if opened and opened.session.backlog:
+                self._serve_backlog(opened)
+        if opened and opened is self.opened and opened.session.outbox:
+            self.flush(opened)
         if self.closing:
             self.changed()
 

@@ -83,12 +83,25 @@ def read_result(v: Any, incomplete: str = "") -> Result:
     return result
 
 
-def read_results(r: Any) -> Results:
+def read_results(r: Any, expect: int = 0, confirmed: bool = True) -> Results:
     s = r.snapshot
     snapshot = Snapshot(s.revision, s.size, s.age_seconds, s.discovery, s.expected, s.coverage)
     results, extra = [read_result(v) for v in r.verdicts], [read_result(v) for v in getattr(r, "extra", ())]
-    waits = [wait.text for wait in r.summary.waits]
-    return Results(results, extra, snapshot, s.incomplete, r.summary.outcome or None, s.stale_seconds, waits)
+    if not confirmed:
+        return Results(results, extra, snapshot, s.incomplete, "", s.stale_seconds)
+    summary = r.summary
+    return Results(
+        results,
+        extra,
+        snapshot,
+        s.incomplete,
+        outcome=summary.outcome or None,
+        stale=s.stale_seconds,
+        waits=[wait.text for wait in summary.waits],
+        left_out=summary.left_out,
+        left_out_count=summary.left_out_count,
+        expect=expect,
+    )
 
 
 def read_member(m: Any) -> Member:

@@ -28,6 +28,7 @@ class Item:
     group: str = ""
     tags: Mapping[str, str] = field(default_factory=dict)
     function: Callable[[Any], Any] | None = None
+    ordered: bool = False
     on_gap: Callable[[], Any] | None = None
     when_slow: str = ""  # empty selects the default of the sidecar
     patience: float = 0  # in seconds; 0 selects the default of the sidecar
@@ -58,6 +59,9 @@ class Registry:
         if self.calls_only:
             return []
         return [*self._fixed, *self.methods.values(), *(self.topics.values() if topics else ())]
+
+    def is_ordered(self, method: str) -> bool:
+        return method in self.methods and self.methods[method].ordered
 
     def find(self, name: str) -> list[Item]:
         """Return the handler and the subscription with a name, also if they were refused."""

@@ -31,7 +31,7 @@ PATIENCE = 10
 ROUTES_MAX = 1024
 """How many routes are kept. Others are encoded again."""
 
-NO_RESULTS = Results(())
+NO_RESULTS = Results((), outcome="")
 
 
 def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[str, Any]) -> Waiting[Results] | bool:
@@ -134,7 +134,7 @@ def _send(engine: Engine, route: Route, data: bytes) -> Waiting[Results]:
     except BaseException:
         engine.withdraw(queued)
         raise
-    return read_results(done.abcast) if route.kind == "abcast" else NO_RESULTS
+    return read_results(done.abcast, confirmed=False) if route.kind == "abcast" else NO_RESULTS
 
 
 def _send_confirmed(engine: Engine, ask: _calls.Ask, patient: bool) -> Waiting[Results]:
@@ -163,7 +163,7 @@ def _send_confirmed(engine: Engine, ask: _calls.Ask, patient: bool) -> Waiting[R
                 if left < ask.reserve:
                     raise Error(*_exchange.NOT_SENT.args)
                 ask = ask._replace(timeout=left)
-        return read_results((yield from _exchange.make_call(engine, ask, release)).abcast)
+        return read_results((yield from _exchange.make_call(engine, ask, release)).abcast, ask.message.expect)
     finally:
         release()
         if counted or (mark and mark[0].outcome is PASSED):

@@ -14,6 +14,7 @@ from ._calls import INSTANCE_OPTIONS, duration, selects_instances
 from ._frames import Batch, Call, Frame, encode, encode_start, finish
 from ._packing import unpack
 from ._schema import SessionRequest, SessionResponse
+from ._turns import Keys, Turns
 from ._types import AppError, Error, Node, Payload, Request
 
 UPGRADE = b"""\
@@ -94,7 +95,9 @@ class Session:
         self.calls_max = 512
         self.batch_bytes = 0  # the limit of the sidecar
         self.messages: dict[int, Batch] = {}  # like _calls; the outbox adds them
-        self.backlog: deque[Iterator[Request]] = deque()  # waits for handlers, because a batch has many requests
+        # It waits for its turn, or for handlers, because a batch has many requests.
+        self.backlog: deque[tuple[Keys, Iterator[Request]]] = deque()
+        self.turns = Turns()
         self.message_bytes = 0  # of `messages`
         self.isolates = False  # the sidecar keeps the topics apart, see Hello.isolation
         self.when_slow = ""  # the default of the sidecar
@@ -209,6 +212,8 @@ class Session:
     def reply(self, request: Request, outcome: object) -> None:
         """Send what a handler returned or raised. Each request needs a reply, also after it was canceled."""
         self._running.discard(request)
+        if self.turns.taken:
+            self.turns.end(request)
         if request.id in self._unfinished:
             self._unfinished[request.id] -= 1
             if self._unfinished[request.id]:
@@ -224,14 +229,22 @@ class Session:
         self._put(message)
 
     def next_request(self) -> Request | None:
-        """Return the oldest request of the backlog, if a handler is free."""
-        while self.backlog and len(self._running) < self._handlers:
-            if not (request := next(self.backlog[0], None)):
-                self.backlog.popleft()
+        """Return the oldest request of the backlog that need not wait for its turn, if a handler is free."""
+        index = 0
+        blocked = self.turns.taken.copy()
+        while index < len(self.backlog) and len(self._running) < self._handlers:
+            keys, requests = self.backlog[index]
+            if keys and not blocked.isdisjoint(keys):
+                blocked.update(keys)
+                index += 1
+            elif not (request := next(requests, None)):
+                del self.backlog[index]
             elif request.gave_up:
                 self.reply(request, None)
             else:
                 self._running.add(request)
+                if keys:
+                    self.turns.begin(request, keys)
                 return request
         return None
 
@@ -398,13 +411,14 @@ class Session:
     def _request(self, r: Any) -> Request | None:
         """Return a request if it can start now. Otherwise it joins the backlog."""
         requests = _read_requests(r)
+        keys = self.turns.keys(r)
         if r.count:
             self._unfinished[r.id] = r.count
-            self.backlog.append(requests)
+            self.backlog.append((keys, requests))
             return None
         request = self._requests[r.id] = next(requests)
-        if self.backlog or len(self._running) >= self._handlers:
-            self.backlog.append(iter((request,)))
+        if keys or self.backlog or len(self._running) >= self._handlers:
+            self.backlog.append((keys, iter((request,))))
             return None
         self._running.add(request)
         return request

@@ -9,7 +9,7 @@ from typing import Any, Literal, NamedTuple, overload
 from . import _json
 
 Executed = Literal["yes", "no", "maybe"]
-Outcome = Literal["all", "some", "none", "unknown"]
+Outcome = Literal["all", "some", "none", "unknown", ""]
 
 BYTES = "application/octet-stream"
 
@@ -231,8 +231,17 @@ class Results(Sequence[Result]):
         outcome: Outcome | None = None,
         stale: float = 0,
         waits: Sequence[str] = (),
+        left_out: Sequence[str] = (),
+        left_out_count: int = 0,
+        expect: int = 0,
     ) -> None:
         self._results, self._outcome = tuple(results), outcome
+        self._expect = expect
+        self.left_out = tuple(left_out)
+        """The first 16 names of the members that match the selection but have no result, because they have been down
+        for more than a minute. They do not affect the outcome. Sidecars before 0.9.0 report none."""
+        self.left_out_count = left_out_count
+        """The number of all such members."""
         self.waits = tuple(waits)
         """For people: what the call has waited for before it was sent."""
         self.stale = stale
@@ -269,10 +278,16 @@ class Results(Sequence[Result]):
 
     @property
     def outcome(self) -> Outcome:
-        """Whether "all", "some" or "none" of the instances succeeded. It is "unknown" if instances can be missing."""
-        if self._outcome:
-            return self._outcome
-        # An older sidecar reports no outcome, and a retry makes it outdated.
+        """Whether "all", "some" or "none" of the instances succeeded. It is "unknown" if instances can be missing,
+        or if fewer have replied than expected. It is empty after an abcast without confirmation.
+        """
+        outcome = self._derive_outcome() if self._outcome is None else self._outcome
+        if outcome == "all" and self._expect and sum(r.ok for r in self) < self._expect:
+            return "unknown"
+        return outcome
+
+    def _derive_outcome(self) -> Outcome:
+        """An older sidecar reports no outcome, and a retry makes it outdated."""
         if not any(r.ok for r in self) and (len(self) or not self.incomplete):
             return "none"
         if self.failed:

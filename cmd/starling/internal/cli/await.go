@@ -33,6 +33,7 @@ The exit code is 1 if the timeout expires first.`,
 	term.DurationFlag(c, &timeout, "timeout", "30s", "how long to wait")
 	term.DurationFlag(c, &r.StableFor, "stable-for", "", "also wait until the member list has not changed for this long")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		warnOfEmptyNodes(c)
 		if len(args) > 0 {
 			count, err := strconv.ParseUint(args[0], 10, 32)
 			if err != nil || count < 1 {

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -15,21 +16,38 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
+const multicallHelp = "" +
+	`Calls METHOD on every member, or on the selected members, and prints one result for each. A result
+has a verdict, such as replied or timed_out, and whether the handler was executed: yes, no, or maybe.
+"starling errors" explains the verdicts.
+
+If discovery has a complete list, as on Kubernetes, each instance that serves has a result, also if it is
+no member. Without such a list, a node that has been down for more than a minute has no result. The
+line "left out" names it, and --expect makes its absence a failure.
+
+With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each
+batch. After a failure, the remaining nodes get the verdict not_attempted.
+
+After a partial failure, it prints the command that repeats the call where it was not executed.
+
+The exit code is 0 if every instance that counts replied, 3 if some did or that is unknown, and 4 if none did.`
+
+var multicallFlags = []flagGroup{
+	{"Select nodes", []string{
+		"node", "serving", "group", "zone", "tag", "workload", "label", "sample", "except-self", "applications",
+	}},
+	{"Describe the request", []string{"content-type", "metadata", "verb", "path", "header"}},
+	{"Decide when the call ends and succeeds", []string{"timeout", "min-replies", "expect", "require"}},
+	{"Call in batches", []string{"batch", "pause", "max-failures"}},
+	{"Print the results", []string{"output", "stream"}},
+}
+
 // Multicall is `starling multicall`.
 func Multicall() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "multicall METHOD [PAYLOAD]",
-		Short: "Call a method on every node and print one result per node",
-		Long: "Calls METHOD on every member, or on the selected members, and prints one result for each. A result\n" +
-			"has a verdict, such as replied or timed_out, and whether the handler was executed: yes, no, or maybe.\n" +
-			"\"starling errors\" explains the verdicts.\n\n" +
-			"If discovery has a complete list, as on Kubernetes, each instance that serves has a result, also if it is\n" +
-			"no member. Without such a list, a node that has been down for more than a minute has no result. Use\n" +
-			"--expect to notice that it is missing.\n\n" +
-			"With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each\n" +
-			"batch. After a failure, the remaining nodes get the verdict not_attempted.\n\n" +
-			"After a partial failure, it prints the command that repeats the call where it was not executed.\n\n" +
-			"The exit code is 0 if every instance that counts replied, 3 if some did or that is unknown, and 4 if none did." + PayloadHelp,
+		Use:     "multicall METHOD [PAYLOAD]",
+		Short:   "Call a method on every node and print one result per node",
+		Long:    multicallHelp + PayloadHelp,
 		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --workload cart --require serving   # a rollout is no failure\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m\n  starling multicall config.reload --batch 25% --pause 10s\n  starling multicall varnish --verb PURGE --path /products/7   # a route of forward in the configuration",
 		Args:    cobra.RangeArgs(1, 2),
 
@@ -41,7 +59,8 @@ func Multicall() *cobra.Command {
 	metadataFlag(c, &r.Metadata)
 	selectorFlags(c, r.Targets)
 	requireFlag(c, r.Targets)
-	c.Flags().Uint32Var(&r.MinReplies, "min-replies", 0, "return after this `number` of replies (0 waits for all)")
+	c.Flags().Uint32Var(&r.MinReplies, "min-replies", 0,
+		"return after this `number` of replies (0 waits for all); implies --expect")
 	c.Flags().StringVar(&r.Targets.Applications, "applications", "one", "which applications of a node get the call, if several serve the method: one or all")
 	expect := c.Flags().Int("expect", 0, "exit with code 3 if fewer than this `number` of nodes replied (0: do not check)")
 	stream := c.Flags().Bool("stream", false, "print each result as soon as it arrives")
@@ -51,6 +70,7 @@ func Multicall() *cobra.Command {
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var err error
 		r.Method = args[0]
+		r.Expect = max(uint32(min(max(*expect, 0), math.MaxInt32)), r.GetMinReplies())
 		if r.Payload, err = payload(args[1:]); err != nil {
 			return err
 		}
@@ -73,15 +93,17 @@ func Multicall() *cobra.Command {
 		if *stream || r.GetRolling() != nil && *output != "json" {
 			show = streamResults
 		}
-		err = show(c, *output, sidecar, r, *expect, again.add)
+		err = show(c, *output, sidecar, r, int(r.GetExpect()), again.add)
 		if exit, ok := errors.AsType[term.Exit](err); ok && exit.Code != term.OK && *output != "json" {
 			again.print(c)
 		}
 		return err
 	}
 	httpFlags(c, &r.Metadata)
+	groupFlags(c, multicallFlags)
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
+		warnOfEmptyNodes(c)
 		again = newRepetition(c, args)
 		return run(c, args)
 	}
@@ -260,17 +282,20 @@ func Cast() *cobra.Command {
 // abcastToAllRevision is the first revision of the API whose abcasts can reach all applications of a node.
 const abcastToAllRevision = 8
 
-// Abcast is `starling abcast`.
-func Abcast() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "abcast METHOD [PAYLOAD]",
-		Short: "Send a message to every node",
-		Long: `Sends a message to the handler of METHOD on every member, or on the selected members. With --topic, it
+const abcastHelp = "" +
+	`Sends a message to the handler of METHOD on every member, or on the selected members. With --topic, it
 sends the message to the subscribers of a topic.
 
 Without --confirm, the command returns as soon as the local sidecar has accepted the message. With
 --confirm node, it waits until each sidecar has received the message. With --confirm handler, it waits
-until each handler has processed it. Both print one result per node.` + PayloadHelp,
+until each handler has processed it. Both print one result per node.`
+
+// Abcast is `starling abcast`.
+func Abcast() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "abcast METHOD [PAYLOAD]",
+		Short:   "Send a message to every node",
+		Long:    abcastHelp + PayloadHelp,
 		Example: "  starling abcast cache.flush\n  starling abcast config.reload --confirm handler\n  starling abcast --topic prices '{\"sku\": 7}'",
 		Args:    cobra.RangeArgs(0, 2),
 	}
@@ -286,6 +311,7 @@ until each handler has processed it. Both print one result per node.` + PayloadH
 	c.Flags().StringVar(&r.Confirm, "confirm", "none", "what to wait for on each node: none, node or handler")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
+		warnOfEmptyNodes(c)
 		if !slices.Contains([]string{"none", "node", "handler"}, r.GetConfirm()) {
 			return term.Usagef("invalid value %q for --confirm: use none, node or handler", r.GetConfirm())
 		}

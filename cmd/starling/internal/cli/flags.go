@@ -19,7 +19,8 @@ func metadataFlag(c *cobra.Command, metadata *map[string]string) {
 
 func selectorFlags(c *cobra.Command, s *starlingv1.Selector) {
 	f := c.Flags()
-	f.StringSliceVar(&s.Nodes, "node", nil, "select only these `nodes`, by name or ID, separated by commas; repeatable")
+	f.StringSliceVar(&s.Nodes, "node", nil,
+		"select only these `nodes`, by name or ID, separated by commas; repeatable; an empty list selects all")
 	f.StringVar(&s.Zone, "zone", "", "select only members in this `zone`")
 	f.StringVar(&s.Group, "group", "", "select only members of this `group`")
 	f.StringVar(&s.Handler, "serving", "", "select only members with a handler for this `method`")
@@ -30,6 +31,13 @@ func selectorFlags(c *cobra.Command, s *starlingv1.Selector) {
 	f.BoolVar(&s.ExcludeSelf, "except-self", false, "exclude the local node")
 	completeFlag(c, "node", nodeNames)
 	completeFlag(c, "serving", methodNames)
+}
+
+// warnOfEmptyNodes is for a command with selectorFlags. In a script, an empty variable usually means no node.
+func warnOfEmptyNodes(c *cobra.Command) {
+	if nodes, _ := c.Flags().GetStringSlice("node"); c.Flags().Changed("node") && len(nodes) == 0 {
+		term.Fprintf(c.ErrOrStderr(), "starling: warning: an empty list in --node selects all nodes\n")
+	}
 }
 
 func requireFlag(c *cobra.Command, s *starlingv1.Selector) {

@@ -40,11 +40,16 @@ After Ctrl-C or SIGTERM, no further command starts, and the running ones have --
 	contentType := c.Flags().String("content-type", "text/plain; charset=utf-8", "content `type` of the replies")
 	concurrency := c.Flags().Int("concurrency", 4, "maximum `number` of calls that run at the same time")
 	group := c.Flags().String("group", "", "join this `group` while the handler is registered")
+	ordered := c.Flags().Bool("ordered", false,
+		"run the one-way messages (casts and abcasts) of each sending node one after the other")
 	grace := c.Flags().Duration("grace", 5*time.Second, "time for running commands to finish after Ctrl-C or SIGTERM")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		ctx := c.Context()
 		if *concurrency < 1 {
 			return term.Usagef("invalid value %d for --concurrency: must be at least 1", *concurrency)
+		}
+		if _, err := exec.LookPath(args[1]); err != nil {
+			return fmt.Errorf("cannot serve %s: %w", args[0], err)
 		}
 		sidecar, err := client.Dial(ctx, client.Options{
 			Socket: *socket, Application: "starling handle " + args[0], Handlers: *concurrency,
@@ -59,7 +64,11 @@ After Ctrl-C or SIGTERM, no further command starts, and the running ones have --
 				return err
 			}
 		}
-		if err := sidecar.Handle(ctx, args[0], runCommand(args[1:], *contentType)); err != nil {
+		handle := sidecar.Handle
+		if *ordered {
+			handle = sidecar.HandleOrdered
+		}
+		if err := handle(ctx, args[0], runCommand(args[1:], *contentType)); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.ErrOrStderr(), "serving %s on %s; press Ctrl-C to stop\n", args[0], sidecar.Node().Name)

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, TypeVar
 import msgpack
 
 from starlingmesh import Error, Results, aio
+from starlingmesh._calls import Targets
 from starlingmesh._green import NativeLock
 
 from ._loop import Future, Thread, wait
@@ -170,9 +171,10 @@ class Link:
     async def ask(self, process: str, *request: object) -> Outcome:
         """Send a request to another process, and wait until it has handled it."""
         node = self.directory.node(PROCESSES, process)  # without one, the process is new or gone: ask all nodes
-        topic, nodes = self.topic("process", process), [node] if node else []
+        topic = self.topic("process", process)
+        targets: Targets = {"nodes": [node]} if node else {}
         try:
-            results = await self.publish(topic, request, confirm="handler", nodes=nodes, timeout=self.timeout * ASK)
+            results = await self.publish(topic, request, confirm="handler", timeout=self.timeout * ASK, **targets)
         except Error as error:
             if error.code == "NODE_UNKNOWN":
                 return Outcome.GONE

@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from starlingmesh import Error
+from starlingmesh._calls import Targets
 from starlingmesh._green import NativeLock
 
 from ._link import ASK, PROCESSES, Link, log, owner
@@ -120,12 +121,13 @@ class Outbox:
     async def settle(self, node: str) -> None:
         """Wait until a node has the earlier messages of groups, or all nodes if it is empty."""
         await self.drain()
-        link, nodes = self._link, [node] if node else []
+        link = self._link
+        targets: Targets = {"nodes": [node]} if node else {}
 
         async def confirm(group: str, known: set[str]) -> None:
             with suppress(Error):  # the request that follows reports it
                 topic = link.topic("group", group)
-                await link.app.publish(topic, confirm="handler", nodes=nodes, timeout=link.timeout * ASK)
+                await link.app.publish(topic, confirm="handler", timeout=link.timeout * ASK, **targets)
                 known.add(node)
 
         if waits := [confirm(group, known) for group, known in self._recent.copy().items() if node not in known]:

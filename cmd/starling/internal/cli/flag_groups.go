@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// A flagGroup is a section in the help of a command with many flags.
+type flagGroup struct {
+	title string
+	names []string
+}
+
+// groupFlags makes the help of a command list its flags in groups. Flags that no group names come last.
+func groupFlags(c *cobra.Command, groups []flagGroup) {
+	c.SetUsageFunc(func(c *cobra.Command) error {
+		w := c.OutOrStderr()
+		fmt.Fprintf(w, "Usage:\n  %s\n\nExamples:\n%s\n", c.UseLine(), c.Example)
+		section := func(title string, flags *pflag.FlagSet) {
+			if flags.HasAvailableFlags() {
+				fmt.Fprintf(w, "\n%s:\n%s", title, flags.FlagUsages())
+			}
+		}
+		isGrouped := map[string]bool{}
+		for _, group := range groups {
+			flags := &pflag.FlagSet{}
+			for _, name := range group.names {
+				if f := c.LocalFlags().Lookup(name); f != nil { // `kubectl starling` removes some
+					flags.AddFlag(f)
+					isGrouped[name] = true
+				}
+			}
+			section(group.title, flags)
+		}
+		others := &pflag.FlagSet{}
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if !isGrouped[f.Name] {
+				others.AddFlag(f)
+			}
+		})
+		section("Other Flags", others)
+		section("Global Flags", c.InheritedFlags())
+		return nil
+	})
+}
