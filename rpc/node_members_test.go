@@ -99,7 +99,8 @@ func TestAWatchReportsEachIncarnationOnce(t *testing.T) { // D11, M11
 
 func TestASlowWatchGetsOnlyTheDownsOfTheLocalNode(t *testing.T) {
 	second := func(m *protocol.Member) { m.Second = true }
-	b, back := newTestMember(2, "b"), newTestMember(2, "b", returned)
+	b := newTestMember(2, "b")
+	back := newTestMember(2, "b", returned)
 	for name, c := range map[string]struct {
 		lists [][]*protocol.Member
 		want  string
@@ -113,7 +114,8 @@ func TestASlowWatchGetsOnlyTheDownsOfTheLocalNode(t *testing.T) {
 			s := newTestService(t)
 			self := newTestMember(1, "a")
 			s.setMembers(self, b)
-			resume, got := make(chan struct{}), ""
+			resume := make(chan struct{})
+			got := ""
 			go s.Members.Watch(t.Context(), func(u *starlingv1.WatchMembersResponse) error {
 				<-resume
 				got += describe(u.GetChanges())

@@ -15,7 +15,8 @@ type turns struct {
 // sharesOrder reports whether two jobs have one method and sender. The ID of a sender changes when its sidecar
 // restarts, and the first messages of a new member can lack its name.
 func (j *job) sharesOrder(other *job) bool {
-	a, b := j.request, other.request
+	a := j.request
+	b := other.request
 	return a.GetMethod() == b.GetMethod() && (a.GetCallerId() == b.GetCallerId() || a.GetCaller() == b.GetCaller())
 }
 

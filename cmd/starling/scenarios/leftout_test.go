@@ -101,7 +101,8 @@ func TestANewSidecarIsSelectedByWhatItsPredecessorServed(t *testing.T) {
 
 func TestAWatchReportsOnlyTheOtherSideOfAPartitionAsDown(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 7}, func(_ *testing.T, w world) {
-		near, far := w.Nodes()[:4], w.Nodes()[4:]
+		near := w.Nodes()[:4]
+		far := w.Nodes()[4:]
 		watch := w.Watch(near...)
 		w.Partition(far...)
 		w.Sleep(2 * severalAreDown)

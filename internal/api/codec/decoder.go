@@ -105,7 +105,8 @@ func (d *Decoder) Bytes() []byte {
 
 // Count returns how many fields with the current tag follow each other, including the current one. The tag must be that of a message.
 func (d *Decoder) Count() int {
-	tag, at := d.Tag, d.at
+	tag := d.Tag
+	at := d.at
 	n := 0
 	for more := true; more && d.Tag == tag; more = d.Next() {
 		d.view()

@@ -28,7 +28,8 @@ func TestLeftOutMembersAreCountedOnceForEachSelector(t *testing.T) {
 	m[5].Since = at.Add(time.Second - protocol.RecentlyDown)
 	m[39].Entry.Zone = "b"
 	table := Compare(at, roster, &List{})
-	all, zone := &Selector{}, &Selector{Selector: protocol.Selector{Zone: "b"}}
+	all := &Selector{}
+	zone := &Selector{Selector: protocol.Selector{Zone: "b"}}
 	var cache LeftOutCache
 	want := func(s *Selector, count int, first string) {
 		if l := cache.Of(at, table, s); l.Count != count || len(l.Names) != min(count, 16) || l.Names[0] != first {

@@ -32,14 +32,14 @@ After a partial failure, it prints the command that repeats the call where it wa
 
 The exit code is 0 if every instance that counts replied, 3 if some did or that is unknown, and 4 if none did.`
 
-var multicallFlags = []flagGroup{
-	{"Select nodes", []string{
+var multicallFlags = []term.FlagGroup{
+	{Title: "Select nodes", Names: []string{
 		"node", "serving", "group", "zone", "tag", "workload", "label", "sample", "except-self", "applications",
 	}},
-	{"Describe the request", []string{"content-type", "metadata", "verb", "path", "header"}},
-	{"Decide when the call ends and succeeds", []string{"timeout", "min-replies", "expect", "require"}},
-	{"Call in batches", []string{"batch", "pause", "max-failures"}},
-	{"Print the results", []string{"output", "stream"}},
+	{Title: "Describe the request", Names: []string{"content-type", "metadata", "verb", "path", "header"}},
+	{Title: "Decide when the call ends and succeeds", Names: []string{"timeout", "min-replies", "expect", "require"}},
+	{Title: "Call in batches", Names: []string{"batch", "pause", "max-failures"}},
+	{Title: "Print the results", Names: []string{"output", "stream"}},
 }
 
 // Multicall is `starling multicall`.
@@ -100,7 +100,7 @@ func Multicall() *cobra.Command {
 		return err
 	}
 	httpFlags(c, &r.Metadata)
-	groupFlags(c, multicallFlags)
+	term.GroupFlags(c, multicallFlags)
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		warnOfEmptyNodes(c)

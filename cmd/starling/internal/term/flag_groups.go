@@ -1,4 +1,4 @@
-package cli
+package term
 
 import (
 	"fmt"
@@ -7,14 +7,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// A flagGroup is a section in the help of a command with many flags.
-type flagGroup struct {
-	title string
-	names []string
+// A FlagGroup is a section in the help of a command with many flags.
+type FlagGroup struct {
+	Title string
+	Names []string
 }
 
-// groupFlags makes the help of a command list its flags in groups. Flags that no group names come last.
-func groupFlags(c *cobra.Command, groups []flagGroup) {
+// GroupFlags makes the help of a command list its flags in groups. Flags that no group names come last.
+func GroupFlags(c *cobra.Command, groups []FlagGroup) {
 	c.SetUsageFunc(func(c *cobra.Command) error {
 		w := c.OutOrStderr()
 		fmt.Fprintf(w, "Usage:\n  %s\n\nExamples:\n%s\n", c.UseLine(), c.Example)
@@ -26,13 +26,13 @@ func groupFlags(c *cobra.Command, groups []flagGroup) {
 		isGrouped := map[string]bool{}
 		for _, group := range groups {
 			flags := &pflag.FlagSet{}
-			for _, name := range group.names {
+			for _, name := range group.Names {
 				if f := c.LocalFlags().Lookup(name); f != nil { // `kubectl starling` removes some
 					flags.AddFlag(f)
 					isGrouped[name] = true
 				}
 			}
-			section(group.title, flags)
+			section(group.Title, flags)
 		}
 		others := &pflag.FlagSet{}
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
