@@ -157,11 +157,23 @@ func (c *cluster) look(s *site) {
 		}
 		roster.Members = append(roster.Members, m)
 	}
+	overlap := withPredecessors(roster, s.table.Roster)
 	s.table = instances.Compare(c.now, roster, &instances.List{})
+	s.machine.MembersChanged(c.now, overlap, func() *instances.Table { return s.table })
 	s.machine.MembersChanged(c.now, roster, func() *instances.Table { return s.table })
 	for _, other := range c.peersOf(s) {
 		c.copyState(other, s)
 	}
+}
+
+// withPredecessors returns a roster that still has the replaced processes. If they vanished before their successors
+// joined, each restart would count as the return of a forgotten name, and its flush would hide a loss.
+func withPredecessors(roster, old *protocol.Roster) *protocol.Roster {
+	both := *roster
+	isCurrent := func(m *protocol.Member) bool { return roster.Get(m.Entry.ID) != nil }
+	both.Members = append(slices.DeleteFunc(slices.Clone(old.Members), isCurrent), roster.Members...)
+	slices.SortFunc(both.Members, func(a, b *protocol.Member) int { return a.Entry.ID.Compare(b.Entry.ID) })
+	return &both
 }
 
 func (c *cluster) copyState(from, to *site) {

@@ -278,6 +278,13 @@ func TestARemovedInstanceCostsNoWriteAndLosesNoMiss(t *testing.T) {
 			c.heal()
 			c.wantFlushes(0, 0, 1, 1)
 		},
+		"its first miss outlasts the caller": func(c *cluster, a, _, x, _ *site) {
+			c.stop(x)
+			c.detect()
+			c.isUnkept = true
+			c.owe(a)
+			c.crash(a)
+		},
 		"it returns behind a cut": missAfterReturn,
 		"and then the caller stops while the state is full": func(c *cluster, a, b, x, y *site) {
 			missAfterReturn(c, a, b, x, y)

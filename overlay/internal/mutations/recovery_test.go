@@ -105,7 +105,7 @@ var recovery = []mutation{
 	{
 		"K1", "a miss stays deferred when the state has no mark", "internal/recovery/sharing.go",
 		" && k.storedMark.covers(k.Mark)", "",
-		test("internal/recovery", "TestNoMissIsLostUnderRandomFaults"), "",
+		test("internal/recovery", "TestARemovedInstanceCostsNoWriteAndLosesNoMiss"), "",
 	},
 	{
 		"K1", "a request is merged with one on its way", "internal/recovery/debt.go",
