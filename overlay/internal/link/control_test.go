@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/starlingmesh/starling/internal/base/blocks"
-	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 
@@ -16,7 +15,7 @@ func TestManyControlFramesKeepTheirOrderInBuffersThatDoNotGrow(t *testing.T) {
 	var want, got []byte
 	for i := range 400 {
 		frame := bytes.Repeat([]byte{byte(i)}, 1+rng.IntN(bulkFrom-1)>>rng.IntN(8))
-		q.push(control, protocol.CallID{}, frame)
+		q.push(control, flowKey{}, frame)
 		want, _ = wire.AppendChunk(want, controlSlot, frame)
 		if i%40 > 20 {
 			got = q.take(got, len(got)+1+rng.IntN(maxWrite))

@@ -4,11 +4,11 @@
 //
 // Frames are queued by urgency:
 //
-//   - Control frames (pings, views, directory records, CALL, CALL_ACCEPTED, CALL_DUPLICATE) never wait for other
-//     frames. Long ones are sent in chunks.
-//   - Result frames (PART and ECHO) are sent in turns, one call after the other.
-//   - Large frames (32 KiB and more, message bodies, topics) use the lanes, which are opened
-//     on demand.
+//   - Control frames (pings, views, directory records, calls below 1 KiB) never wait for other frames.
+//   - All others belong to a flow, such as the results of a call, the requests of a method or the topics of a stream. A
+//     flow keeps its order, and flows take turns. Short frames pass between the chunks of a long one.
+//   - Topics and long frames (32 KiB and more), except results, use the lanes, which are opened on demand. After
+//     a backlog, so do the requests and replies of calls from 1 KiB. Light topics avoid a lane with such payloads.
 //
 // Queues are limited in bytes. A full queue, or a write that is blocked for longer than the write
 // stall limit (1 s by default), ends the link with one reason. So a slow node only delays itself.

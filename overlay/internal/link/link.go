@@ -79,15 +79,18 @@ type Link struct {
 	in     direction
 	out    direction
 
-	mu      sync.Mutex       // guards the rest; taken before a pipe's
-	running sync.WaitGroup   // of readers and writers; none is added after why is set
-	why     protocol.DownWhy // zero while the link is up
-	hungUp  bool
-	pipes   []*pipe     // the first one is the main connection
-	ended   int         // connections that the peer has closed with CloseWrite
-	bulk    *pipe       // the connection for large frames, which can still be opening; nil until needed
-	early   int         // bytes, see startsEarly
-	timer   *time.Timer // ends the link after a timeout
+	mu          sync.Mutex       // guards the rest; taken before a pipe's
+	running     sync.WaitGroup   // of readers and writers; none is added after why is set
+	why         protocol.DownWhy // zero while the link is up
+	hungUp      bool
+	pipes       []*pipe                // the first one is the main connection
+	ended       int                    // connections that the peer has closed with CloseWrite
+	bulk        *pipe                  // the connection for large frames, which can still be opening; nil until needed
+	wasCrowded  bool                   // see forPayloads
+	hasPayloads bool                   // the lane has had long frames or many payloads
+	isHeavy     [protocol.Streams]bool // streams, see isLight
+	early       int                    // bytes, see startsEarly
+	timer       *time.Timer            // ends the link after a timeout
 }
 
 // lanesMax limits the additional connections (lanes) of a link, no matter which side has opened them.
@@ -179,101 +182,22 @@ func (l *Link) Send(msg protocol.Message, frame ...[]byte) {
 }
 
 func (l *Link) queue(msg protocol.Message, frame Frame) {
-	c, call := classOf(msg, frame.size())
+	c, key := classOf(msg, frame.size())
 	l.mu.Lock()
 	if l.why != 0 || l.hungUp {
 		l.mu.Unlock()
 		return // the core will get a LinkDown
 	}
-	yields := c == control && mayYield(msg, frame.size()) && l.pipes[0].isCrowded()
-	if yields {
-		c = bulk
-	}
-	p := l.pipes[0]
-	if c == bulk {
-		isEarly := !yields && l.startsEarly(frame.size())
-		if !isEarly {
-			p = l.lane()
-		} else if l.early >= bulkFrom/2 {
-			l.lane() // so that it is open when it is needed
-		}
-	}
+	p := l.pipeFor(msg, key, frame.size())
+	key.isOnMain = key.isOnMain && p == l.pipes[0]
 	p.mu.Lock()
-	p.hurry = p.hurry || c == bulk && p.q.size() == 0 && isAwaited(msg)
-	ok := p.q.push(c, call, frame...)
+	p.hurry = p.hurry || (!key.isOnMain && p.q.size() == 0 && isAwaited(msg))
+	ok := p.q.push(c, key, frame...)
 	p.mu.Unlock()
 	l.mu.Unlock()
 	if !ok && l.end(protocol.DownStalled) {
 		l.log.Warn("link closed: the send queue is full", "peer", l.Peer.Name, "addr", l.Addr, "queue", c.String())
 	}
-}
-
-// isCrowded reports whether the control frames fill half of their queue.
-func (p *pipe) isCrowded() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.q.bytes[control] > p.q.max[control]/2
-}
-
-// lane returns the connection for large frames. It opens one, unless the peer has done so. The caller holds mu.
-func (l *Link) lane() *pipe {
-	switch {
-	case l.bulk != nil:
-	case len(l.pipes) > 1:
-		l.bulk = l.pipes[1]
-	default:
-		l.bulk = l.newPipe()
-		lane := l.bulk
-		l.Panics.Go(&l.running, func() { l.openLane(lane) })
-	}
-	return l.bulk
-}
-
-// startsEarly reports whether a frame for the lane uses the main connection instead, because no lane is open yet.
-// Otherwise the first broadcast would wait for a handshake at each hop, and each link that replaces a lost one would
-// cost up to three. This is only for a few short frames, and only while none waits for the lane.
-// A later frame can overtake them, and the receiver of a broadcast restores the order. The caller holds mu.
-func (l *Link) startsEarly(size int) bool {
-	if l.early+size >= bulkFrom || slices.Contains(l.pipes, l.bulk) {
-		l.early = bulkFrom
-		return false
-	}
-	l.early += size
-	return true
-}
-
-// openLane opens an additional connection. If that fails, its frames and all further large frames use the main
-// connection, after all other frames, to keep their order.
-func (l *Link) openLane(lane *pipe) {
-	c, in, err := l.host.OpenLane(l)
-	if err == nil {
-		if l.attach(lane, c, in) {
-			return
-		}
-		c.Close(true)
-		err = errLanes
-	}
-	l.log.Info("cannot open an additional connection for large messages; they share the main connection", "peer", l.Peer.Name, "addr", l.Addr, "err", err)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.shareMain()
-}
-
-// shareMain moves the large frames to the main connection, if the additional connection is not open. The caller holds
-// mu.
-func (l *Link) shareMain() {
-	lane := l.bulk
-	if lane == nil || slices.Contains(l.pipes, lane) {
-		return
-	}
-	main := l.pipes[0]
-	l.bulk = main
-	main.mu.Lock()
-	lane.mu.Lock()
-	main.q.moveBulk(&lane.q)
-	lane.mu.Unlock()
-	main.mu.Unlock()
-	main.poke()
 }
 
 // Flush wakes the writers, which then write the queued frames.

@@ -18,7 +18,7 @@ import (
 func ping(n int) protocol.Message { return protocol.Ping{Seq: uint64(n)} }
 
 func body(n, size int) protocol.Message {
-	return protocol.CallBody{ID: protocol.CallID{Caller: peer.ID{1}, Seq: uint64(n)}, Payload: make([]byte, size)}
+	return topicMessage(1, uint64(n), size)
 }
 
 // order returns the received messages in short form: p1 for a ping, b2 for a body.
@@ -28,7 +28,7 @@ func order(msgs []protocol.Message) string {
 		switch m := m.(type) {
 		case protocol.Ping:
 			s = append(s, "p"+string(rune('0'+m.Seq)))
-		case protocol.CallBody:
+		case protocol.Gossip:
 			s = append(s, "b"+string(rune('0'+m.ID.Seq)))
 		default:
 			s = append(s, "?")

@@ -4,69 +4,8 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/internal/base/blocks"
-	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
-
-// class is the urgency of a frame.
-type class uint8
-
-const (
-	control class = iota // never waits for other frames
-	echo                 // results; calls take turns
-	bulk                 // large frames and topics; they use an additional connection
-	classes
-)
-
-func (c class) String() string { return [classes]string{"control", "echo", "bulk"}[c] }
-
-// bulkFrom is the size in bytes from which a frame is bulk. Control frames are smaller, so that they do not delay each
-// other.
-const bulkFrom = 32 << 10
-
-// classOf returns the class of a frame and, for results, the call that it belongs to. All messages of a topic have the
-// same class, so that their order rarely changes.
-func classOf(msg protocol.Message, size int) (class, protocol.CallID) {
-	switch m := msg.(type) {
-	case protocol.Gossip:
-		if _, topic := m.Body.(protocol.CastBody); topic && m.ID.Stream != protocol.DirStream {
-			return bulk, protocol.CallID{}
-		}
-	case protocol.CallBody:
-		return bulk, protocol.CallID{}
-	case protocol.Echo: // independent of the size, because the last result must not overtake earlier ones
-		return echo, m.ID
-	case protocol.OrphanResults:
-		return echo, m.Echo.ID
-	default: // by its size
-	}
-	if size >= bulkFrom {
-		return bulk, protocol.CallID{}
-	}
-	return control, protocol.CallID{}
-}
-
-// mayYield reports whether a control frame becomes bulk if its queue is crowded. Otherwise a burst of calls with
-// payloads below bulkFrom would end the link. Their receivers expect any order, because larger ones are bulk anyway.
-func mayYield(msg protocol.Message, size int) bool {
-	const least = 1 << 10
-	switch msg.(type) {
-	case protocol.Call, protocol.Ask, protocol.Answer:
-		return size >= least
-	default:
-		return false
-	}
-}
-
-// isAwaited reports whether a caller waits for just this message. For other messages, CPU time matters more than delay.
-func isAwaited(msg protocol.Message) bool {
-	switch msg.(type) {
-	case protocol.Ask, protocol.Answer:
-		return true
-	default:
-		return false
-	}
-}
 
 const (
 	// Record is the number of bytes in a full TLS record.
@@ -78,7 +17,7 @@ const (
 )
 
 // The slots of a connection (see PROTOCOL.md). A long frame is sent in chunks over one slot. Between the chunks,
-// control frames use the other.
+// short frames use the other.
 const (
 	controlSlot = 0
 	longSlot    = 1
@@ -91,11 +30,11 @@ type queue struct {
 
 	full    [][]byte // earlier values of control
 	control []byte   // chunks that are ready to be written; more than keepBuffer are in a block
-	echo    fair
-	bulk    []Frame
+	flows   flows
 
-	long Frame  // the rest of the frame in the long slot
-	cut  []byte // the rest of the control chunks that are being written
+	long   Frame  // the rest of the frame in the long slot
+	longOf *flow  // its flow
+	cut    []byte // the rest of the control chunks that are being written
 
 	spare []byte // the buffer of cut, to reuse when cut is empty
 }
@@ -123,67 +62,42 @@ func (f Frame) clone() Frame {
 	return kept
 }
 
-// fair is a queue in which calls take turns.
-type fair struct {
-	calls map[protocol.CallID][]Frame
-	turns []protocol.CallID // calls with frames, the next one first
-}
-
-func (f *fair) push(call protocol.CallID, frame Frame) {
-	if f.calls == nil {
-		f.calls = make(map[protocol.CallID][]Frame)
-	}
-	if len(f.calls[call]) == 0 {
-		f.turns = append(f.turns, call)
-	}
-	f.calls[call] = append(f.calls[call], frame)
-}
-
-// pop removes and returns the next frame.
-func (f *fair) pop() Frame {
-	call := f.turns[0]
-	f.turns = append(f.turns[:0], f.turns[1:]...)
-	frames := f.calls[call]
-	if len(frames) == 1 {
-		delete(f.calls, call)
-	} else {
-		f.calls[call] = frames[1:]
-		f.turns = append(f.turns, call)
-	}
-	return frames[0]
-}
-
 // push adds a copy of a frame. It returns false if the queue is full. The control chunks that are being written count as well.
-func (q *queue) push(c class, call protocol.CallID, frame ...[]byte) bool {
+func (q *queue) push(c class, key flowKey, frame ...[]byte) bool {
 	size := Frame(frame).size()
 	if q.bytes[c] > 0 && q.bytes[c]+len(q.cut)+size > q.max[c] {
 		return false
 	}
-	if c == echo && q.bytes[control]+size <= keepBuffer && len(q.long) == 0 && len(q.echo.turns) == 0 {
-		c = control // which needs no allocation; there is no result that it could overtake
+	// A small frame that overtakes none of its own flow needs neither a turn nor an allocation.
+	if c == control || (key.isOnMain && q.bytes[control]+size <= keepBuffer && q.flows.byKey[key] == nil) {
+		q.pushControl(frame)
+		return true
 	}
 	q.bytes[c] += size
-	switch c {
-	case control:
-		heads := len(frame) * wire.ChunkHead
-		if len(q.control)+size+heads > max(cap(q.control), keepBuffer) {
-			if len(q.control) > 0 {
-				q.full = append(q.full, q.control)
-			}
-			q.control = blocks.Get()
-		}
-		for i, part := range frame { // each part of a short frame fits into a chunk
-			q.control, _ = wire.AppendPart(q.control, controlSlot, part, i == len(frame)-1)
-		}
-		q.bytes[control] += heads
-	case echo:
-		q.echo.push(call, Frame(frame).clone())
-	case bulk:
-		q.bulk = append(q.bulk, Frame(frame).clone())
-	default:
-		panic("overlay: a frame without a class")
-	}
+	q.flows.push(c, key, Frame(frame).clone())
 	return true
+}
+
+func (q *queue) pushControl(frame Frame) {
+	size := frame.sizeInChunks()
+	if len(q.control)+size > max(cap(q.control), keepBuffer) {
+		if len(q.control) > 0 {
+			q.full = append(q.full, q.control)
+		}
+		q.control = blocks.Get()
+	}
+	q.control = appendShort(q.control, frame)
+	q.bytes[control] += size
+}
+
+// sizeInChunks returns how many bytes appendShort appends.
+func (f Frame) sizeInChunks() int { return f.size() + len(f)*wire.ChunkHead }
+
+func appendShort(buf []byte, frame Frame) []byte {
+	for i, part := range frame { // each part of a short frame fits into a chunk
+		buf, _ = wire.AppendPart(buf, controlSlot, part, i == len(frame)-1)
+	}
+	return buf
 }
 
 // size returns the number of bytes that wait.
@@ -205,6 +119,7 @@ func (q *queue) take(buf []byte, limit int) []byte {
 		if len(q.cut) > 0 || room <= 0 {
 			return buf
 		}
+		hasLong := q.longOf != nil || len(q.flows.long) > 0
 		switch {
 		case len(q.full) > 0:
 			q.cut, q.spare = q.full[0], q.full[0]
@@ -213,40 +128,68 @@ func (q *queue) take(buf []byte, limit int) []byte {
 		case len(q.control) > 0:
 			q.cut, q.control, q.spare = q.control, q.spare[:0], q.control
 			q.bytes[control] = 0
-		case len(q.long) > 0 || q.nextLong():
-			part := q.long[0]
-			some := part[:min(len(part), room)]
-			var rest []byte
-			buf, rest = wire.AppendPart(buf, longSlot, some, len(q.long) == 1 && len(some) == len(part))
-			if q.long[0] = part[len(some)-len(rest):]; len(q.long[0]) == 0 {
-				q.long[0], q.long = nil, q.long[1:]
-			}
+		case len(q.flows.short) > 0 && (!hasLong || len(buf) < limit/4): // long frames get the rest of the write
+			buf = q.takeShort(buf, limit)
+		case hasLong:
+			buf = q.takeLong(buf, room)
 		default:
 			return buf
 		}
 	}
 }
 
-// nextLong selects the next long frame. It returns false if there is none.
-func (q *queue) nextLong() bool {
-	switch {
-	case len(q.echo.turns) > 0:
-		q.long = q.echo.pop()
-		q.bytes[echo] -= q.long.size()
-	case len(q.bulk) > 0:
-		q.long, q.bulk[0] = q.bulk[0], nil
-		q.bulk = q.bulk[1:]
-		q.bytes[bulk] -= q.long.size()
-	default:
-		return false
+// takeShort gives the next flow with short frames its turn, which is for about keepBuffer bytes.
+func (q *queue) takeShort(buf []byte, limit int) []byte {
+	f := q.flows.short.pop()
+	for end := len(buf) + keepBuffer; len(buf) < end && f.startsShort(); {
+		frame := q.pop(f)
+		if len(buf)+frame.sizeInChunks() > limit {
+			q.pushControl(frame) // which can continue in the next write
+			break
+		}
+		buf = appendShort(buf, frame)
 	}
-	return true
+	q.flows.lineUp(f)
+	return buf
+}
+
+// takeLong appends a chunk of a long frame.
+func (q *queue) takeLong(buf []byte, room int) []byte {
+	if q.longOf == nil {
+		q.longOf = q.flows.long.pop()
+		q.long = q.pop(q.longOf)
+	}
+	part := q.long[0]
+	some := part[:min(len(part), room)]
+	buf, rest := wire.AppendPart(buf, longSlot, some, len(q.long) == 1 && len(some) == len(part))
+	q.long[0] = part[len(some)-len(rest):]
+	if len(q.long[0]) == 0 {
+		q.long = slices.Delete(q.long, 0, 1)
+	}
+	if len(q.long) == 0 {
+		q.flows.lineUp(q.longOf)
+		q.longOf = nil
+	}
+	return buf
+}
+
+// pop removes and returns the first frame of a flow.
+func (q *queue) pop(f *flow) Frame {
+	frame := f.frames[0]
+	f.frames[0] = nil
+	f.frames = f.frames[1:]
+	q.bytes[f.class] -= frame.size()
+	return frame
 }
 
 // moveBulk moves the frames of an additional connection that could not be opened to this queue, even if the queue is
 // full then.
 func (q *queue) moveBulk(from *queue) {
-	q.bulk = append(q.bulk, from.bulk...)
+	for _, f := range slices.Concat(from.flows.short, from.flows.long) {
+		q.flows.push(f.class, f.key, f.frames...)
+	}
+	q.bytes[echo] += from.bytes[echo]
 	q.bytes[bulk] += from.bytes[bulk]
-	from.bulk, from.bytes[bulk] = nil, 0
+	from.flows = flows{}
+	from.bytes = [classes]int{}
 }

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -107,13 +108,13 @@ func TestCallsTakeTurns(t *testing.T) {
 
 func TestAnEmptyQueueAcceptsAFrameAboveItsLimit(t *testing.T) {
 	q := &queue{max: [classes]int{100, 100, 100}}
-	if !q.push(bulk, protocol.CallID{}, make([]byte, 5000)) {
+	if !q.push(bulk, flowKey{}, make([]byte, 5000)) {
 		t.Error("an empty queue refused a frame")
 	}
-	if q.push(bulk, protocol.CallID{}, make([]byte, 10)) {
+	if q.push(bulk, flowKey{}, make([]byte, 10)) {
 		t.Error("a full queue took a frame")
 	}
-	if !q.push(control, protocol.CallID{}, make([]byte, 60)) || q.push(control, protocol.CallID{}, make([]byte, 60)) {
+	if !q.push(control, flowKey{}, make([]byte, 60)) || q.push(control, flowKey{}, make([]byte, 60)) {
 		t.Error("control is not bounded by itself")
 	}
 }
@@ -127,5 +128,67 @@ func TestAllMessagesOfATopicHaveOneClass(t *testing.T) {
 	}
 	if c, _ := classOf(protocol.Gossip{Body: protocol.DirectoryBody{}}, 500); c != control {
 		t.Errorf("the directory's news are %v", c)
+	}
+}
+
+func topicMessage(stream uint8, seq uint64, size int) protocol.Message {
+	return protocol.Gossip{
+		ID:   protocol.MsgID{Origin: peer.ID{1}, Stream: stream, Seq: seq},
+		Body: protocol.CastBody{Method: "t", Payload: make([]byte, size)},
+	}
+}
+
+func TestASmallMessageIsInTheNextWriteBesideAnyBacklog(t *testing.T) {
+	id := func(seq int) protocol.CallID { return protocol.CallID{Caller: peer.ID{1}, Seq: uint64(1 + seq)} }
+	ask := func(seq, size int) protocol.Message {
+		request := protocol.Request{Mode: protocol.ModeCall, Method: "m", Payload: make([]byte, size)}
+		return protocol.Ask{Call: protocol.Call{ID: id(seq), From: protocol.PeerInfo{ID: peer.ID{1}}, Request: request}}
+	}
+	for what, backlog := range map[string]func(i int) protocol.Message{
+		"payloads": func(i int) protocol.Message {
+			return protocol.CallBody{ID: id(i), Payload: make([]byte, 300<<10)}
+		},
+		"a topic":  func(i int) protocol.Message { return topicMessage(1, uint64(1+i), 300<<10) },
+		"requests": func(i int) protocol.Message { return ask(i, 24_000) },
+	} {
+		for _, small := range []protocol.Message{ping(1), topicMessage(2, 1, 100), ask(99, 100), protocol.Echo{ID: id(99)}} {
+			q := newQueue()
+			var r reading
+			r.asm.Open()
+			for i := range 40 {
+				q.put(t, backlog(i))
+			}
+			r.frames(t, q.take(nil, maxWrite))
+			q.put(t, small)
+			isSmall := func(m protocol.Message) bool { return len(wire.Append(nil, m)) < payloadFrom }
+			if !slices.ContainsFunc(r.frames(t, q.take(nil, maxWrite)), isSmall) {
+				t.Errorf("a small %T waits for %s", small, what)
+			}
+		}
+	}
+}
+
+func TestEachFlowKeepsItsOrderAtAnySize(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	q := newQueue()
+	var r reading
+	r.asm.Open()
+	var sent, received [5]uint64
+	for i := 0; i < 2000 || q.size() > 0; i++ {
+		if i < 2000 {
+			stream := uint8(1 + rng.IntN(4))
+			sent[stream]++
+			q.put(t, topicMessage(stream, sent[stream], rng.IntN(300<<10)>>rng.IntN(10)))
+		}
+		for _, m := range r.frames(t, q.take(nil, 1+rng.IntN(maxWrite))) {
+			id := m.(protocol.Gossip).ID
+			received[id.Stream]++
+			if id.Seq != received[id.Stream] {
+				t.Fatalf("message %d arrives as number %d", id.Seq, received[id.Stream])
+			}
+		}
+	}
+	if sent != received || len(q.flows.byKey) > 0 {
+		t.Errorf("sent %v, received %v, and %d flows remain", sent, received, len(q.flows.byKey))
 	}
 }

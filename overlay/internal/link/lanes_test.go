@@ -1,0 +1,35 @@
+package link
+
+import (
+	"testing"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// withLane returns a link with two open connections, to which nothing is written.
+func withLane() (l *Link, main, lane *pipe) {
+	l = New(nil, Limits{ControlQueue: 1 << 20, EchoQueue: 1 << 20, BulkQueue: 8 << 20}, nil)
+	l.bulk = l.newPipe()
+	l.pipes = []*pipe{l.newPipe(), l.bulk}
+	return l, l.pipes[0], l.bulk
+}
+
+func TestASmallMessageFollowsOnlyTheLargeOnesOfItsStream(t *testing.T) {
+	l, main, lane := withLane()
+	l.Send(topicMessage(1, 1, 0), make([]byte, 1<<20))
+	l.Send(topicMessage(1, 2, 0), make([]byte, 10))
+	l.Send(topicMessage(2, 1, 0), make([]byte, 20))
+	if main.waiting() != 20 || lane.waiting() != 1<<20+10 {
+		t.Errorf("the main connection has %d bytes, and the lane %d", main.waiting(), lane.waiting())
+	}
+}
+
+func TestABacklogOfCallsLeavesTheConnectionOfThePings(t *testing.T) {
+	l, main, _ := withLane()
+	for range 80 {
+		l.Send(protocol.Ask{Call: protocol.Call{Request: protocol.Request{Mode: protocol.ModeCall}}}, make([]byte, 24_000))
+	}
+	if main.waiting() > 2*bulkFrom {
+		t.Errorf("the main connection has %d bytes", main.waiting())
+	}
+}
