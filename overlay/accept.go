@@ -69,7 +69,7 @@ func (o *Overlay) serveHandshake(ctx context.Context, v *pendingConn) error {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	v.conn.head = head
-	if err := v.conn.tune(&o.cfg.Limits); err != nil {
+	if err := v.conn.tune(&o.cfg.Limits, o.beat); err != nil {
 		v.conn.close(true)
 		return reject(closedEarly, err)
 	}

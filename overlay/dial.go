@@ -141,7 +141,7 @@ func (o *Overlay) connect(ctx context.Context, addr string, as role) (*establish
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
 	below := o.wrapTCP(c)
-	if err := below.tune(&o.cfg.Limits); err != nil {
+	if err := below.tune(&o.cfg.Limits, o.beat); err != nil {
 		below.close(true)
 		return nil, err
 	}
@@ -169,9 +169,6 @@ func (o *Overlay) open(ctx context.Context, addr string, named bool) (net.Conn, 
 	}
 	return dialer.DialContext(ctx, "tcp", addr)
 }
-
-// keepAlive detects broken connections over which nothing is sent.
-var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: time.Second, Count: 3}
 
 // wrapTCP returns the lower layer of a new connection.
 func (o *Overlay) wrapTCP(c net.Conn) *tcpConn {

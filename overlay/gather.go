@@ -78,6 +78,7 @@ func (c *tcpConn) write(p []byte) (int, error) {
 	if !c.trusted {
 		c.turn.end()
 	}
+	c.timeout.beforeWrite()
 	n, err := c.sock.Write(p)
 	c.out.Add(uint64(n))
 	return n, err //nolint:wrapcheck // the caller adds the context
