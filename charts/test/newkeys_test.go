@@ -162,6 +162,15 @@ func TestOnlyNewPodsGetACompleteStaticList(t *testing.T) {
 	}
 }
 
+func TestOnlyNewPodsGetDirectMax(t *testing.T) {
+	live := configMaps{}
+	live.applyAndPrune(t, "{config: {tuning: {direct_max: 0, peers: 6}}}")
+	files := live["cart-starling"].Data
+	wantEqual(t, "new pods have the key", strings.Contains(files["pod.yaml"], "direct_max: 0"), true)
+	wantEqual(t, "running pods have the key", strings.Contains(files["config.yaml"], "direct_max"), false)
+	wantEqual(t, "running pods keep its section", strings.Contains(files["config.yaml"], "peers: 6"), true)
+}
+
 func TestPruningKeepsTheConfigMapOfPodsWithTheTagDev(t *testing.T) {
 	live := configMaps{}
 	pod := live.add(t, earlierWorld(t, commit040, "dev", "{}"))
