@@ -60,12 +60,24 @@ func (m *Machine) MembersChanged(now time.Time, roster *protocol.Roster, table f
 		}
 		hasStopped := !after.TakesPart() && (before == nil || before.TakesPart())
 		if hasStopped && now.Sub(after.Since) < protocol.RecentlyDown && m.settings.any(roster) {
-			h.noteStop(table().Named(after.Entry.Name))
+			h.noteStop(m.instanceOf(after, table))
 		}
 	}
 	if len(h.byName) > 2*len(roster.Members) {
 		maps.DeleteFunc(h.byName, func(_ string, p past) bool { return roster.Get(p.last.ID) == nil })
 	}
+}
+
+// instanceOf returns the instance of a member for noteStop. A process never turns into a pod or out of one, so its
+// record in the last Step will do. In a deployment, that saves each node a table for each stop.
+func (m *Machine) instanceOf(member *protocol.Member, table func() *instances.Table) *instances.Instance {
+	if m.lastTable != nil && member.Unique {
+		i := m.lastTable.Named(member.Entry.Name)
+		if i != nil && i.Member != nil && i.Member.Entry.ID == member.Entry.ID && i.Record != nil {
+			return &instances.Instance{Name: i.Name, Member: member, Record: i.Record}
+		}
+	}
+	return table().Named(member.Entry.Name)
 }
 
 // isEarlier reports whether a later process with the name of an entry is known.

@@ -111,10 +111,11 @@ type Machine struct {
 	keptBytesMax int
 	stats        Stats
 
-	marksPace     Pace            // see notePace
-	watched       map[string]bool // see watch
-	hasNews       bool            // since the last Step, see dependsOn
-	isBehind      bool            // see SetBehind
+	lastTable     *instances.Table // nil before the first Step
+	marksPace     Pace             // see notePace
+	watched       map[string]bool  // see watch
+	hasNews       bool             // since the last Step, see dependsOn
+	isBehind      bool             // see SetBehind
 	isStopping    bool
 	isHandingOver bool
 }
@@ -177,6 +178,7 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 		m.overflow = 0
 	}
 	m.hasNews = false
+	m.lastTable = table
 	v := m.view(now, table)
 	// These can add marks, which the same step writes.
 	if m.isStopping {
