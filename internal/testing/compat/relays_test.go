@@ -1,0 +1,95 @@
+package compat
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"testing"
+)
+
+// A repeated call follows the tree of the caller's last flood. Relays before 0.9.0 know no tree and flood each call, so
+// a node can get it in both ways.
+func TestRepeatedCallsRunOnceBehindOldAndNewRelays(t *testing.T) {
+	begin(t)
+	nodes := startRelays(t)
+	oldCaller := nodes[len(nodes)-2]
+	newCaller := nodes[len(nodes)-1]
+	var want string
+	call := func(caller *sidecar, payloads string) {
+		caller.do(t, fmt.Sprintf("await %d --serving note --timeout 1m", len(nodes)))
+		for _, payload := range payloads {
+			caller.do(t, fmt.Sprintf("multicall note %c --timeout 1m", payload))
+		}
+		want += payloads
+		for _, s := range nodes {
+			if got := string(must(os.ReadFile(filepath.Join(s.dir, "runs")))(t)); got != want {
+				t.Fatalf("after the calls of %s, %s has run %q, want %q", caller.name, s.name, got, want)
+			}
+		}
+	}
+	call(newCaller, "ab")
+	// A caller that happens to be connected to all nodes would need no relay.
+	nodes[3].do(t, "fault cut "+newCaller.name+" --for 5m")
+	eventually(t, func() error {
+		relays := nodes[:len(nodes)-1]
+		before := callsSent(t, relays)
+		call(newCaller, "cdef")
+		after := callsSent(t, relays)
+		t.Logf("old relays sent %d copies, new ones %d", after[old]-before[old], after[current]-before[current])
+		for _, v := range []version{old, current} {
+			if after[v] == before[v] {
+				return fmt.Errorf("no relay with the binary %s has forwarded a repeated call", v.binary)
+			}
+		}
+		return nil
+	})
+	call(oldCaller, "ghij")
+
+	// A relay of each version leaves a hole in the tree.
+	nodes[0].stop()
+	nodes[1].stop()
+	nodes = nodes[2:]
+	eventually(t, func() error {
+		if members := data[struct{ Members []any }](t, newCaller, "members").Members; len(members) != len(nodes) {
+			return fmt.Errorf("the caller has %d members, want %d", len(members), len(nodes))
+		}
+		return nil
+	})
+	call(newCaller, "klmn")
+}
+
+// startRelays starts old and new sidecars in turn, over twice as many as a node has peers. Each records its calls.
+func startRelays(t *testing.T) (nodes []*sidecar) {
+	t.Helper()
+	for i := range 12 {
+		config := settings{}
+		if i > 0 {
+			config = nodes[0].joining()
+		}
+		v := old
+		if i%2 == 1 {
+			v = current
+			config["tuning"] = settings{"direct_max": 0}
+		}
+		s := v.start(t, fmt.Sprint("node-", i), config)
+		s.background(t, "handle", "note", "--", "tee", "-a", write(t, s.dir, "runs", ""))
+		nodes = append(nodes, s)
+	}
+	return nodes
+}
+
+var callFrames = regexp.MustCompile(`starling_overlay_frames_total\{direction="out",message="call"\} (\d+)`)
+
+// callsSent returns how many copies of calls the nodes of each version have sent.
+func callsSent(t *testing.T, nodes []*sidecar) map[version]int {
+	t.Helper()
+	sums := map[version]int{}
+	for _, s := range nodes {
+		if match := callFrames.FindStringSubmatch(s.get(t, "/metrics").stdout); match != nil {
+			sums[s.version] += must(strconv.Atoi(match[1]))(t)
+		}
+	}
+	return sums
+}
