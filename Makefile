@@ -105,11 +105,11 @@ soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name 
 	.ci/soak $(PART)
 
 # BENCHFLAGS="-workloads typical -starling ..,../../other" compares two source trees in one workload. BENCHFLAGS=-help prints all options.
-bench: ## compare Starling with NATS, Redis, Erlang, Serf and dskit (10 minutes; N=32 for another number of nodes; as root; needs erlang-base, redis-server, iproute2, Python and Node)
+bench: ## compare the speed with NATS, Redis and dskit (10 minutes; N=32 for another number of nodes; as root; needs redis-server, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
 # BENCHFLAGS="-systems starling -n 50 -simulated=" runs a part. BENCHFLAGS=-help prints all options.
-bench-scale: ## measure 10, 30 and 100 nodes beside Serf and NATS, and 1,000 simulated ones (10 minutes; as root; needs iproute2)
+bench-scale: ## measure 10 and 100 nodes beside Serf, NATS and Erlang, and 1,000 simulated ones (10 minutes; as root; needs iproute2 and erlang-base)
 	cd bench && go run . scale $(BENCHFLAGS)
 
 # BENCHFLAGS="-systems starling -operations partition-5 -seeds 1" runs a part. BENCHFLAGS=-help prints all options.

@@ -22,9 +22,20 @@ const (
 	scaleFile     = "docs/figures/scale.json"
 	scalePlotFile = "docs/figures/scale.svg"
 	plotFile      = "docs/figures/benchmarks.svg"
-	pageFile      = "docs/benchmarks.md"
+	guidePage     = "docs/benchmarks.md"
+	clusterPage   = "docs/reference/benchmarks-cluster.md"
+	outagesPage   = "docs/reference/benchmarks-outages.md"
+	speedPage     = "docs/reference/benchmarks-speed.md"
 	readmeFile    = "README.md"
 )
+
+// pageTemplates names the template of each page.
+var pageTemplates = map[string]string{
+	guidePage:   "benchmarks.md.tmpl",
+	clusterPage: "cluster.md.tmpl",
+	outagesPage: "outages.md.tmpl",
+	speedPage:   "speed.md.tmpl",
+}
 
 // The generated part of the README lies between these lines.
 const (
@@ -98,7 +109,7 @@ func readJSON(root, name string, value any) error {
 	return nil
 }
 
-// publishAgain writes the page, its figure and the tables of the README from the stored runs.
+// publishAgain writes the pages, their plots and the README's table from the stored runs.
 func publishAgain(root string) error {
 	var p document
 	if err := readJSON(root, resultsFile, &p.page); err != nil {
@@ -113,14 +124,20 @@ func publishAgain(root string) error {
 	if len(p.page) == 0 {
 		return fmt.Errorf("%s has no results", resultsFile)
 	}
-	text, err := p.fill("benchmarks.md.tmpl")
-	if err != nil {
-		return err
+	for file, source := range pageTemplates {
+		text, err := p.fill(source)
+		if err != nil {
+			return err
+		}
+		if err := writeFile(root, file, text); err != nil {
+			return err
+		}
 	}
+	var err error
 	if p.Scale != nil {
 		err = writeFile(root, scalePlotFile, p.Scale.plot())
 	}
-	return errors.Join(err, writeFile(root, pageFile, text), writeFile(root, plotFile, p.plot()), p.updateReadme(root))
+	return errors.Join(err, writeFile(root, plotFile, p.plot()), p.updateReadme(root))
 }
 
 func (p document) updateReadme(root string) error {
@@ -150,12 +167,6 @@ func (p document) fill(name string) (string, error) {
 
 func writeFile(root, name, text string) error {
 	return os.WriteFile(filepath.Join(root, name), []byte(text), 0o644)
-}
-
-// Cores returns the first words of the description of the machine, such as "2 cores".
-func (p page) Cores() string {
-	cores, _, _ := strings.Cut(p[0].Machine, ",")
-	return cores
 }
 
 // About names the machine, the versions, the number of rounds, and what else used the machine.
@@ -188,7 +199,7 @@ func (p page) Failures() string {
 	return b.String()
 }
 
-// Headline returns the cells of the README for a workload: the figures of Starling and of the first other system, and
+// Headline returns the cells of the guide for a workload: the figures of Starling and of the first other system, and
 // which one is faster.
 func (p page) Headline(name string) (string, error) {
 	w, ok := findWorkload(name)

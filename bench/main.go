@@ -58,7 +58,7 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&o.cell, "cell", 0, "duration of one measurement (default: 250ms for most workloads)")
 	f.IntVar(&o.budget, "budget", 0, "memory budget of a sidecar in `MiB`, as the chart sets it (128); a workload fails if a sidecar needs more")
 	f.StringVar(&o.profile, "profile", "", "after the rounds, write CPU profiles of Starling's sidecars and applications to this `directory`")
-	f.BoolVar(&o.report, "report", false, "after a whole run, write docs/benchmarks.md, its figure and the README's table")
+	f.BoolVar(&o.report, "report", false, "after a whole run, write the benchmark pages")
 	f.BoolVar(&o.build, "build", false, "only build and install what the workloads need")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directories with configurations and logs")
 	if err := f.Parse(args); err != nil {

@@ -56,7 +56,7 @@ func parseOutages(args []string) (o outageOptions, err error) {
 	f.StringVar(&o.sidecar, "starling", "", "the `binary` of Starling (default: built from this source tree)")
 	f.DurationVar(&o.settle, "settle", outages.Settle, "time after each operation; with less, late purges seem lost")
 	f.IntVar(&o.parallel, "parallel", 15, "shops that run at once; there is one for each system and seed")
-	f.BoolVar(&o.report, "report", false, "after a whole run, write its tables into docs/benchmarks.md and the README")
+	f.BoolVar(&o.report, "report", false, "after a whole run, write the benchmark pages")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directory with configurations and logs")
 	if err := f.Parse(args); err != nil {
 		return o, err

@@ -21,6 +21,7 @@ func TestEachBenchmarkKeepsTheFiguresOfTheOther(t *testing.T) {
 		{Operation: "import-serial", System: "starling", Seed: 1, Figures: first, ImportSeconds: 14, HealthySeconds: 5},
 		{Operation: "nothing", System: "loop", Seed: 2, Figures: second},
 	}}
+	wantText(t, run.Rows.ByOperation(), "| `cut-entry` | Starling | 1,000 | 8 (4) | 1 | 0 | 3 of 900 |\n")
 	const total = "| Starling | 1,021 | 8 (4) | 1 | 7 (2) | 3 of 1,005 |\n"
 	for _, step := range []func() error{
 		func() error { return publishOutages(dir, run) },
@@ -29,10 +30,11 @@ func TestEachBenchmarkKeepsTheFiguresOfTheOther(t *testing.T) {
 		if err := step(); err != nil {
 			t.Fatal(err)
 		}
-		wantText(t, read(t, dir, pageFile), total, "| NATS | 400 | 100 |",
-			"| `cut-entry` | Starling | 1,000 | 8 (4) | 1 | 0 | 3 of 900 |\n\n#",
+		wantText(t, read(t, dir, speedPage), "| NATS | 400 | 100 |")
+		wantText(t, read(t, dir, outagesPage), total,
+			"the load balancer for 20 s | 1,000 | - | - | - | - |\n",
 			"| `import-serial` | Starling | 14.0 (5.0) | 1,000 | 8 (4) | 1 (0) |\n")
-		wantText(t, read(t, dir, readmeFile), "4.0 × faster")
+		wantText(t, read(t, dir, guidePage), "4.0 × faster")
 	}
 }
 

@@ -96,14 +96,16 @@ func read(t *testing.T, path ...string) string {
 	return string(text)
 }
 
-// copyOfPages returns a directory with the files that -report writes, as they are in the source tree.
+// copyOfPages returns a directory with the files that -report reads, as they are in the source tree.
 func copyOfPages(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(resultsFile)), 0o700); err != nil {
-		t.Fatal(err)
+	for _, name := range []string{resultsFile, speedPage} {
+		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700); err != nil {
+			t.Fatal(err)
+		}
 	}
-	for _, name := range []string{resultsFile, plotFile, pageFile, readmeFile} {
+	for _, name := range []string{resultsFile, readmeFile} {
 		if err := writeFile(dir, name, read(t, root, name)); err != nil {
 			t.Fatal(err)
 		}
@@ -144,14 +146,18 @@ func TestARunReplacesAllFiguresOfThePages(t *testing.T) {
 	if err := publish(dir, run); err != nil {
 		t.Fatal(err)
 	}
-	text := read(t, dir, pageFile)
+	text := read(t, dir, speedPage)
 	wantText(t, text, "| 10 | NATS | 400 | 100 | **4** | 100 / 200 | 30 / 90 | 0 / 7 |\n",
 		"---|\n| a multicall | 10 | NATS | 1 | 100 | **0.01** | 100 / 200 | 30 / 90 | 0 / 0 |\n")
 	if rows := strings.Count(text, "** | "); rows != len(run) {
 		t.Errorf("the page has %d rows with a ratio, but the run has %d results:\n%s", rows, len(run), text)
 	}
 	wantText(t, read(t, dir, plotFile), ">100</text>") // a hundredth of the time is 100 times the speed
-	wantText(t, read(t, dir, readmeFile), "with 7 cores,", "\n## Documentation\n",
+	wantText(t, text, "Machine: 7 cores,")
+	if read(t, dir, readmeFile) != read(t, root, readmeFile) {
+		t.Error("the README has changed, although it shows no figure of this run")
+	}
+	wantText(t, read(t, dir, guidePage),
 		"| 400 per second | NATS: 100 per second, 7 lost | 4.0 × faster |",
 		"| 99 ms | NATS: 100 ms | about as fast |",
 		"| 6 ms | NATS: 2 ms | 3.0 × slower |")
@@ -168,9 +174,9 @@ func TestAFailureLeavesTheOtherResultsOnThePages(t *testing.T) {
 	if err := publish(dir, run); err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, read(t, dir, pageFile), "each message: Starling\n* a multicall, round trip 20 ms: NATS\n",
+	wantText(t, read(t, dir, speedPage), "each message: Starling\n* a multicall, round trip 20 ms: NATS\n",
 		"| NATS | 100 | 300 |", "| Erlang | 1 |")
-	wantText(t, read(t, dir, readmeFile), "3.0 × faster", "each message | - | - | the measurement has failed |",
+	wantText(t, read(t, dir, guidePage), "3.0 × faster", "each message | - | - | the measurement has failed |",
 		"20 ms | - | - | the measurement has failed |")
 }
 
@@ -197,7 +203,7 @@ func TestThePublishedPagesAreWrittenFromTheTemplatesAndTheResults(t *testing.T) 
 	if err := publishAgain(dir); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{pageFile, plotFile, readmeFile} {
+	for _, name := range []string{guidePage, clusterPage, outagesPage, speedPage, plotFile, scalePlotFile, readmeFile} {
 		if read(t, dir, name) != read(t, root, name) {
 			t.Errorf(`%s is out of date; edit bench/*.tmpl and run: make bench BENCHFLAGS="-report -workloads none"`, name)
 		}

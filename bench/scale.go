@@ -12,7 +12,15 @@ import (
 )
 
 // scaleSystems are the systems of the benchmark of sizes.
-var scaleSystems = []*system{starling, serf, nats}
+var scaleSystems = []*system{starling, onTree, serf, nats, erlang}
+
+// flagName returns the name of a system in the option -systems.
+func flagName(s *system) string {
+	if s == onTree {
+		return "tree"
+	}
+	return s.program
+}
 
 // simulated is the name of Starling in the simulator.
 const simulated = "Starling, simulated"
@@ -39,22 +47,22 @@ type scaleRow struct {
 	Version string             `json:"version,omitempty"`
 	Nodes   int                `json:"nodes"`
 	Others  float64            `json:"others_percent"` // of the machine's CPU time, before the cluster started
-	Figures map[string]float64 `json:"figures"`        // by the key of a quantity; missing: the system lacks the feature
+	Figures map[string]float64 `json:"figures"`        // by the key of a quantity; missing: not measured
 }
 
 func parseScale(args []string) (o scaleOptions, err error) {
 	f := flag.NewFlagSet("bench scale", flag.ContinueOnError)
-	program := func(s *system) string { return s.program }
-	systems := f.String("systems", names(scaleSystems, program), "systems to measure")
-	sizes := f.String("n", "10,30,100", "numbers of real nodes")
+	systems := f.String("systems", names(scaleSystems, flagName),
+		"systems to measure; tree is Starling with tuning.direct_max: 0, and runs only with the largest -n")
+	sizes := f.String("n", "10,100", "numbers of real nodes")
 	simulatedSizes := f.String("simulated", "100,1000", "numbers of simulated nodes; empty: no simulation")
 	f.StringVar(&o.tree, "starling", root, "the source `directory` of the real sidecars")
-	f.BoolVar(&o.report, "report", false, "after a whole run, write docs/benchmarks.md, its plot and the README's table")
+	f.BoolVar(&o.report, "report", false, "after a whole run, write the benchmark pages and the README's table")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directories with configurations and logs")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
-	o.systems, err = pick(scaleSystems, program, *systems)
+	o.systems, err = pick(scaleSystems, flagName, *systems)
 	if err != nil {
 		return o, fmt.Errorf("-systems: %w", err)
 	}
@@ -78,7 +86,7 @@ func parseScale(args []string) (o scaleOptions, err error) {
 }
 
 func parseSizes(text string, most int) (sizes []int, err error) {
-	const least = 8 // some must survive all failures
+	const least = 5 // some must survive all failures
 	for _, word := range list(text) {
 		n, err := strconv.Atoi(word)
 		if err != nil || n < least || n > most {
@@ -115,6 +123,9 @@ func runScale(ctx context.Context, args []string) error {
 	// Only one cluster runs at a time, because a hundred idle nodes would disturb the others.
 	for _, size := range o.sizes {
 		for _, s := range o.systems {
+			if s == onTree && size != slices.Max(o.sizes) { // in a small cluster, most nodes are peers anyway
+				continue
+			}
 			add(measureSize(ctx, b, s, size, o.keep))
 			if ctx.Err() != nil {
 				return ctx.Err()
@@ -124,12 +135,25 @@ func runScale(ctx context.Context, args []string) error {
 	for _, size := range o.simulated {
 		add(simulate(ctx, b, size))
 	}
+	run.addRatio("idle_cpu", serf)
+	run.addRatio("multicall_busiest", nats)
 	fmt.Printf("%s\n%s\n", run.Table(), run.About())
 	say("the run has taken %v", time.Since(began).Round(time.Second))
 	if o.report && failed == nil {
 		return publishRows(root, scaleFile, run, "system")
 	}
 	return failed
+}
+
+// addRatio divides a figure of Starling by that of another system with as many nodes, if the run has both.
+func (r *scaleRun) addRatio(key string, to *system) {
+	for _, ours := range slices.Concat(r.having(key, starling.name), r.having(key, onTree.name)) {
+		for _, other := range r.having(key, to.name) {
+			if other.Nodes == ours.Nodes && other.Figures[key] > 0 {
+				ours.Figures[key+"_ratio"] = ours.Figures[key] / other.Figures[key]
+			}
+		}
+	}
 }
 
 // simulate takes the same steps in the simulator. That is internal to package overlay, so a test there runs it.

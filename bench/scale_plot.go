@@ -29,6 +29,8 @@ const scaleFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%
 var scaleStyles = map[string]string{
 	starling.name: `stroke="#d9480f" stroke-width="2.5"`,
 	simulated:     `stroke="#d9480f" stroke-width="1.5" stroke-dasharray="4 3"`,
+	onTree.name:   `stroke="#f59f00" stroke-width="2.5"`,
+	erlang.name:   `stroke="#2f9e44" stroke-width="1.5"`,
 	serf.name:     `stroke="#1971c2" stroke-width="1.5"`,
 	nats.name:     `stroke="#5b6b7b" stroke-width="1.5"`,
 }
@@ -37,7 +39,7 @@ var scaleStyles = map[string]string{
 func (r *scaleRun) plot() string {
 	var b strings.Builder
 	for i, system := range scaleNames {
-		x := 10 + 160*i
+		x := 10 + 145*i
 		fmt.Fprintf(&b, `<path d="M%d 38h24" %s/><text x="%d" y="42">%s</text>`+"\n", x, scaleStyles[system], x+30, system)
 	}
 	plotted := slices.DeleteFunc(slices.Clone(quantities), func(q quantity) bool { return !q.isPlotted })

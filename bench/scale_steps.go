@@ -15,8 +15,12 @@ import (
 )
 
 const (
-	// restTime is the time between the start of a cluster and its idle measurement, and the duration of that.
-	restTime = 10 * time.Second
+	// calmTime lets a new cluster of Starling close the connections of its start, and slow its shuffles and probes.
+	calmTime = time.Minute
+	// gossipTime lets Serf finish its gossip about the joins.
+	gossipTime = 10 * time.Second
+	// idleTime is the duration of the idle measurement. Erlang sends one keepalive on each connection in this time.
+	idleTime = 15 * time.Second
 	// abcastPause lies between two abcasts. Serf gossips at this pace.
 	abcastPause = 200 * time.Millisecond
 )
@@ -46,7 +50,7 @@ func measureSize(ctx context.Context, b *builder, of *system, size int, keep boo
 	s.lab = l
 	s.hosts = l.hosts(size)
 	s.nodes = make([]node, size)
-	for _, step := range []func() error{s.form, s.idle, s.abcasts, s.multicalls, s.detection, s.killHalf} {
+	for _, step := range s.steps() {
 		if err := step(); err != nil {
 			return row, errors.Join(cmp.Or(s.ended(), err), l.close(keep))
 		}
@@ -54,21 +58,50 @@ func measureSize(ctx context.Context, b *builder, of *system, size int, keep boo
 	return row, l.close(keep)
 }
 
-// hasMembers reports whether the applications of the system learn which nodes run.
-func (s *sizing) hasMembers() bool { return s.system != nats }
+// steps returns what is measured with the system, in order.
+func (s *sizing) steps() []func() error {
+	switch s.system {
+	case onTree:
+		return []func() error{s.form, s.multicalls, s.steadyCalls, s.callers}
+	case erlang: // its application only calls
+		return []func() error{s.form, s.idle, s.multicalls, s.steadyCalls, s.callers}
+	case serf: // after more calls, its queue of broadcasts would still be full in the next steps
+		return []func() error{s.form, s.idle, s.abcasts, s.multicalls, s.detection, s.killHalf}
+	case nats: // it has no member list
+		return []func() error{s.form, s.idle, s.abcasts, s.multicalls, s.steadyCalls, s.callers, s.killHalf}
+	default:
+		return []func() error{s.form, s.idle, s.abcasts, s.multicalls, s.steadyCalls, s.callers, s.detection, s.killHalf}
+	}
+}
 
 // form starts the nodes. It makes no call with Starling, because a caller opens more connections.
 func (s *sizing) form() error {
 	if err := s.start(s.cluster); err != nil {
 		return err
 	}
-	if _, err := doAll(s.apps, "subscribe", load.Timed); err != nil || !s.hasMembers() {
+	if s.system == erlang {
+		_, err := doAll(s.apps, "ready", len(s.apps))
+		time.Sleep(idleTime) // a connection that was just used skips its next keepalive
+		return err
+	}
+	if _, err := doAll(s.apps, "subscribe", load.Timed); err != nil || s.system == nats {
 		return err
 	}
 	_, err := doAll(s.apps, "watch")
 	_, err2 := doAll(s.apps, "members", len(s.apps))
-	time.Sleep(restTime)
-	return cmp.Or(err, err2)
+	if err := cmp.Or(err, err2); err != nil {
+		return err
+	}
+	rest := calmTime
+	if s.system == serf {
+		rest = gossipTime
+	}
+	select {
+	case <-time.After(rest):
+		return nil
+	case <-s.apps[0].End.Done(): // for example after Ctrl-C
+		return s.apps[0].Died()
+	}
 }
 
 // networked returns the process of each node that talks to other machines.
@@ -93,7 +126,7 @@ func (s *sizing) idle() error {
 	var use cpuUse
 	sent, err := s.traffic(func() (err error) {
 		use, err = s.cpuDuring(func() error {
-			time.Sleep(restTime)
+			time.Sleep(idleTime)
 			return nil
 		})
 		return err
@@ -104,9 +137,9 @@ func (s *sizing) idle() error {
 		return err
 	}
 	size := float64(len(s.apps))
-	s.idleRate = sent / restTime.Seconds()
+	s.idleRate = sent / idleTime.Seconds()
 	s.figures["connections"] = quantile(counts, 0.5)
-	s.figures["idle_cpu"] = 1000 * (use.sidecars + use.apps).Seconds() / restTime.Seconds() / size
+	s.figures["idle_cpu"] = s.millicores(use, idleTime)
 	s.figures["idle_bytes"] = s.idleRate / size
 	s.figures["memory"] = memory
 	return nil
@@ -131,7 +164,7 @@ func (s *sizing) rounds(name string, m measurement) error {
 	size := float64(len(s.apps))
 	s.figures[name] = s.series.median()
 	s.figures[name+"_bytes"] = sent / float64(s.series.Operations) / size
-	s.figures[name+"_cpu"] = s.series.cpu() / size
+	s.figures[name+"_busiest"] = s.series.busiest()
 	s.figures["lost"] += float64(s.series.Lost)
 	return nil
 }
@@ -147,16 +180,43 @@ func (s *sizing) multicalls() error {
 	if err := s.rounds("multicall", callTime(multicall)); err != nil {
 		return err
 	}
-	counts, err := connections(slices.Concat(s.processes()))
+	// The first process is the caller's sidecar, the server of NATS, or else the caller itself.
+	counts, err := connections(slices.Concat(s.processes())[:1])
 	if err != nil {
 		return err
 	}
-	s.figures["connections_max"] = slices.Max(counts)
-	if s.system == serf { // its queue of broadcasts would still be full in the next steps
-		return nil
-	}
-	return s.rounds("callers", callRate(multicall, 16, small))
+	s.figures["connections_max"] = counts[0]
+	return nil
 }
+
+// steadyCalls measures the CPU time of a node while the first one makes ten multicalls per second. Unlike calls in a
+// loop, these give each system the same work, and nothing to batch.
+func (s *sizing) steadyCalls() error {
+	const calls = 40
+	const every = 100 * time.Millisecond
+	use, err := s.cpuDuring(func() error {
+		next := time.Now()
+		for range calls {
+			one, err := callTime(multicall)(s.cluster, 0)
+			if err != nil {
+				return err
+			}
+			s.figures["lost"] += float64(one.lost)
+			next = next.Add(every)
+			time.Sleep(time.Until(next))
+		}
+		return nil
+	})
+	s.figures["steady_cpu"] = s.millicores(use, calls*every)
+	return err
+}
+
+// millicores returns the CPU use of the average node, with its application and its share of a server.
+func (s *sizing) millicores(use cpuUse, during time.Duration) float64 {
+	return 1000 * (use.sidecars + use.apps).Seconds() / during.Seconds() / float64(len(s.apps))
+}
+
+func (s *sizing) callers() error { return s.rounds("callers", callRate(multicall, 16, small)) }
 
 // fail sends a signal to the processes of some nodes, and removes these nodes from the cluster.
 func (s *sizing) fail(count int, signal syscall.Signal) {
@@ -173,9 +233,6 @@ func (s *sizing) fail(count int, signal syscall.Signal) {
 // detection measures how long the last node needs to notice a killed node, and then one that hangs. Only the kernel of
 // the first closes its connections.
 func (s *sizing) detection() error {
-	if !s.hasMembers() {
-		return nil
-	}
 	return errors.Join(s.notice("crash", syscall.SIGKILL), s.notice("hang", syscall.SIGSTOP))
 }
 

@@ -16,12 +16,19 @@ var quantities = []quantity{
 	{"connections", "connections of an idle node", true},
 	{"connections_max", "connections of a frequent caller, or of the server", false},
 	{"idle_cpu", "idle: millicores per node", true},
+	{"idle_cpu_ratio", "the same ÷ Serf", false},
 	{"idle_bytes", "idle: bytes/s per node", true},
 	{"memory", "idle: private memory of a sidecar, agent or server, MiB", false},
 	{"multicall", "multicall: ms", true},
 	{"multicall_bytes", "multicall: bytes per node", true},
+	{"multicall_busiest", "multicall: µs of CPU time in the busiest process", false},
+	{"multicall_busiest_ratio", "the same ÷ NATS", false},
+	{"tree_messages", "multicall on the tree: messages per node", false},
+	{"tree_bytes", "multicall on the tree: bytes per node", false},
+	{"tree_down_messages", "the same, one member down: messages", false},
+	{"tree_down_bytes", "the same, one member down: bytes", false},
+	{"steady_cpu", "10 multicalls per second: millicores per node", false},
 	{"callers", "16 callers: multicalls per second", false},
-	{"callers_cpu", "16 callers: µs of CPU time per call and node", false},
 	{"crash", "until all notice a killed node, s", true},
 	{"hang", "until all notice a node that hangs, s", false},
 	{"abcast", "abcast: ms", true},
@@ -32,7 +39,7 @@ var quantities = []quantity{
 }
 
 // scaleNames has the systems in the order of tables and plots.
-var scaleNames = []string{starling.name, simulated, serf.name, nats.name}
+var scaleNames = []string{starling.name, onTree.name, simulated, serf.name, nats.name, erlang.name}
 
 // About names the machine and the versions, and what else used the machine.
 func (r *scaleRun) About() string {
@@ -81,11 +88,19 @@ func (r *scaleRun) Of(key, system string, size int) string {
 	return "-"
 }
 
-// Headline returns the cells of a quantity for Starling with 10 and 100 nodes, and for Serf and NATS with 100.
+// Headline returns the cells of a quantity for Starling, Serf, NATS and Erlang with 100 nodes.
 func (r *scaleRun) Headline(key string) string {
-	return strings.Join([]string{
-		r.Of(key, starling.name, 10), r.Of(key, starling.name, 100), r.Of(key, serf.name, 100), r.Of(key, nats.name, 100),
-	}, " | ")
+	var cells []string
+	for _, s := range []*system{starling, serf, nats, erlang} {
+		cells = append(cells, r.Of(key, s.name, 100))
+	}
+	return strings.Join(cells, " | ")
+}
+
+// Cores returns the first words of the machine's description, such as "2 cores".
+func (r *scaleRun) Cores() string {
+	cores, _, _ := strings.Cut(r.Machine, ",")
+	return cores
 }
 
 // Table returns all figures in Markdown, with a column for each size.

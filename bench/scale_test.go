@@ -16,8 +16,8 @@ func TestARunOfSizesReplacesItsFiguresOnAllPages(t *testing.T) {
 	if err := publishRows(dir, scaleFile, run, "system"); err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, read(t, dir, pageFile), "| multicall: ms | Starling | 0.5 | 7 |\n|  | Serf | - | 1,230 |\n")
-	wantText(t, read(t, dir, readmeFile), "| 0.5 | 7 | 1,230 | - |", "| 6 | 9 | 0 | - |")
+	wantText(t, read(t, dir, clusterPage), "| multicall: ms | Starling | 0.5 | 7 |\n|  | Serf | - | 1,230 |\n")
+	wantText(t, read(t, dir, readmeFile), "| 7 | 1,230 | - | - |", "| 9 | 0 | - | - |")
 	plot := read(t, dir, scalePlotFile)
 	wantText(t, plot, "multicall: ms (log scale)", ">10,000<")
 	if err := xml.Unmarshal([]byte(plot), new(any)); err != nil || strings.Contains(plot, "NaN") {
@@ -34,4 +34,14 @@ func TestAMistakeInTheOptionsOfSizesIsRefused(t *testing.T) {
 	if _, err := parseScale([]string{"-report", "-keep"}); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestARatioOfSizesNeedsBothSystemsWithTheSameSize(t *testing.T) {
+	run := &scaleRun{Rows: []scaleRow{
+		{System: "Starling", Nodes: 10, Figures: map[string]float64{"idle_cpu": 5}},
+		{System: "Starling", Nodes: 100, Figures: map[string]float64{"idle_cpu": 3}},
+		{System: "Serf", Nodes: 100, Figures: map[string]float64{"idle_cpu": 2}},
+	}}
+	run.addRatio("idle_cpu", serf)
+	wantText(t, run.Table(), "| the same ÷ Serf | Starling | - | 1.5 |\n")
 }

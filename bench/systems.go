@@ -22,6 +22,7 @@ type system struct {
 	module  string // the Go module that has the version
 	most    int    // the maximum number of nodes, for a system that would disturb or delay the others; 0: any
 	apiKeys string // further keys in the section api of the sidecars
+	tuning  string // the keys in their section tuning
 	start   func(c *cluster) error
 	ready   func(c *cluster) error
 }
@@ -42,8 +43,12 @@ var (
 		name: "Starling", program: "starling", apiKeys: "slow_subscribers: skip", start: sidecars("app"), ready: answers,
 	}
 
+	// onTree connects to no node in advance, so its calls travel on the partial view.
+	onTree = &system{
+		name: "Starling, tree", program: "starling", tuning: "direct_max: 0", start: sidecars("app"), ready: answers,
+	}
+
 	httpLoop = &system{name: "parallel HTTP requests", product: "http", program: "starling", start: startLoop, ready: answers}
-	plain    = &system{name: "Starling without HTTP", product: "http", program: "starling", start: sidecars("app"), ready: answers}
 	erlang   = &system{name: "Erlang", product: "erlang", program: "erlang", start: startErlang, ready: answers}
 	serf     = &system{name: "Serf", product: "serf", program: "serf", module: "github.com/hashicorp/serf", most: 10, start: startSerf, ready: answers}
 	dskit    = &system{name: "dskit", product: "dskit", program: "dskit", module: "github.com/grafana/dskit", most: 10, start: startDskit, ready: replicates}
@@ -142,6 +147,9 @@ discovery: {sources: [{kind: static, contacts: [%s]}]}
 func (c *cluster) startSidecar(i int, key, more string) error {
 	n, metrics := &c.nodes[i], withPort(c.hosts, metricsPort)[i]
 	n.address, n.admin, n.metrics = c.file(i, ".sock"), c.file(i, ".admin"), "http://"+metrics+"/metrics"
+	if c.tuning != "" {
+		more += "tuning: {" + c.tuning + "}\n"
+	}
 	text := fmt.Sprintf(configuration, nodeName(i), withPort(c.hosts, starlingPort)[i], key, n.address, c.apiKeys,
 		n.admin, metrics, strings.Join(c.contacts(starlingPort), ", "), more)
 	if err := os.WriteFile(c.file(i, ".yaml"), []byte(text), 0o600); err != nil {
@@ -266,6 +274,7 @@ func startSerf(c *cluster) error {
 }
 
 // startErlang starts one virtual machine for each node. All use the same port, so they need no port mapper (epmd).
+// The application connects the full mesh itself, which spares a large cluster the name exchange of the module global.
 func startErlang(c *cluster) error {
 	var names []string
 	for _, host := range c.hosts {
@@ -274,7 +283,7 @@ func startErlang(c *cluster) error {
 	return c.startApps(func(i int) []string {
 		return append([]string{"erl", "-noshell", "-pa", filepath.Dir(c.app), "-start_epmd", "false", "-erl_epmd_port", "4370", "-name", names[i],
 			"-setcookie", "bench", "-kernel", "inet_dist_use_interface", "{" + strings.ReplaceAll(c.hosts[i], ".", ",") + "}",
-			"+S", "1:1", "+sbwt", "none", "-s", "bench", "-extra"}, names...)
+			"+S", "1:1", "+sbwt", "none", "-connect_all", "false", "-s", "bench", "-extra"}, names...)
 	})
 }
 

@@ -78,8 +78,8 @@ var (
 	}
 )
 
-// published are the workloads of docs/benchmarks.md, in its order. Together they must take less than ten minutes on two
-// cores.
+// published are the workloads of docs/reference/benchmarks-speed.md, in its order. Together they must take less than
+// ten minutes on two cores.
 var published = []workload{
 	{name: "typical", about: "100 topics, a different header on each message",
 		unit: perSecond, systems: withNATS, topics: rooms, measure: toAll("traced", rooms, typical)},
@@ -104,21 +104,15 @@ var published = []workload{
 	manyTopics.in(nodeJS, "Node", "node"),
 	inTurn.in(nodeJS, "Node", "node-two-topics"),
 	headers.in(nodeJS, "Node", "node-header"),
-	{name: "callers", about: "multicalls, 16 callers",
-		unit: perSecond, systems: withErlang, measure: callRate(multicall, 16, small)},
 	{name: "call-1m", about: "calls of 1 MiB to one node",
 		unit: perSecond, systems: withNATS, measure: callRate(call, 1, mib)},
 
 	{name: "call", about: "a call to one node",
 		unit: milliseconds, systems: withNATS, measure: callTime(call)},
-	{name: "multicall", about: "a multicall",
-		unit: milliseconds, systems: []*system{starling, nats, erlang, serf}, measure: callTime(multicall)},
 	{name: "multicall-20ms", about: "a multicall, round trip 20 ms",
 		unit: milliseconds, systems: withNATS, measure: callTime(multicall), network: near},
 	{name: "forwarded", about: "a multicall to HTTP endpoints",
-		unit: milliseconds, systems: []*system{forwarding, httpLoop, plain}, measure: callTime(multicall)},
-	{name: "message", about: "a message reaches all nodes",
-		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: singleMessages},
+		unit: milliseconds, systems: []*system{forwarding, httpLoop}, measure: callTime(multicall)},
 	{name: "message-20ms", about: "a message reaches all nodes, round trip 20 ms",
 		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: singleMessages, network: near},
 	{name: "message-20ms-30", about: "a message reaches 30 nodes, round trip 20 ms",
@@ -143,12 +137,20 @@ var published = []workload{
 		systems: []*system{starlingState}, measure: presence, sizes: []int{3}},
 	{name: "memory", about: "bursts of messages and calls of up to 1 MiB",
 		systems: []*system{starling}, topics: load.All, measure: memoryAfterBursts, once: true},
-	{name: "large", about: "a large cluster without applications",
-		systems: []*system{watched}, measure: largeCluster, sizes: []int{100}, once: true, cell: 10 * time.Second},
 }
 
 // unpublished workloads run only if -workloads names them. They help to compare two source trees.
 var unpublished = []workload{
+	// The benchmark of sizes publishes what these four measure.
+	{name: "callers", about: "multicalls, 16 callers",
+		unit: perSecond, systems: withErlang, measure: callRate(multicall, 16, small)},
+	{name: "multicall", about: "a multicall",
+		unit: milliseconds, systems: []*system{starling, nats, erlang, serf}, measure: callTime(multicall)},
+	{name: "message", about: "a message reaches all nodes",
+		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: singleMessages},
+	{name: "large", about: "a large cluster without applications",
+		systems: []*system{watched}, measure: largeCluster, sizes: []int{100}, once: true, cell: 10 * time.Second},
+
 	{name: "sustained", about: "one topic, 32 bytes, for 10 s",
 		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(small), rounds: 2, cell: 10 * time.Second},
 	{name: "publish", about: "one topic, 32 bytes",

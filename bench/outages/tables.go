@@ -38,6 +38,31 @@ func (rows Rows) sum(system, operation string) (sum Figures) {
 	return sum
 }
 
+// Total returns the sums of a system, without the imports.
+func (rows Rows) Total(system string) Figures { return rows.sum(system, "") }
+
+// StaleTimes returns a table in Markdown that describes each operation, with the stale page-seconds of each system.
+func (rows Rows) StaleTimes() string {
+	var b strings.Builder
+	b.WriteString("| operation | what happens |")
+	for _, s := range Systems {
+		fmt.Fprintf(&b, " %s |", s.About)
+	}
+	fmt.Fprintf(&b, "\n|---|---|%s\n", strings.Repeat("---|", len(Systems)))
+	for _, o := range Operations {
+		fmt.Fprintf(&b, "| `%s` | %s |", o.Name, o.About)
+		for _, s := range Systems {
+			cell := "-"
+			if f := rows.sum(s.Name, o.Name); f.Purges > 0 {
+				cell = commas(int(math.Round(f.StaleSeconds)))
+			}
+			fmt.Fprintf(&b, " %s |", cell)
+		}
+		b.WriteString("\n")
+	}
+	return b.String()
+}
+
 // Totals returns a table in Markdown, with the sums of each system. The title is its first cell.
 func (rows Rows) Totals(title string) string {
 	var b strings.Builder
@@ -90,7 +115,7 @@ func (rows Rows) OfImports() string {
 }
 
 const headings = "stale page-seconds | pages stale at the end (sender got no response) | flushes of warm caches | " +
-	"successes that were not true yet (nor after 1 s) | failed purges"
+	"acknowledged early (by over 1 s) | failed purges"
 
 func (f Figures) cells() string {
 	return strings.Join([]string{

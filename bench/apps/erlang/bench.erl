@@ -15,10 +15,11 @@ start() ->
     Nodes = [list_to_atom(Name) || Name <- init:get_plain_arguments()],
     spawn(fun() -> connect(Nodes), obey(Nodes) end).
 
-connect(Nodes) ->
-    case [Node || Node <- Nodes, Node =/= node(), not net_kernel:connect_node(Node)] of
-        [] -> ok;
-        _ -> timer:sleep(50), connect(Nodes)
+connect([]) -> ok;
+connect([Node | Rest] = Nodes) ->
+    case Node =:= node() orelse net_kernel:connect_node(Node) of
+        true -> connect(Rest);
+        false -> timer:sleep(200), connect(Nodes)
     end.
 
 obey(Nodes) ->

@@ -16,7 +16,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// docs/benchmarks.md has the results of these tests, and the flags for them.
+// These flags turn the tests into measurements of larger clusters.
 var (
 	members   = flag.Int("members", 300, "simulated members in TestASidecarAmongSimulatedMembers")
 	listed    = flag.Bool("listed", false, "let discovery list all simulated members, instead of one")

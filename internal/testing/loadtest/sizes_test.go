@@ -23,7 +23,7 @@ var (
 const idleMemoryMax = 64
 
 // TestWhatASidecarNeeds measures sidecars without load, and while one application calls all nodes ten times per second. This
-// measures the table in bench/benchmarks.md.tmpl again:
+// prints the figures for three sizes:
 //
 //	go test ./internal/testing/loadtest -run TestWhatASidecarNeeds -v -args -sizes 10,50,100 -measure 20s
 func TestWhatASidecarNeeds(t *testing.T) {

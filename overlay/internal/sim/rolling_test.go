@@ -13,7 +13,7 @@ import (
 
 var rollingNodes = flag.Int("rolling", 24, "nodes in TestARollingUpdateSendsChangesAndFewComparisons")
 
-// A rolling update replaces all nodes, eight in each second. docs/benchmarks.md has the figures.
+// A rolling update replaces all nodes, eight in each second. docs/contributing/benchmarks.md has the figures.
 func TestARollingUpdateSendsChangesAndFewComparisons(t *testing.T) {
 	const replaceEvery, overlap = time.Second / 8, 2 * time.Second
 	n, cfg := *rollingNodes, LAN(1)

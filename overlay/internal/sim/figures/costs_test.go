@@ -3,6 +3,7 @@ package figures
 import (
 	"encoding/json"
 	"flag"
+	"maps"
 	"os"
 	"slices"
 	"testing"
@@ -15,6 +16,8 @@ import (
 
 var costsFile = flag.String("costs", "", "write the simulated figures of `make bench-scale` to this file")
 
+const idleTime = 15 * time.Second
+
 // costs takes a cluster through the steps of bench/scale_steps.go, and stores the figures under the same keys.
 type costs struct {
 	*cluster
@@ -25,7 +28,33 @@ func TestWhatAClusterOfOneSizeCosts(t *testing.T) {
 	if *costsFile == "" {
 		t.Skip("make bench-scale runs this measurement")
 	}
-	formed, _ := newCluster(t, *nodes, nil)
+	var usual, tree map[string]float64
+	isMeasured := t.Run("clusters", func(t *testing.T) {
+		t.Run("default", func(t *testing.T) {
+			t.Parallel()
+			usual = defaultCosts(t)
+		})
+		t.Run("tree", func(t *testing.T) {
+			t.Parallel()
+			tree = treeCosts(t)
+		})
+	})
+	if !isMeasured {
+		return
+	}
+	maps.Copy(usual, tree)
+	text, err := json.Marshal(usual)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(*costsFile, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func defaultCosts(t *testing.T) map[string]float64 {
+	t.Helper()
+	formed, _ := newCluster(t, *nodes, func(cfg *sim.Config) { cfg.PublishVersions = true })
 	c := costs{formed, map[string]float64{}}
 	c.idle()
 	sender := c.random()
@@ -36,41 +65,58 @@ func TestWhatAClusterOfOneSizeCosts(t *testing.T) {
 			return reached == len(c.Nodes)
 		}
 	})
-	c.rounds("multicall", func() func() bool {
-		call := sender.Ask(protocol.Selector{}, 5*time.Second, 32, 0)
-		return func() bool { return call.Done && call.Verdicts()["replied"] == len(c.Nodes) }
-	})
+	c.multicalls("multicall", sender)
 	c.figures["connections_max"] = float64(len(sender.Linked()))
 	c.failures()
-	text, err := json.Marshal(c.figures)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(*costsFile, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	return c.figures
 }
 
-// bytesOf returns the bytes of the matching messages that a node sends on average while work runs.
-func (c costs) bytesOf(matches func(protocol.Message) bool, work func()) float64 {
-	sum := 0
+// treeCosts measures repeated calls with tuning.direct_max: 0, in a healthy cluster and with one member down.
+func treeCosts(t *testing.T) map[string]float64 {
+	t.Helper()
+	formed, _ := newCluster(t, *nodes, func(cfg *sim.Config) {
+		cfg.PublishVersions = true
+		cfg.Core.LimitDirect(0)
+	})
+	c := costs{formed, map[string]float64{}}
+	c.Run(idleTime)
+	caller := c.Nodes[len(c.Nodes)-1]
+	c.multicalls("tree", caller)
+	c.Crash(c.Nodes[len(c.Nodes)/2])
+	c.Run(idleTime)
+	c.multicalls("tree_down", caller)
+	c.mustBeValid()
+	return c.figures
+}
+
+func (c costs) multicalls(name string, caller *sim.Node) {
+	running := len(c.Running())
+	c.rounds(name, func() func() bool {
+		call := caller.Ask(protocol.Selector{}, 5*time.Second, 32, 0)
+		return func() bool { return call.Done && call.Verdicts()["replied"] == running }
+	})
+}
+
+// traffic returns the number and the bytes of the matching messages that a node sends on average while work runs.
+func (c costs) traffic(matches func(protocol.Message) bool, work func()) (messages, bytes float64) {
 	for _, n := range c.Nodes {
 		n.Tap = func(m protocol.Message) {
 			if matches(m) {
-				sum += len(wire.Append(nil, m))
+				messages++
+				bytes += float64(len(wire.Append(nil, m)))
 			}
 		}
 	}
 	work()
 	each(c.Nodes, func(n *sim.Node) { n.Tap = nil })
-	return float64(sum) / float64(len(c.Nodes))
+	running := float64(len(c.Running()))
+	return messages / running, bytes / running
 }
 
 func (c costs) idle() {
-	const rest = 10 * time.Second
-	c.Run(rest)
-	sent := c.bytesOf(func(protocol.Message) bool { return true }, func() { c.Run(rest) })
-	c.figures["idle_bytes"] = sent / rest.Seconds()
+	c.Run(time.Minute)
+	_, sent := c.traffic(func(protocol.Message) bool { return true }, func() { c.Run(idleTime) })
+	c.figures["idle_bytes"] = sent / idleTime.Seconds()
 	var links []float64
 	for _, n := range c.Nodes {
 		links = append(links, float64(len(n.Linked())))
@@ -96,8 +142,9 @@ func (c costs) rounds(name string, start func() func() bool) {
 		return times
 	}
 	repeat(warmUps)
-	sent := c.bytesOf(isOfApplications, func() { c.figures[name] = middleOf(repeat(count)) })
+	messages, sent := c.traffic(isOfApplications, func() { c.figures[name] = middleOf(repeat(count)) })
 	c.figures[name+"_bytes"] = sent / count
+	c.figures[name+"_messages"] = messages / count
 }
 
 func isOfApplications(m protocol.Message) bool {
