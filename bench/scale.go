@@ -53,7 +53,7 @@ type scaleRow struct {
 func parseScale(args []string) (o scaleOptions, err error) {
 	f := flag.NewFlagSet("bench scale", flag.ContinueOnError)
 	systems := f.String("systems", names(scaleSystems, flagName),
-		"systems to measure; tree is Starling with tuning.direct_max: 0, and runs only with the largest -n")
+		"systems to measure; tree (Starling with tuning.direct_max: 0) and erlang run only with the largest -n")
 	sizes := f.String("n", "10,100", "numbers of real nodes")
 	simulatedSizes := f.String("simulated", "100,1000", "numbers of simulated nodes; empty: no simulation")
 	f.StringVar(&o.tree, "starling", root, "the source `directory` of the real sidecars")
@@ -123,7 +123,7 @@ func runScale(ctx context.Context, args []string) error {
 	// Only one cluster runs at a time, because a hundred idle nodes would disturb the others.
 	for _, size := range o.sizes {
 		for _, s := range o.systems {
-			if s == onTree && size != slices.Max(o.sizes) { // in a small cluster, most nodes are peers anyway
+			if (s == onTree || s == erlang) && size != slices.Max(o.sizes) { // this keeps the run short
 				continue
 			}
 			add(measureSize(ctx, b, s, size, o.keep))
