@@ -73,9 +73,6 @@ func TestAnOverloadedClusterStillNoticesADeadMember(t *testing.T) {
 
 // TestAnOutageDoesNotFeedItself: the cores carry the cluster and its calls, but not a second copy of each late message.
 func TestAnOutageDoesNotFeedItself(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it simulates more than a minute of 60 busy nodes")
-	}
 	forSeeds(t, 2, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 60)
 		callFor := func(seconds int) (calls []*Call) {
