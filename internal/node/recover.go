@@ -200,10 +200,9 @@ func (r *recoverer) pace() recovery.Pace {
 // step carries out the outputs of a step, and returns those that are calls.
 func (r *recoverer) step() (calls []func(context.Context)) {
 	table := r.node.calls.Instances()
-	isOverloaded := table.Roster.Pause > recoverSlowlyEvery // otherwise it is a millisecond for each member
 	hasEntries := r.node.life.State().Has(life.Entries)
 	r.mu.Lock()
-	r.machine.SetBehind(isOverloaded || !hasEntries)
+	r.machine.SetBehind(table.Roster.IsBehind || !hasEntries)
 	outputs := r.machine.Step(time.Now(), table)
 	r.countKeptLocked()
 	r.mu.Unlock()

@@ -307,6 +307,8 @@ type Roster struct {
 	// Pause is the minimum time between two passes over all members in the background. It grows with the cluster, so that
 	// the CPU time of such passes does not. It is zero if half of the members are down, because the majority is at stake.
 	Pause time.Duration
+	// IsBehind means that the cluster is overloaded, so that this list and the replicated state can be seconds old.
+	IsBehind bool
 }
 
 // Unreached is a member to which other nodes cannot connect.

@@ -245,7 +245,7 @@ func (d *Directory) tick(now time.Time) {
 	}
 	d.tickAt = d.nextTick(now)
 	if d.meter.EndStrain(now) {
-		d.rosterChanged() // for its Pause
+		d.rosterChanged() // for its Pause and IsBehind
 	}
 }
 

@@ -66,7 +66,7 @@
 //
 // # Failure detection
 //
-// Each node sends a Ping to each peer once per second. If a connection breaks and the peer then
+// Each link has a Ping once per second; see takeTurns. If a connection breaks and the peer then
 // refuses a new one, the evidence is strong. If three pings in a row have no Pong and a new
 // connection fails, the evidence is weak. A node with evidence publishes an accusation. Then a
 // committee probes the accused node: the first three members by a hash of the accused node's

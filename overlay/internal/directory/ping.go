@@ -180,8 +180,8 @@ func (d *Directory) nextPing(now time.Time) time.Time {
 	return deadline.Next(now, d.beat, d.cfg.PingEvery)
 }
 
-// turnPings is the number of pings after which it is the other node's turn. Only its own pings measure the round trip and
-// the clock of its peer.
+// turnPings is the number of pings after which it is the other node's turn. Only its own pings measure the round trip
+// and the clock of its peer.
 const turnPings = 8
 
 // takeTurns is called with a Ping of the peer. One exchange shows both nodes that the other is alive, so this node puts

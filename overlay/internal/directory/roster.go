@@ -40,6 +40,7 @@ func (d *Directory) Roster() *protocol.Roster {
 		Unreached: d.listUnreached(), Pause: time.Duration(max(0, d.living-len(d.downs))) * pausePerMember,
 	}
 	d.roster.Pause = d.Level().ListPause(d.roster.Pause)
+	d.roster.IsBehind = d.Level().NeedsMoreEvidence()
 	return d.roster
 }
 

@@ -28,7 +28,7 @@ func (l *Link) pipeFor(msg protocol.Message, key flowKey, size int) *pipe {
 }
 
 // isLight reports whether a message of a topic avoids a lane with payloads. A stream that has had a long message or a
-// backlog stays on the lane for good, because each change of the connection could mix up its order. The caller holds mu.
+// backlog stays on the lane for good, because each change of connection could mix up its order. The caller holds mu.
 func (l *Link) isLight(key flowKey, size int) bool {
 	if key.stream == protocol.DirStream || l.isHeavy[key.stream] { // other flows have no stream
 		return false

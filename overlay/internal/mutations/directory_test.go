@@ -83,8 +83,8 @@ var directory = []mutation{
 	},
 	{
 		"D11", "an application is not notified that a member went down and returned", "rpc/internal/members/changes.go",
-		`return a.Entry.Incarnation == b.Entry.Incarnation }`,
-		`return true }`,
+		`return b != nil && !d.hasReturned(a, b) }`,
+		`return b != nil }`,
 		property("rpc", "TestAWatchReportsOneUpAndOneEndForEachName"), "D11:",
 	},
 	{

@@ -245,7 +245,8 @@ func (t *Tree) askNext(now time.Time, w *window, m *missing) {
 // requestDue requests the missing broadcasts whose deadline has passed, and gives up those that no peer can send.
 func (t *Tree) requestDue(now time.Time, w *window) {
 	w.missingAt = time.Time{}
-	arriving, highest := w.heardAt.Add(t.graftAfter()), w.highest()
+	arriving := w.heardAt.Add(t.graftAfter())
+	highest := w.highest()
 	for i := 0; i < len(w.missing); {
 		m := &w.missing[i]
 		if !m.tried && m.from > highest { // announcements overtake broadcasts, so it is on its way while earlier ones arrive

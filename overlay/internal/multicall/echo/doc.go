@@ -30,5 +30,5 @@
 //     with ECHO at once, or with CALL_ACCEPTED after 10 ms. If a target does not respond, the caller repeats the call in round
 //     Forwarded. Nodes that have run it do not run it again.
 //   - After a flood, the next calls skip the links on which it was a duplicate. This is round Tree. A node sends no
-//     CALL_ACCEPTED there, and its first PART waits for 25 ms. If targets are missing, the caller floods in round Repair.
+//     CALL_ACCEPTED there, and its first PART waits for 25 ms. If targets are missing, round Repair floods.
 package echo

@@ -49,7 +49,9 @@ type Relay struct {
 }
 
 // Join makes a node part of a call that it has received from a parent. Except in round OneHop, Forward must follow.
-func Join(now time.Time, self peer.ID, parent links.Link, m *protocol.Call, waits links.Waits, out *protocol.Out) Relay {
+func Join(
+	now time.Time, self peer.ID, parent links.Link, m *protocol.Call, waits links.Waits, out *protocol.Out,
+) Relay {
 	r := Relay{
 		Branches: Branches{round: m.Round, waits: waits}, self: self, id: m.ID, caller: m.From, parent: parent,
 		interval: AliveMin, joinedAt: now,

@@ -8,8 +8,8 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// The links on which a flood reaches each node first form a spanning tree. A node stores the opposite: the links on which
-// its copy was a duplicate. So a new link, or a node that has no such memory, costs copies but cuts no node off.
+// The links on which a flood reaches each node first form a spanning tree. A node stores the opposite: the links on
+// which its copy was a duplicate. So a new link, or a node without this memory, costs copies but cuts no node off.
 
 // treesMax limits the callers whose tree a node stores, at about 100 bytes each. If there are more, it drops all trees.
 const treesMax = 4096
