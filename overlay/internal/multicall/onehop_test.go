@@ -129,3 +129,13 @@ func TestRandomFaultsDuringACallInOneHop(t *testing.T) {
 		t.Error("no star became a wave: these faults do not test it")
 	}
 }
+
+func TestAboveDirectMaxACallKeepsNoPooledLinkOpen(t *testing.T) {
+	for limit, want := range map[int]string{1: "Call>1", 2: "Call>1 Call>1002"} {
+		s := newSingle(t, 3, func(c *Config) { c.Caller.DirectMax = limit })
+		s.linked(1)
+		s.calls.PoolUp(s.pooled(2), nodeID(2))
+		callAll(s)
+		s.want(want)
+	}
+}

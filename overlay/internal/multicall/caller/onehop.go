@@ -70,13 +70,17 @@ func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 
 // linksTo returns the links to the targets except this node, and the targets without one.
 func (c *Calls) linksTo(k *call) (linked []links.Link, rest []*target) {
+	linkTo := c.links.To
+	if !c.mayConnectToAll(k) { // the calls would keep the connections of past repairs open
+		linkTo = c.links.Neighbor
+	}
 	linked = make([]links.Link, 0, len(k.targets))
 	for i := range k.targets {
 		t := &k.targets[i]
 		if t.done || t.id == c.self {
 			continue
 		}
-		if l, ok := c.links.To(t.id); ok {
+		if l, ok := linkTo(t.id); ok {
 			linked = append(linked, l)
 		} else {
 			rest = append(rest, t)
