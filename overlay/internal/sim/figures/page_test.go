@@ -45,7 +45,7 @@ func TestPageHasTheFiguresOfTheReport(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"protocols.md": text,
-		"crash.svg":    plot("% of the other nodes that broadcasts reach, by % of crashed nodes; hollow: in the paper", report, `figure 2: (\d+) % crash, broadcasts at once`),
+		"crash.svg":    plot("% of survivors reached, by % of nodes crashed (hollow: the paper)", report, `figure 2: (\d+) % crash, broadcasts at once`),
 		"calls.svg":    plot("messages per node of a call to all nodes, by number of nodes", report, `^(\d+) \| call to all nodes: messages`),
 	} {
 		if *page {
@@ -81,14 +81,15 @@ func plot(title string, report map[string][]string, pattern string) string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="520" height="300" font-family="sans-serif" font-size="11">`+
+		"\n"+`<rect width="520" height="300" fill="white"/>`+ // black would vanish on a dark page
 		"\n"+`<text x="20" y="20" font-size="12">%s</text>`+"\n"+`<path d="M40 40V260H480" fill="none" stroke="black"/>`+"\n", title)
 	for _, x := range xs {
 		left, top := 40+400*x/maxX, func(y float64) float64 { return 260 - 200*y/maxY }
 		if papers[x] > 0 {
 			fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="5" fill="none" stroke="gray"/>`+"\n", left, top(papers[x]))
 		}
-		fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="3"/><text x="%.0f" y="%.0f">%g</text><text x="%.0f" y="275">%g</text>`+"\n",
-			left, top(ours[x]), left+6, top(ours[x])-6, math.Round(ours[x]*100)/100, left-5, x)
+		fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="3"/><text x="%.0f" y="%.0f" font-size="9">%g</text><text x="%.0f" y="275">%g</text>`+"\n",
+			left, top(ours[x]), left-8, top(ours[x])-9, math.Round(ours[x]*100)/100, left-5, x)
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
