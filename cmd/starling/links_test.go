@@ -177,6 +177,13 @@ func TestCommandsInTheTextExist(t *testing.T) {
 	check("alerts.yaml", string(alerts))
 }
 
+var explicitAnchor = regexp.MustCompile(`<a id="[^"]+"></a>`)
+
+// isPointer reports whether a page only leads to the new place of its content.
+func isPointer(page string) bool {
+	return link.MatchString(page) && len(strings.Fields(explicitAnchor.ReplaceAllString(page, ""))) <= 60
+}
+
 // TestTheIndexLeadsToEveryPage wants a link to each page below docs, in docs/README.md or in the README.md next to the page.
 // CONTRIBUTING.md is the index of docs/contributing.
 func TestTheIndexLeadsToEveryPage(t *testing.T) {
@@ -200,7 +207,11 @@ func TestTheIndexLeadsToEveryPage(t *testing.T) {
 		if err != nil || d.IsDir() || filepath.Ext(path) != ".md" {
 			return err
 		}
-		if !linked[path] {
+		page, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		if !linked[path] && !isPointer(string(page)) {
 			t.Errorf("no link to %s in docs/README.md, CONTRIBUTING.md or the README.md next to it", path)
 		}
 		return nil

@@ -103,11 +103,11 @@ func limitsReference() string {
 	return b.String() + messageThresholds() + inputLimits()
 }
 
-// messageThresholds returns the numbers behind the promises for messages in docs/reference/guarantees.md.
+// messageThresholds returns the numbers behind the promises for messages in docs/reference/messages.md.
 func messageThresholds() string {
 	var b strings.Builder
 	b.WriteString("\n## Messages\n\n" +
-		"These thresholds decide when [backpressure](guarantees.md#backpressure) begins, and how messages travel.\n" +
+		"These thresholds decide when [backpressure](messages.md#backpressure) begins, and how messages travel.\n" +
 		"They can change in any release.\n\n" +
 		"| what happens | when |\n|---|---|\n")
 	for _, r := range [][2]string{
@@ -141,7 +141,7 @@ func messageThresholds() string {
 				"or a node has too many unconfirmed messages of a busy topic.",
 		},
 		{
-			"a [busy topic](guarantees.md#busy-topics) is sent only to the nodes with subscribers",
+			"a [busy topic](messages.md#busy-topics) is sent only to the nodes with subscribers",
 			"A node publishes 32 messages or 32 KiB to it within 2s, and not all others subscribe. " +
 				"At most 3 nodes subscribe, or at most 32 that are no more than half of the cluster.",
 		},

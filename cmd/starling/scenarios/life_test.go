@@ -19,7 +19,7 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// These tests check "Life cycle of a node" in docs/reference/guarantees.md.
+// These tests check "Life cycle of a node" in docs/reference/membership.md.
 
 const (
 	joinTime = time.Second

@@ -15,7 +15,7 @@ import (
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 )
 
-// The times of "What happens when a part fails" and "One name, one node" in docs/reference/guarantees.md.
+// The times of "What happens when a part fails" and "One name, one node" in docs/reference/membership.md.
 const (
 	crashIsDown    = 1500 * time.Millisecond // "about a second"
 	hangIsDown     = 7 * time.Second         // "about six seconds"

@@ -1,5 +1,5 @@
 // Package life has the life cycle of a node: its phases, the evidence that leads from one to the next, and how requests wait for them.
-// docs/reference/guarantees.md has the behavior of each operation in each phase.
+// docs/reference/membership.md has the behavior of each operation in each phase.
 //
 //	starting ──members──> syncing ──entries──> joined ──> leaving
 //	    └──────> isolated <──┘                    ^

@@ -43,7 +43,7 @@ func TestBothSidesOfAPartitionWorkAndJoinAgain(t *testing.T) {
 	})
 }
 
-// The limits are those of "What happens when a part fails" in docs/reference/guarantees.md.
+// The limits are those of "What happens when a part fails" in docs/reference/membership.md.
 func TestAFailedNodeIsDownInThePromisedTimeAndReturns(t *testing.T) {
 	for _, f := range []struct {
 		name         string

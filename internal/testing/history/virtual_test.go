@@ -140,7 +140,7 @@ func TestLastingOverloadLosesNothing(t *testing.T) {
 
 // With -short, there are fewer rollouts.
 func TestFiveNodesAreReplacedTwentyTimes(t *testing.T) {
-	const writerSize = 48 // for each process that has written a setting, see docs/how-to/share-entries.md
+	const writerSize = 48 // for each process that has written a setting, see docs/reference/state.md
 	const noise = 768     // names get longer, and not each node has added to each counter; 5 more counts in each would be 1,280
 	rollouts := 20
 	if testing.Short() {
