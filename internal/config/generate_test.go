@@ -45,24 +45,21 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 	}
 }
 
-var (
-	strategyTable = regexp.MustCompile(`(?m)^\| kind .*\n(\|.*\n)+`)
-	strategyIntro = regexp.MustCompile(`^# \w+: (.+)\n\nUse this source if ((?s:.+?))\.\s`)
-)
+var strategyTable = regexp.MustCompile(`(?m)^\| kind .*\n(\|.*\n)+`)
 
-// strategiesPage returns docs/strategies/README.md with a current table of the kinds of sources. A row contains the title and the
-// first sentence of the page of the kind.
+// strategiesPage returns docs/strategies/README.md with a current table of the kinds of sources. Each row repeats the
+// first sentence of the kind's section.
 func strategiesPage() string {
-	table := "| kind | where the addresses come from | use it if |\n|---|---|---|\n"
+	page := mustRead(strategiesDir + "README.md")
+	table := "| kind | use it if |\n|---|---|\n"
 	for _, k := range Kinds {
-		name := k.Name + ".md"
-		intro := strategyIntro.FindStringSubmatch(mustRead(strategiesDir + name))
+		intro := regexp.MustCompile(`(?s)\n## ` + k.Name + `\n\nUse this source if (.+?)\.\s`).FindStringSubmatch(page)
 		if intro == nil {
-			panic(name + ` must begin with "# ` + k.Name + `: …" and "Use this source if …"`)
+			panic(`the discovery guide needs a section "## ` + k.Name + `" that begins with "Use this source if …"`)
 		}
-		table += fmt.Sprintf("| [%s](%s) | %s | %s |\n", k.Name, name, intro[1], oneLine(intro[2]))
+		table += fmt.Sprintf("| [%s](#%s) | %s |\n", k.Name, k.Name, oneLine(intro[1]))
 	}
-	return strategyTable.ReplaceAllLiteralString(mustRead(strategiesDir+"README.md"), table)
+	return strategyTable.ReplaceAllLiteralString(page, table)
 }
 
 func mustRead(name string) string {

@@ -62,7 +62,7 @@ func discoveryMetrics() []metric {
 		},
 		{
 			name: "discovery_strategy_total", kind: counter, help: "Events that the discovery source counts itself.",
-			labels: []label{sourceName, {name: "what", means: "the event; the page of the [source](../strategies/README.md) describes it"}},
+			labels: []label{sourceName, {name: "what", means: "the event; the page of the [source](discovery.md) describes it"}},
 			read: func(s *sample, set setter) {
 				for _, h := range s.sources {
 					for what, n := range h.Counters {

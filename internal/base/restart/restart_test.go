@@ -41,9 +41,9 @@ func TestOtherFilesHaveTheSameDurations(t *testing.T) {
 	for path, texts := range map[string][]string{
 		"clients/python/src/starlingmesh/_calls.py": {fmt.Sprintf("most: float = %v)", restart.RetryMax.Seconds())},
 		"clients/node/src/waiting.ts":               {fmt.Sprintf("most = %d)", restart.RetryMax.Milliseconds())},
-		"docs/operations.md": {
+		"docs/reference/sidecar.md": {
 			fmt.Sprintf("The longest stop takes %v s", longest.Seconds()),
-			fmt.Sprintf("| %v s |", restart.Notice.Seconds()),
+			fmt.Sprintf("(at most %v s)", restart.Notice.Seconds()),
 			fmt.Sprintf("until %v s after this one has left", restart.Return.Seconds()),
 			fmt.Sprintf("within %v s", restart.Start.Seconds()),
 		},

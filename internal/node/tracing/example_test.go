@@ -24,4 +24,4 @@ func handlePrice(ctx context.Context, r *client.Request) (client.Payload, error)
 
 func price(context.Context, client.Payload) (client.Payload, error) { return client.Text("12.50"), nil }
 
-var _, _ = callPrice, handlePrice // docs/how-to/trace-calls.md shows them
+var _, _ = callPrice, handlePrice // docs/operations.md shows them

@@ -37,7 +37,7 @@ func TestAnUpgradeUnderLoadAndBackLosesNoResult(t *testing.T) {
 }
 
 // upgradeAndRollBack restarts the nodes of a cluster with this version, one after another, and then with the old binary
-// again. It follows the procedure in docs/operations.md. Meanwhile, the application on each node calls all nodes and
+// again. It follows the procedure in docs/upgrade.md. Meanwhile, the application on each node calls all nodes and
 // publishes messages.
 func upgradeAndRollBack(t *testing.T, old string) {
 	w := clustertest.New(t, localcluster.Options{Nodes: 4, NoApps: true, Change: patient})

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestTheTestsOfTheSecurityPageExist checks the names in docs/security.md.
+// TestTheTestsOfTheSecurityPageExist checks the names in docs/reference/threats.md.
 func TestTheTestsOfTheSecurityPageExist(t *testing.T) {
-	page := read(t, "docs/security.md")
+	page := read(t, "docs/reference/threats.md")
 	exists := map[string]bool{}
 	for _, s := range sources(t) {
 		for _, d := range s.ast.Decls {

@@ -23,7 +23,8 @@ type liar struct {
 	seen []protocol.Message // the last messages of its core, which also have data of other nodes
 }
 
-// startLying makes a node lie from now on. Then only what docs/security.md promises about other nodes is checked.
+// startLying makes a node lie from now on. Then only what docs/reference/threats.md promises about other nodes
+// is checked.
 func (n *Node) startLying() *liar {
 	w := n.world
 	w.Log("%s begins to lie", n)
