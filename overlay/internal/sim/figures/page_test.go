@@ -45,8 +45,9 @@ func TestPageHasTheFiguresOfTheReport(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"protocols.md": text,
-		"crash.svg":    plot("% of survivors reached, by % of nodes crashed (hollow: the paper)", report, `figure 2: (\d+) % crash, broadcasts at once`),
-		"calls.svg":    plot("messages per node of a call to all nodes, by number of nodes", report, `^(\d+) \| call to all nodes: messages`),
+		"crash.svg": plot("% of survivors reached, by % of nodes crashed (hollow: the paper)", report,
+			`figure 2: (\d+) % crash, broadcasts at once`),
+		"calls.svg": plot("messages per node of a call to all nodes, by number of nodes", report, `^(\d+) \| call to all nodes: messages`),
 	} {
 		if *page {
 			if err := os.WriteFile(docs+name, []byte(want), 0o600); err != nil {
@@ -88,7 +89,8 @@ func plot(title string, report map[string][]string, pattern string) string {
 		if papers[x] > 0 {
 			fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="5" fill="none" stroke="gray"/>`+"\n", left, top(papers[x]))
 		}
-		fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="3"/><text x="%.0f" y="%.0f" font-size="9">%g</text><text x="%.0f" y="275">%g</text>`+"\n",
+		fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="3"/><text x="%.0f" y="%.0f" font-size="9">%g</text>`+
+			`<text x="%.0f" y="275">%g</text>`+"\n",
 			left, top(ours[x]), left-8, top(ours[x])-9, math.Round(ours[x]*100)/100, left-5, x)
 	}
 	b.WriteString("</svg>\n")
