@@ -19,7 +19,7 @@ const (
 var generatedReferences = []string{"api.md", "chart.md", "cli.md", "configuration.md", "metrics.md"}
 
 func TestTheManualStaysWithinItsBudgets(t *testing.T) {
-	guides, reference := 0, 0
+	var guides, reference int
 	for _, page := range manualPages(t) {
 		words := len(strings.Fields(read(t, page)))
 		switch {
