@@ -24,4 +24,8 @@ func handlePrice(ctx context.Context, r *client.Request) (client.Payload, error)
 
 func price(context.Context, client.Payload) (client.Payload, error) { return client.Text("12.50"), nil }
 
-var _, _ = callPrice, handlePrice // docs/operations.md shows them
+// docs/operations.md shows these functions.
+var (
+	_ = callPrice
+	_ = handlePrice
+)
