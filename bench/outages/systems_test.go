@@ -7,7 +7,7 @@ import (
 )
 
 func TestStarlingHasTheConfigurationOfTheGuide(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/how-to/send-an-http-request-to-every-instance.md")
+	guide, err := os.ReadFile("../../docs/how-to/invalidate-caches.md")
 	if err != nil {
 		t.Fatal(err)
 	}

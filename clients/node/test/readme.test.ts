@@ -18,7 +18,9 @@ import { Program, until } from './helpers.js';
 
 const run = promisify(execFile);
 const packageFolder = new URL('../..', import.meta.url).pathname;
-const page = await readFile(join(packageFolder, 'README.md'), 'utf8');
+const readme = await readFile(join(packageFolder, 'README.md'), 'utf8');
+const frameworks = await readFile(join(packageFolder, '../../docs/how-to/use-web-frameworks.md'), 'utf8');
+const page = readme + frameworks;
 let folder: string;
 
 /** What the snippets of the page use. */

@@ -1,4 +1,4 @@
-"""The README's project for Django, in the programs that run such a project."""
+"""The manual's project for Django, in the programs that run such a project."""
 
 import os
 import re
@@ -10,8 +10,8 @@ from support import PATIENCE, Program, Programs, until, variants
 
 from starlingmesh import App
 
-README = (Path(__file__).parent.parent / "README.md").read_text()
-FILES = dict(re.findall(r"```python (mysite/\S+)\n(.*?)```", README, re.DOTALL))
+GUIDE = (Path(__file__).parents[3] / "docs/how-to/use-web-frameworks.md").read_text()
+FILES = dict(re.findall(r"```python (mysite/\S+)\n(.*?)```", GUIDE, re.DOTALL))
 
 PROJECT = FILES | {
     "mysite/__init__.py": "",

@@ -1,4 +1,4 @@
-"""The examples of README.md have correct types and do what the page claims."""
+"""The examples of README.md and of the guide to web frameworks have correct types and do what the pages claim."""
 
 import http.client
 import json
@@ -18,8 +18,9 @@ from starlingmesh import App
 from starlingmesh.testing import Sidecars
 
 README = (Path(__file__).parent.parent / "README.md").read_text()
-FILES = dict(re.findall(r"```python (\S+)\n(.*?)```", README, re.DOTALL))
-SNIPPETS = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
+FRAMEWORKS = (Path(__file__).parents[3] / "docs/how-to/use-web-frameworks.md").read_text()
+FILES = dict(re.findall(r"```python (\S+)\n(.*?)```", README + FRAMEWORKS, re.DOTALL))
+SNIPPETS = re.findall(r"```python\n(.*?)```", README + FRAMEWORKS, re.DOTALL)
 
 PRELUDE = """
 import starlingmesh

@@ -1,4 +1,4 @@
-"""Each server and worker of the README starts without a sidecar, and loses no job when it is replaced or stopped."""
+"""Each server and worker of the manual starts without a sidecar, and loses no job when it is replaced or stopped."""
 
 import itertools
 import os
@@ -12,7 +12,7 @@ from typing import NamedTuple
 import pytest
 from support import PATIENCE, Programs, until
 from test_django import PROJECT
-from test_readme import FILES, README, get
+from test_readme import FILES, FRAMEWORKS, get
 
 from starlingmesh import App
 
@@ -44,7 +44,7 @@ class Server(NamedTuple):
 
 
 GUNICORN = "-m gunicorn -b unix:http -w 2"
-UWSGI = "uwsgi_.py --http-socket ./http -p 2 --pythonpath . " + re.findall(r"`uwsgi (.*?) --module", README)[0]
+UWSGI = "uwsgi_.py --http-socket ./http -p 2 --pythonpath . " + re.findall(r"`uwsgi (.*?) --module", FRAMEWORKS)[0]
 CELERY = "-b memory:// worker --concurrency=1 --hostname=test --loglevel=info --pool"
 COMMON = [
     Server(f"{GUNICORN} -c hooks.py --preload service:application", "parent", sale=True),

@@ -14,7 +14,7 @@ import { Sidecars } from '../../src/testing/index.js';
 import { Program } from '../helpers.js';
 
 const source = new URL('../../..', import.meta.url).pathname;
-const page = await readFile(join(source, 'README.md'), 'utf8');
+const page = await readFile(join(source, '../../docs/how-to/use-web-frameworks.md'), 'utf8');
 const root = await mkdtemp(join(tmpdir(), 'starlingmesh-'));
 const library = join(root, 'library.tgz');
 let cluster: Sidecars;
@@ -115,7 +115,7 @@ test('Jest runs both kinds of clusters with its defaults', async () => {
     await shell(await project(`jest@${version} socket.io`, { 'a.test.js': text }), 'jest');
 });
 
-test('the module and the test of the README work with NestJS 10', async () => {
+test('the module and the test of the manual work with NestJS 10', async () => {
   const files = [...page.matchAll(/```ts (\S+)\n(.*?)```/gs)].map(match => [match[1], match[2]]);
   assert.equal(files.length, 2);
   const compilerOptions = { module: 'commonjs', target: 'es2021', experimentalDecorators: true, strict: true };
