@@ -140,6 +140,7 @@ type Results struct {
 	Summary  Summary
 	Outcome  Outcome  // empty after an abcast without confirmation
 	Waits    []string // for people: what the call has waited for before it was sent
+	Expected int      // the number of replies that Expect or MinReplies has asked for
 
 	// LeftOut has the first 16 names of the members that match the selection but have no result, because they have been
 	// down for more than a minute. They do not affect the outcome. Sidecars before 0.9.0 report none.
@@ -148,9 +149,9 @@ type Results struct {
 }
 
 // Complete reports whether the call succeeded on all targets that count, and the local node knew the members of its cluster.
-// Unlike [OutcomeAll], it is also true if there was no target. It is false with [OutcomeUnknown].
+// Unlike [OutcomeAll], it is also true if there was no target. It is false with fewer replies than Expected.
 func (r *Results) Complete() bool {
-	return r.Snapshot.Incomplete == "" && len(r.Failed()) == 0 && r.Outcome != OutcomeUnknown
+	return r.Snapshot.Incomplete == "" && len(r.Failed()) == 0 && r.Summary.Replied >= r.Expected
 }
 
 // Failed returns the results of the targets on which the call did not succeed, except the excused ones.
@@ -182,6 +183,7 @@ func (r *Results) setOutcome(reported string) {
 
 // expect applies the option Expect. The sidecar knows nothing of retries, and an older one ignores the option.
 func (r *Results) expect(replies int) {
+	r.Expected = replies
 	if r.Outcome == OutcomeAll && r.Summary.Replied < replies {
 		r.Outcome = OutcomeUnknown
 	}
