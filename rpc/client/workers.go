@@ -193,7 +193,10 @@ func (c *Client) endJob(s *session, j *job, reply *starlingv1.Reply) {
 	s.mu.Lock()
 	delete(s.requests, reply.GetId())
 	s.mu.Unlock()
-	_ = s.send(&starlingv1.ClientFrame{Frame: &starlingv1.ClientFrame_Reply{Reply: reply}}) // fails only if the session has ended
+	// The connection closes a moment after the session has ended. A reply in between would hide dropped messages.
+	if s.ctx.Err() == nil {
+		_ = s.send(&starlingv1.ClientFrame{Frame: &starlingv1.ClientFrame_Reply{Reply: reply}}) // it may end meanwhile
+	}
 	j.ctx.close()
 	if j.ordered {
 		for _, next := range c.turns.end(j) {
