@@ -30,7 +30,7 @@ signal ends it immediately.
 
 The sidecar reloads the configuration when a file changes, or after SIGHUP. The log level, the keys,
 the list of denied nodes, the routes and the permissions of the gateway change immediately. For other changes,
-the log asks for a restart.
+the sidecar logs that it needs a restart.
 
 The sidecar needs a configuration file. "starling config init" writes one.`,
 		Example: "  starling agent -c starling.yaml",

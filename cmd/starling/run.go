@@ -27,7 +27,7 @@ COMMAND.
 
 Signals are passed on to COMMAND, which decides when both end. SIGHUP also reloads the sidecar's
 configuration. If the sidecar fails or is killed, COMMAND gets SIGTERM. Under systemd, the service
-can have Type=notify: it has started when COMMAND has.
+can use Type=notify, and counts as started once COMMAND is running.
 
 If api.socket has its default and the user cannot create /run/starling, the socket is at $STARLING_SOCKET,
 or else in $XDG_RUNTIME_DIR/starling, or else in a temporary directory.`,

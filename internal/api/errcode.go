@@ -75,21 +75,35 @@ var explanations = []Explanation{
 	{TooManyCalls, codeExhausted, "The sidecar or the connection has reached its limit of open calls. Nothing was sent.", "Wait for open calls to finish and retry, or raise api.calls_max."},
 	{Overloaded, codeExhausted, "The sidecar has no memory left for the request. Nothing was sent. The message has the limit.", "Retry later, send less data at once, or raise the memory limit of the sidecar."},
 	{CastsTooFast, codeExhausted, "The applications on this node send casts or abcasts faster than the sidecar or the receivers accept them. Nothing was sent.", "Wait until the sidecar has accepted a message before you send many more, or raise api.casts_per_second."},
-	{CallRefused, codeExhausted, "The sidecar could not start the call. Nothing was sent. The message has the cause.", "Retry. This cannot run a handler twice."},
+	{
+		CallRefused, codeExhausted,
+		"The sidecar could not start the call. Nothing was sent. The message gives the cause.",
+		"Retry. This cannot run a handler twice.",
+	},
 	{TooManyApplications, codeExhausted, "The sidecar has reached its limit of connected applications.", "Close unused connections, or raise api.applications_max."},
 	{TooManyWatchers, codeExhausted, "The applications of this user have too many open watches of members or entries.", "Share one watch within a process."},
 	{TooManyHandlers, codeExhausted, "The applications on this node registered too many methods, topics or groups.", "Register fewer methods, and distinguish the cases in the payload."},
 	{BadFrame, codeInvalid, "The application sent an invalid session message. Only this connection was closed.", "This is a fault in the client library. Report it with the message."},
 	{TooSlow, codeExhausted, "The application did not read its results or events, and the queue was full.", "Read from the session all the time. Run handlers outside of the reading loop."},
 	{LeaseUnknown, codeNotFound, "The lease of a Poll does not exist or has expired.", "Poll without a lease to get a new one. Poll again before the `keep` time is over."},
-	{NotAllowed, codeDenied, "This user is not allowed to use the socket, or to use the method, topic, bucket or role. The message has the rule. Nothing was sent.", "Run the application as an allowed user, or change api.allowed_uids, api.allowed_gids or api.rules."},
+	{
+		NotAllowed, codeDenied,
+		"This user is not allowed to use the socket, or to use the method, topic, bucket or role. " +
+			"The message names the rule. Nothing was sent.",
+		"Run the application as an allowed user, or change api.allowed_uids, api.allowed_gids or api.rules.",
+	},
 	{NeedsStream, codeUnsupported, "Session streams in both directions, which HTTP/1.1 does not support.", "Use gRPC, or use Poll and Respond."},
 	{APIMethodUnknown, codeUnsupported, "The local API has no such service or method. The message lists those that exist.", "Check the path of the HTTP request. The method of an application goes into the field `method`."},
 	{FaultsOff, codePrecondition, "Fault injection is disabled on this node.", "Set faults.allowed: true in this node's configuration. Do not do this in production."},
 	{StateFull, codeExhausted, "The entry does not fit into the limits of the replicated state. No node has it. The message names the limit.", "Delete entries, or raise the memory limit of the sidecars. If the message names deleted keys, reuse keys or use the policy owned."},
 	{NotInGroup, codePrecondition, "The name of the bucket ends with @ and a state group, and this node is not in this group.", "Use the bucket on a node of the group, or add the group to state.groups and restart this sidecar."},
 	{WritesTooFast, codeExhausted, "The applications on this node write entries faster than the sidecar accepts them. No node has this one.", "Wait for the response to a write before you send many more. Collect changes, and write less often."},
-	{NotJoined, codeUnavailable, "The node has not joined its cluster within the timeout of the request. Nothing was sent or written. The message has the cause.", "Retry. If the error persists, run `starling check`."},
+	{
+		NotJoined, codeUnavailable,
+		"The node has not joined its cluster within the timeout of the request. " +
+			"Nothing was sent or written. The message gives the cause.",
+		"Retry. If the error persists, run `starling check`.",
+	},
 	{ShuttingDown, codeUnavailable, "The sidecar is shutting down.", "Connect again when the sidecar has restarted."},
 }
 

@@ -36,7 +36,7 @@ var WaitTexts = map[WaitReason]string{
 	WaitFirstList:   "the list of instances: discovery has not answered yet",
 	WaitRestart:     "%s: its sidecar restarts",
 	WaitCurrentList: "%s: discovery is asked whether it still lists the instance",
-	WaitJoin:        "%s: discovery lists it, but its sidecar is no member",
+	WaitJoin:        "%s: discovery lists it, but its sidecar has not joined",
 	WaitHandler:     "%s: its sidecar has joined, but does not serve the method yet",
 }
 

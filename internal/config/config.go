@@ -82,7 +82,7 @@ type Config struct {
 	// library. At most 32 routes. Changes need no restart. A route with a mistake fails `starling check`, and keeps its
 	// previous version. If it has none, it acts as if its port were closed.
 	Forward []Route `yaml:"forward" eg:"[{method: cache.clear, url: \"http://127.0.0.1:8080/cache/clear\"}]"`
-	// File with a list of further routes, which replace those of forward with the same method. It can be empty or missing.
+	// File with a list of extra routes, which replace those of forward with the same method. It can be empty or missing.
 	// Defaults to the environment variable STARLING_FORWARD_FILE.
 	ForwardFile string `yaml:"forward_file" eg:"/etc/starling/forward.yaml"`
 	// Recoveries of the methods that applications serve with handlers, like recover in a route. Each key is a method,
@@ -197,10 +197,10 @@ type API struct {
 	// few messages can fill the queues (see queue_bytes).
 	MessageMax Size `yaml:"message_max" range:"1KiB..4MiB"`
 	// Maximum number of calls that the applications of one user can have in progress on this node. The client libraries
-	// let further calls wait within their timeout. Other clients get TOO_MANY_CALLS, and nothing is sent. If one user has
+	// let extra calls wait within their timeout. Other clients get TOO_MANY_CALLS, and nothing is sent. If one user has
 	// all calls, the applications of others can have some in addition, together about a third.
 	CallsMax int `yaml:"calls_max" range:"1..100000"`
-	// Maximum number of calls that one application can have in progress. The client libraries let further calls wait
+	// Maximum number of calls that one application can have in progress. The client libraries let extra calls wait
 	// within their timeout. Other clients get TOO_MANY_CALLS, and nothing is sent.
 	AppCallsMax int `yaml:"app_calls_max" range:"1..100000"`
 	// Maximum number of casts and unconfirmed abcasts per second on this node, for all applications together. An application
@@ -210,20 +210,20 @@ type API struct {
 	// Maximum number of applications of one user that can be connected to this node at the same time. If one user has all of
 	// them, others can connect some in addition, together about a third.
 	ApplicationsMax int `yaml:"applications_max" range:"1..10000"`
-	// Maximum number of requests that one application can process at the same time. Further requests wait (see queue_bytes).
+	// Maximum number of requests that one application can process at once. Excess requests wait (see queue_bytes).
 	HandlersMax int `yaml:"handlers_max" range:"1..100000"`
-	// Maximum total size of the requests that one application has received or that wait for it. Further requests get the
+	// Maximum total size of the requests that one application has received or that wait for it. Excess requests get the
 	// verdict overloaded. Must not be less than message_max.
 	QueueBytes Size `yaml:"queue_bytes" range:"1MiB..4GiB"`
 	// Maximum total size of the topic messages that wait for one application. A subscription that skips (see
-	// slow_subscribers) loses further messages, and gets a gap with their number. For a subscription that waits, the
+	// slow_subscribers) loses extra messages, and gets a gap with their number. For a subscription that waits, the
 	// publishers slow down first. It can have three times as much, and loses messages only beyond that.
 	EventBytes Size `yaml:"event_bytes" range:"1KiB..4GiB"`
 	// What happens if an application is slower than the publishers of its topic, unless its subscription decides that. With
 	// wait, the publishers are slowed down, and it loses nothing. With skip, it slows down no publisher, and gets a gap when its
 	// queue is full.
 	SlowSubscribers string `yaml:"slow_subscribers" oneof:"wait,skip"`
-	// Maximum total size of the replies to one call. Further replies are dropped and get the verdict result_lost. An
+	// Maximum total size of the replies to one call. Excess replies are dropped and get the verdict result_lost. An
 	// application that leaves more than this unread is disconnected. Must not be less than message_max.
 	ReplyBytes Size `yaml:"reply_bytes" range:"1MiB..4GiB"`
 }
@@ -294,7 +294,7 @@ type Tuning struct {
 	DialTimeout time.Duration `yaml:"dial_timeout" range:"50ms..1m"`
 	// How long a new incoming connection can take to authenticate. After that, it is closed.
 	HandshakeTimeout time.Duration `yaml:"handshake_timeout" range:"100ms..1m"`
-	// Maximum number of incoming connections that authenticate at the same time. For a further connection, this node finds
+	// Maximum number of incoming connections that authenticate at once. For each extra connection, this node finds
 	// the source address with the most such connections, and closes the oldest of them. Nodes behind one NAT gateway count as
 	// one source address.
 	HandshakesMax int `yaml:"handshakes_max" range:"1..10000"`

@@ -33,7 +33,7 @@ type Route struct {
 	// Headers that the sidecar adds to each request. A value can come from a file (file:/path).
 	Headers map[string]Secret `yaml:"headers" secret:"values" eg:"{X-Api-Key: \"file:/run/secrets/api-key\"}"`
 	// Headers that callers can set. "*" allows all. Content-Type and the trace context are always passed. The sidecar
-	// drops other headers. A request with a verb such as PURGE or BAN is no success if it loses a header that can name
+	// drops other headers. A request with a verb such as PURGE or BAN fails if it loses a header that can name
 	// pages, such as Host or Surrogate-Key.
 	PassHeaders []string `yaml:"pass_headers" eg:"[Host]"`
 	// Which instances must succeed if a caller does not choose. members, the default: also the members that start or

@@ -64,7 +64,8 @@ func generalMetrics() []metric {
 			read:   counted("member_changes"),
 		},
 		{
-			name: "member_detection_seconds", help: "Time from the last message of a node to this one until this node knew that it is down.",
+			name:    "member_detection_seconds",
+			help:    "Time between receiving a node's last message and learning that the node is down.",
 			measure: func(s *sample, set func(histogram.Histogram, ...string)) { set(s.times.Detection) },
 		},
 		{

@@ -20,7 +20,7 @@ var refusedReasons = []value{
 	{"handshake_timeout", "The handshake did not finish within `tuning.handshake_timeout`. Port scanners and load balancers do this, and nodes that are overloaded. A high rate can be an attack."},
 	{"too_many_handshakes", "Too many handshakes at the same time. Check where the connections come from, or raise `tuning.handshakes_max`."},
 	{"too_many_links", "Too many open connections. Check where they come from, or raise `tuning.links_max`."},
-	{"unexpected_node", "Another node than expected runs at the address. This is normal after a restart."},
+	{"unexpected_node", "An unexpected node runs at the address. This is normal after a restart."},
 	{"connected_to_self", "This node connected to itself. This is normal, because discovery lists all nodes."},
 	{"no_main_connection", "An additional connection arrived after its main connection had closed. This is normal."},
 	{"fault_injected", "`starling fault` blocks the connection."},
@@ -95,7 +95,9 @@ func overlayMetrics() []metric {
 			read:  func(s *sample, set setter) { set(float64(s.overlay.Core.Overload)) },
 		},
 		{
-			name: "overlay_refused_total", kind: counter, help: "Connections that were rejected or failed during the handshake, by reason. The log has the details; a repeated warning is logged once in 10 minutes, with its count.",
+			name: "overlay_refused_total", kind: counter,
+			help: "Connections that were rejected or failed during the handshake, by reason. " +
+				"The sidecar logs the details, and repeats a warning at most every 10 minutes, with its count.",
 			watch:  "The table lists the meaning of each reason and what to do.",
 			labels: []label{{name: "reason", values: refusedReasons}},
 			read:   func(s *sample, set setter) { setAll(set, s.overlay.Refused) },
@@ -144,7 +146,7 @@ func overlayMetrics() []metric {
 			measure: func(s *sample, set func(histogram.Histogram, ...string)) { set(s.overlay.Core.RoundTrips) },
 		},
 		{
-			name: "overlay_queued_bytes", kind: gauge, help: "Bytes that wait to be sent to other nodes.",
+			name: "overlay_queued_bytes", kind: gauge, help: "Bytes queued for other nodes.",
 			watch: "A value that keeps growing means that a peer or the network is slow.",
 			read:  func(s *sample, set setter) { set(float64(s.overlay.Queued)) },
 		},
@@ -195,7 +197,7 @@ func overlayMetrics() []metric {
 				{"dispatched", "requests passed to a local handler"},
 				{"relayed", "requests forwarded to a peer"},
 				{"asked", "status requests to a target that had not replied"},
-				{"helped", "requests to another node to contact such a target"},
+				{"helped", "requests that asked another node to contact a silent target"},
 				{"adopted", "results sent over another path, because the connection to the previous node had failed"},
 				{"pulled", "request payloads sent to a node that fetched them"},
 				{"late", "replies that arrived after the result was final"},

@@ -131,7 +131,7 @@ func rpcMetrics() []metric {
 			name: "rpc_open", kind: gauge, help: "Open calls, connected applications, running requests and watches of the member list.",
 			labels: []label{{name: "what", values: []value{
 				{"calls", "calls of local applications that have not returned"}, {"applications", "connected applications"},
-				{"requests", "requests that local handlers work on or that wait for them"}, {"watchers", "watches of the member list"},
+				{"requests", "requests that are running or queued in local handlers"}, {"watchers", "watches of the member list"},
 			}}},
 			read: func(s *sample, set setter) {
 				g := &s.gauges
@@ -139,7 +139,7 @@ func rpcMetrics() []metric {
 			},
 		},
 		{
-			name: "rpc_queued_bytes", kind: gauge, help: "Bytes that wait to be read by local applications.",
+			name: "rpc_queued_bytes", kind: gauge, help: "Bytes queued for local applications.",
 			watch: "A value that keeps growing means that an application reads too slowly.",
 			read:  func(s *sample, set setter) { set(float64(s.gauges.QueuedBytes)) },
 		},

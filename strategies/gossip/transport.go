@@ -156,7 +156,7 @@ func (t *transport) track(conn net.Conn) *stream {
 	defer t.mu.Unlock()
 	full := len(t.open) >= streamsMax
 	if full {
-		t.log.Warn("gossip: too many connections; a further one is closed", "limit", streamsMax)
+		t.log.Warn("gossip: too many connections; closing the new one", "limit", streamsMax)
 	}
 	if t.ctx.Err() != nil || full {
 		_ = conn.Close() // nothing was sent

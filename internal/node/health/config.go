@@ -30,12 +30,12 @@ func (c Config) finding() Finding {
 	}
 	switch {
 	case c.Refused != nil:
-		f.Fix = "correct the file; the sidecar ignores all changes, also of keys and tokens, and would not start again"
+		f.Fix = "correct the file; the sidecar ignores all changes, even to keys and tokens, and would not start again"
 	case c.NextStart != nil:
 		f.Fix = "correct the configuration or provide the file; the sidecar would not start again"
 	case c.Skipped != nil:
 		f.Fix = "correct the mistake; until then, the route keeps its previous version, or fails its calls if it " +
-			"has none; another setting has its default"
+			"has none; other invalid settings use their defaults"
 	case len(c.Restart) > 0:
 		f.OK, f.Saw, f.Fix = true, "changes are not in use yet: "+list(c.Restart), "restart the sidecar to apply them"
 	default:

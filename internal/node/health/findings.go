@@ -38,7 +38,7 @@ const (
 // Checks has the name of each check that can fail, and what its failure means.
 var Checks = [][2]string{
 	{CheckJoined, "the node has not joined its cluster"},
-	{CheckInstances, "instances that discovery lists are no members"},
+	{CheckInstances, "discovery lists instances that are not members"},
 	{CheckFiles, "a file does not respond"},
 	{CheckRecovery, "instances have missed calls of this node, and their recovery is pending"},
 	{CheckCertificate, "the node's certificate expires soon, or has expired"},
@@ -51,7 +51,7 @@ var Checks = [][2]string{
 	{CheckCache, "the sidecar cannot write `discovery.cache_file`"},
 	{CheckApps, "applications of the node often reply too late"},
 	{CheckPartition, "several members went down within seconds"},
-	{CheckState, "the sidecar has no memory for all entries of the replicated state, or deleted keys block a bucket"},
+	{CheckState, "the sidecar lacks the memory for all entries of the replicated state, or deleted keys block a bucket"},
 	{CheckGroups, "nodes of a state group cannot exchange entries"},
 	{CheckConflicts, "keys of the replicated state were changed on both sides of a partition"},
 	{CheckSaved, "the sidecar cannot write to `state.folder`"},

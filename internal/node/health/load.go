@@ -81,7 +81,7 @@ func (f Facts) state() []Finding {
 	return []Finding{{
 		Name: CheckState, What: "the sidecar has memory for all entries of the replicated state",
 		Saw: "entries of other nodes are missing on this node, because their limit is reached",
-		Fix: "delete entries, or raise the memory limit of this sidecar; `starling_state_bytes` has their size",
+		Fix: "delete entries, or raise the memory limit of this sidecar; `starling_state_bytes` shows their size",
 	}}
 }
 

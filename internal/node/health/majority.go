@@ -37,7 +37,7 @@ func (f Finding) IsAboutSeeds() bool {
 func noMajorityFix(s *starlingv1.GetStatusResponse) string {
 	fix := NoMajorityReason(s)
 	if !s.GetJoined() && s.GetDown() == 0 { // the cause can as well be a key or an address
-		return fix + "; first correct what keeps this node from joining"
+		return fix + "; first find out why this node cannot join"
 	}
 	fix += "; check the network, first on this machine"
 	if s.GetDown() == 0 { // the other reasons have their own advice

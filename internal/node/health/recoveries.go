@@ -37,7 +37,7 @@ func recoveryFinding(m recovery.Pending) Finding {
 	f.Saw = fmt.Sprintf("%s missed %s of %s since %s UTC; ", m.Instance,
 		human.Count(m.Calls(), "call", "calls"), list(m.Methods), m.Since.UTC().Format(time.TimeOnly))
 	if m.IsKept && m.Standing == recovery.Removed {
-		f.Saw += "this node keeps the requests in case that it returns"
+		f.Saw += "this node keeps the requests in case it returns"
 		f.Fix = fmt.Sprintf("if %s was removed for good, run `starling forget %[1]s`", m.Instance)
 		return f
 	}
@@ -58,7 +58,7 @@ func recoveryFinding(m recovery.Pending) Finding {
 	case m.Standing == recovery.Unserved:
 		f.Fix = fmt.Sprintf("%s does not serve %s; add a route or a handler for it", m.Instance, m.Recovery)
 	case m.IsNote && m.Standing != recovery.Removed:
-		f.Fix = m.Instance + " starts, terminates or is not ready; it is recovered if it accepts calls"
+		f.Fix = m.Instance + " is starting, terminating or unready; its recovery runs once it accepts calls"
 	case m.Standing != recovery.Reachable:
 		f.Fix = fmt.Sprintf("%s can serve old data until it accepts calls again; if it was removed for good, run "+
 			"`starling forget %[1]s`", m.Instance)

@@ -21,8 +21,8 @@ const multicallHelp = "" +
 has a verdict, such as replied or timed_out, and whether the handler was executed: yes, no, or maybe.
 "starling errors" explains the verdicts.
 
-If discovery has a complete list, as on Kubernetes, each instance that serves has a result, also if it is
-no member. Without such a list, a node that has been down for more than a minute has no result. The
+If discovery has a complete list, as on Kubernetes, every serving instance gets a result, even if it is
+not a member. Otherwise, a node that has been down for more than a minute has no result. The
 line "left out" names it, and --expect makes its absence a failure.
 
 With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each
@@ -30,7 +30,8 @@ batch. After a failure, the remaining nodes get the verdict not_attempted.
 
 After a partial failure, it prints the command that repeats the call where it was not executed.
 
-The exit code is 0 if every instance that counts replied, 3 if some did or that is unknown, and 4 if none did.`
+The exit code is 0 if all required instances replied, 4 if none did, and 3 if only some did or instances
+may be missing.`
 
 var multicallFlags = []term.FlagGroup{
 	{Title: "Select nodes", Names: []string{
@@ -45,11 +46,16 @@ var multicallFlags = []term.FlagGroup{
 // Multicall is `starling multicall`.
 func Multicall() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "multicall METHOD [PAYLOAD]",
-		Short:   "Call a method on every node and print one result per node",
-		Long:    multicallHelp + PayloadHelp,
-		Example: "  starling multicall demo.echo hello\n  starling multicall cache.clear --workload cart --require serving   # a rollout is no failure\n  starling multicall cache.size --group cache -o json\n  starling multicall report.run @params.json --stream --timeout 1m\n  starling multicall config.reload --batch 25% --pause 10s\n  starling multicall varnish --verb PURGE --path /products/7   # a route of forward in the configuration",
-		Args:    cobra.RangeArgs(1, 2),
+		Use:   "multicall METHOD [PAYLOAD]",
+		Short: "Call a method on every node and print one result per node",
+		Long:  multicallHelp + PayloadHelp,
+		Example: "  starling multicall demo.echo hello\n" +
+			"  starling multicall cache.clear --workload cart --require serving   # tolerate a rollout\n" +
+			"  starling multicall cache.size --group cache -o json\n" +
+			"  starling multicall report.run @params.json --stream --timeout 1m\n" +
+			"  starling multicall config.reload --batch 25% --pause 10s\n" +
+			"  starling multicall varnish --verb PURGE --path /products/7   # a configured route",
+		Args: cobra.RangeArgs(1, 2),
 
 		ValidArgsFunction: completeArgs(methodNames),
 	}

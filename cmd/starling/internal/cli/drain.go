@@ -27,12 +27,12 @@ before you stop an application that other nodes call. Running calls continue, an
 still call other nodes. The node remains a member of the cluster.
 
 With --terminating, the node accepts calls for as long as its applications serve them, because they still
-serve users. It gives up its keys, and calls no longer fail when its applications have exited. The Helm
+serve users. Calls by key go to other nodes, and calls no longer fail when its applications have exited. The Helm
 chart runs this when a pod terminates.
 
-The command returns immediately, and prints how many calls and casts still run or wait.
-With --wait, it returns when no application is connected any more, and the routes have no open request.
-With --terminating, a node with routes waits for the whole time.`,
+The command returns immediately, and prints how many calls and casts are still running or queued.
+With --wait, it returns once all applications have disconnected and all requests to routes have finished.
+With --terminating, a node with routes always waits for the full duration.`,
 		Example: "  starling drain\n  starling drain --wait 20s   # wait up to 20 seconds for the applications to disconnect\n  starling drain --undo       # accept calls again",
 		Args:    term.NoArgs,
 	}

@@ -24,7 +24,7 @@ func Lead() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "lead [flags] NAME -- COMMAND [ARG...]",
 		Short: "Keep a command running on one node of the cluster",
-		Long: `Waits until this node has the role NAME, which one node of the cluster has at a time, and then runs
+		Long: `Waits until this node is elected leader for the role NAME, and then runs
 COMMAND. Run the same command on several nodes: if the leader goes down, another node takes over about
 a second later.
 
@@ -32,9 +32,9 @@ COMMAND should run all the time. When it ends, "starling lead" gives the role ba
 code, and the next node runs COMMAND. So a nightly job would run once on each node.
 
 Each side of a partition has a leader. With --majority, the leader on the smaller side stops when it notices the
-partition. The larger side can have a new leader some seconds before that. Another node may also run COMMAND
-already if it takes longer than a second to end. So COMMAND must be able to run twice. If it must not, use a lock
-of etcd or a Lease of Kubernetes. --majority prints a warning if the configuration of the sidecar lets both sides
+partition. The larger side can have a new leader some seconds before that. Another node also takes over
+if COMMAND needs more than a second to exit. So two copies of COMMAND can run at once. If that is unsafe, use
+an etcd lock or a Kubernetes Lease. --majority prints a warning if the configuration of the sidecar lets both sides
 of a partition keep a leader.
 
 If this node loses the role, or if its sidecar stops or does not respond for three seconds, COMMAND and its

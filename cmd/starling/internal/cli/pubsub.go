@@ -15,7 +15,7 @@ import (
 func Publish() *cobra.Command {
 	c := Abcast()
 	c.Use, c.Short = "publish TOPIC [PAYLOAD]", "Send a message to the subscribers of a topic"
-	c.Long = `Is the same as "starling abcast --topic TOPIC [PAYLOAD]".` + PayloadHelp
+	c.Long = `Short for "starling abcast --topic TOPIC [PAYLOAD]".` + PayloadHelp
 	c.Example = "  starling publish prices '{\"sku\": 7}'"
 	c.Flag("applications").Hidden = true // each subscriber of a topic gets the message anyway
 	return withTopicArgument(c, 1)
@@ -25,7 +25,7 @@ func Publish() *cobra.Command {
 func Subscribe() *cobra.Command {
 	c := Events()
 	c.Use, c.Short = "subscribe TOPIC", "Print the messages of a topic"
-	c.Long = `Is the same as "starling events --topic TOPIC".`
+	c.Long = `Short for "starling events --topic TOPIC".`
 	c.Example = "  starling subscribe prices"
 	return withTopicArgument(c, 0)
 }

@@ -114,9 +114,9 @@ func stateLeaders() *cobra.Command {
 	c := &cobra.Command{Use: "leaders [ROLE]", Short: "List the roles, and the nodes that lead and wait", Args: cobra.MaximumNArgs(1)}
 	c.Long = c.Short + `.
 "starling lead" and the client libraries apply for roles (leader election). If the leader exits, the first waiting node takes over. A node is
-listed once, also if several of its applications have applied.
+listed once, even if several of its applications have applied.
 
-In a partition, each side has its own list. An application with --majority is not listed while its node has none.`
+In a partition, each side has its own list. An application with --majority is listed only while its node has a majority.`
 	return Ask(c, func(ctx context.Context, sidecar API, args []string) (*starlingv1.ListEntriesResponse, error) {
 		return sidecar.ListEntries(ctx, &starlingv1.ListEntriesRequest{Bucket: "starling.leader", Key: strings.Join(args, "")})
 	}, func(w io.Writer, r *starlingv1.ListEntriesResponse) {
@@ -141,7 +141,7 @@ func statePut() *cobra.Command {
 	term.DurationFlag(c, &r.Keep, "keep", "", "how long the entry exists unless it is written again (default: 60s with the policy owned, otherwise forever)")
 	c.Flags().StringVar(&r.Policy, "policy", "", "`policy` of the bucket: owned, lww or siblings (default: that of its entries, or lww)")
 	c.Flags().StringVar(&r.Context, "context", "", "with the policy siblings: the `context` from \"starling state list --output json\"; the new value replaces the values that you have seen")
-	hold := c.Flags().Bool("hold", false, "keep the entry until this command ends, also if the sidecar restarts")
+	hold := c.Flags().Bool("hold", false, "keep the entry until this command exits, even if the sidecar restarts")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		ctx := c.Context()
 		r.Bucket, r.Key = args[0], args[1]
@@ -172,7 +172,7 @@ func statePut() *cobra.Command {
 func stateAdd() *cobra.Command {
 	c := &cobra.Command{Use: "add BUCKET KEY [NUMBER]", Short: "Add a number to a counter, or 1", Args: cobra.RangeArgs(2, 3)}
 	c.Long = c.Short + `. It prints the sum that this node knows. Two nodes can get the same sum.
-"starling state list" shows it without an addition.`
+"starling state list" shows the sum without changing it.`
 	c.Example = "  starling state add visits 2026-12-24\n  starling state add visits 2026-12-24 -- -5   # subtract\n  starling state add visits 2026-12-24 --keep 720h"
 	r := &starlingv1.AddToEntryRequest{Add: 1}
 	term.DurationFlag(c, &r.Keep, "keep", "", "how long the counter exists after the last addition with this flag (default: forever)")

@@ -30,7 +30,7 @@ export function updateCalls({ call, skipped, verdicts }) {
   button.hidden = newest.length <= usual;
   setText(button, showAll ? 'Show fewer calls' : `Show all ${newest.length} calls`);
   find('skipped').hidden = !skipped;
-  setText(find('skipped'), `${(skipped ?? 0).toLocaleString('en')} more calls are not listed. Of many calls at the same time, the page shows four per second with a failure and four without.`);
+  setText(find('skipped'), `${(skipped ?? 0).toLocaleString('en')} more calls are not listed. Under load, the page shows four failed and four successful calls per second.`);
 }
 
 // create creates the element of a call that has ended. It never changes.

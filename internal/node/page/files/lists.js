@@ -55,7 +55,7 @@ export function updateTopics({ topics = [], subscriptions = 0, truncated, incomp
   if (truncated) {
     text = `${count(subscriptions, 'subscription')}; these are the ${topics.length} busiest topics, and \`starling topics PREFIX\` finds others`;
   }
-  setRich(find('topics-text'), topics.length ? text : 'None. A topic appears here when it has a subscriber or a recent message, as from `starling publish`.');
+  setRich(find('topics-text'), topics.length ? text : 'None. A topic appears here when it has a subscriber or a recent message, for example from `starling publish`.');
   setText(find('topics-missing'), incomplete ? `Incomplete: ${incomplete}` : '');
 }
 
@@ -63,5 +63,5 @@ export function updateBuckets({ count: all, largest }) {
   const buckets = largest ?? [];
   showBuckets(buckets.map((b) => [b.name, (b.entries ?? 0).toLocaleString('en'), size(b.bytes), b.policy]));
   const rest = all > buckets.length ? `; these are the ${buckets.length} largest, and \`starling state list\` shows all` : '';
-  setRich(find('buckets-text'), all ? `${count(all, 'bucket')} on this node${rest}` : 'None. A bucket of the replicated state appears here when it has an entry, as from `starling state put`.');
+  setRich(find('buckets-text'), all ? `${count(all, 'bucket')} on this node${rest}` : 'None. A bucket of the replicated state appears here when it has an entry, for example from `starling state put`.');
 }

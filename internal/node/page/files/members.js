@@ -81,7 +81,7 @@ function fill(body, row, now) {
 // explain returns why a member has its state.
 function explain(m, stats) {
   if (m.member.status === 'left') {
-    return 'left the cluster in an orderly way';
+    return 'shut down cleanly';
   }
   if (m.member.status !== 'alive') {
     return m.reason ?? '';
