@@ -243,12 +243,12 @@ func (d *Directory) probeAgain(now time.Time, p *probe) {
 func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 	if !now.Before(d.probeAt) {
 		d.probeAt = d.nextTick(now.Add(d.jitter(d.cfg.ProbeEvery)))
-		d.retryUnreached(now, out)
 		d.probeTurns--
 		if !d.isCalm(now) || d.probeTurns < 0 {
 			d.probeTurns = d.rng.IntN(2 * protocol.CalmFactor)
 			d.probeRandom(now, forWatch, out)
 		}
+		d.retryUnreached(now, out)
 	}
 	if !d.sweeping || now.Before(d.sweepAt) {
 		return
