@@ -90,7 +90,7 @@ func main() {
 	d := &driver{open: map[int]context.CancelFunc{}, subscriptions: map[string]context.CancelFunc{}}
 	d.released, d.release = context.WithCancel(context.Background())
 	d.closing, d.terminate = context.WithCancel(context.Background())
-	slog.SetDefault(slog.New(slog.NewTextHandler(d, nil)))
+	slog.SetDefault(slog.New(slog.NewTextHandler(d, nil))) //nolint:forbidigo // the scenarios check what a user sees there
 	d.byCommand = slices.Contains(os.Args[1:], "command")
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		c := &command{}

@@ -32,7 +32,8 @@ Environment variables of the command: STARLING_METHOD, STARLING_CALLER (the node
 STARLING_MISSED (the number of earlier casts that did not arrive), and STARLING_META_<KEY> for each
 metadata key.
 
-After Ctrl-C or SIGTERM, no new command starts, and the running ones have --grace to finish.`,
+After Ctrl-C or SIGTERM, no new command starts, and the running ones have --grace to finish.
+With --ordered, messages that were already received still start in that time.`,
 		Example: "  starling handle demo.upper -- tr a-z A-Z\n  starling handle host.load -- cat /proc/loadavg",
 		Args:    cobra.MinimumNArgs(2),
 	}
