@@ -229,3 +229,13 @@ func TestANewPeerThatCrashesBeforeItsNextMessageIsNotDoubtful(t *testing.T) {
 		}
 	}
 }
+
+func TestRandomProbesKeepTheirPaceWhileAMemberCanBeDoubtful(t *testing.T) {
+	c := newChecker(t, 1, nil)
+	c.link(1)
+	c.run(2*doubtFor, 1)
+	c.expect("the cluster is calm", c.d.isCalm(c.now))
+	c.receive(protocol.Record{Entry: entryOf(2, "m2", 1000)})
+	c.expect("a new member ends that", !c.d.isCalm(c.now.Add(doubtFor-time.Second)))
+	c.expect("but not for longer", c.d.isCalm(c.now.Add(doubtFor)))
+}

@@ -262,8 +262,12 @@ func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 	}
 }
 
-// isCalm reports whether each member probably has a peer that watches it. It loses them only if others go down.
+// isCalm reports whether each member probably has a peer that watches it. It loses them only if others go down. A
+// new member may not exist at all, and random probes must find that out within doubtFor.
 func (d *Directory) isCalm(now time.Time) bool {
+	if now.Sub(d.growth.last) < doubtFor {
+		return false
+	}
 	return now.Sub(deadline.Later(d.lastDown, d.inquiredAt)) >= d.cfg.RecentFor
 }
 

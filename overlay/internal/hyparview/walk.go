@@ -99,7 +99,7 @@ func (v *Views) shuffle(now time.Time, out *protocol.Out) {
 	v.probe(now, out)
 }
 
-// isCalm reports whether the member list vouches for the whole passive view, which leaves little for shuffles to do.
+// isCalm reports whether the passive view is at least half full, and has only living members.
 func (v *Views) isCalm() bool {
 	living := 0
 	for _, e := range v.members {
@@ -107,7 +107,8 @@ func (v *Views) isCalm() bool {
 			living++
 		}
 	}
-	return len(v.members) > 0 && living == v.passive.Len()
+	isStocked := 2*living >= min(v.cfg.Passive, len(v.members)-v.active.Len())
+	return len(v.members) > 0 && living == v.passive.Len() && isStocked
 }
 
 // shuffleWith sends random nodes of both views over a link (HyParView, section 4.4).

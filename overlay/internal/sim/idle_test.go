@@ -11,7 +11,7 @@ import (
 
 func TestAnIdleClusterIsQuiet(t *testing.T) {
 	w := startSettled(t, 1, 20)
-	w.Run(20 * time.Second)
+	w.Run(40 * time.Second)
 	w.Report = NewReport()
 	w.Run(time.Minute)
 	ends := 0
