@@ -132,7 +132,7 @@ func (st *stage) do(s *step) error {
 			return fmt.Errorf("%w: %s", err, output)
 		}
 		return nil
-	case "after": // DURATION
+	case "elapse": // DURATION
 		d, err := time.ParseDuration(s.words[1])
 		<-time.After(d)
 		return err
