@@ -146,7 +146,7 @@ func (c *Core) wake(now time.Time) {
 		c.calls.Wake(now, out)
 		c.state.Wake(now, out)
 		c.apply(now, c.heal.Wake(now, c.dir.Roster(), out))
-		c.pool.wake(now, c.dir.Measure, out)
+		c.pool.wake(now, c.dir.Remeasure, out)
 		if deadline.Due(now, c.learnAt) {
 			c.learn(now)
 		}

@@ -310,5 +310,12 @@ func (d *Directory) PoolUp(now time.Time, id protocol.LinkID, out *protocol.Out)
 	d.Measure(now, id, out)
 }
 
+// Remeasure is Measure for a link whose clocks may have drifted. That can wait until an overload has ended.
+func (d *Directory) Remeasure(now time.Time, id protocol.LinkID, out *protocol.Out) {
+	if !d.Level().SavesMessages() {
+		d.Measure(now, id, out)
+	}
+}
+
 // PoolDown is called when such a link has ended.
 func (d *Directory) PoolDown(id protocol.LinkID) { delete(d.unmeasured, id) }

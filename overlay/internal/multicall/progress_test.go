@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/internal/overload"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -58,7 +59,7 @@ func TestInOneHopALinkThatFallsSilentAfterTheReceiptIsBypassed(t *testing.T) {
 	}
 }
 
-func TestOnlyAnOverloadLimitsTheConnectionsForSecondCopies(t *testing.T) {
+func TestOnlyAnOverloadMakesSecondCopiesWaitLongForTheBudget(t *testing.T) {
 	for level, want := range map[overload.Level]int{
 		{}: 59, {Score: 2}: 59, {IsStrained: true}: 1 + overload.BudgetSize, // one target has a link
 	} {
@@ -67,7 +68,15 @@ func TestOnlyAnOverloadLimitsTheConnectionsForSecondCopies(t *testing.T) {
 		s.linked(1)
 		callAll(s)
 		s.pass(600 * time.Millisecond)
-		if got := len(outputs[protocol.Ask](s)); got != want {
+		if got := len(outputs[protocol.Ask](s)); got != 1+overload.BudgetSize {
+			t.Errorf("at the level %+v, %d targets are asked at first", level, got)
+		}
+		s.pass(2200 * time.Millisecond)
+		asked := map[peer.ID]bool{}
+		for _, o := range outputs[protocol.SendTo](s) {
+			asked[o.Peer.ID] = true
+		}
+		if got := len(asked); got != want {
 			t.Errorf("at the level %+v, %d targets are asked, want %d", level, got, want)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 const (
 	// BudgetSize is the number of attempts that a full budget pays for at once.
 	BudgetSize = 10
-	// refillEvery lets an empty budget fill in the time in which the signs of an overload expire.
-	refillEvery = slowWithin / BudgetSize
+	// refillEvery is long, because all nodes of an overloaded cluster spend what they get.
+	refillEvery = StrainPause
 )
 
 // Budget limits work that lateness causes, which would otherwise make the next response late too. It is a token bucket.
@@ -29,3 +29,6 @@ func (b *Budget) Spend(now time.Time) bool {
 
 // RefillAt returns when to try again after Spend has failed.
 func (b *Budget) RefillAt() time.Time { return b.emptyAt.Add(refillEvery) }
+
+// Earn is called when an attempt has ended quickly, which shows that there is CPU time for two more.
+func (b *Budget) Earn() { b.emptyAt = b.emptyAt.Add(-2 * refillEvery) }

@@ -95,9 +95,10 @@ func (l Level) NeedsMoreEvidence() bool { return l.IsStrained }
 // DefersChecks reports whether probes and exchanges of the member list wait, unless an accusation needs them.
 func (l Level) DefersChecks() bool { return l.IsStrained }
 
-// SavesHandshakes reports whether this node omits the connections that it does not need, and has a Budget for those of
-// second copies.
+// SavesHandshakes reports whether this node omits the connections that it does not need, and never exceeds the Budget
+// for those of second copies.
 func (l Level) SavesHandshakes() bool { return l.isOverloaded() }
 
-// SavesMessages reports whether calls avoid relays where they can, and relays report less often.
+// SavesMessages reports whether calls avoid relays where they can, relays report less often, and pooled links are not
+// measured again.
 func (l Level) SavesMessages() bool { return l.isOverloaded() }

@@ -24,7 +24,7 @@
 // it twice. A caller that calls many nodes more than three times in 10 s gets connections to those without a
 // link; see onehop.go.
 //
-// In an overloaded cluster, links to half of the targets are enough for one hop, and the others get an ASK. All waits
+// In an overloaded cluster, a call takes one hop even if a few targets have no link. These get an ASK. All waits
 // before a second copy are longer there, see links/waits.go, and its connections have a budget.
 //
 // Targets that a forwarded call did not reach are called directly, as soon as the call has reached all others.

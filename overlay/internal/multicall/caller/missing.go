@@ -94,7 +94,7 @@ func (c *Calls) callMissing(now time.Time, k *call, out *protocol.Out) {
 		default:
 			c.forgetTree()
 			t.request.To = t.member
-			c.requests.Start(now, &t.request, out)
+			c.requests.StartCopy(now, &t.request, out)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (f *frequent) count(now time.Time) {
 }
 
 // sendInOneHop sends a call over the links to its targets, and reports whether it has enough of them. Usually it needs
-// all. In an overloaded cluster half are enough, and it connects to the rest at once. There each hop takes long, and
+// all. In an overloaded cluster a few can be missing, and it opens those at once. There each hop takes long, and
 // one new member would make each call four times as expensive.
 func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 	if len(k.targets) > OneHopMax+1 || k.Size > echo.InlineOneHop {
@@ -53,7 +53,7 @@ func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 	}
 	linked, rest := c.linksTo(k)
 	if len(rest) > 0 {
-		if !c.links.Level.SavesMessages() || len(rest) > len(linked) || !c.mayConnectToAll(k) {
+		if !c.links.Level.SavesMessages() || len(rest) > min(len(linked), c.cfg.IndividualMax) || !c.mayConnectToAll(k) {
 			return false
 		}
 		c.awaitRequests(now, k)
@@ -151,6 +151,10 @@ func (c *Calls) openLater(now time.Time) {
 
 // openSome opens connections to the next wanted nodes without a link.
 func (c *Calls) openSome(now time.Time, out *protocol.Out) {
+	if c.links.Level.SavesHandshakes() { // the next call plans them again
+		c.wanted.openAt = time.Time{}
+		return
+	}
 	var missing protocol.KeepOpen
 	c.wanted.nodes = slices.DeleteFunc(c.wanted.nodes, func(id peer.ID) bool {
 		if _, linked := c.links.To(id); linked || len(missing.Peers) == openMax {

@@ -107,6 +107,9 @@ func (c *Calls) reported(now time.Time, k *call, from peer.ID, m *protocol.Echo,
 // Answer handles ANSWER: a target confirms a direct request, or returns its result.
 func (c *Calls) Answer(now time.Time, from peer.ID, m protocol.Answer, out *protocol.Out) {
 	k, t := c.find(m.ID, m.Node)
+	if t != nil {
+		c.requests.Responded(now, &t.request)
+	}
 	switch {
 	case t == nil || !m.ID.Target.IsZero() && m.ID.Target != m.Node:
 		c.stats.Late++

@@ -61,16 +61,18 @@ type Request struct {
 	fetching bool      // counts as one of the fetches
 	sentAt   time.Time // over the current path
 	timer    deadline.Timer[*Request]
+
+	overdraftAt time.Time // from then on only an overload makes it wait for the budget; zero: it is no second copy
 }
 
 type state uint8
 
 const (
 	idle      state = iota
-	queued          // until there are fewer unconfirmed requests
+	queued          // until there are fewer unconfirmed requests, and the budget allows it
 	sent            // not confirmed
 	confirmed       // only the result is missing
-	pausing         // before all paths are tried again, or until the budget allows it
+	pausing         // before all paths are tried again
 	failed          // all paths failed twice
 	ended           // the target has its verdict
 )
@@ -149,7 +151,7 @@ func (q *Requests) Unconfirmed() int { return q.unconfirmed }
 
 // Start sends a request, or queues it if there are too many unconfirmed ones.
 func (q *Requests) Start(now time.Time, r *Request, out *protocol.Out) {
-	if r.state != sent && !q.hasRoom(r) {
+	if r.state != sent && (!q.hasRoom(r) || !q.pay(now, r)) {
 		if r.state != queued {
 			q.set(now, r, queued)
 			q.queue = append(q.queue, r)
@@ -332,6 +334,7 @@ func (q *Requests) Confirmed(now time.Time, r *Request) {
 func (q *Requests) NotSent(now time.Time, r *Request, why protocol.DialWhy, out *protocol.Out) {
 	if r.state == sent || r.state == confirmed {
 		r.MaybeSent--
+		q.Responded(now, r)
 		q.pathFailed(now, r, peer.ID{}, noConnection(why), out)
 	}
 }
@@ -420,7 +423,7 @@ func (q *Requests) Wake(now time.Time, out *protocol.Out) (gaveUp []*Request) {
 	for t := q.timers.Due(now); t != nil; t = q.timers.Due(now) {
 		r := t.Owner
 		if r.state != sent {
-			q.StartCopy(now, r, out)
+			q.Start(now, r, out)
 		} else {
 			q.overdue(now, r, out)
 		}
