@@ -251,6 +251,10 @@ func (m *Machine) Repeated(now time.Time, r Repeat, delivery Delivery) (next Rep
 	if delivery != HasRun {
 		m.keepAgain(d, request)
 		d.retryAt = now.Add(retryMin)
+		if m.isBehind && delivery == IsCutOff { // each attempt can cost all nodes a call, and most would fail again
+			d.retryAt = now.Add(m.sharedPause())
+			d.excusedAt = d.retryAt
+		}
 		return Repeat{}, false
 	}
 	m.release(d, request)

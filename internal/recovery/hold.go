@@ -158,6 +158,11 @@ func (m *Machine) shrinksSlowly(h *ownHold) bool {
 	return m.isBehind && len(h.debts) > 0 && !h.lacksDebt() && !slices.ContainsFunc(h.debts, (*debt).hasNews)
 }
 
+// sharedPause returns the pause with which all holders together act as often as a single one.
+func (m *Machine) sharedPause() time.Duration {
+	return min(quietFor*time.Duration(1+len(m.holds)), behindMax)
+}
+
 // isHoldDue reports whether a hold is written now.
 func (m *Machine) isHoldDue(now time.Time, h *ownHold) bool {
 	switch sinceWrite := now.Sub(h.writtenAt); {
@@ -168,8 +173,7 @@ func (m *Machine) isHoldDue(now time.Time, h *ownHold) bool {
 	case h.lacksDebt() || m.isStopping:
 		return true
 	case m.shrinksSlowly(h):
-		// All holders together then write as often as a single one.
-		return sinceWrite >= min(quietFor*time.Duration(1+len(m.holds)), behindMax)
+		return sinceWrite >= m.sharedPause()
 	default:
 		// No recovery follows a value sooner, so a miss after such a recovery is always written at once.
 		return sinceWrite >= quietFor

@@ -48,7 +48,7 @@ func (c *Calls) tryOtherPaths(now time.Time, k *call, out *protocol.Out) {
 	wasAsked := func(t *target) bool { return !t.request.Idle() }
 	switch {
 	case len(stuck) == 0:
-	case echo.IsFlood(k.Round):
+	case echo.IsFlood(k.Round), k.Round == echo.Tree && c.links.Level.SavesMessages(): // all relays are late then
 		c.askAround(now, k, stuck, out)
 	case k.Round == echo.Tree && len(stuck) <= c.cfg.IndividualMax && !slices.ContainsFunc(stuck, wasAsked):
 		c.askAround(now, k, stuck, out)
