@@ -75,3 +75,27 @@ func TestInAnOverloadHoldsShrinkRarelyAndGrowAtOnce(t *testing.T) {
 	c.heal()
 	c.wantSettled()
 }
+
+func TestOnlyInAnOverloadUnansweredRepetitionsWaitLong(t *testing.T) {
+	for _, isOverloaded := range []bool{false, true} {
+		c := newCluster(t, 20, 1)
+		x := c.sites[0]
+		callers := c.sites[1:]
+		for _, s := range callers {
+			c.owe(s, x)
+			s.machine.SetBehind(isOverloaded)
+		}
+		x.isSick = false
+		x.side = 1 // too briefly to be down
+		c.run(2 * retryMin)
+		x.side = 0
+		c.run(2 * retryMin)
+		if isWaiting := callers[0].machine.KeptBytes() > 0; isWaiting != isOverloaded {
+			t.Errorf("overloaded: %v, the request still waits: %v", isOverloaded, isWaiting)
+		}
+		c.run(behindMax)
+		if stats := callers[0].machine.Stats(); stats.Repeated != 1 {
+			t.Errorf("overloaded: %v, the request was not repeated: %+v", isOverloaded, stats)
+		}
+	}
+}
