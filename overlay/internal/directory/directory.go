@@ -63,7 +63,7 @@ type Directory struct {
 	beat       time.Time // see Beat
 
 	// other links, see Measure
-	unmeasured map[protocol.LinkID]bool
+	pooled     map[protocol.LinkID]time.Duration // their fastest round trips, or unmeasured
 	pingBudget overload.Budget
 
 	// members to which connections fail, see reach.go
@@ -120,7 +120,7 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, start time.Time) *Dire
 	cfg.Sign(&self)
 	d := &Directory{
 		cfg: cfg, rng: rng, start: start, unpublished: true, component: self.ID, names: map[string][]claim{},
-		aloneSince: start, last: start, purgeAt: start.Add(purgeEvery), unmeasured: map[protocol.LinkID]bool{},
+		aloneSince: start, last: start, purgeAt: start.Add(purgeEvery), pooled: map[protocol.LinkID]time.Duration{},
 		quietUntil: start, living: 1, meter: overload.Meter{ScoreMax: cfg.HealthMax},
 	}
 	d.beat = start.Add(-time.Duration(rng.Int64N(int64(cfg.PingEvery))))

@@ -2,6 +2,7 @@ package directory
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -253,11 +254,17 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 	busy := m.Sent - m.Received
 	rtt := max(0, now.Sub(sent)-busy)
 	delayed := !sent.After(d.gapAt) || rtt >= d.silentAfter() // the measurement has a delay of an event loop
+	// A node that is seconds behind with reading loses its peers, and would then see no sign of its overload.
+	if _, isPooled := d.pooled[id]; isPooled && delayed && sent.After(d.gapAt) {
+		d.meter.NoteSlow(now, from)
+	}
 	if l := d.link(id); l.endsWindow(m) {
 		// The ping has waited behind the window, so it measures nothing.
 		d.sendParts(id, l.transfer.parts, out)
 	} else if !delayed {
-		delete(d.unmeasured, id)
+		if fastest, ok := d.pooled[id]; ok {
+			d.pooled[id] = min(fastest, rtt)
+		}
 		out.Add(protocol.LinkTiming{Link: id, RTT: rtt, Offset: m.Echo + (now.Sub(sent)-busy)/2 - m.Received})
 	}
 	if l := d.link(id); l != nil {
@@ -271,7 +278,7 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 			}
 			d.responded(now, q, sent, out)
 		}
-	} else if (delayed || rtt > d.cfg.PingEvery) && (d.unmeasured[id] || d.pingBudget.Spend(now)) {
+	} else if (delayed || rtt > d.cfg.PingEvery) && (d.pooled[id] == unmeasured || d.pingBudget.Spend(now)) {
 		d.Measure(now, id, out)
 	}
 	d.compare(now, id, m.Digest, m.Size, out)
@@ -303,19 +310,23 @@ func (d *Directory) Measure(now time.Time, id protocol.LinkID, out *protocol.Out
 	}
 }
 
+// unmeasured is the round trip of a link that has had no usable Pong.
+const unmeasured = time.Duration(math.MaxInt64)
+
 // PoolUp measures a new link outside of the active view. That needs no budget, because calls over a link without a
 // measurement are rejected as too late.
 func (d *Directory) PoolUp(now time.Time, id protocol.LinkID, out *protocol.Out) {
-	d.unmeasured[id] = true
+	d.pooled[id] = unmeasured
 	d.Measure(now, id, out)
 }
 
-// Remeasure is Measure for a link whose clocks may have drifted. That can wait until an overload has ended.
+// Remeasure is Measure for a link whose clocks may have drifted. That can wait until an overload has ended, unless
+// all its Pongs were late: the error of a measurement is taken from the time of each call.
 func (d *Directory) Remeasure(now time.Time, id protocol.LinkID, out *protocol.Out) {
-	if !d.Level().SavesMessages() {
+	if !d.Level().SavesMessages() || d.pooled[id] >= lateBy {
 		d.Measure(now, id, out)
 	}
 }
 
 // PoolDown is called when such a link has ended.
-func (d *Directory) PoolDown(id protocol.LinkID) { delete(d.unmeasured, id) }
+func (d *Directory) PoolDown(id protocol.LinkID) { delete(d.pooled, id) }

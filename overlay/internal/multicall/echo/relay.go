@@ -149,6 +149,8 @@ func (r *Relay) mergeFor(now time.Time) time.Duration {
 	switch longest := r.waits.Delay(AliveMin); {
 	case longest > AliveMin: // an overload
 		return longest
+	case len(r.sent.reports) > 0: // the caller knows of the trouble, and in an outage there are hundreds of reports
+		return AliveMin
 	case r.unsent.hasWaited || len(r.unsent.reports) > 0:
 		return Flush
 	case r.round == Tree && r.sent.empty(): // usually one ECHO is the only response
