@@ -54,7 +54,7 @@ func loseAThird(t *testing.T, size int) {
 	}
 }
 
-// In each script, x is away, and its mark has so many callers that a postpones its misses.
+// In each script, x is away, and its mark has enough callers for a to postpone its misses.
 func TestAPostponedMissIsNotLost(t *testing.T) {
 	missAfterFlush := func(c *cluster, a, x *site) {
 		x.side = 1

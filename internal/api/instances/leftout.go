@@ -60,8 +60,8 @@ func (t *Table) nextLapse(now time.Time) time.Time {
 	return oldest.Add(protocol.RecentlyDown)
 }
 
-// LeftOutCache remembers whom recent selectors leave out, so that the cost of a call does not grow with the number of
-// members that are down. The zero value is empty. It is not safe for concurrent use.
+// LeftOutCache remembers the members that recent selectors leave out, so that the cost of a call does not grow with
+// those that are down. The zero value is empty. It is not safe for concurrent use.
 type LeftOutCache struct {
 	table   *Table
 	expires time.Time

@@ -82,7 +82,7 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 	return list
 }
 
-// seedsNote returns the note that discovery lists only some members. It stands beside the sources, because in the
+// seedsNote returns the note that discovery lists only some members. It stands near the sources, because in the
 // banner it would make an ordinary configuration look broken.
 func seedsNote(findings []health.Finding) string {
 	if i := slices.IndexFunc(findings, health.Finding.IsAboutSeeds); i >= 0 {
