@@ -28,6 +28,7 @@ type order struct {
 	call     protocol.StartCall // without Ref and Budget
 	timeout  time.Duration
 	expect   uint32                // replies that the outcome `all` needs
+	hasHeir  bool                  // a target of an abcast would not recognize itself by the selector
 	oneWay   bool                  // the caller does not wait for the targets
 	all      bool                  // of all applications on each target
 	snapshot *starlingv1.Snapshot  // nil for a call or cast to one node

@@ -159,16 +159,7 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	case o.kind != kindAbcast:
 		o.plan = &plan{}
 	default:
-		// An abcast has one place in the order of its topic, so it cannot wait for a missing instance. It names its targets,
-		// or else an instance that is reported as not executed could get it from another node.
-		o.call.Select = protocol.Selector{IDs: []peer.ID{}, Draining: true}
-		for _, i := range table.Select(now, &o.selector) {
-			if i.IsMissing(now) || o.hanging[i.Name] {
-				o.missing = append(o.missing, i)
-			} else {
-				o.call.Select.IDs = append(o.call.Select.IDs, i.Member.Entry.ID)
-			}
-		}
+		o.nameTargets(now)
 	}
 	if o.plan != nil {
 		return nil
@@ -187,6 +178,23 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 func (o *order) noteList() {
 	if o.selector.IDs == nil {
 		o.snapshot.Incomplete = cmp.Or(o.snapshot.GetIncomplete(), o.table.List.Incomplete())
+	}
+}
+
+// nameTargets lists the targets of an abcast. It has one place in the order of its topic, so it cannot wait for a
+// missing instance. Without the list, an instance that is reported as not executed could get it from another node.
+func (o *order) nameTargets(now time.Time) {
+	o.hasHeir = o.table.HasHeir(now, &o.selector)
+	o.call.Select = protocol.Selector{IDs: []peer.ID{}, Draining: true}
+	for _, i := range o.table.Select(now, &o.selector) {
+		if !i.IsMissing(now) && !o.hanging[i.Name] {
+			o.call.Select.IDs = append(o.call.Select.IDs, i.Member.Entry.ID)
+			continue
+		}
+		o.missing = append(o.missing, i)
+		if o.hasHeir && !slices.Contains(o.absent, i.Name) { // it still needs its gap
+			o.absent = append(o.absent, i.Name)
+		}
 	}
 }
 

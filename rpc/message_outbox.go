@@ -63,7 +63,7 @@ func (o *order) isMessage() bool { return o.kind == kindCast || o.kind == kindAb
 func (o *order) outgoing() *delivery.Outgoing {
 	// The call can name its targets because an instance is missing. If that one is running after all, it needs its gap.
 	expected := &o.selector.Selector
-	if o.selector.NeedsTable() {
+	if o.selector.NeedsTable() || o.hasHeir {
 		expected = &o.call.Select
 	}
 	return &delivery.Outgoing{

@@ -55,3 +55,8 @@ func (i *Instance) inherits(now time.Time, s *Selector) bool {
 	both.Groups = slices.Concat(both.Groups, i.predecessor.Groups)
 	return s.Match(&both)
 }
+
+// HasHeir reports whether a selector matches an instance only because of its predecessor.
+func (t *Table) HasHeir(now time.Time, s *Selector) bool {
+	return slices.ContainsFunc(t.heirs, func(i *Instance) bool { return i.inherits(now, s) })
+}

@@ -31,7 +31,7 @@ func (t *Table) IsPlain(now time.Time, s *Selector) bool {
 	needsPlan := func(i *Instance) bool {
 		return !i.IsTarget(now) && s.Require.expects(now, i) || i.NeedsCurrentList(now)
 	}
-	if slices.ContainsFunc(t.heirs, func(i *Instance) bool { return i.inherits(now, s) }) {
+	if t.HasHeir(now, s) {
 		return false
 	}
 	return !s.NeedsTable() && (s.IDs != nil || !t.List.Starting && !slices.ContainsFunc(t.doubtful, needsPlan))
