@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"sort"
@@ -166,12 +167,16 @@ func (s *settings) add(m *protocol.Member) {
 	}
 	for _, group := range m.Entry.Groups {
 		if method, recovery := settingOf(group); IsMethod(recovery) {
-			// In the order of the roster, so that all nodes choose alike between two processes with one name.
 			list := s.byMethod[method]
-			at := sort.Search(len(list), func(n int) bool { return m.Entry.ID.Less(list[n].member.Entry.ID) })
+			at := sort.Search(len(list), func(n int) bool { return isBefore(m.Entry, list[n].member.Entry) })
 			s.byMethod[method] = slices.Insert(list, at, setting{recovery, m})
 		}
 	}
+}
+
+// isBefore orders by name for recoveryOf, and then by ID, so that all nodes choose alike between two processes.
+func isBefore(a, b *protocol.Entry) bool {
+	return cmp.Or(strings.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) < 0
 }
 
 // remove undoes add.
@@ -206,17 +211,16 @@ func (m *Machine) Covers(now time.Time, roster *protocol.Roster, method string) 
 // recoveryOf returns the recovery for an instance, or an empty string. Its own setting decides. If it has none, for
 // example because its sidecar is older, that of any other member does.
 func recoveryOf(now time.Time, list []setting, name string) string {
-	if own := slices.IndexFunc(list, func(s setting) bool { return s.member.Entry.Name == name }); own >= 0 {
+	own := sort.Search(len(list), func(n int) bool { return list[n].member.Entry.Name >= name })
+	if own < len(list) && list[own].member.Entry.Name == name {
 		return list[own].recovery
 	}
-	var others []string
+	first := ""
 	for _, s := range list {
-		if !isRetired(now, s.member) { // otherwise the setting could not be removed for a day
-			others = append(others, s.recovery)
+		// If retired members counted, the setting could not be removed for a day.
+		if (first == "" || s.recovery < first) && !isRetired(now, s.member) {
+			first = s.recovery
 		}
 	}
-	if len(others) == 0 {
-		return ""
-	}
-	return slices.Min(others)
+	return first
 }
