@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -207,8 +208,13 @@ func (s *Service) countPeers(ctx context.Context, r *starlingv1.AwaitPeersReques
 func (s *Service) GroupsOf(method string) (groups []string) {
 	l := s.members()
 	serving := protocol.Selector{Handler: method}
+	var last []string
 	for _, id := range l.Targets(&serving) {
-		groups = append(groups, l.Roster.Get(id).Entry.Groups...)
+		// Most members have the same groups, and a gateway asks for each request.
+		if own := l.Roster.Get(id).Entry.Groups; !slices.Equal(own, last) {
+			groups = append(groups, own...)
+			last = own
+		}
 	}
 	if len(groups) == 0 && s.cfg.Reporter != nil && s.cfg.Reporter.Follows(method) {
 		for _, m := range l.Roster.Members {
