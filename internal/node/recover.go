@@ -171,7 +171,7 @@ func (r *recoverer) run(ctx context.Context) error {
 			news = r.news
 			look = nil
 			if pace == recovery.Slow {
-				look = beat.Next(ctx, recoverSlowlyEvery)
+				look = beat.Next(ctx, r.slowPause())
 			}
 			continue
 		}
@@ -195,6 +195,16 @@ func (r *recoverer) pace() recovery.Pace {
 	defer r.mu.Unlock()
 	r.lastPace = r.machine.Pace()
 	return r.lastPace
+}
+
+// slowPause returns the time between two steps at recovery.Slow. Each one is a pass over the members.
+func (r *recoverer) slowPause() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.machine.IsBystander() {
+		return max(recoverSlowlyEvery, r.node.mesh.Roster().Pause)
+	}
+	return recoverSlowlyEvery
 }
 
 // step carries out the outputs of a step, and returns those that are calls.

@@ -39,6 +39,9 @@ func (m *Machine) Pace() (pace Pace) {
 	return pace
 }
 
+// IsBystander reports whether the last Step has found only marks and holds that are the business of other nodes.
+func (m *Machine) IsBystander() bool { return len(m.watched) == 0 }
+
 // notePace takes a mark that has changed. The node asks for the pace after each event, so Pace looks at no mark.
 func (m *Machine) notePace(k *mark) {
 	switch {
@@ -71,7 +74,8 @@ func (m *Machine) watch() {
 	m.marksPace = Idle
 	for _, k := range m.order {
 		m.notePace(k)
-		if k.isOpen() && (k.isShown || k.isDirty || k.Instance == m.self.Name || k.Callers[m.self.Name] > 0) {
+		isOwn := k.runsHere || k.Instance == m.self.Name || k.Callers[m.self.Name] > 0
+		if k.isOpen() && (k.isShown || k.isDirty || isOwn) {
 			m.watched[k.Instance] = true
 			m.watched[k.Address] = true
 		}
