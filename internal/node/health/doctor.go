@@ -12,6 +12,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/disk"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/recovery"
@@ -135,14 +136,12 @@ func (d *Doctor) AddTo(s *starlingv1.GetStatusResponse) {
 
 // Run logs each failed check once, and again when it passes. It returns when ctx ends.
 func (d *Doctor) Run(ctx context.Context) error {
-	tick := time.NewTicker(logEvery)
-	defer tick.Stop()
 	logged := map[string]Finding{}
-	for {
+	for next := time.After(logEvery); ; next = beat.Next(ctx, logEvery) { // the start gets a whole period
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-next:
 		}
 		_, findings := d.Check()
 		seen := map[string]bool{}

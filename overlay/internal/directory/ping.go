@@ -198,7 +198,8 @@ func (d *Directory) takeTurns(now time.Time, id protocol.LinkID, m protocol.Ping
 	// Timeouts derive from the round trip, so it is measured until it is steady again.
 	turn := (turnPings - 1) * d.cfg.PingEvery
 	if isLinkWell && isPunctual && now.Sub(l.shiftedAt) > turn && now.Sub(l.pingedAt) < turn {
-		l.pingAt = now.Add(d.cfg.PingEvery + d.pingSlack())
+		// This ping is nearly always put off again, so its timer must not cost a wake-up of its own.
+		l.pingAt = deadline.Next(now.Add(d.cfg.PingEvery+d.pingSlack()), d.beat, d.cfg.PingEvery/4)
 	} else {
 		l.pingAt = deadline.Earliest(l.pingAt, d.nextPing(now))
 	}

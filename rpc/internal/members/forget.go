@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
@@ -139,7 +140,8 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 				s.mesh.Submit(protocol.Believe{IDs: ids})
 			}
 		}
-		s.unlisted.Store(new(unlistedOf(roster, d)))
+		seen := roster
+		s.unlisted.Store(new(sync.OnceValue(func() []peer.ID { return unlistedOf(seen, d) })))
 		m := firstWithdrawn(missing, c.isAtRisk(), d)
 		switch {
 		case m == nil:

@@ -61,7 +61,7 @@ func (s *Service) countUnlisted() (n int) {
 	if ids == nil {
 		return 0
 	}
-	for _, id := range *ids {
+	for _, id := range (*ids)() {
 		if m := roster.Get(id); m != nil && isAlive(m) {
 			n++
 		}

@@ -42,8 +42,9 @@ type Service struct {
 	mesh  buckets.Mesh
 	links atomic.Pointer[linkSet]
 	lists memberCache
-	// unlisted has the other living members that discovery has withdrawn. ForgetWithdrawn updates it.
-	unlisted atomic.Pointer[[]peer.ID]
+	// unlisted returns the other living members that discovery has withdrawn. ForgetWithdrawn renews it. It is a
+	// function because an idle node seldom needs them.
+	unlisted atomic.Pointer[func() []peer.ID]
 	// memberNews wakes Qualify, and voterNews wakes Establish.
 	memberNews, voterNews chan struct{}
 
