@@ -155,7 +155,6 @@ func (f Facts) check(nodes nodeFindings) (Status, []Finding) {
 	findings = append(findings, f.injected()...)
 	findings = append(findings, f.violations()...)
 	findings = append(findings, f.cpu())
-	findings = append(findings, f.overload()...)
 	findings = append(findings, f.cache()...)
 	findings = append(findings, f.applications()...)
 	findings = append(findings, f.state()...)
@@ -168,7 +167,7 @@ func (f Facts) check(nodes nodeFindings) (Status, []Finding) {
 	}
 	findings = append(findings, f.Config.finding())
 	return status, slices.Concat( // their notes have a Fix
-		findings, f.instances(), f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(),
+		findings, f.overload(), f.instances(), f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(),
 		f.slowFiles(), f.recoveries(), []Finding{nodes.versions}, f.strangers(), f.truncated(), f.lostAddress(),
 	)
 }
