@@ -8,7 +8,7 @@ import (
 )
 
 // Wake-ups decide how much CPU time an idle sidecar needs. In each second it has four of its own, whatever the number
-// of its links, and one for the ping of each peer. Probes, shuffles and beacons add about three.
+// of its links, and one for the ping of every other peer. Pongs, probes and beacons add less than two.
 func TestAnIdleSidecarWakesOnlyOnItsBeatAndForItsPeers(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 10}, func(t *testing.T, w world) {
 		const seconds = 60
@@ -23,8 +23,8 @@ func TestAnIdleSidecarWakesOnlyOnItsBeatAndForItsPeers(t *testing.T) {
 			check(t, err)
 			rate, links := float64(n.WakeUps()-before[n])/seconds, status.Links
 			t.Logf("%s has %d links, and wakes %.1f times per second", n.Name, links, rate)
-			if rate < 3 || rate > float64(4+links+4) {
-				t.Errorf("%s must wake between 3 and %d times per second", n.Name, 4+links+4)
+			if most := 4 + float64(links)/2 + 2; rate < 3 || rate > most {
+				t.Errorf("%s must wake between 3 and %v times per second", n.Name, most)
 			}
 		}
 	})
