@@ -30,8 +30,8 @@ func TestIntervalsOfEmptyReports(t *testing.T) {
 		}
 		return list
 	}
-	// The first has the receipt. The next follow after 25, 50, 100, 200 and 250 ms.
-	if want := ms(2, 27, 77, 177, 377, 627, 877, 1127, 1377); !slices.Equal(at, want) {
+	// The first has the receipt. The next follow after 25, 50, 100 and 200 ms.
+	if want := ms(2, 27, 77, 177, 377, 577, 777, 977, 1177, 1377); !slices.Equal(at, want) {
 		t.Errorf("PART after %v, want %v", at, want)
 	}
 }

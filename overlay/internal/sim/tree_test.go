@@ -136,3 +136,18 @@ func TestACallReachesItsSideOfAPartitionOnASlowNetwork(t *testing.T) {
 		}
 	})
 }
+
+// Relays of slow handlers report seldom, so the worst moment to hang is that after their last report.
+func TestARelayThatHangsNearTheEndOfSlowHandlersDelaysOnlyBriefly(t *testing.T) {
+	w := startLean(t, 1, 20, 0)
+	for work := 600 * time.Millisecond; work < 850*time.Millisecond; work += 10 * time.Millisecond {
+		w.SetBehavior(Behavior{Work: work})
+		costOfCalls(t, w, 1)
+		relay := w.checks.byID[w.Nodes[1].core.Active()[0]]
+		call := w.Nodes[1].Ask(protocol.Selector{}, 5*time.Second, 32, 0)
+		w.After(work, func() { w.Pause(relay) })
+		waitFor(t, w, work+300*time.Millisecond, func() string { return repliedBut(call, relay) })
+		w.Resume(relay)
+		w.Run(2 * time.Second)
+	}
+}

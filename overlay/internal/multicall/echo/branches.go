@@ -31,8 +31,9 @@ const (
 	InlineOneHop = 64 << 10
 
 	// AliveMin and aliveMax are the times between two messages of a node that has no news. The time doubles each time.
+	// The longest one and UsualSilence decide how long a relay that hangs can delay other results: less than 0.3 s.
 	AliveMin = 25 * time.Millisecond
-	aliveMax = 250 * time.Millisecond
+	aliveMax = 8 * AliveMin
 	// Silence is when a branch counts as silent in round OneHop, in addition to the round trip. It is longer than
 	// ReceiptAfter, or each slow handler would make the caller repeat the call.
 	Silence = 50 * time.Millisecond
