@@ -40,6 +40,7 @@ type plan struct {
 	failuresMax int
 	end         time.Time // of the whole call; zero: none
 
+	selected []*instances.Instance // all of them
 	later    []*instances.Instance // their batch has not begun
 	open     []*instances.Instance // of the present batch, and in no round yet
 	round    []*instances.Instance // of the running round; nil between rounds
@@ -133,6 +134,7 @@ func (s *Service) startPlanLocked(c *call) {
 	s.noteLeftOutLocked(c)
 	p.restarts = map[string]bool{}
 	c.addReturning(table)
+	p.selected = p.later
 	c.targets = len(p.later)
 	if p.isPercent {
 		p.size = max(c.targets*p.size/100, 1)
@@ -191,12 +193,36 @@ func (s *Service) startRoundLocked(c *call) {
 			round.Select.IDs[n] = i.Member.Entry.ID
 		}
 		round.MinReplies = max(round.MinReplies-int(c.summary.GetReplied()), 0)
+		round.Among, round.Absent = c.shortForm(round.Select.IDs)
 		s.mesh.Submit(round)
 	case len(p.open) > 0:
 		s.continueInLocked(c, min(LookEvery, time.Until(p.deadline)-batchTimeMin), s.startRoundLocked)
 	default:
 		s.batchDoneLocked(c)
 	}
+}
+
+// shortForm describes a round by the members that it lacks, see protocol.StartCall. It returns nil if only the list of
+// its targets is certain.
+func (c *call) shortForm(targets []peer.ID) (among *protocol.Selector, absent []peer.ID) {
+	p := c.plan
+	if p.isRolling || c.selector.IDs != nil || c.selector.NeedsTable() {
+		return nil, nil
+	}
+	for _, i := range p.selected { // the targets have the same order
+		switch {
+		case i.Member == nil: // no ID would stop its first sidecar
+			return nil, nil
+		case len(targets) > 0 && targets[0] == i.Member.Entry.ID:
+			targets = targets[1:]
+		default:
+			absent = append(absent, i.Member.Entry.ID)
+		}
+	}
+	if len(targets) > 0 { // a successor, which would refrain
+		return nil, nil
+	}
+	return new(c.selector.Selector), absent
 }
 
 // sortOpenLocked leaves each open instance open if the call waits for it, and settles it otherwise.

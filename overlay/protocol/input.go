@@ -129,6 +129,10 @@ type StartCall struct {
 	// target in it gets a verdict, also if it has left since.
 	Known   *Roster
 	KnownAt time.Time
+	// Among can be the selector from which Select.IDs were chosen, and Absent its members that must not run the call. If
+	// these two describe the same targets, relays get them instead of the long list.
+	Among  *Selector
+	Absent []peer.ID
 }
 
 // CancelCall cancels a call.

@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	// pinMax is the number of targets up to which a call lists them, see pin. Each one adds 16 bytes to each message.
-	pinMax = OneHopMax + 1
 	// linger is how long a forwarded call may continue when all targets have their verdicts. Until then, no node can forget
 	// later calls of this node.
 	linger = time.Second
@@ -58,6 +56,7 @@ func (c *Calls) Start(now time.Time, in protocol.StartCall, out *protocol.Out) {
 	k.Excluded = c.exclude(now, k, out)
 	switch {
 	case k.forwarded:
+		c.unlist(k, roster, &in)
 		c.sendForwarded(now, k, out)
 	case !k.done:
 		c.sendIndividually(now, k, out)
@@ -99,51 +98,6 @@ func withVanished(
 		slices.SortFunc(targets, func(a, b *protocol.Member) int { return a.Entry.ID.Compare(b.Entry.ID) })
 	}
 	return targets
-}
-
-// pin restricts a forwarded call to its targets if one of them may have a successor that this node does not know yet. The
-// successor must not run a call that is reported as not executed for its name. If the call excludes its predecessor, it
-// refrains by itself, and the list is needless. Nodes of earlier versions may not.
-func (c *Calls) pin(k *call) {
-	limit := 0
-	for i := range k.targets {
-		t := &k.targets[i]
-		switch m := t.member; {
-		case m.Status == protocol.StatusAlive && !m.Entry.Draining, t.id == c.self:
-		case isOtherVersion(m.Entry, c.members.Self()):
-			limit = protocol.MaxSelectIDs
-		case !slices.Contains(k.Excluded, t.id):
-			limit = max(limit, pinMax)
-		}
-	}
-	if len(k.Excluded) > 0 && k.hasOldTarget() { // during a rollback, the successor is older than its predecessor
-		limit = max(limit, pinMax)
-	}
-	if k.Select.IDs != nil || len(k.targets) > limit {
-		return
-	}
-	for i := range k.targets {
-		k.Select.IDs = append(k.Select.IDs, k.targets[i].id)
-	}
-}
-
-func isOtherVersion(a, b *protocol.Entry) bool {
-	x, _ := a.Tag(protocol.TagProgram)
-	y, _ := b.Tag(protocol.TagProgram)
-	return x != y
-}
-
-// exclude gives targets that are gone their verdicts, and returns them. A forwarded call names them, so that they do not run
-// it if they are alive after all. If it cannot name all of them, the others are called like any target.
-func (c *Calls) exclude(now time.Time, k *call, out *protocol.Out) []peer.ID {
-	var ids []peer.ID
-	for i := range k.targets {
-		if t := &k.targets[i]; t.isGone() && (!k.forwarded || len(ids) < protocol.MaxExcluded) {
-			ids = append(ids, t.id)
-			c.give(now, k, t, k.gone(t), out)
-		}
-	}
-	return ids
 }
 
 // sendForwarded sends one call for all targets.

@@ -1,0 +1,89 @@
+package caller
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// A forwarded call reaches nodes that its caller does not know. This file keeps `executed: no` true for them: a call
+// names either the members that must not run it, which is short, or all those that may.
+
+// pinMax is the number of targets up to which a call lists them, see pin. Each one adds 16 bytes to each message.
+const pinMax = OneHopMax + 1
+
+// pin restricts a forwarded call to its targets if one of them may have a successor that this node does not know yet. The
+// successor must not run a call that is reported as not executed for its name. If the call excludes its predecessor, it
+// refrains by itself, and the list is needless. Nodes of earlier versions may not.
+func (c *Calls) pin(k *call) {
+	limit := 0
+	for i := range k.targets {
+		t := &k.targets[i]
+		switch m := t.member; {
+		case isStaying(m), t.id == c.self:
+		case isOtherVersion(m.Entry, c.members.Self()):
+			limit = protocol.MaxSelectIDs
+		case !slices.Contains(k.Excluded, t.id):
+			limit = max(limit, pinMax)
+		}
+	}
+	if len(k.Excluded) > 0 && k.hasOldTarget() { // during a rollback, the successor is older than its predecessor
+		limit = max(limit, pinMax)
+	}
+	if k.Select.IDs != nil || len(k.targets) > limit {
+		return
+	}
+	for i := range k.targets {
+		k.Select.IDs = append(k.Select.IDs, k.targets[i].id)
+	}
+}
+
+func isOtherVersion(a, b *protocol.Entry) bool {
+	x, _ := a.Tag(protocol.TagProgram)
+	y, _ := b.Tag(protocol.TagProgram)
+	return x != y
+}
+
+// exclude gives targets that are gone their verdicts, and returns them. A forwarded call names them, so that they do not run
+// it if they are alive after all. If it cannot name all of them, the others are called like any target.
+func (c *Calls) exclude(now time.Time, k *call, out *protocol.Out) []peer.ID {
+	var ids []peer.ID
+	for i := range k.targets {
+		if t := &k.targets[i]; t.isGone() && (!k.forwarded || len(ids) < protocol.MaxExcluded) {
+			ids = append(ids, t.id)
+			c.give(now, k, t, k.gone(t), out)
+		}
+	}
+	return ids
+}
+
+// unlist replaces the list of targets that the layer above has given, if the call would need none; see pin.
+func (c *Calls) unlist(k *call, roster *protocol.Roster, in *protocol.StartCall) {
+	excluded := slices.Concat(k.Excluded, in.Absent)
+	if in.Among == nil || len(excluded) == 0 || len(excluded) > protocol.MaxExcluded || k.hasOldTarget() {
+		return
+	}
+	if len(k.targets) < len(in.Select.IDs) { // a forgotten one gets `no` as well
+		return
+	}
+	for _, id := range excluded {
+		m := roster.Get(id)
+		if m == nil || m.Status != protocol.StatusDown || isOtherVersion(m.Entry, c.members.Self()) {
+			return
+		}
+	}
+	for _, m := range roster.Members {
+		hasEnded := m.Status == protocol.StatusDown || m.Status == protocol.StatusLeft
+		wouldRun := !hasEnded && in.Among.Match(m.Entry) && (m.Entry.ID != c.self || !in.Among.NotSelf)
+		isTarget := k.target(m.Entry.ID) != nil && !slices.Contains(k.Excluded, m.Entry.ID)
+		if wouldRun != isTarget || (isTarget && !isStaying(m)) {
+			return
+		}
+	}
+	k.Select = *in.Among
+	k.Excluded = excluded
+}
+
+func isStaying(m *protocol.Member) bool { return m.Status == protocol.StatusAlive && !m.Entry.Draining }
