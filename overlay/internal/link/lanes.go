@@ -67,9 +67,14 @@ func (l *Link) forPayloads() *pipe {
 	if !l.wasCrowded {
 		l.wasCrowded = main.waiting() >= bulkFrom
 	}
-	if l.wasCrowded {
-		l.hasPayloads = true
-		return l.lane()
+	if !l.wasCrowded {
+		return main
+	}
+	l.hasPayloads = true
+	lane := l.lane()
+	// Its handshake can take a second and fail, so calls wait for it only if the main connection has no room.
+	if slices.Contains(l.pipes, lane) || main.waiting() >= l.limits.ControlQueue/2 {
+		return lane
 	}
 	return main
 }

@@ -33,3 +33,14 @@ func TestABacklogOfCallsLeavesTheConnectionOfThePings(t *testing.T) {
 		t.Errorf("the main connection has %d bytes", main.waiting())
 	}
 }
+
+func TestABurstOfCallsDoesNotWaitForTheLaneToOpen(t *testing.T) {
+	l, _, lane := withLane()
+	l.pipes = l.pipes[:1]
+	for range 20 {
+		l.Send(protocol.Ask{Call: protocol.Call{Request: protocol.Request{Mode: protocol.ModeCall}}}, make([]byte, 16_000))
+	}
+	if lane.waiting() > 0 {
+		t.Errorf("%d bytes wait for the lane", lane.waiting())
+	}
+}
