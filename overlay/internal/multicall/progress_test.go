@@ -81,3 +81,16 @@ func TestOnlyAnOverloadMakesSecondCopiesWaitLongForTheBudget(t *testing.T) {
 		}
 	}
 }
+
+func TestALateReplyLeavesTimeToBypassASilentLink(t *testing.T) {
+	w := linkedToAll(t, 20)
+	pooled := w.pooledNodes()
+	w.wantReplies(allNodes, 20)
+	w.delayFrom(pooled[0], time.Hour)
+	w.delayFrom(pooled[1], 150*time.Millisecond)
+	ref := w.ask(0, allNodes, nil, 320*time.Millisecond)
+	w.run(time.Second)
+	if got := count(w.settled(0, ref)); got[protocol.Replied] != 20 {
+		t.Errorf("verdicts %v", got)
+	}
+}

@@ -32,8 +32,8 @@ func (c *Calls) stalledAt(k *call) time.Time {
 	left := k.Deadline.Sub(k.progressAt)
 	// A call that was late at its first targets will be late at the rest. That shows seconds before the level rises.
 	lateness := k.reachedAt.Sub(k.roundAt) - crossingTrips*c.links.BaseRTT() - usual
-	wait := max(c.links.Waits(left).Stretch(usual), min(usual+overload.StrainFactor*lateness, left/2))
-	return deadline.Later(k.doubtAt, k.progressAt.Add(wait))
+	wait := max(c.links.Waits(left).Stretch(usual), usual+overload.StrainFactor*lateness)
+	return deadline.Later(k.doubtAt, k.progressAt.Add(min(wait, left/2))) // the other path needs time too
 }
 
 // tryOtherPaths is called when a call has stalled.
