@@ -211,6 +211,7 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 			return
 		}
 		c.onlyCalls = !listChanged
+		c.noteTimeout(now, m)
 		c.pool.used(now, l.peer.ID, l.id, true)
 		c.calls.Receive(now, l.id, l.peer, m, out)
 	default:
@@ -242,5 +243,16 @@ func acceptsCall(l *link, m protocol.Message) bool {
 		return l.kind != protocol.LinkProbe
 	default:
 		return true
+	}
+}
+
+// noteTimeout passes the timeout of a request to the directory, which measures the clocks.
+func (c *Core) noteTimeout(now time.Time, msg protocol.Message) {
+	switch m := msg.(type) {
+	case protocol.Call:
+		c.dir.NoteCall(now, m.Elapsed+m.Remaining)
+	case protocol.Ask:
+		c.dir.NoteCall(now, m.Call.Elapsed+m.Call.Remaining)
+	default:
 	}
 }

@@ -197,11 +197,20 @@ func (d *Directory) takeTurns(now time.Time, id protocol.LinkID, m protocol.Ping
 	isPunctual := m.Load == 0 && d.Level().TrustsTimeouts() && !d.meter.HasSlowMember(now)
 	// Timeouts derive from the round trip, so it is measured until it is steady again.
 	turn := (turnPings - 1) * d.cfg.PingEvery
-	if isLinkWell && isPunctual && now.Sub(l.shiftedAt) > turn && now.Sub(l.pingedAt) < turn {
+	isMeasured := now.Sub(l.shiftedAt) > turn && now.Sub(l.pingedAt) < turn && now.After(d.turnsFrom)
+	if isLinkWell && isPunctual && isMeasured {
 		// This ping is nearly always put off again, so its timer must not cost a wake-up of its own.
 		l.pingAt = deadline.Next(now.Add(d.cfg.PingEvery+d.pingSlack()), d.beat, d.cfg.PingEvery/4)
 	} else {
 		l.pingAt = deadline.Earliest(l.pingAt, d.nextPing(now))
+	}
+}
+
+// NoteCall is called with the timeout of each call that arrives. Each hop takes from a call what the clocks may have
+// drifted since the last own ping, which is some milliseconds in a turn. Very short calls cannot spare these.
+func (d *Directory) NoteCall(now time.Time, timeout time.Duration) {
+	if timeout < d.cfg.PingEvery/4 {
+		d.turnsFrom = now.Add(protocol.CalmFactor * d.cfg.RecentFor)
 	}
 }
 

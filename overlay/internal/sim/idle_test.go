@@ -65,3 +65,14 @@ func TestAnIdleClusterNoticesAnOverloadButNotASinglePause(t *testing.T) {
 		t.Error("a node has not noticed that all others are late")
 	}
 }
+
+func TestTurnsOfPingsTakeNoTimeFromShortCalls(t *testing.T) {
+	w := startLean(t, 1, 4, 0)
+	for n := range 20 {
+		call := w.Nodes[1].Ask(protocol.Selector{}, 14*time.Millisecond, 32, 0)
+		w.Run(2500 * time.Millisecond)
+		if n > 0 && repliedBut(call, nil) != "" { // the first one ends the turns
+			t.Errorf("call %d has the results %v", n, call.Verdicts())
+		}
+	}
+}
