@@ -177,3 +177,14 @@ func TestPruningKeepsTheConfigMapOfPodsWithTheTagDev(t *testing.T) {
 	live.applyAndPrune(t, "{}")
 	live.restart(t, pod) // it fails if a ConfigMap is missing
 }
+
+func TestTheNotesNameEachKeyThatOnlyNewPodsGet(t *testing.T) {
+	for key, config := range map[string]string{
+		"config.advertise":            "{advertise: 10.0.0.0/8}",
+		"config.tuning.direct_max":    "{tuning: {direct_max: 0}}",
+		"complete in a static source": "{discovery: {sources: [{kind: static, contacts: ['a:1'], complete: true}]}}",
+	} {
+		_, notes := newWorld(t, "{security: {existingSecret: key}, config: "+config+"}").mustRender(t)
+		wantEqual(t, "the notes name "+key, strings.Contains(notes, key), true)
+	}
+}
