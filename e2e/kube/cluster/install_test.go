@@ -60,9 +60,10 @@ func TestTheImageIsLoadedAsTheReadmeSays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines := strings.Split(strings.TrimSpace(string(said)), "\n") // one line for each platform, and one for all platforms
+	digests, _, _ := strings.Cut(string(said), ", written to ")
+	lines := strings.Split(digests, "\n") // one line for each platform, and one for all platforms
 	words := strings.Fields(lines[len(lines)-1])
-	digest, name := words[0], strings.TrimSuffix(words[1], ",")
+	digest, name := words[0], words[1]
 	for _, n := range it.Nodes {
 		out, err := n.Command(t.Context(), "ctr", "-n", "k8s.io", "images", "list", "name=="+name).Output()
 		if err != nil {

@@ -45,7 +45,7 @@ func (w *world) keepPurging(from string, replies int) {
 
 func TestAnUpgradeWithNewKeysAndItsRollbackFailNoCall(t *testing.T) {
 	w := newWorld(t)
-	// The tag dev of this cluster has the new sidecar, so the earlier chart gets another default tag.
+	// This cluster has no image with the tag dev, so the earlier chart gets another default tag.
 	earlier := w.earlierChart(commit070)
 	w.wantOutput(fmt.Sprintf("sed -i 's/^appVersion: dev/appVersion: %s/' %s/Chart.yaml", commit070, earlier))
 	w.wantOutput("helm install starling " + earlier + " --values - <<'EOF'" + purgeValues + "EOF")
