@@ -88,6 +88,7 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 		if accused && r.entry.Incarnation == before.Incarnation {
 			r.countReply(now)
 			d.meter.NoteSlow(now, id)
+			d.deferWatch(now)
 		}
 		d.checkAddrs(r, before.Addrs)
 	}

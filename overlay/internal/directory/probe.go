@@ -262,6 +262,16 @@ func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 	}
 }
 
+// deferWatch is called when a member has refuted an accusation. In an overload, random probes then find slow members
+// rather than dead ones. Each find costs three handshakes and several broadcasts, which make the next members slow.
+// Peers still watch each other meanwhile.
+func (d *Directory) deferWatch(now time.Time) {
+	if d.Level().DefersChecks() {
+		d.sweepAt = now.Add(d.probePause())
+		d.probeAt = deadline.Later(d.probeAt, now.Add(d.jitter(d.cfg.ProbeEvery)))
+	}
+}
+
 // isCalm reports whether each member probably has a peer that watches it. It loses them only if others go down. A
 // new member may not exist at all, and random probes must find that out within doubtFor.
 func (d *Directory) isCalm(now time.Time) bool {
