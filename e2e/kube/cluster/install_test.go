@@ -63,7 +63,8 @@ func TestTheImageIsLoadedAsTheReadmeSays(t *testing.T) {
 	digests, _, _ := strings.Cut(string(said), ", written to ")
 	lines := strings.Split(digests, "\n") // one line for each platform, and one for all platforms
 	words := strings.Fields(lines[len(lines)-1])
-	digest, name := words[0], words[1]
+	digest := words[0]
+	name := words[1]
 	for _, n := range it.Nodes {
 		out, err := n.Command(t.Context(), "ctr", "-n", "k8s.io", "images", "list", "name=="+name).Output()
 		if err != nil {
