@@ -126,6 +126,7 @@ var printedLinks = []string{
 	"docs/troubleshooting.md#nodes-run-different-versions",
 	"docs/troubleshooting.md#nodes-see-different-members",
 	"docs/troubleshooting.md#subscribers-miss-messages",
+	"docs/upgrade.md",
 }
 
 // TestPrintedLinksKeepWorking follows printedLinks, and wants each link that the next release prints among them.
