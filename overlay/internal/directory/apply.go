@@ -87,8 +87,7 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 	case r.entry != before:
 		if accused && r.entry.Incarnation == before.Incarnation {
 			r.countReply(now)
-			d.meter.NoteSlow(now, id)
-			d.deferWatch(now)
+			d.noteRefutation(now, id)
 		}
 		d.checkAddrs(r, before.Addrs)
 	}

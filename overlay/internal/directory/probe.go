@@ -262,10 +262,11 @@ func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 	}
 }
 
-// deferWatch is called when a member has refuted an accusation. In an overload, random probes then find slow members
+// noteRefutation is called when an accused member has replied. In an overload, random probes then find slow members
 // rather than dead ones. Each find costs three handshakes and several broadcasts, which make the next members slow.
 // Peers still watch each other meanwhile.
-func (d *Directory) deferWatch(now time.Time) {
+func (d *Directory) noteRefutation(now time.Time, id peer.ID) {
+	d.meter.NoteSlow(now, id)
 	if d.Level().DefersChecks() {
 		d.sweepAt = now.Add(d.probePause())
 		d.probeAt = deadline.Later(d.probeAt, now.Add(d.jitter(d.cfg.ProbeEvery)))
