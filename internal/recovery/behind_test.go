@@ -76,26 +76,31 @@ func TestInAnOverloadHoldsShrinkRarelyAndGrowAtOnce(t *testing.T) {
 	c.wantSettled()
 }
 
-func TestOnlyInAnOverloadUnansweredRepetitionsWaitLong(t *testing.T) {
-	for _, isOverloaded := range []bool{false, true} {
+func TestRepetitionsWaitLongOnlyAfterLongFailuresInAnOverload(t *testing.T) {
+	for _, tt := range []struct {
+		isOverloaded bool
+		failsFor     time.Duration
+		waits        bool
+	}{{false, 20 * retryMin, false}, {true, 2 * retryMin, false}, {true, 20 * retryMin, true}} {
 		c := newCluster(t, 20, 1)
 		x := c.sites[0]
 		callers := c.sites[1:]
 		for _, s := range callers {
 			c.owe(s, x)
-			s.machine.SetBehind(isOverloaded)
+			s.machine.SetBehind(tt.isOverloaded)
 		}
+		c.run(tt.failsFor - 2*retryMin)
 		x.isSick = false
 		x.side = 1 // too briefly to be down
 		c.run(2 * retryMin)
 		x.side = 0
-		c.run(2 * retryMin)
-		if isWaiting := callers[0].machine.KeptBytes() > 0; isWaiting != isOverloaded {
-			t.Errorf("overloaded: %v, the request still waits: %v", isOverloaded, isWaiting)
+		c.run(4 * retryMin)
+		if isWaiting := callers[0].machine.KeptBytes() > 0; isWaiting != tt.waits {
+			t.Errorf("%+v: the request still waits: %v", tt, isWaiting)
 		}
 		c.run(behindMax)
 		if stats := callers[0].machine.Stats(); stats.Repeated != 1 {
-			t.Errorf("overloaded: %v, the request was not repeated: %+v", isOverloaded, stats)
+			t.Errorf("%+v: the request was not repeated: %+v", tt, stats)
 		}
 	}
 }

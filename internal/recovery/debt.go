@@ -252,7 +252,8 @@ func (m *Machine) Repeated(now time.Time, r Repeat, delivery Delivery) (next Rep
 		m.keepAgain(d, request)
 		d.retryAt = now.Add(retryMin)
 		if m.isBehind && delivery == IsCutOff { // each attempt can cost all nodes a call, and most would fail again
-			d.retryAt = now.Add(m.sharedPause())
+			// The pause doubles, because an instance that has just returned is often busy for only a moment.
+			d.retryAt = now.Add(min(max(retryMin, now.Sub(d.standingAt)), m.sharedPause()))
 			d.excusedAt = d.retryAt
 		}
 		return Repeat{}, false
