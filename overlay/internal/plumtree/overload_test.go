@@ -35,3 +35,22 @@ func TestInASlowClusterABroadcastIsRequestedLater(t *testing.T) {
 		}
 	}
 }
+
+func TestInASlowClusterALateCopyStillPrunesItsLink(t *testing.T) {
+	for _, stream := range []uint8{protocol.DirStream, 1} {
+		for _, isStrained := range []bool{false, true} {
+			now := time.Unix(1000, 0)
+			tree := New(peer.ID{1}, Default())
+			tree.SetLevel(overload.Level{IsStrained: isStrained})
+			var out protocol.Out
+			tree.NeighborUp(now, 1, peer.ID{2}, protocol.VersionDirect, &out)
+			tree.NeighborUp(now, 2, peer.ID{3}, protocol.VersionDirect, &out)
+			m := protocol.Gossip{ID: protocol.MsgID{Origin: peer.ID{4}, Stream: stream, Seq: 1}, Body: protocol.CastBody{}}
+			tree.Receive(now, 1, peer.ID{2}, m, &out)
+			tree.Receive(now.Add(3*time.Second), 2, peer.ID{3}, m, &out)
+			if isPruned := !tree.neighbor(2).pushes(stream, tree.routes[m.ID.Origin]); isPruned != isStrained {
+				t.Errorf("stream %d, strained: %t, pruned: %t", stream, isStrained, isPruned)
+			}
+		}
+	}
+}

@@ -161,7 +161,9 @@ func (t *Tree) duplicate(now time.Time, n *neighbor, m *protocol.Gossip, e *cach
 	if n == nil || n.isSide || m.Direct {
 		return
 	}
-	stream, recent := m.ID.Stream, e != nil && now.Sub(e.at) <= t.cfg.RecentFor
+	stream := m.ID.Stream
+	// In an overload, each copy is late. Links would then only become eager, until each broadcast floods all of them.
+	recent := e != nil && now.Sub(e.at) <= t.level.Timeout(t.cfg.RecentFor)
 	var r *route
 	if stream != protocol.DirStream {
 		r = t.routes[m.ID.Origin]
