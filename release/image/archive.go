@@ -107,8 +107,7 @@ type file struct {
 	text []byte
 }
 
-// assemble creates an image from one program for each architecture. Commas separate its names. Only Docker's
-// manifest has more than the first one.
+// assemble creates an image from one program for each architecture. Commas separate its names.
 func assemble(nameList, version string, programs []program) (*archive, error) {
 	names := strings.Split(nameList, ",")
 	a := &archive{}
@@ -144,9 +143,13 @@ func assemble(nameList, version string, programs []program) (*archive, error) {
 		top.Annotations = map[string]string{"io.containerd.image.name": name, "org.opencontainers.image.ref.name": tag}
 		named = append(named, top)
 	}
-	// Podman and Skopeo reject an index with several entries, even if all are the same image.
+	// Podman and Skopeo reject an index with several entries, even if all are the same image. So only users who ask for
+	// several names get them there.
+	if nameList == defaultNames {
+		named = named[:1]
+	}
 	a.files = append(a.files,
-		file{"index.json", encode(index{SchemaVersion: 2, MediaType: typeIndex, Manifests: named[:1]})},
+		file{"index.json", encode(index{SchemaVersion: 2, MediaType: typeIndex, Manifests: named})},
 		file{"oci-layout", []byte(`{"imageLayoutVersion":"1.0.0"}`)})
 	return a, nil
 }

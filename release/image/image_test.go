@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -201,5 +202,19 @@ func TestTheDefaultImageHasBothTagsAndTheVolumeForTheSocket(t *testing.T) {
 	}
 	if config := encode(configOf("", "amd64", "")); !bytes.Contains(config, []byte(`"Volumes":{"/run/starling":{}}`)) {
 		t.Errorf("the image has no volume: %s", config)
+	}
+}
+
+func TestContainerdSeesEachNameThatTheUserHasGiven(t *testing.T) {
+	names := []string{"registry.example/starling:1", "registry.example/starling:dev"}
+	a, err := assemble(strings.Join(names, ","), "", two)
+	if err != nil {
+		t.Fatal(err)
+	}
+	top := a.files[slices.IndexFunc(a.files, func(f file) bool { return f.name == "index.json" })]
+	for _, name := range names {
+		if !bytes.Contains(top.text, []byte(`"`+name+`"`)) {
+			t.Errorf("the index lacks %s: %s", name, top.text)
+		}
 	}
 }

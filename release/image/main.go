@@ -31,7 +31,7 @@ func main() {
 func run(ctx context.Context, args []string, w io.Writer) error {
 	flags := flag.NewFlagSet("image", flag.ContinueOnError)
 	name := flags.String("name", defaultNames, "names of the image, each as `name:tag`, separated by commas; "+
-		"most tools load only the first one")
+		"for Podman and Skopeo, give only one or keep the default")
 	out := flags.String("o", "bin/starling.tar", "`file` to write the image to")
 	arches := flags.String("arch", "amd64,arm64", "`architectures` to build for, separated by commas; Docker before version 25 can load only an image with one")
 	version := flags.String("version", "", "`version` of the release, for example v0.1.0")
@@ -64,9 +64,12 @@ func run(ctx context.Context, args []string, w io.Writer) error {
 	for _, p := range a.platforms {
 		fmt.Fprintf(w, "%s  linux/%s, %.1f MB\n", p.digest, p.arch, float64(p.size)/1e6)
 	}
-	names := strings.Split(*name, ",")
-	fmt.Fprintf(w, "%s  %s, written to %s\n", a.digest, names[0], *out)
-	for _, other := range names[1:] {
+	indexed, other := *name, ""
+	if *name == defaultNames {
+		indexed, other, _ = strings.Cut(defaultNames, ",")
+	}
+	fmt.Fprintf(w, "%s  %s, written to %s\n", a.digest, strings.ReplaceAll(indexed, ",", ", "), *out)
+	if other != "" {
 		fmt.Fprintf(w, otherNameNote, other)
 	}
 	return nil
