@@ -194,7 +194,12 @@ type Ping struct {
 	Size      uint32        // the number of living members that the sender knows; 0: it has no member list yet
 	Load      uint8         // how overloaded the sender is; 0: healthy
 	Unreached bool          // the sender cannot connect to the receiver at the addresses in its entry
+	YourClock time.Duration // the least that the receiver's clock shows at Sent; 0: unknown
 }
+
+// DriftPer is how long it takes until two clocks differ by one more unit of time. Each can be adjusted by at most
+// 500 millionths (the limit of NTP).
+const DriftPer = 1000
 
 // Pong is the response to a Ping. It is sent over the same link.
 type Pong struct {

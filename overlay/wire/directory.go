@@ -18,6 +18,7 @@ func (c *codec) ping(m *protocol.Ping) {
 	number(c, 5, &m.Size)
 	number(c, 6, &m.Load)
 	c.flag(7, &m.Unreached)
+	c.duration(8, &m.YourClock)
 }
 
 func (c *codec) pong(m *protocol.Pong) {

@@ -59,7 +59,7 @@ func TestSamplesSetEveryField(t *testing.T) {
 		"SharedEntry.ClearedAt": true, "SharedVersion.Expires": true, "SharedCount.Expires": true,
 		"StateUpdate.Entries": true, "StateUpdate.Proof": true, "StateHead.Entries": true, "StateHead.Update": true, "StateHead.Proof": true, "StateReplica.Put": true,
 		"StateUpdate.Lanes": true, "StateUpdate.WantsLane": true, "StateDigest.Group": true, "StatePull.Group": true, "StateReplicas.Group": true, "StateReplicas.Syncing": true,
-		"Gossip.Direct": true,
+		"Gossip.Direct": true, "Ping.YourClock": true,
 		"Request.Count": true, "CastBody.Count": true, "Range.Size": true, "Graft.Origin": true, "Prune.Origin": true, "Entry.Provisional": true, "Entry.Recalls": true,
 		"Entry.Addresses": true,
 		"Opinion.Proof":   true, "Tombstone.Proof": true, // added later, with a golden frame for each

@@ -245,5 +245,6 @@ func goldens() []struct {
 	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: sender}}}))
 	mixed := protocol.Mix([]protocol.Request{{Method: "news", Payload: []byte("hi")}, {Method: "sport"}})
 	add("gossip", Append(nil, protocol.Gossip{ID: cast, Round: 1, Body: protocol.CastBody(mixed), Direct: true}))
+	add("ping", Append(nil, protocol.Ping{Seq: 9, Sent: time.Second, YourClock: time.Minute}))
 	return all
 }

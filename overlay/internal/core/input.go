@@ -201,7 +201,10 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 		if l.owner != protocol.OwnerHeal {
 			c.dir.Receive(now, l.id, l.peer.ID, m, out)
 		}
-	case protocol.Ping, protocol.SyncHashes, protocol.SyncRecords:
+	case protocol.Ping:
+		c.calls.Pinged(now, l.id, m)
+		c.dir.Receive(now, l.id, l.peer.ID, m, out)
+	case protocol.SyncHashes, protocol.SyncRecords:
 		c.dir.Receive(now, l.id, l.peer.ID, m, out)
 		c.noteRecords(l.id, m)
 	case protocol.Call, protocol.CallAccepted, protocol.CallDuplicate, protocol.Echo, protocol.OrphanResults, protocol.Cancel, protocol.Pull, protocol.CallBody,
@@ -211,7 +214,6 @@ func (c *Core) receive(now time.Time, in protocol.Received) {
 			return
 		}
 		c.onlyCalls = !listChanged
-		c.noteTimeout(now, m)
 		c.pool.used(now, l.peer.ID, l.id, true)
 		c.calls.Receive(now, l.id, l.peer, m, out)
 	default:
@@ -243,16 +245,5 @@ func acceptsCall(l *link, m protocol.Message) bool {
 		return l.kind != protocol.LinkProbe
 	default:
 		return true
-	}
-}
-
-// noteTimeout passes the timeout of a request to the directory, which measures the clocks.
-func (c *Core) noteTimeout(now time.Time, msg protocol.Message) {
-	switch m := msg.(type) {
-	case protocol.Call:
-		c.dir.NoteCall(now, m.Elapsed+m.Remaining)
-	case protocol.Ask:
-		c.dir.NoteCall(now, m.Call.Elapsed+m.Call.Remaining)
-	default:
 	}
 }

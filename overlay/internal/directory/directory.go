@@ -61,7 +61,6 @@ type Directory struct {
 	aloneSince time.Time
 	pingSeq    uint64
 	beat       time.Time // see Beat
-	turnsFrom  time.Time // see NoteCall
 
 	// other links, see Measure
 	pooled     map[protocol.LinkID]time.Duration // their fastest round trips, or unmeasured

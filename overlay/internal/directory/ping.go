@@ -24,6 +24,8 @@ type link struct {
 	fastest    time.Duration // round trip; zero: none was measured
 	latest     time.Duration // round trip
 	shiftedAt  time.Time     // when it last differed much from the one before
+	pongAt     time.Time     // when the last Pong arrived
+	pongClock  time.Duration // the peer's clock in it
 
 	differences    int       // comparisons in a row with another digest, since the last exchange
 	newsAt         time.Time // from then on a single difference starts an exchange, see compareSoon; zero: never
@@ -169,6 +171,10 @@ func (d *Directory) newPing(now time.Time) protocol.Ping {
 func (d *Directory) ping(now time.Time, l *link, out *protocol.Out) {
 	ping := d.newPing(now)
 	ping.Unreached = d.unreached.Has(l.peer)
+	if !l.pongAt.IsZero() {
+		passed := now.Sub(l.pongAt)
+		ping.YourClock = l.pongClock + passed - passed/protocol.DriftPer
+	}
 	out.Add(protocol.Send{Link: l.id, Msg: ping})
 	l.pingedAt = now
 	if l.unanswered.IsZero() {
@@ -181,8 +187,7 @@ func (d *Directory) nextPing(now time.Time) time.Time {
 	return deadline.Next(now, d.beat, d.cfg.PingEvery)
 }
 
-// turnPings is the number of pings after which it is the other node's turn. Only its own pings measure the round trip
-// and the clock of its peer.
+// turnPings is the number of pings after which it is the other node's turn. Only its own pings measure the round trip.
 const turnPings = 8
 
 // takeTurns is called with a Ping of the peer. One exchange shows both nodes that the other is alive, so this node puts
@@ -195,22 +200,15 @@ func (d *Directory) takeTurns(now time.Time, id protocol.LinkID, m protocol.Ping
 	}
 	isLinkWell := l.unanswered.IsZero() && l.differences == 0 && !d.inquiries.Has(l.peer) && !d.unreached.Has(l.peer)
 	isPunctual := m.Load == 0 && d.Level().TrustsTimeouts() && !d.meter.HasSlowMember(now)
-	// Timeouts derive from the round trip, so it is measured until it is steady again.
+	// Timeouts derive from the round trip, so it is measured until it is steady again. Short calls need a recent
+	// comparison of the clocks, which the pings of earlier releases lack.
 	turn := (turnPings - 1) * d.cfg.PingEvery
-	isMeasured := now.Sub(l.shiftedAt) > turn && now.Sub(l.pingedAt) < turn && now.After(d.turnsFrom)
+	isMeasured := now.Sub(l.shiftedAt) > turn && now.Sub(l.pingedAt) < turn && m.YourClock > 0
 	if isLinkWell && isPunctual && isMeasured {
 		// This ping is nearly always put off again, so its timer must not cost a wake-up of its own.
 		l.pingAt = deadline.Next(now.Add(d.cfg.PingEvery+d.pingSlack()), d.beat, d.cfg.PingEvery/4)
 	} else {
 		l.pingAt = deadline.Earliest(l.pingAt, d.nextPing(now))
-	}
-}
-
-// NoteCall is called with the timeout of each call that arrives. Each hop takes from a call what the clocks may have
-// drifted since the last own ping, which is some milliseconds in a turn. Very short calls cannot spare these.
-func (d *Directory) NoteCall(now time.Time, timeout time.Duration) {
-	if timeout < d.cfg.PingEvery/4 {
-		d.turnsFrom = now.Add(protocol.CalmFactor * d.cfg.RecentFor)
 	}
 }
 
@@ -282,6 +280,8 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 			d.noteRoundTrip(now, l, rtt)
 		}
 		l.unanswered = time.Time{}
+		l.pongAt = now
+		l.pongClock = m.Sent
 		if q, ok := d.inquiries.Get(l.peer); ok {
 			if q.silent == l.id {
 				q.silent = 0

@@ -136,6 +136,11 @@ func (c *Calls) Timing(now time.Time, id protocol.LinkID, rtt, offset time.Durat
 	c.links.Measured(now, id, rtt, offset)
 }
 
+// Pinged records what a Ping shows about the clock of the other node.
+func (c *Calls) Pinged(now time.Time, id protocol.LinkID, m protocol.Ping) {
+	c.links.Pinged(now, id, m)
+}
+
 // LinkBusy records that a connection to a node is busy, so that what is on its way is not requested or sent again.
 func (c *Calls) LinkBusy(now time.Time, id protocol.LinkID, node peer.ID) {
 	c.links.SetBusy(now, id, node)

@@ -71,7 +71,7 @@ func TestTurnsOfPingsTakeNoTimeFromShortCalls(t *testing.T) {
 	for n := range 20 {
 		call := w.Nodes[1].Ask(protocol.Selector{}, 14*time.Millisecond, 32, 0)
 		w.Run(2500 * time.Millisecond)
-		if n > 0 && repliedBut(call, nil) != "" { // the first one ends the turns
+		if repliedBut(call, nil) != "" {
 			t.Errorf("call %d has the results %v", n, call.Verdicts())
 		}
 	}

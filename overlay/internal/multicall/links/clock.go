@@ -17,11 +17,9 @@ type clock struct {
 	busyUntil time.Time // see protocol.LinkBusy
 }
 
-// driftPer is how long it takes until two clocks differ by one more unit of time. Each can be adjusted by at most
-// 500 millionths (the limit of NTP).
-const driftPer = 1000
-
-func (c *clock) doubtAt(now time.Time) time.Duration { return c.doubt + 2*now.Sub(c.measured)/driftPer }
+func (c *clock) doubtAt(now time.Time) time.Duration {
+	return c.doubt + 2*now.Sub(c.measured)/protocol.DriftPer
+}
 
 // Measured records a round trip on a connection. The error of an offset is at most half of the round-trip time. So
 // the offset of the fastest round trip is used, until clock drift makes a new one more exact.
@@ -36,6 +34,22 @@ func (t *Table) Measured(now time.Time, id protocol.LinkID, rtt, offset time.Dur
 		c.offset, c.doubt = offset, rtt
 	}
 	c.rtt, c.measured = rtt, now
+}
+
+// Pinged takes what the other node knows about the two clocks. While it is that node's turn to ping, the possible
+// drift would otherwise take a millisecond more from each call with each second.
+func (t *Table) Pinged(now time.Time, id protocol.LinkID, m protocol.Ping) {
+	c := t.clocks[id]
+	if c == nil || m.YourClock <= 0 || m.YourClock > t.Clock(now) {
+		return
+	}
+	underway := t.Clock(now) - m.YourClock // at most
+	least := m.YourClock - m.Sent - underway/protocol.DriftPer
+	if least > c.offset-c.doubtAt(now)/2 {
+		c.doubt = min(underway, c.doubtAt(now))
+		c.offset = least + c.doubt/2
+		c.measured = now
+	}
 }
 
 // Clock returns the time on this node's clock, as messages carry it.
