@@ -12,7 +12,7 @@ import (
 // applyByTemplate installs or upgrades the release as docs/how-to/deploy-with-argo-cd-or-flux.md describes it.
 func (w *world) applyByTemplate(chart, values string) string {
 	w.t.Helper()
-	return w.wantOutput(fmt.Sprintf(`helm template starling %s --namespace %s --set-string %q \
+	return w.wantOutput(fmt.Sprintf(`helm template starling %s --namespace %s --set-string %q --skip-tests \
 		--set demo.enabled=false,test.enabled=false,autoInject.enabled=true,gateway.enabled=true \
 		--set security.existingSecret=given,gateway.existingSecret=given \
 		--kube-version 1.36 --api-versions admissionregistration.k8s.io/v1/MutatingAdmissionPolicy |
