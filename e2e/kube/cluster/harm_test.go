@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os/exec"
@@ -51,6 +52,20 @@ const (
 	commit030 = "2ef11cbe"
 	commit040 = "401a31b0"
 )
+
+// downloadEarlier fetches the modules that earlierChart needs, because the tests have no network.
+func downloadEarlier(ctx context.Context, repository string) error {
+	const script = `mkdir "$2" && git archive "$1" go.mod go.sum | tar -x -C "$2" && go -C "$2" mod download`
+	for _, commit := range []string{commit030, commit040, commit070} {
+		download := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, built(commit))
+		download.Dir = repository
+		out, err := download.CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("download the modules of commit %s: %w: %s", commit, err, out)
+		}
+	}
+	return nil
+}
 
 // earlierChart builds the chart of a commit, and loads its image with the commit as the tag.
 func (w *world) earlierChart(commit string) string {

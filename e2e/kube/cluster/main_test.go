@@ -99,6 +99,10 @@ func prepare(ctx context.Context) error {
 	if err := buildPrograms(ctx, root); err != nil {
 		return err
 	}
+	err = downloadEarlier(ctx, root)
+	if err != nil {
+		return err
+	}
 	app := nodes.Image{Ref: appImage, Program: built("app"), Entrypoint: []string{"/app"}}
 	err = errors.Join(os.WriteFile(built(imageFile), out, 0o600), app.Write(built("app.tar")))
 	fmt.Printf("programs and images are built after %v\n", time.Since(began).Round(100*time.Millisecond))
