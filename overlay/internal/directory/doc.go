@@ -77,7 +77,7 @@
 //
 // Other nodes may be unable to connect to a member, because of a firewall or a wrong address.
 // So if a member has replied to an accusation before, a failed connection alone does not accuse
-// it again: for 30 s at first, and up to 10 minutes later, unless another member goes down. A
+// it again: for 30 s at first, and up to 10 minutes later, unless another member goes down (see isTrusted). A
 // node also tries to connect to each peer that opened their link, and reports the result to the
 // peer in its pings.
 //

@@ -176,7 +176,7 @@ func (d *Directory) probeFailed(now time.Time, p *probe, strong bool, out *proto
 		r.refusedIn = r.entry.Incarnation
 	}
 	replaced := p.purpose&forName != 0 && !d.unpublished // a new process probably takes its name
-	if ok && r.isLiving() && (p.purpose == forReach || d.isTrusted(now, r)) {
+	if ok && r.isLiving() && (p.purpose == forReach || d.isTrusted(now, r, strong)) {
 		replaced = false
 		if strong || !d.Level().DoubtsItself() {
 			d.countMiss(r)

@@ -156,6 +156,11 @@ func trustFor(replies uint8) time.Duration {
 // isTrusted reports whether failed connections alone do not prove that a member is down. If the
 // member goes down, its peers detect that, unless they go down with it. So no member is trusted
 // after any other one went down.
-func (d *Directory) isTrusted(now time.Time, r *record) bool {
+func (d *Directory) isTrusted(now time.Time, r *record, isRefused bool) bool {
+	// In an overload, members go down all the time. Each node whose probe of a slow one has timed out would accuse it
+	// again after its reply, and so recruit the next committee to do the same.
+	if !isRefused && d.Level().NeedsMoreEvidence() && now.Sub(r.repliedAt) < trustMin {
+		return true
+	}
 	return r.replies > 0 && now.Sub(r.repliedAt) < trustFor(r.replies) && d.lastDown.Before(r.repliedAt)
 }

@@ -76,3 +76,30 @@ func TestOnlyTheFirstMeasurementOfALinkIsRepeatedWithoutABudget(t *testing.T) {
 	c.run(overload.StrainPause)
 	c.expect("the budget fills again", pingsAfter(2*time.Second) == 1)
 }
+
+func TestAStrainedNodeDoesNotPursueASlowMemberThatHasJustReplied(t *testing.T) {
+	for _, tt := range []struct {
+		isStrained, isPursued bool
+		repliedAgo            time.Duration
+		why                   protocol.DialWhy
+	}{
+		{isStrained: true, repliedAgo: time.Second, why: protocol.DialTimeout},
+		{isStrained: true, repliedAgo: trustMin, why: protocol.DialTimeout, isPursued: true},
+		{isStrained: true, repliedAgo: time.Second, why: protocol.DialRefused, isPursued: true},
+		{repliedAgo: time.Second, why: protocol.DialTimeout, isPursued: true},
+	} {
+		c := newChecker(t, 10, nil)
+		if tt.isStrained {
+			c.strain()
+		}
+		r, _ := c.d.records.Get(idOf(1))
+		r.countReply(c.now.Add(-tt.repliedAgo))
+		c.d.lastDown = c.now
+		c.d.probe(c.now, r.entry.Info(), forEvidence, &c.out)
+		p, _ := c.d.probes.Get(r.id())
+		c.d.DialFailed(c.now, protocol.DialFailed{Tag: p.tag, Why: tt.why}, &c.out)
+		if got := c.d.inquiries.Has(r.id()); got != tt.isPursued {
+			t.Errorf("%+v: an inquiry is open: %t", tt, got)
+		}
+	}
+}
