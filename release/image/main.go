@@ -64,7 +64,8 @@ func run(ctx context.Context, args []string, w io.Writer) error {
 	for _, p := range a.platforms {
 		fmt.Fprintf(w, "%s  linux/%s, %.1f MB\n", p.digest, p.arch, float64(p.size)/1e6)
 	}
-	indexed, other := *name, ""
+	indexed := *name
+	var other string
 	if *name == defaultNames {
 		indexed, other, _ = strings.Cut(defaultNames, ",")
 	}
