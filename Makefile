@@ -18,6 +18,8 @@ GOTEST = $(if $(JUNIT),$(GOTESTSUM) --hide-summary skipped --junitfile "$$(mktem
 # Random tests repeat the same cases, so that a failure belongs to the change. `make soak` tries new ones.
 export RAPID_SEED    ?= 1
 export NODETEST_SEED ?= 1
+# Container images often set this. Tests start Python hundreds of times, and each start would compile the library again.
+unexport PYTHONDONTWRITEBYTECODE
 # any joins the names of tests to a pattern for -run.
 any = $(subst $() ,|,$(1))
 
@@ -38,7 +40,7 @@ chat: node-build examples/chat/node_modules/.package-lock.json
 	@cd examples/chat && PATH=$(CURDIR)/bin:$$PATH node start.js
 
 # Tests have small heaps and much garbage. Sidecar processes do not inherit this setting.
-test scenarios simulator all race race-all: export GOGC ?= 400
+test scenarios simulator all race race-all chart-test: export GOGC ?= 400
 
 # packages returns the packages of this module, except those that match some patterns.
 packages = $(filter-out $(1),$(patsubst github.com/starlingmesh/starling%,.%,$(shell go list -e -find ./...)))
@@ -229,9 +231,9 @@ conformance-quick: ## the same only with Go, Python and Node, without asyncio, p
 
 python: ## lint and test the Python library in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed
-	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy
+	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy --cache-dir $(PYTHON_TOOLS)/mypy/library
 	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml .ci release internal/testing/compat
-	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir bin/mypy .ci/report.py release/package.py release/registries.py internal/testing/compat/testdata/surface.py
+	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir $(PYTHON_TOOLS)/mypy/scripts .ci/report.py release/package.py release/registries.py internal/testing/compat/testdata/surface.py
 	go build -buildvcs=false -o bin/starling ./cmd/starling
 	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -k 'not with_redis' $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 

@@ -24,7 +24,8 @@ func TestConformance(t *testing.T) {
 	program := *starling
 	if program == "" {
 		program = filepath.Join(t.TempDir(), "starling")
-		run(t, "../..", "go", "build", "-o", program, "./cmd/starling")
+		// Unlike go build, go run keeps the linked program in the build cache.
+		run(t, "../..", "go", "run", "-buildvcs=false", "-exec", "cp", "./cmd/starling", program)
 	}
 	scenarios := readScenarios(t)
 	for _, folder := range drivers(t) {

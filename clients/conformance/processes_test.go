@@ -40,6 +40,8 @@ func startDriver(folder, program, socket string) (*driver, error) {
 	d := &driver{command: exec.Command("./run"), ended: make(chan struct{}), changed: make(chan struct{}), responses: map[float64]map[string]any{}}
 	d.command.Dir, d.command.Stderr = folder, os.Stderr
 	d.command.Env = append(os.Environ(), "STARLING_SOCKET="+socket, "PROGRAM="+program)
+	// Drivers need no TLS, and reading a bundle of certificates can triple the time in which Node starts.
+	d.command.Env = append(d.command.Env, "NODE_EXTRA_CA_CERTS=")
 	var err error
 	if d.input, err = d.command.StdinPipe(); err != nil {
 		return nil, err

@@ -107,6 +107,11 @@ export class Agent {
   }
 }
 
+/** The environment for a child, without the test reporters, and without certificates, which slow down its start. */
+export function childEnv(): NodeJS.ProcessEnv {
+  return { ...process.env, NODE_OPTIONS: '', NODE_EXTRA_CA_CERTS: '' };
+}
+
 /** A process of Node. */
 export class Program {
   output = '';
@@ -115,7 +120,7 @@ export class Program {
   readonly ended: Promise<unknown[]>;
 
   constructor(args: string[], env: object, cwd?: string) {
-    const options = { cwd, env: { ...process.env, NODE_OPTIONS: '', ...env }, timeout: 2 * PATIENCE };
+    const options = { cwd, env: { ...childEnv(), ...env }, timeout: 2 * PATIENCE };
     this.process = spawn(process.execPath, args, { ...options, killSignal: 'SIGKILL' });
     this.ended = once(this.process, 'close');
     for (const stream of [this.process.stdout, this.process.stderr]) {

@@ -53,9 +53,10 @@ func linkDrivers(t *testing.T, dir string, libraries version) int {
 	}
 	const script = "drivers/node/driver.mjs"
 	write(t, dir, script, strings.Replace(version{tree: dir}.read(t, script), "../../../node", libraries.node(t), 1))
-	python := fmt.Sprintf("env %q %q -B ../python/driver.py", libraries.pythonPath(), libraries.python(t))
+	python := fmt.Sprintf("env %q %q ../python/driver.py", libraries.pythonPath(), libraries.python(t))
+	const node = "env NODE_EXTRA_CA_CERTS= node driver.mjs" // it needs no TLS, and starts faster without certificates
 	drivers := map[string]string{
-		"go": "./driver", "http": "./driver", "node": "node driver.mjs",
+		"go": "./driver", "http": "./driver", "node": node,
 		"python": python, "python-asyncio": python + " --asyncio",
 	}
 	for name, command := range drivers {

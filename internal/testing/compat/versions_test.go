@@ -74,7 +74,8 @@ func prepare() (err error) {
 		return err
 	}
 	old.binary, current.binary = filepath.Join(old.tree, "bin/starling"), filepath.Join(scratch, "starling")
-	return shell(current.tree, `go build -buildvcs=false -trimpath -o "$1" ./cmd/starling`, current.binary)
+	// Unlike go build, go run keeps the linked program in the build cache.
+	return shell(current.tree, `go run -buildvcs=false -trimpath -exec cp ./cmd/starling "$1"`, current.binary)
 }
 
 func checkHistory(tree, commit string) error {

@@ -13,7 +13,7 @@ import { Redis } from 'ioredis';
 import { Server, type ServerOptions, type Socket } from 'socket.io';
 import { type Socket as ClientSocket, io } from 'socket.io-client';
 import { type AdapterOptions, createAdapter } from '../../src/socket.io/index.js';
-import { Log, PATIENCE, until } from '../helpers.js';
+import { childEnv, Log, PATIENCE, until } from '../helpers.js';
 
 /** A server of Redis on a unix socket, or with `tcp` on a free port. */
 export async function startRedis({ tcp = false } = {}) {
@@ -168,7 +168,7 @@ export class Child {
   }
 
   static async start(program: URL, ...args: string[]): Promise<Child> {
-    const child = new Child(fork(program, args, { execArgv: [], env: { ...process.env, NODE_OPTIONS: '' } }));
+    const child = new Child(fork(program, args, { execArgv: [], env: childEnv() }));
     child.greeting = await child.#next();
     return child;
   }
