@@ -62,13 +62,20 @@ func (d *Directory) isSecond(r *record) bool {
 	if r == d.self {
 		return false
 	}
-	return r.entry.Name == d.self.entry.Name || slices.ContainsFunc(d.names[r.entry.Name], func(c claim) bool {
+	if r.entry.Name == d.self.entry.Name {
+		return true
+	}
+	// Each roster asks this for each second process. The owner of the name is older than all of them, so a search
+	// from the oldest claim does not pass them again.
+	for _, c := range slices.Backward(d.names[r.entry.Name]) {
 		if newerClaim(claim{r.entry.Started, r.id()}, c) >= 0 {
-			return false
+			break
 		}
-		o, ok := d.records.Get(c.id)
-		return ok && o.isLiving() && !o.isDoubtful()
-	})
+		if o, ok := d.records.Get(c.id); ok && o.isLiving() && !o.isDoubtful() {
+			return true
+		}
+	}
+	return false
 }
 
 // isUnique reports whether no other process has the name of a member. This node has no claim until it is published.
