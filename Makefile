@@ -94,7 +94,7 @@ release: ## write binaries, wheels, npm and Linux packages, image and chart to d
 
 ##@ Complete tests. CI runs a part of them with .ci/run.
 
-verify: ## run lint, test and all parts below, and install what they need (2 hours; as root)
+verify: ## run lint, test and all parts below, and install what they need (3 hours; as root)
 	.ci/run --all
 
 coverage: ## compare the statement coverage of test and verify for each package (15 minutes)
@@ -165,13 +165,13 @@ RACE_SCENARIOS := TestACallerThatGivesUpStopsTheHandlers TestAllKindsOfMessagesK
 	TestALeavingNodeLosesNoAcknowledgedWrite
 
 # The race detector would find nothing in the state machines of the overlay, the simulator and repocheck, which have no goroutines.
-race-all: ## run everything that has goroutines in full with the race detector (10 minutes)
+race-all: ## run everything that has goroutines in full with the race detector (40 minutes)
 	$(RACE) $(WAITING) ./overlay/internal/link $(call packages,./overlay/internal/% %/loadtest %/inject %/config %/repocheck)
 
 # The table in the changelog has the newest release first.
 RELEASES = $(shell sed -n 's/^| \([0-9.]*\) | `.*` |$$/\1/p' CHANGELOG.md)
 
-compat: ## check that programs, pages, files and sidecars of each release work with the working tree (15 minutes; RELEASES=0.2.0 for one; needs the git history, Python and Node)
+compat: ## check that programs, pages, files and sidecars of each release work with the working tree (40 minutes; RELEASES=0.2.0 for one; needs the git history, Python and Node)
 compat: node-build clients/python/.venv/installed
 	@[ "$(RELEASES)" ] || { echo "CHANGELOG.md has no table of releases"; exit 1; }
 	failed=0; for release in $(RELEASES); do \
