@@ -49,6 +49,13 @@ func TestACallInOneHopIsForwardedIfATargetIsSilent(t *testing.T) {
 	s.pass(echo.Silence)
 	s.want("") // the time is longer by a round trip, and by the number of targets
 	s.pass(echo.Silence)
+	s.want("Help>1 Help>1")
+	s.pass(4800 * time.Millisecond)
+	if len(outputs[protocol.Call](s)) > 0 {
+		t.Error("the call is flooded before half of its time has passed")
+	}
+	s.did()
+	s.pass(200 * time.Millisecond)
 	s.want("Call>1 Call>2 Call>3 Call>4")
 	if s.calls.Stats().Caller.Widened != 1 {
 		t.Errorf("widened %d times", s.calls.Stats().Caller.Widened)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/internal/quick"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -137,5 +138,75 @@ func TestAboveDirectMaxACallKeepsNoPooledLinkOpen(t *testing.T) {
 		s.calls.PoolUp(s.pooled(2), nodeID(2))
 		callAll(s)
 		s.want(want)
+	}
+}
+
+// withoutLinkTo returns 30 nodes, of which the first has a connection to all but the returned ones.
+func withoutLinkTo(t *testing.T, count int) (*world, []*node) {
+	t.Helper()
+	w := linkedToAll(t, 30)
+	rest := w.pooledNodes()[:count]
+	for _, n := range rest {
+		w.cut(w.nodes[0].pools[n.id])
+	}
+	w.run(100 * time.Millisecond)
+	return w, rest
+}
+
+func TestNewMembersAreAskedWithoutRelays(t *testing.T) {
+	w, _ := withoutLinkTo(t, 5)
+	w.wantReplies(allNodes, 30)
+	if w.sent["Call"] != 24 || w.sent["Ask"] != 5 {
+		t.Errorf("messages %v, want one request for each target", w.sent)
+	}
+}
+
+func TestALateMemberCausesNoFlood(t *testing.T) {
+	w := linkedToAll(t, 30)
+	late := slices.Index(w.nodes, w.pooledNodes()[0])
+	w.nodes[late].paused = true
+	w.at(900*time.Millisecond, func() { w.resume(late) })
+	w.wantReplies(allNodes, 30)
+	if w.sent["Call"] != 29 {
+		t.Errorf("messages %v, want no relayed copy", w.sent)
+	}
+}
+
+func TestAMemberThatAcceptsNoConnectionReplies(t *testing.T) {
+	for _, level := range []overload.Level{{}, {Score: 3}, {IsStrained: true}} {
+		w, rest := withoutLinkTo(t, 1)
+		rest[0].refuses = true
+		w.nodes[0].calls.SetLevel(level)
+		w.wantReplies(allNodes, 30)
+		w.wantReplies(allNodes, 30)
+		if level == (overload.Level{}) && w.sent["Ask"] > 0 {
+			t.Error("the second call waits for a connection again")
+		}
+	}
+}
+
+func TestAShortCallDoesNotWaitForAConnection(t *testing.T) {
+	w, _ := withoutLinkTo(t, 1)
+	ref := w.ask(0, allNodes, nil, 200*time.Millisecond)
+	w.run(time.Second)
+	if got := count(w.settled(0, ref)); got[protocol.Replied] != 30 || w.sent["Ask"] > 0 {
+		t.Errorf("verdicts %v, messages %v", got, w.sent)
+	}
+}
+
+func TestAnOverloadedCallerOpensOneConnectionForEachRelayedCall(t *testing.T) {
+	w := newWorld(t, 11, 70)
+	w.connectRandomly(5)
+	w.nodes[0].calls.SetLevel(overload.Level{IsStrained: true})
+	for range 60 {
+		clear(w.sent)
+		w.ask(0, allNodes, nil, 30*time.Second)
+		w.run(100 * time.Millisecond)
+		if w.sent["KeepOpen"] > 1 {
+			t.Fatalf("a call opens %d connections", w.sent["KeepOpen"])
+		}
+	}
+	if w.nodes[0].calls.Stats().Caller.OneHop == 0 {
+		t.Error("the caller stays on relays")
 	}
 }

@@ -346,7 +346,8 @@ func (n *node) sendTo(o protocol.SendTo) {
 			return
 		}
 		if id, ok := n.pools[to.id]; !ok || w.wires[id].broken {
-			n.pools[to.id] = w.wire(n, to, true)
+			delete(n.pools, to.id)
+			w.pool(n, to)
 		}
 		n.send(n.pools[to.id], n.calls.Delayed(w.now, o.Msg))
 	})

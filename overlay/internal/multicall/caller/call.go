@@ -36,6 +36,7 @@ type call struct {
 
 	running  bool      // on this node
 	stopAt   time.Time // the handler on this node is canceled then
+	floodAt  time.Time // until then a call in one hop tries to reach a few missing targets without a flood
 	statusAt time.Time // silent targets are asked for their progress then
 	leftAt   time.Time // targets that have left get their verdicts then
 	endAt    time.Time // all targets get their verdicts then; if they have them, the call is removed

@@ -64,7 +64,8 @@ type Calls struct {
 	timers     deadline.Queue[*call]
 	frequent   frequent
 	wanted     wanted
-	treeUntil  time.Time // calls can follow the tree of the last flood until then
+	dialed     peer.Map[time.Time] // targets that still have no link, and when this node first dialed them
+	treeUntil  time.Time           // calls can follow the tree of the last flood until then
 }
 
 // New returns the calls of a node.
@@ -133,6 +134,7 @@ func (c *Calls) MemberChanged(now time.Time, ch protocol.MemberChange, out *prot
 		return
 	}
 	c.forgetTree()
+	c.dialed.Delete(ch.Member.Entry.ID)
 	for _, k := range slices.Clone(c.calls) {
 		t := k.target(ch.Member.Entry.ID)
 		if t == nil || t.done {

@@ -15,7 +15,7 @@
 // # How a call is sent
 //
 //	form         when                                                 how
-//	one hop      A has a link to every target                         CALL only to the targets
+//	one hop      A has a link to most targets                         CALL only to the targets
 //	forwarded    calls to all nodes, or to many                       CALL along all links, see package echo
 //	tree         the same, after such a flood                         CALL along the links that it needed, see tree.go
 //	individual   calls to a few nodes                                 ASK to each target, see package direct
@@ -24,8 +24,9 @@
 // it twice. A caller that calls many nodes more than three times in 10 s gets connections to those without a
 // link; see onehop.go.
 //
-// In an overloaded cluster, a call takes one hop even if a few targets have no link. These get an ASK. All waits
-// before a second copy are longer there, see links/waits.go, and its connections have a budget.
+// In one hop, the few targets that have no link or are late get an ASK, and the flood waits for half of the timeout.
+// In an overloaded cluster, all waits before a second copy are longer, see links/waits.go, and its connections have a
+// budget.
 //
 // Targets that a forwarded call did not reach are called directly, as soon as the call has reached all others.
 //

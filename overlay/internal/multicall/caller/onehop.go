@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/multicall/direct"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/internal/multicall/links"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -44,16 +45,20 @@ func (f *frequent) count(now time.Time) {
 	f.calls++
 }
 
-// sendInOneHop sends a call over the links to its targets, and reports whether it has enough of them. Usually it needs
-// all. In an overloaded cluster a few can be missing, and it opens those at once. There each hop takes long, and
-// one new member would make each call four times as expensive.
+// sendInOneHop sends a call over the links to its targets, and reports whether it has enough of them. It asks the few
+// targets without a link directly, because one new member must not make all others relay the call.
 func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 	if len(k.targets) > OneHopMax+1 || k.Size > echo.InlineOneHop {
 		return false
 	}
 	linked, rest := c.linksTo(k)
+	c.dialed.DeleteFunc(func(id peer.ID, _ time.Time) bool { return c.isLinked(id) })
+	k.floodAt = now
+	if c.hasTimeForSecondPath(now, k) {
+		k.floodAt = now.Add(k.Deadline.Sub(now) / 2)
+	}
 	if len(rest) > 0 {
-		if !c.links.Level.SavesMessages() || len(rest) > min(len(linked), c.cfg.IndividualMax) || !c.mayConnectToAll(k) {
+		if !c.mayAskDirectly(now, k, len(linked), rest) {
 			return false
 		}
 		c.awaitRequests(now, k)
@@ -64,8 +69,38 @@ func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 	for _, t := range rest {
 		t.request.To = t.member
 		c.requests.Start(now, &t.request, out)
+		c.noteDial(now, t.id)
 	}
 	return true
+}
+
+// mayAskDirectly reports whether the targets without a link are few, and probably accept a connection in time.
+func (c *Calls) mayAskDirectly(now time.Time, k *call, linked int, rest []*target) bool {
+	// Every node has its neighbors. Only the other links show that this one connects to its targets anyway.
+	areFew := 2*len(rest) <= linked-len(c.links.Neighbors())
+	if !areFew || !c.mayConnectToAll(k) {
+		return false
+	}
+	if c.links.Level.SavesMessages() { // a slow dial proves nothing then, and relays are slow too
+		return true
+	}
+	isBehindFirewall := func(t *target) bool {
+		since, wasDialed := c.dialed.Get(t.id)
+		return wasDialed && now.Sub(since) >= c.links.Level.Timeout(direct.Patience)
+	}
+	return now.Before(k.floodAt) && !slices.ContainsFunc(rest, isBehindFirewall)
+}
+
+func (c *Calls) isLinked(id peer.ID) bool {
+	_, isLinked := c.links.To(id)
+	return isLinked
+}
+
+// noteDial records the first attempt to connect to a member.
+func (c *Calls) noteDial(now time.Time, id peer.ID) {
+	if !c.dialed.Has(id) && c.dialed.Len() < OneHopMax {
+		c.dialed.Put(id, now)
+	}
 }
 
 // linksTo returns the links to the targets except this node, and the targets without one.
@@ -151,17 +186,17 @@ func (c *Calls) openLater(now time.Time) {
 
 // openSome opens connections to the next wanted nodes without a link.
 func (c *Calls) openSome(now time.Time, out *protocol.Out) {
-	if c.links.Level.SavesHandshakes() { // the next call plans them again
-		c.wanted.openAt = time.Time{}
-		return
+	if c.links.Level.SavesHandshakes() {
+		c.wantOnlyOne()
 	}
 	var missing protocol.KeepOpen
 	c.wanted.nodes = slices.DeleteFunc(c.wanted.nodes, func(id peer.ID) bool {
-		if _, linked := c.links.To(id); linked || len(missing.Peers) == openMax {
+		if c.isLinked(id) || len(missing.Peers) == openMax {
 			return false
 		}
 		if m := c.members.Roster().Get(id); m != nil && m.Status == protocol.StatusAlive && !c.leaving {
 			missing.Peers = append(missing.Peers, m.Entry.Info())
+			c.noteDial(now, id)
 		}
 		return true
 	})
@@ -170,4 +205,11 @@ func (c *Calls) openSome(now time.Time, out *protocol.Out) {
 		out.Add(missing)
 		c.openLater(now)
 	}
+}
+
+// wantOnlyOne limits the dials until the next call to one. Relays cost the cluster more than that handshake, so it adds
+// little to an overload even if all nodes call. And a caller whose relays cause the overload gets rid of them.
+func (c *Calls) wantOnlyOne() {
+	untried := slices.DeleteFunc(c.wanted.nodes, func(id peer.ID) bool { return c.isLinked(id) || c.dialed.Has(id) })
+	c.wanted.nodes = untried[:min(1, len(untried))]
 }

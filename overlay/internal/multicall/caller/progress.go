@@ -50,7 +50,8 @@ func (c *Calls) tryOtherPaths(now time.Time, k *call, out *protocol.Out) {
 	case len(stuck) == 0:
 	case echo.IsFlood(k.Round), k.Round == echo.Tree && c.links.Level.SavesMessages(): // all relays are late then
 		c.askAround(now, k, stuck, out)
-	case k.Round == echo.Tree && len(stuck) <= c.cfg.IndividualMax && !slices.ContainsFunc(stuck, wasAsked):
+	case k.Round == echo.Tree && len(stuck) <= c.cfg.IndividualMax && !slices.ContainsFunc(stuck, wasAsked),
+		k.Round == echo.OneHop && now.Before(k.floodAt) && c.mayAskAround(stuck):
 		c.askAround(now, k, stuck, out)
 		c.awaitRequests(now, k)
 	case c.links.Level.SavesMessages() && c.workingNeighbor(k).IsZero():
@@ -58,6 +59,20 @@ func (c *Calls) tryOtherPaths(now time.Time, k *call, out *protocol.Out) {
 	default:
 		c.flood(now, k, out)
 	}
+}
+
+// mayAskAround reports whether direct requests can still reach the stuck targets, for less than a flood costs.
+func (c *Calls) mayAskAround(stuck []*target) bool {
+	unasked := 0
+	for _, t := range stuck {
+		if t.request.Failed() {
+			return false
+		}
+		if t.request.Idle() {
+			unasked++
+		}
+	}
+	return unasked <= c.cfg.IndividualMax
 }
 
 // isStuck reports whether the request for a target, or its result, may be waiting at a silent node or link.
@@ -110,6 +125,9 @@ func (c *Calls) workingNeighbor(k *call) peer.ID {
 // awaitRequests looks at the call again when the requests that are on their way should be confirmed.
 func (c *Calls) awaitRequests(now time.Time, k *call) {
 	k.doubtAt = now.Add(c.links.Waits(k.Deadline.Sub(now)).Stretch(direct.Patience))
+	if k.Round == echo.OneHop && now.Before(k.floodAt) {
+		k.doubtAt = deadline.Earliest(k.doubtAt, k.floodAt)
+	}
 }
 
 // askStatus asks the targets without a result for their progress, shortly before the deadline. In round OneHop, only

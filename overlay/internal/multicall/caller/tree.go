@@ -19,11 +19,15 @@ const (
 
 // firstRound returns the round in which a call begins if it needs relays.
 func (c *Calls) firstRound(now time.Time, k *call) uint8 {
-	needed := max(treeFrom, treeTrips*c.links.BaseRTT())
-	if !now.Before(c.treeUntil) || k.Size > echo.InlineRequest || k.Deadline.Sub(now) < needed {
+	if !now.Before(c.treeUntil) || k.Size > echo.InlineRequest || !c.hasTimeForSecondPath(now, k) {
 		return echo.Forwarded
 	}
 	return echo.Tree
+}
+
+// hasTimeForSecondPath reports whether a call can try a cheap path first, and still be flooded if that fails.
+func (c *Calls) hasTimeForSecondPath(now time.Time, k *call) bool {
+	return k.Deadline.Sub(now) >= max(treeFrom, treeTrips*c.links.BaseRTT())
 }
 
 // forgetTree makes the next call a flood, because the tree probably has a hole.
