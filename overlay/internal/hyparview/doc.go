@@ -24,9 +24,11 @@
 //     disconnect. The DISCONNECT message of the paper can leave a link that only one side knows.
 //   - Every request gets a response. A node becomes a peer only after it has accepted. Otherwise
 //     nodes that cannot be reached fill the views.
-//   - A full node does not evict a peer for a joining node, as the paper does. It names other
-//     nodes, and sends forward joins. When a thousand nodes start together, they would otherwise
-//     evict each other.
+//   - A full contact evicts a peer for a joining node, as in the paper, but only if its own links
+//     are not new. Otherwise it names other nodes, because a thousand nodes that start together
+//     would evict each other. An evicted peer asks the joining node, so three contacts fill its
+//     view, and only a contact with new links sends forward joins.
+//   - A node that leaves introduces its peers to each other in pairs.
 //   - A forward join that ends at a full node splits an edge: that node accepts the joining node,
 //     evicts one peer, and names the joining node to this peer. The joining node gets two links,
 //     and no other node loses one.
@@ -34,8 +36,8 @@
 //     another peer. Otherwise evictions cause more evictions.
 //   - The active view is filled to its maximum, not to a minimum. A cluster whose nodes stop at the
 //     minimum can split into parts without any failure.
-//   - A node fills its view at once after a failure, and at the next tick after an eviction. A node
-//     that failed, refused or evicted this node is not asked again during its cool-down.
+//   - A node fills its view at once after a failure, and at the next tick after an eviction or a
+//     refusal. A node that failed, refused or evicted this node is not asked again during its cool-down.
 //   - A link that is no longer necessary drains before it closes, so that calls on it can finish.
 //   - A shuffle contains only members and nodes with which this node has communicated. Otherwise
 //     nodes that are down would stay in the passive views, because nodes would send them to each

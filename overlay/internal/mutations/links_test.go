@@ -10,8 +10,8 @@ var links = []mutation{
 	},
 	{
 		"H2", "a full view accepts every request", "overlay/internal/hyparview/receive.go",
-		`if !bridge && v.active.Len() >= v.cfg.Active && !v.makeRoom(now, l, r.high, out) {`,
-		`if !bridge && v.active.Len() > 64 && !v.makeRoom(now, l, r.high, out) {`,
+		`if !bridge && v.active.Len() >= v.cfg.Active && !v.makeRoom(now, l, r.high || joinsRunning, out) {`,
+		`if !bridge && v.active.Len() > 64 && !v.makeRoom(now, l, r.high || joinsRunning, out) {`,
 		swarm(1), "",
 	},
 	{
