@@ -45,6 +45,7 @@ func (n *Node) overlayConfig(ctx context.Context, options Options) (overlay.Conf
 	o.Network = options.Network
 	o.Seed = chance.From(ctx)
 	o.Dialed = n.dialed
+	o.Core.Directory.IsListed = func(addr string) bool { return n.finder.Lists(addr) } // finder is created later
 	o.Core.AwaitSearch = true // followJoin reports what discovery has found
 	o.Advertise, o.Subnet, err = c.Advertised()
 	if err != nil {

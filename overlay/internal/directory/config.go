@@ -13,6 +13,8 @@ type Config struct {
 	// Sign signs the statements of this node. The signature must depend only on the statement. If Sign is nil, nothing is
 	// signed.
 	Sign func(protocol.Statement)
+	// IsListed reports whether this node's own discovery lists an address now. It must not block, and can be nil.
+	IsListed func(addr string) bool
 
 	// PingEvery is the time between two pings on a link. A shorter time detects failures
 	// sooner, and costs more messages.

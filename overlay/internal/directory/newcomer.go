@@ -2,6 +2,7 @@ package directory
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
@@ -18,6 +19,7 @@ import (
 // A new member is called at once, because most of them exist. But if many appear within a minute, only the first few are. The
 // others wait until this node has connected to some new members that it chooses at random. Each one that responds allows many
 // others. So a thousand nodes that start together wait for three connections, and of a thousand invented ones only a few are called.
+// A member that this node's own discovery lists needs no test, and does not count as one of the first few.
 
 const (
 	// introduceFor is the time to which Config.NewMax applies.
@@ -128,8 +130,18 @@ func (d *Directory) doubt(now time.Time, r *record) {
 	if now.Sub(n.since) >= newFor {
 		*n = newcomers{waiting: n.waiting, since: now, testAt: n.testAt}
 	}
+	if d.claimListedAddr(r) {
+		return
+	}
+	// A source that is polled often lists a member only after it has joined.
+	n.believed -= len(n.unlisted)
+	n.unlisted = slices.DeleteFunc(n.unlisted, d.claimListedAddr)
+	n.believed += len(n.unlisted)
 	if n.believed < d.believable(now) {
 		n.believed++
+		if len(n.unlisted) < newMin {
+			n.unlisted = append(n.unlisted, r)
+		}
 		return
 	}
 	r.waits = true
@@ -137,15 +149,43 @@ func (d *Directory) doubt(now time.Time, r *record) {
 	n.testAt = cmp.Or(n.testAt, now)
 }
 
+// claimListedAddr reports whether discovery lists an address of a new member that no other member accounts for. A
+// hostile node can invent many members with one address, so each address is good for one within newFor.
+func (d *Directory) claimListedAddr(r *record) bool {
+	n := &d.newcomers
+	for _, addr := range r.entry.Addrs {
+		if d.cfg.IsListed == nil || n.claimed[addr] || !d.cfg.IsListed(addr) || d.hasOtherMemberAt(addr, r) {
+			continue
+		}
+		if n.claimed == nil {
+			n.claimed = map[string]bool{}
+		}
+		n.claimed[addr] = true
+		return true
+	}
+	return false
+}
+
+func (d *Directory) hasOtherMemberAt(addr string, except *record) bool {
+	for _, r := range d.records.All() {
+		if r != except && r.isLiving() && !r.waits && slices.Contains(r.entry.Addrs, addr) {
+			return true
+		}
+	}
+	return false
+}
+
 // newcomers has the new members that are not called yet, and what this node has found out about new members since a time.
 type newcomers struct {
 	waiting        peer.Map[*record]
 	since          time.Time
-	believed       int           // members that stopped waiting without a test
-	passed, failed int           // results of tests; see failWeight
-	vouches        peer.Map[int] // by author: members that stopped waiting because of its opinion
-	passedAt       time.Time     // the last test that passed
-	testAt         time.Time     // the next test; zero: none
+	believed       int             // members that stopped waiting without a test
+	unlisted       []*record       // up to newMin of them, which stop counting once discovery lists them
+	passed, failed int             // results of tests; see failWeight
+	vouches        peer.Map[int]   // by author: members that stopped waiting because of its opinion
+	claimed        map[string]bool // see claimListedAddr
+	passedAt       time.Time       // the last test that passed
+	testAt         time.Time       // the next test; zero: none
 }
 
 // believable returns the number of new members that need no test.

@@ -239,3 +239,44 @@ func TestRandomProbesKeepTheirPaceWhileAMemberCanBeDoubtful(t *testing.T) {
 	c.expect("a new member ends that", !c.d.isCalm(c.now.Add(doubtFor-time.Second)))
 	c.expect("but not for longer", c.d.isCalm(c.now.Add(doubtFor)))
 }
+
+func TestEachListedAddressSparesOneNewMemberTheTest(t *testing.T) {
+	const count = 40
+	for name, tt := range map[string]struct {
+		addrs              int
+		isListed, isPolled bool
+		least, most        int
+	}{
+		"listed":                {addrs: count, isListed: true, least: count, most: count},
+		"listed after its join": {addrs: count, isPolled: true, least: count, most: count},
+		"not listed":            {addrs: count, least: newMin, most: newMin + 1},
+		"all at two addresses":  {addrs: 2, isListed: true, least: newMin + 2, most: newMin + 3},
+	} {
+		c := newChecker(t, 3, nil)
+		c.d.newcomers = newcomers{}
+		polled := map[string]bool{}
+		c.d.cfg.IsListed = func(addr string) bool { return tt.isListed || polled[addr] }
+		called := 0
+		for i := range count {
+			e := entryOf(1000+i, fmt.Sprint("new-", i), started)
+			e.Addrs = []string{fmt.Sprintf("10.1.0.%d:7827", i%tt.addrs)}
+			c.d.Delivered(c.now, e.ID, protocol.DirectoryBody{Records: []protocol.Record{{Entry: e}}}, &c.out)
+			polled[e.Addrs[0]] = tt.isPolled
+			if !c.d.Member(e.ID).Doubtful {
+				called++
+			}
+		}
+		if called < tt.least || called > tt.most {
+			t.Errorf("%s: %d members are called without a test, want %d to %d", name, called, tt.least, tt.most)
+		}
+	}
+}
+
+func TestTheListedAddressOfALivingMemberVouchesForNoOther(t *testing.T) {
+	c := newChecker(t, 3, func(c *Config) { c.IsListed = func(string) bool { return true } })
+	c.d.newcomers = newcomers{since: c.now, believed: newMin}
+	e := entryOf(1000, "invented", started)
+	e.Addrs = c.d.Member(idOf(1)).Entry.Addrs
+	c.d.Delivered(c.now, e.ID, protocol.DirectoryBody{Records: []protocol.Record{{Entry: e}}}, &c.out)
+	c.expect("it waits for a test", c.d.Member(e.ID).Doubtful)
+}
