@@ -62,9 +62,7 @@ type Directory struct {
 	pingSeq    uint64
 	beat       time.Time // see Beat
 
-	// other links, see Measure
-	pooled     map[protocol.LinkID]time.Duration // their fastest round trips, or unmeasured
-	pingBudget overload.Budget
+	pooled map[protocol.LinkID]*pooledLink // the other links
 
 	// members to which connections fail, see reach.go
 	unreached  peer.Set            // living members to which this node cannot connect
@@ -120,7 +118,7 @@ func New(cfg Config, self protocol.Entry, rng *rand.Rand, start time.Time) *Dire
 	cfg.Sign(&self)
 	d := &Directory{
 		cfg: cfg, rng: rng, start: start, unpublished: true, component: self.ID, names: map[string][]claim{},
-		aloneSince: start, last: start, purgeAt: start.Add(purgeEvery), pooled: map[protocol.LinkID]time.Duration{},
+		aloneSince: start, last: start, purgeAt: start.Add(purgeEvery), pooled: map[protocol.LinkID]*pooledLink{},
 		quietUntil: start, living: 1, meter: overload.Meter{ScoreMax: cfg.HealthMax},
 	}
 	d.beat = start.Add(-time.Duration(rng.Int64N(int64(cfg.PingEvery))))
@@ -137,7 +135,7 @@ func (d *Directory) Wake(now time.Time, out *protocol.Out) {
 	if !d.enter(now, out) {
 		return
 	}
-	d.tick(now)
+	d.tick(now, out)
 	d.pingDue(now, out)
 	for _, id := range d.probes.Keys() {
 		d.probeDue(now, id, out)
@@ -233,7 +231,7 @@ func (d *Directory) afterGap(now time.Time) {
 }
 
 // tick measures whether this node runs on time. It is called twice per GapMax.
-func (d *Directory) tick(now time.Time) {
+func (d *Directory) tick(now time.Time, out *protocol.Out) {
 	if now.Before(d.tickAt) {
 		return
 	}
@@ -242,6 +240,7 @@ func (d *Directory) tick(now time.Time) {
 		d.meter.NoteLoad(now, d.self.id(), d.meter.Load())
 	} else {
 		d.meter.NotePunctual()
+		d.measureSlowLink(now, out)
 	}
 	d.tickAt = d.nextTick(now)
 	if d.meter.EndStrain(now) {

@@ -2,7 +2,6 @@ package directory
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -270,9 +269,7 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 		// The ping has waited behind the window, so it measures nothing.
 		d.sendParts(id, l.transfer.parts, out)
 	} else if !delayed {
-		if fastest, ok := d.pooled[id]; ok {
-			d.pooled[id] = min(fastest, rtt)
-		}
+		d.poolMeasured(now, id, rtt, out)
 		out.Add(protocol.LinkTiming{Link: id, RTT: rtt, Offset: m.Echo + (now.Sub(sent)-busy)/2 - m.Received})
 	}
 	if l := d.link(id); l != nil {
@@ -288,8 +285,8 @@ func (d *Directory) pong(now time.Time, id protocol.LinkID, from peer.ID, m prot
 			}
 			d.responded(now, q, sent, out)
 		}
-	} else if (delayed || rtt > d.cfg.PingEvery) && (d.pooled[id] == unmeasured || d.pingBudget.Spend(now)) {
-		d.Measure(now, id, out)
+	} else if p := d.pooled[id]; p != nil && p.fastest == unmeasured {
+		d.measure(now, p, out) // calls over a link without any measurement are rejected as too late
 	}
 	d.compare(now, id, m.Digest, m.Size, out)
 }
@@ -310,33 +307,3 @@ func (d *Directory) noteRoundTrip(now time.Time, l *link, rtt time.Duration) {
 		d.meter.NoteSlow(now, l.peer)
 	}
 }
-
-// Measure sends a Ping over a link that is not in the active view. The LinkTiming of its Pong has
-// the difference of the clocks. If the Pong is delayed, the directory sends another Ping, within a budget:
-// with one on each of a hundred links, these pings alone would keep each other late.
-func (d *Directory) Measure(now time.Time, id protocol.LinkID, out *protocol.Out) {
-	if d.enter(now, out) {
-		out.Add(protocol.Send{Link: id, Msg: d.newPing(now)})
-	}
-}
-
-// unmeasured is the round trip of a link that has had no usable Pong.
-const unmeasured = time.Duration(math.MaxInt64)
-
-// PoolUp measures a new link outside of the active view. That needs no budget, because calls over a link without a
-// measurement are rejected as too late.
-func (d *Directory) PoolUp(now time.Time, id protocol.LinkID, out *protocol.Out) {
-	d.pooled[id] = unmeasured
-	d.Measure(now, id, out)
-}
-
-// Remeasure is Measure for a link whose clocks may have drifted. That can wait until an overload has ended, unless
-// all its Pongs were late: the error of a measurement is taken from the time of each call.
-func (d *Directory) Remeasure(now time.Time, id protocol.LinkID, out *protocol.Out) {
-	if !d.Level().SavesMessages() || d.pooled[id] >= lateBy {
-		d.Measure(now, id, out)
-	}
-}
-
-// PoolDown is called when such a link has ended.
-func (d *Directory) PoolDown(id protocol.LinkID) { delete(d.pooled, id) }

@@ -72,9 +72,7 @@ func TestOnlyTheFirstMeasurementOfALinkIsRepeatedWithoutABudget(t *testing.T) {
 	}
 	c.expect("each link without a measurement gets another ping", pingsAfter(5*time.Second) == 50)
 	c.expect("a quick Pong causes none", pingsAfter(time.Millisecond) == 0)
-	c.expect("late Pongs use up the budget", pingsAfter(5*time.Second) == overload.BudgetSize)
-	c.run(overload.StrainPause)
-	c.expect("the budget fills again", pingsAfter(2*time.Second) == 1)
+	c.expect("late Pongs cause none either", pingsAfter(5*time.Second)+pingsAfter(2*time.Second) == 0)
 }
 
 func TestAStrainedNodeDoesNotPursueASlowMemberThatHasJustReplied(t *testing.T) {
