@@ -100,8 +100,8 @@ type Limits struct {
 
 	// Unacked is TCP_USER_TIMEOUT: how long sent data can stay unacknowledged before the connection breaks.
 	Unacked time.Duration
-	// NotSent is TCP_NOTSENT_LOWAT: how many unsent bytes the kernel holds for a connection. Urgent messages cannot
-	// overtake them.
+	// NotSent is TCP_NOTSENT_LOWAT: how many unsent bytes the kernel holds for a main connection. Urgent messages
+	// cannot overtake them.
 	NotSent int
 }
 
@@ -120,7 +120,7 @@ func Default() Config {
 			},
 			Inbox:   16 << 20,
 			Unacked: 3 * time.Second,
-			NotSent: 128 << 10,
+			NotSent: link.Record,
 		},
 	}
 }

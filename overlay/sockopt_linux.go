@@ -8,19 +8,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tune sets socket options: how long sent data can stay unacknowledged before the connection breaks (RFC 5482), and how
-// many unsent bytes the kernel holds.
-func tune(conn *net.TCPConn, unacked time.Duration, notSent int) error {
+// limitUnacked sets how long sent data can stay unacknowledged before the connection breaks (RFC 5482).
+func limitUnacked(conn *net.TCPConn, d time.Duration) error {
+	return setOption(conn, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
+}
+
+// limitNotSent sets how many unsent bytes the kernel holds.
+func limitNotSent(conn *net.TCPConn, bytes int) error {
+	return setOption(conn, unix.TCP_NOTSENT_LOWAT, bytes)
+}
+
+func setOption(conn *net.TCPConn, option, value int) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("set socket options: %w", err)
 	}
 	var optErr error
 	err = raw.Control(func(fd uintptr) {
-		optErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(unacked.Milliseconds()))
-		if optErr == nil {
-			optErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, notSent)
-		}
+		optErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value)
 	})
 	if err == nil {
 		err = optErr

@@ -7,8 +7,11 @@ import (
 	"time"
 )
 
-// tune does nothing on this system. Write timeouts and pings detect broken links later.
-func tune(*net.TCPConn, time.Duration, int) error { return nil }
+// limitUnacked does nothing on this system. Write timeouts and pings detect broken links later.
+func limitUnacked(*net.TCPConn, time.Duration) error { return nil }
+
+// limitNotSent does nothing on this system.
+func limitNotSent(*net.TCPConn, int) error { return nil }
 
 // losesPackets is not known on this system.
 func losesPackets(net.Conn) bool { return false }

@@ -78,25 +78,6 @@ func classOfRequest(m *protocol.Call, size int) (class, flowKey) {
 	return bulk, key
 }
 
-// mayChangeConnection reports whether a frame has a payload, and no other frame relies on its order.
-func mayChangeConnection(msg protocol.Message, size int) bool {
-	if size < payloadFrom {
-		return false
-	}
-	switch m := msg.(type) {
-	case protocol.Call:
-		return m.Request.Mode == protocol.ModeCall
-	case protocol.Ask:
-		return m.Call.Request.Mode == protocol.ModeCall
-	case protocol.Echo:
-		return m.Round == 0 // without relays, it is the only result
-	case protocol.Answer:
-		return true
-	default:
-		return false
-	}
-}
-
 // isAwaited reports whether a caller waits for just this message. For other messages, CPU time matters more than delay.
 func isAwaited(msg protocol.Message) bool {
 	switch msg.(type) {

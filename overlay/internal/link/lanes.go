@@ -10,11 +10,9 @@ import (
 // moves to a lane, and light traffic stays away from it.
 
 // pipeFor returns the connection for a frame. The caller holds mu.
-func (l *Link) pipeFor(msg protocol.Message, key flowKey, size int) *pipe {
+func (l *Link) pipeFor(key flowKey, size int) *pipe {
 	main := l.pipes[0]
 	switch {
-	case key.isOnMain && mayChangeConnection(msg, size):
-		return l.forPayloads()
 	case key.isOnMain, l.isLight(key, size):
 		return main
 	case l.startsEarly(size):
@@ -41,14 +39,7 @@ func (l *Link) isLight(key flowKey, size int) bool {
 	return !isHeavy
 }
 
-// waiting returns the number of bytes in the queue.
-func (p *pipe) waiting() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.q.size()
-}
-
-// waitingIn returns those of one flow.
+// waitingIn returns the number of bytes that one flow has in the queue.
 func (p *pipe) waitingIn(key flowKey) (bytes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,25 +49,6 @@ func (p *pipe) waitingIn(key flowKey) (bytes int) {
 		}
 	}
 	return bytes
-}
-
-// forPayloads returns the connection for requests and replies that are not long. They need no lane until the main
-// connection has had a backlog, but then they would delay the pings in the kernel's buffer. The caller holds mu.
-func (l *Link) forPayloads() *pipe {
-	main := l.pipes[0]
-	if !l.wasCrowded {
-		l.wasCrowded = main.waiting() >= bulkFrom
-	}
-	if !l.wasCrowded {
-		return main
-	}
-	l.hasPayloads = true
-	lane := l.lane()
-	// Its handshake can take a second and fail, so calls wait for it only if the main connection has no room.
-	if slices.Contains(l.pipes, lane) || main.waiting() >= l.limits.ControlQueue/2 {
-		return lane
-	}
-	return main
 }
 
 // lane returns the connection for large frames. It opens one, unless the peer has done so. The caller holds mu.

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -24,23 +25,36 @@ func TestASmallMessageFollowsOnlyTheLargeOnesOfItsStream(t *testing.T) {
 	}
 }
 
-func TestABacklogOfCallsLeavesTheConnectionOfThePings(t *testing.T) {
-	l, main, _ := withLane()
+func TestABurstOfShortCallsNeedsNoLane(t *testing.T) {
+	l, _, lane := withLane()
 	for range 80 {
 		l.Send(protocol.Ask{Call: protocol.Call{Request: protocol.Request{Mode: protocol.ModeCall}}}, make([]byte, 24_000))
-	}
-	if main.waiting() > 2*bulkFrom {
-		t.Errorf("the main connection has %d bytes", main.waiting())
-	}
-}
-
-func TestABurstOfCallsDoesNotWaitForTheLaneToOpen(t *testing.T) {
-	l, _, lane := withLane()
-	l.pipes = l.pipes[:1]
-	for range 20 {
-		l.Send(protocol.Ask{Call: protocol.Call{Request: protocol.Request{Mode: protocol.ModeCall}}}, make([]byte, 16_000))
 	}
 	if lane.waiting() > 0 {
 		t.Errorf("%d bytes wait for the lane", lane.waiting())
 	}
 }
+
+// The kernel can still have the large message when the queue is empty.
+func TestAStreamStaysOnTheLaneAfterItsLargeMessageIsWritten(t *testing.T) {
+	l, main, lane := withLane()
+	l.Send(topicMessage(1, 1, 0), make([]byte, bulkFrom))
+	for lane.waiting() > 0 {
+		lane.q.take(nil, maxWrite)
+	}
+	l.Send(topicMessage(1, 2, 0), make([]byte, 10))
+	if main.waiting() > 0 {
+		t.Error("the next message can overtake it on the main connection")
+	}
+}
+
+func TestASmallResultDoesNotOvertakeALargerOneOfItsCall(t *testing.T) {
+	l, main, _ := withLane()
+	l.Send(protocol.Echo{}, bytes.Repeat([]byte("early"), keepBuffer))
+	l.Send(protocol.Echo{Final: true}, []byte("final"))
+	if written := main.q.take(nil, maxWrite); !bytes.HasSuffix(written, []byte("final")) {
+		t.Errorf("the final result is at byte %d of %d", bytes.Index(written, []byte("final")), len(written))
+	}
+}
+
+func (p *pipe) waiting() int { return p.q.size() }

@@ -86,8 +86,7 @@ type Link struct {
 	pipes       []*pipe                // the first one is the main connection
 	ended       int                    // connections that the peer has closed with CloseWrite
 	bulk        *pipe                  // the connection for large frames, which can still be opening; nil until needed
-	wasCrowded  bool                   // see forPayloads
-	hasPayloads bool                   // the lane has had long frames or many payloads
+	hasPayloads bool                   // the lane has had long frames
 	isHeavy     [protocol.Streams]bool // streams, see isLight
 	early       int                    // bytes, see startsEarly
 	timer       *time.Timer            // ends the link after a timeout
@@ -188,8 +187,7 @@ func (l *Link) queue(msg protocol.Message, frame Frame) {
 		l.mu.Unlock()
 		return // the core will get a LinkDown
 	}
-	p := l.pipeFor(msg, key, frame.size())
-	key.isOnMain = key.isOnMain && p == l.pipes[0]
+	p := l.pipeFor(key, frame.size())
 	p.mu.Lock()
 	p.hurry = p.hurry || (!key.isOnMain && p.q.size() == 0 && isAwaited(msg))
 	ok := p.q.push(c, key, frame...)
