@@ -34,15 +34,28 @@ func (m *Manager) loadCache() {
 		m.log.Warn("cannot read discovery.cache_file; continuing without saved addresses", "path", m.cfg.CacheFile, "why", err)
 		return
 	}
+	m.Recall(members)
+}
+
+// Recall adds the addresses of former members like those of the cache file: they are contacts for some minutes, but
+// do not count as listed.
+func (m *Manager) Recall(members [][]string) {
 	var cands []Candidate
 	for _, addrs := range members {
 		if len(addrs) > 0 {
 			cands = append(cands, Candidate{Key: addrs[0], Addrs: addrs})
 		}
 	}
-	if len(cands) > 0 {
-		m.change(func(now time.Time) { m.registry.observe(now, len(m.sources), Partial{Candidates: cands}) })
+	if len(cands) == 0 {
+		return
 	}
+	hasResult := func(s *sourceState) bool { return !s.isCache && !s.health.LastSuccess.IsZero() }
+	m.change(func(now time.Time) {
+		m.registry.observe(now, len(m.sources), Partial{Candidates: cands})
+		if slices.ContainsFunc(m.registry.sources, hasResult) {
+			m.registry.expireCache(now)
+		}
+	})
 }
 
 func readCache(path string) ([][]string, error) {

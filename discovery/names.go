@@ -50,28 +50,44 @@ func NewNames(lookup Lookup) *Names {
 // nodes. A name that cannot be resolved keeps its last addresses, see [Complete.LookupErr].
 func (n *Names) Round(ctx context.Context, entries []Entry, complete bool) Round {
 	cands, err := n.Candidates(ctx, entries)
-	switch {
-	case err != nil && len(cands) == 0:
+	switch isEmpty := err != nil && len(cands) == 0; {
+	case isEmpty && complete:
+		return Round{Err: &unresolvedError{err, n.hosts(entries)}}
+	case isEmpty:
 		return Round{Err: err}
 	case !complete:
 		return Round{Seen: Partial{Candidates: cands}, Err: err}
-	default:
-		return Round{Seen: Complete{Candidates: cands, LookupErr: err, Unresolved: n.unresolved(entries)}, Err: err}
 	}
-}
-
-// unresolved returns the number of different entries whose names have no known address.
-func (n *Names) unresolved(entries []Entry) int {
-	if len(n.known) == 0 {
-		return 0
-	}
-	found := map[string]bool{}
-	for _, e := range entries {
-		if host, _, isName := splitName(e.Addr); isName && len(n.known[host]) == 0 {
-			found[e.Addr] = true
+	list := Complete{Candidates: cands, LookupErr: err, Hosts: n.hosts(entries)}
+	for _, h := range list.Hosts {
+		if len(h.Keys) == 0 {
+			list.Unresolved++
 		}
 	}
-	return len(found)
+	return Round{Seen: list, Err: err}
+}
+
+// hosts returns the different entries whose hosts are names.
+func (n *Names) hosts(entries []Entry) (hosts []HostEntry) {
+	if len(n.known) == 0 {
+		return nil
+	}
+	seen := map[string]bool{}
+	for _, e := range entries {
+		host, port, isName := splitName(e.Addr)
+		h := HostEntry{Name: net.JoinHostPort(host, port), Labels: e.Labels}
+		if !isName || seen[h.Name] {
+			continue
+		}
+		seen[h.Name] = true
+		for _, ip := range n.known[host] {
+			h.Keys = append(h.Keys, net.JoinHostPort(ip.Unmap().String(), port))
+		}
+		slices.Sort(h.Keys)
+		h.Keys = slices.Compact(h.Keys)
+		hosts = append(hosts, h)
+	}
+	return hosts
 }
 
 // Candidates returns one candidate for each IP address of the entries. Its key is the address; if the address comes from a host

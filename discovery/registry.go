@@ -37,6 +37,7 @@ type registry struct {
 	dropped map[string]bool
 	// doubtedAt is when an instance can last have begun to be missing: a member has ended, or a candidate is new.
 	doubtedAt time.Time
+	ownHost   string // see Manager.OwnHost
 }
 
 // sourceState is the state of one source.
@@ -53,6 +54,9 @@ type sourceState struct {
 	suspicion        suspicion
 	returns          []*absence // those that have ended last, in one sample
 	health           Health     // counters and the last events; inspect fills in the rest
+
+	requiresHosts bool
+	hosts         map[string]ListedHost // by name
 
 	last      Complete  // the last result, if it was complete
 	repeatsTo time.Time // until when the same result is only counted; zero after any other kind of result
@@ -111,7 +115,9 @@ func newRegistry(cfg Config, sources []Source) *registry {
 		if removal == "" {
 			removal = RemoveTwoSignal
 		}
-		r.sources = append(r.sources, &sourceState{name: s.Name, removal: removal, selfOptional: s.SelfOptional})
+		r.sources = append(r.sources, &sourceState{
+			name: s.Name, removal: removal, selfOptional: s.SelfOptional, requiresHosts: s.RequiresHosts,
+		})
 	}
 	r.sources = append(r.sources, &sourceState{name: cacheSource, removal: RemoveTwoSignal, isCache: true})
 	return r
@@ -150,6 +156,7 @@ func (r *registry) observe(now time.Time, source int, o Observation) {
 		vouchFor(source, seen)
 		r.noteAbsent(now, source, seen)
 		r.withdrawMissing(now, source, seen)
+		s.noteHosts(now, o.Hosts, r.cfg.CandidatesMax)
 		r.findSelf(now, s, seen)
 	case Partial:
 		seen := r.add(now, source, o.Candidates, o.Skipped)
@@ -182,6 +189,10 @@ func (r *registry) fail(now time.Time, source int, err error) {
 	}
 	s.last.LookupErr = nil
 	s.suspicion = suspicion{}
+	if list, ok := errors.AsType[*unresolvedError](err); ok && s.health.LastSuccess.IsZero() { // or the last list stays
+		s.noteHosts(now, list.hosts, r.cfg.CandidatesMax)
+		s.last.Unresolved = len(list.hosts)
+	}
 	s.noteFailure(now, err)
 }
 
@@ -311,7 +322,8 @@ func (r *registry) findSelf(now time.Time, s *sourceState, seen map[string]*reco
 			return
 		}
 	}
-	if s.selfMissingSince.IsZero() && !s.selfOptional {
+	_, hasOwnHost := s.hosts[r.ownHost]
+	if s.selfMissingSince.IsZero() && !s.selfOptional && !hasOwnHost {
 		s.selfMissingSince = now
 	}
 }

@@ -47,6 +47,8 @@ type Complete struct {
 	LookupErr error
 	// Unresolved is the number of entries whose names have never had an address. They count for the first majority.
 	Unresolved int
+	// Hosts has the entries whose hosts are names, if each stands for one node. [Names.Round] sets it.
+	Hosts []HostEntry
 }
 
 func lookupErrOf(o Observation) error {
@@ -55,7 +57,8 @@ func lookupErrOf(o Observation) error {
 }
 
 func (c Complete) equal(d Complete) bool {
-	return slices.EqualFunc(c.Candidates, d.Candidates, Candidate.Equal) && slices.Equal(c.Skipped, d.Skipped)
+	return slices.EqualFunc(c.Candidates, d.Candidates, Candidate.Equal) && slices.Equal(c.Skipped, d.Skipped) &&
+		slices.EqualFunc(c.Hosts, d.Hosts, HostEntry.equal)
 }
 
 // Partial contains only some of the nodes, such as a sample or a list of seeds. It adds and refreshes nodes and never withdraws
@@ -199,9 +202,15 @@ type Source struct {
 	// Entries is the length of a fixed list. While some of its names cannot be resolved, the cluster is taken to have at
 	// least this number of nodes.
 	Entries int
+	// RequiresHosts means that calls expect an instance for each of [Complete.Hosts], even if its name has never had an
+	// address. Otherwise they only name it as left out.
+	RequiresHosts bool
 
 	// Refresh requests a query soon. It must not block.
 	Refresh func()
+	// Reload gets the valid options of the source with this name when the configuration is reloaded. They can be of
+	// another kind. It must not block.
+	Reload func(Options)
 	// Describe returns the settings of the source, without secrets, and the permissions that it needs.
 	Describe func() Description
 	// Counters returns the counters of the strategy by name, for metrics. The set of names never changes. It must not block.

@@ -106,7 +106,7 @@ func missingOf(table *instances.Table, sel *instances.Selector) (list []*starlin
 
 // MissingInstances returns what Instances().Missing returns. It needs no table if discovery lists nothing.
 func (s *Service) MissingInstances() []*instances.Instance {
-	if len(s.cfg.instanceList().Records) == 0 {
+	if !s.cfg.instanceList().HasEntries() {
 		return nil
 	}
 	return s.Instances().Missing(time.Now())
@@ -167,7 +167,7 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	o.noteList()
 	// A listed instance needs a result, also if it leaves before the call starts. So does one whose sidecar is replaced
 	// by then, because the successor has no methods and groups yet.
-	if len(table.List.Records) > 0 || (!o.isSample && (o.selector.Handler != "" || o.selector.Group != "")) {
+	if table.List.HasEntries() || (!o.isSample && (o.selector.Handler != "" || o.selector.Group != "")) {
 		o.call.Known = &table.Targets
 		o.call.KnownAt = now
 	}

@@ -108,7 +108,11 @@ func DescribeCourse(s *starlingv1.Summary, results []*starlingv1.NodeVerdict) []
 		lines = append(lines, "a recovery will make up for the call on "+human.ShortList(names))
 	}
 	if s.GetLeftOutCount() > 0 {
-		lines = append(lines, "left out: "+DescribeLeftOut(s)+" (down for more than a minute)")
+		why := "down for more than a minute"
+		if LeavesOutHosts(s) {
+			why = "a listed name that does not resolve, or " + why
+		}
+		lines = append(lines, "left out: "+DescribeLeftOut(s)+" ("+why+")")
 	}
 	return lines
 }
@@ -122,4 +126,9 @@ func FollowedUp(results []*starlingv1.NodeVerdict, followUp string) (names []str
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// LeavesOutHosts reports whether a call has left out an entry of a list, which unlike a member is named with its port.
+func LeavesOutHosts(s *starlingv1.Summary) bool {
+	return slices.ContainsFunc(s.GetLeftOut(), func(name string) bool { return strings.Contains(name, ":") })
 }

@@ -61,6 +61,8 @@ func typeSchema(t reflect.Type, tag reflect.StructTag) object {
 		return numberSchema("integer", tag)
 	case t.Kind() == reflect.Float64:
 		return numberSchema("number", tag)
+	case tag.Get("split") != "":
+		return object{"type": []string{"array", "string", "null"}, "items": typeSchema(t.Elem(), ""), "pattern": `\$\{`}
 	case t.Kind() == reflect.Slice:
 		return object{"type": []string{"array", "null"}, "items": typeSchema(t.Elem(), "")}
 	case t.Kind() == reflect.Map:

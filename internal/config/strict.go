@@ -67,6 +67,8 @@ func (s *strict) check(n *node, t reflect.Type, key string, tag reflect.StructTa
 		s.checkScalar(n, t, key, tag)
 	case t.Kind() == reflect.Struct:
 		s.checkKeys(n, fieldsOf(t), key, key)
+	case tag.Get("split") != "" && n.Kind == scalar && variable.MatchString(n.Value):
+		s.split(n, key, tag.Get("split"))
 	case t.Kind() == reflect.Slice:
 		s.checkList(n, t.Elem(), key)
 	case t.Kind() == reflect.Map:
@@ -74,6 +76,19 @@ func (s *strict) check(n *node, t reflect.Type, key string, tag reflect.StructTa
 	default:
 		panic("config: no rule for " + t.String())
 	}
+}
+
+// split replaces a value with variables by a list of its parts. It ignores empty ones, as after a final separator.
+func (s *strict) split(n *node, key, separator string) {
+	list := node{Kind: sequence, Tag: "!!seq", Line: n.Line}
+	if s.fill(n, reflect.TypeFor[string](), key) {
+		for part := range strings.SplitSeq(n.Value, separator) {
+			if text := strings.TrimSpace(part); text != "" {
+				list.Content = append(list.Content, &node{Kind: scalar, Tag: "!!str", Value: text, Line: n.Line})
+			}
+		}
+	}
+	*n = list
 }
 
 // isList reports whether n is a list that is short enough. It rejects other nodes.

@@ -89,6 +89,7 @@ func suggest(typed string, names []string) string {
 // NeedRestart returns the top-level keys with changes that take effect only after a restart.
 func NeedRestart(running, next Config) []string {
 	running.Files, running.Log.Level, running.Security.Deny = next.Files, next.Log.Level, next.Security.Deny
+	running.Discovery.Sources = reloadedSources(running.Discovery.Sources, next.Discovery.Sources)
 	running.Skipped = next.Skipped
 	running.Faulty = next.Faulty
 	running.Recover = next.Recover

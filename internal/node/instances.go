@@ -57,6 +57,9 @@ func listOf(inventory *discovery.Inventory) *instances.List {
 	for i := range inventory.Items {
 		list.Records = append(list.Records, recordOf(&inventory.Items[i]))
 	}
+	for i := range inventory.Hosts {
+		list.Hosts = append(list.Hosts, hostOf(&inventory.Hosts[i]))
+	}
 	return list
 }
 
@@ -146,7 +149,7 @@ func (n *Node) probeMissing(ctx context.Context) error {
 			continue
 		}
 		begins := first == nil && hasList(n.finder.Inventory())
-		missing := n.calls.MissingInstances()
+		missing := slices.DeleteFunc(n.calls.MissingInstances(), isUnresolved)
 		if begins || len(first) > 0 {
 			first = first.untried(missing, n.finder)
 		}
@@ -173,6 +176,8 @@ func (n *Node) probeMissing(ctx context.Context) error {
 	}
 }
 
+func isUnresolved(i *instances.Instance) bool { return i.Record.IsUnresolved }
+
 // For confirmFor after a change of the members, a node that lacks its cluster queries the lists each confirmEvery.
 const (
 	confirmEvery = 5 * time.Second
@@ -187,6 +192,9 @@ func (n *Node) confirmLists(ctx context.Context) error {
 		case <-beat.Next(ctx, confirmEvery):
 		case <-ctx.Done():
 			return nil
+		}
+		if n.finder.HasHosts() {
+			n.finder.OwnHost(n.calls.Instances().OwnHost())
 		}
 		// A node has no majority before it has the members.
 		if n.calls.Members.Age() < confirmFor && (!n.calls.Members.HasMajority() || n.calls.Instances().NeedsNewerList) {

@@ -24,9 +24,16 @@ const (
 // followJoin passes the results of discovery to the life cycle and the overlay, until the node has joined and is not waiting for company.
 func (n *Node) followJoin(ctx context.Context) error {
 	began, logged := time.Now(), life.Starting
+	former, saved := n.calls.Members.SavedAddrs()
+	mayRecall := len(saved) > 0 && n.hasOnlySeeds()
 	for {
 		up := time.Since(began)
 		found, open := n.search(n.searchedFor())
+		if mayRecall && n.isOnlySeed(found, former) {
+			mayRecall = false
+			n.recall(ctx, saved)
+			continue
+		}
 		verdict := n.life.Searched(found)
 		s := n.life.State()
 		if phase := s.Phase(); phase != logged {
@@ -99,7 +106,7 @@ func (n *Node) logPhase(s *life.State) {
 
 // search sorts what discovery has found. open has the contacts for which a connection would bring news.
 func (n *Node) search(up time.Duration) (s life.Search, open []protocol.Contact) {
-	found := n.finder.Shared()
+	found := n.found()
 	members := n.calls.Members.List()
 	isMember := func(node string) bool {
 		id, _ := peer.Parse(node) // it is empty if no node has responded

@@ -50,7 +50,7 @@ func withoutLeft(found discovery.Snapshot, roster *protocol.Roster) discovery.Sn
 }
 
 // voterList returns what discovery knows about the nodes that count for the majority. The caller must not change it.
-func (n *Node) voterList() discovery.Snapshot { return withoutLeft(n.finder.Shared(), n.mesh.Roster()) }
+func (n *Node) voterList() discovery.Snapshot { return withoutLeft(n.found(), n.mesh.Roster()) }
 
 // listingOf returns what the sources report about the size of the cluster. Those that list all nodes are needed for
 // that. Without such a source, any answer will do. up is the time since the start of discovery.

@@ -70,6 +70,7 @@ type Node struct {
 	mesh         *overlay.Overlay
 	saver        *buckets.Saver
 	relay        *relay
+	sources      []discovery.Source
 	finder       *discovery.Manager
 	tracer       *tracing.Tracer
 	calls        *rpc.Service
@@ -165,6 +166,7 @@ func (n *Node) wireDiscovery(o Options) ([]discovery.Source, error) {
 		n.listenFor[s.Name] = s.ListenFor
 		n.isListedLate = n.isListedLate || (s.ListsLate && !s.SelfOptional)
 	}
+	n.sources = sources
 	n.finder, err = discovery.New(sources, discoveryConfig(n.cfg.Discovery, n.mesh), n.log.Logger)
 	return sources, err
 }

@@ -171,7 +171,7 @@ func (n *Node) doctorParts() health.Parts {
 	return health.Parts{
 		Life:       n.life,
 		Mesh:       n.mesh,
-		Finder:     n.finder,
+		Found:      n.found,
 		Calls:      n.calls,
 		Saver:      n.saver,
 		Log:        n.log.Logger,

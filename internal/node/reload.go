@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/beat"
@@ -61,6 +62,7 @@ func (n *Node) reload() config.Files {
 	cfg.LogWarnings(n.log.Logger)
 	n.mesh.Deny(cfg.Security.Deny)
 	n.configureHTTP(cfg)
+	n.reloadSources(cfg.Discovery.Sources)
 	files := n.judgeConfig(cfg)
 	if changed := config.NeedRestart(n.cfg, cfg); len(changed) > 0 {
 		n.log.Warn("configuration reloaded, but some changes need a restart", "keys", changed)
@@ -68,6 +70,16 @@ func (n *Node) reload() config.Files {
 	}
 	n.log.Info("configuration reloaded", "log_level", cfg.Log.Level)
 	return files
+}
+
+// reloadSources gives the running sources their new options.
+func (n *Node) reloadSources(blocks []config.Source) {
+	for _, s := range n.sources {
+		at := slices.IndexFunc(blocks, func(b config.Source) bool { return b.Label() == s.Name })
+		if at >= 0 && s.Reload != nil {
+			s.Reload(blocks[at].Options)
+		}
+	}
 }
 
 // judgeConfig passes the mistakes of a configuration that was accepted to the checks. It returns the files on which

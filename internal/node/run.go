@@ -24,19 +24,20 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stop()
 	n.configureHTTP(n.cfg)
 	parts, work := errgroup.WithContext(beat.With(work, n.mesh.Beat()))
+	lists := namedDiscovery{n.finder, n}
 	for _, run := range []func(context.Context) error{
 		n.discover,
 		func(ctx context.Context) error { return n.mesh.Run(ctx, n) },
 		func(ctx context.Context) error {
-			n.calls.Members.ForgetWithdrawn(ctx, n.finder, n.log.Logger)
+			n.calls.Members.ForgetWithdrawn(ctx, lists, n.log.Logger)
 			return nil
 		},
 		func(ctx context.Context) error {
-			n.calls.Members.Qualify(ctx, n.finder, n.log.Logger)
+			n.calls.Members.Qualify(ctx, lists, n.log.Logger)
 			return nil
 		},
 		func(ctx context.Context) error {
-			n.calls.Members.Establish(ctx, n.finder, n.log.Logger)
+			n.calls.Members.Establish(ctx, lists, n.log.Logger)
 			return nil
 		},
 		n.followJoin,

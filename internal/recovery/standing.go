@@ -66,6 +66,9 @@ func (v *view) find(m *Mark) *instances.Instance {
 	if i := v.table.Named(m.Instance); i != nil || address == "" {
 		return i
 	}
+	if i := v.table.OfHost(address); i != nil {
+		return i
+	}
 	if v.byAddress == nil {
 		v.byAddress = map[string]*instances.Instance{}
 		for _, member := range v.table.Roster.Members {

@@ -6,6 +6,8 @@ type Searched struct {
 	Done bool
 	// Open has contacts for which that is unknown. The core connects to them if it waits only for this, or has its entries.
 	Open []Contact
+	// Recalled has former members of a restarted seed. They are probed at once and in parallel, so there must be few.
+	Recalled []Contact
 }
 
 // Joining reports progress of a new node: a peer with complete entries has sent some of them, or the member list.

@@ -13,8 +13,8 @@ import (
 // Config contains the options of the source.
 type Config struct {
 	// Addresses (host:port) of some nodes to contact first. The port is that of bind, not of listen. If empty, this node waits
-	// until another node contacts it.
-	Join []string `yaml:"join" eg:"[cart-0.example:7946, cart-1.example:7946]"`
+	// until another node contacts it. You can also write ${NAME} for a variable with comma-separated addresses.
+	Join []string `yaml:"join" split:"," eg:"[cart-0.example:7946, cart-1.example:7946]"`
 	// Address (host:port) for gossip, TCP and UDP. Without a host, it listens on all IPv4 and IPv6 addresses.
 	Bind string `yaml:"bind"`
 	// Address (ip:port) that other nodes use for gossip with this node. Set it if the node is behind NAT. Defaults to the IP

@@ -1,5 +1,5 @@
-// Package static uses a fixed list of addresses. Host names in the list are resolved regularly. Addresses in the list are never
-// removed.
+// Package static uses a fixed list of addresses. Host names in the list are resolved regularly. A reload applies
+// changes to the contacts of a complete list.
 //
 // By default, the list does not count as complete, so nodes that are not in it are not affected.
 package static
@@ -7,6 +7,7 @@ package static
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -15,15 +16,16 @@ import (
 // Config contains the options of the source.
 type Config struct {
 	// Addresses (host:port) of some nodes of the cluster. Not all nodes are needed: three that are usually running are enough,
-	// because each node knows all members.
-	Contacts []string `yaml:"contacts" eg:"[cart-0.example:7827, cart-1.example:7827]"`
+	// because each node knows all members. You can also write ${NAME} for a variable with comma-separated addresses.
+	Contacts []string `yaml:"contacts" split:"," eg:"[cart-0.example:7827, cart-1.example:7827]"`
 	// Interval at which host names in the list are resolved again. With higher values, this node notices later that a contact
 	// has a new address; lower values cause more DNS queries.
 	Refresh time.Duration `yaml:"refresh" range:"1s..1h"`
 	// How long this node keeps an address after its host name no longer resolves to it. Must not be less than refresh.
 	Keep time.Duration `yaml:"keep" range:"1s..168h"`
 	// Whether contacts lists all nodes, including this one. If true, a call has a result for each of them, however long
-	// it has been down, and keep has no effect. If false, calls leave out a node that has been down for a minute.
+	// it has been down and even if its name does not resolve. A change to contacts then applies as soon as the file is
+	// saved, and keep has no effect. If false, calls leave out a node that has been down for a minute.
 	Complete bool `yaml:"complete"`
 }
 
@@ -51,17 +53,29 @@ func (c Config) Source(discovery.Sidecar) (discovery.Source, error) {
 		return discovery.Source{}, err
 	}
 	source := discovery.Source{Strategy: s, SelfOptional: !c.Complete, Refresh: s.Refresh, Describe: s.Describe}
-	if !c.Complete { // a complete list reports its unresolved names itself
+	if c.Complete {
+		source.RequiresHosts = true
+		source.Reload = s.reload
+	} else { // a complete list reports its unresolved names itself
 		source.Entries = len(c.Contacts)
 	}
 	return source, nil
+}
+
+// Reloaded returns the options that are in force after a reload with next. Only a list that is and stays complete
+// takes the new contacts.
+func (c Config) Reloaded(next discovery.Options) discovery.Options {
+	if other, ok := next.(*Config); ok && c.Complete && other.Complete {
+		c.Contacts = other.Contacts
+	}
+	return &c
 }
 
 // Static is the strategy.
 type Static struct {
 	*discovery.Poll
 
-	cfg   Config
+	cfg   atomic.Pointer[Config]
 	names *discovery.Names
 }
 
@@ -70,30 +84,40 @@ func New(cfg Config, lookup discovery.Lookup) (*Static, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("static: %w", err)
 	}
-	s := &Static{cfg: cfg, names: discovery.NewNames(lookup)}
+	s := &Static{names: discovery.NewNames(lookup)}
+	s.cfg.Store(&cfg)
 	s.Poll = discovery.NewPoll(cfg.Refresh, cfg.Refresh, cfg.Refresh, s.query)
 	return s, nil
 }
 
+func (s *Static) reload(next discovery.Options) {
+	if cfg, ok := s.cfg.Load().Reloaded(next).(*Config); ok {
+		s.cfg.Store(cfg)
+		s.Refresh()
+	}
+}
+
 // Describe returns the settings of the source.
 func (s *Static) Describe() discovery.Description {
+	cfg := s.cfg.Load()
 	return discovery.Description{Config: map[string]string{
-		"contacts": fmt.Sprint(s.cfg.Contacts), "refresh": s.cfg.Refresh.String(), "keep": s.cfg.Keep.String(),
+		"contacts": fmt.Sprint(cfg.Contacts), "refresh": cfg.Refresh.String(), "keep": cfg.Keep.String(),
 	}}
 }
 
 func (s *Static) query(ctx context.Context) discovery.Round {
-	entries := make([]discovery.Entry, len(s.cfg.Contacts))
-	for i, a := range s.cfg.Contacts {
+	cfg := s.cfg.Load()
+	entries := make([]discovery.Entry, len(cfg.Contacts))
+	for i, a := range cfg.Contacts {
 		entries[i].Addr = a
 	}
-	if s.cfg.Complete {
+	if cfg.Complete {
 		return s.names.Round(ctx, entries, true)
 	}
 	cands, err := s.names.Candidates(ctx, entries)
 	for i := range cands {
 		if cands[i].Host != "" {
-			cands[i].Expires = time.Now().Add(s.cfg.Keep)
+			cands[i].Expires = time.Now().Add(cfg.Keep)
 		}
 	}
 	if len(cands) == 0 {

@@ -1,6 +1,7 @@
 package instances
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -16,12 +17,13 @@ const (
 )
 
 // LeftOut describes the members that match a selector and have no result, because they have been down for too long.
+// It also has the listed names that have never resolved, unless calls expect them.
 type LeftOut struct {
 	Names []string // the first ones, sorted; calls share the list
 	Count int
 }
 
-// noteDown lists the instances whose last sidecar is down, and may still run or return.
+// noteDown lists the instances whose last sidecar is down, and may still run or return, and the unresolved names.
 func (t *Table) noteDown() {
 	for _, i := range t.all {
 		if m := i.Member; m != nil && m.Status == protocol.StatusDown && !m.Superseded && !m.Doubtful {
@@ -31,6 +33,10 @@ func (t *Table) noteDown() {
 	if len(t.down) > 0 {
 		holders := HoldersOf(t.Roster)
 		t.down = slices.DeleteFunc(t.down, func(i *Instance) bool { return holders.HasReplaced(i.Member) })
+	}
+	if len(t.unresolved) > 0 {
+		t.down = append(t.down, t.unresolved...)
+		slices.SortFunc(t.down, func(a, b *Instance) int { return cmp.Compare(a.Name, b.Name) })
 	}
 }
 

@@ -21,6 +21,8 @@ const (
 // List is what the sources with a complete list report. It is never changed once it is in use.
 type List struct {
 	Records []Record
+	// Hosts has the entries with host names, sorted by name.
+	Hosts []Host
 	// At is the time of the oldest result that Records is made of.
 	At time.Time
 	// IsAnswered means that such a source has reported a result, which can be empty.
@@ -57,6 +59,8 @@ type Record struct {
 	ProbeAt   time.Time // the earliest time for the next connection
 
 	WithdrawnAt time.Time // when this node saw it become Withdrawn; zero: long ago
+
+	IsUnresolved bool // Addrs has a host name without an address; see Host.Unresolved
 }
 
 // NoteCold sets Record.IsCold in a new list, from the one before it, which can be nil. A pod of the first list can have
@@ -90,6 +94,9 @@ func (l *List) Incomplete() string {
 	}
 	return fmt.Sprintf("the discovery source %s has not listed the instances yet", l.Unanswered)
 }
+
+// HasEntries reports whether there is anything to compare with the members.
+func (l *List) HasEntries() bool { return len(l.Records)+len(l.Hosts) > 0 }
 
 // IsEmpty reports whether the sources have answered, and list no instance.
 func (l *List) IsEmpty() bool {

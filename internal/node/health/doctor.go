@@ -34,12 +34,12 @@ const (
 
 // Parts is what a Doctor needs of its node.
 type Parts struct {
-	Life   *life.Cycle
-	Mesh   *overlay.Overlay
-	Finder *discovery.Manager
-	Calls  *rpc.Service
-	Saver  *buckets.Saver
-	Log    *slog.Logger
+	Life  *life.Cycle
+	Mesh  *overlay.Overlay
+	Found func() discovery.Snapshot
+	Calls *rpc.Service
+	Saver *buckets.Saver
+	Log   *slog.Logger
 	// Recoveries returns the pending recoveries.
 	Recoveries func() []recovery.Pending
 
@@ -167,7 +167,7 @@ func (d *Doctor) Run(ctx context.Context) error {
 
 // facts collects what the parts of the node know.
 func (d *Doctor) facts(now time.Time) Facts {
-	s, roster, found := d.Calls.Status(), d.Mesh.Roster(), d.Finder.Shared()
+	s, roster, found := d.Calls.Status(), d.Mesh.Roster(), d.Found()
 	f := Facts{
 		State: State{
 			Up: seconds(s.GetUptimeSeconds()), Links: int(s.GetLinks()), Members: int(s.GetAlive() + s.GetSuspect()),

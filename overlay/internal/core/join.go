@@ -42,6 +42,11 @@ func (c *Core) searched(now time.Time, in protocol.Searched) {
 	if !c.state.Common.IsSyncing() && c.leave.stage == leaveNot {
 		c.probeContacts(in.Open)
 	}
+	if c.leave.stage == leaveNot {
+		for _, contact := range in.Recalled {
+			c.heal.dial(&target{key: contact.Addrs[0], addrs: contact.Addrs}, &c.inner)
+		}
+	}
 }
 
 func (c *Core) probeContacts(contacts []protocol.Contact) {

@@ -93,3 +93,16 @@ func writeVoters(path string, saved *savedVoters) error {
 	}
 	return atomicfile.Replace(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(saved) })
 }
+
+// SavedAddrs returns the addresses in the members file: those of this node, and those of each other member.
+func (s *Service) SavedAddrs() (own []string, others [][]string) {
+	saved := s.standingNow().saved
+	for _, v := range saved.Voters {
+		if v.Name == saved.Self {
+			own = v.Addrs
+		} else if len(v.Addrs) > 0 {
+			others = append(others, v.Addrs)
+		}
+	}
+	return own, others
+}
