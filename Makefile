@@ -60,8 +60,10 @@ lint: ## run golangci-lint for code and Vale for text, which are built once into
 lint: $(LINT) prose style
 	$(LINT) run --allow-serial-runners ./...
 
-style: ## check that new Go lines have at most 120 columns, and that a statement does one thing (5 seconds)
-	go test -vet=off -count=1 ./internal/testing/repocheck -run TestNewLinesArePlain -style
+style: $(LINT) ## check that new Go lines have at most 120 columns (5 seconds)
+	for module in . bench bench/apps/dskit charts/test e2e e2e/kube; do \
+		(cd $$module && $(LINT) run --allow-serial-runners -c $(CURDIR)/.golangci-new.yml ./...) || exit; \
+	done
 
 # Vale cannot read Go strings. A test writes them to bin/messages.txt, with file names as headings.
 prose: $(VALE)
