@@ -104,3 +104,31 @@ func TestRepetitionsWaitLongOnlyAfterLongFailuresInAnOverload(t *testing.T) {
 		}
 	}
 }
+
+func TestInAnOverloadManyInstancesGetTheirNextRepetitionTogether(t *testing.T) {
+	for _, tt := range []struct {
+		instances              int
+		isOverloaded, inRounds bool
+	}{{12, true, true}, {12, false, false}, {2, true, false}} {
+		c := newCluster(t, tt.instances+1, 1)
+		caller := c.sites[0]
+		for range repeatsMax + 1 {
+			c.owe(caller, c.sites[1:]...)
+		}
+		m := caller.machine
+		m.SetBehind(tt.isOverloaded)
+		now := c.now.Truncate(roundEvery).Add(roundEvery)
+		starts := map[time.Time]bool{}
+		for _, d := range m.sortedDebts() {
+			now = now.Add(roundEvery / 20)
+			if _, hasNext := m.Repeated(now, d.next(), HasRun); hasNext {
+				starts[now] = true
+			} else {
+				starts[d.retryAt] = true
+			}
+		}
+		if (len(starts) == 1) != tt.inRounds {
+			t.Errorf("%+v: the next repetitions start at %d different times", tt, len(starts))
+		}
+	}
+}

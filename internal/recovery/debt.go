@@ -24,6 +24,9 @@ const (
 	DeliverWithin = RepeatAfter
 	// repeatsMax limits the requests that a caller repeats at the same time on one instance.
 	repeatsMax = 8
+	// roundEvery is the time between the repetitions to many instances in an overload. If it is too short, few
+	// instances are ready for the next round. If it is too long, a backlog shrinks slowly.
+	roundEvery = 2 * retryMin
 )
 
 // debt is what this node may owe to one instance. Its Mark counts the requests since it last owed nothing.
@@ -260,6 +263,11 @@ func (m *Machine) Repeated(now time.Time, r Repeat, delivery Delivery) (next Rep
 	}
 	m.release(d, request)
 	m.stats.Repeated++
+	if m.isBehind && len(m.debts) > repeatsMax {
+		// The replies arrive far apart, so each instance would get calls of its own. In rounds, they share them.
+		d.retryAt = now.Truncate(roundEvery).Add(roundEvery)
+		return Repeat{}, false
+	}
 	if !d.maySend || len(d.waiting) == 0 {
 		return Repeat{}, false
 	}
