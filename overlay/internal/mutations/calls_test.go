@@ -111,4 +111,28 @@ var calls = []mutation{
 			"for _, other := range s.apps {\nif t == nil {\nt = other.requests.byID[r.GetId()]\n}\n}\n",
 		property("rpc", "TestEachRequestHasOneResultWhateverApplicationsDo"), "S4:",
 	},
+	{
+		"M1", "the last result of a relay overtakes earlier ones", "overlay/internal/link/queue.go",
+		` && q.flows.byKey[key] == nil`,
+		``,
+		test("overlay/internal/link", "TestASmallResultDoesNotOvertakeALargerOneOfItsCall"), "",
+	},
+	{
+		"M1", "a call gets the left_out of another method", "internal/api/instances/leftout.go",
+		`s.Handler == o.Handler && `,
+		``,
+		test("internal/api/instances", "TestACallDoesNotGetTheLeftOutMembersOfAnotherSelector"), "",
+	},
+	{
+		"M1", "nodes keep the trees of different floods", "overlay/internal/multicall/receiver/tree.go",
+		`if old != nil && old.flood.Seq`,
+		`if false && old.flood.Seq`,
+		test("overlay/internal/multicall", "TestOfConcurrentFloodsTheNewerOneLeavesItsTree"), "",
+	},
+	{
+		"M1", "a tree with a hole causes no flood", "overlay/internal/multicall/caller/missing.go",
+		"if echo.IsFlood(k.Round) {\n\t\treturn false",
+		"if k.Round != echo.OneHop {\n\t\treturn false",
+		test("overlay/internal/multicall", "TestACallIsFloodedIfItsTreeHasAHole"), "",
+	},
 }

@@ -183,4 +183,10 @@ var topics = []mutation{
 		"if true {",
 		test("cmd/starling/scenarios", "TestCastsOfAnySizeKeepTheirOrder"), "",
 	},
+	{
+		"T1", "a stream returns from the lane to the main connection", "overlay/internal/link/lanes.go",
+		"\tl.isHeavy[key.stream] = isHeavy\n",
+		"",
+		test("overlay/internal/link", "TestAStreamStaysOnTheLaneAfterItsLargeMessageIsWritten"), "",
+	},
 }
