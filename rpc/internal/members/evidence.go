@@ -160,7 +160,7 @@ func lacksEvidence(roster *protocol.Roster, saved *savedVoters, l Listing, withd
 		}
 	}
 	switch {
-	case 2*reached <= all:
+	case 2*reached <= all+saved.Lag:
 		return fmt.Sprintf("this node reaches %d of the %d members that it had before its restart, but not %s; "+
 			"if they will not return, run `starling forget --force` with their names",
 			len(saved.Voters)-len(absent), len(saved.Voters), human.ShortList(namesOf(absent)))

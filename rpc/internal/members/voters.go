@@ -37,6 +37,8 @@ type savedVoters struct {
 	// Forced is set from `starling forget --force` until the node reaches most seeds again, see Listing.
 	Forced bool    `json:"forced,omitempty"`
 	Voters []voter `json:"voters"`
+	// Lag is the number of later changes of the voters, beyond the first, that the file may lack; see save.go.
+	Lag int `json:"lag,omitempty"`
 
 	former string // the name in the file, if this process has another one
 }
@@ -50,6 +52,7 @@ func (v savedVoters) with(now time.Time, voters []voter) *savedVoters {
 		v.Changed = max(uint64(now.UnixMilli()), v.Changed+1) // the clock can have been set back
 	}
 	v.Voters = voters
+	v.Lag = 0
 	return &v
 }
 
