@@ -154,6 +154,9 @@ func (n *Node) probeMissing(ctx context.Context) error {
 			first = first.untried(missing, n.finder)
 		}
 		pause = time.Duration(len(missing)) * missingForEach
+		if first != nil && len(first) == 0 { // instances that are listed later are usually about to join
+			pause = max(pause, n.mesh.Roster().LongPause())
+		}
 		due := slices.DeleteFunc(missing, func(i *instances.Instance) bool {
 			return i.State(time.Now()) != instances.Serving || time.Now().Before(i.Record.ProbeAt)
 		})

@@ -202,7 +202,7 @@ func (r *recoverer) slowPause() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.machine.IsBystander() {
-		return max(recoverSlowlyEvery, r.node.mesh.Roster().Pause)
+		return max(recoverSlowlyEvery, r.node.mesh.Roster().LongPause())
 	}
 	return recoverSlowlyEvery
 }

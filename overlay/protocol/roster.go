@@ -1,6 +1,19 @@
 package protocol
 
-import "iter"
+import (
+	"iter"
+	"time"
+)
+
+// LongPause is Pause for the passes that neither calls, watches nor the majority wait for. In a deployment, one such
+// pass covers many changes.
+func (r *Roster) LongPause() time.Duration {
+	const factor = 30 // three seconds with 100 members
+	return max(r.Pause, min(factor*r.Pause, PassPauseMax))
+}
+
+// PassPauseMax is the longest time for which a node puts off a pass over the members to save CPU time.
+const PassPauseMax = 5 * time.Second
 
 // Diff iterates over the members that differ between an older roster and this one, in the order of their IDs. It yields
 // the older and the newer value, of which one is nil if that roster lacks the member. old can be nil.

@@ -195,7 +195,7 @@ func (m *Machine) countMembers() {
 		m.window.SetMembers(m.now, c.paced.IDs())
 	}
 	m.inCalls.SetMembers(m.living)
-	if m.now.Sub(c.tidied) >= roster.Pause {
+	if m.now.Sub(c.tidied) >= roster.LongPause() {
 		c.tidied = m.now
 		m.forgetStrangers()
 	}

@@ -146,7 +146,7 @@ func (h *heal) Wake(now time.Time, roster *protocol.Roster, out *protocol.Out) h
 	if deadline.Due(now, h.tickAt) {
 		h.tickAt = deadline.Next(now, h.beat, time.Second)
 		h.endProbes(now, out)
-		changed := h.revision != roster.Revision && now.Sub(h.updated) >= roster.Pause
+		changed := h.revision != roster.Revision && now.Sub(h.updated) >= roster.LongPause()
 		if h.stale || changed || deadline.Due(now, h.lostUntil) {
 			h.updateTargets(now, roster)
 		}

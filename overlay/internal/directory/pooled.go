@@ -67,7 +67,7 @@ func (d *Directory) measureSlowLink(now time.Time, out *protocol.Out) {
 		best = min(best, cmp.Or(d.links[i].fastest, unmeasured))
 	}
 	var next *pooledLink
-	for _, p := range d.pooled {
+	for _, p := range d.pooled { // any order: the result is the minimum
 		if p.fastest == unmeasured || !d.isFarSlower(p.fastest, best) { // the first Pong is still to come
 			continue
 		}

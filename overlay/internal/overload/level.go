@@ -13,7 +13,11 @@
 // node.
 package overload
 
-import "time"
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
 
 const (
 	// slowScore is the score from which a node counts as slow, for itself and for its peers.
@@ -21,7 +25,7 @@ const (
 	// StrainFactor is the least factor for the timeouts of a strained node.
 	StrainFactor = 5
 	// StrainPause is the least time between two passes of a strained node over the whole member list.
-	StrainPause = 5 * time.Second
+	StrainPause = protocol.PassPauseMax
 )
 
 // Level is the overload that a node sees. The zero value is none. Protocols use its methods, and not its fields.
