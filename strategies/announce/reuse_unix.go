@@ -2,13 +2,18 @@
 
 package announce
 
-import "syscall"
+import (
+	"errors"
+	"syscall"
+)
 
 // reuse lets several sidecars on one machine use the same port. Each of them receives all multicast and broadcast packets.
 func reuse(_, _ string, c syscall.RawConn) error {
 	var failed error
 	err := c.Control(func(fd uintptr) {
-		failed = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
+		for _, option := range reuseOptions {
+			failed = errors.Join(failed, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, option, 1))
+		}
 	})
 	if err != nil {
 		return err
