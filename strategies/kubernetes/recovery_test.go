@@ -9,6 +9,9 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -75,5 +78,28 @@ func TestAServerThatRestartsOrThrottlesGetsNoLists(t *testing.T) {
 	}
 	if w.version == "" {
 		t.Error("the watcher has given up its version")
+	}
+}
+
+func TestOnlyTheFirstListMayBeStale(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.change(func() { s.noStream = true })
+	s.apply(sliceOf("cart-a", ip(1)))
+	l := listen(t, mustNew(t, s.config(EndpointSlices), nil))
+	l.waitFor("10.5.0.2:7827")
+	var first string
+	s.change(func() { first = strconv.Itoa(s.version) })
+	s.fail(func(r *http.Request) (int, metav1.StatusReason) {
+		if r.URL.Query().Get("resourceVersion") == first {
+			return http.StatusGone, metav1.StatusReasonExpired
+		}
+		return 0, ""
+	})
+	s.apply(sliceOf("cart-b", ip(2)))
+	l.waitFor("10.5.0.2:7827", "10.5.0.3:7827")
+	lists := slices.DeleteFunc(s.requests(), func(r string) bool { return !strings.HasPrefix(r, "list") })
+	if !slices.Equal(slices.Compact(lists), []string{"list 0", "list "}) {
+		t.Errorf("the requests are %q", s.requests())
 	}
 }

@@ -50,6 +50,7 @@ type watcher struct {
 	pods    int              // number of pods in the last update
 	short   int              // number of watches in a row that have not worked; see shortWatch
 	failed  int              // number of watches in a row that have ended with an error
+	hasRead bool             // it has read all objects before
 }
 
 // run reports all pods after each change, and each failure, until ctx ends.
@@ -171,6 +172,7 @@ func (w *watcher) readAll(stream watch.Interface) error {
 			}
 			if m.GetAnnotations()[metav1.InitialEventsAnnotationKey] == "true" {
 				w.objects, w.version = objects, m.GetResourceVersion()
+				w.hasRead = true
 				return nil
 			}
 		}
@@ -222,14 +224,20 @@ func (w *watcher) open(ctx context.Context) (watch.Interface, error) {
 	return w.open(ctx)
 }
 
-// list reads all objects with one request, from the cache of the API server.
+// list reads all objects with one request. As in client-go, only the first list accepts any version from the cache of
+// the API server. A later one could then be older than what this node has reported.
 func (w *watcher) list(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	list, err := w.request(metav1.ListOptions{ResourceVersion: "0"}).Do(ctx).Get()
+	var opts metav1.ListOptions
+	if !w.hasRead {
+		opts.ResourceVersion = "0"
+	}
+	list, err := w.request(opts).Do(ctx).Get()
 	if err != nil {
 		return err
 	}
+	w.hasRead = true
 	w.objects = map[string][]pod{}
 	err = meta.EachListItem(list, func(o runtime.Object) error {
 		m, err := meta.Accessor(o)
