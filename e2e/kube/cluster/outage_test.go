@@ -51,7 +51,12 @@ func TestThePluginWorksWhileANodeIsDead(t *testing.T) {
 		t.Error("the plugin has tried a pod that is not Ready")
 	}
 	finding := strings.Join(doomed, ", ") + ": on the node " + lost.Name
-	t.Log(w.wantOutput("kubectl starling check || echo code $?", finding, "every sidecar replies to a ping", "code 6"))
+	out = w.wantOutput("kubectl starling check || echo code $?", finding, "code 6")
+	t.Log(out)
+	if strings.Count(out, doomed[0]) != 1 {
+		t.Error("more than one finding names a pod of the lost node")
+	}
+	w.wantOutput("kubectl starling check -o json || echo code $?", finding, "every sidecar replies to a ping", "code 6")
 
 	w.wantOutput(`kubectl create role operator --verb get,list,create --resource pods,pods/exec,configmaps
 		kubectl create rolebinding operator --role operator --user jo`) // jo may not read nodes

@@ -26,6 +26,15 @@ func MayBeOtherCluster(c overlay.Cause) bool {
 
 const everyInstanceIsAMember = "every instance is a member"
 
+const moreAreMissing = "%d more are missing"
+
+// CountsMissing reports whether a finding, or a problem in [Stats], only counts the instances that others do not name.
+// If so, it returns the number of all missing instances.
+func CountsMissing(saw string) (missing int, ok bool) {
+	_, err := fmt.Sscanf(strings.TrimPrefix(saw, CheckInstances+": "), moreAreMissing, &missing)
+	return findingsMax + missing, err == nil
+}
+
 // instances returns a finding for each instance that discovery lists and that is no member. Thousands can be missing,
 // so it describes only those that are shown.
 func (f Facts) instances() (findings []Finding) {
@@ -57,7 +66,7 @@ func (f Facts) instances() (findings []Finding) {
 	if len(omitted) > 0 {
 		findings = append(findings, Finding{
 			Name: CheckInstances, OK: len(problems) <= findingsMax, What: everyInstanceIsAMember, Nodes: omitted,
-			Saw: fmt.Sprintf("%d more are missing", len(omitted)), Fix: "run `starling members` to list them",
+			Saw: fmt.Sprintf(moreAreMissing, len(omitted)), Fix: "run `starling members` to list them",
 		})
 	}
 	if f.Stale != "" {

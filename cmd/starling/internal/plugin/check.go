@@ -26,7 +26,8 @@ func (p *plugin) check() *cobra.Command {
 		Long: `Compares the pods that have the label of the cluster with the Helm release. It names those on a dead node,
 without a running sidecar, or with an old image, configuration, variable, resource or Secret, and the Ready pods of
 their workloads that lack the label. For each, it prints the command that repairs it. Then it runs "starling check" in
-one sidecar, and collects the problems of all others. The exit code is 6 if a check failed.`,
+one sidecar, and collects the problems of all others. Notes name applications that crash or cannot start, and pods
+that a quota refuses. Only -o json lists the consequences of a dead node. The exit code is 6 if a check failed.`,
 		Example: "  kubectl starling check -n shop\n  kubectl starling check --wait 2m   # after a rollout",
 		Args:    term.NoArgs,
 	}
@@ -40,9 +41,13 @@ one sidecar, and collects the problems of all others. The exit code is 6 if a ch
 			return err
 		}
 		for end := time.Now().Add(*wait); ; {
-			findings, err := n.checkAll(c.Context(), *expect)
+			r, err := n.checkAll(c.Context(), *expect)
 			if err != nil {
 				return err
+			}
+			findings := r.findings
+			if *output != "json" {
+				findings = r.condensed()
 			}
 			if time.Now().After(end) || !slices.ContainsFunc(findings, func(f *finding) bool { return !f.GetOk() }) {
 				return cli.PrintFindings(c.OutOrStdout(), *output, findings)
@@ -57,7 +62,7 @@ one sidecar, and collects the problems of all others. The exit code is 6 if a ch
 	return c
 }
 
-func (n *namespace) checkAll(ctx context.Context, expect uint32) ([]*finding, error) {
+func (n *namespace) checkAll(ctx context.Context, expect uint32) (*report, error) {
 	configMap, err := n.findRelease(ctx)
 	if err != nil {
 		return nil, err
@@ -72,26 +77,32 @@ func (n *namespace) checkAll(ctx context.Context, expect uint32) ([]*finding, er
 	}
 	pods, outside := podsOf(configMap.Name, all)
 	dead := n.onDeadNodes(ctx, pods)
+	listed := slices.Clone(pods)
 	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool { return pod.DeletionTimestamp != nil && !dead[pod] })
 	repairs := &repairs{namespace: n, release: r}
+	refused := n.quotaNotes(ctx, configMap.Name)
 	if len(pods) == 0 {
-		return []*finding{{
+		return &report{findings: append([]*finding{{
 			What: "the release has pods", Saw: fmt.Sprintf("no pod has the label %s=%s", clusterLabel, configMap.Name),
 			Fix: repairs.inject("deployment/NAME"),
-		}}, nil
+		}}, refused...)}, nil
+	}
+	found := &report{
+		living: slices.DeleteFunc(slices.Clone(pods), func(pod *corev1.Pod) bool { return dead[pod] }),
+		dead:   slices.DeleteFunc(slices.Clone(pods), func(pod *corev1.Pod) bool { return !dead[pod] }),
 	}
 	var inside []*finding
-	var stats map[string]health.Stats
-	living := slices.DeleteFunc(slices.Clone(pods), func(pod *corev1.Pod) bool { return dead[pod] })
-	if names := n.candidates(living); len(names) > 0 {
-		inside, stats = n.checkInside(ctx, names, expect)
+	if names := n.candidates(found.living); len(names) > 0 {
+		inside, found.stats = n.checkInside(ctx, names, listed, expect)
 	}
-	return append(r.checkPods(ctx, append(pods, outside...), dead, stats, repairs), inside...), ctx.Err()
+	ofPods := r.checkPods(ctx, append(pods, outside...), dead, found.stats, repairs)
+	found.findings = slices.Concat(ofPods, inside, n.applicationNotes(found.living), refused)
+	return found, ctx.Err()
 }
 
 // checkInside returns what the sidecars have found, and their statistics by the name of the node.
 func (n *namespace) checkInside(
-	ctx context.Context, candidates []string, expect uint32,
+	ctx context.Context, candidates []string, listed []*corev1.Pod, expect uint32,
 ) ([]*finding, map[string]health.Stats) {
 	var findings []*finding
 	var replies struct {
@@ -104,6 +115,7 @@ func (n *namespace) checkInside(
 	if err == nil {
 		err = n.query(ctx, pod, &findings, "check", fmt.Sprint("--expect=", expect))
 	}
+	n.withholdForce(ctx, findings, pod, listed)
 	for _, f := range findings {
 		f.Fix = n.adaptHint(f.GetFix(), pod)
 	}
@@ -123,7 +135,7 @@ func (n *namespace) checkInside(
 		stats[name] = v.Payload.JSON
 		if problems := v.Payload.JSON.Problems; len(problems) > 0 && name != pod {
 			findings = append(findings, &finding{
-				What: "the other sidecars pass their checks", Saw: name + ": " + strings.Join(problems, "; "),
+				What: othersPass, Saw: name + ": " + strings.Join(problems, "; "),
 				Fix: "kubectl starling check --pod " + quote(name) + n.flags(),
 			})
 		}

@@ -33,6 +33,9 @@ type cluster struct {
 	nodes map[string]string // the condition Ready by name; other nodes are forbidden
 	user  string            // in the kubeconfig
 
+	outputs map[string]string // replaces the output of commands
+	lists   map[string]string // JSON by resource; other resources are forbidden
+
 	mu      sync.Mutex // guards the rest
 	execs   []string   // "METHOD POD COMMAND"
 	headers []http.Header
@@ -81,6 +84,8 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case last == "exec":
 		c.exec(w, r, path.Base(dir))
 		return
+	case c.lists[last] != "":
+		body = json.RawMessage(c.lists[last])
 	case last == "pods":
 		body = corev1.PodList{Items: slices.DeleteFunc(slices.Clone(c.pods), func(pod corev1.Pod) bool {
 			return r.FormValue("labelSelector") != "" && pod.Labels[clusterLabel] == ""
@@ -122,7 +127,7 @@ func (c *cluster) exec(w http.ResponseWriter, r *http.Request, pod string) {
 		<-c.t.Context().Done()
 		return
 	}
-	output := cmp.Or(map[string]string{
+	output := cmp.Or(c.outputs[command], map[string]string{
 		"check":     "{\"data\": [{\"what\": \"w\", \"fix\": \"run `starling drain --undo` or `starling ping`\"}]}",
 		"multicall": "{}",
 	}[command], "ran in "+pod)

@@ -174,7 +174,7 @@ func (r *release) checkPods(
 		g := group{why: why}
 		switch {
 		case dead[pod]:
-			check, g.why = isReady, "on the node "+pod.Spec.NodeName+", which does not respond"
+			check, g.why = isReady, "on the node "+pod.Spec.NodeName+onLostNode
 			g.repair = "kubectl describe node " + quote(pod.Spec.NodeName) + fix.namespace.flags()
 		case pod.Labels[clusterLabel] != r.Name:
 			check, g.why = hasSidecar, "serves users without the label of the cluster, so calls do not reach it"
