@@ -62,6 +62,18 @@ func TestWithoutKeepConfigTheReleaseHasOneConfigMap(t *testing.T) {
 	wantEqual(t, "ConfigMaps", sorted(live), []string{"cart-starling"})
 }
 
+func TestAnUpgradeAddsOnlyTheConfigMapsThatTheValuesName(t *testing.T) {
+	live := configMaps{}
+	live.upgrade(t, "{}")
+	installed := sorted(live)
+	live.upgrade(t, "{security: {deny: [bad]}}")
+	for name, m := range live {
+		wantEqual(t, name+" is updated", strings.Contains(m.Data["config.yaml"], "bad"), true)
+	}
+	live.upgrade(t, "{config: {tuning: {peers: 7}}, sidecar: {earlierConfigMaps: [named]}}")
+	wantEqual(t, "ConfigMaps", sorted(live), append(installed, "named"))
+}
+
 // routeKeys returns the keys of a route in the schema of a chart.
 func routeKeys(t *testing.T, w world) []string {
 	t.Helper()

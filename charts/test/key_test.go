@@ -56,10 +56,15 @@ func TestASecretWithoutTheKeyIsNotOverwritten(t *testing.T) {
 	newWorld(t, "{}").withKey("cart-starling-key", map[string]string{"other": aKey}).refused(t, "shop/cart-starling-key", `no entry "key"`)
 }
 
-// TestAnUpgradeCreatesNoKey: the running sidecars would reject sidecars with a new key.
-func TestAnUpgradeCreatesNoKey(t *testing.T) {
+// TestAnUpgradeCreatesOnlyTheFirstKey: the running sidecars would reject sidecars with a new key.
+func TestAnUpgradeCreatesOnlyTheFirstKey(t *testing.T) {
 	w := newWorld(t, "{}")
 	w.upgrade = true
+	if _, err := keys.Parse(keyOf(t, w)); err != nil {
+		t.Errorf("an upgrade that adds the chart: %v", err)
+	}
+	installed := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "cart-starling"}}
+	w.objects = append(w.objects, installed)
 	w.refused(t, "The Secret shop/cart-starling-key with the pre-shared key is missing", "Restore the Secret")
 	w.withKey("cart-starling-key", map[string]string{"key": aKey}).mustRender(t)
 }

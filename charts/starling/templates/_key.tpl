@@ -23,6 +23,7 @@ starling1-{{ substr 0 51 $text }}{{ index $letters (int $middle) }}
 starling.key is the key of the release: the one in its Secret, or a new one when the release is installed. It fails if no API server
 can be queried, as with helm template: each rendering would contain a different key, and sidecars with different keys cannot connect.
 To find out, it looks for the ServiceAccount "default". If the namespace does not exist yet, it looks for the namespace "default".
+An upgrade that adds this chart to a release counts as an installation.
 */}}
 {{- define "starling.key" -}}
 {{- $name := include "starling.keySecret" . -}}
@@ -36,7 +37,7 @@ To find out, it looks for the ServiceAccount "default". If the namespace does no
 {{- required (printf "the Secret %s/%s has no entry %q; add it with a key from `starling keygen`, or delete the Secret so that the chart creates a new one" $kept.metadata.namespace $name .Values.security.keyEntry) $key | b64dec -}}
 {{- else if not (or (lookup "v1" "ServiceAccount" .Release.Namespace "default") (lookup "v1" "Namespace" "" "default")) -}}
 {{- fail (printf "\n\nCannot read or create the pre-shared key without access to a Kubernetes cluster. With `helm install` and `helm upgrade`, use --dry-run=server instead of --dry-run. With `helm template` and tools that use it, create the Secret yourself:%s\nThen use it: --set %ssecurity.existingSecret=%s" $create (include "starling.scope" .) $name) -}}
-{{- else if .Release.IsUpgrade -}}
+{{- else if and .Release.IsUpgrade (include "starling.isInstalled" .) -}}
 {{- fail (printf "\n\nThe Secret %s/%s with the pre-shared key is missing. The running sidecars could not connect to sidecars with a new key, so the chart does not create one. Restore the Secret. If the key is lost, create a new one, and restart all pods of the cluster:%s" .Release.Namespace $name $create) -}}
 {{- else -}}
 {{- include "starling.newKey" . -}}

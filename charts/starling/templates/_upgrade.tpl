@@ -10,6 +10,16 @@ changes. A sidecar rejects keys that it does not know, so this ConfigMap has a f
 */}}
 
 {{/*
+starling.isInstalled is not empty if Helm finds the ConfigMap of the release. .Release.IsUpgrade does not show that,
+because an upgrade can add this chart to the release of an application.
+*/}}
+{{- define "starling.isInstalled" -}}
+{{- range include "starling.namespaces" . | fromJsonArray -}}
+{{- if lookup "v1" "ConfigMap" . (include "starling.fullname" $) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
 starling.runningConfig is the configuration for these files. A pod without the annotation reads one of them in full, so
 they lack what sidecars of 0.7.0 reject, unless sidecar.keepConfig is false. New pods have it in their annotation.
 */}}

@@ -36,6 +36,32 @@ func TestAnInstallationWithDefaultsWorks(t *testing.T) {
 	w.wantHelmError("use --dry-run=server", "upgrade", "birds", chart, "--dry-run")
 	w.kubectl("delete", "secret", "birds-starling-key")
 	w.wantHelmError("with the pre-shared key is missing", "upgrade", "birds", chart)
+
+	t.Run("added to an installed release", addToAnInstalledRelease)
+}
+
+func addToAnInstalledRelease(t *testing.T) {
+	w := newWorld(t)
+	before := t.TempDir()
+	definition := []byte("{apiVersion: v2, name: shop, version: 0.9.0}")
+	w.must("write a chart without Starling", os.WriteFile(filepath.Join(before, "Chart.yaml"), definition, 0o600))
+	w.installChart("shop", before)
+
+	shop := w.shop()
+	w.installChart("shop", shop, "replicas=2")
+	pods := names(w.pods("app=shop"))
+	if len(pods) != 2 {
+		t.Fatalf("the pods are %v, want two", pods)
+	}
+	w.awaitMembers("both have the new key", pods)
+
+	configMaps := w.kubectl("get", "configmaps", "-o", "name")
+	w.helm("upgrade", "shop", shop, "--set", "replicas=0,starling.config.log.level=debug")
+	if got := w.kubectl("get", "configmaps", "-o", "name"); got != configMaps {
+		t.Errorf("the ConfigMaps were\n%sand after a change of the configuration they are\n%s", configMaps, got)
+	}
+	w.kubectl("delete", "secret", "shop-starling-key")
+	w.wantHelmError("with the pre-shared key is missing", "upgrade", "shop", shop)
 }
 
 // wantHelmError reports an error unless Helm fails with an error that contains want.
