@@ -148,6 +148,9 @@ func (o *Overlay) rejected(c *tcpConn, err error) {
 		r = &rejection{why: tlsFailed, err: err}
 	}
 	o.rejections[r.why].Add(1)
+	if r.why == connectedToSelf { // this is how a node finds itself in a list
+		return
+	}
 	switch cause := causeOf(r); cause {
 	case CauseKey, CauseCertificate, CauseOurs, CauseCluster, CauseVersion, CauseName:
 		o.foreign.Add("", c.RemoteAddr().String(), string(cause))

@@ -17,6 +17,9 @@ type Clock struct {
 	ID    peer.ID
 	Name  string
 	Ahead time.Duration // compared with the clock of this node; negative if it is behind
+	// Age is the time since the handshake. It includes a sleep of this machine, and a change of its clock in either
+	// direction, because the two look alike.
+	Age time.Duration
 }
 
 // clocks remembers the clocks of the nodes with which this node had a handshake.
@@ -53,8 +56,10 @@ func (c *clocks) read(now time.Time) []Clock {
 	defer c.mu.Unlock()
 	all := make([]Clock, 0, len(c.readings))
 	for _, s := range c.readings {
-		theirs := s.wall.Add(now.Sub(s.at))
-		all = append(all, Clock{ID: s.id, Name: s.name, Ahead: theirs.Sub(now.Round(0))}) // Round removes the monotonic reading
+		ran := now.Sub(s.at)
+		wall := now.Round(0) // without the monotonic reading
+		jumped := wall.Sub(s.at) - ran
+		all = append(all, Clock{ID: s.id, Name: s.name, Ahead: s.wall.Add(ran).Sub(wall), Age: ran + jumped.Abs()})
 	}
 	return all
 }

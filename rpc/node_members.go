@@ -108,6 +108,7 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 	l := s.members()
 	st := s.Members.Status(l)
 	st.Version, st.UptimeSeconds, st.ApiRevision = s.cfg.Version, time.Since(s.started).Seconds(), Revision
+	st.Cluster = s.cfg.Cluster
 	st.Snapshot, st.Phase = s.snapshot(l), string(s.cfg.Life.State().Phase())
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -109,6 +109,8 @@ func TestParseReportsErrorsWithLineAndRemedy(t *testing.T) {
 		{"nested", "tuning:\n  peers: 5\n  link_max: 3\n", `f:3: tuning.link_max: unknown key; did you mean "links_max"?`},
 		{"in a source", "discovery:\n  sources:\n    - kind: dns\n      nmaes: [a]\n", `f:4: discovery.sources[0].nmaes: unknown key; did you mean "names"?`},
 		{"key of another kind", "discovery:\n  sources:\n    - kind: static\n      path: /a\n", `f:4: discovery.sources[0].path: unknown key`},
+		{"valid keys", "bootstrap: {zebra: 1}", "f:1: bootstrap.zebra: unknown key (valid keys: expect, stable_for)"},
+		{"unset key", "security:\n  key: ${NO_KEY}", "starling keygen"},
 		{"no kind", "discovery: {sources: [{names: [a]}]}", `discovery.sources[0]: kind is missing; it must be one of static, dns, file`},
 		{"unknown kind", "discovery: {sources: [{kind: statik}]}", `did you mean "static"?`},
 		{"far off", "zebra: 1\n", "f:1: zebra: unknown key"},

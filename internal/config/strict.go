@@ -171,7 +171,8 @@ func (s *strict) checkKeys(n *node, fields map[string]reflect.StructField, key, 
 			continue
 		}
 		if !ok {
-			s.report(name, full, "unknown key%s", suggest(name.Value, slices.Sorted(maps.Keys(fields))))
+			valid := slices.Sorted(maps.Keys(fields))
+			s.report(name, full, "unknown key%s (valid keys: %s)", suggest(name.Value, valid), strings.Join(valid, ", "))
 			continue
 		}
 		s.check(value, f.Type, full, f.Tag)
@@ -274,7 +275,11 @@ func (s *strict) fill(n *node, t reflect.Type, key string) bool {
 			return v
 		}
 		if m[2] == "" {
-			s.report(n, key, "environment variable %s is not set; set it, or write ${%s:-default}", m[1], m[1])
+			remedy := "set it, or write ${" + m[1] + ":-default}"
+			if key == "security.key" {
+				remedy = "set it to the cluster's key; for a new cluster, create one with `starling keygen`"
+			}
+			s.report(n, key, "environment variable %s is not set; %s", m[1], remedy)
 			ok = false
 		}
 		return strings.TrimPrefix(m[2], ":-")

@@ -8,11 +8,14 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -194,6 +197,10 @@ func (n *Node) listen(ctx context.Context) error {
 	if socket.Path == "" {
 		n.apps = local.WithoutSocket(n.calls, n.log.Logger)
 	} else if n.apps, err = local.Listen(ctx, socket, n.calls, n.log.Logger); err != nil {
+		if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
+			return fmt.Errorf("%w; set api.socket to a path in a directory that this user can write to, "+
+				"and STARLING_SOCKET to the same path for applications and commands", err)
+		}
 		return err
 	}
 	path := n.cfg.AdminSocket()

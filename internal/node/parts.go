@@ -46,7 +46,7 @@ func (n *Node) overlayConfig(ctx context.Context, options Options) (overlay.Conf
 	o.Seed = chance.From(ctx)
 	o.Dialed = n.dialed
 	o.Core.Directory.IsListed = func(addr string) bool { return n.finder.Lists(addr) } // finder is created later
-	o.Core.AwaitSearch = true // followJoin reports what discovery has found
+	o.Core.AwaitSearch = true                                                          // followJoin reports what discovery has found
 	o.Advertise, o.Subnet, err = c.Advertised()
 	if err != nil {
 		return o, err
@@ -172,6 +172,7 @@ func (n *Node) doctorParts() health.Parts {
 		Life:       n.life,
 		Mesh:       n.mesh,
 		Found:      n.found,
+		Listen:     n.cfg.Listen,
 		Calls:      n.calls,
 		Saver:      n.saver,
 		Log:        n.log.Logger,

@@ -54,6 +54,11 @@ func (d *DNS) find(ctx context.Context, name string) (found, error) {
 			ttl: shorter(f.ttl, g.ttl), skipped: g.skipped, part: f.part || g.part, truncated: f.truncated || g.truncated,
 		}
 	}
+	if firstErr == nil && len(f.skipped) == 0 && !f.truncated {
+		f.skipped = []discovery.Skipped{{
+			What: name, Why: "the name does not exist, or has no such records; check its spelling and the search domains",
+		}}
+	}
 	return f, firstErr
 }
 

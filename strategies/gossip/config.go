@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
 	"strconv"
@@ -69,6 +70,9 @@ func (c Config) Validate() error {
 	v.Check(len(c.Join) <= joinMax, "join: must have at most %d entries, not %d; a few nodes that are usually running are enough", joinMax, len(c.Join))
 	for i, a := range c.Join {
 		_, err := discovery.ParseAddr(a)
+		if _, _, noPort := net.SplitHostPort(a); noPort != nil { // the usual example has the wrong port for gossip
+			err = fmt.Errorf("address %q: must be host:port with the gossip port, such as 10.0.0.1:7946", a)
+		}
 		v.Check(err == nil, "join[%d]: %w", i, err)
 	}
 	_, err := parseBind(c.Bind)

@@ -120,7 +120,8 @@ func isUnanswered(err error) bool { return strings.Contains(err.Error(), "dial t
 func explain(err error) string {
 	text := strings.TrimPrefix(strings.Join(strings.Fields(err.Error()), " "), "1 error occurred: * ")
 	if strings.HasSuffix(text, "EOF") || strings.Contains(text, "reset by peer") {
-		text += "; check that both nodes have the same cluster name and the same keys"
+		text += "; join needs the gossip port (bind, 7946 by default), not the port of listen; " +
+			"if it has that, check that both nodes have the same cluster name and the same keys"
 	}
 	return text
 }

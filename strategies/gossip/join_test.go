@@ -1,7 +1,9 @@
 package gossip
 
 import (
+	"io"
 	"net/netip"
+	"strings"
 	"testing"
 )
 
@@ -20,6 +22,16 @@ func TestANodeTakesOnlyTheAddressesOnWhichItListensForItself(t *testing.T) {
 	} {
 		if got := standsFor(netip.MustParseAddrPort(c.join), netip.MustParseAddrPort(c.bound)); got != c.isSelf {
 			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestAMistakeInJoinNamesTheGossipPort(t *testing.T) {
+	c := Default()
+	c.Join = []string{"cart-0"}
+	for _, text := range []string{c.Validate().Error(), explain(io.EOF)} {
+		if !strings.Contains(text, "7946") || strings.Contains(text, "7827") {
+			t.Error(text)
 		}
 	}
 }

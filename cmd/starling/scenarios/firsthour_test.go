@@ -43,3 +43,18 @@ func TestANodeWithoutAMajorityNamesTheCommandThatForgetsMembers(t *testing.T) {
 		w.awaitOutput(w.Node(1), time.Minute, "status", 0, "starling forget --force")
 	})
 }
+
+func TestMembersCountsTheDownMembersThatItHides(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
+		wantWords(t, "the status", oneLine(w.must(w.Node(1), "status")), "cluster "+nodetest.ClusterName)
+		w.Node(3).Kill()
+		w.awaitOutput(w.Node(1), hangIsDown, "members", 0, "1 down member is not shown")
+		said := w.must(w.Node(1), "members --gone") + w.must(w.Node(1), "members --node node-2")
+		w.Node(3).Start()
+		w.awaitComplete(restartCounts)
+		said += w.must(w.Node(1), "members")
+		if strings.Contains(said, "not shown") {
+			t.Error(said)
+		}
+	})
+}

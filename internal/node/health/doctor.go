@@ -43,6 +43,7 @@ type Parts struct {
 	// Recoveries returns the pending recoveries.
 	Recoveries func() []recovery.Pending
 
+	Listen    string        // as configured
 	Expect    int           // bootstrap.expect
 	StableFor time.Duration // bootstrap.stable_for
 }
@@ -108,6 +109,7 @@ func (d *Doctor) Check() (Status, []Finding) {
 		f := d.facts(now)
 		d.recoveries = len(f.Recoveries)
 		d.status, d.findings = f.check(d.members.findings)
+		d.findings = append(d.findings, loopbackNote(d.Listen, d.Mesh.Addr().String(), f.Contacts)...)
 		d.wasReady = d.wasReady || d.status.Ready
 	}
 	return d.status, d.findings
@@ -143,10 +145,11 @@ func (d *Doctor) Run(ctx context.Context) error {
 			return nil
 		case <-next:
 		}
+		d.renewClocks()
 		_, findings := d.Check()
 		seen := map[string]bool{}
 		for _, f := range findings {
-			if f.OK {
+			if f.OK && f.What != whatListen { // that note explains why the node stays alone
 				continue
 			}
 			key := f.What + f.Fix // without Saw, which can contain a time
@@ -201,11 +204,7 @@ func (d *Doctor) facts(now time.Time) Facts {
 	for _, fault := range d.Mesh.Faults() {
 		f.Faults = append(f.Faults, fmt.Sprintf("%v (ends in %v)", fault, fault.For.Round(time.Second)))
 	}
-	for _, c := range d.Mesh.Clocks() {
-		if m := roster.Get(c.ID); m != nil && m.TakesPart() {
-			f.Clocks = append(f.Clocks, Clock{Name: c.Name, Ahead: c.Ahead})
-		}
-	}
+	f.Clocks, _ = sortClocks(d.Mesh.Clocks(), roster)
 	return f
 }
 

@@ -651,7 +651,9 @@ type GetStatusResponse struct {
 	// sidecar knows no such way.
 	MajorityRisk string `protobuf:"bytes,23,opt,name=majority_risk,json=majorityRisk,proto3" json:"majority_risk,omitempty"`
 	// The place of the local node in the overlay.
-	Views         *Views `protobuf:"bytes,24,opt,name=views,proto3" json:"views,omitempty"`
+	Views *Views `protobuf:"bytes,24,opt,name=views,proto3" json:"views,omitempty"`
+	// The name of the cluster. Sidecars before 0.10.0 leave it empty.
+	Cluster       string `protobuf:"bytes,25,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -852,6 +854,13 @@ func (x *GetStatusResponse) GetViews() *Views {
 		return x.Views
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
 }
 
 // Views has the two partial views of a node (HyParView), as sorted names. A node whose name is not known yet
@@ -1159,7 +1168,7 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\x05alive\x18\x02 \x01(\rR\x05alive\x12\x16\n" +
 	"\x06wanted\x18\x03 \x01(\rR\x06wanted\x12-\n" +
 	"\amembers\x18\x04 \x03(\v2\x13.starling.v1.MemberR\amembers\"\x12\n" +
-	"\x10GetStatusRequest\"\x90\a\n" +
+	"\x10GetStatusRequest\"\xaa\a\n" +
 	"\x11GetStatusResponse\x12'\n" +
 	"\x04self\x18\x01 \x01(\v2\x13.starling.v1.MemberR\x04self\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -1185,7 +1194,8 @@ const file_starling_v1_membership_proto_rawDesc = "" +
 	"\tuncounted\x18\x15 \x01(\rR\tuncounted\x12,\n" +
 	"\x12no_majority_reason\x18\x16 \x01(\tR\x10noMajorityReason\x12#\n" +
 	"\rmajority_risk\x18\x17 \x01(\tR\fmajorityRisk\x12(\n" +
-	"\x05views\x18\x18 \x01(\v2\x12.starling.v1.ViewsR\x05views\x1a;\n" +
+	"\x05views\x18\x18 \x01(\v2\x12.starling.v1.ViewsR\x05views\x12\x18\n" +
+	"\acluster\x18\x19 \x01(\tR\acluster\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x80\x01\n" +

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -51,16 +52,37 @@ to the admin socket.`,
 			return err
 		}
 		response, err := sidecar.ListMembers(c.Context(), r)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case *output == "json":
+		}
+		if *output == "json" {
 			return WriteJSON(c.OutOrStdout(), response, false)
 		}
 		PrintMembers(c.OutOrStdout(), response, directMembers(c.Context(), sidecar)...)
+		noteHidden(c, sidecar, r)
 		return nil
 	}
 	return c
+}
+
+// noteHidden prints how many members match a request, but are not in its response because they are down.
+func noteHidden(c *cobra.Command, sidecar API, r *starlingv1.ListMembersRequest) {
+	if r.GetIncludeGone() {
+		return
+	}
+	withGone := &starlingv1.ListMembersRequest{Select: r.GetSelect(), IncludeGone: true}
+	all, _ := sidecar.ListMembers(c.Context(), withGone) // the list is useful without the note
+	newest := map[string]*starlingv1.Member{}            // a node that has restarted is not down
+	for _, m := range all.GetMembers() {
+		if m.GetIncarnation() >= newest[m.GetName()].GetIncarnation() {
+			newest[m.GetName()] = m
+		}
+	}
+	maps.DeleteFunc(newest, func(_ string, m *starlingv1.Member) bool { return m.GetStatus() != "down" })
+	if len(newest) > 0 {
+		term.Fprintf(c.ErrOrStderr(), "%s not shown; add --gone\n",
+			human.Count(len(newest), "down member is", "down members are"))
+	}
 }
 
 // directMembers returns the names of the members with a direct connection.

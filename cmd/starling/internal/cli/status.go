@@ -63,6 +63,9 @@ func printStatus(w io.Writer, s *starlingv1.GetStatusResponse, socket string) {
 	}
 	self := s.GetSelf()
 	line("node", "%s (%s)", self.GetName(), self.GetNodeId())
+	if cluster := s.GetCluster(); cluster != "" {
+		line("cluster", "%s", cluster)
+	}
 	line("address", "%s", strings.Join(self.GetAddresses(), " "))
 	line("socket", "%s", socket)
 	line("version", "%s, up %s", s.GetVersion(), human.Duration(s.GetUptimeSeconds()))
