@@ -34,11 +34,16 @@ func (f Facts) versions() Finding {
 		run = "runs"
 	}
 	slices.Sort(names)
-	slices.Sort(versions)
+	slices.SortFunc(versions, CompareVersions)
 	result.Saw = fmt.Sprintf("%d of %d nodes %s %s version (%s; this node runs %s): %s",
 		len(names), len(f.Nodes), run, kind, list(slices.Compact(versions)), f.Version, list(names))
 	result.Fix = "this is normal during an upgrade; to finish it, restart the nodes that run the old version with the new one"
 	return result
+}
+
+// CompareVersions orders versions by their numbers, so that v0.9.0 precedes v0.10.0. Those without numbers come first.
+func CompareVersions(a, b string) int {
+	return cmp.Or(slices.Compare(numbers(a), numbers(b)), strings.Compare(a, b))
 }
 
 // age compares two versions. Programs that were built without a version number are neither older nor newer than others.

@@ -15,6 +15,11 @@ func TestOtherVersionsAreANote(t *testing.T) {
 		{"v0.5.0", []string{"", "v0.4.1"}, "2 of 3 nodes run an older version (unknown, v0.4.1; this node runs v0.5.0): web-2, web-3"},
 		{"v0.5.0", []string{"v0.5.0-rc.1"}, "1 of 2 nodes runs another version (v0.5.0-rc.1; this node runs v0.5.0): web-2"},
 		{"devel", []string{"devel"}, "this node runs devel"},
+		{
+			"v0.11.0",
+			[]string{"v0.10.0", "v0.9.0"},
+			"2 of 3 nodes run an older version (v0.9.0, v0.10.0; this node runs v0.11.0): web-2, web-3",
+		},
 		{"devel", []string{"v0.5.0"}, "1 of 2 nodes runs another version (v0.5.0; this node runs devel): web-2"},
 		{"v0.5.0", []string{"v0.0.0-20261224120000-6853a7eabcde"}, "1 of 2 nodes runs another version (v0.0.0-20261224120000-6853a7eabcde; this node runs v0.5.0): web-2"},
 	} {

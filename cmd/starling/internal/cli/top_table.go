@@ -22,7 +22,7 @@ func topSummary(s *health.Sample) string {
 		return text
 	}
 	versions := make([]string, 0, len(s.Versions))
-	for _, v := range slices.Sorted(maps.Keys(s.Versions)) {
+	for _, v := range slices.SortedFunc(maps.Keys(s.Versions), health.CompareVersions) {
 		versions = append(versions, fmt.Sprintf("%s (%d nodes)", short(v), s.Versions[v]))
 	}
 	return term.Visible(text + "; versions: " + strings.Join(versions, ", "))
