@@ -46,18 +46,22 @@ func wantNothingLeft(t *testing.T, tmp string) {
 	}
 }
 
-func wantStory(t *testing.T, said string, err error) {
+func wantStory(t *testing.T, said string, err error, showsAll bool) {
 	t.Helper()
 	if err != nil {
 		t.Errorf("%v", err)
 	}
-	for _, part := range []string{"node-4 was killed (SIGKILL) and node-5 is paused (SIGSTOP)", "http_500: shop.conf", "done: each call returned one result for each node"} {
+	for _, part := range []string{
+		"node-4 was killed (SIGKILL) and node-5 is paused (SIGSTOP)", "done: each call returned one result for each node",
+	} {
 		if !strings.Contains(said, part) {
 			t.Errorf("the output does not contain %q", part)
 		}
 	}
-	if !strings.Contains(said, "will repeat them") || !strings.Contains(said, "node-2 is back and received the purge") {
-		t.Error("the output shows no repetition")
+	for _, extra := range []string{"http_500: shop.conf", "will repeat them", "node-2 is back and received the purge"} {
+		if strings.Contains(said, extra) != showsAll {
+			t.Errorf("the output must contain %q exactly with --all, which is %t", extra, showsAll)
+		}
 	}
 	if !strings.Contains(said, "need a confirmation") || strings.Count(said, " delivered ") != 4 {
 		t.Error("the output shows no abcast that four nodes confirm")
@@ -80,7 +84,7 @@ func TestTwoDemosAtOnceForAnyUserInAnyDirectory(t *testing.T) {
 			t.Log("the second demo runs as the same user, because only root can change the user")
 		}
 		tmp := tempDir(t)
-		c := exec.CommandContext(t.Context(), clustertest.Binary(), "demo")
+		c := exec.CommandContext(t.Context(), clustertest.Binary(), "demo", "--all")
 		c.Dir, c.Env = "/", append(os.Environ(), "TMPDIR="+tmp)
 		if nobody && os.Getuid() == 0 {
 			c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
@@ -90,7 +94,7 @@ func TestTwoDemosAtOnceForAnyUserInAnyDirectory(t *testing.T) {
 			began := time.Now()
 			out, err := c.CombinedOutput()
 			t.Logf("nobody: %t: %v", nobody, time.Since(began).Round(time.Millisecond))
-			wantStory(t, string(out), err)
+			wantStory(t, string(out), err, true)
 			wantNothingLeft(t, tmp)
 		})
 	}
@@ -113,7 +117,7 @@ func TestMakeDemoFromAnotherDirectory(t *testing.T) {
 	began := time.Now()
 	out, err := c.CombinedOutput()
 	t.Logf("make demo, building included: %v", time.Since(began).Round(time.Millisecond))
-	wantStory(t, string(out), err)
+	wantStory(t, string(out), err, false)
 	wantNothingLeft(t, tmp)
 }
 

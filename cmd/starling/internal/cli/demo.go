@@ -24,15 +24,18 @@ const (
 // Demo returns the command `starling demo`. It shows the main features with real processes in less than half a minute. newKey
 // creates a pre-shared key.
 func Demo(newKey func() string) *cobra.Command {
-	return &cobra.Command{
+	var showsAll bool
+	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Demonstrate multicall and abcast on five nodes, with one node killed and one paused",
 		Long: `Starts a cluster of five nodes on this machine, each with a sidecar and an example application, and calls
 all of them. It then kills one sidecar (SIGKILL), pauses another (SIGSTOP) and calls all nodes again, to
 show the result for each node. It resumes the paused node, and sends an abcast without and with a
-confirmation. It restarts the killed node and calls all nodes once more. It calls a plain HTTP endpoint
-of each node in batches, and stops at the first error. Discovery then lists a sixth instance that has no
-sidecar, and a call reports it as missing. Finally a node misses a purge, and gets it when it is back.
+confirmation. It restarts the killed node and calls all nodes once more.
+
+With --all, it goes on to call a plain HTTP endpoint of each node in batches, and stops at the first error.
+Discovery then lists a sixth instance that has no sidecar, and a call reports it as missing. Finally a
+node misses a purge, and gets it when it is back.
 
 The demonstration takes less than a minute. It removes its processes and files when it ends.`,
 		Args: term.NoArgs,
@@ -52,9 +55,11 @@ The demonstration takes less than a minute. It removes its processes and files w
 			if err != nil {
 				return errors.Join(err, site.close())
 			}
-			return errors.Join(d.run(ctx, site), d.Close(), site.close())
+			return errors.Join(d.run(ctx, site, showsAll), d.Close(), site.close())
 		},
 	}
+	c.Flags().BoolVar(&showsAll, "all", false, "also show HTTP endpoints, a missing instance and a missed purge")
+	return c
 }
 
 type demo struct {
@@ -68,7 +73,7 @@ func (d *demo) say(format string, args ...any) {
 	fmt.Fprintf(d.w, "\n%5.1f s  %s\n", time.Since(d.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-func (d *demo) run(ctx context.Context, site *demoSite) error {
+func (d *demo) run(ctx context.Context, site *demoSite, showsAll bool) error {
 	nodes := d.Nodes()
 	caller, killed, paused := nodes[0], nodes[3], nodes[4]
 
@@ -115,17 +120,24 @@ func (d *demo) run(ctx context.Context, site *demoSite) error {
 	if err := d.multicall(ctx, caller, nil); err != nil {
 		return err
 	}
+	if !showsAll {
+		d.say("`starling demo --all` also shows HTTP endpoints, a missing instance and a missed purge")
+	} else if err := d.extras(ctx, site, caller, nodes[1]); err != nil {
+		return err
+	}
+	d.say("done: each call returned one result for each node; next, follow the tutorial in docs/getting-started.md")
+	return nil
+}
+
+// extras shows the features that build on calls.
+func (d *demo) extras(ctx context.Context, site *demoSite, caller, other *localcluster.Node) error {
 	if err := d.forwarded(ctx, caller); err != nil {
 		return err
 	}
 	if err := d.missing(ctx, caller); err != nil {
 		return err
 	}
-	if err := d.recovered(ctx, site, caller, nodes[1]); err != nil {
-		return err
-	}
-	d.say("done: each call returned one result for each node; next, follow the tutorial in docs/getting-started.md")
-	return nil
+	return d.recovered(ctx, site, caller, other)
 }
 
 // multicall calls all nodes, prints the results and checks them.
