@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os/exec"
 	"reflect"
 	"slices"
@@ -90,6 +91,7 @@ type stage struct {
 	cluster *cluster
 	folder  string // of the driver
 	apps    map[string]*driver
+	lastID  string // the node_id of the last response that had one
 }
 
 func (s *scenario) run(t *testing.T, c *cluster, folder string) {
@@ -153,12 +155,25 @@ func (st *stage) do(s *step) error {
 	case "cancel":
 		return check(app.send("cancel", map[string]any{"call": app.background[0]}), s.want)
 	default:
-		if s.background {
-			app.background = append(app.background, app.begin(s.words[1], s.fields))
-			return nil
-		}
-		return check(app.send(s.words[1], s.fields), s.want)
+		return st.command(app, s)
 	}
+}
+
+// command sends the command of a step to an app.
+func (st *stage) command(app *driver, s *step) error {
+	fields := maps.Clone(s.fields) // all drivers share the step
+	if reflect.DeepEqual(fields["nodes"], []any{"$ID"}) {
+		fields["nodes"] = []any{st.lastID}
+	}
+	if s.background {
+		app.background = append(app.background, app.begin(s.words[1], fields))
+		return nil
+	}
+	response := app.send(s.words[1], fields)
+	if id, ok := response["node_id"].(string); ok {
+		st.lastID = id
+	}
+	return check(response, s.want)
 }
 
 // eventually repeats a command until the response has the expected content.

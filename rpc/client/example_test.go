@@ -22,7 +22,7 @@ func ExampleClient_Multicall() {
 	}
 	defer c.Close()
 
-	results, err := c.Multicall(ctx, "cache.size", client.Text(""), client.Timeout(30*time.Second))
+	results, err := c.Multicall(ctx, "cache.size", client.Text(""), client.Require("serving"), client.Timeout(time.Minute))
 	if err != nil {
 		fmt.Println(err) // no results; handlers may have run, unless this is a *client.Error
 		return
@@ -30,14 +30,15 @@ func ExampleClient_Multicall() {
 	for _, v := range results.Verdicts {
 		if v.OK() {
 			fmt.Println(v.Name, v.Payload)
-		} else {
-			fmt.Println(v.Name, v.Verdict, "executed:", v.Executed)
 		}
+	}
+	if err := results.Err(); err != nil {
+		fmt.Println("failed:", err)
 	}
 	// Output:
 	// node-1 42
 	// node-2 17
-	// node-3 no_handler executed: no
+	// failed: 2 of 3 replied; node-3: no_handler (no application on this node serves cache.size, or any other method)
 }
 
 // Send a one-way message to a method on every node. Only a confirmation gives a result for each.
@@ -119,15 +120,15 @@ func ExampleClient_Handle() {
 			fmt.Println(err)
 			return
 		}
-		if v.Err != nil {
-			fmt.Println("error:", v.Err)
+		if err := v.Check(); err != nil {
+			fmt.Println("error:", err)
 		} else {
 			fmt.Println("reply:", v.Payload)
 		}
 	}
 	// Output:
 	// reply: Ada
-	// error: not_found: no user 43
+	// error: node-1: app_error (not_found: no user 43)
 }
 
 // Invalidate cache entries when a message arrives, and the whole cache when messages were missed.

@@ -61,6 +61,7 @@ func (c *Client) Members(ctx context.Context, opts ...CallOption) ([]Member, err
 // ListMembers is like Members, and also describes the list. Snapshot.Incomplete is set if members can be missing.
 func (c *Client) ListMembers(ctx context.Context, opts ...CallOption) ([]Member, Snapshot, error) {
 	o := collect(ctx, callTimeout, callTimeoutMax, opts)
+	c.warnOfIgnored(o, "Members", 0)
 	c.warnOfEmptyList(o)
 	o.list.Select = o.targets
 	done, err := c.call(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_ListMembers{ListMembers: &o.list}})
@@ -130,6 +131,7 @@ func (r roster) update(u *starlingv1.WatchMembersResponse) []MemberChange {
 // context. Without both it is 30 seconds.
 func (c *Client) AwaitPeers(ctx context.Context, count int, opts ...CallOption) (*Peers, error) {
 	o := collect(ctx, awaitTimeout, math.MaxInt64, opts)
+	c.warnOfIgnored(o, "AwaitPeers", 0)
 	if end, ok := ctx.Deadline(); ok {
 		o.timeout = min(o.timeout, max(time.Until(end)/10*9, time.Millisecond)) // the result must arrive before the deadline
 	}
@@ -156,6 +158,7 @@ func (c *Client) AwaitPeers(ctx context.Context, count int, opts ...CallOption) 
 // returns the owner among the members that the local node knows.
 func (c *Client) Owner(ctx context.Context, key string, opts ...CallOption) (*Member, error) {
 	o := collect(ctx, callTimeout, callTimeoutMax, opts)
+	c.warnOfIgnored(o, "Owner", 0)
 	r := &starlingv1.GetOwnerRequest{Key: o.owner(key), Method: o.targets.GetHandler()}
 	done, err := c.call(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_GetOwner{GetOwner: r}})
 	if err != nil {

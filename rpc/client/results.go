@@ -142,14 +142,18 @@ type Results struct {
 	Waits    []string // for people: what the call has waited for before it was sent
 	Expected int      // the number of replies that Expect or MinReplies has asked for
 
+	MinReplies int // the argument of the option MinReplies, or 0
+
 	// LeftOut has the first 16 names of the members that match the selection but have no result, because they have been
-	// down for more than a minute. They do not affect the outcome. Sidecars before 0.9.0 report none.
+	// down for more than a minute, or because their sidecar restarts. They do not affect the outcome. Sidecars before
+	// 0.9.0 report none.
 	LeftOut      []string
 	LeftOutCount int // of all such members
 }
 
 // Complete reports whether the call succeeded on all targets that count, and the local node knew the members of its cluster.
 // Unlike [OutcomeAll], it is also true if there was no target. It is false with fewer replies than Expected.
+// Most callers want [Results.Err] instead.
 func (r *Results) Complete() bool {
 	return r.Snapshot.Incomplete == "" && len(r.Failed()) == 0 && r.Summary.Replied >= r.Expected
 }

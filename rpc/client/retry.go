@@ -10,15 +10,24 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// RetryIfNotExecuted makes Call and Multicall ask nodes again whose handler did not run, until the timeout. It never runs a handler
-// twice for one call. Without this option nothing is repeated.
+// RetryIfNotExecuted makes Call and Multicall ask nodes again whose handler did not run. All attempts share the call's
+// timeout. A retry never runs a handler twice, and skips nodes that are excused or will get a repetition. It follows a
+// node's name to its restarted sidecar, unless the caller selected the node by ID.
+// Without this option nothing is retried.
 func RetryIfNotExecuted() CallOption { return func(o *callOptions) { o.retry = true } }
 
 // repeat calls attempt until it returns false, or, without RetryIfNotExecuted, once. The pauses between attempts grow.
 func (o *callOptions) repeat(ctx context.Context, attempt func() (again bool)) {
 	end := time.Now().Add(o.timeout)
-	for delay := reconnectMin; attempt() && o.retry && time.Until(end) > delay && pause(ctx, delay); delay = min(2*delay, reconnectMax) {
+	for delay := reconnectMin; attempt() && o.retry; delay = min(2*delay, reconnectMax) {
+		// An attempt without time for its reply would only turn executed from no into maybe.
+		if time.Until(end) < delay+reconnectMin || !pause(ctx, delay) {
+			return
+		}
 		o.timeout = time.Until(end)
+		if o.timeout <= 0 {
+			return
+		}
 	}
 }
 
@@ -30,27 +39,51 @@ func notExecuted(v *NodeVerdict, err error) bool {
 	return err == nil && v.Executed == No
 }
 
-// notExecuted returns the IDs of the nodes on which no handler ran.
-func (r *Results) notExecuted() []string {
-	var nodes []string
-	for _, v := range r.Verdicts {
-		if v.NodeID == "" || v.Excused { // the sidecar has already waited for an instance that is no member
-			continue
-		}
-		if !slices.ContainsFunc(r.Verdicts, func(other NodeVerdict) bool { return other.NodeID == v.NodeID && other.Executed != No }) {
-			nodes = append(nodes, v.NodeID)
+// notExecuted returns the failed results of the nodes on which no process has run the handler, or will run it.
+func (r *Results) notExecuted() []NodeVerdict {
+	mayHaveRun := map[string]bool{}
+	for _, v := range slices.Concat(r.Verdicts, r.Extra) {
+		if v.Executed != No || v.FollowUp == "repetition" {
+			mayHaveRun[v.Name] = true
 		}
 	}
-	return slices.Compact(nodes)
+	// Without an ID, the instance is not a member, and the sidecar has already waited for it.
+	return slices.DeleteFunc(r.Failed(), func(v NodeVerdict) bool { return v.NodeID == "" || mayHaveRun[v.Name] })
 }
 
-// replace replaces the results of the nodes that were asked again.
+// retryTargets selects the nodes of some results again: by name, unless the first attempt selected them by ID.
+func retryTargets(first *starlingv1.Selector, open []NodeVerdict) *starlingv1.Selector {
+	nodes := convertAll(open, func(v NodeVerdict) string {
+		if len(first.GetNodes()) == 0 || slices.Contains(first.GetNodes(), v.Name) {
+			return v.Name
+		}
+		return v.NodeID
+	})
+	return &starlingv1.Selector{
+		Nodes: slices.Compact(nodes), Applications: first.GetApplications(), Require: first.GetRequire(),
+	}
+}
+
+// unanswered returns the results of a retry that was sent, and whose response did not arrive.
+func unanswered(open []NodeVerdict, err error) *Results {
+	return &Results{Verdicts: convertAll(open, func(v NodeVerdict) NodeVerdict {
+		v.Verdict = Unreachable
+		v.Executed = Maybe
+		v.Stage = Sent
+		v.Reason = "a retry got no response: " + err.Error()
+		return v
+	})}
+}
+
+// replace replaces the results of the nodes that were asked again. A node that has restarted keeps only its name.
 func (r *Results) replace(newer *Results) {
 	asked := map[string]bool{}
 	for _, v := range newer.Verdicts {
-		asked[v.NodeID] = true
+		asked[v.Name] = true
 	}
-	r.Verdicts = append(slices.DeleteFunc(r.Verdicts, func(v NodeVerdict) bool { return asked[v.NodeID] }), newer.Verdicts...)
+	r.Verdicts = slices.DeleteFunc(r.Verdicts, func(v NodeVerdict) bool { return asked[v.Name] })
+	r.Verdicts = append(r.Verdicts, newer.Verdicts...)
+	r.Extra = append(r.Extra, newer.Extra...)
 	slices.SortStableFunc(r.Verdicts, func(a, b NodeVerdict) int { return strings.Compare(a.Name, b.Name) })
 	s := Summary{Asked: r.Summary.Asked, Elapsed: r.Summary.Elapsed + newer.Summary.Elapsed}
 	for _, v := range r.Verdicts {
@@ -70,21 +103,30 @@ func (r *Results) replace(newer *Results) {
 	r.setOutcome("")
 }
 
-// retryMulticall asks the nodes again whose handler did not run.
-func (c *Client) retryMulticall(ctx context.Context, o *callOptions, r *Results, request *starlingv1.MulticallRequest) {
-	enough := request.GetMinReplies()
+// retryMulticall makes a multicall, and asks the nodes again whose handler did not run.
+func (c *Client) retryMulticall(
+	ctx context.Context, o *callOptions, request *starlingv1.MulticallRequest,
+) (r *Results, err error) {
+	enough := int(request.GetMinReplies())
+	isOpen := func() bool { return len(r.notExecuted()) > 0 && (enough == 0 || r.Summary.Replied < enough) }
 	o.repeat(ctx, func() bool {
-		missing, replied := r.notExecuted(), uint32(r.Summary.Replied)
-		if len(missing) == 0 || (enough > 0 && replied >= enough) {
-			return false
+		if r == nil {
+			r, err = c.multicall(ctx, o, request)
+			return err == nil && isOpen()
 		}
-		before := request.GetTargets()
-		request.Targets = &starlingv1.Selector{Nodes: missing, Applications: before.GetApplications(), Require: before.GetRequire()}
-		request.MinReplies, request.Timeout = enough-min(enough, replied), o.timeout.String()
-		newer, err := c.multicall(ctx, o, request)
-		if err == nil {
-			r.replace(newer)
+		open := r.notExecuted()
+		request.Targets = retryTargets(o.targets, open)
+		request.MinReplies = uint32(max(enough-r.Summary.Replied, 0))
+		request.Timeout = o.timeout.String()
+		newer, failure := c.multicall(ctx, o, request)
+		if _, isUnsent := errors.AsType[*Error](failure); isUnsent {
+			return false // the results so far are worth more than the error
 		}
-		return err == nil // the results so far are worth more than the error
+		if failure != nil {
+			newer = unanswered(open, failure)
+		}
+		r.replace(newer)
+		return isOpen()
 	})
+	return r, err
 }

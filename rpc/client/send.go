@@ -270,12 +270,15 @@ func (b *outbox) join(ctx context.Context, m *message, opts []CallOption) bool {
 	o := &b.options // only the fields that apply to messages are reset
 	b.targets = starlingv1.Selector{}
 	o.hasTo = false
+	o.expect = 0
+	o.retry = false
+	o.multicall.Rolling = nil
 	o.timeout, o.targets, o.metadata, o.key, o.noWait, o.abcast.Confirm = 0, &b.targets, nil, "", false, ""
 	for _, set := range opts {
 		set(o)
 	}
 	var to address
-	if !o.noWait || o.needsWarning() || !o.address(m, &to) {
+	if !o.noWait || o.needsWarning() || o.newlyIgnored(m.usedOptions()) != 0 || !o.address(m, &to) {
 		return false
 	}
 	p, data := b.newest, m.payload.Data

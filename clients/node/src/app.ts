@@ -31,6 +31,7 @@ import { type LeadOptions, lead, Roles } from './lead.js';
 import { AWAIT_MAX } from './outbox.js';
 import { exitIfStuck, onStop } from './process.js';
 import type { Part } from './registry.js';
+import { merge, notExecuted, retryNodes, unanswered } from './retry.js';
 import { type Handler, Server, Subscription } from './server.js';
 import type { Call } from './session.js';
 import { awaitMirrors, Bucket, type Conflict, conflicts, outdateMirrors } from './state.js';
@@ -44,7 +45,7 @@ import {
   type MemberChange,
   type Node,
   type Result,
-  Results,
+  type Results,
   StarlingError,
   type Status,
   toList,
@@ -311,25 +312,24 @@ export class App {
     const request = multicallRequest(method, value, options);
     const attempts = new Attempts(timeout, signal);
     const expect = Math.max(options.expect ?? 0, minReplies); // applied here, because the sidecar knows nothing of retries
-    let results = toResults(await this.#connection.ask('multicall', request, timeout, signal), { expect });
+    const goal = { expect, minReplies };
+    let results = toResults(await this.#connection.ask('multicall', request, timeout, signal), goal);
     // A retry of a rolling call would reach the nodes that its stop has protected.
     while (retry && !request.rolling) {
-      const executed = new Set(results.filter(r => r.executed !== 'no').map(r => r.nodeId)); // by any application
-      // The sidecar has already waited for the instances that are no members.
-      const nodes = [...new Set(results.failed.map(r => r.nodeId))].filter(id => id && !executed.has(id));
-      const missing = Math.max(0, minReplies - results.replies.length);
-      if (!nodes.length || (minReplies && !missing) || !(await attempts.next())) break;
+      const open = notExecuted(results);
+      const missing = Math.max(0, minReplies - results.filter(r => r.ok).length);
+      if (!open.length || (minReplies && !missing) || !(await attempts.next())) break;
+      const nodes = retryNodes(request.targets.nodes, open);
       const targets = selector({ nodes, applications: options.applications, require: options.require });
       const again = { ...request, targets, minReplies: missing };
       try {
         const newer = toResults(await this.#connection.ask('multicall', again, attempts.left, signal));
-        const kept = results.filter(r => !newer.some(n => n.nodeId === r.nodeId));
-        const sorted = [...kept, ...newer].sort((a, b) => Number(a.node > b.node) - Number(a.node < b.node));
-        const { extra, snapshot, leftOut, leftOutCount } = results;
-        results = new Results(sorted, extra, snapshot, undefined, [], { leftOut, leftOutCount, expect });
-      } catch {
+        results = merge(results, newer, goal);
+      } catch (error) {
         signal?.throwIfAborted();
-        break; // the results so far are worth more than the error
+        // The results so far are worth more than the error.
+        const wasSent = error instanceof StarlingError && error.executed !== 'no';
+        return wasSent ? merge(results, unanswered(open, error), goal) : results;
       }
     }
     return results;

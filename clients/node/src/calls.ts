@@ -302,14 +302,17 @@ function details(payload: Payload): unknown {
   }
 }
 
-export function toResults(r: AbcastResponse | MulticallResponse, { expect = 0, unconfirmed = false } = {}): Results {
+export function toResults(
+  r: AbcastResponse | MulticallResponse,
+  { expect = 0, minReplies = 0, unconfirmed = false } = {},
+): Results {
   return new Results(
     r.verdicts.map(v => toResult(v)),
     'extra' in r ? r.extra.map(v => toResult(v)) : [],
     r.snapshot && toSnapshot(r.snapshot),
     r.summary?.outcome as CallOutcome | undefined,
     r.summary?.waits.map(wait => wait.text),
-    { leftOut: r.summary?.leftOut, leftOutCount: r.summary?.leftOutCount, expect, unconfirmed },
+    { leftOut: r.summary?.leftOut, leftOutCount: r.summary?.leftOutCount, expect, minReplies, unconfirmed },
   );
 }
 

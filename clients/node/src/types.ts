@@ -204,6 +204,29 @@ export class Result<T = any> {
     if (this.ok) return this.payload.value;
     throw this.error ?? new StarlingError(this.verdict, `${this.node}: ${this.reason}`, this.executed);
   }
+
+  /**
+   * Throws a StarlingError unless the handler replied, or the message was delivered. Its code is the verdict, its text
+   * names the node and the reason, and its cause is the handler's AppError, if any. After a call by key, this throws an
+   * IncompleteError where owner() would, because another node may own the key.
+   */
+  check(): void {
+    if (!this.ok) {
+      const error = new StarlingError(this.verdict, describeFailure(this), this.executed);
+      if (this.error) error.cause = this.error;
+      throw error;
+    }
+    if (this.incomplete && !this.incomplete.startsWith(PARTITION)) {
+      throw new IncompleteError(this.incomplete, this, this.executed);
+    }
+  }
+}
+
+/** The number of failed results that an error describes. */
+const NAMED_FAILURES_MAX = 16;
+
+function describeFailure({ node, verdict, reason, error }: Result): string {
+  return `${node}: ${verdict} (${error ? `${error.code}: ${error.message}` : reason})`;
 }
 
 /** The member list at the start of a call. */
@@ -232,6 +255,8 @@ interface Course {
   leftOutCount?: number | undefined;
   /** The number of replies that the outcome "all" needs. */
   expect?: number;
+  /** The number of replies after which the call was to end. */
+  minReplies?: number;
   /** They are those of an abcast without confirmation. */
   unconfirmed?: boolean;
 }
@@ -279,6 +304,37 @@ export class Results<T = any> extends Array<Result<T>> {
     return outcome === 'all' && expect && this.filter(r => r.ok).length < expect ? 'unknown' : outcome;
   }
 
+  /**
+   * Throws a StarlingError with the code CALL_FAILED unless the call did what was asked. It did if its outcome is "all",
+   * or if it used minReplies and got the replies that minReplies and expect ask for. The error names the failed nodes and
+   * their reasons. An abcast without confirmation never passes.
+   */
+  check(): void {
+    const { expect = 0, minReplies = 0, unconfirmed } = this.#course;
+    const expected = Math.max(expect, minReplies);
+    const replied = this.filter(r => r.ok).length;
+    if (this.outcome === 'all' || (minReplies > 0 && replied >= expected)) return;
+    if (unconfirmed) {
+      throw new StarlingError('CALL_FAILED', "delivery is not confirmed; set confirm to 'handler' or 'node'", 'maybe');
+    }
+    const ranNowhere = [...this, ...this.extra].every(r => r.executed === 'no');
+    throw new StarlingError('CALL_FAILED', this.#describeProblem(replied, expected), ranNowhere ? 'no' : 'maybe');
+  }
+
+  #describeProblem(replied: number, expected: number): string {
+    const parts = [`${replied} of ${this.length} replied${replied < expected ? `, expected ${expected}` : ''}`];
+    // With too few replies, the excused results explain the failure too.
+    const failed = replied < Math.max(expected, 1) ? this.filter(r => !r.ok) : this.failed;
+    parts.push(...failed.slice(0, NAMED_FAILURES_MAX).map(describeFailure));
+    if (failed.length > NAMED_FAILURES_MAX) parts.push(`and ${failed.length - NAMED_FAILURES_MAX} more`);
+    if (this.incomplete) parts.push(`the list of nodes is incomplete: ${this.incomplete}`);
+    else if (!this.length) parts.push('no member matches the selection');
+    if (replied && this.failed.length && this.failed.every(r => ['starting', 'terminating'].includes(r.state))) {
+      parts.push("to excuse instances that start or stop (require: serving), add { require: 'serving' }");
+    }
+    return parts.join('; ');
+  }
+
   /** An older sidecar reports no outcome, and a retry makes it outdated. */
   #deriveOutcome(): CallOutcome {
     if (!this.some(r => r.ok) && (this.length || !this.incomplete)) return 'none';
@@ -288,7 +344,7 @@ export class Results<T = any> extends Array<Result<T>> {
 
   /**
    * The first 16 names of the members that match the selection but have no result, because they have been down for more
-   * than a minute. They do not affect the outcome. Sidecars before 0.9.0 report none.
+   * than a minute, or because their sidecar restarts. They do not affect the outcome. Sidecars before 0.9.0 report none.
    */
   get leftOut(): readonly string[] {
     return this.#course.leftOut ?? [];

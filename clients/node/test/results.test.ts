@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { create } from '@bufbuild/protobuf';
 import { toResults } from '../src/calls.js';
 import { MulticallResponseSchema } from '../src/gen/starling/v1/calls_pb.js';
+import { notExecuted } from '../src/retry.js';
 
 test('results have the waits and the follow-ups', () => {
   const results = toResults(
@@ -15,4 +16,17 @@ test('results have the waits and the follow-ups', () => {
   );
   assert.deepEqual(results.waits, ['waited 3.5s for shop-2']);
   assert.equal(results[0]?.followUp, 'repetition');
+});
+
+test('a retry skips each name that has run the call or will', () => {
+  const response = create(MulticallResponseSchema, {
+    verdicts: [
+      { name: 'open', nodeId: '1', executed: 'no' },
+      { name: 'restarted', nodeId: '2', executed: 'no' },
+      { name: 'kept', nodeId: '3', executed: 'no', followUp: 'repetition' },
+    ],
+    extra: [{ name: 'restarted', nodeId: '4', executed: 'yes' }],
+  });
+  const names = notExecuted(toResults(response)).map(r => r.node);
+  assert.deepEqual(names, ['open']);
 });

@@ -120,7 +120,7 @@ func (d *driver) membership(ctx context.Context, c *command) (object, error) {
 func (c *command) options() []client.CallOption {
 	options := []client.CallOption{
 		client.InGroup(c.Group), client.InZone(c.Zone), client.Serving(c.Serving), client.Sample(c.Sample),
-		client.Expect(c.Expect),
+		client.Expect(c.Expect), client.Require(c.Require),
 		client.MinReplies(c.MinReplies), client.Timeout(time.Duration(c.Timeout * float64(time.Second))),
 	}
 	if c.Nodes != nil {
@@ -188,8 +188,17 @@ func fromPayload(p client.Payload) any {
 	}
 }
 
+func checked(err error) string {
+	if err == nil {
+		return "passed"
+	}
+	return err.Error()
+}
+
 func result(v client.NodeVerdict) object {
 	r := object{"node": v.Name, "verdict": v.Verdict, "executed": v.Executed, "stage": v.Stage}
+	r["node_id"] = v.NodeID
+	r["check"] = checked(v.Check())
 	if v.Err != nil {
 		r["error"] = object{"code": v.Err.Code, "message": v.Err.Message}
 	}
@@ -212,6 +221,6 @@ func results(r *client.Results, err error) (object, error) {
 	}
 	return object{
 		"results": all(r.Verdicts), "extra": all(r.Extra), "outcome": r.Outcome,
-		"left_out": r.LeftOut, "left_out_count": r.LeftOutCount,
+		"left_out": r.LeftOut, "left_out_count": r.LeftOutCount, "check": checked(r.Err()),
 	}, nil
 }

@@ -35,6 +35,7 @@ type command struct {
 	Timeout     float64 // seconds
 	Metadata    map[string]string
 	Retry       string
+	Require     string
 	MinReplies  int `json:"min_replies"`
 	Expect      int
 	Ordered     bool

@@ -149,14 +149,25 @@ function entry({ key, node, value }) {
   return { key, node, value: encode(value) };
 }
 
+function checked(r) {
+  try {
+    r.check();
+  } catch (error) {
+    if (!(error instanceof StarlingError)) throw error;
+    return error.message;
+  }
+  return 'passed';
+}
+
 function result(r) {
   const error = r.error && { code: r.error.code, message: r.error.message };
   const value = r.ok ? encode(r.value) : null;
-  return { node: r.node, verdict: r.verdict, executed: r.executed, stage: r.stage, value, error };
+  const { node, nodeId, verdict, executed, stage } = r;
+  return { node, node_id: nodeId, verdict, executed, stage, value, error, check: checked(r) };
 }
 
 function results(r) {
-  const summary = { outcome: r.outcome, left_out: r.leftOut, left_out_count: r.leftOutCount };
+  const summary = { outcome: r.outcome, left_out: r.leftOut, left_out_count: r.leftOutCount, check: checked(r) };
   return { results: r.map(result), extra: r.extra.map(result), ...summary };
 }
 

@@ -285,6 +285,14 @@ def entry(e: starlingmesh.Entry) -> dict[str, Any]:
     return {"key": e.key, "node": e.node, "value": encode(e.value)}
 
 
+def checked(r: starlingmesh.Result | starlingmesh.Results) -> str:
+    try:
+        r.check()
+    except starlingmesh.Error as error:
+        return error.message
+    return "passed"
+
+
 def result(r: starlingmesh.Result) -> dict[str, Any]:
     error = {"code": r.error.code, "message": r.error.message} if r.error else None
     value = encode(r.value) if r.ok else None
@@ -295,11 +303,13 @@ def result(r: starlingmesh.Result) -> dict[str, Any]:
         "stage": r.stage,
         "value": value,
         "error": error,
+        "node_id": r.node_id,
+        "check": checked(r),
     }
 
 
 def results(r: starlingmesh.Results) -> dict[str, Any]:
-    summary = {"outcome": r.outcome, "left_out": r.left_out, "left_out_count": r.left_out_count}
+    summary = {"outcome": r.outcome, "left_out": r.left_out, "left_out_count": r.left_out_count, "check": checked(r)}
     return {"results": [result(one) for one in r], "extra": [result(one) for one in r.extra], **summary}
 
 

@@ -10,6 +10,7 @@ import os
 import random
 import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cache
 from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
@@ -187,38 +188,62 @@ def multicall(
     ask = multicall_stream(method, value, timeout, min_replies, **options)
     request = ask.message
     done = yield ask._replace(kind="multicall")
-    expect = max(expect, min_replies)  # applied here, because the sidecar knows nothing of retries
-    results = read_results(done.multicall, expect)
-    while retry and not ask.total:  # a retry would call the nodes that the stop of a rolling call has protected
-        executed = {r.node_id for r in results if r.executed != "no"}  # on the node, or in one of its applications
-        missing = {r.node_id for r in results.failed if r.node_id} - executed  # the sidecar waited for the others
+    # The library applies expect, because the sidecar knows nothing of retries.
+    results = read_results(done.multicall, expect, min_replies=min_replies)
+    if not retry or ask.total:  # a retry would call the nodes that the stop of a rolling call has protected
+        return results
+    selected = set(request.targets.nodes)
+    while missing := _not_executed(results):
         replied = sum(r.ok for r in results)
         pause = next(pauses)
-        if not missing or 0 < min_replies <= replied or time.monotonic() + pause > deadline:
+        if 0 < min_replies <= replied or time.monotonic() + pause > deadline:
             break
         yield pause
+        # A name also reaches a restarted sidecar, which a caller who selected an ID does not want.
+        nodes = {r.node if not selected or r.node in selected else r.node_id for r in missing}
         before = request.targets
-        before.CopyFrom(_selector(nodes=sorted(missing), applications=before.applications, require=before.require))
+        before.CopyFrom(_selector(nodes=sorted(nodes), applications=before.applications, require=before.require))
         request.min_replies = max(0, min_replies - replied)
         try:
             done = yield Ask("multicall", request, deadline - time.monotonic())
-        except Error:  # the results so far are worth more than the error
-            break
-        newer = read_results(done.multicall)
-        replaced = {r.node_id for r in newer}
-        kept = [r for r in results if r.node_id not in replaced]
-        merged = sorted([*kept, *newer], key=lambda r: r.node)
-        results = Results(
-            merged,
-            results.extra,
-            results.snapshot,
-            results.incomplete,
-            stale=results.stale,
-            left_out=results.left_out,
-            left_out_count=results.left_out_count,
-            expect=expect,
-        )
+            newer = read_results(done.multicall)
+        except Error as error:  # the results so far are worth more than the error
+            if error.executed == "no":
+                break
+            newer = Results([_unanswered(r, error) for r in missing])
+        results = _merge(results, newer, expect, min_replies)
     return results
+
+
+def _not_executed(results: Results) -> list[Result]:
+    """Return the failed results of the nodes on which no process has run the handler, or will run it."""
+    may_have_run = {r.node for r in (*results, *results.extra) if r.executed != "no" or r.follow_up == "repetition"}
+    # Without an ID, the instance is not a member, and the sidecar has already waited for it.
+    return [r for r in results.failed if r.node_id and r.node not in may_have_run]
+
+
+def _unanswered(result: Result, error: Error) -> Result:
+    """Return the result of a retry that was sent, and whose response did not arrive."""
+    reason = f"a retry got no response: {error}"
+    return replace(result, verdict="unreachable", executed="maybe", stage="sent", reason=reason)
+
+
+def _merge(results: Results, newer: Results, expect: int, min_replies: int) -> Results:
+    """Replace the results of the nodes that were asked again. A node that has restarted keeps only its name."""
+    asked = {r.node for r in newer}
+    kept = [r for r in results if r.node not in asked]
+    return Results(
+        sorted([*kept, *newer], key=lambda r: r.node),
+        results.extra + newer.extra,
+        results.snapshot,
+        results.incomplete,
+        stale=results.stale,
+        waits=results.waits,
+        left_out=results.left_out,
+        left_out_count=results.left_out_count,
+        expect=expect,
+        min_replies=min_replies,
+    )
 
 
 def multicall_stream(

@@ -6,19 +6,16 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any, TypeVar
 
-from ._types import AppError, Executed, IncompleteError, Member, MemberChange, Payload, Result, Results, Snapshot
+from ._types import PARTITION, AppError, Executed, IncompleteError, Member, MemberChange, Payload, Result, Results, Snapshot
 
 T = TypeVar("T")
 
 log = logging.getLogger("starlingmesh")
 
-# The beginning of the reason for an incomplete result if the local node works as one side of a partition.
-_PARTITION = "partition: "
-
 
 def if_usable(value: T, incomplete: str, executed: Executed = "no") -> T:
     """Return a value that is complete, or that is from one side of a partition. Otherwise raise IncompleteError."""
-    if incomplete.startswith(_PARTITION):
+    if incomplete.startswith(PARTITION):
         _warn_once(incomplete)
     elif incomplete:
         raise IncompleteError(incomplete, value, executed)
@@ -83,7 +80,7 @@ def read_result(v: Any, incomplete: str = "") -> Result:
     return result
 
 
-def read_results(r: Any, expect: int = 0, confirmed: bool = True) -> Results:
+def read_results(r: Any, expect: int = 0, confirmed: bool = True, min_replies: int = 0) -> Results:
     s = r.snapshot
     snapshot = Snapshot(s.revision, s.size, s.age_seconds, s.discovery, s.expected, s.coverage)
     results, extra = [read_result(v) for v in r.verdicts], [read_result(v) for v in getattr(r, "extra", ())]
@@ -101,6 +98,7 @@ def read_results(r: Any, expect: int = 0, confirmed: bool = True) -> Results:
         left_out=summary.left_out,
         left_out_count=summary.left_out_count,
         expect=expect,
+        min_replies=min_replies,
     )
 
 

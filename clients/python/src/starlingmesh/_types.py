@@ -13,6 +13,12 @@ Outcome = Literal["all", "some", "none", "unknown", ""]
 
 BYTES = "application/octet-stream"
 
+PARTITION = "partition: "
+"""The beginning of the reason for an incomplete result if the local node works as one side of a partition."""
+
+NAMED_FAILURES_MAX = 16
+"""The number of failed results that an error describes."""
+
 
 class Error(Exception):
     """A call could not be made, or a result has no value.
@@ -178,6 +184,23 @@ class Result:
             return self.payload.value
         raise self.error or Error(self.verdict, f"{self.node}: {self.reason}", self.executed)
 
+    def check(self) -> None:
+        """Raise an Error unless the handler replied, or the message was delivered.
+
+        Its code is the verdict, its text names the node and the reason, and its cause is the handler's AppError, if
+        any. After a call by key, this raises IncompleteError where owner() would, because another node may own the key.
+        """
+        if not self.ok:
+            raise Error(self.verdict, _describe_failure(self), self.executed) from self.error
+        if self.incomplete and not self.incomplete.startswith(PARTITION):
+            raise IncompleteError(self.incomplete, self, self.executed)
+
+
+def _describe_failure(result: Result) -> str:
+    error = result.error
+    reason = ": ".join(filter(None, (error.code, error.message))) if error else result.reason
+    return f"{result.node}: {result.verdict} ({reason})"
+
 
 class Snapshot(NamedTuple):
     """The member list at the start of a call."""
@@ -234,12 +257,15 @@ class Results(Sequence[Result]):
         left_out: Sequence[str] = (),
         left_out_count: int = 0,
         expect: int = 0,
+        min_replies: int = 0,
     ) -> None:
         self._results, self._outcome = tuple(results), outcome
-        self._expect = expect
+        self._expect = max(expect, min_replies)
+        self._min_replies = min_replies
         self.left_out = tuple(left_out)
         """The first 16 names of the members that match the selection but have no result, because they have been down
-        for more than a minute. They do not affect the outcome. Sidecars before 0.9.0 report none."""
+        for more than a minute, or because their sidecar restarts. They do not affect the outcome. Sidecars before 0.9.0
+        report none."""
         self.left_out_count = left_out_count
         """The number of all such members."""
         self.waits = tuple(waits)
@@ -285,6 +311,37 @@ class Results(Sequence[Result]):
         if outcome == "all" and self._expect and sum(r.ok for r in self) < self._expect:
             return "unknown"
         return outcome
+
+    def check(self) -> None:
+        """Raise an Error with the code CALL_FAILED unless the call did what was asked.
+
+        It did if its outcome is "all", or if it used min_replies and got the replies that min_replies and expect ask
+        for. The error names the failed nodes and their reasons. An abcast without confirmation never passes.
+        """
+        replied = sum(r.ok for r in self)
+        if self.outcome == "all" or (self._min_replies and replied >= self._expect):
+            return
+        if not self.outcome:
+            raise Error("CALL_FAILED", 'delivery is not confirmed; add confirm="handler" or confirm="node"', "maybe")
+        ran_nowhere = all(r.executed == "no" for r in (*self, *self.extra))
+        raise Error("CALL_FAILED", self._describe_problem(replied), "no" if ran_nowhere else "maybe")
+
+    def _describe_problem(self, replied: int) -> str:
+        parts = [f"{replied} of {len(self)} replied"]
+        if replied < self._expect:
+            parts[0] += f", expected {self._expect}"
+        # With too few replies, the excused results explain the failure too.
+        failed = [r for r in self if not r.ok] if replied < max(self._expect, 1) else self.failed
+        parts += map(_describe_failure, failed[:NAMED_FAILURES_MAX])
+        if len(failed) > NAMED_FAILURES_MAX:
+            parts.append(f"and {len(failed) - NAMED_FAILURES_MAX} more")
+        if self.incomplete:
+            parts.append(f"the list of nodes is incomplete: {self.incomplete}")
+        elif not self:
+            parts.append("no member matches the selection")
+        if replied and self.failed and all(r.state in ("starting", "terminating") for r in self.failed):
+            parts.append('to excuse instances that start or stop (require: serving), add require="serving"')
+        return "; ".join(parts)
 
     def _derive_outcome(self) -> Outcome:
         """An older sidecar reports no outcome, and a retry makes it outdated."""

@@ -1,0 +1,71 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/starlingmesh/starling/internal/base/life"
+)
+
+// namedFailuresMax is the number of failed results that an error describes.
+const namedFailuresMax = 16
+
+// Err returns nil if the call did what was asked: its outcome is [OutcomeAll], or it used MinReplies and got the
+// replies that MinReplies and Expect ask for. Otherwise the error names the failed nodes and their reasons, for people.
+// Programs find them in [Results.Failed]. An abcast without a confirmation has no outcome, so it never passes.
+func (r *Results) Err() error {
+	replied := r.Summary.Replied
+	if r.Outcome == OutcomeAll || (r.MinReplies > 0 && replied >= max(r.MinReplies, r.Expected)) {
+		return nil
+	}
+	if r.Outcome == "" {
+		return errors.New("delivery is not confirmed; add client.ConfirmHandler() or client.ConfirmNode()")
+	}
+	parts := []string{fmt.Sprintf("%d of %d replied", replied, len(r.Verdicts))}
+	if replied < r.Expected {
+		parts[0] += fmt.Sprintf(", expected %d", r.Expected)
+	}
+	failed := r.Failed()
+	if replied == 0 || replied < r.Expected { // the excused results then explain the failure too
+		failed = slices.DeleteFunc(slices.Clone(r.Verdicts), func(v NodeVerdict) bool { return v.OK() })
+	}
+	for _, v := range failed[:min(len(failed), namedFailuresMax)] {
+		parts = append(parts, v.Check().Error())
+	}
+	if more := len(failed) - namedFailuresMax; more > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", more))
+	}
+	if r.Snapshot.Incomplete != "" {
+		parts = append(parts, "the list of nodes is incomplete: "+r.Snapshot.Incomplete)
+	} else if len(r.Verdicts) == 0 {
+		parts = append(parts, "no member matches the selection")
+	}
+	if replied > 0 && areExcusable(r.Failed()) {
+		parts = append(parts, `to excuse instances that start or stop (require: serving), add client.Require("serving")`)
+	}
+	return errors.New(strings.Join(parts, "; "))
+}
+
+// areExcusable reports whether there are failures, and Require("serving") would excuse all of them.
+func areExcusable(failed []NodeVerdict) bool {
+	counts := func(v NodeVerdict) bool { return v.State != "starting" && v.State != "terminating" }
+	return len(failed) > 0 && !slices.ContainsFunc(failed, counts)
+}
+
+// Check is [Results.Err] for one node. It returns nil if the handler replied, or the message was delivered. Otherwise
+// the error names the node and the reason, and wraps the handler's *AppError if there is one. After a call with
+// OwnerOf, it returns [ErrIncomplete] where [Client.Owner] would, because another node may own the key.
+func (v *NodeVerdict) Check() error {
+	switch {
+	case v.Err != nil:
+		return fmt.Errorf("%s: %s (%w)", v.Name, v.Verdict, v.Err)
+	case !v.OK():
+		return fmt.Errorf("%s: %s (%s)", v.Name, v.Verdict, v.Reason)
+	case v.Incomplete != "" && !life.IsPartition(v.Incomplete):
+		return fmt.Errorf("%s replied, but %w: %s", v.Name, ErrIncomplete, v.Incomplete)
+	default:
+		return nil
+	}
+}
