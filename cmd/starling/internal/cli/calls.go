@@ -31,7 +31,7 @@ batch. After a failure, the remaining nodes get the verdict not_attempted.
 After a partial failure, it prints the command that repeats the call where it was not executed.
 
 The exit code is 0 if all required instances replied, 4 if none did, and 3 if only some did or instances
-may be missing.`
+may be missing. With --min-replies, it is 0 if that number and --expect are met.`
 
 var multicallFlags = []term.FlagGroup{
 	{Title: "Select nodes", Names: []string{
@@ -99,7 +99,7 @@ func Multicall() *cobra.Command {
 		if *stream || r.GetRolling() != nil && *output != "json" {
 			show = streamResults
 		}
-		err = show(c, *output, sidecar, r, int(r.GetExpect()), again.add)
+		err = show(c, *output, sidecar, r, again.add)
 		if exit, ok := errors.AsType[term.Exit](err); ok && exit.Code != term.OK && *output != "json" {
 			again.print(c)
 		}
@@ -118,7 +118,7 @@ func Multicall() *cobra.Command {
 
 // printResults prints all results when the call has ended, and passes each one to seen.
 func printResults(
-	c *cobra.Command, format string, sidecar API, r *starlingv1.MulticallRequest, expect int,
+	c *cobra.Command, format string, sidecar API, r *starlingv1.MulticallRequest,
 	seen func(*starlingv1.NodeVerdict),
 ) error {
 	response, err := sidecar.Multicall(c.Context(), r)
@@ -128,12 +128,12 @@ func printResults(
 	for _, v := range slices.Concat(response.GetVerdicts(), response.GetExtra()) {
 		seen(v)
 	}
-	return printResponse(c.OutOrStdout(), format, response, expect)
+	return printResponse(c.OutOrStdout(), format, response, goalOf(r))
 }
 
 // streamResults is like printResults, but prints each result as soon as it arrives.
 func streamResults(
-	c *cobra.Command, format string, sidecar API, r *starlingv1.MulticallRequest, expect int,
+	c *cobra.Command, format string, sidecar API, r *starlingv1.MulticallRequest,
 	seen func(*starlingv1.NodeVerdict),
 ) error {
 	stream, err := sidecar.MulticallStream(c.Context(), r)
@@ -142,13 +142,16 @@ func streamResults(
 	}
 	defer func() { _ = stream.Close() }() // the response is complete, or an error is returned
 	end := &starlingv1.MulticallEnd{Summary: &starlingv1.Summary{}}
-	var followedUp []*starlingv1.NodeVerdict
+	var followedUp, failed []*starlingv1.NodeVerdict
 	for isFirst := true; stream.Receive(); isFirst = false {
 		end = cmp.Or(stream.Msg().GetEnd(), end)
 		v := stream.Msg().GetVerdict()
 		seen(v)
 		if v.GetFollowUp() != "" {
 			followedUp = append(followedUp, v)
+		}
+		if v != nil && !api.Succeeded(v) {
+			failed = append(failed, v)
 		}
 		if format == "json" {
 			if err := WriteJSON(c.OutOrStdout(), stream.Msg(), true); err != nil {
@@ -170,7 +173,7 @@ func streamResults(
 	if err := stream.Err(); err != nil {
 		return explain(err)
 	}
-	return exitCode(end.GetSummary(), end.GetSnapshot(), expect)
+	return goalOf(r).exitCode(end.GetSummary(), end.GetSnapshot(), failed)
 }
 
 // Call is `starling call`.
@@ -353,7 +356,7 @@ func Abcast() *cobra.Command {
 		case err != nil:
 			return err
 		case r.GetConfirm() != "none":
-			return printResponse(c.OutOrStdout(), *output, response, 0)
+			return printResponse(c.OutOrStdout(), *output, response, goal{canRequire: true})
 		case *output == "json":
 			return cmp.Or(WriteJSON(c.OutOrStdout(), response, false), incomplete(response.GetSnapshot()))
 		}

@@ -3,8 +3,10 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"regexp"
 	"slices"
 	"strings"
@@ -31,14 +33,14 @@ func Check(version string, checkSources func(ctx context.Context, file string) (
 	expect := c.Flags().Uint32("expect", 0, "expected `number` of members (0: the number that discovery finds)")
 	admin := c.Flags().String("admin-socket", "", adminSocketHelp)
 	file := c.Flags().StringP("config", "c", "", "also query the discovery sources in this configuration `file`")
-	wait := c.Flags().Duration("wait", 0, "retry the checks until they succeed, for at most this long")
+	wait := c.Flags().Duration("wait", 0, "wait at most this long until the sidecar runs and all checks succeed")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		sidecar, err := connect()
-		if err != nil {
-			return err
-		}
 		check := func() ([]*starlingv1.Finding, error) {
+			sidecar, err := connect()
+			if err != nil {
+				return nil, err
+			}
 			findings, err := checkNode(c.Context(), sidecar, version, *expect)
 			if err != nil {
 				return nil, err
@@ -55,7 +57,7 @@ func Check(version string, checkSources func(ctx context.Context, file string) (
 		}
 		end := time.Now().Add(*wait)
 		findings, err := check()
-		for err == nil && time.Now().Before(end) && slices.ContainsFunc(findings, func(f *starlingv1.Finding) bool { return !f.GetOk() }) {
+		for time.Now().Before(end) && mayPassLater(findings, err) {
 			select {
 			case <-c.Context().Done():
 				return c.Context().Err()
@@ -72,6 +74,15 @@ func Check(version string, checkSources func(ctx context.Context, file string) (
 		return PrintFindings(c.OutOrStdout(), *output, findings)
 	}
 	return c
+}
+
+// mayPassLater reports whether a check has failed, or the sidecar has not started yet.
+func mayPassLater(findings []*starlingv1.Finding, err error) bool {
+	if exit, ok := errors.AsType[term.Exit](err); ok {
+		return exit.Code == term.NoAgent && !errors.Is(exit.Err, fs.ErrPermission)
+	}
+	hasFailed := func(f *starlingv1.Finding) bool { return !f.GetOk() }
+	return errors.Is(err, CodeError(api.NotJoined)) || slices.ContainsFunc(findings, hasFailed)
 }
 
 // CommandInHint matches the commands in a hint, with their quotes.

@@ -40,7 +40,7 @@ func Ping() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			code := printResponse(c.OutOrStdout(), *output, response, 0)
+			code := printResponse(c.OutOrStdout(), *output, response, goal{})
 			if round >= *count {
 				return code
 			}

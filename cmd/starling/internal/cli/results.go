@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/base/human"
@@ -26,8 +27,8 @@ type Response interface {
 }
 
 // printResponse prints the results. The error has the exit code.
-func printResponse(w io.Writer, format string, r Response, expect int) error {
-	code := exitCode(r.GetSummary(), r.GetSnapshot(), expect)
+func printResponse(w io.Writer, format string, r Response, g goal) error {
+	code := g.exitCode(r.GetSummary(), r.GetSnapshot(), r.GetVerdicts())
 	if format != "json" {
 		PrintTable(w, r)
 	} else if err := WriteJSON(w, r, false); err != nil {
@@ -83,25 +84,45 @@ func addResult(t *term.Table, v *starlingv1.NodeVerdict) {
 	t.Row(v.GetName(), term.Paint(v.GetVerdict(), color), v.GetExecuted(), v.GetStage(), human.Duration(v.GetElapsedSeconds()), api.DescribeResult(v))
 }
 
+// goal is what a command has asked of a call.
+type goal struct {
+	minReplies uint32
+	expect     uint32 // at least minReplies
+	canRequire bool   // the command has the flag --require
+}
+
+func goalOf(r *starlingv1.MulticallRequest) goal {
+	return goal{minReplies: r.GetMinReplies(), expect: r.GetExpect(), canRequire: true}
+}
+
 // exitCode returns an error with the exit code for the outcome of a call, or nil. It has a text if the table does not show
-// the problem.
-func exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot, expect int) error {
-	outcome, problem := api.Outcome(s, list, uint32(max(expect, 0)))
+// the problem or its remedy. Successful results can be omitted.
+func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot, results []*starlingv1.NodeVerdict) error {
+	outcome, problem := api.Outcome(s, list, g.expect)
 	switch {
-	case outcome == api.OutcomeAll:
+	case outcome == api.OutcomeAll, g.minReplies > 0 && s.GetReplied() >= g.expect:
 		return nil
 	case s.GetAsked() == 0:
 		return term.Exit{Code: term.Failed, Err: errors.New(problem)}
 	case outcome == api.OutcomeNone:
 		return term.Exit{Code: term.Failed}
-	case int(s.GetReplied()) < expect:
-		err := fmt.Errorf("%d of %d expected nodes replied; run `starling members --gone`", s.GetReplied(), expect)
+	case s.GetReplied() < g.expect:
+		err := fmt.Errorf("%d of %d expected nodes replied; run `starling members --gone`", s.GetReplied(), g.expect)
 		return term.Exit{Code: term.Partial, Err: err}
 	case outcome == api.OutcomeUnknown:
 		return incomplete(list)
+	case g.canRequire && !slices.ContainsFunc(results, failsWhileServing):
+		err := errors.New("only instances that start or stop have failed; to excuse them, add --require serving")
+		return term.Exit{Code: term.Partial, Err: err}
 	default:
 		return term.Exit{Code: term.Partial}
 	}
+}
+
+// failsWhileServing reports whether a result would fail the call even with --require serving.
+func failsWhileServing(v *starlingv1.NodeVerdict) bool {
+	isExcusable := v.GetState() == "starting" || v.GetState() == "terminating"
+	return !api.Succeeded(v) && !v.GetExtra() && !v.GetExcused() && !isExcusable
 }
 
 // incomplete returns an error with the exit code Partial if a message is marked as incomplete. On one side of a
