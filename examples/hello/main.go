@@ -20,19 +20,25 @@ func main() {
 		select {} // serve until the process is stopped
 	}
 	text := client.Text(os.Args[1])
+	serving := client.Require("serving") // omit it if instances that start or stop must run the call too
 
-	results, err := c.Multicall(ctx, "hello", text)
+	results, err := c.Multicall(ctx, "hello", text, serving)
 	check(err) // a failed node is a result, not an error
-	for _, v := range results.Verdicts {
-		fmt.Println("multicall:", v.Name, v.Verdict, v.Payload)
-	}
+	report("multicall:", results)
 
-	results, err = c.Abcast(ctx, "hello", text, client.ConfirmHandler())
+	results, err = c.Abcast(ctx, "hello", text, serving, client.ConfirmHandler())
 	check(err)
-	for _, v := range results.Verdicts {
-		fmt.Println("abcast:", v.Name, v.Verdict)
-	}
+	report("abcast:", results)
 	check(c.Close())
+}
+
+func report(kind string, results *client.Results) {
+	for _, v := range results.Verdicts {
+		fmt.Println(kind, v.Name, v.Verdict, v.Payload)
+	}
+	if err := results.Err(); err != nil {
+		fmt.Println("failed:", err)
+	}
 }
 
 func check(err error) {
