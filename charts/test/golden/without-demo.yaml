@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.10.0
     helm.sh/chart: starling-0.10.0
   annotations:
-    starlingmesh.github.io/needs: "9d55deab11fc16f1"
+    starlingmesh.github.io/needs: "ca43bdd31f912d38"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -68,7 +68,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "40e7ef6299965193"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "6eca91a89056d5e6"
+        starlingmesh.github.io/definition: "d196f02a6d113efb"
     spec:
       initContainers:
         - name: starling
@@ -183,7 +183,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-931c4cdbab"
+  name: "cart-starling-config-ad69f18fe0"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -376,7 +376,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "40e7ef6299965193"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "6eca91a89056d5e6"
+    starlingmesh.github.io/definition: "d196f02a6d113efb"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
