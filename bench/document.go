@@ -226,9 +226,9 @@ func (w workload) value(s *Series) string {
 // speed returns how many times as fast as the other system Starling is.
 func (w workload) speed(ours, other *Series) float64 {
 	if w.unit == milliseconds {
-		return 1 / ours.to(other).median
+		return other.median() / ours.median()
 	}
-	return ours.to(other).median
+	return ours.median() / other.median()
 }
 
 func verdict(speed float64) string {
@@ -254,12 +254,21 @@ func (p page) Comparison(unit string) string {
 				if w.mixed {
 					cpu = "- | -"
 				}
-				fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | **%s** | %s | %d / %d |\n", w.about, r.Nodes, other.System,
-					figure(s.median()), figure(other.median()), figure(s.to(other).median), cpu, s.Lost, other.Lost)
+				fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | %s | %s | %d / %d |\n", w.about, r.Nodes, other.System,
+					figure(s.median()), figure(other.median()), ratioCell(s, other), cpu, s.Lost, other.Lost)
 			}
 		}
 	}
 	return b.String()
+}
+
+// ratioCell returns the quotient of the two figures in its row, with a warning if the rounds do not support it.
+func ratioCell(ours, other *Series) string {
+	cell := "**" + figure(ours.median()/other.median()) + "**"
+	if rounds := ours.to(other); rounds.isWide() {
+		cell += fmt.Sprintf(" (uncertain: %s–%s)", figure(rounds.low), figure(rounds.high))
+	}
+	return cell
 }
 
 // Facts returns one row for each fact. It has the values of all systems.

@@ -271,7 +271,7 @@ func presence(c *cluster, _ time.Duration) (sample, error) {
 		name := fmt.Sprintf("CPU time for %s entries, ms", figure(float64(count)))
 		sum.facts = append(sum.facts, Fact{name, 1000 * (use.sidecars + use.apps).Seconds()})
 	}
-	sum.facts = append(sum.facts, Fact{"their ratio", sum.facts[1].Value / sum.facts[0].Value})
+	sum.facts = append(sum.facts, Fact{ratioFact, sum.facts[1].Value / sum.facts[0].Value})
 	return sum, nil
 }
 

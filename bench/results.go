@@ -75,6 +75,9 @@ func (s *Series) cpu() float64 { return s.each(s.SidecarCPU + s.AppCPU) }
 // busiest returns the microseconds of CPU time that the busiest process needs for an operation.
 func (s *Series) busiest() float64 { return s.each(s.BusiestCPU) }
 
+// ratioFact is the name of a fact that divides the previous fact by the one before it.
+const ratioFact = "their ratio"
+
 // facts returns the median of each fact.
 func (s *Series) facts() (medians []Fact) {
 	if len(s.Facts) == 0 {
@@ -86,6 +89,9 @@ func (s *Series) facts() (medians []Fact) {
 			values = append(values, round[i].Value)
 		}
 		medians = append(medians, Fact{f.Name, quantile(values, 0.5)})
+		if f.Name == ratioFact {
+			medians[i].Value = medians[i-1].Value / medians[i-2].Value
+		}
 	}
 	return medians
 }
@@ -101,6 +107,9 @@ func (s *Series) to(other *Series) spread {
 	}
 	return spread{quantile(ratios, 0.25), quantile(ratios, 0.5), quantile(ratios, 0.75)}
 }
+
+// isWide reports whether the rounds differ too much for one ratio: by over a quarter, or in which system is faster.
+func (s spread) isWide() bool { return s.high > 1.25*s.low || (s.low < 1 && s.high > 1) }
 
 // quantile interpolates between the two nearest values, so the median of two rounds does not prefer one of them.
 func quantile(values []float64, q float64) float64 {

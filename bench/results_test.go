@@ -22,6 +22,15 @@ func TestARatioComparesTheSameRound(t *testing.T) {
 	}
 }
 
+func TestAPagePrintsTheQuotientAndWarnsOfAWideSpread(t *testing.T) {
+	ours := &Series{Values: []float64{2, 30, 400}}
+	for want, other := range map[string][]float64{"**0.3** (uncertain: 1.15–3)": {1, 100, 100}, "**2**": {1, 15, 200}} {
+		if got := ratioCell(ours, &Series{Values: other}); got != want {
+			t.Errorf("the cell is %s, want %s", got, want)
+		}
+	}
+}
+
 func TestTheCPUTimeIsThatOfAllProcessesForOneOperation(t *testing.T) {
 	var s Series
 	s.add(sample{operations: 100, lost: 1, facts: []Fact{{"copies", 9}}}, cpuUse{3e6, 1e6, 2e6})

@@ -21,31 +21,35 @@ const (
 const scaleFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" ` +
 	`font-size="11">
 <rect width="100%%" height="100%%" fill="white"/>
-<text x="10" y="20" font-size="14">Costs and times over the number of nodes</text>
+<text x="10" y="20" font-size="14">Costs and times of real processes over the number of nodes</text>
 %s</svg>
 `
 
 // scaleStyles has the attributes of each system's line.
 var scaleStyles = map[string]string{
 	starling.name: `stroke="#d9480f" stroke-width="2.5"`,
-	simulated:     `stroke="#d9480f" stroke-width="1.5" stroke-dasharray="4 3"`,
 	onTree.name:   `stroke="#f59f00" stroke-width="2.5"`,
 	erlang.name:   `stroke="#2f9e44" stroke-width="1.5"`,
 	serf.name:     `stroke="#1971c2" stroke-width="1.5"`,
 	nats.name:     `stroke="#5b6b7b" stroke-width="1.5"`,
 }
 
-// plot returns an SVG picture of the quantities over the number of nodes.
+var plottedNames = slices.DeleteFunc(slices.Clone(scaleNames), func(name string) bool { return name == simulated })
+
+// plot returns an SVG picture of the quantities over the number of nodes. It omits the simulator, whose times and
+// bytes cannot be compared with those of real processes.
 func (r *scaleRun) plot() string {
+	isSimulated := func(row scaleRow) bool { return row.System == simulated }
+	measured := &scaleRun{Rows: slices.DeleteFunc(slices.Clone(r.Rows), isSimulated)}
 	var b strings.Builder
-	for i, system := range scaleNames {
+	for i, system := range plottedNames {
 		x := 10 + 145*i
 		fmt.Fprintf(&b, `<path d="M%d 38h24" %s/><text x="%d" y="42">%s</text>`+"\n", x, scaleStyles[system], x+30, system)
 	}
 	plotted := slices.DeleteFunc(slices.Clone(quantities), func(q quantity) bool { return !q.isPlotted })
 	for i, q := range plotted {
 		fmt.Fprintf(&b, `<g transform="translate(%d %d)">%s</g>`+"\n",
-			i%panelsInRow*panelWidth+55, legendEnd+i/panelsInRow*panelHeight+40, r.panel(q))
+			i%panelsInRow*panelWidth+55, legendEnd+i/panelsInRow*panelHeight+40, measured.panel(q))
 	}
 	rows := (len(plotted) + panelsInRow - 1) / panelsInRow
 	return fmt.Sprintf(scaleFrame, plotWidth, legendEnd+rows*panelHeight, &b)
@@ -80,7 +84,7 @@ func (r *scaleRun) panel(q quantity) string {
 	for _, size := range sizes {
 		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`, x(size), axisHeight+17, figure(float64(size)))
 	}
-	for _, system := range scaleNames {
+	for _, system := range plottedNames {
 		var points []string
 		fmt.Fprintf(&b, `<g fill="none" %s>`, scaleStyles[system])
 		for _, row := range r.having(q.key, system) {

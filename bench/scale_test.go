@@ -10,8 +10,8 @@ func TestARunOfSizesReplacesItsFiguresOnAllPages(t *testing.T) {
 	dir := copyOfPages(t)
 	run := &scaleRun{Rows: []scaleRow{
 		{System: "Starling", Nodes: 10, Figures: map[string]float64{"multicall": 0.5, "connections": 6}},
-		{System: "Starling", Nodes: 100, Figures: map[string]float64{"multicall": 7, "connections": 9}},
-		{System: "Serf", Nodes: 100, Figures: map[string]float64{"multicall": 1234, "connections": 0}},
+		{System: "Starling", Nodes: 100, Figures: map[string]float64{"multicall": 7, "connections_max": 9}},
+		{System: "Serf", Nodes: 100, Figures: map[string]float64{"multicall": 1234, "connections_max": 0}},
 	}}
 	if err := publishRows(dir, scaleFile, run, "system"); err != nil {
 		t.Fatal(err)
@@ -22,6 +22,17 @@ func TestARunOfSizesReplacesItsFiguresOnAllPages(t *testing.T) {
 	wantText(t, plot, "multicall: ms (log scale)", ">10,000<")
 	if err := xml.Unmarshal([]byte(plot), new(any)); err != nil || strings.Contains(plot, "NaN") {
 		t.Errorf("the plot is not valid (%v):\n%s", err, plot)
+	}
+}
+
+func TestThePlotOfSizesShowsNothingSimulated(t *testing.T) {
+	run := &scaleRun{Rows: []scaleRow{
+		{System: "Starling", Nodes: 10, Figures: map[string]float64{"multicall": 1}},
+		{System: "Starling", Nodes: 100, Figures: map[string]float64{"multicall": 7}},
+		{System: simulated, Nodes: 1000, Figures: map[string]float64{"multicall": 2}},
+	}}
+	if plot := run.plot(); strings.Contains(plot, simulated) || strings.Contains(plot, "1,000") {
+		t.Errorf("the plot has a simulated figure:\n%s", plot)
 	}
 }
 

@@ -84,8 +84,14 @@ func plot(title string, report map[string][]string, pattern string) string {
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="520" height="300" font-family="sans-serif" font-size="11">`+
 		"\n"+`<rect width="520" height="300" fill="white"/>`+ // black would vanish on a dark page
 		"\n"+`<text x="20" y="20" font-size="12">%s</text>`+"\n"+`<path d="M40 40V260H480" fill="none" stroke="black"/>`+"\n", title)
+	maxY = math.Ceil(maxY)
+	top := func(y float64) float64 { return 260 - 200*y/maxY }
+	for _, y := range []float64{0, maxY / 2, maxY} {
+		fmt.Fprintf(&b, `<path d="M36 %.0fh4" stroke="black"/><text x="33" y="%.0f" text-anchor="end">%g</text>`+"\n",
+			top(y), top(y)+4, y)
+	}
 	for _, x := range xs {
-		left, top := 40+400*x/maxX, func(y float64) float64 { return 260 - 200*y/maxY }
+		left := 40 + 400*x/maxX
 		if papers[x] > 0 {
 			fmt.Fprintf(&b, `<circle cx="%.0f" cy="%.0f" r="5" fill="none" stroke="gray"/>`+"\n", left, top(papers[x]))
 		}
