@@ -104,11 +104,11 @@ class User(unittest.TestCase):
         self.env |= {"GIT_CONFIG_KEY_0": f"url.file://{clone}.insteadOf", "GIT_CONFIG_VALUE_0": HOME}
         return clone
 
-    def run_first_example(self, page: str, language: str, interpreter: str, extension: str) -> None:
+    def run_first_example(self, page: str, language: str, interpreter: str, extension: str, runner: str = "") -> None:
         for name in (f"shop.{extension}", f"report.{extension}"):
             (self.home / name).write_text(block(page, f"{language} {name}"))
         with contextlib.ExitStack() as running:
-            dev = running.enter_context(self.start(find(r"```\n([^\n]*starling dev --nodes 3)\n", page)))
+            dev = running.enter_context(self.start(runner + find(r"```\n([^\n]*starling dev --nodes 3)\n", page)))
             assert dev.stdout
             sockets = (line for line in dev.stdout if re.search(r"node-\d +STARLING_SOCKET=", line))
             for _ in range(2):
@@ -127,7 +127,7 @@ class User(unittest.TestCase):
     def check_node(self) -> None:
         self.assertIn(f" v{VERSION}", self.sh("node_modules/.bin/starling version"))
         self.assertIn("nonsense", self.sh("node_modules/.bin/starling nonsense", fails=True))
-        self.run_first_example(NODE, "js", "node", "mjs")
+        self.run_first_example(NODE, "js", "node", "mjs", runner="npx --no ")
         script = """import { Sidecars } from "@starlingmesh/client/testing";
             const s = await Sidecars.start({ nodes: 2 }); console.log(...Object.keys(s.sockets)); await s.close();"""
         self.assertEqual(self.sh(f"node --input-type=module -e '{script}'"), "node-1 node-2\n")
@@ -191,9 +191,7 @@ class Node(User):
         self.assertRegex(self.sh("node_modules/.bin/starling", fails=True), r"cli-linux-\w+ is not installed")
 
     def test_clone(self) -> None:
-        source = self.use_clone() / "clients/node"
-        self.sh(f"cd {source}; " + find(r"from a clone, run `(.*?)`", NODE))
-        self.sh(f"npm install {source}/*.tgz")
+        self.sh(block(NODE, "sh clone").replace("../starling", str(self.use_clone())))
         self.check_library_alone()
 
 

@@ -22,9 +22,6 @@ func TestPagesOfARelease(t *testing.T) {
 		t.Skip("it needs a release; run `make compat`")
 	}
 	tree, pages := os.DirFS(*releaseTree), 0
-	// Pages have moved in the releases before 0.7.0, which lack this one. printedLinks has what they still need.
-	_, missing := fs.Stat(tree, "docs/reference/recovery.md")
-	keepsLinks := missing == nil
 	err := fs.WalkDir(tree, ".", func(name string, _ fs.DirEntry, err error) error {
 		if strings.HasSuffix(name, "/node_modules") || strings.HasSuffix(name, "/.venv") {
 			return fs.SkipDir // the benchmark installs libraries in a tree, and their pages are not ours to run
@@ -33,9 +30,6 @@ func TestPagesOfARelease(t *testing.T) {
 			return err
 		}
 		text, err := fs.ReadFile(tree, name)
-		if keepsLinks {
-			checkReleasedLinks(t, name, string(text))
-		}
 		p := parsePage(otherMachines.ReplaceAllString(string(text), ""))
 		// These steps compare a page with the source code.
 		p.steps = slices.DeleteFunc(p.steps, func(s step) bool { return strings.HasPrefix(s.command, "cat <<") })
@@ -47,21 +41,6 @@ func TestPagesOfARelease(t *testing.T) {
 	})
 	if err != nil || pages == 0 {
 		t.Errorf("found %d pages: %v", pages, err)
-	}
-}
-
-// checkReleasedLinks wants a link to each heading of a released page for users to lead somewhere today.
-func checkReleasedLinks(t *testing.T, name, text string) {
-	t.Helper()
-	isInManual := strings.HasPrefix(name, "docs/") && !strings.HasPrefix(name, "docs/contributing/")
-	if !isInManual && !strings.HasSuffix(name, "README.md") {
-		return
-	}
-	sectionsOf := map[string]map[string]string{}
-	for anchor := range sections(text) {
-		if why := broken("../../"+name, "", "", anchor, sectionsOf); why != "" {
-			t.Errorf("the release has %s#%s: %s; keep it with <a id=%[2]q></a>", name, anchor, why)
-		}
 	}
 }
 

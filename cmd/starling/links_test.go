@@ -58,7 +58,7 @@ func broken(file, page, text, anchor string, sectionsOf map[string]map[string]st
 	if sectionsOf[file] == nil {
 		sectionsOf[file] = sections(string(content))
 	}
-	// An explicit anchor keeps the links to a heading that was renamed or removed.
+	// An explicit anchor keeps one of printedLinks working after its heading has moved.
 	if sectionsOf[file][anchor] == "" && !strings.Contains(string(content), `<a id="`+anchor+`">`) {
 		return "there is no such heading"
 	}
@@ -178,13 +178,6 @@ func TestCommandsInTheTextExist(t *testing.T) {
 	check("alerts.yaml", string(alerts))
 }
 
-var explicitAnchor = regexp.MustCompile(`<a id="[^"]+"></a>`)
-
-// isPointer reports whether a page only leads to the new place of its content.
-func isPointer(page string) bool {
-	return link.MatchString(page) && len(strings.Fields(explicitAnchor.ReplaceAllString(page, ""))) <= 60
-}
-
 // TestTheIndexLeadsToEveryPage wants a link to each page below docs, in docs/README.md or in the README.md next to the page.
 // CONTRIBUTING.md is the index of docs/contributing.
 func TestTheIndexLeadsToEveryPage(t *testing.T) {
@@ -208,11 +201,7 @@ func TestTheIndexLeadsToEveryPage(t *testing.T) {
 		if err != nil || d.IsDir() || filepath.Ext(path) != ".md" {
 			return err
 		}
-		page, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		if !linked[path] && !isPointer(string(page)) {
+		if !linked[path] {
 			t.Errorf("no link to %s in docs/README.md, CONTRIBUTING.md or the README.md next to it", path)
 		}
 		return nil

@@ -48,18 +48,33 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 var strategyTable = regexp.MustCompile(`(?m)^\| kind .*\n(\|.*\n)+`)
 
 // strategiesPage returns docs/strategies/README.md with a current table of the kinds of sources. Each row repeats the
-// first sentence of the kind's section.
+// first sentence of the kind's page or section.
 func strategiesPage() string {
 	page := mustRead(strategiesDir + "README.md")
 	table := "| kind | use it if |\n|---|---|\n"
 	for _, k := range Kinds {
-		intro := regexp.MustCompile(`(?s)\n## ` + k.Name + `\n\nUse this source if (.+?)\.\s`).FindStringSubmatch(page)
-		if intro == nil {
-			panic(`the discovery guide needs a section "## ` + k.Name + `" that begins with "Use this source if …"`)
+		guide := guideOf(k.Name)
+		file, _, isSection := strings.Cut(guide, "#")
+		heading := `^# [^\n]+`
+		if isSection {
+			heading = `\n## ` + k.Name
 		}
-		table += fmt.Sprintf("| [%s](#%s) | %s |\n", k.Name, k.Name, oneLine(intro[1]))
+		firstSentence := regexp.MustCompile(`(?s)` + heading + `\n\nUse this source if (.+?)\.\s`)
+		intro := firstSentence.FindStringSubmatch(mustRead(strategiesDir + file))
+		if intro == nil {
+			panic("docs/strategies/" + guide + ` must exist, and begin with "Use this source if …"`)
+		}
+		table += fmt.Sprintf("| [%s](%s) | %s |\n", k.Name, strings.TrimPrefix(guide, "README.md"), oneLine(intro[1]))
 	}
 	return strategyTable.ReplaceAllLiteralString(page, table)
+}
+
+// guideOf returns the page of a kind of source in strategiesDir, or else its section in the overview.
+func guideOf(kind string) string {
+	if _, err := os.Stat(strategiesDir + kind + ".md"); err == nil {
+		return kind + ".md"
+	}
+	return "README.md#" + kind
 }
 
 func mustRead(name string) string {

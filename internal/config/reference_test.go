@@ -41,7 +41,7 @@ func Reference() string {
 				}
 			}
 			fmt.Fprintf(&b, "### Source: %s\n\n", k.Name)
-			paragraph("", k.Doc+fmt.Sprintf(" See [%s](../strategies/README.md#%s).", k.Name, k.Name))
+			paragraph("", k.Doc+fmt.Sprintf(" See [%s](../strategies/%s).", k.Name, guideOf(k.Name)))
 		case !k.Section && section != "" && !strings.Contains(k.Path, "."): // a top-level list
 			section = k.Name
 			fmt.Fprintf(&b, "## %s\n\n", k.Name)

@@ -145,8 +145,8 @@ type Results struct {
 	MinReplies int // the argument of the option MinReplies, or 0
 
 	// LeftOut has the first 16 names of the members that match the selection but have no result, because they have been
-	// down for more than a minute, or because their sidecar restarts. They do not affect the outcome. Sidecars before
-	// 0.9.0 report none.
+	// down for more than a minute, their sidecar restarts, or their listed host name has never resolved. They do not
+	// affect the outcome. Sidecars before 0.9.0 report none.
 	LeftOut      []string
 	LeftOutCount int // of all such members
 }

@@ -344,7 +344,8 @@ export class Results<T = any> extends Array<Result<T>> {
 
   /**
    * The first 16 names of the members that match the selection but have no result, because they have been down for more
-   * than a minute, or because their sidecar restarts. They do not affect the outcome. Sidecars before 0.9.0 report none.
+   * than a minute, their sidecar restarts, or their listed host name has never resolved. They do not affect the outcome.
+   * Sidecars before 0.9.0 report none.
    */
   get leftOut(): readonly string[] {
     return this.#course.leftOut ?? [];

@@ -59,7 +59,7 @@ func manualTable() string {
 
 func TestTheManualHasTheTable(t *testing.T) {
 	const (
-		path  = "../../../docs/reference/calls.md"
+		path  = "../../../docs/contributing/instances.md"
 		begin = "<!-- `make generate` writes this table from internal/api/instances/rules.go. -->\n\n"
 	)
 	page, err := os.ReadFile(path)

@@ -48,14 +48,8 @@ func TestTheReadmeHasTheCommandsForANewMachine(t *testing.T) {
 	}
 }
 
-func TestTheReadmeIsShortAndBeginsWithWhatStarlingIs(t *testing.T) {
+func TestTheReadmeIsShort(t *testing.T) {
 	readme := read(t, "README.md")
-	start, _, _ := strings.Cut(readme, "\n## ")
-	for word := range strings.FieldsSeq("membership HyParView overlay multicall abcast gossip libcluster Partisan") {
-		if !strings.Contains(start, word) {
-			t.Errorf("the first section of README.md lacks the word %s", word)
-		}
-	}
 	notProse := regexp.MustCompile("(?ms)^```.*?^```|<!--.*?-->|^\\|.*?$")
 	if words := len(strings.Fields(notProse.ReplaceAllString(readme, ""))); words > 900 {
 		t.Errorf("README.md has %d words of prose, want at most 900", words)

@@ -11,7 +11,7 @@ import (
 // The budgets keep the manual readable in an afternoon. Words are counted as by `wc -w`, including code and comments.
 const (
 	guideWordsMax         = 32_000
-	manualWordsMax        = 60_000 // the guides and the handwritten reference
+	manualWordsMax        = 55_300 // the guides and the handwritten reference
 	referencePageWordsMax = 2_500
 )
 

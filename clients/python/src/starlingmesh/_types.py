@@ -264,8 +264,8 @@ class Results(Sequence[Result]):
         self._min_replies = min_replies
         self.left_out = tuple(left_out)
         """The first 16 names of the members that match the selection but have no result, because they have been down
-        for more than a minute, or because their sidecar restarts. They do not affect the outcome. Sidecars before 0.9.0
-        report none."""
+        for more than a minute, their sidecar restarts, or their listed host name has never resolved. They do not affect
+        the outcome. Sidecars before 0.9.0 report none."""
         self.left_out_count = left_out_count
         """The number of all such members."""
         self.waits = tuple(waits)

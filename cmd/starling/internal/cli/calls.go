@@ -22,8 +22,8 @@ has a verdict, such as replied or timed_out, and whether the handler was execute
 "starling errors" explains the verdicts.
 
 If discovery has a complete list, as on Kubernetes, every serving instance gets a result, even if it is
-not a member. Otherwise, a node that has been down for more than a minute has no result. The
-line "left out" names it, and --expect makes its absence a failure.
+not a member. Otherwise, a node that has been down for more than a minute has no result, and one whose
+sidecar restarts may have none. The line "left out" names them, and --expect makes their absence a failure.
 
 With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each
 batch. After a failure, the remaining nodes get the verdict not_attempted.

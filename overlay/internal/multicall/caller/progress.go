@@ -18,7 +18,8 @@ import (
 // Each node judges its own links, and reports those on which a response is overdue; see echo.Branches.Silent. A slow
 // handler or a running transfer leaves no link silent. On busy machines, however, some link is always late. So the
 // caller also waits until the call reaches no more targets. The results of slow handlers do not prolong that wait,
-// because their nodes have confirmed the call long before.
+// because their nodes have confirmed the call long before. On a LAN, the other path begins after about 0.1 s, or after
+// up to 0.33 s once handlers have run for 0.4 s.
 
 // crossingTrips is the most round trips in which a call crosses a healthy cluster and its results return.
 const crossingTrips = 8
