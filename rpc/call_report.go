@@ -175,9 +175,10 @@ func (c *call) newReport() *Report {
 }
 
 // watchLocked prepares a call that has just begun for its repetition. A rolling call has none, because it must reach
-// no instance untried.
+// no instance untried. Neither has a call to a process ID, because a repetition can reach the successor.
 func (s *Service) watchLocked(c *call) {
-	if !c.isFollowed || (c.plan != nil && c.plan.isRolling) || c.call.Request.Count > 0 {
+	isRolling := c.plan != nil && c.plan.isRolling
+	if !c.isFollowed || isRolling || c.call.Request.Count > 0 || len(c.selector.Processes) > 0 {
 		return
 	}
 	c.repeatable = new(c.call.Request)
@@ -204,8 +205,8 @@ func (s *Service) ReportUnsent(r *starlingv1.MulticallRequest, uid uint32) (foll
 	report.IsUnsent = true
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.leaving {
-		report.Request = nil // a sidecar that stops has no time to repeat it
+	if s.leaving || len(o.selector.Processes) > 0 {
+		report.Request = nil // a sidecar that stops has no time to repeat it; for IDs, see watchLocked
 	}
 	for _, next := range s.cfg.Reporter.FollowUps(report) {
 		if followUp != api.FollowUpRepetition {
@@ -242,7 +243,7 @@ func (o *order) returning(now time.Time, table *instances.Table) map[string]*ins
 	if !o.isFollowed {
 		return nil
 	}
-	return table.Returning(now, o.stops, o.call.Request.Method, o.all)
+	return table.Returning(now, o.stops, &o.selector, o.call.Request.Method, o.all)
 }
 
 // EndFollowed gives the reporter each open call that it follows, because the sidecar stops. Those that have not ended

@@ -55,7 +55,7 @@ func selectorOf(l *members.List, table *instances.Table, t *starlingv1.Selector)
 	published, err := selectionOf(l, t)
 	sel := instances.Selector{
 		Selector: published, Workload: t.GetWorkload(), Labels: t.GetLabels(), Require: instances.Require(t.GetRequire()),
-		WholeWorkloads: t.GetWholeWorkloads() && table.HasPods(),
+		WholeWorkloads: t.GetWholeWorkloads() && table.HasPods(), Processes: processesOf(l, t.GetNodes()),
 	}
 	switch {
 	case err != nil:
@@ -69,6 +69,28 @@ func selectorOf(l *members.List, table *instances.Table, t *starlingv1.Selector)
 			"select a workload, or set discovery.resource to pods")
 	}
 	return sel, err
+}
+
+// processesOf returns instances.Selector.Processes for a list of names and IDs.
+func processesOf(l *members.List, nodes []string) map[string]*protocol.Member {
+	if len(nodes) == 0 || len(nodes) > protocol.MaxSelectIDs {
+		return nil
+	}
+	byName := map[string]*protocol.Member{}
+	for _, node := range nodes {
+		i := l.Find(node)
+		if i < 0 {
+			continue
+		}
+		m := l.Roster.Members[i]
+		if other := byName[m.Entry.Name]; other == nil || m.Entry.Started > other.Entry.Started {
+			byName[m.Entry.Name] = m
+		}
+	}
+	for _, node := range nodes {
+		delete(byName, node) // a name includes each of its processes
+	}
+	return byName
 }
 
 // membersOf returns a selector for the overlay that selects the same members.

@@ -87,7 +87,7 @@ func (r *recoverer) send(
 ) <-chan repeated {
 	var nodes []string
 	for _, order := range orders {
-		nodes = append(nodes, order.Member.Entry.ID.String())
+		nodes = append(nodes, order.Member.Entry.Name)
 	}
 	results := make(chan repeated, len(nodes))
 	caller := rpc.Caller{Origin: recoveryOrigin, OnResult: func(name string, verdicts []*starlingv1.NodeVerdict) {

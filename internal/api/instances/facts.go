@@ -114,6 +114,9 @@ func (i *Instance) State(now time.Time) State { return i.row(now).state }
 // IsMissing reports whether the overlay cannot give the instance its result: it has no sidecar, or it should have one
 // again.
 func (i *Instance) IsMissing(now time.Time) bool {
+	if i.isProcess { // no other sidecar can take its place
+		return false
+	}
 	return i.Member == nil || !i.IsTarget(now) && i.IsListed() && i.row(now).result != 0
 }
 

@@ -15,10 +15,15 @@ const ReturnsGroup = "starling.forward::returns"
 // Returning returns the sidecars that have announced their return, and whose successors do not serve a method yet. They
 // are the members of the returned instances. The result is nil if there are none. If isForAll is set, the first
 // application of a successor is not enough, so the others must have had the time to connect.
-func (t *Table) Returning(now time.Time, stops *Stops, method string, isForAll bool) (byName map[string]*Instance) {
+func (t *Table) Returning(
+	now time.Time, stops *Stops, s *Selector, method string, isForAll bool,
+) (byName map[string]*Instance) {
 	for _, m := range t.Roster.Members {
 		// A node cannot wait for its own successor.
 		if !announcesReturn(m) || m.Entry.ID == t.Roster.Self || !slices.Contains(m.Entry.Handlers, method) {
+			continue
+		}
+		if s.Processes[m.Entry.Name] != nil {
 			continue
 		}
 		i := *t.byName[m.Entry.Name]

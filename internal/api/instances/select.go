@@ -11,6 +11,10 @@ import (
 type Selector struct {
 	protocol.Selector // what members publish about themselves
 
+	// Processes has those of the IDs that the caller gave as IDs, by name. The other IDs stand for their names, and so
+	// for any successor.
+	Processes map[string]*protocol.Member
+
 	Workload string // see ValidWorkload
 	Labels   map[string]string
 	// WholeWorkloads lets each pod of a workload match Handler if one of them does.
@@ -53,13 +57,16 @@ func (t *Table) Select(now time.Time, s *Selector) []*Instance {
 	byName := *s
 	byName.IDs = slices.Clone(s.IDs)
 	for n, id := range s.IDs {
-		if m := t.Roster.Get(id); m != nil { // it may have restarted
+		if m := t.Roster.Get(id); m != nil && s.Processes[m.Entry.Name] == nil { // it may have restarted
 			byName.IDs[n] = t.byName[m.Entry.Name].Member.Entry.ID
 		}
 	}
 	matches := t.Matcher(now, &byName)
 	var selected []*Instance
 	for _, i := range t.all {
+		if m := s.Processes[i.Name]; m != nil {
+			i = &Instance{Name: i.Name, Member: m, Record: i.Record, workload: i.workload, isProcess: true}
+		}
 		// A caller that names a member gets a result for it, however long it has been gone.
 		isNamed := s.IDs != nil && i.Member != nil
 		if (isNamed || i.IsTarget(now) || s.Require.expects(now, i)) && matches(i) {
