@@ -91,6 +91,7 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 	}
 	for _, method := range a.registered.methods {
 		s.hasServed = true
+		s.isUndrained = false
 		s.countMissedLocked(method, 0) // from now on, messages to all nodes are meant for this one, too
 		if _, wasServed := slices.BinarySearch(old.methods, method); !wasServed {
 			a.catchUpLocked(method)
@@ -200,6 +201,9 @@ func (s *Service) profileLocked(without *uint32) (groups []string, tags []protoc
 			joined[g] = true
 		}
 		maps.Copy(values, a.registered.tags)
+	}
+	if s.hasEnded && len(joined) < protocol.MaxGroups {
+		joined[instances.EndedGroup] = true
 	}
 	for _, g := range s.ownGroups {
 		if len(joined) < protocol.MaxGroups {

@@ -103,7 +103,7 @@ func (s *Service) labelLocked(c *call, v *protocol.CallVerdict, nv *starlingv1.N
 		nv.NodeId = v.Node.String()
 	}
 	if c.table != nil {
-		s.judgeLocked(c, nv, v.Result.Code)
+		s.judgeLocked(c, v, nv)
 	}
 }
 

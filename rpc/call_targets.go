@@ -255,8 +255,9 @@ func (s *Service) notSentLocked(c *call, i *instances.Instance, verdict protocol
 	s.callVerdictLocked(v)
 }
 
-// judgeLocked sets the state of a result, and whether it counts for the outcome. The code is that of protocol.Result.
-func (s *Service) judgeLocked(c *call, nv *starlingv1.NodeVerdict, code string) {
+// judgeLocked sets the state of a result, and whether it counts for the outcome.
+func (s *Service) judgeLocked(c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict) {
+	code := v.Result.Code
 	before := c.table.Named(nv.GetName())
 	// What an earlier sidecar has announced is no longer true of an instance whose next one has replied.
 	isSuccessor := before != nil && before.Member != nil && before.Member.Entry.ID.String() != nv.GetNodeId()
@@ -284,7 +285,7 @@ func (s *Service) judgeLocked(c *call, nv *starlingv1.NodeVerdict, code string) 
 	}
 	state, counts := c.selector.Require.Judge(time.Now(), &instances.Failure{
 		Verdict: nv.GetVerdict(), Code: code, Reason: nv.GetReason(), Before: cmp.Or(before, after), After: after,
-		IsListWhole: table.List.IsWhole,
+		IsListWhole: table.List.IsWhole, WasServed: table.WasServed(nv.GetName(), v.Node, c.call.Request.Method),
 	})
 	nv.State, nv.Excused = string(state), !counts && !api.Succeeded(nv)
 }

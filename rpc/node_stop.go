@@ -18,6 +18,9 @@ import (
 func (s *Service) Drain(on bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !on && (s.draining || s.terminating) {
+		s.isUndrained = len(s.methods) == 0
+	}
 	s.draining, s.terminating = on, s.terminating && on
 	s.announceLocked()
 	return s.openRequestsLocked()
@@ -27,6 +30,9 @@ func (s *Service) Drain(on bool) int {
 func (s *Service) Leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.leaving {
+		s.hasEnded = len(s.methods) > 0 && (s.draining || s.terminating || s.stopping)
+	}
 	s.draining, s.leaving = true, true
 	s.announceLocked()
 }
@@ -39,6 +45,22 @@ func (s *Service) Terminate() int {
 	s.terminating = true
 	s.announceLocked()
 	return s.openRequestsLocked()
+}
+
+// ExpectExit notes that the application was asked to stop, so that its absence is not a crash. Unlike Terminate, it
+// moves no keys, and matters only to calls that require the serving instances.
+func (s *Service) ExpectExit() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopping = true
+}
+
+// absenceLocked completes the reason of a result whose application is gone.
+func (s *Service) absenceLocked(reason string) string {
+	if s.stopping {
+		return protocol.WordsStopping + reason
+	}
+	return reason
 }
 
 // oneWayRequestsLocked returns the number of those that wait or run.

@@ -102,8 +102,12 @@ func (s *Service) notPlacedLocked(t *task, r protocol.Result) {
 // noHandlerLocked returns the result for a method that no application serves.
 func (s *Service) noHandlerLocked(method string) protocol.Result {
 	r := notExecuted(protocol.NoHandler, s.otherMethodsLocked(method))
+	_, wasServed := s.missed[method]
+	if wasServed || len(s.methods) == 0 { // otherwise the application is there, and lacks the method
+		r.Reason = s.absenceLocked(r.Reason)
+	}
 	// Callers before 0.7.0 excuse an instance that terminates only if its result has no code.
-	if _, wasServed := s.missed[method]; !wasServed && !s.draining && !s.terminating {
+	if !wasServed && !s.draining && !s.terminating {
 		r.Code = protocol.CodeNeverServed
 	}
 	return r
@@ -112,10 +116,17 @@ func (s *Service) noHandlerLocked(method string) protocol.Result {
 // otherMethodsLocked returns the reason for the verdict no_handler. It lists the methods that the node serves, because
 // the name may be misspelled.
 func (s *Service) otherMethodsLocked(method string) string {
-	if len(s.methods) == 0 {
-		return "no application on this node serves " + method + ", or any other method"
+	reason := "no application on this node serves " + method
+	switch {
+	case len(s.methods) > 0:
+		return reason + "; it has handlers for " + strings.Join(sortedKeys(s.methods), ", ")
+	case s.isUndrained:
+		return reason + protocol.WordsNoMethodSinceDrain
+	case !s.hasServed:
+		return reason + protocol.WordsNoMethodYet
+	default:
+		return reason + ", or any other method"
 	}
-	return "no application on this node serves " + method + "; it has handlers for " + strings.Join(sortedKeys(s.methods), ", ")
 }
 
 // SetWaiting sets whether the application waits for requests. An application that uses Poll does not wait between two polls, and its
@@ -160,7 +171,7 @@ func (a *App) returnTasksLocked() {
 	}
 	gone := protocol.Result{
 		Outcome: protocol.HandlerGone, Executed: protocol.ExecutedMaybe, Stage: protocol.StageStarted,
-		Reason: "the application " + a.name + " disconnected before it replied",
+		Reason: s.absenceLocked("the application " + a.name + " disconnected before it replied"),
 	}
 	for _, t := range running {
 		delete(s.tasks, t.call)
@@ -191,7 +202,7 @@ func (s *Service) placeAgainLocked(t *task) {
 		return
 	}
 	reason := "the application " + t.app.name + " disconnected before it received the request"
-	s.endRequestLocked(t, notExecuted(protocol.NoHandler, reason))
+	s.endRequestLocked(t, notExecuted(protocol.NoHandler, s.absenceLocked(reason)))
 }
 
 // nextTaskLocked removes the oldest request from the queue and returns it. It returns nil if the deadline of that

@@ -63,6 +63,9 @@ type Service struct {
 	endsFollowed bool     // see EndFollowed
 	ownGroups    []string // see SetOwnGroups
 	hasServed    bool     // an application or a route has registered a method
+	isUndrained  bool     // a drain has ended, and no method was served since
+	stopping     bool     // see ExpectExit
+	hasEnded     bool     // see instances.EndedGroup
 
 	// The applications, see app*.go.
 	apps    []*App // in the order in which they connected

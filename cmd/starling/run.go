@@ -72,7 +72,7 @@ func runTogether(ctx context.Context, n *sidecar, p *exec.Cmd, signals <-chan os
 	}
 	n.notifySystemd(ctx)
 	ended := make(chan struct{})
-	both.Go(func() error { forward(ctx, signals, p.Process, ended); return nil })
+	both.Go(func() error { forward(ctx, signals, p.Process, n.ExpectExit, ended); return nil })
 	defer context.AfterFunc(life, func() { _ = p.Process.Signal(syscall.SIGTERM) })() // it may have ended
 	failed := p.Wait()
 	close(ended)

@@ -26,23 +26,31 @@ func catch(signals ...os.Signal) chan os.Signal {
 // that restarts would end the sidecar. The signal is caught and not ignored, because children would inherit that.
 func outliveLogReader() { catch(syscall.SIGPIPE) }
 
+// stopSignals end the context of each command.
+var stopSignals = []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT}
+
 // forwarded are the signals that `starling run` passes on to the command.
 var forwarded = []os.Signal{
 	syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
 }
 
 // forward passes signals on to the command until done is closed. If ctx ends without a signal, the command gets SIGTERM.
-func forward(ctx context.Context, signals <-chan os.Signal, p *os.Process, done <-chan struct{}) {
+// It calls stops before it asks the command to stop.
+func forward(ctx context.Context, signals <-chan os.Signal, p *os.Process, stops func(), done <-chan struct{}) {
 	canceled, received := ctx.Done(), false
 	for {
 		select {
 		case s := <-signals:
 			received = true
+			if slices.Contains(stopSignals, s) {
+				stops()
+			}
 			if !fromTerminal(s) {
 				_ = p.Signal(s) // an error means that it has ended
 			}
 		case <-canceled:
 			canceled = nil
+			stops()
 			// Package signal passes a signal to one channel after the other, and holds a lock meanwhile. Stop waits for this lock, so
 			// afterwards a signal that has ended ctx is in the channel.
 			signal.Stop(make(chan os.Signal))

@@ -257,6 +257,9 @@ func (n *Node) Socket() string { return n.cfg.API.Socket }
 // Overlay returns the connections to other nodes, for their address, the member list and faults.
 func (n *Node) Overlay() *overlay.Overlay { return n.mesh }
 
+// ExpectExit reports that the application was asked to stop, and that the node ends with it.
+func (n *Node) ExpectExit() { n.calls.ExpectExit() }
+
 // EndInstance reports that the whole instance has stopped on request, and not only its sidecar. The other nodes learn
 // that only if their list follows a platform with a delay. Any other list names the instances that should run, so calls
 // wait for a restart.

@@ -164,6 +164,14 @@ const (
 	WordsNoConnection = "the application accepts no connections"
 )
 
+// The words in Result.Reason that explain why an application is absent. They are not codes, because callers before
+// 0.10.0 would judge a result with another code differently. They must never change.
+const (
+	WordsNoMethodYet        = ", or any other method yet"                   // at the end
+	WordsNoMethodSinceDrain = ", or any other method since its drain ended" // at the end
+	WordsStopping           = "the instance is stopping: "                  // at the beginning
+)
+
 // NodeResult is the result of one target on its way to the caller.
 type NodeResult struct {
 	Node        peer.ID

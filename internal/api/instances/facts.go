@@ -21,6 +21,8 @@ const (
 	ServingGroup = "starling.forward::serving:"
 	// GatewayGroup is published by a node that has a gateway, and has never served a method.
 	GatewayGroup = "starling.forward::gateway"
+	// EndedGroup is published by a sidecar that leaves with methods although its instance no longer serves users.
+	EndedGroup = "starling.forward::ended"
 )
 
 // DefaultRequire returns the rule for a call that sets none.
@@ -143,6 +145,7 @@ type Failure struct {
 	// Before and After describe the instance at the start of the call and at the time of its result.
 	Before, After *Instance
 	IsListWhole   bool // see List.IsWhole
+	WasServed     bool // see Table.WasServed
 }
 
 // Judge returns the state of the instance, and whether its failure counts for the outcome of the call.
@@ -165,19 +168,33 @@ func (f *Failure) result(now time.Time, code string) facts {
 	case "down", "lost", "unreachable", "left":
 		return noSidecar
 	case "handler_gone":
-		return noApp
+		return f.absence(code)
 	}
 	switch {
 	case code == protocol.CodeLeaving, f.Verdict == "not_attempted" && !f.After.IsLiving(now):
 		return noSidecar
 	case code == protocol.CodePortClosed:
 		return portClosed
-	case code == protocol.CodeNeverServed && f.IsListWhole && !f.Before.IsListed() && !f.After.IsListed():
-		return notYet
 	case (code == "" || code == protocol.CodeNeverServed) && f.Verdict == "no_handler":
-		return noApp
+		return f.absence(code)
 	default:
 		return failed
+	}
+}
+
+// absence returns why no application has handled a request. A closed connection alone can be a crash.
+func (f *Failure) absence(code string) facts {
+	switch {
+	case strings.HasPrefix(f.Reason, protocol.WordsStopping):
+		return exited
+	case f.Before.IsListed(), f.After.IsListed():
+		return noApp
+	case code == protocol.CodeNeverServed && f.IsListWhole,
+		strings.HasSuffix(f.Reason, protocol.WordsNoMethodYet) && !f.WasServed,
+		strings.HasSuffix(f.Reason, protocol.WordsNoMethodSinceDrain):
+		return notYet
+	default:
+		return noApp
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -59,4 +60,19 @@ func (i *Instance) inherits(now time.Time, s *Selector) bool {
 // HasHeir reports whether a selector matches an instance only because of its predecessor.
 func (t *Table) HasHeir(now time.Time, s *Selector) bool {
 	return slices.ContainsFunc(t.heirs, func(i *Instance) bool { return i.inherits(now, s) })
+}
+
+// WasServed reports whether the sidecar that had a name before a process stopped while it served a method. Its
+// application may have served users ever since. The table need not have the process yet.
+func (t *Table) WasServed(name string, process peer.ID, method string) bool {
+	if i := t.byName[name]; i == nil || i.Member == nil || (i.Member.Unique && i.Member.Entry.ID == process) {
+		return false
+	}
+	var last *protocol.Entry
+	for _, m := range t.Roster.Members {
+		if e := m.Entry; e.Name == name && e.ID != process && (last == nil || e.Started > last.Started) {
+			last = e
+		}
+	}
+	return last != nil && slices.Contains(last.Handlers, method) && !slices.Contains(last.Groups, EndedGroup)
 }

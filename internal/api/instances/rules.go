@@ -66,7 +66,8 @@ const (
 	failed     // nothing: the application may be running
 	portClosed // nothing listens at the address of the route
 	noApp      // no application is connected to the sidecar
-	notYet     // no application has served the method there so far, and a whole list does not have the instance
+	notYet     // the application has not begun to serve, and no complete list has the instance
+	exited     // the application is gone, and was asked to stop
 	noSidecar  // the sidecar has not taken the request because it is gone, or stops
 )
 
@@ -74,7 +75,7 @@ const (
 	anySource = ready | notReady | listed | withdrawn | unlisted
 	anyStatus = never | living | down | longDown | left
 	anyNotice = noNotice | drained | leaving | terminating
-	anyResult = failed | portClosed | noApp | notYet | noSidecar
+	anyResult = failed | portClosed | noApp | notYet | exited | noSidecar
 )
 
 // A row is the decision for the instances that have one of its facts in each group. It omits groups that do not matter.
@@ -105,6 +106,7 @@ var rows = []row{
 	// A living sidecar knows before Kubernetes that its pod terminates.
 	{when: terminating | failed, state: Terminating, counts: forMembers | forAll},
 	{when: terminating, state: Terminating},
+	{when: ready | exited, state: Terminating, counts: forMembers | forAll},
 	{when: ready, state: Serving, counts: forEach},
 	{when: notReady, state: Starting, counts: forMembers | forAll}, // it may have read old data
 
@@ -116,6 +118,7 @@ var rows = []row{
 	{when: drained | leaving | failed, state: Terminating, counts: forMembers | forAll},
 	{when: drained | leaving, state: Terminating, result: forEach},
 	{when: portClosed | notYet, state: Starting, counts: forMembers | forAll},
+	{when: exited, state: Terminating, counts: forMembers | forAll},
 	{when: withdrawn | noSidecar, state: Terminating, counts: forMembers | forAll},
 	{state: Serving, result: forEach, counts: forEach},
 }

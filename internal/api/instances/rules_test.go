@@ -26,7 +26,7 @@ func build(words string) *Instance {
 			i.Record = new(with(address(1), func(r *Record) { r.Listed, r.Withdrawn = false, true }))
 		case "notInSample":
 			i.Record = new(with(address(1), func(r *Record) { r.Listed = false }))
-		case "unlisted", "wholeList":
+		case "unlisted", "wholeList", "wasServed":
 		case "never":
 			i.Member = nil
 		case "down":
@@ -108,6 +108,16 @@ var situations = []struct {
 	{"unlisted", "rejected", "leaving", "", Terminating, "msa", "", ""},
 	{"unlisted left", "not_attempted", "", "", Terminating, "", "", ""},
 	{"unlisted leaving", "app_error", "", "", Terminating, "msa", "ma", ""},
+	{"unlisted", "no_handler", "never_served", protocol.WordsNoMethodYet, Starting, "msa", "ma", ""},
+	{"notInSample", "no_handler", "never_served", protocol.WordsNoMethodYet, Starting, "msa", "ma", ""},
+	{"listed", "no_handler", "never_served", protocol.WordsNoMethodYet, Serving, "msa", "msa", ""},
+	{"unlisted wasServed", "no_handler", "never_served", protocol.WordsNoMethodYet, Serving, "msa", "msa", ""},
+	{"unlisted wasServed", "no_handler", "", protocol.WordsNoMethodSinceDrain, Starting, "msa", "ma", ""},
+	{"unlisted", "no_handler", "", protocol.WordsStopping, Terminating, "msa", "ma", ""},
+	{"listed", "handler_gone", "", protocol.WordsStopping, Terminating, "msa", "ma", ""},
+	{"ready", "no_handler", "", protocol.WordsStopping, Terminating, "msa", "ma", ""},
+	{"deleted", "no_handler", "", protocol.WordsStopping, Terminating, "msa", "", ""},
+	{"unlisted", "app_error", "", protocol.WordsStopping, Serving, "msa", "msa", ""},
 
 	// Released sidecars send no codes.
 	{"listed drained", "rejected", "", oldLeaving, Serving, "msa", "msa", ""},
@@ -132,6 +142,7 @@ func TestEachRowDecidesItsSituations(t *testing.T) {
 		i := build(s.instance)
 		f := &Failure{Verdict: s.verdict, Code: s.code, Reason: s.reason, Before: i, After: i}
 		f.IsListWhole = strings.Contains(s.instance, "wholeList")
+		f.WasServed = strings.Contains(s.instance, "wasServed")
 		used = append(used, decide(f.facts(now)))
 		got := s
 		got.counts = lettersOf(func(r Require) (counts bool) {
@@ -158,6 +169,15 @@ func TestAPodThatBecomesReadyDuringACallHasNotServedAllTheTime(t *testing.T) {
 	}
 }
 
+// Client libraries rely on this when they suggest the option.
+func TestTheStateShowsWhetherRequireServingExcusesAFailure(t *testing.T) {
+	for _, r := range rows {
+		if r.counts.has(RequireServing) != (r.state == Serving) {
+			t.Errorf("%s is %s, and counts: %v", describe(r.when), r.state, r.counts)
+		}
+	}
+}
+
 func each(group facts) (all []facts) {
 	for f := facts(1); f <= group; f <<= 1 {
 		if f&group != 0 {
@@ -168,7 +188,7 @@ func each(group facts) (all []facts) {
 }
 
 func TestOnlyEvidenceExcusesAFailure(t *testing.T) {
-	const evidence = notReady | withdrawn | drained | terminating | portClosed | notYet
+	const evidence = notReady | withdrawn | drained | terminating | portClosed | notYet | exited
 	for _, source := range each(anySource) {
 		for _, status := range each(anyStatus) {
 			for _, notice := range each(anyNotice) {
