@@ -202,6 +202,9 @@ func (s *Service) profileLocked(without *uint32) (groups []string, tags []protoc
 		}
 		maps.Copy(values, a.registered.tags)
 	}
+	if s.returnGroup != "" && len(joined) < protocol.MaxGroups {
+		joined[s.returnGroup] = true
+	}
 	if s.hasEnded && len(joined) < protocol.MaxGroups {
 		joined[instances.EndedGroup] = true
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
@@ -42,6 +43,7 @@ type call struct {
 	held         int // bytes in Config.Memory: the request, and replies that are not in an item yet
 	verdicts     []*starlingv1.NodeVerdict
 	extra        []*starlingv1.NodeVerdict
+	leftOut      instances.LeftOut // without order.restarting
 	summary      *starlingv1.Summary
 }
 
@@ -302,7 +304,7 @@ func (s *Service) callRefusedLocked(out protocol.CallRefused) {
 	}
 	// If no instance has got the call, an error lets its caller use another node. Results would cause the recovery of
 	// all instances, and this node may be past its last write.
-	mayRepeat := c.isFollowed && c.ref == c.firstRef && c.kind != kindStream
+	mayRepeat := c.awaitsReturns && c.ref == c.firstRef && c.kind != kindStream
 	if c.plan != nil && (c.plan.isRolling || (c.summary.GetAsked() > 0 && !mayRepeat)) {
 		s.roundRefusedLocked(c, out.Why)
 		return
@@ -345,6 +347,9 @@ func (s *Service) finishLocked(c *call, err *api.Error) {
 		return
 	}
 	c.summary.ElapsedSeconds = time.Since(c.started).Seconds()
+	leftOut := c.leftOut.With(c.restarting)
+	c.summary.LeftOut = leftOut.Names
+	c.summary.LeftOutCount = uint32(leftOut.Count)
 	c.summary.Waits = c.waits.List()
 	if c.snapshot != nil {
 		c.snapshot.Coverage = 1

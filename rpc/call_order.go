@@ -47,6 +47,9 @@ type order struct {
 	waits    api.Waits
 	stops    *instances.Stops
 
+	awaitsReturns bool     // it waits for sidecars that restart
+	restarting    []string // the names of such instances, until they have a result
+
 	isFollowed bool // see Reporter.Follows
 	isRepeated bool // it is also an abcast, and this node has repeat for its method
 

@@ -259,14 +259,17 @@ func (s *Service) settleLocked(c *call, l *look, selected *instances.Instance) {
 	switch {
 	case l.hasLapsed(c, i):
 		c.targets-- // it has no result, as in a call that does not wait
+		c.restarting = append(c.restarting, i.Name)
 		return
 	case !isReturning && l.hasJoined(selected) && c.selector.IDs == nil && !l.table.Matcher(l.now, &c.selector)(i):
 		return // only now its tags are known
 	}
 	p.answered[i.Name] = true
 	switch {
-	case isReturning:
+	case isReturning && c.isFollowed:
 		s.notSentLocked(c, i, protocol.Left, "its sidecar restarts")
+	case isReturning && !hasMethod(i.Member, c.call.Request.Method):
+		s.notSentLocked(c, i, protocol.NoHandler, "its sidecar has restarted, and its application has not reconnected")
 	case i.IsMissing(l.now):
 		if l.wouldWait && s.awaitsLocked(c, i) {
 			s.waits.Add(l.now, l.table, i, p.timeout)

@@ -238,14 +238,6 @@ func (s *Service) Repeat(ctx context.Context, r *protocol.Request, nodes []strin
 	})
 }
 
-// returning returns the instances whose sidecars restart, if the call waits for them.
-func (o *order) returning(now time.Time, table *instances.Table) map[string]*instances.Instance {
-	if !o.isFollowed {
-		return nil
-	}
-	return table.Returning(now, o.stops, &o.selector, o.call.Request.Method, o.all)
-}
-
 // EndFollowed gives the reporter each open call that it follows, because the sidecar stops. Those that have not ended
 // when ctx does are reported as they are, and go on. Further such calls are refused, because no other node would learn
 // of their misses.

@@ -169,13 +169,16 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	now := time.Now()
 	o.stops = &s.stops
 	o.selector.Predecessors = !o.isSample
+	o.selector.AwaitsServing = !o.isSample && o.selector.Require != "" && o.selector.Require != instances.RequireMembers
 	o.table, o.selector.Require = table, cmp.Or(o.selector.Require, table.DefaultRequire(method))
 	o.isFollowed = s.follows(o)
+	o.awaitsReturns = o.kind != kindAbcast && (o.isFollowed || o.selector.AwaitsServing)
+	o.restarting = table.Restarting(now, o.stops, &o.selector, method)
 	o.isRepeated = o.isFollowed && o.kind == kindAbcast && s.cfg.Reporter.Repeats(method)
 	o.hanging = s.hangingFor(o)
 	switch {
 	case o.plan != nil:
-	case o.kind != kindAbcast && o.returning(now, table) != nil:
+	case o.returning(now, table) != nil:
 		o.plan = &plan{}
 	case o.hanging == nil && table.IsPlain(now, &o.selector):
 	case o.kind != kindAbcast:
@@ -226,9 +229,7 @@ func (s *Service) noteLeftOutLocked(c *call) {
 	if c.table == nil {
 		return
 	}
-	l := s.leftOut.Of(time.Now(), c.table, &c.selector)
-	c.summary.LeftOut = l.Names
-	c.summary.LeftOutCount = uint32(l.Count)
+	c.leftOut = s.leftOut.Of(time.Now(), c.table, &c.selector)
 }
 
 // reportMissingLocked gives results to the missing instances of a call without a plan.

@@ -30,9 +30,17 @@ func (s *Service) lookLocked(c *call) *look {
 	l.returning = c.returning(l.now, l.table)
 	l.isEnough = c.call.MinReplies > 0 && int(c.summary.GetReplied()) >= c.call.MinReplies
 	l.wouldWait = !l.isEnough && c.call.Request.Method != PingMethod // a ping is a diagnosis
-	// Two sidecars that stop would wait for each other's return. A recovery makes up for the miss.
-	l.mayWait = l.wouldWait && c.plan.deadline.Sub(l.now) > batchTimeMin && (!c.isFollowed || !s.leaving)
+	// Two sidecars that stop would wait for each other's return.
+	l.mayWait = l.wouldWait && c.plan.deadline.Sub(l.now) > batchTimeMin && (!c.awaitsReturns || !s.leaving)
 	return l
+}
+
+// returning returns the instances whose sidecars restart, if the call waits for them.
+func (o *order) returning(now time.Time, table *instances.Table) map[string]*instances.Instance {
+	if !o.awaitsReturns {
+		return nil
+	}
+	return table.Returning(now, o.stops, &o.selector, o.call.Request.Method, o.all)
 }
 
 // hasJoined reports whether an instance was missing when the call selected it, and is a member now.

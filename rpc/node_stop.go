@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -55,9 +56,10 @@ func (s *Service) ExpectExit() {
 	s.stopping = true
 }
 
-// absenceLocked completes the reason of a result whose application is gone.
+// absenceLocked completes the reason of a result whose application is gone. The result can reach a caller before the
+// announcement of a drain does.
 func (s *Service) absenceLocked(reason string) string {
-	if s.stopping {
+	if s.stopping || s.terminating || (s.draining && !s.leaving) {
 		return protocol.WordsStopping + reason
 	}
 	return reason
@@ -101,18 +103,47 @@ func (s *Service) AwaitHandlers(ctx context.Context) {
 	}
 }
 
-// ServeOwnCalls makes the node accept its own calls of methods with a recovery also after Leave. Other nodes wait for
-// its successor, but it cannot do that itself, and would get a needless recovery.
-func (s *Service) ServeOwnCalls() {
+// AnnounceReturn lets other nodes wait for the successor of this one if an application goes on, and reports whether it
+// has. The node cannot wait itself, so it then accepts its own calls also after Leave. runs reports whether the
+// application of one of some methods is running.
+func (s *Service) AnnounceReturn(runs func(methods []string) bool) bool {
+	var group string
+	switch followed, others := s.outlasting(); {
+	case runs(followed):
+		group = instances.ReturnsGroup
+	case runs(others):
+		group = instances.RestartsGroup
+	default:
+		return false
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.servesOwn = true
+	s.returnGroup = group
+	s.announceLocked()
+	return true
 }
 
-// isOwnFollowedLocked reports whether ServeOwnCalls applies to a request.
-func (s *Service) isOwnFollowedLocked(d *protocol.Dispatch) bool {
+// outlasting returns the methods with and without a recovery whose applications may go on if the sidecar stops now.
+func (s *Service) outlasting() (followed, others []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.draining || s.terminating { // the instance ends, or it misses calls anyway
+		return nil, nil
+	}
+	for _, method := range sortedKeys(s.methods) {
+		if s.cfg.Reporter != nil && s.cfg.Reporter.Follows(method) {
+			followed = append(followed, method)
+		} else if !s.stopping { // otherwise a wait would be for a new application, and save no recovery
+			others = append(others, method)
+		}
+	}
+	return followed, others
+}
+
+// servesOwnLocked reports whether AnnounceReturn applies to a request.
+func (s *Service) servesOwnLocked(d *protocol.Dispatch) bool {
 	isOwnCall := d.From.ID == s.mesh.Roster().Self && d.Request.Mode == protocol.ModeCall
-	return s.servesOwn && isOwnCall && s.cfg.Reporter.Follows(d.Request.Method)
+	return s.returnGroup != "" && isOwnCall && len(s.methods[d.Request.Method]) > 0
 }
 
 // A sidecar that stops marks what it has not begun, so that client libraries send it to the next one. The rest decides

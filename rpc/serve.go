@@ -48,7 +48,7 @@ func (s *Service) refusalLocked(d *protocol.Dispatch) (why, code string) {
 	switch denied := s.cfg.Permit.CallFrom(d.From.Name, d.Direct, d.Request.Method); {
 	case denied != nil:
 		return denied.Error(), ""
-	case s.closed || (s.leaving && !s.isOwnFollowedLocked(d)):
+	case s.closed || (s.leaving && !s.servesOwnLocked(d)):
 		return draining, protocol.CodeLeaving
 	case s.draining && !s.leaving:
 		return draining, protocol.CodeDraining

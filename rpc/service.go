@@ -59,7 +59,7 @@ type Service struct {
 	stalled  bool // see WatchStop
 	// terminating means that the instance was asked to stop. Other nodes see this one as draining, but it accepts calls.
 	terminating  bool
-	servesOwn    bool     // see ServeOwnCalls
+	returnGroup  string   // see AnnounceReturn
 	endsFollowed bool     // see EndFollowed
 	ownGroups    []string // see SetOwnGroups
 	hasServed    bool     // an application or a route has registered a method

@@ -108,9 +108,9 @@ func DescribeCourse(s *starlingv1.Summary, results []*starlingv1.NodeVerdict) []
 		lines = append(lines, "a recovery will make up for the call on "+human.ShortList(names))
 	}
 	if s.GetLeftOutCount() > 0 {
-		why := "down for more than a minute"
+		why := "down for more than a minute, or restarting"
 		if LeavesOutHosts(s) {
-			why = "a listed name that does not resolve, or " + why
+			why = "a listed name that does not resolve, " + why
 		}
 		lines = append(lines, "left out: "+DescribeLeftOut(s)+" ("+why+")")
 	}

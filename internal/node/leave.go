@@ -12,7 +12,7 @@ import (
 // leave refuses writes and new calls, and waits at most drain until the local leaders have stopped and the waiting
 // casts are handled. Then it waits for running calls, hands over the entries, and notifies the other members.
 func (n *Node) leave(ctx context.Context, drain time.Duration) error {
-	n.recoverer.announceReturn(ctx)
+	n.announceReturn(ctx)
 	n.life.Leave()
 	n.calls.Leave()
 	endWatch := n.calls.WatchStop()
@@ -34,6 +34,17 @@ func (n *Node) leave(ctx context.Context, drain time.Duration) error {
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	return nil
+}
+
+// announceReturn lets other nodes wait for the next sidecar if this one stops while an application serves.
+func (n *Node) announceReturn(ctx context.Context) {
+	if !n.calls.AnnounceReturn(func(methods []string) bool { return n.plain.forwarder.Listens(ctx, methods) }) {
+		return
+	}
+	select {
+	case <-time.After(restart.Notice):
+	case <-ctx.Done():
+	}
 }
 
 // endCalls waits for the local handlers, and then for the calls whose misses need a mark. The overlay would wait for

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/life"
@@ -58,7 +57,6 @@ type recoverer struct {
 
 	publishing sync.Mutex // guards the rest; it is taken before the lock of package rpc
 	settings   []string   // the groups for the keys recover and repeat
-	returns    bool       // see announceReturn
 }
 
 func newRecoverer(n *Node, budget *memory.Budget, path string) *recoverer {
@@ -140,9 +138,6 @@ func (r *recoverer) publish(change func()) {
 	var groups []string
 	if isInUse {
 		groups = append(groups, recovery.ExecutorGroup)
-	}
-	if r.returns {
-		groups = append(groups, instances.ReturnsGroup)
 	}
 	groups = append(groups, r.settings...)
 	if isInUse { // last, because a node with too many groups omits the last ones

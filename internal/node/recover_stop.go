@@ -15,38 +15,12 @@ import (
 
 	"github.com/starlingmesh/starling/internal/base/atomicfile"
 	"github.com/starlingmesh/starling/internal/base/life"
-	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 	"github.com/starlingmesh/starling/internal/recovery"
 )
 
-// A node that stops must neither cause a miss nor lose a mark. It calls announceReturn before it drains, writeMarks
-// before it hands over its entries, and save at last. Its next process calls restore.
-
-// announceReturn lets other nodes wait for the successor of this one, if it expects one.
-func (r *recoverer) announceReturn(ctx context.Context) {
-	if !r.willReturn(ctx) {
-		return
-	}
-	r.publish(func() { r.returns = true })
-	r.node.calls.ServeOwnCalls()
-	select {
-	case <-time.After(restart.Notice):
-	case <-ctx.Done():
-	}
-}
-
-// willReturn reports whether the sidecar stops alone, while an application serves a method that has a recovery.
-func (r *recoverer) willReturn(ctx context.Context) bool {
-	status := r.node.calls.Status()
-	if status.GetDraining() { // the instance terminates, or it misses calls anyway
-		return false
-	}
-	methods := slices.DeleteFunc(slices.Clone(status.GetSelf().GetHandlers()), func(method string) bool {
-		return !r.Follows(method)
-	})
-	return r.node.plain.forwarder.Listens(ctx, methods)
-}
+// A node that stops must not lose a mark. It calls writeMarks before it hands over its entries, and save at last. Its
+// next process calls restore.
 
 // writeMarks puts all marks into the state.
 func (r *recoverer) writeMarks(ctx context.Context) {

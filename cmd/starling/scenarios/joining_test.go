@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -145,7 +146,7 @@ func TestAGracefulStopFailsNoAcceptedCall(t *testing.T) {
 		}()
 		w.awaitMetric(leaver, spread, openRequests, 1)
 		leaver.Terminate()
-		synctest.Wait()
+		w.Sleep(restart.Notice)
 		if v, err := caller.Client().Call(t.Context(), leaver.Name, nodetest.EchoMethod, client.Text("")); err != nil || v.Verdict != client.Rejected {
 			t.Errorf("a new call got %+v, %v", v, err)
 		}

@@ -16,11 +16,22 @@ const (
 	selectorsMax = 64
 )
 
-// LeftOut describes the members that match a selector and have no result, because they have been down for too long.
-// It also has the listed names that have never resolved, unless calls expect them.
+// LeftOut describes the members that match a selector and have no result, because they have been down for too long,
+// or their sidecars restart. It also has the listed names that have never resolved, unless calls expect them.
 type LeftOut struct {
 	Names []string // the first ones, sorted; calls share the list
 	Count int
+}
+
+// With returns a copy that also has some names.
+func (l LeftOut) With(names []string) LeftOut {
+	if len(names) == 0 {
+		return l
+	}
+	all := slices.Concat(l.Names, names)
+	slices.Sort(all)
+	all = slices.Compact(all)
+	return LeftOut{Names: all[:min(len(all), LeftOutMax)], Count: l.Count + len(all) - len(l.Names)}
 }
 
 // noteDown lists the instances whose last sidecar is down, and may still run or return, and the unresolved names.

@@ -8,9 +8,14 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// ReturnsGroup is published by a sidecar that is about to stop while its application goes on, as in an upgrade. Unlike
-// a tag, applications cannot publish it.
-const ReturnsGroup = "starling.forward::returns"
+// A sidecar that is about to stop while an application goes on, as in an upgrade, publishes one of these groups. Unlike
+// a tag, applications cannot publish them.
+const (
+	// ReturnsGroup means that the application serves a method with a recovery. Callers before 0.10.0 know only this one.
+	ReturnsGroup = "starling.forward::returns"
+	// RestartsGroup is for any other application. Only calls with Selector.AwaitsServing wait for it.
+	RestartsGroup = "starling.forward::restarts"
+)
 
 // Returning returns the sidecars that have announced their return, and whose successors do not serve a method yet. They
 // are the members of the returned instances. The result is nil if there are none. If isForAll is set, the first
@@ -18,27 +23,70 @@ const ReturnsGroup = "starling.forward::returns"
 func (t *Table) Returning(
 	now time.Time, stops *Stops, s *Selector, method string, isForAll bool,
 ) (byName map[string]*Instance) {
-	for _, m := range t.Roster.Members {
-		// A node cannot wait for its own successor.
-		if !announcesReturn(m) || m.Entry.ID == t.Roster.Self || !slices.Contains(m.Entry.Handlers, method) {
-			continue
-		}
-		if s.Processes[m.Entry.Name] != nil {
-			continue
-		}
-		i := *t.byName[m.Entry.Name]
-		isBack := i.Member != m && i.IsLiving(now) && slices.Contains(i.Member.Entry.Handlers, method)
+	for _, was := range t.restarting(now, stops, s) {
+		i := t.byName[was.Name]
 		lacksApplications := isForAll && now.Sub(i.Member.Since) < restart.Reconnect
-		if !isInTime(now, m) || (isBack && !lacksApplications) || i.isScaledIn(stops.announcedAt(now, m)) {
+		e := was.Member.Entry
+		isAwaited := slices.Contains(e.Handlers, method) && (s.AwaitsServing || slices.Contains(e.Groups, ReturnsGroup))
+		if !isAwaited || (i.isBack(now, was, method) && !lacksApplications) {
 			continue
 		}
 		if byName == nil {
 			byName = map[string]*Instance{}
 		}
-		i.Member = m
-		byName[i.Name] = &i
+		byName[i.Name] = was
 	}
 	return byName
+}
+
+// Restarting returns the names of the instances that a call would select if their sidecars did not restart.
+func (t *Table) Restarting(now time.Time, stops *Stops, s *Selector, method string) (names []string) {
+	restarting := t.restarting(now, stops, s)
+	if restarting == nil || s.IDs != nil {
+		return nil
+	}
+	matches := t.Matcher(now, s)
+	for _, was := range restarting {
+		if matches(was) && !t.byName[was.Name].isBack(now, was, method) {
+			names = append(names, was.Name)
+		}
+	}
+	return names
+}
+
+// restarting returns an instance for each sidecar whose announced return concerns a selector, with it as the member.
+func (t *Table) restarting(now time.Time, stops *Stops, s *Selector) (list []*Instance) {
+	for _, m := range t.returns {
+		i := t.byName[m.Entry.Name]
+		// A caller that asks for the serving instances may have no recovery to fall back on.
+		isExpected := isInTime(now, m) || (s.AwaitsServing && i.awaitsApplications(now, m))
+		isUnwanted := s.Processes[i.Name] != nil || (s.NotSelf && i.Member.Entry.ID == t.Roster.Self)
+		if isExpected && !isUnwanted && !t.isScaledIn(i, stops.announcedAt(now, m), s) {
+			was := *i
+			was.Member = m
+			list = append(list, &was)
+		}
+	}
+	return list
+}
+
+// noteReturns lists the sidecars that have announced their return lately. A node cannot wait for its own successor.
+func (t *Table) noteReturns(now time.Time) {
+	for _, m := range t.Roster.Members {
+		if announcesReturn(m) && m.Entry.ID != t.Roster.Self && isInTime(now.Add(-restart.Reconnect), m) {
+			t.returns = append(t.returns, m)
+		}
+	}
+}
+
+// isBack reports whether another sidecar than that of was serves a method.
+func (i *Instance) isBack(now time.Time, was *Instance, method string) bool {
+	return i.Member != was.Member && i.IsLiving(now) && slices.Contains(i.Member.Entry.Handlers, method)
+}
+
+// awaitsApplications reports whether the successor of m has joined in time, and its applications may be reconnecting.
+func (i *Instance) awaitsApplications(now time.Time, m *protocol.Member) bool {
+	return i.predecessor == m.Entry && now.Before(i.inheritsTo) && isInTime(i.inheritsTo.Add(-restart.Reconnect), m)
 }
 
 // isInTime reports whether the successor of a sidecar can still be expected.
@@ -48,10 +96,12 @@ func isInTime(now time.Time, m *protocol.Member) bool {
 
 // isScaledIn reports whether the platform removes the instance. Its sidecar can stop before the application, and then
 // announces a return that will not happen.
-func (i *Instance) isScaledIn(announced time.Time) bool {
+func (t *Table) isScaledIn(i *Instance, announced time.Time, s *Selector) bool {
 	r := i.Record
 	if r == nil {
 		return false
 	}
-	return r.State == Terminating || (r.Withdrawn && announced.Sub(r.WithdrawnAt) >= restart.DroppedBefore)
+	// An older list can lack an instance that serves again.
+	isCurrent := !s.AwaitsServing || t.List.At.After(announced)
+	return r.State == Terminating || (r.Withdrawn && isCurrent && announced.Sub(r.WithdrawnAt) >= restart.DroppedBefore)
 }

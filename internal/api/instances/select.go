@@ -22,6 +22,8 @@ type Selector struct {
 	// Predecessors lets a sidecar that has just replaced one of its name match with the methods and groups of that one.
 	Predecessors bool
 	Require      Require
+	// AwaitsServing means that the caller itself, and not a route, has chosen RequireServing or RequireAll.
+	AwaitsServing bool
 }
 
 // NeedsTable reports whether the member list is not enough to apply the selector.

@@ -46,6 +46,5 @@ func (s *Stops) announcedAt(now time.Time, m *protocol.Member) time.Time {
 }
 
 func announcesReturn(m *protocol.Member) bool {
-	_, has := slices.BinarySearch(m.Entry.Groups, ReturnsGroup)
-	return has
+	return slices.Contains(m.Entry.Groups, ReturnsGroup) || slices.Contains(m.Entry.Groups, RestartsGroup)
 }

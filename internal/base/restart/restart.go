@@ -6,8 +6,8 @@
 //	SIGTERM
 //	│ Notice   announces its return
 //	├ refuses new calls                  keep new requests for the   wait for its successor, if the
-//	│ ≤ T      waits for leaders and     next sidecar; writes fail   method has a recovery
-//	│          casts                     after HandlerPatience or
+//	│ ≤ T      waits for leaders and     next sidecar; writes fail   method has a recovery, or they
+//	│          casts                     after HandlerPatience or    require serving or all
 //	│ ≤ T      waits for handlers        LeaderPatience, because the
 //	├ closes its gateway                 stop may wait for them
 //	│          waits for its own calls and the queue of the gateway, at least ResultsMin

@@ -14,8 +14,8 @@ func checkLeftOut(pinged *starlingv1.MulticallResponse) []*starlingv1.Finding {
 	note := &starlingv1.Finding{
 		Ok: true, What: "calls leave out members that are down",
 		Saw: "left out: " + api.DescribeLeftOut(pinged.GetSummary()),
-		Fix: "they have been down for more than a minute, so calls succeed without them; start their sidecars, " +
-			"or run `starling forget NODE...` if they have stopped for good",
+		Fix: "they have been down for more than a minute, or are restarting, so calls succeed without them; " +
+			"start their sidecars, or run `starling forget NODE...` if they have stopped for good",
 	}
 	if api.LeavesOutHosts(pinged.GetSummary()) {
 		note.Fix = "calls succeed without them; a name with a port does not resolve, so correct it or remove it from the " +

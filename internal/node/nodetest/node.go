@@ -260,6 +260,15 @@ func (n *Node) Terminate() {
 	}
 }
 
+// StopAfter stops the process like `starling run` after SIGTERM. exit must return when the command has exited.
+func (n *Node) StopAfter(exit func()) {
+	n.c.t.Helper()
+	n.latest().ExpectExit()
+	exit()
+	n.latest().EndInstance()
+	n.Stop()
+}
+
 // Wait waits until the latest process has exited, and returns its error. Only a name that is in use does not fail the test.
 func (n *Node) Wait() error {
 	n.c.t.Helper()

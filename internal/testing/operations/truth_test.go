@@ -87,6 +87,12 @@ func (i *instance) runsOf(body string) []time.Time {
 	return i.ran[body]
 }
 
+func (i *instance) noteRun(body string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.ran[body] = append(i.ran[body], time.Now())
+}
+
 // slowBody makes the application work for slowTime, which keeps a stopping sidecar waiting.
 const (
 	slowBody = "slow"
@@ -102,9 +108,7 @@ func (i *instance) respond(_ http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/flush" {
 		body = []byte(flushBody)
 	}
-	i.mu.Lock()
-	i.ran[string(body)] = append(i.ran[string(body)], time.Now())
-	i.mu.Unlock()
+	i.noteRun(string(body))
 	if string(body) == slowBody {
 		select {
 		case <-time.After(slowTime):

@@ -42,14 +42,21 @@ type world struct {
 	purgers   purgers
 }
 
-// newWorld starts three instances.
-func newWorld(t *testing.T, s *source, seed uint64) *world {
+// newEmptyWorld returns a world without instances. configOf can be nil.
+func newEmptyWorld(t *testing.T, s *source, seed uint64, configOf func(*nodetest.Node) string) *world {
 	w := &world{t: t, random: rand.New(rand.NewPCG(seed, 1)), source: s, began: time.Now()}
-	o := nodetest.Options{NoApps: true, Seed: seed, Sources: s.configure(), ConfigOf: w.routesOf}
+	o := nodetest.Options{NoApps: true, Seed: seed, Sources: s.configure(), ConfigOf: configOf}
 	if s.kind != kindStatic {
 		o.Config = "discovery: {sources: []}"
 	}
 	w.Cluster = nodetest.New(t, o)
+	return w
+}
+
+// newWorld starts three instances with routes.
+func newWorld(t *testing.T, s *source, seed uint64) *world {
+	var w *world
+	w = newEmptyWorld(t, s, seed, func(n *nodetest.Node) string { return w.routesOf(n) })
 	for range 3 {
 		w.deploy()
 	}
@@ -177,14 +184,16 @@ func (w *world) remove(i *instance) {
 }
 
 // terminate does what the preStop hook of the chart does.
-func (w *world) terminate(i *instance) {
+func (w *world) terminate(i *instance) { w.drain(i, &starlingv1.DrainRequest{Terminating: true}) }
+
+func (w *world) drain(i *instance, r *starlingv1.DrainRequest) {
 	if !i.Running() {
 		return
 	}
 	web := client.HTTPClient(filepath.Join(i.Dir(), "admin.sock"))
 	defer web.CloseIdleConnections()
 	admin := starlingv1connect.NewAdminServiceClient(web, client.URL)
-	if _, err := admin.Drain(w.Context(), &starlingv1.DrainRequest{Terminating: true}); err != nil {
+	if _, err := admin.Drain(w.Context(), r); err != nil {
 		w.t.Fatal(err)
 	}
 }

@@ -155,7 +155,8 @@ func (*Payload_Json) isPayload_Body() {}
 type Selector struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Select these nodes by name or ID, at most 4,096. If one of them is not a member, the call
-	// fails with the error code NODE_UNKNOWN. An empty list selects all nodes.
+	// fails with the error code NODE_UNKNOWN. An empty list selects all nodes. An ID selects one process,
+	// and never its successor.
 	Nodes []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Select members that have all of these tags with these values.
 	Tags map[string]string `protobuf:"bytes,2,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -185,7 +186,8 @@ type Selector struct {
 	// and all members, except terminating ones whose application has exited. With `serving`, they are
 	// only the instances that serve during the whole call. With `all`, they also include starting
 	// instances that are no members. The default is `members`, unless the route of the method sets
-	// `serving`. Requests without results ignore this field.
+	// `serving`. A multicall that sets `serving` or `all` waits for a sidecar that restarts beside its
+	// running application. Requests without results ignore this field.
 	Require       string `protobuf:"bytes,12,opt,name=require,proto3" json:"require,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -457,6 +459,7 @@ type NodeVerdict struct {
 	// The name of the application, if the call asked for all applications of each node.
 	Application string `protobuf:"bytes,12,opt,name=application,proto3" json:"application,omitempty"`
 	// The state of the instance: `starting`, `serving` or `terminating`. It is empty in a call to one node.
+	// `require: serving` excuses the failures of starting and terminating instances.
 	State string `protobuf:"bytes,13,opt,name=state,proto3" json:"state,omitempty"`
 	// The call did not succeed on this instance, but that does not affect the outcome. See
 	// Selector.require.
@@ -754,9 +757,10 @@ type Summary struct {
 	// below 0.1 seconds. Waits for different instances can overlap.
 	Waits []*Wait `protobuf:"bytes,10,rep,name=waits,proto3" json:"waits,omitempty"`
 	// The members that match the selection but have no result, because they have been down for more than
-	// a minute: the first 16 names, sorted. They do not affect the outcome. A member is listed until it
-	// returns, is replaced or is forgotten. Sidecars before 0.9.0 leave it empty. It also has the entries
-	// (host:port) of a complete file, http or exec list whose names have never resolved.
+	// a minute or their sidecars are restarting: the first 16 names, sorted. They do not affect the
+	// outcome. A member that is down is listed until it returns, is replaced or is forgotten. Sidecars
+	// before 0.9.0 leave it empty. It also has the entries (host:port) of a complete file, http or exec
+	// list whose names have never resolved.
 	LeftOut []string `protobuf:"bytes,11,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	// The number of these members, including those beyond the first 16.
 	LeftOutCount  uint32 `protobuf:"varint,12,opt,name=left_out_count,json=leftOutCount,proto3" json:"left_out_count,omitempty"`

@@ -1,0 +1,123 @@
+package scenarios
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// In these tests, a sidecar stops while its application goes on.
+
+func TestOnlyACallerThatAsksWaitsForARestartingSidecar(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		want := func(least, most time.Duration, leftOut []string, opts ...client.CallOption) {
+			t.Helper()
+			began := time.Now()
+			r := w.Node(1).Multicall(opts...)
+			took := time.Since(began)
+			isNamed := slices.Equal(r.LeftOut, leftOut) && r.LeftOutCount == len(leftOut)
+			if r.Outcome != client.OutcomeAll || !isNamed || took < least || took > most {
+				t.Errorf("after %v: %+v", took, r)
+			}
+		}
+		const atOnce = 10 * time.Millisecond
+		third := []string{"node-3"}
+		w.Node(3).Terminate()
+		w.Sleep(restart.Notice - atOnce)
+		want(0, atOnce, nil) // it still has a result
+		check(t, w.Node(3).Wait())
+		end := time.Now().Add(restart.Return)
+		want(0, atOnce, third)
+		want(0, atOnce, third, client.Require("members"))
+		want(0, atOnce, third, client.Require("serving"), client.MinReplies(2))
+		want(0, atOnce, nil, client.Require("serving"), client.To("node-2"))
+		want(time.Second/2, time.Second, third, client.Require("all"), client.Timeout(time.Second))
+		want(time.Second, time.Until(end), third, client.Require("serving"), client.Timeout(time.Minute))
+		want(0, atOnce, nil, client.Require("serving"))
+	})
+}
+
+func TestAStoppingSidecarRunsItsOwnCallsAndWaitsForNoOther(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		w.Node(3).Stop()
+		w.Go(func() { w.Node(2).Client().Call(t.Context(), "node-1", nodetest.SleepMethod, client.Text("2s")) })
+		w.Node(1).Terminate()
+		w.Sleep(2 * restart.Notice)
+		r := w.Node(1).Multicall(client.Require("serving"))
+		if r.Summary.Replied != 2 || r.LeftOutCount != 1 || r.Summary.Elapsed > restart.Notice {
+			t.Errorf("%+v", r)
+		}
+	})
+}
+
+func TestAnApplicationThatDoesNotReconnectStillCounts(t *testing.T) {
+	for _, stop := range []func(*nodetest.Node){(*nodetest.Node).Stop, (*nodetest.Node).Kill} {
+		inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+			stop(w.Node(3))
+			w.Node(3).App().Kill()
+			w.Node(3).Start()
+			for _, pause := range []time.Duration{time.Second, time.Minute} {
+				w.Sleep(pause)
+				r := w.Node(1).Multicall(client.Require("serving"), client.Timeout(time.Second))
+				if r.Outcome != client.OutcomeSome {
+					t.Errorf("after %v: %+v", pause, r)
+				}
+			}
+		})
+	}
+}
+
+func TestACallThatExcludesItsNodeDoesNotWaitForItsPredecessor(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		w.Node(1).Stop()
+		w.Node(1).App().Kill()
+		w.Node(1).Start()
+		w.Sleep(restart.Reconnect)
+		r := w.Node(1).Multicall(client.Require("serving"), client.ExceptSelf())
+		if len(r.Verdicts) != 2 || r.LeftOutCount != 0 || r.Summary.Elapsed > restart.Notice {
+			t.Errorf("%+v", r)
+		}
+	})
+}
+
+func TestACallToAProcessIDNeverRunsOnItsSuccessor(t *testing.T) {
+	o := nodetest.Options{
+		Nodes: 3, Config: "recover: {count: demo.echo}\nrepeat: [count]",
+		ConfigOf: func(n *nodetest.Node) string { return listInFile(n, shopList[:3]...) },
+	}
+	inCluster(t, o, func(t *testing.T, w world) {
+		var runs atomic.Int32
+		w.Node(2).App().Serve("count", nodetest.Echo)
+		w.Node(3).App().Serve("count", func(context.Context, *client.Request) (client.Payload, error) {
+			runs.Add(1)
+			return client.Text(""), nil
+		})
+		w.Sleep(spread)
+		id := w.Node(3).ID()
+		call := func(opts ...client.CallOption) {
+			r, err := w.Node(1).Client().Multicall(t.Context(), "count", client.Text(""), append(opts, client.To(id))...)
+			if err != nil || len(r.Verdicts) != 1 || r.Verdicts[0].NodeID != id || r.Verdicts[0].Executed != client.No {
+				t.Errorf("%+v, %v", r, err)
+			}
+		}
+		w.Node(3).Stop()
+		w.Go(func() { call() })
+		w.Go(func() { call(client.Batch(1)) })
+		w.Sleep(time.Second)
+		w.Node(3).Start()
+		w.Sleep(restart.Return)
+		call(client.Batch(1))
+		w.Node(2).Stop()
+		call()
+		w.Sleep(time.Minute)
+		if runs.Load() != 0 {
+			t.Errorf("the successor ran %d calls", runs.Load())
+		}
+	})
+}
