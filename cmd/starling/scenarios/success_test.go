@@ -21,6 +21,7 @@ func TestTheExitCodeTellsWhetherACallDidWhatWasAsked(t *testing.T) {
 			w.must(caller, call+" --min-replies 2")
 			w.awaitOutput(caller, spread, call+" --min-replies 2 --expect 3", term.Partial, "2 of 3 expected")
 		}
+		w.awaitOutput(caller, spread, "abcast demo.echo --confirm handler", term.Partial, "add --require serving")
 		w.Node(2).Kill()
 		w.Sleep(30 * time.Second)
 		for _, call := range []string{"multicall demo.echo", "multicall demo.echo --stream"} {

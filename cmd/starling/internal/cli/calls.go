@@ -95,15 +95,7 @@ func Multicall() *cobra.Command {
 			return err
 		}
 		warnOfDroppedHeaders(c, sidecar, r.GetMethod())
-		show := printResults
-		if *stream || r.GetRolling() != nil && *output != "json" {
-			show = streamResults
-		}
-		err = show(c, *output, sidecar, r, again.add)
-		if exit, ok := errors.AsType[term.Exit](err); ok && exit.Code != term.OK && *output != "json" {
-			again.print(c)
-		}
-		return err
+		return runMulticall(c, *output, *stream, sidecar, r, again)
 	}
 	httpFlags(c, &r.Metadata)
 	term.GroupFlags(c, multicallFlags)
@@ -114,6 +106,26 @@ func Multicall() *cobra.Command {
 		return run(c, args)
 	}
 	return c
+}
+
+// runMulticall makes the call, and prints its results and the hints after a failure.
+func runMulticall(
+	c *cobra.Command, format string, isStream bool, sidecar API, r *starlingv1.MulticallRequest, again *repetition,
+) error {
+	show := printResults
+	if isStream || (r.GetRolling() != nil && format != "json") {
+		show = streamResults
+	}
+	var failures excuses
+	err := show(c, format, sidecar, r, func(v *starlingv1.NodeVerdict) {
+		again.add(v)
+		failures.add(v)
+	})
+	failures.suggest(c, format, err)
+	if exit, ok := errors.AsType[term.Exit](err); ok && exit.Code != term.OK && format != "json" {
+		again.print(c)
+	}
+	return err
 }
 
 // printResults prints all results when the call has ended, and passes each one to seen.
@@ -142,16 +154,13 @@ func streamResults(
 	}
 	defer func() { _ = stream.Close() }() // the response is complete, or an error is returned
 	end := &starlingv1.MulticallEnd{Summary: &starlingv1.Summary{}}
-	var followedUp, failed []*starlingv1.NodeVerdict
+	var followedUp []*starlingv1.NodeVerdict
 	for isFirst := true; stream.Receive(); isFirst = false {
 		end = cmp.Or(stream.Msg().GetEnd(), end)
 		v := stream.Msg().GetVerdict()
 		seen(v)
 		if v.GetFollowUp() != "" {
 			followedUp = append(followedUp, v)
-		}
-		if v != nil && !api.Succeeded(v) {
-			failed = append(failed, v)
 		}
 		if format == "json" {
 			if err := WriteJSON(c.OutOrStdout(), stream.Msg(), true); err != nil {
@@ -173,7 +182,7 @@ func streamResults(
 	if err := stream.Err(); err != nil {
 		return explain(err)
 	}
-	return goalOf(r).exitCode(end.GetSummary(), end.GetSnapshot(), failed)
+	return goalOf(r).exitCode(end.GetSummary(), end.GetSnapshot())
 }
 
 // Call is `starling call`.
@@ -356,7 +365,7 @@ func Abcast() *cobra.Command {
 		case err != nil:
 			return err
 		case r.GetConfirm() != "none":
-			return printResponse(c.OutOrStdout(), *output, response, goal{canRequire: true})
+			return printConfirmations(c, *output, response)
 		case *output == "json":
 			return cmp.Or(WriteJSON(c.OutOrStdout(), response, false), incomplete(response.GetSnapshot()))
 		}
@@ -365,4 +374,15 @@ func Abcast() *cobra.Command {
 	}
 	httpFlags(c, &r.Metadata)
 	return c
+}
+
+// printConfirmations prints the results of a confirmed abcast.
+func printConfirmations(c *cobra.Command, format string, r *starlingv1.AbcastResponse) error {
+	var failures excuses
+	for _, v := range r.GetVerdicts() {
+		failures.add(v)
+	}
+	err := printResponse(c.OutOrStdout(), format, r, goal{})
+	failures.suggest(c, format, err)
+	return err
 }

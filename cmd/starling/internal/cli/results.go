@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/internal/base/life"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
@@ -28,7 +28,7 @@ type Response interface {
 
 // printResponse prints the results. The error has the exit code.
 func printResponse(w io.Writer, format string, r Response, g goal) error {
-	code := g.exitCode(r.GetSummary(), r.GetSnapshot(), r.GetVerdicts())
+	code := g.exitCode(r.GetSummary(), r.GetSnapshot())
 	if format != "json" {
 		PrintTable(w, r)
 	} else if err := WriteJSON(w, r, false); err != nil {
@@ -88,16 +88,15 @@ func addResult(t *term.Table, v *starlingv1.NodeVerdict) {
 type goal struct {
 	minReplies uint32
 	expect     uint32 // at least minReplies
-	canRequire bool   // the command has the flag --require
 }
 
 func goalOf(r *starlingv1.MulticallRequest) goal {
-	return goal{minReplies: r.GetMinReplies(), expect: r.GetExpect(), canRequire: true}
+	return goal{minReplies: r.GetMinReplies(), expect: r.GetExpect()}
 }
 
 // exitCode returns an error with the exit code for the outcome of a call, or nil. It has a text if the table does not show
-// the problem or its remedy. Successful results can be omitted.
-func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot, results []*starlingv1.NodeVerdict) error {
+// the problem.
+func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot) error {
 	outcome, problem := api.Outcome(s, list, g.expect)
 	switch {
 	case outcome == api.OutcomeAll, g.minReplies > 0 && s.GetReplied() >= g.expect:
@@ -111,18 +110,31 @@ func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot, results
 		return term.Exit{Code: term.Partial, Err: err}
 	case outcome == api.OutcomeUnknown:
 		return incomplete(list)
-	case g.canRequire && !slices.ContainsFunc(results, failsWhileServing):
-		err := errors.New("only instances that start or stop have failed; to excuse them, add --require serving")
-		return term.Exit{Code: term.Partial, Err: err}
 	default:
 		return term.Exit{Code: term.Partial}
 	}
 }
 
-// failsWhileServing reports whether a result would fail the call even with --require serving.
-func failsWhileServing(v *starlingv1.NodeVerdict) bool {
-	isExcusable := v.GetState() == "starting" || v.GetState() == "terminating"
-	return !api.Succeeded(v) && !v.GetExtra() && !v.GetExcused() && !isExcusable
+// excuses counts the failures of a call that --require serving would excuse, and the others.
+type excuses struct{ excusable, others int }
+
+// add notes a result, which can be nil.
+func (e *excuses) add(v *starlingv1.NodeVerdict) {
+	switch {
+	case v == nil, api.Succeeded(v), v.GetExtra(), v.GetExcused():
+	case v.GetState() == "starting", v.GetState() == "terminating":
+		e.excusable++
+	default:
+		e.others++
+	}
+}
+
+// suggest prints a hint for people if the call has partly failed, and the flag would excuse all failures.
+func (e *excuses) suggest(c *cobra.Command, format string, err error) {
+	exit, _ := errors.AsType[term.Exit](err)
+	if exit.Code == term.Partial && format != "json" && e.excusable > 0 && e.others == 0 {
+		fmt.Fprintln(c.ErrOrStderr(), "only instances that start or stop have failed; to excuse them, add --require serving")
+	}
 }
 
 // incomplete returns an error with the exit code Partial if a message is marked as incomplete. On one side of a
