@@ -6,7 +6,18 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any, TypeVar
 
-from ._types import PARTITION, AppError, Executed, IncompleteError, Member, MemberChange, Payload, Result, Results, Snapshot
+from ._types import (
+    PARTITION,
+    AppError,
+    Executed,
+    IncompleteError,
+    Member,
+    MemberChange,
+    Payload,
+    Result,
+    Results,
+    Snapshot,
+)
 
 T = TypeVar("T")
 
