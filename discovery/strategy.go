@@ -211,6 +211,9 @@ type Source struct {
 	// Reload gets the valid options of the source with this name when the configuration is reloaded. They can be of
 	// another kind. It must not block.
 	Reload func(Options)
+	// Leave is for a strategy that needs time to withdraw this node. A sidecar that expects a successor calls it while it
+	// still serves, so that the time does not add to the outage. It returns when that is done, or when ctx ends.
+	Leave func(ctx context.Context)
 	// Describe returns the settings of the source, without secrets, and the permissions that it needs.
 	Describe func() Description
 	// Counters returns the counters of the strategy by name, for metrics. The set of names never changes. It must not block.

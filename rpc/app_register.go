@@ -202,7 +202,7 @@ func (s *Service) profileLocked(without *uint32) (groups []string, tags []protoc
 		}
 		maps.Copy(values, a.registered.tags)
 	}
-	if s.returnGroup != "" && len(joined) < protocol.MaxGroups {
+	if s.returns && len(joined) < protocol.MaxGroups {
 		joined[s.returnGroup] = true
 	}
 	if s.hasEnded && len(joined) < protocol.MaxGroups {

@@ -284,6 +284,10 @@ func (s *Service) judgeLocked(c *call, v *protocol.CallVerdict, nv *starlingv1.N
 	if after == nil {
 		after = table.Current(before)
 	}
+	// A successor can respond before the table has it. The end of its predecessor does not excuse it.
+	if c.selector.AwaitsServing && code == protocol.CodeNeverServed && table.Roster.Get(v.Node) == nil {
+		after = &instances.Instance{Name: after.Name, Record: after.Record}
+	}
 	state, counts := c.selector.Require.Judge(time.Now(), &instances.Failure{
 		Verdict: nv.GetVerdict(), Code: code, Reason: nv.GetReason(), Before: cmp.Or(before, after), After: after,
 		IsListWhole: table.List.IsWhole, WasServed: table.WasServed(nv.GetName(), v.Node, c.call.Request.Method),

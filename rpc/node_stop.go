@@ -103,10 +103,9 @@ func (s *Service) AwaitHandlers(ctx context.Context) {
 	}
 }
 
-// AnnounceReturn lets other nodes wait for the successor of this one if an application goes on, and reports whether it
-// has. The node cannot wait itself, so it then accepts its own calls also after Leave. runs reports whether the
-// application of one of some methods is running.
-func (s *Service) AnnounceReturn(runs func(methods []string) bool) bool {
+// PlanReturn begins a stop, and reports whether an application goes on. runs reports whether the application of one of
+// some methods is running.
+func (s *Service) PlanReturn(runs func(methods []string) bool) bool {
 	var group string
 	switch followed, others := s.outlasting(); {
 	case runs(followed):
@@ -119,8 +118,16 @@ func (s *Service) AnnounceReturn(runs func(methods []string) bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.returnGroup = group
-	s.announceLocked()
 	return true
+}
+
+// AnnounceReturn lets other nodes wait for the successor of this one, after PlanReturn has returned true. The node
+// cannot wait itself, so it accepts its own calls also after Leave.
+func (s *Service) AnnounceReturn() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.returns = true
+	s.announceLocked()
 }
 
 // outlasting returns the methods with and without a recovery whose applications may go on if the sidecar stops now.
@@ -143,7 +150,7 @@ func (s *Service) outlasting() (followed, others []string) {
 // servesOwnLocked reports whether AnnounceReturn applies to a request.
 func (s *Service) servesOwnLocked(d *protocol.Dispatch) bool {
 	isOwnCall := d.From.ID == s.mesh.Roster().Self && d.Request.Mode == protocol.ModeCall
-	return s.returnGroup != "" && isOwnCall && len(s.methods[d.Request.Method]) > 0
+	return s.returns && isOwnCall && len(s.methods[d.Request.Method]) > 0
 }
 
 // A sidecar that stops marks what it has not begun, so that client libraries send it to the next one. The rest decides

@@ -59,7 +59,8 @@ type Service struct {
 	stalled  bool // see WatchStop
 	// terminating means that the instance was asked to stop. Other nodes see this one as draining, but it accepts calls.
 	terminating  bool
-	returnGroup  string   // see AnnounceReturn
+	returnGroup  string   // see PlanReturn
+	returns      bool     // see AnnounceReturn
 	endsFollowed bool     // see EndFollowed
 	ownGroups    []string // see SetOwnGroups
 	hasServed    bool     // an application or a route has registered a method

@@ -38,9 +38,15 @@ func (n *Node) leave(ctx context.Context, drain time.Duration) error {
 
 // announceReturn lets other nodes wait for the next sidecar if this one stops while an application serves.
 func (n *Node) announceReturn(ctx context.Context) {
-	if !n.calls.AnnounceReturn(func(methods []string) bool { return n.plain.forwarder.Listens(ctx, methods) }) {
+	if !n.calls.PlanReturn(func(methods []string) bool { return n.plain.forwarder.Listens(ctx, methods) }) {
 		return
 	}
+	for _, s := range n.sources {
+		if s.Leave != nil {
+			s.Leave(ctx)
+		}
+	}
+	n.calls.AnnounceReturn()
 	select {
 	case <-time.After(restart.Notice):
 	case <-ctx.Done():

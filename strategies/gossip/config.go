@@ -107,7 +107,10 @@ func (c Config) Source(self discovery.Sidecar) (discovery.Source, error) {
 	}
 	// SelfOptional: the source does not know how many nodes there are. It lists failed nodes for a long time, and a node that has
 	// stopped gossiping can be alive.
-	return discovery.Source{Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second, Refresh: g.Refresh, Describe: g.Describe, Counters: g.Counters}, nil
+	return discovery.Source{
+		Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second,
+		Refresh: g.Refresh, Leave: g.leave, Describe: g.Describe, Counters: g.Counters,
+	}, nil
 }
 
 // parseBind parses "ip:port" or ":port". Without a host, the result is the unspecified IPv6 address, which stands for all

@@ -41,6 +41,10 @@ type Gossip struct {
 	library *libraryLog
 	refresh chan struct{} // capacity 1
 
+	wanted  context.Context // ends with leave
+	dismiss context.CancelFunc
+	active  chan struct{} // has a value during takePart; capacity 1
+
 	tune func(*serf.Config) // tests change timers of the library with it
 
 	mu    sync.Mutex         // guards seeds
@@ -65,10 +69,11 @@ func New(cfg Config, self discovery.Sidecar, ring *keyring.Ring) (*Gossip, error
 	mark := markOf(self.Cluster)
 	g := &Gossip{
 		cfg: cfg, self: self, ring: ring, mark: mark, log: self.Log, library: newLibraryLog(self.Log),
-		refresh: make(chan struct{}, 1), tune: func(*serf.Config) {},
+		refresh: make(chan struct{}, 1), active: make(chan struct{}, 1), tune: func(*serf.Config) {},
 		tracker: tracker{mark: mark, forgetAfter: cfg.ForgetAfter, known: map[string]known{}},
 		seeds:   make([][]netip.AddrPort, len(cfg.Join)),
 	}
+	g.wanted, g.dismiss = context.WithCancel(context.Background())
 	if len(self.Addrs()) == 0 { // the node gets one before Run
 		return g, nil
 	}
@@ -102,7 +107,31 @@ func (g *Gossip) Counters() map[string]uint64 { return g.library.counters() }
 
 // Run takes part in the gossip until ctx ends, and then leaves it.
 func (g *Gossip) Run(ctx context.Context, sink discovery.Sink) error {
-	_, _ = g.resolve(ctx, lookupTimeout) // only for the address of this node; the session reports the error
+	err := g.takePart(ctx, sink)
+	if err == nil {
+		<-ctx.Done() // a source that returns earlier has failed
+	}
+	return err
+}
+
+// leave implements discovery.Source.Leave.
+func (g *Gossip) leave(ctx context.Context) {
+	g.dismiss()
+	select {
+	case g.active <- struct{}{}:
+		<-g.active
+	case <-ctx.Done():
+	}
+}
+
+// takePart runs sessions until ctx ends or leave is called.
+func (g *Gossip) takePart(ctx context.Context, sink discovery.Sink) error {
+	g.active <- struct{}{}
+	defer func() { <-g.active }()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(g.wanted, cancel)() //nolint:contextcheck // either context ends the sessions
+	_, _ = g.resolve(ctx, lookupTimeout)        // only for the address of this node; the session reports the error
 	for ctx.Err() == nil {
 		if err := g.updateAddrs(); err != nil {
 			return err

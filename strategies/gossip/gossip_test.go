@@ -67,6 +67,24 @@ func TestANodeThatLeavesIsWithdrawnAndAFailedOneIsNot(t *testing.T) {
 	await(t, "a failure, because no other node is left", w.members[three[0]].sink.failed, contains("no node responded"))
 }
 
+func TestANodeCanLeaveTheGossipBeforeItStops(t *testing.T) {
+	w := newCluster(t)
+	w.start(three[0], nil)
+	g := w.build(three[1], nil)
+	g.tune = trusting
+	sink := &recorder{}
+	ended := make(chan error, 1)
+	go func() { ended <- g.Run(t.Context(), sink) }()
+	t.Cleanup(func() { <-ended })
+	await(t, "that it knows the hub", sink.keys, contains(three[0]))
+	await(t, "that the hub knows it", w.candidates(three[0]), contains(three[1]))
+	g.leave(t.Context())
+	await(t, "its withdrawal", w.candidates(three[0]), is(three[0]))
+	if len(ended) > 0 {
+		t.Error("Run has returned, so discovery would start it again")
+	}
+}
+
 func TestANodeThatJoinsTwoGroupsConnectsThem(t *testing.T) {
 	w := newCluster(t)
 	w.start(three[0], nil) // the hub

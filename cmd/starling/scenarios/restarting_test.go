@@ -43,6 +43,33 @@ func TestOnlyACallerThatAsksWaitsForARestartingSidecar(t *testing.T) {
 	})
 }
 
+func TestAnApplicationThatStopsJustAfterItsSidecarFailsNoCall(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		w.Node(3).Terminate()
+		w.Sleep(time.Millisecond)
+		w.Node(3).App().Kill()
+		for range 20 {
+			w.Sleep(restart.Notice / 10)
+			w.must(w.Node(1), "multicall "+nodetest.EchoMethod)
+		}
+	})
+}
+
+func TestALateSuccessorCountsFromItsFirstResponse(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		w.Node(3).Stop()
+		w.Node(3).App().Kill()
+		w.Sleep(restart.Return)
+		w.Node(3).Start()
+		for range 100 {
+			w.Sleep(5 * time.Millisecond)
+			if r := w.Node(1).Multicall(client.Require("serving")); len(r.Verdicts) == 3 && r.Verdicts[2].Excused {
+				t.Fatalf("%+v", r)
+			}
+		}
+	})
+}
+
 func TestAStoppingSidecarRunsItsOwnCallsAndWaitsForNoOther(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		w.Node(3).Stop()

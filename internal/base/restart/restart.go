@@ -4,6 +4,7 @@
 //	the sidecar                          its applications            callers on other nodes
 //
 //	SIGTERM
+//	│          leaves the gossip, if it uses that strategy and will return
 //	│ Notice   announces its return
 //	├ refuses new calls                  keep new requests for the   wait for its successor, if the
 //	│ ≤ T      waits for leaders and     next sidecar; writes fail   method has a recovery, or they
@@ -69,7 +70,8 @@ const (
 // and a test of the failure detector holds it.
 const DownWithin = 90 * time.Second
 
-// LongestStop returns the longest time from SIGTERM until the exit, for a shutdown_timeout.
+// LongestStop returns the longest time from SIGTERM until the exit, for a shutdown_timeout. The strategy gossip adds
+// up to four seconds.
 func LongestStop(timeout time.Duration) time.Duration {
 	return Notice + timeout + (timeout + Notify) + max(timeout, SaveMin)
 }

@@ -40,6 +40,7 @@ func TestCallsThatRequireServingAreRightThroughDeployments(t *testing.T) {
 			t.Run(fmt.Sprint(kind, "-", seed), func(t *testing.T) {
 				t.Parallel()
 				s := newSource(t, kind)
+				s.leaveTime = gossipLeave
 				synctest.Test(t, func(t *testing.T) { newTeam(t, s, seed).run(seed) })
 			})
 		}

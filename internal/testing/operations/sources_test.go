@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,6 +45,8 @@ type source struct {
 	path    string // of the file
 	address string // of the name server
 
+	leaveTime time.Duration // of the gossip; it would also delay a sidecar that is killed
+
 	mu     sync.Mutex // guards the rest
 	listed []discovery.Candidate
 	away   bool
@@ -71,7 +74,7 @@ func (s *source) configure() []config.Source {
 	case kindKubernetes:
 		return []config.Source{{Kind: s.kind, Options: s}}
 	case kindGossip:
-		return []config.Source{{Kind: s.kind, Options: gossip{s}}}
+		return []config.Source{{Kind: s.kind, Options: gossip{source: s}}}
 	case kindDNS:
 		c := dns.Default()
 		c.Names, c.Type, c.Nameservers, c.ResolvConf = []string{"cart."}, "a", []string{s.address}, ""
@@ -176,13 +179,28 @@ func (s *source) Run(ctx context.Context, sink discovery.Sink) error {
 
 // gossip reports like the strategy of this name, whose sockets cannot run in virtual time: its list is never complete,
 // it keeps a sidecar that has failed, and it withdraws one that has left.
-type gossip struct{ *source }
+type gossip struct {
+	*source
+
+	leave func() // of one sidecar; only its first call takes time
+}
+
+// gossipLeave is the time that a node needs to leave a small gossip.
+const gossipLeave = 1500 * time.Millisecond
 
 func (g gossip) Source(discovery.Sidecar) (discovery.Source, error) {
-	return discovery.Source{Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second}, nil
+	var hasLeft atomic.Bool
+	g.leave = func() {
+		if !hasLeft.Swap(true) {
+			<-time.After(g.leaveTime)
+		}
+	}
+	leave := func(context.Context) { g.leave() }
+	return discovery.Source{Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second, Leave: leave}, nil
 }
 
 func (g gossip) Run(ctx context.Context, sink discovery.Sink) error {
+	defer g.leave()
 	var known []discovery.Candidate
 	for {
 		listed, _ := g.read() // gossip has no server that could be away
