@@ -37,6 +37,8 @@ type cluster struct {
 	env   []string     // of the applications
 	views *views
 
+	secret string // the result of key, for nodes that start later
+
 	round      int
 	runs       int // bursts and groups of entries so far
 	sentBefore float64

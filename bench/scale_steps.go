@@ -42,20 +42,30 @@ func measureSize(ctx context.Context, b *builder, of *system, size int, keep boo
 	}
 	row.Version = s.version
 	row.Others = machineUse()
+	fresh := *s.cluster
+	if err := s.takeSteps(ctx, s.steps(), size, keep); err != nil || (of != starling && of != serf) {
+		return row, err
+	}
+	s.cluster = &fresh
+	return row, s.takeSteps(ctx, s.deploySteps(), size, keep)
+}
+
+// takeSteps runs the steps of one cluster in a new lab.
+func (s *sizing) takeSteps(ctx context.Context, steps []func() error, size int, keep bool) error {
 	l, err := newLab(network{counted: true})
 	if err != nil {
-		return row, err
+		return err
 	}
 	defer context.AfterFunc(ctx, l.KillAll)() // this also ends pending orders
 	s.lab = l
 	s.hosts = l.hosts(size)
 	s.nodes = make([]node, size)
-	for _, step := range s.steps() {
+	for _, step := range steps {
 		if err := step(); err != nil {
-			return row, errors.Join(cmp.Or(s.ended(), err), l.close(keep))
+			return errors.Join(err, s.ended(), l.close(keep))
 		}
 	}
-	return row, l.close(keep)
+	return l.close(keep)
 }
 
 // steps returns what is measured with the system, in order.

@@ -36,6 +36,8 @@ var quantities = []quantity{
 	{"lost", "no failure: incomplete calls and lost deliveries", false},
 	{"half_abcast", "half killed: abcasts delivered, %", true},
 	{"half_multicall", "half killed: survivors that reply, %", false},
+	{"replace_cpu", "one node replaced: ms of CPU time on each other node", false},
+	{"deploy_cpu", "deployment: seconds of CPU time on all nodes", false},
 }
 
 // scaleNames has the systems in the order of tables and plots.

@@ -126,11 +126,14 @@ func replicates(c *cluster) error {
 }
 
 // contacts returns the addresses of the nodes that all others know at their start.
-func (c *cluster) contacts(port int) []string { return withPort(c.hosts[:min(3, len(c.hosts))], port) }
+func (c *cluster) contacts(port int) []string {
+	return withPort(c.hosts[:min(seeds, len(c.hosts))], port)
+}
 
 func (c *cluster) key() (string, error) {
 	key, err := exec.Command(c.sidecar, "keygen").Output()
-	return strings.TrimSpace(string(key)), err
+	c.secret = strings.TrimSpace(string(key))
+	return c.secret, err
 }
 
 const configuration = `cluster: bench

@@ -66,6 +66,8 @@ type Child struct {
 	PID int
 	End context.Context // canceled when the process has ended
 	log string
+
+	FinalCPU time.Duration // all CPU time that it has used; valid after End
 }
 
 // Start runs cmd in its own process group, so that only this program receives Ctrl-C from the terminal. A log file
@@ -86,11 +88,12 @@ func (s *Starter) Start(path string, cmd *exec.Cmd) (*Child, error) {
 		return nil, fmt.Errorf("start %s: %w", cmd.Path, err)
 	}
 	end, reaped := context.WithCancel(context.Background())
+	c := &Child{PID: cmd.Process.Pid, End: end, log: path}
 	go func() { // runs until the process ends
 		_ = cmd.Wait() // the log contains the reason
+		c.FinalCPU = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 		reaped()
 	}()
-	c := &Child{PID: cmd.Process.Pid, End: end, log: path}
 	s.mu.Lock()
 	s.children = append(s.children, c)
 	s.mu.Unlock()

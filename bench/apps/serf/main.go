@@ -7,6 +7,8 @@ import (
 	"context"
 	"io"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
@@ -39,6 +41,7 @@ func run(name, host, join string) error {
 			handle(&app, e)
 		}
 	}()
+	go leaveOnSignal(node)
 	for join != host {
 		if _, err := node.Join([]string{join}, false); err == nil {
 			break
@@ -46,6 +49,14 @@ func run(name, host, join string) error {
 		time.Sleep(100 * time.Millisecond) // the other node has not started yet
 	}
 	return app.Serve(context.Background())
+}
+
+// leaveOnSignal stops in an orderly way, as a sidecar does.
+func leaveOnSignal(node *serf.Serf) {
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGTERM)
+	<-stop
+	load.Exit(node.Leave())
 }
 
 func handle(app *load.Application, event serf.Event) {

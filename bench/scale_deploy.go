@@ -1,0 +1,134 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/starlingmesh/starling/bench/process"
+)
+
+// seeds is the number of nodes that all others know at their start. A deployment does not replace them.
+const seeds = 3
+
+// A deployment replaces the nodes of an idle cluster by nodes with new names and addresses, the oldest first.
+type deployment struct {
+	*sizing
+	replaced int // these nodes follow the seeds, and keep their places in the cluster's lists
+}
+
+// deploySteps returns the steps that measure replacements. They need a cluster of their own, because the records of
+// departed members would change the other figures.
+func (s *sizing) deploySteps() []func() error {
+	d := &deployment{sizing: s}
+	return []func() error{s.form, d.replaceSingly, d.replaceAll}
+}
+
+// replaceSingly measures the CPU time that one replacement costs each other node, beyond that of the idle cluster.
+func (d *deployment) replaceSingly() error {
+	count := min(4, len(d.apps)-seeds)
+	staying := slices.Delete(d.networked(), seeds, seeds+count)
+	first, err := totalCPU(staying)
+	time.Sleep(idleTime)
+	second, err2 := totalCPU(staying)
+	began := time.Now()
+	for range count {
+		if err := d.replace(1); err != nil {
+			return err
+		}
+	}
+	third, err3 := totalCPU(staying)
+	idle := (second - first) * time.Since(began).Seconds() / idleTime.Seconds()
+	d.figures["replace_cpu"] = max(0, 1000*(third-second-idle)/float64(count*len(staying)))
+	return cmp.Or(err, err2, err3)
+}
+
+// replaceAll measures the CPU time of all nodes while a quarter of them is replaced at a time.
+func (d *deployment) replaceAll() error {
+	before, err := totalCPU(d.networked())
+	left := len(d.running()) - seeds
+	for waves := min(4, left); waves > 0; waves-- {
+		count := left / waves
+		if err := d.replace(count); err != nil {
+			return err
+		}
+		left -= count
+	}
+	after, err2 := totalCPU(d.networked())
+	d.figures["deploy_cpu"] = after - before
+	return cmp.Or(err, err2)
+}
+
+// replace starts new nodes, and stops as many old ones in an orderly way once all know the new ones.
+func (d *deployment) replace(count int) error {
+	for _, host := range d.lab.hosts(count) {
+		if err := d.add(host); err != nil {
+			return err
+		}
+	}
+	if _, err := doAll(d.apps[len(d.apps)-count:], "watch"); err != nil {
+		return err
+	}
+	if err := d.settle(); err != nil {
+		return err
+	}
+	oldest := seeds + d.replaced
+	old := d.networked()[oldest : oldest+count]
+	for _, p := range old {
+		p.Signal(syscall.SIGTERM)
+	}
+	d.replaced += count
+	if err := d.settle(); err != nil {
+		return err
+	}
+	for i, p := range old {
+		<-p.End.Done()
+		d.apps[oldest+i].Kill()
+	}
+	return nil
+}
+
+func (d *deployment) add(host string) error {
+	i := len(d.hosts)
+	d.hosts = append(d.hosts, host)
+	d.nodes = append(d.nodes, node{})
+	command := []string{d.app, nodeName(i), host, d.hosts[0]}
+	if d.system == starling {
+		if err := d.startSidecar(i, d.secret, ""); err != nil {
+			return err
+		}
+		command = []string{d.app, "app", d.nodes[i].address, nodeName(i)}
+	}
+	return d.startApp(command...)
+}
+
+// settle waits until each node knows exactly the running ones, and then for the work that follows a change.
+func (d *deployment) settle() error {
+	const aftermath = 2 * time.Second
+	_, err := doAll(d.running(), "members", len(d.running()))
+	time.Sleep(aftermath)
+	return err
+}
+
+func (d *deployment) running() []*application {
+	return slices.Concat(d.apps[:seeds], d.apps[seeds+d.replaced:])
+}
+
+// totalCPU returns the seconds of CPU time that some processes have used, including those that have exited.
+func totalCPU(processes []*process.Child) (float64, error) {
+	var total time.Duration
+	var running []*process.Child
+	for _, p := range processes {
+		if p.End.Err() == nil {
+			running = append(running, p)
+		} else {
+			total += p.FinalCPU
+		}
+	}
+	times, err := cpuTime(running)
+	for _, used := range times {
+		total += used
+	}
+	return total.Seconds(), err
+}
