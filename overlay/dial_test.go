@@ -50,3 +50,13 @@ func TestAFailedDialIsAWarningIfAnOperatorMustAct(t *testing.T) {
 		})
 	}
 }
+
+func TestAConnectionToItselfLogsNoWarning(t *testing.T) {
+	var log bytes.Buffer
+	a := newLoggedNode(t, "a", slog.New(slog.NewTextHandler(&log, nil)))
+	a.dials(protocol.LinkOverlay, peer.ID{}, a.Addr().String())
+	awaitRefused(a, "connected_to_self", 1)
+	if err := a.stop(); err != nil || strings.Contains(log.String(), "WARN") {
+		t.Errorf("%v\n%s", err, log.String())
+	}
+}

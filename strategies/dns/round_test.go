@@ -202,3 +202,11 @@ func TestOnlyARecordThatReturnsProvesSamples(t *testing.T) {
 	s.set("mesh.example.", "A")
 	wantResult(t, d, "complete", "", "")
 }
+
+func TestANameWithoutRecordsIsShownAsSkipped(t *testing.T) {
+	cfg := testConfig(newServer(t))
+	found, err := discovery.Look(t.Context(), mustNew(t, cfg))
+	if err != nil || len(found.Skipped) != 1 || found.Skipped[0].What != cfg.Names[0] {
+		t.Errorf("got %+v, %v", found, err)
+	}
+}
