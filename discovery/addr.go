@@ -23,8 +23,8 @@ const (
 func ParseAddr(s string) (string, error) {
 	host, portText, err := net.SplitHostPort(s)
 	if err != nil {
-		return "", fmt.Errorf("address %q: must be host:port, such as 10.0.0.1:%[2]d, [fd00::1]:%[2]d or db-0.example:%[2]d",
-			s, DefaultPort)
+		return "", fmt.Errorf("address %q: must be host:port, "+
+			"such as 10.0.0.1:%[2]d, [fd00::1]:%[2]d or db-0.example:%[2]d", s, DefaultPort)
 	}
 	port, err := strconv.ParseUint(portText, 10, 16)
 	if err != nil || port == 0 {

@@ -70,8 +70,8 @@ func TestAnUpgradeAddsOnlyTheConfigMapsThatTheValuesName(t *testing.T) {
 	for name, m := range live {
 		wantEqual(t, name+" is updated", strings.Contains(m.Data["config.yaml"], "bad"), true)
 	}
-	live.upgrade(t, "{config: {tuning: {peers: 7}}, sidecar: {earlierConfigMaps: [cart-starling-config-x]}}")
-	wantEqual(t, "ConfigMaps", sorted(live), append(installed, "cart-starling-config-x"))
+	live.upgrade(t, "{config: {tuning: {peers: 7}}, sidecar: {earlierConfigMaps: [cart-starling-config-ffffffffff]}}")
+	wantEqual(t, "ConfigMaps", sorted(live), append(installed, "cart-starling-config-ffffffffff"))
 }
 
 // routeKeys returns the keys of a route in the schema of a chart.

@@ -46,7 +46,8 @@ func (n *Node) overlayConfig(ctx context.Context, options Options) (overlay.Conf
 	o.Seed = chance.From(ctx)
 	o.Dialed = n.dialed
 	o.Core.Directory.IsListed = func(addr string) bool { return n.finder.Lists(addr) } // finder is created later
-	o.Core.AwaitSearch = true                                                          // followJoin reports what discovery has found
+	// followJoin reports what discovery has found
+	o.Core.AwaitSearch = true
 	o.Advertise, o.Subnet, err = c.Advertised()
 	if err != nil {
 		return o, err

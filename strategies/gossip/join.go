@@ -119,7 +119,8 @@ func isUnanswered(err error) bool { return strings.Contains(err.Error(), "dial t
 // explain returns an error of the library on one line, with the usual cause if the other node closed the connection.
 func explain(err error) string {
 	text := strings.TrimPrefix(strings.Join(strings.Fields(err.Error()), " "), "1 error occurred: * ")
-	if strings.HasSuffix(text, "EOF") || strings.Contains(text, "reset by peer") || strings.Contains(text, "broken pipe") {
+	wasReset := strings.Contains(text, "reset by peer") || strings.Contains(text, "broken pipe")
+	if strings.HasSuffix(text, "EOF") || wasReset {
 		text += "; join needs the gossip port (bind, 7946 by default), not the port of listen; " +
 			"if it has that, check that both nodes have the same cluster name and the same keys"
 	}

@@ -149,9 +149,15 @@ func TestErrorsInTheConfigurationNameTheKey(t *testing.T) {
 			func(c *static.Config) { c.Contacts = []string{"a:1", "b"} },
 			`contacts[1]: address "b": must be host:port, such as 10.0.0.1:7827, [fd00::1]:7827 or db-0.example:7827`,
 		},
-		"port 0": {func(c *static.Config) { c.Contacts = []string{"a:0"} }, `contacts[0]: address "a:0": port must be between 1 and 65535, not "0"`},
-		"any":    {func(c *static.Config) { c.Contacts = []string{"0.0.0.0:1"} }, `contacts[0]: address "0.0.0.0:1": nodes cannot connect to 0.0.0.0`},
-		"keep":   {func(c *static.Config) { c.Keep = time.Second }, "keep: 1s is less than refresh (30s)"},
+		"port 0": {
+			func(c *static.Config) { c.Contacts = []string{"a:0"} },
+			`contacts[0]: address "a:0": port must be between 1 and 65535, not "0"`,
+		},
+		"any": {
+			func(c *static.Config) { c.Contacts = []string{"0.0.0.0:1"} },
+			`contacts[0]: address "0.0.0.0:1": nodes cannot connect to 0.0.0.0`,
+		},
+		"keep": {func(c *static.Config) { c.Keep = time.Second }, "keep: 1s is less than refresh (30s)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := static.Default()

@@ -24,7 +24,8 @@ func TestAnApplicationThatDoesNotRunGetsANote(t *testing.T) {
 			pod.Status.ContainerStatuses[0].State.Waiting = &corev1.ContainerStateWaiting{Reason: reason}
 		})
 	}
-	out := c.wantOutput("check", "kubectl logs cart-1 -c app --previous -n shop", "cart-2: the container app cannot start")
+	out := c.wantOutput("check", "kubectl logs cart-1 -c app --previous -n shop",
+		"cart-2: the container app cannot start")
 	c.wantNone(out, "cart-3", "Error", "quota", "forbidden")
 }
 
