@@ -12,10 +12,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
+
+// untilRefusals is a time after SIGTERM at which a sidecar has announced its return, and refuses writes.
+const untilRefusals = restart.Notice + 100*time.Millisecond
 
 // restarting runs a test with an application at a node that will stop, and another node.
 func restarting(t *testing.T, test func(t *testing.T, c *nodetest.Cluster, app *nodetest.App)) {
@@ -190,7 +194,7 @@ func TestAWriteUnderALockThatWorkNeedsDelaysTheStopOnlyBriefly(t *testing.T) {
 				test.begin(t, c, c.Node(1).Connect(client.Options{}), func() { <-unlocked })
 				c.Sleep(100 * time.Millisecond)
 				c.Node(1).Terminate()
-				c.Sleep(100 * time.Millisecond)
+				c.Sleep(untilRefusals)
 				wantRefusal(t, test.within, func() error {
 					defer close(unlocked)
 					return app.Bucket("b").Put(t.Context(), "k", client.Text("v"))
@@ -229,7 +233,7 @@ func TestASlowHandlerFailsOnlyTheWritesOfARestart(t *testing.T) {
 		c.Sleep(100 * time.Millisecond)
 		began := time.Now()
 		c.Node(1).Terminate()
-		c.Sleep(100 * time.Millisecond)
+		c.Sleep(untilRefusals)
 		for range 2 { // before and after the stall
 			wantRefusal(t, 500*time.Millisecond, func() error { return app.Bucket("b").Put(ctx, "k", client.Text("v")) })
 		}
@@ -278,7 +282,7 @@ func TestAWriteWaitsForTheNextSidecarOnlyWhileThatIsUseful(t *testing.T) {
 		"timeout": func(*testing.T, *nodetest.Cluster, *nodetest.App) time.Duration { return time.Second },
 		"drain": func(t *testing.T, c *nodetest.Cluster, app *nodetest.App) time.Duration {
 			c.Go(func() {
-				<-time.After(300 * time.Millisecond)
+				<-time.After(untilRefusals + 200*time.Millisecond)
 				succeeds(t, app.Drain(t.Context()))
 			})
 			return time.Minute
@@ -289,7 +293,7 @@ func TestAWriteWaitsForTheNextSidecarOnlyWhileThatIsUseful(t *testing.T) {
 				leadUntil(t, c, app, func(context.Context) { <-time.After(3 * time.Second) })
 				timeout := end(t, c, app)
 				c.Node(1).Terminate()
-				c.Sleep(100 * time.Millisecond)
+				c.Sleep(untilRefusals)
 				wantRefusal(t, 1100*time.Millisecond, func() error {
 					return app.Bucket("b").Put(t.Context(), "k", client.Text("v"), client.Timeout(timeout))
 				})
