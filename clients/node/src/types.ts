@@ -305,9 +305,9 @@ export class Results<T = any> extends Array<Result<T>> {
   }
 
   /**
-   * Throws a StarlingError with the code CALL_FAILED unless the call did what was asked. It did if its outcome is "all",
-   * or if it used minReplies and got the replies that minReplies and expect ask for. The error names the failed nodes and
-   * their reasons. An abcast without confirmation never passes.
+   * Throws a StarlingError with the code CALL_FAILED unless the call did what was asked. It did if its outcome is
+   * "all", or if it used minReplies and got the replies that minReplies and expect ask for. The error names the
+   * failed nodes and their reasons. An abcast without confirmation never passes.
    */
   check(): void {
     const { expect = 0, minReplies = 0, unconfirmed } = this.#course;
@@ -344,8 +344,8 @@ export class Results<T = any> extends Array<Result<T>> {
 
   /**
    * The first 16 names of the members that match the selection but have no result, because they have been down for more
-   * than a minute, their sidecar restarts, or their listed host name has never resolved. They do not affect the outcome.
-   * Sidecars before 0.9.0 report none.
+   * than a minute, their sidecar restarts, or their listed host name has never resolved. They do not affect the
+   * outcome. Sidecars before 0.9.0 report none.
    */
   get leftOut(): readonly string[] {
     return this.#course.leftOut ?? [];
