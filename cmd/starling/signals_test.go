@@ -77,3 +77,23 @@ func TestOtherCommandsEndQuietlyInAClosedPipe(t *testing.T) {
 		t.Errorf("got %v and %q, want an end by SIGPIPE without a message", err, complaints.String())
 	}
 }
+
+func TestOnlyAStopSignalExcusesTheExitOfTheCommand(t *testing.T) {
+	for s, want := range map[os.Signal]bool{syscall.SIGTERM: true, syscall.SIGHUP: false, syscall.SIGUSR1: false} {
+		p := exec.CommandContext(t.Context(), "true")
+		if err := p.Run(); err != nil {
+			t.Fatal(err)
+		}
+		signals := make(chan os.Signal)
+		done := make(chan struct{})
+		go func() {
+			signals <- s
+			close(done)
+		}()
+		stops := false
+		forward(t.Context(), signals, p.Process, func() { stops = true }, done)
+		if stops != want {
+			t.Errorf("%v counts as a stop: %t", s, stops)
+		}
+	}
+}

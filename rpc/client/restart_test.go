@@ -129,6 +129,7 @@ func TestHandlersAndLeadersDoNotWaitForTheNextSidecar(t *testing.T) {
 		}
 		leadUntil(t, c, app, last)
 		app.Serve("job", func(ctx context.Context, _ *client.Request) (client.Payload, error) {
+			<-time.After(restart.Notice)
 			last(ctx)
 			return client.Payload{}, nil
 		})
@@ -136,7 +137,7 @@ func TestHandlersAndLeadersDoNotWaitForTheNextSidecar(t *testing.T) {
 		c.Sleep(100 * time.Millisecond)
 		other := make(chan error, 1)
 		c.Go(func() {
-			<-time.After(100 * time.Millisecond)
+			<-time.After(untilRefusals)
 			other <- put(t.Context())
 		})
 		c.Node(1).Stop()
