@@ -284,15 +284,26 @@ func (s *Service) judgeLocked(c *call, v *protocol.CallVerdict, nv *starlingv1.N
 	if after == nil {
 		after = table.Current(before)
 	}
-	// A successor can respond before the table has it. The end of its predecessor does not excuse it.
-	if c.selector.AwaitsServing && code == protocol.CodeNeverServed && table.Roster.Get(v.Node) == nil {
-		after = &instances.Instance{Name: after.Name, Record: after.Record}
+	if c.selector.AwaitsServing {
+		after = c.updated(after, table, v)
 	}
 	state, counts := c.selector.Require.Judge(time.Now(), &instances.Failure{
 		Verdict: nv.GetVerdict(), Code: code, Reason: nv.GetReason(), Before: cmp.Or(before, after), After: after,
 		IsListWhole: table.List.IsWhole, WasServed: table.WasServed(nv.GetName(), v.Node, c.call.Request.Method),
 	})
 	nv.State, nv.Excused = string(state), !counts && !api.Succeeded(nv)
+}
+
+// updated returns an instance with what the overlay has learned a moment before the table.
+func (c *call) updated(i *instances.Instance, table *instances.Table, v *protocol.CallVerdict) *instances.Instance {
+	newer := *i
+	switch m := c.roster.Get(v.Node); {
+	case v.Result.Code == protocol.CodeNeverServed && table.Roster.Get(v.Node) == nil:
+		newer.Member = nil // the end of its predecessor does not excuse a new sidecar
+	case m != nil && m.Status == protocol.StatusLeft:
+		newer.Member = m // its last entry shows whether the whole instance has ended
+	}
+	return &newer
 }
 
 // hasMethod reports whether a member can serve a call. A sidecar joins a moment before its applications connect.

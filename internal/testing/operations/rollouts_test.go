@@ -47,6 +47,29 @@ func TestCallsThatRequireServingAreRightThroughDeployments(t *testing.T) {
 	}
 }
 
+func TestAStopUnderRunFailsNoCallWhileDNSStillListsTheInstance(t *testing.T) {
+	s := newSource(t, kindDNS)
+	synctest.Test(t, func(t *testing.T) {
+		w := newTeam(t, s, *from)
+		caller := w.running[0]
+		app := w.apps[caller]
+		var calling sync.WaitGroup
+		calling.Go(func() {
+			for range 50 {
+				<-time.After(slowness / 30)
+				w.send(app, &call{require: "serving", from: caller, began: time.Now()})
+			}
+		})
+		w.running[1].StopAfter(func() { w.exit(w.running[1]) })
+		calling.Wait()
+		for _, c := range w.calls {
+			if c.Outcome != client.OutcomeAll {
+				t.Error(c)
+			}
+		}
+	})
+}
+
 func newTeam(t *testing.T, s *source, seed uint64) *team {
 	w := &team{world: newEmptyWorld(t, s, seed, nil), apps: map[*instance]*nodetest.App{}}
 	for range 4 {
