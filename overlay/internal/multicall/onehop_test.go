@@ -194,15 +194,15 @@ func TestAShortCallDoesNotWaitForAConnection(t *testing.T) {
 	}
 }
 
-func TestAnOverloadedCallerOpensOneConnectionForEachRelayedCall(t *testing.T) {
+func TestAnOverloadedCallerOpensFewConnectionsForEachRelayedCall(t *testing.T) {
 	w := newWorld(t, 11, 70)
 	w.connectRandomly(5)
 	w.nodes[0].calls.SetLevel(overload.Level{IsStrained: true})
-	for range 60 {
+	for range 20 {
 		clear(w.sent)
 		w.ask(0, allNodes, nil, 30*time.Second)
 		w.run(100 * time.Millisecond)
-		if w.sent["KeepOpen"] > 1 {
+		if w.sent["KeepOpen"] > 3 {
 			t.Fatalf("a call opens %d connections", w.sent["KeepOpen"])
 		}
 	}

@@ -58,7 +58,7 @@ func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 		k.floodAt = now.Add(k.Deadline.Sub(now) / 2)
 	}
 	if len(rest) > 0 {
-		if !c.mayAskDirectly(now, k, len(linked), rest) {
+		if !c.mayAskDirectly(now, k, rest) {
 			return false
 		}
 		c.awaitRequests(now, k)
@@ -75,9 +75,9 @@ func (c *Calls) sendInOneHop(now time.Time, k *call, out *protocol.Out) bool {
 }
 
 // mayAskDirectly reports whether the targets without a link are few, and probably accept a connection in time.
-func (c *Calls) mayAskDirectly(now time.Time, k *call, linked int, rest []*target) bool {
+func (c *Calls) mayAskDirectly(now time.Time, k *call, rest []*target) bool {
 	// Every node has its neighbors. Only the other links show that this one connects to its targets anyway.
-	areFew := 2*len(rest) <= linked-len(c.links.Neighbors())
+	areFew := len(rest) <= c.links.Pooled()
 	if !areFew || !c.mayConnectToAll(k) {
 		return false
 	}
@@ -187,7 +187,7 @@ func (c *Calls) openLater(now time.Time) {
 // openSome opens connections to the next wanted nodes without a link.
 func (c *Calls) openSome(now time.Time, out *protocol.Out) {
 	if c.links.Level.SavesHandshakes() {
-		c.wantOnlyOne()
+		c.wantOnlyFew()
 	}
 	var missing protocol.KeepOpen
 	c.wanted.nodes = slices.DeleteFunc(c.wanted.nodes, func(id peer.ID) bool {
@@ -207,9 +207,11 @@ func (c *Calls) openSome(now time.Time, out *protocol.Out) {
 	}
 }
 
-// wantOnlyOne limits the dials until the next call to one. Relays cost the cluster more than that handshake, so it adds
-// little to an overload even if all nodes call. And a caller whose relays cause the overload gets rid of them.
-func (c *Calls) wantOnlyOne() {
+// wantOnlyFew limits the dials until the next call, so that they cost less than the relays of the last one. That bounds
+// what they add to an overload even if all nodes call. And a caller whose relays cause the overload gets rid of them.
+func (c *Calls) wantOnlyFew() {
+	const handshakeCost = 20 // in messages, of which relays need at least two for each target
+	most := max(1, len(c.wanted.nodes)/handshakeCost)
 	untried := slices.DeleteFunc(c.wanted.nodes, func(id peer.ID) bool { return c.isLinked(id) || c.dialed.Has(id) })
-	c.wanted.nodes = untried[:min(1, len(untried))]
+	c.wanted.nodes = untried[:min(most, len(untried))]
 }

@@ -131,6 +131,9 @@ func (t *Table) AddPooled(id protocol.LinkID, node peer.ID) {
 	t.pooled = append(t.pooled, Link{ID: id, Node: node, clock: t.clocks[id]})
 }
 
+// Pooled returns the number of those connections.
+func (t *Table) Pooled() int { return len(t.pooled) }
+
 // Neighbors returns the links over which this node forwards calls.
 func (t *Table) Neighbors() []Link {
 	return slices.DeleteFunc(slices.Clone(t.neighbors), func(l Link) bool { return l.draining })
