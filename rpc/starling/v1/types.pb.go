@@ -186,7 +186,7 @@ type Selector struct {
 	// and all members, except terminating ones whose application has exited. With `serving`, they are
 	// only the instances that serve during the whole call. With `all`, they also include starting
 	// instances that are no members. The default is `members`, unless the route of the method sets
-	// `serving`. A multicall that sets `serving` or `all` waits for a sidecar that restarts beside its
+	// `serving`. A multicall that sets `serving` or `all` waits for a sidecar that restarts next to its
 	// running application. Requests without results ignore this field.
 	Require       string `protobuf:"bytes,12,opt,name=require,proto3" json:"require,omitempty"`
 	unknownFields protoimpl.UnknownFields
