@@ -47,6 +47,7 @@ type order struct {
 	waits    api.Waits
 	stops    *instances.Stops
 
+	asksToWait    bool     // the request has await_restarts
 	awaitsReturns bool     // it waits for sidecars that restart
 	restarting    []string // the names of such instances, until they have a result
 
@@ -110,6 +111,7 @@ func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order
 	}
 	o.call.MinReplies = int(r.GetMinReplies())
 	o.expect = max(r.GetExpect(), r.GetMinReplies())
+	o.asksToWait = r.GetAwaitRestarts()
 	switch which := r.GetTargets().GetApplications(); which {
 	case "", "one":
 	case "all":

@@ -169,7 +169,9 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	now := time.Now()
 	o.stops = &s.stops
 	o.selector.Predecessors = !o.isSample
-	o.selector.AwaitsServing = !o.isSample && o.selector.Require != "" && o.selector.Require != instances.RequireMembers
+	choosesRule := o.selector.Require != "" && o.selector.Require != instances.RequireMembers
+	o.selector.AwaitsRestarts = !o.isSample && o.asksToWait
+	o.selector.AwaitsServing = !o.isSample && (choosesRule || o.asksToWait)
 	o.table, o.selector.Require = table, cmp.Or(o.selector.Require, table.DefaultRequire(method))
 	o.isFollowed = s.follows(o)
 	o.awaitsReturns = o.kind != kindAbcast && (o.isFollowed || o.selector.AwaitsServing)

@@ -12,8 +12,8 @@ import (
 
 // RetryIfNotExecuted makes Call and Multicall ask nodes again whose handler did not run. All attempts share the call's
 // timeout. A retry never runs a handler twice, and skips nodes that are excused or will get a repetition. It follows a
-// node's name to its restarted sidecar, unless the caller selected the node by ID.
-// Without this option nothing is retried.
+// node's name to its restarted sidecar, unless the caller selected the node by ID. Multicall also waits up to four
+// seconds for a sidecar that has stopped next to its running application. Without this option nothing is retried.
 func RetryIfNotExecuted() CallOption { return func(o *callOptions) { o.retry = true } }
 
 // repeat calls attempt until it returns false, or, without RetryIfNotExecuted, once. The pauses between attempts grow.
@@ -107,6 +107,7 @@ func (r *Results) replace(newer *Results) {
 func (c *Client) retryMulticall(
 	ctx context.Context, o *callOptions, request *starlingv1.MulticallRequest,
 ) (r *Results, err error) {
+	request.AwaitRestarts = true // between two sidecars, an instance has no failure to retry
 	enough := int(request.GetMinReplies())
 	isOpen := func() bool { return len(r.notExecuted()) > 0 && (enough == 0 || r.Summary.Replied < enough) }
 	o.repeat(ctx, func() bool {

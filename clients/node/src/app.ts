@@ -309,7 +309,9 @@ export class App {
   /** Calls a method on all nodes, or on selected ones, and returns one result for each. */
   async multicall<T = any>(method: string, value?: unknown, options: MulticallOptions = {}): Promise<Results<T>> {
     const { timeout = DEFAULT_TIMEOUT, retry, signal, minReplies = 0 } = checked('multicall', options);
-    const request = multicallRequest(method, value, options);
+    // Between two sidecars, an instance has no failure to retry.
+    const awaitRestarts = Boolean(retry) && !options.rolling;
+    const request = { ...multicallRequest(method, value, options), awaitRestarts };
     const attempts = new Attempts(timeout, signal);
     const expect = Math.max(options.expect ?? 0, minReplies); // applied here, because the sidecar knows nothing of retries
     const goal = { expect, minReplies };

@@ -17,6 +17,9 @@ const (
 	RestartsGroup = "starling.forward::restarts"
 )
 
+// secondStop is the time after a sidecar has left in which its successor can join and leave without an application.
+const secondStop = 2 * restart.Return
+
 // Returning returns the sidecars that have announced their return, and whose successors do not serve a method yet. They
 // are the members of the returned instances. The result is nil if there are none. If isForAll is set, the first
 // application of a successor is not enough, so the others must have had the time to connect.
@@ -58,8 +61,12 @@ func (t *Table) Restarting(now time.Time, stops *Stops, s *Selector, method stri
 func (t *Table) restarting(now time.Time, stops *Stops, s *Selector) (list []*Instance) {
 	for _, m := range t.returns {
 		i := t.byName[m.Entry.Name]
+		last := m
+		if s.AwaitsRestarts {
+			last = t.lastStop(m)
+		}
 		// A caller that asks for the serving instances may have no recovery to fall back on.
-		isExpected := isInTime(now, m) || (s.AwaitsServing && i.awaitsApplications(now, m))
+		isExpected := isInTime(now, last) || (s.AwaitsServing && i.awaitsApplications(now, last))
 		isUnwanted := s.Processes[i.Name] != nil || (s.NotSelf && i.Member.Entry.ID == t.Roster.Self)
 		if isExpected && !isUnwanted && !t.isScaledIn(i, stops.announcedAt(now, m), s) {
 			was := *i
@@ -70,10 +77,25 @@ func (t *Table) restarting(now time.Time, stops *Stops, s *Selector) (list []*In
 	return list
 }
 
+// lastStop returns m, or its successor if that one stops before an application has reconnected. It cannot know that the
+// application goes on, so the announcement of m stands for it.
+func (t *Table) lastStop(m *protocol.Member) *protocol.Member {
+	last := m
+	for _, next := range t.Roster.Members {
+		if e := next.Entry; e.Name != m.Entry.Name || e.Started <= last.Entry.Started || len(e.Handlers) > 0 {
+			continue
+		}
+		if i := (Instance{Member: next}); i.notice("") == leaving && next.Since.Sub(m.Since) < secondStop {
+			last = next
+		}
+	}
+	return last
+}
+
 // noteReturns lists the sidecars that have announced their return lately. A node cannot wait for its own successor.
 func (t *Table) noteReturns(now time.Time) {
 	for _, m := range t.Roster.Members {
-		if announcesReturn(m) && m.Entry.ID != t.Roster.Self && isInTime(now.Add(-restart.Reconnect), m) {
+		if announcesReturn(m) && m.Entry.ID != t.Roster.Self && isInTime(now.Add(-secondStop-restart.Reconnect), m) {
 			t.returns = append(t.returns, m)
 		}
 	}

@@ -22,8 +22,11 @@ type Selector struct {
 	// Predecessors lets a sidecar that has just replaced one of its name match with the methods and groups of that one.
 	Predecessors bool
 	Require      Require
-	// AwaitsServing means that the caller itself, and not a route, has chosen RequireServing or RequireAll.
+	// AwaitsServing means that the caller itself, and not a route, has chosen RequireServing or RequireAll, or has
+	// asked to wait for restarts.
 	AwaitsServing bool
+	// AwaitsRestarts means the latter. Such a call also waits through a second restart that nothing has announced.
+	AwaitsRestarts bool
 }
 
 // NeedsTable reports whether the member list is not enough to apply the selector.

@@ -49,7 +49,10 @@ type MulticallRequest struct {
 	Rolling *Rolling `protobuf:"bytes,7,opt,name=rolling,proto3" json:"rolling,omitempty"`
 	// With fewer replies than this, the outcome is `unknown` instead of `all`. The call does not wait for
 	// more nodes. A sidecar before 0.9.0 rejects this field in JSON, and ignores it in the binary encoding.
-	Expect        uint32 `protobuf:"varint,8,opt,name=expect,proto3" json:"expect,omitempty"`
+	Expect uint32 `protobuf:"varint,8,opt,name=expect,proto3" json:"expect,omitempty"`
+	// Wait for a restarting sidecar, whatever `require` is. A sidecar before 0.10.0 rejects this field in
+	// JSON, and otherwise ignores it.
+	AwaitRestarts bool `protobuf:"varint,9,opt,name=await_restarts,json=awaitRestarts,proto3" json:"await_restarts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,6 +141,13 @@ func (x *MulticallRequest) GetExpect() uint32 {
 		return x.Expect
 	}
 	return 0
+}
+
+func (x *MulticallRequest) GetAwaitRestarts() bool {
+	if x != nil {
+		return x.AwaitRestarts
+	}
+	return false
 }
 
 // Rolling makes a multicall call its targets in batches, in the order of their names. A batch begins
@@ -1926,7 +1936,7 @@ var File_starling_v1_calls_proto protoreflect.FileDescriptor
 
 const file_starling_v1_calls_proto_rawDesc = "" +
 	"\n" +
-	"\x17starling/v1/calls.proto\x12\vstarling.v1\x1a\x17starling/v1/types.proto\"\x94\x03\n" +
+	"\x17starling/v1/calls.proto\x12\vstarling.v1\x1a\x17starling/v1/types.proto\"\xbb\x03\n" +
 	"\x10MulticallRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12.\n" +
 	"\apayload\x18\x02 \x01(\v2\x14.starling.v1.PayloadR\apayload\x12/\n" +
@@ -1936,7 +1946,8 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"minReplies\x12G\n" +
 	"\bmetadata\x18\x06 \x03(\v2+.starling.v1.MulticallRequest.MetadataEntryR\bmetadata\x12.\n" +
 	"\arolling\x18\a \x01(\v2\x14.starling.v1.RollingR\arolling\x12\x16\n" +
-	"\x06expect\x18\b \x01(\rR\x06expect\x1a;\n" +
+	"\x06expect\x18\b \x01(\rR\x06expect\x12%\n" +
+	"\x0eawait_restarts\x18\t \x01(\bR\rawaitRestarts\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"}\n" +

@@ -1615,6 +1615,9 @@ func (m *MulticallRequest) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.AwaitRestarts {
+		e.Bool(9)
+	}
 	if m.Expect != 0 {
 		e.Number(8, uint64(m.Expect))
 	}
@@ -1668,6 +1671,8 @@ func (m *MulticallRequest) Decode(d *codec.Decoder) {
 			d.Message(m.Rolling)
 		case 8<<3 | 0:
 			m.Expect = uint32(d.Number())
+		case 9<<3 | 0:
+			m.AwaitRestarts = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -187,6 +187,8 @@ def multicall(
     deadline, pauses = time.monotonic() + timeout, delays()
     ask = multicall_stream(method, value, timeout, min_replies, **options)
     request = ask.message
+    if retry and not ask.total:
+        request.await_restarts = True  # between two sidecars, an instance has no failure to retry
     done = yield ask._replace(kind="multicall")
     # The library applies expect, because the sidecar knows nothing of retries.
     results = read_results(done.multicall, expect, min_replies=min_replies)
