@@ -154,8 +154,12 @@ func (c *courier) newGap(topic string, from peer.ID, count uint64, reason string
 func (c *courier) mayBeLost(l delivery.MayBeLost) {
 	s := c.svc
 	for method := range s.methods {
-		if address := delivery.MethodAddress(method); l.Count > 0 && l.Streams.Has(address) && l.Addresses.Has(address) {
+		switch address := delivery.MethodAddress(method); {
+		case !l.Streams.Has(address) || !l.Addresses.Has(address):
+		case l.Count > 0:
 			s.loseLocked(method, delivery.Lost{Count: l.Count})
+		case l.HasLostSome: // this rests on the clocks of two machines, which is too little for a recovery
+			s.countMissedLocked(method, 1)
 		}
 	}
 	if l.Addresses.IsAll() {

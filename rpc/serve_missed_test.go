@@ -38,3 +38,40 @@ func TestTheNextRequestReportsHowManyMessagesAnApplicationMissed(t *testing.T) {
 		s.Close()
 	})
 }
+
+func TestEachLostPartOfAnAbcastWithASelectionCountsInMissed(t *testing.T) {
+	header := func(s *testService) {
+		meta := []protocol.Tag{{Key: placeKey, Value: "1"}}
+		s.broadcast(protocol.CastBody{Method: "\x00header0", ContentType: "/m", Meta: meta})
+	}
+	body := func(s *testService) { s.numbered(protocol.ModeCast, "m", placeKey, 1) }
+	skipFirst := func(startedAfter time.Duration) func(*testService) {
+		return func(s *testService) {
+			s.Roster().Get(nodeID(2)).Entry.Started = uint64(time.Now().Add(startedAfter).UnixMilli())
+			s.Handle(protocol.Gap{Origin: nodeID(2), Stream: protocol.TopicStream("/m")})
+		}
+	}
+	for name, tt := range map[string]struct {
+		steps  []func(*testService)
+		missed uint32
+	}{
+		"the body is lost":                         {[]func(*testService){header}, 1},
+		"the body is late":                         {[]func(*testService){header, body}, 1},
+		"the header is late":                       {[]func(*testService){body, header}, 1},
+		"the first header of a new sender is lost": {[]func(*testService){body, skipFirst(0)}, 1},
+		"the sender is older than this node":       {[]func(*testService){skipFirst(-time.Hour)}, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newTestService(t)
+			defer s.Close()
+			s.app("app", "m")
+			for _, step := range tt.steps {
+				step(s)
+				elapse(headerWait + time.Second)
+			}
+			if missed, _ := s.Missed(); missed["m"] != tt.missed {
+				t.Errorf("%s: %d are missed, want %d", name, missed["m"], tt.missed)
+			}
+		})
+	}
+}

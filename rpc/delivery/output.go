@@ -59,6 +59,8 @@ type MayBeLost struct {
 	Reason    string
 	From      peer.ID // zero unless Count is set
 	Count     uint64  // the number of lost broadcasts; 0 if it is not known
+
+	HasLostSome bool // without a Count: broadcasts were lost while this node ran
 }
 
 // Unconfirmed reports casts of this node that their target has not confirmed, so that they may be lost.
