@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -34,4 +35,17 @@ func TestIdleLinksForCallsStayOpenLonger(t *testing.T) {
 	}
 	wantOpen(9*time.Minute, keptMax)
 	wantOpen(10*time.Minute, 0)
+}
+
+// A dial that gives up wastes the handshake, and the next call begins another one.
+func TestOnlyALateNodeAwaitsASlowHandshake(t *testing.T) {
+	for level, want := range map[overload.Level]bool{{}: false, {Score: 1}: true, {IsStrained: true}: true} {
+		r := newRelay(t)
+		r.core.setLevel(level)
+		var out protocol.Out
+		r.core.pool.dial(r.now, peer.ID{9}, []string{"10.0.0.99:1"}, nil, &out)
+		if got := out.List[0].(protocol.Dial).IsPatient; got != want {
+			t.Errorf("at the level %+v, the dial is patient: %v", level, got)
+		}
+	}
 }

@@ -101,3 +101,16 @@ func TestAStrainedNodeDoesNotPursueASlowMemberThatHasJustReplied(t *testing.T) {
 		}
 	}
 }
+
+func TestALateNodeHoldsATimeoutLessAgainstNewMembers(t *testing.T) {
+	for lateness, weight := range []int{failWeight, 1} {
+		c := newChecker(t, 10, nil)
+		c.beLate(lateness)
+		c.d.probe(c.now, c.d.Member(idOf(9)).Entry.Info(), forNewcomer, &c.out)
+		p, _ := c.d.probes.Get(idOf(9))
+		c.d.DialFailed(c.now, protocol.DialFailed{Tag: p.tag, Why: protocol.DialTimeout}, &c.out)
+		if c.d.newcomers.failed != weight {
+			t.Errorf("with the score %d, the timeout weighs %d, want %d", lateness, c.d.newcomers.failed, weight)
+		}
+	}
+}
