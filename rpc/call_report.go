@@ -175,10 +175,10 @@ func (c *call) newReport() *Report {
 }
 
 // watchLocked prepares a call that has just begun for its repetition. A rolling call has none, because it must reach
-// no instance untried. Neither has a call to a process ID, because a repetition can reach the successor.
+// no instance untried.
 func (s *Service) watchLocked(c *call) {
 	isRolling := c.plan != nil && c.plan.isRolling
-	if !c.isFollowed || isRolling || c.call.Request.Count > 0 || len(c.selector.Processes) > 0 {
+	if !c.isFollowed || isRolling || c.call.Request.Count > 0 {
 		return
 	}
 	c.repeatable = new(c.call.Request)
@@ -205,8 +205,8 @@ func (s *Service) ReportUnsent(r *starlingv1.MulticallRequest, uid uint32) (foll
 	report.IsUnsent = true
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.leaving || len(o.selector.Processes) > 0 {
-		report.Request = nil // a sidecar that stops has no time to repeat it; for IDs, see watchLocked
+	if s.leaving {
+		report.Request = nil // a sidecar that stops has no time to repeat it
 	}
 	for _, next := range s.cfg.Reporter.FollowUps(report) {
 		if followUp != api.FollowUpRepetition {

@@ -113,6 +113,16 @@ func (m *Machine) SlowCallEnded(now time.Time, ref uint64) {
 	}
 }
 
+// isForEndedProcess reports whether a call has selected an instance by the ID of a process that cannot return.
+func (c *Call) isForEndedProcess(name string, present *protocol.Roster) bool {
+	selected := c.Selector.Processes[name]
+	if selected == nil {
+		return false
+	}
+	process := cmp.Or(present.Get(selected.Entry.ID), selected)
+	return process.Status == protocol.StatusLeft || process.HasExited || process.Superseded
+}
+
 // missedBy returns the present instances that have not run a call, or may not have, sorted by their names in the call.
 func (m *Machine) missedBy(now time.Time, c *Call, present *instances.Table) (list []*instances.Instance) {
 	hasResult := make(map[string]bool, len(c.Results))
@@ -126,6 +136,10 @@ func (m *Machine) missedBy(now time.Time, c *Call, present *instances.Table) (li
 	for _, i := range m.leftOut(now, c, present, hasResult) {
 		missed[i.Name] = i
 	}
+	// A repetition would run on the successor. A recovery instead would flush it for each retry of an older library.
+	maps.DeleteFunc(missed, func(_ string, i *instances.Instance) bool {
+		return c.isForEndedProcess(i.Name, present.Roster) && m.mayKeep(c, i)
+	})
 	if len(missed) == 0 {
 		return nil
 	}

@@ -361,3 +361,14 @@ func TestACallerSharesAMissWithinASecondAlsoAfterAnOverload(t *testing.T) {
 		}
 	})
 }
+
+// Client libraries before 0.10.0 retry by ID, and must not flush caches by that.
+func TestAMissedCallToANodeIDIsRepeatedToo(t *testing.T) {
+	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
+		gateway := s.gateways[0]
+		s.Partition(s.Node(3))
+		s.run(gateway, "multicall purge --node "+s.Node(3).ID())
+		s.awaitMetric(gateway, 3*time.Second, keptRequests, 1)
+		s.awaitMetric(gateway, 0, pendingRecoveries, 0)
+	})
+}
