@@ -80,6 +80,9 @@ type Config struct {
 	AddChecks func(*starlingv1.GetStatusResponse)
 	// Missed is what Service.Missed returned at the end of the previous process of this node. It may be nil.
 	Missed map[string]uint32
+	// Served has the methods that the previous process still served when it stopped. Their applications are reconnecting
+	// rather than starting, which a caller that has restarted too cannot know.
+	Served []string
 	// Log receives warnings while a lock is held, so it must not block. It may be nil.
 	Log *slog.Logger
 	// Panics receives the panics of timers and goroutines. It can be nil.

@@ -122,7 +122,7 @@ func (s *Service) otherMethodsLocked(method string) string {
 		return reason + "; it has handlers for " + strings.Join(sortedKeys(s.methods), ", ")
 	case s.isUndrained:
 		return reason + protocol.WordsNoMethodSinceDrain
-	case !s.hasServed:
+	case !s.hasServed && !slices.Contains(s.cfg.Served, method):
 		return reason + protocol.WordsNoMethodYet
 	default:
 		return reason + ", or any other method"

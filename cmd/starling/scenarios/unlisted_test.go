@@ -80,3 +80,24 @@ func TestATaskIsExcusedFromTheMomentAtWhichItJoins(t *testing.T) {
 		}
 	})
 }
+
+// No member remembers the earlier sidecars then.
+func TestAnApplicationThatOutlastsAllSidecarsIsNotExcusedAsStarting(t *testing.T) {
+	for _, isDrained := range []bool{false, true} {
+		inCluster(t, nodetest.Options{Nodes: 2}, func(t *testing.T, w world) {
+			each(w.Nodes(), func(n *nodetest.Node) { n.App().Serve("clear", nodetest.Echo) })
+			w.Sleep(spread)
+			if isDrained {
+				w.must(w.Node(2), "drain")
+			}
+			each(w.Nodes(), (*nodetest.Node).Stop)
+			w.Node(2).App().Pause() // it is slow to reconnect
+			defer w.Node(2).App().Resume()
+			each(w.Nodes(), (*nodetest.Node).Start)
+			w.Sleep(10 * time.Second)
+			if said, code := w.run(w.Node(1), "multicall clear --require serving"); (code == 0) != isDrained {
+				t.Errorf("drained: %t: exit code %d: %s", isDrained, code, said)
+			}
+		})
+	}
+}

@@ -74,5 +74,13 @@ func (t *Table) WasServed(name string, process peer.ID, method string) bool {
 			last = e
 		}
 	}
-	return last != nil && slices.Contains(last.Handlers, method) && !slices.Contains(last.Groups, EndedGroup)
+	return last != nil && slices.Contains(ServedAtStop(last), method)
+}
+
+// ServedAtStop returns the methods whose applications may have outlasted a sidecar with this last entry.
+func ServedAtStop(last *protocol.Entry) []string {
+	if slices.Contains(last.Groups, EndedGroup) {
+		return nil
+	}
+	return last.Handlers
 }
