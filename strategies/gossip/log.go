@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net"
 	"strings"
 	"sync"
 )
@@ -51,7 +52,8 @@ func (l *libraryLog) Handle(ctx context.Context, r slog.Record) error {
 	if !ok {
 		text = r.Message
 	}
-	if level != "ERR" {
+	// The timers of the library can still try to send after this node has left the gossip.
+	if level != "ERR" || strings.Contains(text, net.ErrClosed.Error()) {
 		l.log.DebugContext(ctx, "gossip: message of the library", "text", text)
 		return nil
 	}
