@@ -139,7 +139,8 @@ func newLimits(was, now *schema) []string {
 	report(now.never, "is no longer allowed")
 	report(!covers(types, words(was.Type)), "now has the type %v", now.Type)
 	report(!covers(values, slices.Concat(was.Enum, words(was.Const))), "now allows only %v", values)
-	report(now.Pattern != "" && was.Pattern == "", "must now match %s", now.Pattern)
+	hadStrings := covers(words(was.Type), []any{"string"}) // a pattern limits no other type
+	report(hadStrings && now.Pattern != "" && was.Pattern == "", "must now match %s", now.Pattern)
 	report(now.Minimum != nil && (was.Minimum == nil || *now.Minimum > *was.Minimum), "has a higher minimum")
 	report(now.Maximum != nil && (was.Maximum == nil || *now.Maximum < *was.Maximum), "has a lower maximum")
 	for _, key := range now.Required {
