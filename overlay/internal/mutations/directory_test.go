@@ -76,9 +76,9 @@ var directory = []mutation{
 	},
 	{
 		"D10", "a source that fails withdraws its contacts", "discovery/registry.go",
-		"s.suspicion = suspicion{}\n\ts.noteFailure",
+		"s.suspicion = suspicion{}\n\tif list",
 		"for _, rec := range r.records {\n\t\tr.withdraw(now, rec.by(source))\n\t}\n" +
-			"\ts.suspicion = suspicion{}\n\ts.noteFailure",
+			"\ts.suspicion = suspicion{}\n\tif list",
 		test("discovery", "TestAFailureWithdrawsNothing"), "",
 	},
 	{
@@ -113,8 +113,8 @@ var directory = []mutation{
 	},
 	{
 		"D13", "a restarted node ignores its saved members", "rpc/internal/members/evidence.go",
-		"case 2*reached <= all:",
-		"case 2*reached <= all && false:",
+		"case 2*reached <= all+saved.Lag:",
+		"case 2*reached <= all+saved.Lag && false:",
 		test("rpc/internal/members", "TestANodeMustReachMostOfEachListOfItsCluster"), "",
 	},
 	{
