@@ -185,7 +185,7 @@ func (n *Node) Wait() error {
 
 // Close finishes the running calls, leaves the cluster and stops the node. It returns what Wait returns.
 func (n *Node) Close() error {
-	n.node.ExpectExit() // unlike a sidecar, it does not restart beside a running application
+	n.node.ExpectExit() // unlike a sidecar, it does not restart next to a running application
 	n.leave()
 	return n.Wait()
 }

@@ -139,7 +139,7 @@ func (m *Machine) reportAllUnknown() {
 func (m *Machine) reportUnknown(s *sender) {
 	const reason = "another node has published messages that this node did not receive; some of them may belong to " +
 		"this topic"
-	// The overlay cannot tell whether the first broadcasts of a sender are older than this node. Those of a younger
+	// The overlay cannot know whether the first broadcasts of a sender are older than this node. Those of a younger
 	// sender are not, as after a mass restart.
 	member := m.host.Roster().Get(s.id)
 	isYounger := member != nil && member.TakesPart() && member.Entry.Started > uint64(m.started.UnixMilli())

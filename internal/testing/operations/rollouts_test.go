@@ -259,7 +259,7 @@ func (w *team) servingInstancesRunIt(c *call) string {
 	return ""
 }
 
-// A call fails only on an instance that does not serve although the caller's list may still say so.
+// A call fails only on an instance that does not serve although the caller's list may still name it.
 func (w *team) itSucceeds(c *call) string {
 	if c.Outcome == client.OutcomeAll {
 		return ""
