@@ -126,7 +126,7 @@ func runScale(ctx context.Context, args []string) error {
 			if (s == onTree || s == erlang) && size != slices.Max(o.sizes) { // this keeps the run short
 				continue
 			}
-			add(measureSize(ctx, b, s, size, o.keep))
+			add(measureSize(ctx, b, s, size, o))
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}

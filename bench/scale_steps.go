@@ -34,7 +34,7 @@ type sizing struct {
 }
 
 // measureSize measures one system with one number of nodes.
-func measureSize(ctx context.Context, b *builder, of *system, size int, keep bool) (scaleRow, error) {
+func measureSize(ctx context.Context, b *builder, of *system, size int, o scaleOptions) (scaleRow, error) {
 	row := scaleRow{System: of.name, Nodes: size, Figures: map[string]float64{}}
 	s := &sizing{cluster: &cluster{system: of}, figures: row.Figures}
 	if err := b.prepare(ctx, workload{}, s.cluster); err != nil {
@@ -43,11 +43,12 @@ func measureSize(ctx context.Context, b *builder, of *system, size int, keep boo
 	row.Version = s.version
 	row.Others = machineUse()
 	fresh := *s.cluster
-	if err := s.takeSteps(ctx, s.steps(), size, keep); err != nil || (of != starling && of != serf) {
+	deploys := (of == starling || of == serf) && size == slices.Max(o.sizes) // this keeps the run short
+	if err := s.takeSteps(ctx, s.steps(), size, o.keep); err != nil || !deploys {
 		return row, err
 	}
 	s.cluster = &fresh
-	return row, s.takeSteps(ctx, s.deploySteps(), size, keep)
+	return row, s.takeSteps(ctx, s.deploySteps(), size, o.keep)
 }
 
 // takeSteps runs the steps of one cluster in a new lab.
