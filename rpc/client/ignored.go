@@ -62,5 +62,6 @@ func (c *Client) warnOfIgnored(o *callOptions, request string, used optionSet) {
 
 // warnOfMistake logs a mistake in the application's code, even if the application has not set Options.Log.
 func (c *Client) warnOfMistake(text string) {
-	cmp.Or(c.opts.Log, slog.Default()).Warn(text) //nolint:forbidigo // the default of the application
+	log := cmp.Or(c.opts.Log, slog.Default()) //nolint:forbidigo // the default of the application
+	log.Warn(text)                            //nolint:sloglint // each text appears once in a process
 }
