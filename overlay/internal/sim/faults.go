@@ -188,9 +188,13 @@ func (w *World) Stall(a, b *Node, d time.Duration) {
 }
 
 // Lag adds latency to all data from and to the host of a node.
-func (w *World) Lag(n *Node, d time.Duration) {
-	h := n.host
-	h.lastLag, h.lagEnd, h.lag = h.lag, w.now, d
+func (w *World) Lag(n *Node, d time.Duration) { w.setLag(n.host, d) }
+
+// setLag remembers the previous latency, which messages on their way still have.
+func (w *World) setLag(h *Host, d time.Duration) {
+	if d != h.lag {
+		h.lastLag, h.lagEnd, h.lag = h.lag, w.now, d
+	}
 }
 
 // Throttle limits the bytes per second in each direction of a node's host; 0: no limit.
@@ -204,7 +208,7 @@ func (w *World) EndFaults() {
 	}
 	w.SetBehavior(Behavior{Large: w.apps.behavior.Large})
 	for _, h := range w.hosts {
-		h.lag = 0
+		w.setLag(h, 0)
 	}
 	for _, n := range w.Nodes {
 		w.Slow(n, 0)
