@@ -91,6 +91,9 @@ func (w *world) drawCalls() *[]drawn {
 	for range 1 + w.rng.IntN(6) {
 		by := w.rng.IntN(min(3, len(w.nodes)))
 		in := protocol.StartCall{Budget: 300*time.Millisecond + time.Duration(w.rng.IntN(3000))*time.Millisecond}
+		if in.Budget < 400*time.Millisecond { // it can end while a request still waits for its turn
+			in.Budget /= 100
+		}
 		switch w.rng.IntN(5) {
 		case 0:
 			in.Select.NotSelf = true
