@@ -3,6 +3,7 @@ package multicall
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -118,5 +119,17 @@ func TestTheResultOfANodeThatTheCallerDoesNotKnowHasItsName(t *testing.T) {
 	s.from(1, protocol.Echo{ID: callAll(s), Round: 1, Results: []protocol.NodeResult{sent}})
 	if v := outputs[protocol.CallVerdict](s); len(v) != 1 || !v[0].Extra || v[0].Name != "n0" {
 		t.Errorf("got %+v, want an extra result of n0", v)
+	}
+}
+
+func TestANewNodeTakesAnUnknownExcludedMemberForItsPredecessor(t *testing.T) { // M3
+	for age, runs := range map[time.Duration]int{time.Second: 0, protocol.RecentlyDown: 1} {
+		s := newSingle(t, 3)
+		s.calls = New(Default(), nodeID(0), s, nil, s.now.Add(-age))
+		s.linked(1)
+		s.from(1, s.call(2, 1, func(m *protocol.Call) { m.Excluded = append(m.Excluded, nodeID(99)) }))
+		if got := len(outputs[protocol.Dispatch](s)); got != runs {
+			t.Errorf("%v after its start, the node runs the call %d times, want %d", age, got, runs)
+		}
 	}
 }

@@ -129,7 +129,7 @@ func (r *Calls) admit(now time.Time, on protocol.LinkID, from protocol.PeerInfo,
 	c := r.newCall()
 	c.direct, c.sent, c.caller, c.arrivedAt = direct, direct, caller, now
 	c.Call = links.Call{Call: m, Began: began, Deadline: now.Add(min(m.Remaining-age, protocol.MaxBudget))}
-	if r.isExcluded(&m) {
+	if r.isExcluded(now, &m) {
 		c.state = skipped
 	}
 	c.stopAt, c.forgetAt = c.Deadline, c.Deadline.Add(Keep)
@@ -139,14 +139,18 @@ func (r *Calls) admit(now time.Time, on protocol.LinkID, from protocol.PeerInfo,
 }
 
 // isExcluded reports whether the caller may report "executed: no" for the name of this node.
-func (r *Calls) isExcluded(m *protocol.Call) bool {
+func (r *Calls) isExcluded(now time.Time, m *protocol.Call) bool {
 	if slices.Contains(m.Excluded, r.self) || r.members.Succeeds(m.Excluded) {
 		return true
 	}
-	// When two parts of a cluster meet, a call can overtake the member list, which would show the predecessor.
+	// A call can overtake the member list, which would show the predecessor. That happens when two parts of a cluster
+	// meet, and in a mass restart, where a new node learns of living members before it has those that are down.
 	isUnknown := func(id peer.ID) bool { return r.members.Member(id) == nil }
 	isForAnyNode := m.Round > echo.OneHop && m.Select.IDs == nil
-	return isForAnyNode && slices.ContainsFunc(m.Excluded, isUnknown) && isUnknown(m.ID.Caller)
+	if !isForAnyNode || !slices.ContainsFunc(m.Excluded, isUnknown) {
+		return false
+	}
+	return isUnknown(m.ID.Caller) || now.Sub(r.started) < protocol.RecentlyDown
 }
 
 // hasRoom reports whether the node can hold one more request of this size. One caller can use three quarters of the memory.
