@@ -38,6 +38,7 @@ func (r *registry) knows(addr string) bool {
 }
 
 // Vacancy is a candidate whose member has left or is down, while a source still lists it as usable. A new process may start there.
+// The same holds for each address of a list that has lost its seeds, see [Manager.RefreshLostSeeds].
 type Vacancy struct {
 	Addrs   []string
 	DialErr error // of the last connection
@@ -49,8 +50,10 @@ func (m *Manager) Vacancies() []Vacancy {
 	defer m.mu.Unlock()
 	var found []Vacancy
 	r, now := m.registry, time.Now()
+	lost := r.lostSeeds(now)
 	for _, rec := range r.records {
-		if rec.ended == notEnded || !r.listed(rec) || r.alive(rec, now) || r.isSelf(rec, now) {
+		mayStart := rec.ended != notEnded || slices.ContainsFunc(lost, rec.isFrom)
+		if !mayStart || !r.listed(rec) || r.alive(rec, now) || r.isSelf(rec, now) {
 			continue
 		}
 		if c := rec.candidate(); c.Terminating != Yes && c.Serving != No {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -42,6 +43,8 @@ type cluster struct {
 	name    string // of the cluster
 	key     byte
 	members map[string]*member // by the overlay's address
+
+	lookUp func(context.Context, string) ([]netip.AddrPort, error)
 }
 
 type member struct {
@@ -55,6 +58,7 @@ type member struct {
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	w := &cluster{t: t, hub: freeport.Address(t), name: "shop", key: 1, members: map[string]*member{}}
+	w.lookUp = lookUp
 	t.Cleanup(w.killAll)
 	return w
 }
@@ -88,6 +92,7 @@ func (w *cluster) build(addr string, edit func(*Config)) *Gossip {
 		w.t.Fatal(err)
 	}
 	g.tune = fast
+	g.lookUp = w.lookUp
 	return g
 }
 

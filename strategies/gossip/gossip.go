@@ -47,6 +47,8 @@ type Gossip struct {
 
 	tune func(*serf.Config) // tests change timers of the library with it
 
+	lookUp func(ctx context.Context, entry string) ([]netip.AddrPort, error)
+
 	mu    sync.Mutex         // guards seeds
 	seeds [][]netip.AddrPort // the last addresses of each entry of join
 
@@ -71,7 +73,7 @@ func New(cfg Config, self discovery.Sidecar, ring *keyring.Ring) (*Gossip, error
 		cfg: cfg, self: self, ring: ring, mark: mark, log: self.Log, library: newLibraryLog(self.Log),
 		refresh: make(chan struct{}, 1), active: make(chan struct{}, 1), tune: func(*serf.Config) {},
 		tracker: tracker{mark: mark, forgetAfter: cfg.ForgetAfter, known: map[string]known{}},
-		seeds:   make([][]netip.AddrPort, len(cfg.Join)),
+		seeds:   make([][]netip.AddrPort, len(cfg.Join)), lookUp: lookUp,
 	}
 	g.wanted, g.dismiss = context.WithCancel(context.Background())
 	if len(self.Addrs()) == 0 { // the node gets one before Run

@@ -136,7 +136,7 @@ func (g *Gossip) resolve(ctx context.Context, timeout time.Duration) ([]netip.Ad
 	failed := make([]error, len(g.cfg.Join))
 	var lookups sync.WaitGroup
 	for i, entry := range g.cfg.Join { // all at once, or slow names would use up the time of the others
-		lookups.Go(func() { found[i], failed[i] = lookUp(ctx, entry) })
+		lookups.Go(func() { found[i], failed[i] = g.lookUp(ctx, entry) })
 	}
 	lookups.Wait()
 	g.mu.Lock()

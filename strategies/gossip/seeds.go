@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/serf/serf"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
 )
 
 // A seed that restarts may know no other node, and would take itself for the whole cluster. The overlay looks for a
@@ -54,12 +56,49 @@ func (s *session) awaitSeeds(ctx context.Context) {
 		case now := <-time.After(joinGap):
 			departed.update(now, now.Add(-s.cfg.ForgetAfter), s.lastSeeds(), s.serf.Members())
 		}
-		if len(departed) == 0 || rand.IntN(max(1, s.serf.Memberlist().NumMembers())) >= seedProbers {
+		if len(departed) == 0 || !s.isProber() {
 			continue
 		}
 		addrs := slices.Collect(maps.Keys(departed))
 		_ = s.contact(addrs[rand.IntN(len(addrs))]) // it may have left for good
 	}
+}
+
+// followSeeds contacts the new addresses of the names in join after the last seed has ended, until ctx ends. It does
+// not share the loop of awaitSeeds, in which each attempt at a vanished address takes a whole timeout.
+func (s *session) followSeeds(ctx context.Context) {
+	var former []netip.AddrPort // the seeds while one was alive
+	var until time.Time
+	for slices.ContainsFunc(s.cfg.Join, isName) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(joinGap):
+		}
+		if seeds := s.lastSeeds(); len(s.withoutLive(slices.Clone(seeds))) < len(seeds) {
+			former = seeds
+			until = time.Now().Add(restart.ExpectedBack)
+			continue
+		}
+		if time.Now().After(until) || !s.isProber() {
+			continue
+		}
+		moved, _ := s.resolve(ctx, lookupTimeout) // keepJoining reports errors
+		moved = slices.DeleteFunc(moved, func(a netip.AddrPort) bool { return slices.Contains(former, a) })
+		if len(moved) > 0 {
+			_ = s.contact(moved[rand.IntN(len(moved))]) // its sidecar may not run yet
+		}
+	}
+}
+
+func isName(entry string) bool {
+	_, err := netip.ParseAddrPort(entry)
+	return err != nil
+}
+
+// isProber reports whether this node is among the seedProbers of the present turn.
+func (s *session) isProber() bool {
+	return rand.IntN(max(1, s.serf.Memberlist().NumMembers())) < seedProbers
 }
 
 // lastSeeds returns the addresses in join as they were last resolved.

@@ -1,9 +1,11 @@
 package gossip
 
 import (
+	"context"
 	"net"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,6 +30,31 @@ func TestMembersFindASeedThatLeftAndReturned(t *testing.T) {
 	w.leave(three[0])
 	await(t, "that the seed is withdrawn", w.candidates(three[1]), is(three[1]+" "+three[2]))
 	w.start(three[0], nil)
+	await(t, "that the seed is found", w.candidates(three[0]), all)
+}
+
+func TestMembersFindASeedThatWasReplacedUnderItsName(t *testing.T) {
+	w := newCluster(t)
+	var hub atomic.Pointer[string]
+	hub.Store(new(w.hub))
+	w.lookUp = func(ctx context.Context, _ string) ([]netip.AddrPort, error) { return lookUp(ctx, *hub.Load()) }
+	byName := func(c *Config) {
+		c.Join = []string{"seed.example:7946"}
+		c.RejoinEvery = time.Hour
+	}
+	all := is(strings.Join(three, " "))
+	for _, addr := range three {
+		w.start(addr, byName)
+	}
+	for _, addr := range three {
+		await(t, "all three", w.candidates(addr), all)
+	}
+	<-time.After(2 * joinGap) // as above
+	w.leave(three[0])
+	await(t, "that the seed is withdrawn", w.candidates(three[1]), is(three[1]+" "+three[2]))
+	w.hub = freeport.Address(t)
+	hub.Store(new(w.hub))
+	w.start(three[0], byName)
 	await(t, "that the seed is found", w.candidates(three[0]), all)
 }
 

@@ -48,6 +48,7 @@ func (s *session) run(ctx context.Context) {
 	joins := make(chan error)
 	s.joiner.Go(func() { s.keepJoining(ctx, joins) })
 	s.joiner.Go(func() { s.awaitSeeds(ctx) })
+	s.joiner.Go(func() { s.followSeeds(ctx) })
 	check := time.NewTicker(checkEvery)
 	defer check.Stop()
 	var collect <-chan time.Time // nil: no change waits
