@@ -33,6 +33,7 @@ func (n *Node) Handle(out protocol.Output) {
 		n.recoverer.membersChanged()
 		for _, c := range out.Changes {
 			n.memberChanged(c)
+			n.noteOwnChange(c)
 		}
 	case protocol.Joining:
 		n.life.Received(out.Members, out.Full)

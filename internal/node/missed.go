@@ -8,19 +8,16 @@ import (
 	"os"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/atomicfile"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // A node that stops saves how many one-way requests its applications have missed. Its next process reports them.
-// The same file names the methods that they still served.
 
 // missedFile is the content of that file.
 type missedFile struct {
 	Format int               `json:"format"`
-	Missed map[string]uint32 `json:"missed"`           // by method
-	Served []string          `json:"served,omitempty"` // see rpc.Config.Served
+	Missed map[string]uint32 `json:"missed"` // by method
 }
 
 const (
@@ -38,13 +35,14 @@ func besideMembers(membersPath, ending string) string {
 }
 
 // takeMissed reads the file, and removes it so that no number is reported twice.
-func (n *Node) takeMissed() (saved missedFile) {
+func (n *Node) takeMissed() map[string]uint32 {
 	if n.missedPath == "" {
-		return saved
+		return nil
 	}
+	var saved missedFile
 	data, err := userfile.Read(n.missedPath, missedBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		return saved
+		return nil
 	}
 	if err == nil {
 		err = errors.Join(json.Unmarshal(data, &saved), os.Remove(n.missedPath))
@@ -52,7 +50,7 @@ func (n *Node) takeMissed() (saved missedFile) {
 	if err != nil {
 		n.log.Warn("cannot read how many casts the last process has lost", "file", n.missedPath, "err", err)
 	}
-	return saved
+	return saved.Missed
 }
 
 // saveMissed is called after the last application was disconnected.
@@ -61,18 +59,17 @@ func (n *Node) saveMissed() {
 	if sent > 0 {
 		n.log.Warn("casts of this node were lost, because their targets had stopped or did not respond", "casts", sent)
 	}
-	if len(missed) > 0 {
-		n.log.Warn("casts and abcasts did not reach the applications of this node", "by_method", missed)
+	if len(missed) == 0 {
+		return
 	}
-	roster := n.mesh.Roster()
-	served := instances.ServedAtStop(roster.Get(roster.Self).Entry)
-	if n.missedPath == "" || len(missed)+len(served) == 0 {
+	n.log.Warn("casts and abcasts did not reach the applications of this node", "by_method", missed)
+	if n.missedPath == "" {
 		return
 	}
 	err := atomicfile.Replace(n.missedPath, func(w io.Writer) error {
-		return json.NewEncoder(w).Encode(missedFile{Format: missedFormat, Missed: missed, Served: served})
+		return json.NewEncoder(w).Encode(missedFile{Format: missedFormat, Missed: missed})
 	})
-	if err != nil && len(missed) > 0 { // the members file has already warned of a directory that is not writable
+	if err != nil {
 		n.log.Warn("cannot save their number for the next process", "file", n.missedPath, "err", err)
 	}
 }

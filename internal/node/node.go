@@ -87,6 +87,9 @@ type Node struct {
 
 	membersPath string // empty if the node has no place for files
 	missedPath  string // see saveMissed
+	servedPath  string // see keepServed
+
+	selfChanged chan struct{} // has a value when the entry of this node has changed; capacity 1
 
 	searchBegan atomic.Pointer[time.Time] // nil until discovery runs
 
@@ -105,7 +108,7 @@ func New(ctx context.Context, o Options) (*Node, error) {
 	n := &Node{
 		cfg: o.Config, load: o.Load, log: o.Log, version: cmp.Or(o.Version, Version()),
 		life: life.New(), listenFor: map[string]time.Duration{},
-		reloads: make(chan struct{}, 1), leaving: make(chan struct{}),
+		reloads: make(chan struct{}, 1), leaving: make(chan struct{}), selfChanged: make(chan struct{}, 1),
 	}
 	n.aborted, n.abort = context.WithCancelCause(context.WithoutCancel(ctx))
 	n.log.queue.catchPanics(panics.Handler(n.abort))
@@ -183,6 +186,7 @@ func (n *Node) wireCalls(ctx context.Context, o Options, sources []discovery.Sou
 	}
 	n.membersPath = cmp.Or(o.MembersFile, membersFile(n.cfg))
 	n.missedPath = besideMembers(n.membersPath, "missed")
+	n.servedPath = besideMembers(n.membersPath, "served")
 	n.recoverer = newRecoverer(n, o.Memory, besideMembers(n.membersPath, "recoveries"))
 	n.calls, err = rpc.New(n.mesh, n.rpcConfig(o.Memory, sources, n.takeMissed()))
 	return err

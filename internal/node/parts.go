@@ -126,7 +126,7 @@ func saverConfig(c config.Config, o *overlay.Config) buckets.SaverConfig {
 	}
 }
 
-func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, saved missedFile) rpc.Config {
+func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, missed map[string]uint32) rpc.Config {
 	c := n.cfg
 	log := n.log.Logger
 	return rpc.Config{
@@ -151,8 +151,8 @@ func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, save
 		ExpectsOthers: c.Bootstrap.Expect > 1,
 		IsGateway:     c.Gateway.Listen != "",
 		MembersFile:   n.membersPath,
-		Missed:        saved.Missed,
-		Served:        saved.Served,
+		Missed:        missed,
+		Served:        n.readServed(),
 
 		Expected:         countExpected(sources, n.voterList),
 		Listing:          func() rpc.Listing { return listingOf(sources, n.voterList(), n.searchedFor()) },

@@ -44,6 +44,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.probeVacancies,
 		n.probeMissing,
 		n.confirmLists,
+		n.keepServed,
 		n.recoverer.run,
 		n.saver.Run,
 		n.apps.Run,

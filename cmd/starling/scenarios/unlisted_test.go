@@ -83,20 +83,27 @@ func TestATaskIsExcusedFromTheMomentAtWhichItJoins(t *testing.T) {
 
 // No member remembers the earlier sidecars then.
 func TestAnApplicationThatOutlastsAllSidecarsIsNotExcusedAsStarting(t *testing.T) {
-	for _, isDrained := range []bool{false, true} {
+	for name, c := range map[string]struct {
+		end       func(*nodetest.Node)
+		isDrained bool
+	}{
+		"stopped": {end: (*nodetest.Node).Stop},
+		"killed":  {end: (*nodetest.Node).Kill},
+		"drained": {end: (*nodetest.Node).Stop, isDrained: true},
+	} {
 		inCluster(t, nodetest.Options{Nodes: 2}, func(t *testing.T, w world) {
 			each(w.Nodes(), func(n *nodetest.Node) { n.App().Serve("clear", nodetest.Echo) })
 			w.Sleep(spread)
-			if isDrained {
+			if c.isDrained {
 				w.must(w.Node(2), "drain")
 			}
-			each(w.Nodes(), (*nodetest.Node).Stop)
+			each(w.Nodes(), c.end)
 			w.Node(2).App().Pause() // it is slow to reconnect
 			defer w.Node(2).App().Resume()
 			each(w.Nodes(), (*nodetest.Node).Start)
 			w.Sleep(10 * time.Second)
-			if said, code := w.run(w.Node(1), "multicall clear --require serving"); (code == 0) != isDrained {
-				t.Errorf("drained: %t: exit code %d: %s", isDrained, code, said)
+			if said, code := w.run(w.Node(1), "multicall clear --require serving"); (code == 0) != c.isDrained {
+				t.Errorf("%s: exit code %d: %s", name, code, said)
 			}
 		})
 	}

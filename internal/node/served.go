@@ -1,0 +1,104 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/internal/base/atomicfile"
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/base/userfile"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// A node keeps the methods that its applications serve in a file, see rpc.Config.Served. It writes each change, because
+// a sidecar that is killed cannot save anything.
+
+// servedFile is the content of that file. It exists only while a method is served.
+type servedFile struct {
+	Format  int      `json:"format"`
+	Methods []string `json:"methods"`
+}
+
+const servedFormat = 1
+
+// readServed returns the methods that the previous process served last.
+func (n *Node) readServed() []string {
+	if n.servedPath == "" {
+		return nil
+	}
+	var saved servedFile
+	data, err := userfile.Read(n.servedPath, missedBytesMax)
+	if err == nil {
+		err = json.Unmarshal(data, &saved)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		n.log.Warn("cannot read which methods the last process has served", "file", n.servedPath, "err", err)
+	}
+	return saved.Methods
+}
+
+// noteOwnChange wakes keepServed if a change concerns this node.
+func (n *Node) noteOwnChange(c protocol.MemberChange) {
+	if c.Member.Entry.ID != n.mesh.Self().ID {
+		return
+	}
+	select {
+	case n.selfChanged <- struct{}{}:
+	default:
+	}
+}
+
+// keepServed updates the file until the node has left or is killed.
+func (n *Node) keepServed(ctx context.Context) error {
+	if n.servedPath == "" {
+		return nil
+	}
+	var written []string
+	var due <-chan time.Time // collects changes, so that short-lived applications do not keep the disk busy
+	for {
+		select {
+		case <-n.selfChanged:
+			if due == nil {
+				due = time.After(restart.Notice)
+			}
+		case <-due:
+			due = nil
+			if methods := n.served(); !slices.Equal(methods, written) {
+				written = methods
+				n.writeServed(methods)
+			}
+		case <-ctx.Done():
+			if n.aborted.Err() == nil {
+				n.writeServed(n.served())
+			}
+			return nil
+		}
+	}
+}
+
+func (n *Node) served() []string {
+	roster := n.mesh.Roster()
+	self := roster.Get(roster.Self)
+	if self == nil {
+		return nil
+	}
+	return instances.ServedAtStop(self.Entry)
+}
+
+// writeServed ignores errors, because the members file already warns of a directory that is not writable.
+func (n *Node) writeServed(methods []string) {
+	if len(methods) == 0 {
+		_ = os.Remove(n.servedPath)
+		return
+	}
+	_ = atomicfile.Replace(n.servedPath, func(w io.Writer) error {
+		return json.NewEncoder(w).Encode(servedFile{Format: servedFormat, Methods: methods})
+	})
+}
