@@ -32,7 +32,9 @@ func (s *Service) Leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.leaving {
-		s.hasEnded = len(s.methods) > 0 && (s.draining || s.terminating || s.stopping)
+		seemsToServe := len(s.methods)+len(s.cfg.Served) > 0
+		hasExited := s.hasServed && len(s.methods) == 0
+		s.hasEnded = seemsToServe && (hasExited || s.draining || s.terminating || s.stopping)
 	}
 	s.draining, s.leaving = true, true
 	s.announceLocked()

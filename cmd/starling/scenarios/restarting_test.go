@@ -148,3 +148,76 @@ func TestACallToAProcessIDNeverRunsOnItsSuccessor(t *testing.T) {
 		}
 	})
 }
+
+func TestAnAbcastThatRequiresServingFailsOnARestartingSidecar(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		want := func(when, require string, succeeds bool) {
+			t.Helper()
+			r, err := w.Node(1).Client().Abcast(t.Context(), nodetest.EchoMethod, client.Text(""),
+				client.ConfirmHandler(), client.Require(require))
+			check(t, err)
+			if (r.Err() == nil) != succeeds || r.Summary.Replied != 2 || r.Summary.Elapsed > restart.Notice {
+				t.Errorf("%s, %s: %+v", when, require, r)
+			}
+		}
+		w.Go(func() { w.Node(2).Client().Call(t.Context(), "node-3", nodetest.SleepMethod, client.Text("2s")) })
+		w.Node(3).Terminate()
+		w.Sleep(2 * restart.Notice)
+		want("it leaves", "serving", false)
+		want("it leaves", "members", true)
+		check(t, w.Node(3).Wait())
+		want("it has left", "serving", false)
+		want("it has left", "members", true)
+		w.Sleep(restart.Return)
+		want("it has not returned", "serving", true)
+	})
+}
+
+func TestAnAbcastThatRequiresServingStillFailsIfTheSidecarReturnsBeforeItsEnd(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		w.Node(3).Stop()
+		w.Go(func() {
+			<-time.After(restart.Notice)
+			w.Node(3).Start()
+		})
+		r, err := w.Node(1).Client().Abcast(t.Context(), nodetest.SleepMethod, client.Text("3s"),
+			client.ConfirmHandler(), client.Require("serving"))
+		if err != nil || r.Outcome != client.OutcomeSome || r.Summary.ExecutedNo != 1 {
+			t.Errorf("%+v, %v", r, err)
+		}
+	})
+}
+
+func TestACallThatRequiresServingWaitsThroughTwoQuickRestarts(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		third := w.Node(3)
+		third.Stop()
+		third.App().Pause()
+		w.Sleep(restart.Start)
+		third.Start()
+		w.Sleep(restart.Notice)
+		third.Stop()
+		third.App().Resume()
+		results := make(chan *client.Results, 1)
+		w.Go(func() { results <- w.Node(1).Multicall(client.Require("serving")) })
+		w.Sleep(restart.Start / 2)
+		third.Start()
+		if r := <-results; r.Summary.Replied != 3 {
+			t.Errorf("%+v", r)
+		}
+	})
+}
+
+func TestACallThatRequiresServingDoesNotWaitForAnInstanceThatEndsAfterARestart(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		w.Node(3).Stop()
+		w.Node(3).Start()
+		w.Sleep(restart.Return)
+		w.Node(3).App().Kill()
+		w.Sleep(restart.Notice)
+		w.Node(3).Stop()
+		if r := w.Node(1).Multicall(client.Require("serving")); r.Err() != nil || r.Summary.Elapsed > restart.Notice {
+			t.Errorf("%+v", r)
+		}
+	})
+}

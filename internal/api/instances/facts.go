@@ -21,7 +21,8 @@ const (
 	ServingGroup = "starling.forward::serving:"
 	// GatewayGroup is published by a node that has a gateway, and has never served a method.
 	GatewayGroup = "starling.forward::gateway"
-	// EndedGroup is published by a sidecar that leaves with methods although its instance no longer serves users.
+	// EndedGroup is published by a sidecar that leaves when its instance no longer serves users, if its methods or
+	// those of its predecessor suggest otherwise.
 	EndedGroup = "starling.forward::ended"
 )
 

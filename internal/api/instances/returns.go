@@ -62,7 +62,7 @@ func (t *Table) restarting(now time.Time, stops *Stops, s *Selector) (list []*In
 	for _, m := range t.returns {
 		i := t.byName[m.Entry.Name]
 		last := m
-		if s.AwaitsRestarts {
+		if s.AwaitsServing {
 			last = t.lastStop(m)
 		}
 		// A caller that asks for the serving instances may have no recovery to fall back on.
@@ -85,7 +85,8 @@ func (t *Table) lastStop(m *protocol.Member) *protocol.Member {
 		if e := next.Entry; e.Name != m.Entry.Name || e.Started <= last.Entry.Started || len(e.Handlers) > 0 {
 			continue
 		}
-		if i := (Instance{Member: next}); i.notice("") == leaving && next.Since.Sub(m.Since) < secondStop {
+		hasEnded := slices.Contains(next.Entry.Groups, EndedGroup)
+		if i := (Instance{Member: next}); i.notice("") == leaving && !hasEnded && next.Since.Sub(m.Since) < secondStop {
 			last = next
 		}
 	}

@@ -25,8 +25,6 @@ type Selector struct {
 	// AwaitsServing means that the caller itself, and not a route, has chosen RequireServing or RequireAll, or has
 	// asked to wait for restarts.
 	AwaitsServing bool
-	// AwaitsRestarts means the latter. Such a call also waits through a second restart that nothing has announced.
-	AwaitsRestarts bool
 }
 
 // NeedsTable reports whether the member list is not enough to apply the selector.
