@@ -24,6 +24,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/memnet"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/base/panics"
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/internal/node/health"
 	"github.com/starlingmesh/starling/internal/node/page"
@@ -270,6 +271,7 @@ func (n *Node) ExpectExit() { n.calls.ExpectExit() }
 func (n *Node) EndInstance() {
 	if n.isListedLate {
 		n.calls.Terminate()
+		<-time.After(restart.Notice) // or a refusal reaches a caller first, and looks like a restart of the sidecar
 	}
 }
 

@@ -30,7 +30,7 @@ import "time"
 
 // The stop.
 const (
-	// Notice is the time in which the callers learn that a sidecar will return.
+	// Notice is the time in which the callers learn that a sidecar will return, or that its instance has ended.
 	Notice = 300 * time.Millisecond
 	// DroppedBefore is how long before that notice a list must have dropped the address to show a scale-in. Some
 	// platforms also drop it as a restart begins.

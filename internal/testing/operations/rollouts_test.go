@@ -29,9 +29,10 @@ const (
 type team struct {
 	*world
 
-	mu    sync.Mutex // guards the rest
-	apps  map[*instance]*nodetest.App
-	calls []*call
+	mu      sync.Mutex // guards the rest
+	apps    map[*instance]*nodetest.App
+	calls   []*call
+	abcasts []*call
 }
 
 func TestCallsThatRequireServingAreRightThroughDeployments(t *testing.T) {
@@ -70,6 +71,33 @@ func TestAStopUnderRunFailsNoCallWhileDNSStillListsTheInstance(t *testing.T) {
 	})
 }
 
+func TestCallersLearnOfAStopUnderRunBeforeTheSidecarRefusesThem(t *testing.T) {
+	s := newSource(t, kindDNS)
+	synctest.Test(t, func(t *testing.T) {
+		w := newTeam(t, s, *from)
+		caller := w.running[0]
+		stopping := w.running[1]
+		app := w.apps[caller]
+		var calling sync.WaitGroup
+		stopping.StopAfter(func() {
+			w.exit(stopping)
+			for n := range 100 {
+				calling.Go(func() {
+					<-time.After(time.Duration(n*n) * restart.Notice / 5000) // most of them near the exit
+					w.send(app, &call{require: "serving", from: caller, began: time.Now()})
+				})
+			}
+			<-time.After(time.Millisecond)
+		})
+		calling.Wait()
+		for _, c := range w.calls {
+			if c.Outcome != client.OutcomeAll {
+				t.Fatal(c)
+			}
+		}
+	})
+}
+
 func newTeam(t *testing.T, s *source, seed uint64) *team {
 	w := &team{world: newEmptyWorld(t, s, seed, nil), apps: map[*instance]*nodetest.App{}}
 	for range 4 {
@@ -102,6 +130,7 @@ func (w *team) run(seed uint64) {
 	close(stop)
 	calling.Wait()
 	w.checkCalls()
+	w.checkAbcasts()
 	w.checkFaultsCount(w.running[0], w.running[1])
 }
 
@@ -208,6 +237,7 @@ func (w *team) callFromAll(stop <-chan struct{}, random *rand.Rand) {
 		from, app := w.pick(random)
 		c := &call{body: fmt.Sprint(n), require: "serving", from: from, began: time.Now()}
 		open.Go(func() { w.send(app, c) })
+		open.Go(func() { w.abcast(app, &call{body: fmt.Sprint("abcast ", n), from: from, began: time.Now()}) })
 	}
 }
 
@@ -232,6 +262,37 @@ func (w *team) send(app *nodetest.App, c *call) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.calls = append(w.calls, c)
+}
+
+// abcast sends the confirmed abcast of the first example.
+func (w *team) abcast(app *nodetest.App, c *call) {
+	var err error
+	c.Results, err = app.Abcast(w.t.Context(), method, client.Text(c.body),
+		client.Require("serving"), client.ConfirmHandler())
+	c.ended = time.Now()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err == nil {
+		w.abcasts = append(w.abcasts, c)
+	}
+}
+
+// An abcast cannot wait for a sidecar. It fails if it skips a serving instance, and otherwise as a multicall does.
+func (w *team) checkAbcasts() {
+	if len(w.abcasts) == 0 {
+		w.t.Error("no abcast was made")
+	}
+	for _, c := range w.abcasts {
+		wrong := w.servingInstancesRunIt(c)
+		if wrong == "" {
+			wrong = w.itSucceeds(c)
+		} else if c.Outcome != client.OutcomeAll {
+			wrong = ""
+		}
+		if wrong = cmp.Or(w.executedIsTrue(c, nil), wrong); wrong != "" {
+			w.t.Fatalf("%s: %s of %s at %v, %s", wrong, c.body, c.from.Name, c.began.Sub(w.began), c)
+		}
+	}
 }
 
 func (i *instance) servesThroughout(c *call) bool {
@@ -274,7 +335,7 @@ func (w *team) itSucceeds(c *call) string {
 	for _, i := range w.instances {
 		v := c.resultOf(i)
 		isListed := i.sometime(c.began.Add(-lag), c.ended, func(f facts) bool { return f.ready })
-		if v != nil && v.Verdict != client.Replied && !v.Excused && (!isListed || i.servesThroughout(c)) {
+		if v != nil && !v.OK() && !v.Excused && (!isListed || i.servesThroughout(c)) {
 			return "it failed on " + i.Name
 		}
 	}
