@@ -49,7 +49,7 @@ type order struct {
 
 	asksToWait    bool     // the request has await_restarts
 	awaitsReturns bool     // it waits for sidecars that restart
-	restarting    []string // the names of such instances, until they have a result
+	restarting    []string // the names of such instances, until they have a result that counts
 
 	isFollowed bool // see Reporter.Follows
 	isRepeated bool // it is also an abcast, and this node has repeat for its method

@@ -133,7 +133,7 @@ func (s *Service) startPlanLocked(c *call) {
 	p.later, p.answered = table.Select(time.Now(), &c.selector), map[string]bool{}
 	s.noteLeftOutLocked(c)
 	p.restarts = map[string]bool{}
-	c.addReturning()
+	c.addReturning(table)
 	p.selected = p.later
 	c.targets = len(p.later)
 	if p.isPercent {
@@ -145,13 +145,21 @@ func (s *Service) startPlanLocked(c *call) {
 	s.startBatchLocked(c)
 }
 
-// addReturning also selects the instances whose sidecars restart.
-func (c *call) addReturning() {
+// addReturning also selects the instances whose sidecars restart. Without a complete list, one that has left is no
+// target, and its successor may not serve the method yet.
+func (c *call) addReturning(table *instances.Table) {
 	p := c.plan
 	now := time.Now()
-	for _, i := range c.unselected(now, c.returning(now, c.table), p.later) {
-		p.later = append(p.later, i)
-		p.restarts[i.Name] = true
+	returning := c.returning(now, table)
+	if returning == nil {
+		return
+	}
+	matches := table.Matcher(now, &c.selector)
+	for _, name := range sortedKeys(returning) {
+		if i := table.Named(name); matches(returning[name]) && !slices.Contains(p.later, i) {
+			p.later = append(p.later, i)
+			p.restarts[name] = true
+		}
 	}
 }
 
@@ -259,7 +267,7 @@ func (s *Service) settleLocked(c *call, l *look, selected *instances.Instance) {
 	p.answered[i.Name] = true
 	switch {
 	case isReturning && c.isFollowed:
-		s.notSentLocked(c, i, protocol.Left, whyRestarting)
+		s.notSentLocked(c, i, protocol.Left, "its sidecar restarts")
 	case isReturning && !hasMethod(i.Member, c.call.Request.Method):
 		s.notSentLocked(c, i, protocol.NoHandler, "its sidecar has restarted, and its application has not reconnected")
 	case i.IsMissing(l.now):

@@ -67,7 +67,9 @@ func (s *Service) addVerdictLocked(c *call, v *protocol.CallVerdict, nv *starlin
 	nv.ElapsedSeconds, nv.Attempts, nv.Extra = v.Elapsed.Seconds(), uint32(v.Attempts), v.Extra
 	held := s.holdLocked(c, nv)
 	s.labelLocked(c, v, nv)
-	c.restarting = slices.DeleteFunc(c.restarting, func(name string) bool { return name == nv.GetName() })
+	if !nv.GetExcused() { // or the refusal of a sidecar that leaves would hide its serving instance
+		c.restarting = slices.DeleteFunc(c.restarting, func(name string) bool { return name == nv.GetName() })
+	}
 	s.callTimes.Observe(c.call.Request.Method, nv.GetVerdict(), v.Elapsed)
 	reason := cmp.Or(nv.GetReason(), nv.GetError().GetMessage())
 	s.observeResultLocked(c, v, nv.GetName(), nv.GetVerdict(), nv.GetExecuted(), reason)

@@ -181,7 +181,7 @@ func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	case o.plan != nil:
 	case o.returning(now, table) != nil:
 		o.plan = &plan{}
-	case o.hanging == nil && table.IsPlain(now, &o.selector) && len(o.stillServing(now, table)) == 0:
+	case o.hanging == nil && table.IsPlain(now, &o.selector):
 	case o.kind != kindAbcast:
 		o.plan = &plan{}
 	default:
@@ -212,9 +212,7 @@ func (o *order) noteList() {
 func (o *order) nameTargets(now time.Time) {
 	o.hasHeir = o.table.HasHeir(now, &o.selector)
 	o.call.Select = protocol.Selector{IDs: []peer.ID{}, Draining: true}
-	selected := o.table.Select(now, &o.selector)
-	o.missing = o.unselected(now, o.stillServing(now, o.table), selected)
-	for _, i := range selected {
+	for _, i := range o.table.Select(now, &o.selector) {
 		if !i.IsMissing(now) && !o.hanging[i.Name] {
 			o.call.Select.IDs = append(o.call.Select.IDs, i.Member.Entry.ID)
 			continue
@@ -240,10 +238,6 @@ func (s *Service) reportMissingLocked(c *call) {
 	for _, i := range c.missing {
 		if c.hanging[i.Name] {
 			s.notSentLocked(c, i, protocol.NotAttempted, whyHanging)
-			continue
-		}
-		if !i.IsListed() && i.Member != nil {
-			s.notSentLocked(c, i, protocol.Left, whyRestarting)
 			continue
 		}
 		verdict, reason := i.Absence(time.Now())
@@ -298,10 +292,6 @@ func (s *Service) judgeLocked(c *call, v *protocol.CallVerdict, nv *starlingv1.N
 		Verdict: nv.GetVerdict(), Code: code, Reason: nv.GetReason(), Before: cmp.Or(before, after), After: after,
 		IsListWhole: table.List.IsWhole, WasServed: table.WasServed(nv.GetName(), v.Node, c.call.Request.Method),
 	})
-	if state == instances.Terminating && c.missesRestarting(table, nv.GetName()) {
-		state = instances.Serving
-		counts = true
-	}
 	nv.State, nv.Excused = string(state), !counts && !api.Succeeded(nv)
 }
 

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -42,48 +41,6 @@ func (o *order) returning(now time.Time, table *instances.Table) map[string]*ins
 		return nil
 	}
 	return table.Returning(now, o.stops, &o.selector, o.call.Request.Method, o.all)
-}
-
-// whyRestarting is the reason in the result of such an instance if the call cannot wait for it.
-const whyRestarting = "its sidecar restarts"
-
-// stillServing returns the instances whose sidecars restart, if the call must not succeed without them: its caller has
-// asked for the serving instances, and no recovery makes up for a miss.
-func (o *order) stillServing(now time.Time, table *instances.Table) map[string]*instances.Instance {
-	if !o.selector.AwaitsServing || o.isFollowed {
-		return nil
-	}
-	byName := table.Returning(now, o.stops, &o.selector, o.call.Request.Method, false)
-	// The result of a successor shows what has become of the application.
-	hasSuccessor := func(name string, was *instances.Instance) bool { return table.Named(name).Member != was.Member }
-	maps.DeleteFunc(byName, hasSuccessor)
-	return byName
-}
-
-// missesRestarting reports whether a failure is that of such an instance. For an abcast its start decides too, because
-// it does not reach a sidecar that returns before its end.
-func (c *call) missesRestarting(table *instances.Table, name string) bool {
-	if c.kind == kindAbcast && c.stillServing(c.started, c.table)[name] != nil {
-		return true
-	}
-	return c.stillServing(time.Now(), table)[name] != nil
-}
-
-// unselected returns the instances that a call has not selected only because their sidecars restart. Without a complete
-// list, one that has left is no target, and its successor may not serve the method yet.
-func (o *order) unselected(
-	now time.Time, returning map[string]*instances.Instance, selected []*instances.Instance,
-) (list []*instances.Instance) {
-	if returning == nil {
-		return nil
-	}
-	matches := o.table.Matcher(now, &o.selector)
-	for _, name := range sortedKeys(returning) {
-		if i := o.table.Named(name); matches(returning[name]) && !slices.Contains(selected, i) {
-			list = append(list, i)
-		}
-	}
-	return list
 }
 
 // hasJoined reports whether an instance was missing when the call selected it, and is a member now.

@@ -39,6 +39,9 @@ func report(kind string, results *client.Results) {
 	if err := results.Err(); err != nil {
 		fmt.Println("failed:", err)
 	}
+	for _, name := range results.LeftOut { // an abcast cannot wait for a sidecar that restarts
+		fmt.Println("left out:", name)
+	}
 }
 
 func check(err error) {

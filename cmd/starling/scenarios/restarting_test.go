@@ -149,42 +149,27 @@ func TestACallToAProcessIDNeverRunsOnItsSuccessor(t *testing.T) {
 	})
 }
 
-func TestAnAbcastThatRequiresServingFailsOnARestartingSidecar(t *testing.T) {
+func TestAnAbcastNamesTheInstanceOfARestartingSidecar(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
-		want := func(when, require string, succeeds bool) {
+		want := func(when, require string, leftOut ...string) {
 			t.Helper()
 			r, err := w.Node(1).Client().Abcast(t.Context(), nodetest.EchoMethod, client.Text(""),
 				client.ConfirmHandler(), client.Require(require))
 			check(t, err)
-			if (r.Err() == nil) != succeeds || r.Summary.Replied != 2 || r.Summary.Elapsed > restart.Notice {
+			if r.Err() != nil || !slices.Equal(r.LeftOut, leftOut) || r.Summary.Elapsed > restart.Notice {
 				t.Errorf("%s, %s: %+v", when, require, r)
 			}
 		}
 		w.Go(func() { w.Node(2).Client().Call(t.Context(), "node-3", nodetest.SleepMethod, client.Text("2s")) })
 		w.Node(3).Terminate()
 		w.Sleep(2 * restart.Notice)
-		want("it leaves", "serving", false)
-		want("it leaves", "members", true)
+		want("it leaves", "serving", "node-3")
+		want("it leaves", "members", "node-3")
 		check(t, w.Node(3).Wait())
-		want("it has left", "serving", false)
-		want("it has left", "members", true)
+		want("it has left", "serving", "node-3")
+		want("it has left", "members", "node-3")
 		w.Sleep(restart.Return)
-		want("it has not returned", "serving", true)
-	})
-}
-
-func TestAnAbcastThatRequiresServingStillFailsIfTheSidecarReturnsBeforeItsEnd(t *testing.T) {
-	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
-		w.Node(3).Stop()
-		w.Go(func() {
-			<-time.After(restart.Notice)
-			w.Node(3).Start()
-		})
-		r, err := w.Node(1).Client().Abcast(t.Context(), nodetest.SleepMethod, client.Text("3s"),
-			client.ConfirmHandler(), client.Require("serving"))
-		if err != nil || r.Outcome != client.OutcomeSome || r.Summary.ExecutedNo != 1 {
-			t.Errorf("%+v, %v", r, err)
-		}
+		want("it has not returned", "serving")
 	})
 }
 

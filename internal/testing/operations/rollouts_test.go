@@ -277,7 +277,7 @@ func (w *team) abcast(app *nodetest.App, c *call) {
 	}
 }
 
-// An abcast cannot wait for a sidecar. It fails if it skips a serving instance, and otherwise as a multicall does.
+// An abcast cannot wait for a sidecar. If it skips a serving instance, it fails or names that one as left out.
 func (w *team) checkAbcasts() {
 	if len(w.abcasts) == 0 {
 		w.t.Error("no abcast was made")
@@ -286,13 +286,17 @@ func (w *team) checkAbcasts() {
 		wrong := w.servingInstancesRunIt(c)
 		if wrong == "" {
 			wrong = w.itSucceeds(c)
-		} else if c.Outcome != client.OutcomeAll {
+		} else if c.Outcome != client.OutcomeAll || !slices.ContainsFunc(w.instances, c.hides) {
 			wrong = ""
 		}
 		if wrong = cmp.Or(w.executedIsTrue(c, nil), wrong); wrong != "" {
 			w.t.Fatalf("%s: %s of %s at %v, %s", wrong, c.body, c.from.Name, c.began.Sub(w.began), c)
 		}
 	}
+}
+
+func (c *call) hides(i *instance) bool {
+	return i.servesThroughout(c) && len(i.runsOf(c.body)) == 0 && !slices.Contains(c.LeftOut, i.Name)
 }
 
 func (i *instance) servesThroughout(c *call) bool {

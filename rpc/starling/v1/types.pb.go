@@ -760,7 +760,7 @@ type Summary struct {
 	// a minute or their sidecars are restarting: the first 16 names, sorted. They do not affect the
 	// outcome. A member that is down is listed until it returns, is replaced or is forgotten. Sidecars
 	// before 0.9.0 leave it empty. It also has the entries (host:port) of a complete file, http or exec
-	// list whose names have never resolved.
+	// list whose names have never resolved, and restarting members whose results are excused.
 	LeftOut []string `protobuf:"bytes,11,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	// The number of these members, including those beyond the first 16.
 	LeftOutCount  uint32 `protobuf:"varint,12,opt,name=left_out_count,json=leftOutCount,proto3" json:"left_out_count,omitempty"`
