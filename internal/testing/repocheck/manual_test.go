@@ -18,11 +18,18 @@ const (
 // generatedReferences grow with the code, so they have no budget.
 var generatedReferences = []string{"api.md", "chart.md", "cli.md", "configuration.md", "metrics.md"}
 
+// benchmarkPages are written by the benchmarks. With a budget, new figures would displace explanations elsewhere.
+var benchmarkPages = []string{
+	"docs/benchmarks.md", "docs/reference/benchmarks-cluster.md",
+	"docs/reference/benchmarks-outages.md", "docs/reference/benchmarks-speed.md",
+}
+
 func TestTheManualStaysWithinItsBudgets(t *testing.T) {
 	var guides, reference int
 	for _, page := range manualPages(t) {
 		words := len(strings.Fields(read(t, page)))
 		switch {
+		case slices.Contains(benchmarkPages, page):
 		case !strings.HasPrefix(page, "docs/reference/"):
 			guides += words
 		case !slices.Contains(generatedReferences, path.Base(page)):
