@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"crypto/sha256"
 	"slices"
 	"time"
 
@@ -14,6 +15,15 @@ type CallID struct {
 	Caller peer.ID
 	Target peer.ID // zero: a call to many nodes
 	Seq    uint64  // begins with 1
+}
+
+// NameHash stands for the name of a node, and so for each process that has it.
+type NameHash [peer.IDLen]byte
+
+// HashName returns the first bytes of the SHA-256 of a name.
+func HashName(name string) NameHash {
+	sum := sha256.Sum256([]byte(name))
+	return NameHash(sum[:peer.IDLen])
 }
 
 // Mode is the kind of a call.

@@ -240,6 +240,10 @@ type Call struct {
 	Elapsed   time.Duration // since the call began, at the time Stamp
 	Remaining time.Duration // until the deadline, at the time Stamp
 	Stamp     time.Duration // the sender's monotonic clock when it sent the message
+
+	// ExcludedNames has the names for which the caller reports "executed: no". No process with one of them may run the
+	// call. It is nil if Excluded is empty, or if the caller or a relay is older than 0.11.0.
+	ExcludedNames []NameHash
 }
 
 // HasValidSize reports whether the payload is complete or empty, and not too large.

@@ -31,6 +31,9 @@ func (c *codec) call(m *protocol.Call) {
 	c.duration(9, &m.Elapsed)
 	c.duration(10, &m.Remaining)
 	c.duration(11, &m.Stamp)
+	if c.optional(12, m.ExcludedNames != nil) { // without the field, a receiver must guess; with an empty one, it need not
+		hashes(c, 12, &m.ExcludedNames, protocol.MaxExcluded)
+	}
 }
 
 // isZero reports whether the selector can be omitted.

@@ -202,6 +202,13 @@ func TestEveryLimitIsChecked(t *testing.T) {
 				return withCall(func(c *protocol.Call) { c.Excluded = make([]peer.ID, n) })
 			},
 			func(n int) []byte { return rawCall(nil, bytesOf(6, make([]byte, 16*n)), nil) }},
+		{"excluded names", protocol.MaxExcluded, BadCount,
+			func(n int) protocol.Message {
+				return withCall(func(c *protocol.Call) { c.ExcludedNames = make([]protocol.NameHash, n) })
+			},
+			func(n int) []byte {
+				return raw(codeCall, rawCallID, peerOf(4), bytesOf(7, num(1, 1)), bytesOf(12, make([]byte, 16*n)))
+			}},
 		{"a method", protocol.MaxName, BadString,
 			func(n int) protocol.Message { return withCall(func(c *protocol.Call) { c.Request.Method = x(n) }) },
 			func(n int) []byte { return rawCall(nil, nil, str(2, n)) }},

@@ -195,7 +195,10 @@ func (c *codec) texts(field uint8, p *[]string, limit int) {
 
 // ids encodes or decodes a list of node IDs in one field. An empty list is written too, and
 // is not nil after it was read.
-func (c *codec) ids(field uint8, p *[]peer.ID, limit int) {
+func (c *codec) ids(field uint8, p *[]peer.ID, limit int) { hashes(c, field, p, limit) }
+
+// hashes encodes or decodes a list of values with the size of a node ID, as one field.
+func hashes[T ~[idLen]byte](c *codec, field uint8, p *[]T, limit int) {
 	if c.writing {
 		c.bounded(field, len(*p), limit)
 		at, room := c.open(field, len(*p)*idLen)
@@ -209,7 +212,7 @@ func (c *codec) ids(field uint8, p *[]peer.ID, limit int) {
 			c.fail(BadCount)
 			return
 		}
-		*p = make([]peer.ID, len(b)/idLen)
+		*p = make([]T, len(b)/idLen)
 		for i := range *p {
 			copy((*p)[i][:], b[i*idLen:])
 		}

@@ -61,8 +61,8 @@ func TestSamplesSetEveryField(t *testing.T) {
 		"StateUpdate.Lanes": true, "StateUpdate.WantsLane": true, "StateDigest.Group": true, "StatePull.Group": true, "StateReplicas.Group": true, "StateReplicas.Syncing": true,
 		"Gossip.Direct": true, "Ping.YourClock": true,
 		"Request.Count": true, "CastBody.Count": true, "Range.Size": true, "Graft.Origin": true, "Prune.Origin": true, "Entry.Provisional": true, "Entry.Recalls": true,
-		"Entry.Addresses": true,
-		"Opinion.Proof":   true, "Tombstone.Proof": true, // added later, with a golden frame for each
+		"Entry.Addresses": true, "Call.ExcludedNames": true,
+		"Opinion.Proof": true, "Tombstone.Proof": true, // added later, with a golden frame for each
 	}
 	var walk func(path string, v reflect.Value)
 	walk = func(path string, v reflect.Value) {

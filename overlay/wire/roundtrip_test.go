@@ -199,6 +199,8 @@ func shapes() rapid.MakeConfig {
 		name    = rapid.OneOf(rapid.StringN(-1, 8, -1), rapid.StringN(-1, -1, protocol.MaxName))
 		value   = rapid.OneOf(rapid.StringN(-1, 8, -1), rapid.StringN(-1, -1, protocol.MaxValue))
 		payload = rapid.Map(rapid.SliceOfN(rapid.Byte(), 0, 300), orNil)
+		hash    = rapid.Map(name, protocol.HashName)
+		hashes  = rapid.OneOf(rapid.Just[[]protocol.NameHash](nil), rapid.SliceOfN(hash, 0, 5))
 		stream  = rapid.Uint8Max(protocol.Streams - 1)
 		proof   = rapid.Map(rapid.SampledFrom([]int{0, protocol.ProofLen}), func(n int) protocol.Proof { return protocol.Proof(make([]byte, n)) })
 	)
@@ -241,10 +243,12 @@ func shapes() rapid.MakeConfig {
 			reflect.TypeFor[protocol.CastBody]():     {"Mode": rapid.Just(protocol.Mode(0)).AsAny(), "Count": rapid.Just(uint32(0)).AsAny()}, // the mode is not sent
 			reflect.TypeFor[protocol.Request]():      {"Count": rapid.Just(uint32(0)).AsAny()},
 			reflect.TypeFor[protocol.Selector]():     {"IDs": rapid.OneOf(rapid.Just[[]peer.ID](nil), rapid.SliceOfN(node, 0, 5)).AsAny()},
-			reflect.TypeFor[protocol.Call]():         {"Excluded": listOf(node, protocol.MaxExcluded)},
 			reflect.TypeFor[protocol.StateEntry]():   {"Value": rapid.Map(payload, func(b []byte) string { return string(b) }).AsAny()},
 			reflect.TypeFor[protocol.SharedCount]():  {"Writer": noNode.AsAny()},
 			reflect.TypeFor[protocol.StateReplica](): {"Kept": listOf(rapid.Uint64(), 10)},
+			reflect.TypeFor[protocol.Call](): {
+				"Excluded": listOf(node, protocol.MaxExcluded), "ExcludedNames": hashes.AsAny(),
+			},
 		},
 	}
 	// Lists of lists come after the lists that they contain, and structures with a special generator after their fields.

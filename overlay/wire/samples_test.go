@@ -246,5 +246,10 @@ func goldens() []struct {
 	mixed := protocol.Mix([]protocol.Request{{Method: "news", Payload: []byte("hi")}, {Method: "sport"}})
 	add("gossip", Append(nil, protocol.Gossip{ID: cast, Round: 1, Body: protocol.CastBody(mixed), Direct: true}))
 	add("ping", Append(nil, protocol.Ping{Seq: 9, Sent: time.Second, YourClock: time.Minute}))
+	excluding := call
+	for _, names := range [][]protocol.NameHash{{protocol.HashName("dave")}, {}} {
+		excluding.ExcludedNames = names
+		add("call", Append(nil, excluding))
+	}
 	return all
 }

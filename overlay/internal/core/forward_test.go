@@ -158,6 +158,8 @@ func largeCall(size int) protocol.Call {
 		ID: bigCall, Round: 1, Oldest: 1, Remaining: time.Second, Size: uint32(size),
 		From: relayPeer(1), Select: protocol.Selector{Draining: true}, Excluded: slices.Repeat([]peer.ID{{99}}, protocol.MaxExcluded),
 		Request: protocol.Request{Mode: protocol.ModeCall, Method: longest, ContentType: longest, Payload: make([]byte, size), Meta: longTags[:protocol.MaxMeta]},
+
+		ExcludedNames: make([]protocol.NameHash, protocol.MaxExcluded),
 	}
 }
 

@@ -210,3 +210,17 @@ func TestAnOverloadedCallerOpensFewConnectionsForEachRelayedCall(t *testing.T) {
 		t.Error("the caller stays on relays")
 	}
 }
+
+func TestACallerAsksNoMoreUnlinkedTargetsThanItHasConnections(t *testing.T) {
+	for pooled, asks := range map[int]int{4: 0, 5: 5} {
+		s := newSingle(t, 2+pooled+5)
+		s.linked(1)
+		for i := range pooled {
+			s.calls.PoolUp(s.pooled(2+i), nodeID(2+i))
+		}
+		callAll(s)
+		if got := len(outputs[protocol.Ask](s)); got != asks {
+			t.Errorf("with %d connections, the caller asks %d of 5 unlinked targets, want %d", pooled, got, asks)
+		}
+	}
+}

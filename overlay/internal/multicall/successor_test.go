@@ -7,6 +7,7 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	frames "github.com/starlingmesh/starling/overlay/wire"
 )
 
 // Nodes of all versions obey the selector, so it protects against a successor of any version.
@@ -131,5 +132,119 @@ func TestANewNodeTakesAnUnknownExcludedMemberForItsPredecessor(t *testing.T) { /
 		if got := len(outputs[protocol.Dispatch](s)); got != runs {
 			t.Errorf("%v after its start, the node runs the call %d times, want %d", age, got, runs)
 		}
+	}
+}
+
+func TestAGuessNeverStopsACallThatListsItsTargets(t *testing.T) {
+	s := newSingle(t, 3)
+	s.calls = New(Default(), nodeID(0), s, nil, s.now.Add(-time.Second))
+	s.linked(1)
+	s.from(1, s.call(2, 1, func(m *protocol.Call) {
+		m.Select.IDs = []peer.ID{nodeID(0), nodeID(99)}
+		m.Excluded = []peer.ID{nodeID(99)}
+	}))
+	if len(outputs[protocol.Dispatch](s)) != 1 {
+		t.Error("a new node has skipped a call that names it as a target")
+	}
+}
+
+func TestANodeComparesItsNameInsteadOfGuessing(t *testing.T) { // M3
+	for _, c := range []struct {
+		what        string
+		age         time.Duration
+		predecessor peer.ID
+		names       []protocol.NameHash
+		runs        int
+	}{
+		{"its name, an hour after its start", time.Hour, peer.ID{}, []protocol.NameHash{protocol.HashName("n0")}, 0},
+		{"another name, at its start", time.Second, peer.ID{}, []protocol.NameHash{protocol.HashName("n99")}, 1},
+		{"no name, beside its predecessor", time.Second, nodeID(99), []protocol.NameHash{}, 1},
+	} {
+		s := newSingle(t, 3)
+		s.calls = New(Default(), nodeID(0), s, nil, s.now.Add(-c.age))
+		s.predecessor = c.predecessor
+		s.linked(1, 2)
+		s.from(1, s.call(1, 1, func(m *protocol.Call) {
+			m.Excluded = []peer.ID{nodeID(99)}
+			m.ExcludedNames = c.names
+		}))
+		if got := len(outputs[protocol.Dispatch](s)); got != c.runs {
+			t.Errorf("%s: the node runs the call %d times, want %d", c.what, got, c.runs)
+		}
+		if got := outputs[protocol.Call](s)[0].ExcludedNames; got == nil || !slices.Equal(got, c.names) {
+			t.Errorf("%s: the node forwards the names %v", c.what, got)
+		}
+	}
+}
+
+func TestACallCarriesEachNameForWhichItReportsNo(t *testing.T) {
+	for name, want := range map[string][]protocol.NameHash{"n2": {protocol.HashName("n3")}, "n3": {}} {
+		s := newSingle(t, 4)
+		s.linked(1)
+		s.roster.Members[2].Entry.Name = name
+		s.roster.Members[3].Since = s.now
+		s.roster.Members[3].Status = protocol.StatusDown
+		callAll(s)
+		call := outputs[protocol.Call](s)[0]
+		if call.ExcludedNames == nil || !slices.Equal(call.ExcludedNames, want) {
+			t.Errorf("beside a living %s, the call has the names %v, want %v", name, call.ExcludedNames, want)
+		}
+		size := len(frames.Append(nil, call))
+		call.ExcludedNames = nil
+		if growth := size - len(frames.Append(nil, call)); growth > 24 {
+			t.Errorf("the names add %d bytes, want at most 24", growth)
+		}
+	}
+}
+
+// unlinkedZone starts a call to the zone b. The caller has links, but none to a target, so no copy has left yet.
+func unlinkedZone(t *testing.T, change func(*single)) *single {
+	s := newSingle(t, 60)
+	for i, m := range s.roster.Members {
+		m.Entry.VersionMax = protocol.VersionUnlisted
+		if i >= 40 {
+			m.Entry.Zone = "b"
+		}
+	}
+	for i := 2; i < 40; i++ {
+		s.calls.PoolUp(s.pooled(i), nodeID(i))
+	}
+	change(s)
+	s.ask(protocol.StartCall{Select: protocol.Selector{Zone: "b"}})
+	return s
+}
+
+func TestATargetThatALaterFloodSelectsGetsMaybe(t *testing.T) { // M3
+	s := unlinkedZone(t, func(*single) {})
+	asks := outputs[protocol.Ask](s)
+	s.failed(59, asks[len(asks)-1])
+	s.linked(1)
+	down := *s.roster.Members[59]
+	down.Status = protocol.StatusDown
+	s.do(func(out *protocol.Out) {
+		s.calls.MemberChanged(s.now, protocol.MemberChange{Kind: protocol.ChangeDown, Member: &down}, out)
+	})
+	if v := outputs[protocol.CallVerdict](s); len(v) != 1 || v[0].Executed != protocol.ExecutedMaybe {
+		t.Errorf("got %+v, want maybe", v)
+	}
+	s.pass(6 * time.Second)
+	if floods := outputs[protocol.Call](s); len(floods) == 0 || !floods[0].Select.Match(down.Entry) {
+		t.Errorf("no flood selects the target: %+v", floods)
+	}
+}
+
+func TestNoFloodSelectsATargetThatWasGoneOrWhoseCallEnds(t *testing.T) {
+	s := unlinkedZone(t, func(s *single) {
+		s.roster.Members[59].Since = s.now
+		s.roster.Members[59].Status = protocol.StatusDown
+	})
+	for i, ask := range outputs[protocol.Ask](s) {
+		s.failed(40+i, ask)
+	}
+	s.do(func(out *protocol.Out) { s.calls.Cancel(s.now, s.ref, out) })
+	verdicts := outputs[protocol.CallVerdict](s)
+	isUnsure := func(v protocol.CallVerdict) bool { return v.Executed != protocol.ExecutedNo }
+	if len(verdicts) != 20 || slices.ContainsFunc(verdicts, isUnsure) {
+		t.Errorf("got %+v, want no for 20 targets", verdicts)
 	}
 }

@@ -34,9 +34,21 @@ var calls = []mutation{
 	},
 	{
 		"M3", "the successor of an excluded node runs the call", "overlay/internal/multicall/receiver/table.go",
-		` || r.members.Succeeds(m.Excluded)`,
-		``,
+		`if r.members.Succeeds(m.Excluded) {`,
+		`if false {`,
 		test("overlay/internal/multicall", "TestTheSuccessorOfAnExcludedNodeOnlyForwards"), "",
+	},
+	{
+		"M3", "a call has no names, so successors guess", "overlay/internal/multicall/caller/start.go",
+		"k.ExcludedNames = k.namesOfExcluded(roster)\n",
+		"",
+		test("overlay/internal/sim", "TestNoSuccessorRunsACallThatReportsNoForItsName"), "M3:",
+	},
+	{
+		"M3", "a target gets no before a flood that selects it", "overlay/internal/multicall/caller/verdict.go",
+		" || k.mayFloodAfter(t) {",
+		" {",
+		test("overlay/internal/multicall", "TestATargetThatALaterFloodSelectsGetsMaybe"), "",
 	},
 	{
 		"M4", "the window forgets to mark what it has seen", "overlay/internal/multicall/receiver/table.go",

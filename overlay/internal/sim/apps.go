@@ -53,6 +53,7 @@ type Call struct {
 	deadline time.Duration // on the clock of the caller, in simulated time
 	started  bool          // CallStarted was received
 	runs     map[peer.ID]*run
+	promises map[string][]promise // by the name of a node
 }
 
 type runKey struct {
@@ -73,10 +74,18 @@ type run struct {
 
 // Ask starts a call. If minReplies is set, the call ends after this number of replies.
 func (n *Node) Ask(sel protocol.Selector, budget time.Duration, size, minReplies int) *Call {
+	return n.ask(protocol.StartCall{Select: sel, Budget: budget, MinReplies: minReplies}, size, nil)
+}
+
+// ask starts a call. The layer above reports "executed: no" for the names in unasked.
+func (n *Node) ask(in protocol.StartCall, size int, unasked []string) *Call {
 	a := &n.world.apps
 	c := &Call{
-		By: n, ref: uint64(len(a.calls) + 1), began: n.world.now, budget: budget,
-		Targets: map[peer.ID]*protocol.CallVerdict{}, runs: map[peer.ID]*run{},
+		By: n, ref: uint64(len(a.calls) + 1), began: n.world.now, budget: in.Budget,
+		Targets: map[peer.ID]*protocol.CallVerdict{}, runs: map[peer.ID]*run{}, promises: map[string][]promise{},
+	}
+	for _, name := range unasked {
+		c.promises[name] = []promise{{why: "it is listed, and no target"}}
 	}
 	a.calls = append(a.calls, c)
 	a.world.Report.Calls++
@@ -84,10 +93,9 @@ func (n *Node) Ask(sel protocol.Selector, budget time.Duration, size, minReplies
 	if size%2 == 1 {
 		mode = protocol.ModeDeliverHandler
 	}
-	n.give(protocol.StartCall{
-		Ref: c.ref, Select: sel, Budget: budget, MinReplies: minReplies,
-		Request: protocol.Request{Mode: mode, Method: method, ContentType: "x", Payload: payload(c.ref, n.Index, size)},
-	})
+	in.Ref = c.ref
+	in.Request = protocol.Request{Mode: mode, Method: method, ContentType: "x", Payload: payload(c.ref, n.Index, size)}
+	n.give(in)
 	return c
 }
 

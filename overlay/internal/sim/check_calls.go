@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -109,6 +110,9 @@ func (c *callChecks) verdict(n *Node, v protocol.CallVerdict) {
 		w.Fail("M3: call %d of %v: the result of %v (%v) says executed=%v, but whether the handler has run is %v: %s",
 			v.Ref, n, node, v.Verdict, v.Executed, hasRun, v.Reason)
 	}
+	if v.Executed == protocol.ExecutedNo && node != nil {
+		c.promised(call, node, &v)
+	}
 	if v.Verdict == protocol.Replied || v.Verdict == protocol.AppError {
 		if r == nil || !r.replied || r.result.Outcome != v.Result.Outcome || !bytes.Equal(r.result.Payload, v.Result.Payload) {
 			w.Fail("M5: call %d of %v: the reply of %v is not the one that it sent", v.Ref, n, node)
@@ -169,10 +173,42 @@ func (c *callChecks) dispatched(n *Node, d protocol.Dispatch, r *run) {
 	}
 }
 
-// begun checks M3: no handler starts after the caller received the result that it does not run.
+// promise is a result with "executed: no". Users retry by name, so it holds for each process with the name.
+type promise struct {
+	refuser *Node // the process whose own result it is; nil: the caller has concluded it
+	why     string
+}
+
+// covers reports whether the promise holds for a process. A node cannot speak for a duplicate that ran beside it.
+func (p promise) covers(n *Node) bool {
+	if p.refuser == nil || p.refuser == n {
+		return true
+	}
+	endedBefore := func(a, b *Node) bool { return !a.Living() && a.ended <= b.started }
+	return endedBefore(n, p.refuser) || endedBefore(p.refuser, n)
+}
+
+// promised notes a result with "executed: no", and checks it against the handlers that have started.
+func (c *callChecks) promised(call *Call, target *Node, v *protocol.CallVerdict) {
+	p := promise{why: fmt.Sprintf("%v of %v: %s", v.Verdict, target, v.Reason)}
+	if v.Result.Outcome != 0 {
+		p.refuser = target
+	}
+	call.promises[target.Name] = append(call.promises[target.Name], p)
+	for _, id := range slices.SortedFunc(maps.Keys(call.runs), peer.ID.Compare) {
+		if r := call.runs[id]; r.begun && r.node.Name == target.Name {
+			c.begun(r)
+		}
+	}
+}
+
+// begun checks M3: no handler runs on a node for whose name the caller has the result that it does not.
 func (c *callChecks) begun(r *run) {
-	if v := r.call.Targets[r.node.ID]; v != nil && v.Executed == protocol.ExecutedNo {
-		c.world.Fail("M3: %v runs call %d of %v after its result (%v) said that it does not: %s", r.node, r.call.ref, r.call.By, v.Verdict, v.Reason)
+	for _, p := range r.call.promises[r.node.Name] {
+		if p.covers(r.node) {
+			c.world.Fail("M3: %v runs call %d of %v, which reports executed=no for its name (%s)",
+				r.node, r.call.ref, r.call.By, p.why)
+		}
 	}
 }
 

@@ -77,7 +77,24 @@ func (w *World) send(n *Node, id protocol.LinkID, m protocol.Message) {
 	if c == nil || c.ends[side].state != endOpen {
 		return // the node receives LinkDown soon
 	}
+	if n.host.DropsNames || c.ends[1-side].host().DropsNames {
+		msg = withoutNames(msg)
+	}
 	w.transmit(c, side, frame{msg: msg, size: size})
+}
+
+// withoutNames returns a message as a node reads it that does not know the names in calls.
+func withoutNames(msg protocol.Message) protocol.Message {
+	switch m := msg.(type) {
+	case protocol.Call:
+		m.ExcludedNames = nil
+		return m
+	case protocol.Ask:
+		m.Call.ExcludedNames = nil
+		return m
+	default:
+		return msg
+	}
 }
 
 // transmit sends a frame. The frame waits if the network does not transport it now.

@@ -17,6 +17,8 @@ type Host struct {
 	off   bool  // without power: connections time out instead of being refused
 	// Old means that its node has a protocol version without state groups, and Unbatched one without batches.
 	Old, Unbatched bool
+	// DropsNames means that its node does not know Call.ExcludedNames, like those before 0.11.0.
+	DropsNames bool
 	// Groups are the state groups of the node that starts next, sorted.
 	Groups []string
 
@@ -82,6 +84,12 @@ func (w *World) Hosts() []*Host { return w.hosts }
 func (w *World) Rename(h *Host) {
 	w.renamed++
 	h.name = fmt.Sprintf("n%d.%d", h.index, w.renamed)
+}
+
+// SetClockBack sets back the clock of a host that has no process.
+func (w *World) SetClockBack(h *Host, by time.Duration) {
+	h.skew -= by
+	h.shown = h.clockAt(w.now)
 }
 
 // Addr returns the address of the host.

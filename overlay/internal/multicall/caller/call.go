@@ -23,6 +23,7 @@ type call struct {
 	enough    int      // the number of replies that ends the call; 0: waits for all
 	replied   int
 	late      int  // results that arrived after the verdict
+	isEnding  bool // the remaining targets get their verdicts, and nothing more is sent
 	done      bool // every target has its verdict
 	unsure    bool // a verdict is not the target's own result, so the target may still work
 

@@ -16,7 +16,7 @@ const pinMax = OneHopMax + 1
 
 // pin restricts a forwarded call to its targets if one of them may have a successor that this node does not know yet. The
 // successor must not run a call that is reported as not executed for its name. If the call excludes its predecessor, it
-// refrains by itself, and the list is needless. Nodes of earlier versions may not.
+// finds its name in the call, and the list is needless. Nodes of earlier versions may not.
 func (c *Calls) pin(k *call) {
 	limit := 0
 	for i := range k.targets {
@@ -57,6 +57,21 @@ func (c *Calls) exclude(now time.Time, k *call, out *protocol.Out) []peer.ID {
 		}
 	}
 	return ids
+}
+
+// namesOfExcluded returns the names for which the call reports `no`. It omits that of a target that runs the call, so
+// the list can be empty. It is nil only if the call excludes no member.
+func (k *call) namesOfExcluded(roster *protocol.Roster) []protocol.NameHash {
+	if len(k.Excluded) == 0 {
+		return nil
+	}
+	names := make([]protocol.NameHash, 0, len(k.Excluded))
+	for _, id := range k.Excluded {
+		if e := roster.Get(id).Entry; !k.hasNamesake(e) {
+			names = append(names, protocol.HashName(e.Name))
+		}
+	}
+	return names
 }
 
 // unlist replaces the list of targets that the layer above has given, if the call would need none; see pin.

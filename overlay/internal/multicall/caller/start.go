@@ -57,6 +57,7 @@ func (c *Calls) Start(now time.Time, in protocol.StartCall, out *protocol.Out) {
 	switch {
 	case k.forwarded:
 		c.unlist(k, roster, &in)
+		k.ExcludedNames = k.namesOfExcluded(roster)
 		c.sendForwarded(now, k, out)
 	case !k.done:
 		c.sendIndividually(now, k, out)

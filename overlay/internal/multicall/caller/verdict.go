@@ -4,21 +4,37 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/echo"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// executed returns "no" only if nothing of the call was written to a connection that could lead to the target.
+// executed returns "no" only if nothing of the call was written to a connection that could lead to the target, or will be.
 func (k *call) executed(t *target) protocol.Executed {
-	if k.sent || t.request.MaybeSent > 0 || t.confirmed() {
+	if k.sent || t.request.MaybeSent > 0 || t.confirmed() || k.mayFloodAfter(t) {
 		return protocol.ExecutedMaybe
 	}
 	return protocol.ExecutedNo
 }
 
-// hasNamesake reports whether another target has the same name and may run the call. That happens for a moment after a restart.
-func (k *call) hasNamesake(t *target) bool {
+// mayFloodAfter reports whether the call can still be flooded for other targets when this one has its verdict. The flood
+// would select it too, unless it was gone at the start.
+func (k *call) mayFloodAfter(t *target) bool {
+	if !k.forwarded || t.request.Call == nil || echo.IsFlood(k.Round) || k.isEnding {
+		return false
+	}
 	for i := range k.targets {
-		if o := &k.targets[i]; o != t && o.member.Entry.Name == t.member.Entry.Name && k.mayRun(o) {
+		if o := &k.targets[i]; o != t && !o.done && o.id != k.ID.Caller {
+			return true
+		}
+	}
+	return false
+}
+
+// hasNamesake reports whether another process with the name of a member is a target, and may run the call. That happens
+// for a moment after a restart.
+func (k *call) hasNamesake(e *protocol.Entry) bool {
+	for i := range k.targets {
+		if o := &k.targets[i]; o.id != e.ID && o.member.Entry.Name == e.Name && k.mayRun(o) {
 			return true
 		}
 	}
@@ -100,7 +116,7 @@ func (c *Calls) give(now time.Time, k *call, t *target, v protocol.CallVerdict, 
 		panic("caller: a second verdict for one target")
 	}
 	own := v.Result.Outcome != 0 // it is the target's own result
-	if !own && v.Executed == protocol.ExecutedNo && k.hasNamesake(t) {
+	if !own && v.Executed == protocol.ExecutedNo && k.hasNamesake(t.member.Entry) {
 		v.Executed = protocol.ExecutedMaybe
 		v.Stage = protocol.StageSent // to the other process of its name
 	}
@@ -132,6 +148,7 @@ func (c *Calls) abandon(now time.Time, k *call, why string, out *protocol.Out) {
 // giveRest gives a verdict to each target that has none.
 func (c *Calls) giveRest(now time.Time, k *call, verdict func(*target) protocol.CallVerdict, out *protocol.Out) {
 	k.unsure, k.enough = true, 0
+	k.isEnding = true
 	for i := range k.targets {
 		if t := &k.targets[i]; !t.done {
 			c.give(now, k, t, verdict(t), out)

@@ -140,7 +140,20 @@ func (r *Calls) admit(now time.Time, on protocol.LinkID, from protocol.PeerInfo,
 
 // isExcluded reports whether the caller may report "executed: no" for the name of this node.
 func (r *Calls) isExcluded(now time.Time, m *protocol.Call) bool {
-	if slices.Contains(m.Excluded, r.self) || r.members.Succeeds(m.Excluded) {
+	switch {
+	case slices.Contains(m.Excluded, r.self):
+		return true
+	case m.ExcludedNames == nil:
+		return r.maySucceedExcluded(now, m)
+	default:
+		return slices.Contains(m.ExcludedNames, protocol.HashName(r.members.Self().Name))
+	}
+}
+
+// maySucceedExcluded guesses whether an excluded process had the name of this node. It is only for copies without the
+// names, which callers and relays before 0.11.0 send. It errs after a long outage, or if a clock was set back.
+func (r *Calls) maySucceedExcluded(now time.Time, m *protocol.Call) bool {
+	if r.members.Succeeds(m.Excluded) {
 		return true
 	}
 	// A call can overtake the member list, which would show the predecessor. That happens when two parts of a cluster

@@ -4,4 +4,6 @@
 //
 // The invariants are checked during all faults. Then the faults end for some of the nodes. These must become one cluster
 // again, and stay one. The other nodes stay broken. If a simulation fails, Shrink finds a smaller one that fails too.
+//
+// Successors is a schedule for one situation that these faults are too short for: nodes restart during a long outage.
 package faults

@@ -185,7 +185,12 @@ func (s *Schedule) call() {
 	if s.chance(0.05) {
 		minReplies = 1 + s.rng.IntN(3)
 	}
-	c := n.Ask(sel, budget, size, minReplies)
+	var c *sim.Call
+	if hasList := s.Seed%5 == 0; hasList && sel.MatchesAll() && !sel.NotSelf && minReplies == 0 {
+		c = n.AskListed(budget, size)
+	} else {
+		c = n.Ask(sel, budget, size, minReplies)
+	}
 	if s.chance(0.05) {
 		w.After(s.between(0, budget), c.Cancel)
 	}
