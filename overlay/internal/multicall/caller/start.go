@@ -67,14 +67,33 @@ func (c *Calls) Start(now time.Time, in protocol.StartCall, out *protocol.Out) {
 
 // selectTargets returns the members that a call is sent to. A node that is selected by its ID is always a target.
 func selectTargets(now time.Time, self peer.ID, roster *protocol.Roster, sel protocol.Selector) []*protocol.Member {
-	targets := make([]*protocol.Member, 0, len(roster.Members))
-	for _, m := range roster.Members {
-		if (m.Entry.ID != self || !sel.NotSelf) && sel.Match(m.Entry) && (sel.IDs != nil || m.IsTarget(now)) {
+	candidates, isByID := roster.Members, sel.IDs != nil
+	if isByID {
+		candidates = membersWith(roster, sel.IDs)
+		sel.IDs = nil // or each match would search them
+	}
+	targets := make([]*protocol.Member, 0, len(candidates))
+	for _, m := range candidates {
+		if (m.Entry.ID != self || !sel.NotSelf) && sel.Match(m.Entry) && (isByID || m.IsTarget(now)) {
 			targets = append(targets, m)
 		}
 	}
 	return targets
 }
+
+// membersWith returns the members with some IDs, each once, in the order of the roster.
+func membersWith(roster *protocol.Roster, ids []peer.ID) []*protocol.Member {
+	members := make([]*protocol.Member, 0, len(ids))
+	for _, id := range ids {
+		if m := roster.Get(id); m != nil {
+			members = append(members, m)
+		}
+	}
+	slices.SortFunc(members, byID)
+	return slices.Compact(members)
+}
+
+func byID(a, b *protocol.Member) int { return a.Entry.ID.Compare(b.Entry.ID) }
 
 // withVanished adds the members that have ended since the layer above selected them. As targets that are gone, they get
 // a certain `no`, because the call then excludes them and their successors.
@@ -96,7 +115,7 @@ func withVanished(
 		}
 	}
 	if len(targets) > count { // call.target searches by ID
-		slices.SortFunc(targets, func(a, b *protocol.Member) int { return a.Entry.ID.Compare(b.Entry.ID) })
+		slices.SortFunc(targets, byID)
 	}
 	return targets
 }
