@@ -130,7 +130,7 @@ func (a *App) startCall(f *starlingv1.StartCall, waited time.Duration) *api.Erro
 		return err
 	}
 	o.uid, o.memory = a.uid, a.memory
-	o.waits.Add(api.WaitMembers, "", waited)
+	o.plan.Waits.Add(api.WaitMembers, "", waited)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if a.mustWaitLocked(o) {

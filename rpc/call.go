@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
@@ -21,13 +21,11 @@ const delivered = "delivered"
 // call is an open call of a local application. Service.mu guards it.
 type call struct {
 	*order
-	ref      uint64 // identifies the call in the overlay; each batch of a rolling call has another one
-	firstRef uint64 // identifies the call for the observer
+	ref      uint64 // identifies the call, also in the overlay unless it has rounds
 	id       uint32 // chosen by the application
 	app      *App   // nil for a unary call
 	inbox    *inbox // nil if the caller no longer waits
 	roster   *protocol.Roster
-	started  time.Time
 	acceptAt time.Time // when a call without confirmation can end for its caller
 	observed bool      // the observer receives the steps of this call
 
@@ -37,13 +35,11 @@ type call struct {
 	repeatable *protocol.Request // see watchLocked
 	unwatch    func()            // nil unless repeatable is set
 
-	targets      int
 	acknowledged int // targets that have acknowledged the request
 	replyBytes   int
 	held         int // bytes in Config.Memory: the request, and replies that are not in an item yet
 	verdicts     []*starlingv1.NodeVerdict
 	extra        []*starlingv1.NodeVerdict
-	leftOut      instances.LeftOut // without order.restarting
 	summary      *starlingv1.Summary
 }
 
@@ -95,15 +91,13 @@ func (s *Service) do(ctx context.Context, f *starlingv1.StartCall, each func(*st
 		return nil, refused
 	}
 	if end, ok := ctx.Deadline(); ok {
-		o.timeout = min(o.timeout, max(time.Until(end), time.Nanosecond))
-		if o.plan != nil {
-			o.plan.limit(end)
-		}
+		o.plan.Timeout = min(o.plan.Timeout, max(time.Until(end), time.Nanosecond))
+		o.plan.End = deadline.Earliest(o.plan.End, end)
 	}
 	o.uid, o.listing = api.UserOf(ctx), ctx.Value(listingKey{}) != nil
 	o.caller = callerOf(ctx)
-	o.waits = o.caller.Waits
-	o.waits.Add(api.WaitMembers, "", waited)
+	o.plan.Waits = o.caller.Waits
+	o.plan.Waits.Add(api.WaitMembers, "", waited)
 	o.memory = s.cfg.Memory.User(o.uid)
 	box := newInbox()
 	s.mu.Lock()
@@ -181,7 +175,7 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 	switch {
 	case s.closed:
 		return nil, api.ErrShuttingDown()
-	case o.isFollowed && s.endsFollowed:
+	case o.plan.IsFollowed && s.endsFollowed:
 		return nil, s.overlayRefusalLocked(notStarted, protocol.WhyLeaving)
 	case denied != nil:
 		return nil, api.Errorf(api.NotAllowed, "%v", denied)
@@ -194,7 +188,7 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 		return nil, api.Errorf(api.Overloaded, "no memory for a payload of %s: %v", sizeText(len(request.Payload)), o.memory)
 	}
 	acceptAt := now
-	if o.oneWay && s.outbox.pace != nil {
+	if o.plan.IsOneWay && s.outbox.pace != nil {
 		var ok bool
 		acceptAt, ok = s.outbox.pace.TakeMany(now, o.uid, o.messages(), o.weight())
 		if !ok {
@@ -205,9 +199,11 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 	}
 	s.lastRef++
 	c := &call{
-		order: o, ref: s.lastRef, firstRef: s.lastRef, id: id, app: app, inbox: box, roster: s.mesh.Roster(), started: now, held: len(request.Payload),
+		order: o, ref: s.lastRef, id: id, app: app, inbox: box, roster: s.mesh.Roster(), held: len(request.Payload),
 		summary: &starlingv1.Summary{}, acceptAt: acceptAt, observed: s.observedLocked(),
 	}
+	c.plan.Ref = c.ref
+	c.plan.Started = now
 	s.countManyLocked("started", o.kind, o.messages())
 	if request.Mode == protocol.ModeDeliver || request.Mode == protocol.ModeDeliverHandler {
 		s.rates.add(request.Method, ratePublished, o.messages())
@@ -221,8 +217,9 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 		request.Meta = s.observeLocked(c.step(CallRequested))
 	}
 	switch {
-	case c.plan != nil:
-		s.startPlanLocked(c)
+	case c.plan.HasPlan():
+		at := s.situationLocked(c)
+		s.carryOutLocked(at, s.plans.planner.Start(at, &c.plan))
 	case c.isMessage():
 		c.call.Ref = c.ref
 		s.reportSentLocked(c)
@@ -235,14 +232,16 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 
 func (s *Service) submitCallLocked(c *call) {
 	start := c.call
-	start.Ref, start.Budget, start.Request = c.ref, c.timeout-margin(c.timeout), delivery.PackCount(start.Request)
+	start.Ref = c.ref
+	start.Budget = c.plan.Timeout - api.Margin(c.plan.Timeout)
+	start.Request = delivery.PackCount(start.Request)
 	s.mesh.Submit(start)
 	switch {
 	case c.canceled || c.inbox == nil:
 		s.mesh.Submit(protocol.CancelCall{Ref: c.ref})
 	case s.leaving: // the overlay may refuse it, so only finish accepts it
-	case c.oneWay && s.callsOf.Of(c.uid) <= s.cfg.CallsMax/2: // otherwise finish accepts it, which slows the application down
-		s.acceptedLocked(c)
+	case c.plan.IsOneWay && s.callsOf.Of(c.uid) <= s.cfg.CallsMax/2:
+		s.acceptedLocked(c) // otherwise finish accepts it, which slows the application down
 	}
 }
 
@@ -250,25 +249,24 @@ func (s *Service) submitCallLocked(c *call) {
 func (c *call) step(t StepType) Step {
 	r := &c.call.Request
 	return Step{
-		Type: t, Ref: c.firstRef, Caller: c.roster.Self, Kind: c.kind, Method: r.Method, Meta: r.Meta, Start: c.started, Targets: c.targets, Count: int(r.Count),
+		Type: t, Ref: c.ref, Caller: c.roster.Self, Kind: c.kind, Method: r.Method, Meta: r.Meta, Start: c.plan.Started,
+		Targets: c.plan.Targets, Count: int(r.Count),
 	}
 }
 
 func (s *Service) callStartedLocked(out protocol.CallStarted) {
+	if r := s.plans.rounds[out.Ref]; r != nil {
+		s.roundStartedLocked(r, out.Targets)
+	}
 	c := s.calls[out.Ref]
 	if c == nil {
-		return
-	}
-	if c.plan != nil {
-		s.roundStartedLocked(c, out.Targets)
 		return
 	}
 	if c.isMessage() { // the overlay counts the payload from now on
 		c.memory.Give(c.held)
 		c.held = 0
 	}
-	c.targets = len(out.Targets)
-	s.noteLeftOutLocked(c)
+	s.plans.planner.Started(time.Now(), &c.plan, len(out.Targets))
 	if c.observed {
 		s.observeLocked(c.step(CallStarted))
 	}
@@ -289,27 +287,22 @@ func (s *Service) callDoneLocked(out protocol.CallDone) {
 	if out.Late > 0 {
 		s.counts[Counter{"dropped", "late_result"}] += uint64(out.Late)
 	}
-	if c := s.calls[out.Ref]; c != nil && c.plan != nil {
-		s.roundDoneLocked(c)
-	} else if c != nil {
-		s.reportMissingLocked(c)
+	if r := s.plans.rounds[out.Ref]; r != nil {
+		s.roundEndedLocked(r, "")
+	} else if c := s.calls[out.Ref]; c != nil {
+		for _, v := range c.plan.Missing(time.Now()) {
+			s.resultLocked(&v, nil)
+		}
 		s.finishLocked(c, nil)
 	}
 }
 
 func (s *Service) callRefusedLocked(out protocol.CallRefused) {
-	c := s.calls[out.Ref]
-	if c == nil {
-		return
+	if r := s.plans.rounds[out.Ref]; r != nil {
+		s.roundEndedLocked(r, out.Why)
+	} else if c := s.calls[out.Ref]; c != nil {
+		s.finishLocked(c, s.overlayRefusalLocked(notStarted, out.Why))
 	}
-	// If no instance has got the call, an error lets its caller use another node. Results would cause the recovery of
-	// all instances, and this node may be past its last write.
-	mayRepeat := c.awaitsReturns && c.ref == c.firstRef && c.kind != kindStream
-	if c.plan != nil && (c.plan.isRolling || (c.summary.GetAsked() > 0 && !mayRepeat)) {
-		s.roundRefusedLocked(c, out.Why)
-		return
-	}
-	s.finishLocked(c, s.overlayRefusalLocked(notStarted, out.Why))
 }
 
 const notStarted = "the call was not started and nothing was sent"
@@ -319,7 +312,6 @@ func (s *Service) finishLocked(c *call, err *api.Error) {
 	delete(s.calls, c.ref)
 	s.callsOf.Give(c.uid)
 	s.outbox.resumeIn(0)
-	c.plan.stopTimer()
 	if err == nil && c.kind == kindCall && c.inbox != nil && len(c.verdicts) == 0 {
 		err = api.Errorf(api.NodeUnknown, "the node is no longer a member; run `starling members` to list the members")
 	}
@@ -342,19 +334,20 @@ func (s *Service) finishLocked(c *call, err *api.Error) {
 		c.memory.Give(c.held)
 		return
 	}
-	if err == nil && c.oneWay {
+	if err == nil && c.plan.IsOneWay {
 		s.acceptedLocked(c)
 		return
 	}
-	c.summary.ElapsedSeconds = time.Since(c.started).Seconds()
-	leftOut := c.leftOut.With(c.restarting)
+	c.summary.ElapsedSeconds = time.Since(c.plan.Started).Seconds()
+	leftOut := c.plan.LeftOut()
 	c.summary.LeftOut = leftOut.Names
 	c.summary.LeftOutCount = uint32(leftOut.Count)
-	c.summary.Waits = c.waits.List()
+	c.summary.Waits = c.plan.Waits.List()
 	if c.snapshot != nil {
+		c.snapshot.Incomplete = cmp.Or(c.snapshot.GetIncomplete(), c.plan.Incomplete)
 		c.snapshot.Coverage = 1
-		if c.targets > 0 {
-			c.snapshot.Coverage = float64(c.acknowledged) / float64(c.targets)
+		if c.plan.Targets > 0 {
+			c.snapshot.Coverage = float64(c.acknowledged) / float64(c.plan.Targets)
 		}
 		c.summary.Outcome, c.summary.Problem = api.Outcome(c.summary, c.snapshot, c.expect)
 	}

@@ -3,15 +3,16 @@ package rpc
 import (
 	"slices"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // addressAll makes an abcast to a method reach every application that serves it.
 func (s *Service) addressAll(o *order) {
 	r := &o.call.Request
-	o.all = true
+	o.plan.IsForAll = true
 	switch {
-	case r.Mode == protocol.ModeCall, !o.oneWay && s.hasMemberWithoutEach(r.Method):
+	case r.Mode == protocol.ModeCall, !o.plan.IsOneWay && s.hasMemberWithoutEach(r.Method):
 		// An older sidecar reaches all applications only in a call. It would confirm a message that one has received.
 		r.Mode = protocol.ModeCall
 		o.set(applicationsKey, "all")
@@ -27,6 +28,7 @@ func (s *Service) addressAll(o *order) {
 // hasMemberWithoutEach reports whether a living member serves a method, and ignores eachKey.
 func (s *Service) hasMemberWithoutEach(method string) bool {
 	return slices.ContainsFunc(s.mesh.Roster().Members, func(m *protocol.Member) bool {
-		return m.Entry.VersionMax < protocol.VersionEach && m.TakesPart() && hasMethod(m, method)
+		return m.Entry.VersionMax < protocol.VersionEach && m.TakesPart() &&
+			(api.BuiltIn(method) || slices.Contains(m.Entry.Handlers, method))
 	})
 }

@@ -1,13 +1,11 @@
 package rpc
 
 import (
-	"time"
-
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/flow"
+	"github.com/starlingmesh/starling/rpc/planner"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -23,36 +21,19 @@ const (
 // order is a call that an application requested, checked and translated for the overlay.
 type order struct {
 	kind     string
-	uid      uint32             // the user of the application
-	memory   *memory.Budget     // of the user
-	call     protocol.StartCall // without Ref and Budget
-	timeout  time.Duration
-	expect   uint32                // replies that the outcome `all` needs
-	hasHeir  bool                  // a target of an abcast would not recognize itself by the selector
-	oneWay   bool                  // the caller does not wait for the targets
-	all      bool                  // of all applications on each target
-	snapshot *starlingv1.Snapshot  // nil for a call or cast to one node
-	doubt    string                // why the target may not be the owner of the key
-	selector instances.Selector    // of the application
-	table    *instances.Table      // at the start; nil unless the call has a result for each instance
-	plan     *plan                 // nil if one call of the overlay has all results
-	missing  []*instances.Instance // get their results at the end of a call without a plan
-	hanging  map[string]bool       // see Service.hangingFor
-	absent   []string              // see delivery.Outgoing.Absent
-	split    *split                // nil unless it belongs to a batch of messages that are sent one by one
-	isPart   bool                  // it is one of them, and not the last
-	listing  bool                  // listTopics has made it
-	isSample bool                  // its targets were selected at random
+	uid      uint32               // the user of the application
+	memory   *memory.Budget       // of the user
+	call     protocol.StartCall   // without Ref and Budget
+	plan     planner.Call         // the options of the request, and all decisions about its instances
+	expect   uint32               // replies that the outcome `all` needs
+	snapshot *starlingv1.Snapshot // nil for a call or cast to one node
+	doubt    string               // why the target may not be the owner of the key
+	split    *split               // nil unless it belongs to a batch of messages that are sent one by one
+	isPart   bool                 // it is one of them, and not the last
+	listing  bool                 // listTopics has made it
 	caller   Caller
-	waits    api.Waits
-	stops    *instances.Stops
 
-	asksToWait    bool     // the request has await_restarts
-	awaitsReturns bool     // it waits for sidecars that restart
-	restarting    []string // the names of such instances, until they have a result that counts
-
-	isFollowed bool // see Reporter.Follows
-	isRepeated bool // it is also an abcast, and this node has repeat for its method
+	isRepeated bool // it is an abcast with a recovery, and this node has repeat for its method
 
 	urgency    flow.Urgency
 	slowed     bool // flow control has made it wait
@@ -95,7 +76,8 @@ func (s *Service) translate(f *starlingv1.StartCall) (*order, *api.Error) {
 		if err != nil {
 			return nil, err
 		}
-		o.oneWay, o.call.Request.Mode = true, protocol.ModeCast
+		o.plan.IsOneWay = true
+		o.call.Request.Mode = protocol.ModeCast
 		return o, s.target(o, r.Cast)
 	case *starlingv1.StartCall_Abcast:
 		return s.abcast(r.Abcast)
@@ -110,19 +92,19 @@ func (s *Service) multicall(kind string, r *starlingv1.MulticallRequest) (*order
 		return nil, err
 	}
 	o.call.MinReplies = int(r.GetMinReplies())
+	o.plan.MinReplies = o.call.MinReplies
 	o.expect = max(r.GetExpect(), r.GetMinReplies())
-	o.asksToWait = r.GetAwaitRestarts()
+	o.plan.AsksToWait = r.GetAwaitRestarts()
 	switch which := r.GetTargets().GetApplications(); which {
 	case "", "one":
 	case "all":
-		o.all = true
+		o.plan.IsForAll = true
 		o.set(applicationsKey, which)
 	default:
 		return nil, api.Errorf(api.BadRequest, "targets.applications is %.40q; it must be one or all", which)
 	}
 	if r.GetRolling() != nil {
-		o.plan, err = rollingPlan(r)
-		if err != nil {
+		if err := o.setRolling(r.GetRolling()); err != nil {
 			return nil, err
 		}
 	}
@@ -138,7 +120,7 @@ func (s *Service) abcast(r *starlingv1.AbcastRequest) (*order, *api.Error) {
 	topic := r.GetTopic() != ""
 	switch r.GetConfirm() {
 	case "", "none", "node":
-		o.oneWay = r.GetConfirm() != "node"
+		o.plan.IsOneWay = r.GetConfirm() != "node"
 		o.call.Request.Mode = protocol.ModeCast
 		if topic {
 			o.call.Request.Mode = protocol.ModeDeliver
@@ -191,13 +173,14 @@ func (s *Service) newOrder(kind string, r interface {
 			return nil, api.Errorf(api.BadRequest, "metadata: %.40q is reserved; names that begin with %q belong to the sidecar", key, api.BuiltInPrefix)
 		}
 	}
-	o := &order{kind: kind, timeout: DefaultTimeout, call: protocol.StartCall{Request: protocol.Request{
+	o := &order{kind: kind, call: protocol.StartCall{Request: protocol.Request{
 		Mode: protocol.ModeCall, Method: name, ContentType: contentType, Payload: data, Meta: protocol.TagList(r.GetMetadata()),
 	}}}
+	o.plan.Timeout = DefaultTimeout
 	o.call.Direct = s.cfg.Permit.ConcernsNodes(name)
 	o.call.Select.Draining = true // the target decides, because a terminating one accepts calls
 	if t, ok := r.(interface{ GetTimeout() string }); ok {
-		o.timeout, err = api.Duration("timeout", t.GetTimeout(), DefaultTimeout, MaxTimeout)
+		o.plan.Timeout, err = api.Duration("timeout", t.GetTimeout(), DefaultTimeout, MaxTimeout)
 	}
 	return o, err
 }

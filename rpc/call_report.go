@@ -102,19 +102,24 @@ func callerOf(ctx context.Context) Caller {
 // isReported reports whether a call can have a Report.
 func (s *Service) isReported(o *order) bool {
 	r := &o.call.Request
-	return s.cfg.Reporter != nil && o.table != nil && r.Mode == protocol.ModeCall && !api.BuiltIn(r.Method)
+	return s.cfg.Reporter != nil && o.snapshot != nil && r.Mode == protocol.ModeCall && !api.BuiltIn(r.Method)
 }
 
-// follows reports whether the reporter needs all results of a call.
-func (s *Service) follows(o *order) bool {
-	isForEach := !o.isSample && o.call.MinReplies == 0
-	return isForEach && s.isReported(o) && s.cfg.Reporter.Follows(o.call.Request.Method)
+// addRecovery gives the planner what it needs to know about the recovery of a call.
+func (s *Service) addRecovery(o *order) {
+	r := &o.plan.Request
+	isForEach := !r.IsSample && r.MinReplies == 0
+	r.IsFollowed = isForEach && s.isReported(o) && s.cfg.Reporter.Follows(r.Method)
+	o.isRepeated = r.IsFollowed && r.IsAbcast && s.cfg.Reporter.Repeats(r.Method)
+	if r.IsFollowed && r.Rolling == nil && r.Selector.IDs == nil { // other calls need the replies of hanging instances
+		r.Hanging = s.cfg.Reporter.Hanging(r.Method)
+	}
 }
 
 // keepResultLocked keeps a result for the report of its call.
 func (s *Service) keepResultLocked(c *call, nv *starlingv1.NodeVerdict) {
 	isFailure := !api.Succeeded(nv) && !nv.GetExcused() && !nv.GetExtra()
-	if c.isFollowed || isFailure && s.isReported(c.order) {
+	if c.plan.IsFollowed || isFailure && s.isReported(c.order) {
 		c.results = append(c.results, Result{
 			Name: nv.GetName(), Verdict: nv.GetVerdict(), Executed: nv.GetExecuted(), Reason: nv.GetReason(),
 			IsFailure: isFailure, IsExtra: nv.GetExtra(), HasSucceeded: api.Succeeded(nv),
@@ -128,11 +133,11 @@ func (s *Service) noteFollowUpsLocked(c *call, verdicts ...*starlingv1.NodeVerdi
 	isMiss := func(nv *starlingv1.NodeVerdict) bool {
 		return nv.GetExecuted() != protocol.ExecutedYes.String() || api.IsUnavailable(nv)
 	}
-	if !c.isFollowed || !slices.ContainsFunc(verdicts, isMiss) {
+	if !c.plan.IsFollowed || !slices.ContainsFunc(verdicts, isMiss) {
 		return
 	}
 	// A rolling call is recovered only if it reaches all present instances, which it has yet to show.
-	if c.plan != nil && c.plan.isRolling && c.kind == kindStream && s.hasLivingLaterLocked(c) {
+	if c.kind == kindStream && c.plan.HasLivingLater(s.situationLocked(c)) {
 		return
 	}
 	followUps := s.cfg.Reporter.FollowUps(c.newReport())
@@ -145,7 +150,7 @@ func (s *Service) noteFollowUpsLocked(c *call, verdicts ...*starlingv1.NodeVerdi
 
 // reportLocked passes a call that has all of its results to the reporter.
 func (s *Service) reportLocked(c *call) {
-	if !c.isFollowed && len(c.results) == 0 {
+	if !c.plan.IsFollowed && len(c.results) == 0 {
 		return
 	}
 	counted, enough := int(c.summary.GetAsked()-c.summary.GetExcused()), c.call.MinReplies
@@ -160,7 +165,7 @@ func (s *Service) reportLocked(c *call) {
 // reportSentLocked passes a message to the reporter if no result will show whether the handlers have run.
 func (s *Service) reportSentLocked(c *call) {
 	r := &c.call.Request
-	isPlain := c.kind == kindAbcast && r.Mode == protocol.ModeCast && !c.isSample
+	isPlain := c.kind == kindAbcast && r.Mode == protocol.ModeCast && !c.plan.IsSample
 	if isPlain && s.cfg.Reporter != nil && s.cfg.Reporter.Follows(r.Method) {
 		s.cfg.Reporter.Sent(c.newReport())
 	}
@@ -168,22 +173,21 @@ func (s *Service) reportSentLocked(c *call) {
 
 func (c *call) newReport() *Report {
 	return &Report{
-		Method: c.call.Request.Method, Origin: c.caller.Origin, IsFollowed: c.isFollowed, AllApplications: c.all,
-		IsRolling: c.plan != nil && c.plan.isRolling, Table: c.table, Selector: &c.selector, Results: c.results,
-		Ref: c.firstRef, Request: c.repeatable, User: c.uid, Timeout: c.timeout, Began: c.started,
+		Ref: c.ref, Method: c.call.Request.Method, Origin: c.caller.Origin, IsFollowed: c.plan.IsFollowed,
+		AllApplications: c.plan.IsForAll, IsRolling: c.plan.Rolling != nil, Table: c.plan.Table, Selector: &c.plan.Selector,
+		Results: c.results, Request: c.repeatable, User: c.uid, Timeout: c.plan.Timeout, Began: c.plan.Started,
 	}
 }
 
 // watchLocked prepares a call that has just begun for its repetition. A rolling call has none, because it must reach
 // no instance untried.
 func (s *Service) watchLocked(c *call) {
-	isRolling := c.plan != nil && c.plan.isRolling
-	if !c.isFollowed || isRolling || c.call.Request.Count > 0 {
+	if !c.plan.IsFollowed || c.plan.Rolling != nil || c.call.Request.Count > 0 {
 		return
 	}
 	c.repeatable = new(c.call.Request)
 	timer := s.after(SlowAfter, func() {
-		if s.calls[c.ref] == c && c.isFollowed {
+		if s.calls[c.ref] == c && c.plan.IsFollowed {
 			report := c.newReport()
 			report.IsCut = true
 			c.unwatch = s.cfg.Reporter.Slow(report)
@@ -196,11 +200,12 @@ func (s *Service) watchLocked(c *call) {
 // up for it, as in NodeVerdict.follow_up. That is nothing for a rolling call, and for one that Multicall would refuse.
 func (s *Service) ReportUnsent(r *starlingv1.MulticallRequest, uid uint32) (followUp string) {
 	o, err := s.multicall(kindMulticall, r)
-	if err != nil || !o.isFollowed || r.GetRolling() != nil || s.cfg.Permit.Call(uid, r.GetMethod()) != nil {
+	if err != nil || !o.plan.IsFollowed || r.GetRolling() != nil || s.cfg.Permit.Call(uid, r.GetMethod()) != nil {
 		return ""
 	}
 	o.uid = uid
-	report := (&call{order: o, started: time.Now(), repeatable: &o.call.Request}).newReport()
+	o.plan.Started = time.Now()
+	report := (&call{order: o, repeatable: &o.call.Request}).newReport()
 	report.IsCut = true
 	report.IsUnsent = true
 	s.mu.Lock()
@@ -216,17 +221,6 @@ func (s *Service) ReportUnsent(r *starlingv1.MulticallRequest, uid uint32) (foll
 	s.cfg.Reporter.Report(report)
 	return followUp
 }
-
-// hangingFor returns the instances that a call leaves out. One that names its nodes or is rolling needs their replies.
-func (s *Service) hangingFor(o *order) map[string]bool {
-	if !o.isFollowed || o.plan != nil || o.selector.IDs != nil {
-		return nil
-	}
-	return s.cfg.Reporter.Hanging(o.call.Request.Method)
-}
-
-// whyHanging is the reason in the result of such an instance.
-const whyHanging = "its application has not responded to earlier requests, so the call has not waited for it"
 
 // Repeat sends the request of a Report to some nodes, and returns when that call has ended. Caller.OnResult gets the
 // results. A call that is refused has none.
@@ -255,7 +249,7 @@ func (s *Service) EndFollowed(ctx context.Context) {
 // hasFollowedLocked reports whether a call that the reporter follows is about to end. A rolling call can take hours.
 func (s *Service) hasFollowedLocked() bool {
 	for _, c := range s.calls {
-		if c.isFollowed && (c.plan == nil || len(c.plan.later) == 0) {
+		if c.plan.IsFollowed && !c.plan.HasLater() {
 			return true
 		}
 	}
@@ -265,11 +259,11 @@ func (s *Service) hasFollowedLocked() bool {
 // cutFollowedLocked reports the open calls that the reporter follows with the results that they have.
 func (s *Service) cutFollowedLocked() {
 	for _, c := range s.calls {
-		if c.isFollowed {
+		if c.plan.IsFollowed {
 			report := c.newReport()
 			report.IsCut = true
 			s.cfg.Reporter.Report(report)
-			c.isFollowed = false
+			c.plan.IsFollowed = false
 		}
 	}
 }

@@ -12,13 +12,17 @@ import (
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/planner"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// callVerdictLocked handles the result of a node.
-func (s *Service) callVerdictLocked(v *protocol.CallVerdict) {
+// resultLocked handles the result of a node. judged is nil unless the planner has given it.
+func (s *Service) resultLocked(v *protocol.CallVerdict, judged *planner.Judgment) {
 	s.verdicts[v.Verdict]++
 	c := s.calls[v.Ref]
+	if r := s.plans.rounds[v.Ref]; r != nil {
+		c = r.call
+	}
 	if c == nil {
 		s.countLocked("dropped", "verdict_after_call_end")
 		return
@@ -26,7 +30,7 @@ func (s *Service) callVerdictLocked(v *protocol.CallVerdict) {
 	s.verdicts[v.Verdict] += uint64(c.messages() - 1)
 	if c.inbox == nil {
 		s.observeResultLocked(c, v, s.targetNameLocked(c, v), v.Verdict.String(), v.Executed.String(), v.Reason)
-		if c.isFollowed {
+		if c.plan.IsFollowed {
 			for _, nv := range c.verdictsOf(v, nil) {
 				nv.Name = s.targetNameLocked(c, v)
 				s.keepResultLocked(c, nv)
@@ -41,13 +45,13 @@ func (s *Service) callVerdictLocked(v *protocol.CallVerdict) {
 		c.acknowledged++
 	}
 	for _, nv := range c.verdictsOf(v, make([]*starlingv1.NodeVerdict, 0, 1)) {
-		s.addVerdictLocked(c, v, nv)
+		s.addVerdictLocked(c, v, nv, judged)
 	}
 }
 
 // verdictsOf appends the result of a node to an empty list, or those of all of its applications.
 func (c *call) verdictsOf(v *protocol.CallVerdict, list []*starlingv1.NodeVerdict) []*starlingv1.NodeVerdict {
-	if c.all && v.Verdict == protocol.Replied {
+	if c.plan.IsForAll && v.Verdict == protocol.Replied {
 		list = append(list, splitVerdict(&v.Result)...)
 	}
 	if len(list) == 0 {
@@ -63,13 +67,12 @@ func (c *call) verdictsOf(v *protocol.CallVerdict, list []*starlingv1.NodeVerdic
 }
 
 // addVerdictLocked adds a result to the call. Usually it is the only one of its node.
-func (s *Service) addVerdictLocked(c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict) {
+func (s *Service) addVerdictLocked(
+	c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict, judged *planner.Judgment,
+) {
 	nv.ElapsedSeconds, nv.Attempts, nv.Extra = v.Elapsed.Seconds(), uint32(v.Attempts), v.Extra
 	held := s.holdLocked(c, nv)
-	s.labelLocked(c, v, nv)
-	if !nv.GetExcused() { // or the refusal of a sidecar that leaves would hide its serving instance
-		c.restarting = slices.DeleteFunc(c.restarting, func(name string) bool { return name == nv.GetName() })
-	}
+	s.labelLocked(c, v, nv, judged)
 	s.callTimes.Observe(c.call.Request.Method, nv.GetVerdict(), v.Elapsed)
 	reason := cmp.Or(nv.GetReason(), nv.GetError().GetMessage())
 	s.observeResultLocked(c, v, nv.GetName(), nv.GetVerdict(), nv.GetExecuted(), reason)
@@ -77,9 +80,8 @@ func (s *Service) addVerdictLocked(c *call, v *protocol.CallVerdict, nv *starlin
 	if !nv.GetExtra() {
 		c.tally(nv)
 	}
-	if c.plan != nil && !nv.GetExtra() {
-		c.plan.count(nv)
-		nv.ElapsedSeconds = time.Since(c.started).Seconds()
+	if c.plan.HasPlan() && !nv.GetExtra() {
+		nv.ElapsedSeconds = time.Since(c.plan.Started).Seconds()
 	}
 	switch {
 	case c.kind == kindStream:
@@ -95,19 +97,34 @@ func (s *Service) addVerdictLocked(c *call, v *protocol.CallVerdict, nv *starlin
 	c.held += held
 }
 
-// labelLocked sets the fields of a result that describe its node.
-func (s *Service) labelLocked(c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict) {
-	if l, isLiving := s.repliers.of(c, v.Node); isLiving && api.Succeeded(nv) {
+// labelLocked sets the fields of a result that describe its node, and whether it counts.
+func (s *Service) labelLocked(c *call, v *protocol.CallVerdict, nv *starlingv1.NodeVerdict, judged *planner.Judgment) {
+	r := planner.Result{HasSucceeded: api.Succeeded(nv), IsExtra: v.Extra}
+	if l, isLiving := s.repliers.of(c, v.Node); isLiving && r.HasSucceeded {
 		nv.NodeId, nv.Name, nv.State = l.id, l.name, l.state
+		r.Name = l.name
+		c.plan.Count(&r, planner.Judgment{})
 		return
 	}
 	nv.Name = s.targetNameLocked(c, v)
 	if !v.Node.IsZero() {
 		nv.NodeId = v.Node.String()
 	}
-	if c.table != nil {
-		s.judgeLocked(c, v, nv)
+	if c.plan.Table == nil {
+		return
 	}
+	if judged == nil {
+		r.Node = v.Node
+		r.Member = c.roster.Get(v.Node)
+		r.Name = nv.GetName()
+		r.Verdict = nv.GetVerdict()
+		r.Code = v.Result.Code
+		r.Reason = nv.GetReason()
+		judged = new(c.plan.Judge(s.situationLocked(c), &r))
+		c.plan.Count(&r, *judged)
+	}
+	nv.State = string(judged.State)
+	nv.Excused = judged.IsExcused
 }
 
 // targetNameLocked returns the name of the node of a result. If an unknown node has not sent its name, it returns the
@@ -202,20 +219,20 @@ type label struct{ id, name, state string }
 
 // of returns the label of a node for a call, or false unless the call's table has the node as a living member.
 func (r *repliers) of(c *call, node peer.ID) (label, bool) {
-	if c.table == nil {
+	if c.plan.Table == nil {
 		return label{}, false
 	}
-	if r.table != c.table {
-		*r = repliers{table: c.table, byID: map[peer.ID]label{}}
+	if r.table != c.plan.Table {
+		*r = repliers{table: c.plan.Table, byID: map[peer.ID]label{}}
 	}
 	if l, isKnown := r.byID[node]; isKnown {
 		return l, true
 	}
-	i := c.table.Named(nodeName(c.table.Roster, node))
-	if i == nil || i.Member == nil || i.Member.Entry.ID != node || !i.IsLiving(c.started) {
+	i := c.plan.Table.Named(nodeName(c.plan.Table.Roster, node))
+	if i == nil || i.Member == nil || i.Member.Entry.ID != node || !i.IsLiving(c.plan.Started) {
 		return label{}, false
 	}
-	r.byID[node] = label{node.String(), i.Name, string(i.State(c.started))}
+	r.byID[node] = label{node.String(), i.Name, string(i.State(c.plan.Started))}
 	return r.byID[node], true
 }
 

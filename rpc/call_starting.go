@@ -72,7 +72,7 @@ func (s *Service) patienceOf(f *starlingv1.StartCall) *patience {
 
 // Patience returns how long a request may wait before its call begins. The rest of the timeout is for the call.
 func Patience(timeout time.Duration) time.Duration {
-	return max(timeout-2*margin(timeout), time.Nanosecond)
+	return max(timeout-2*api.Margin(timeout), time.Nanosecond)
 }
 
 // await waits for the members.

@@ -142,8 +142,3 @@ const (
 	namesMax        = 1024   // methods or groups of one application, and topics in one Subscribe
 	tasksMax        = 32_768 // requests that one application handles or has in its queue
 )
-
-// margin returns how long before the deadline of the caller a call ends, so that the response arrives in time.
-func margin(timeout time.Duration) time.Duration {
-	return min(max(timeout/10, 10*time.Millisecond), 250*time.Millisecond, timeout/2)
-}

@@ -25,10 +25,9 @@
 //	call_starting.go          before that, it waits until a new node knows the members
 //	call_order.go             then its request is checked and translated, with the fields that travel as metadata
 //	call_each.go              how an abcast for all applications travels, also to older sidecars
-//	call_targets.go           which members and missing instances it is for
-//	call_plan.go              batches, and the wait for a missing instance
+//	call_targets.go           its targets are translated, and the table of instances is kept
+//	call_plan.go              drives package planner, which decides who is called, awaited or excused
 //	call_results.go           the result of each target, and the summary
-//	call_wait.go              whether it waits for an instance, and why
 //	call_report.go            what the recovery learns about it, and its repetition
 //
 //	serve.go                  a request arrives, and is refused or accepted
@@ -60,6 +59,6 @@
 // it is held.
 //
 // A method of Service or App whose name ends in Locked needs the lock: its caller holds it. Each other one takes the
-// lock itself if it needs it. The types below these two, such as call, plan, taskQueue, outbox and courier, are only
+// lock itself if it needs it. The types below these two, such as call, taskQueue, outbox and courier, are only
 // used with the lock, so their methods have no such ending. A test checks the rule for the names.
 package rpc

@@ -37,7 +37,7 @@ func (c *Config) batchBytes() int {
 func (s *Service) checkBatch(o *order, f *starlingv1.StartCall) *api.Error {
 	r, sel := &o.call.Request, &o.call.Select
 	switch {
-	case !o.oneWay || o.kind == kindAbcast && !sel.MatchesAll():
+	case !o.plan.IsOneWay || o.kind == kindAbcast && !sel.MatchesAll():
 		return api.Errorf(api.BadRequest, "count: only a cast, or an abcast without confirmation and without targets except exclude_self, can be a batch")
 	case f.GetCount() > batchMessages || len(r.Payload) > s.cfg.batchBytes():
 		return api.Errorf(api.PayloadTooLarge, "the batch has %d messages and %d bytes; the maximum is %d messages and %d bytes",

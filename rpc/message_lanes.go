@@ -67,7 +67,7 @@ type delayed struct {
 func (a *App) openCallsLocked() int { return len(a.calls) - a.delays.messages - a.sending }
 
 // isUnlimited reports whether a message has no timeout, and does not count as an open call.
-func (a *App) isUnlimited(o *order) bool { return a.isolates && o.oneWay }
+func (a *App) isUnlimited(o *order) bool { return a.isolates && o.plan.IsOneWay }
 
 // waitLocked returns 0 if a message can start now, and otherwise when to ask again at the latest.
 func (a *App) waitLocked(now time.Time, o *order) time.Duration {
@@ -79,7 +79,7 @@ func (a *App) waitLocked(now time.Time, o *order) time.Duration {
 	if open >= s.cfg.AppCallsMax || s.callsOf.Full(a.uid) {
 		return untilCallEnds
 	}
-	if pace := s.outbox.pace; o.oneWay && pace != nil && pace.Ahead(now, a.uid) > 0 {
+	if pace := s.outbox.pace; o.plan.IsOneWay && pace != nil && pace.Ahead(now, a.uid) > 0 {
 		return pace.Ahead(now, a.uid)
 	}
 	o.urgency.HasBacklog = a.events.Load.Congested() || a.requests.load.Congested()
@@ -107,7 +107,7 @@ func (a *App) delayLocked(o *order, id uint32) *api.Error {
 	a.svc.outbox.delayed += d.bytes
 	a.calls[id] = func() { a.giveUpLocked(d, "the call was canceled") }
 	if !a.isUnlimited(o) {
-		d.timer = a.svc.after(o.timeout-margin(o.timeout), func() { a.timeOutLocked(d) })
+		d.timer = a.svc.after(o.plan.Timeout-api.Margin(o.plan.Timeout), func() { a.timeOutLocked(d) })
 	}
 	a.reportWaitingLocked()
 	return nil
@@ -150,8 +150,8 @@ func (a *App) reportWaitingLocked() {
 
 // timeOutLocked ends a message. Without a confirmation, it waits as long as the messages before it make progress.
 func (a *App) timeOutLocked(d *delayed) {
-	left := d.timeout - margin(d.timeout) - time.Since(a.delays.movedAt)
-	if d.oneWay && left > 0 && d.lane != nil {
+	left := d.plan.Timeout - api.Margin(d.plan.Timeout) - time.Since(a.delays.movedAt)
+	if d.plan.IsOneWay && left > 0 && d.lane != nil {
 		d.timer.Reset(left)
 		return
 	}
@@ -219,7 +219,7 @@ func (a *App) nextDelayedLocked() (_ *delayed, soonest time.Duration) {
 
 // waitsSince returns the time from which the timeout of a message counts.
 func (d *delayed) waitsSince() time.Time {
-	if d.oneWay {
+	if d.plan.IsOneWay {
 		return deadline.Later(d.since, d.lane.movedAt)
 	}
 	return d.since
@@ -231,8 +231,8 @@ func (a *App) startDelayedLocked(d *delayed) {
 		return
 	}
 	a.undelayLocked(d)
-	if !d.oneWay {
-		d.timeout = max(d.timeout-time.Since(d.since), time.Millisecond)
+	if !d.plan.IsOneWay {
+		d.plan.Timeout = max(d.plan.Timeout-time.Since(d.since), time.Millisecond)
 	}
 	if err := a.beginLocked(d.order, d.id); err != nil {
 		a.refuseLocked(d.id, d.split.explain(err))

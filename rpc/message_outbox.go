@@ -61,14 +61,10 @@ func (o *order) isMessage() bool { return o.kind == kindCast || o.kind == kindAb
 
 // outgoing describes a cast or an abcast for package delivery.
 func (o *order) outgoing() *delivery.Outgoing {
-	// The call can name its targets because an instance is missing. If that one is running after all, it needs its gap.
-	expected := &o.selector.Selector
-	if o.selector.NeedsTable() || o.hasHeir {
-		expected = &o.call.Select
-	}
+	expected, absent := o.plan.Gaps(&o.call.Select)
 	return &delivery.Outgoing{
-		Call: &o.call, IsCast: o.kind == kindCast, OneWay: o.oneWay, Expected: expected, Absent: o.absent,
-		Urgency: o.urgency, IsFollowed: o.isFollowed, IsRepeated: o.isRepeated,
+		Call: &o.call, IsCast: o.kind == kindCast, OneWay: o.plan.IsOneWay, Expected: expected, Absent: absent,
+		Urgency: o.urgency, IsFollowed: o.plan.IsFollowed, IsRepeated: o.isRepeated,
 	}
 }
 
@@ -98,7 +94,7 @@ func (b *outbox) flowWait(now time.Time, o *order) time.Duration {
 
 // isOverdue reports whether a message with a timeout has waited long enough to use the spare room of its receivers.
 func (o *order) isOverdue(waited time.Duration) bool {
-	return waited >= min(flow.OverdueAfter, o.timeout/2)
+	return waited >= min(flow.OverdueAfter, o.plan.Timeout/2)
 }
 
 // await makes a unary call wait until its receivers can take it. It releases Service.mu meanwhile.
@@ -110,7 +106,7 @@ func (b *outbox) await(ctx context.Context, o *order) *api.Error {
 	var waited time.Duration
 	for !b.svc.closed {
 		o.urgency.IsOverdue = o.isOverdue(waited)
-		wait, left := b.flowWait(began.Add(waited), o), o.timeout-margin(o.timeout)-waited
+		wait, left := b.flowWait(began.Add(waited), o), o.plan.Timeout-api.Margin(o.plan.Timeout)-waited
 		if wait == 0 {
 			break
 		}
@@ -121,8 +117,8 @@ func (b *outbox) await(ctx context.Context, o *order) *api.Error {
 		b.svc.courier.awaitMove(ctx, min(wait, left))
 		waited = time.Since(began)
 	}
-	if !o.oneWay && waited > 0 {
-		o.timeout = max(o.timeout-waited, time.Millisecond)
+	if !o.plan.IsOneWay && waited > 0 {
+		o.plan.Timeout = max(o.plan.Timeout-waited, time.Millisecond)
 	}
 	return nil
 }

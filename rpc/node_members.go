@@ -83,7 +83,7 @@ func (s *Service) ListMembers(_ context.Context, r *starlingv1.ListMembersReques
 	if err != nil {
 		return nil, err
 	}
-	selected := membersOf(table, &sel)
+	selected := table.MembersOf(time.Now(), &sel)
 	return &starlingv1.ListMembersResponse{
 		Members: l.Selected(&selected, r.GetIncludeGone()), Snapshot: s.snapshot(l), Missing: missingOf(table, &sel),
 	}, nil

@@ -13,7 +13,7 @@ import (
 )
 
 // PingMethod is a built-in method. Every sidecar replies with the payload of the request.
-const PingMethod = api.BuiltInPrefix + "ping"
+const PingMethod = api.PingMethod
 
 // dispatchLocked passes a request from another node or from this one to an application. The overlay expects exactly one
 // result for each. A request that has to wait is copied, so that the others need no allocation.

@@ -77,9 +77,8 @@ type Service struct {
 	lastRef  uint64
 	calls    map[uint64]*call
 	callsOf  *quota.Users // open calls
-	waits    instances.Waits
+	plans    plans
 	repliers repliers
-	leftOut  instances.LeftOutCache
 
 	// The requests that they serve, see serve*.go.
 	tasks   map[protocol.CallID]*task
@@ -118,7 +117,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &Service{
 		cfg: cfg, mesh: mesh, started: time.Now(),
-		calls:   map[uint64]*call{},
+		calls: map[uint64]*call{}, plans: plans{rounds: map[uint64]*round{}},
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax),
 		methods: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
 		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{},
@@ -175,7 +174,7 @@ func (s *Service) handleLocked(out protocol.Output) {
 	case protocol.CallStarted:
 		s.callStartedLocked(out)
 	case protocol.CallVerdict:
-		s.callVerdictLocked(&out)
+		s.resultLocked(&out, nil)
 	case protocol.CallDone:
 		s.callDoneLocked(out)
 	case protocol.CallRefused:
@@ -203,6 +202,7 @@ func (s *Service) Close() {
 	for _, c := range s.calls {
 		s.finishLocked(c, err)
 	}
+	clear(s.plans.rounds)
 	goodbye := api.ErrShuttingDown()
 	goodbye.NotBegun = s.expectsSuccessorLocked()
 	for _, a := range slices.Clone(s.apps) {

@@ -17,6 +17,9 @@ const BuiltInPrefix = "starling."
 // ForwardGroup begins the names of the groups with which a node publishes its routes. Applications cannot join them.
 const ForwardGroup = BuiltInPrefix + "forward:"
 
+// PingMethod is a built-in method. Every sidecar replies with the payload of the request.
+const PingMethod = BuiltInPrefix + "ping"
+
 // BuiltIn reports whether a name belongs to the sidecar.
 func BuiltIn(name string) bool { return strings.HasPrefix(name, BuiltInPrefix) }
 
@@ -91,4 +94,9 @@ func Duration(field, text string, byDefault, atMost time.Duration) (time.Duratio
 		return 0, Errorf(BadRequest, "%s is %v; it must be greater than 0 and at most %v", field, d, atMost)
 	}
 	return d, nil
+}
+
+// Margin returns how long before the deadline of the caller a call ends, so that the response arrives in time.
+func Margin(timeout time.Duration) time.Duration {
+	return min(max(timeout/10, 10*time.Millisecond), 250*time.Millisecond, timeout/2)
 }

@@ -6,5 +6,5 @@
 //
 // The table in rules.go makes all decisions about an instance.
 //
-// The package is pure. It does not call, wait or connect: package rpc does that with its answers.
+// The package is pure. It does not call, wait or connect: package rpc/planner decides that with its answers.
 package instances

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -77,6 +78,30 @@ func (t *Table) Select(now time.Time, s *Selector) []*Instance {
 		}
 	}
 	return selected
+}
+
+// MembersOf returns a selector for the overlay that selects the same members.
+func (t *Table) MembersOf(now time.Time, s *Selector) protocol.Selector {
+	if !s.NeedsTable() {
+		return s.Selector
+	}
+	named := protocol.Selector{IDs: []peer.ID{}, Draining: true}
+	for _, i := range t.Select(now, s) {
+		if !i.IsMissing(now) {
+			named.IDs = append(named.IDs, i.Member.Entry.ID)
+		}
+	}
+	return named
+}
+
+// MissingOf returns the missing instances that match a selector.
+func (t *Table) MissingOf(now time.Time, s *Selector) []*Instance {
+	missing := t.Missing(now)
+	if len(missing) == 0 {
+		return nil
+	}
+	matches := t.Matcher(now, s)
+	return slices.DeleteFunc(missing, func(i *Instance) bool { return !matches(i) })
 }
 
 // MissingLast returns instances of this table or an earlier one in the order of a rolling call. The listed ones without

@@ -38,6 +38,10 @@ var layers = []layer{
 		"the recovery of instances is pure", []string{"internal/recovery"},
 		[]string{"overlay/peer", "overlay/protocol", "internal/api", "internal/api/instances"},
 	},
+	{
+		"the planner gets all it needs as data", []string{"rpc/planner"},
+		[]string{"overlay/peer", "overlay/protocol", "internal/api", "internal/api/instances"},
+	},
 	{"the overlay knows neither discovery nor applications", []string{"overlay/..."}, nil},
 	{"discovery knows only addresses", []string{"discovery/..."}, nil},
 	{"the list of strategies", []string{"strategies"}, []string{"discovery", "strategies/..."}},

@@ -1,0 +1,178 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Situation is what the node knows at one moment. All decisions of one step use the same one.
+type Situation struct {
+	Now        time.Time
+	Table      *instances.Table
+	Stops      *instances.Stops
+	IsStopping bool // the sidecar of this node
+	HasQueue   bool // another rolling call waits for the end of this one
+}
+
+// Request is what a caller has asked for.
+type Request struct {
+	Method     string
+	Selector   instances.Selector
+	Timeout    time.Duration // of each batch
+	End        time.Time     // of the whole call; zero: none
+	MinReplies int           // 0: it waits for all
+	Rolling    *Rolling      // nil unless it is a rolling call
+
+	IsAbcast   bool
+	IsOneWay   bool // the caller does not wait for the targets
+	IsStream   bool // the caller gets each result as soon as it is known
+	IsForAll   bool // applications on each target
+	IsSample   bool // Selector.IDs were chosen at random
+	AsksToWait bool // the request has await_restarts
+
+	IsFollowed bool            // a recovery makes up for its misses
+	Hanging    map[string]bool // the instances that it need not ask, because the request will be repeated there
+}
+
+// Rolling divides a call into batches.
+type Rolling struct {
+	Size        int // of a batch, in instances or percent
+	IsPercent   bool
+	Pause       time.Duration
+	FailuresMax int // instances whose failure stops the call
+}
+
+// Call is one call. The driver sets Request before Select. When the call starts, it sets Ref and Started, and can
+// shorten Timeout and End.
+type Call struct {
+	Request
+
+	Ref     uint64 // identifies the call in outputs
+	Started time.Time
+
+	// The driver only reads these.
+	Table      *instances.Table // at the selection; nil unless the call has a result for each instance
+	Targets    int              // the number of nodes that get a result
+	Waits      api.Waits        // the driver adds those before the start
+	Incomplete string           // why the call may not know all instances, or empty
+
+	awaitsReturns bool              // it waits for sidecars that restart
+	restarting    []string          // the names of such instances, until they have a result that counts
+	leftOut       instances.LeftOut // without restarting
+	plan          *plan             // nil if one call of the overlay has all results
+
+	// An abcast without a plan.
+	missing []*instances.Instance // get their results at the end
+	absent  []string              // see Gaps
+	hasHeir bool                  // a target would not recognize itself by the selector
+}
+
+// HasPlan reports whether the call needs the Machine, after Select.
+func (c *Call) HasPlan() bool { return c.plan != nil }
+
+// Select decides whether the call needs a plan. If not, it sets the targets in start.
+func (c *Call) Select(s *Situation, start *protocol.StartCall) {
+	sel := &c.Selector
+	if c.IsAbcast && sel.NeedsTable() {
+		for _, i := range s.Table.MissingOf(s.Now, sel) {
+			c.absent = append(c.absent, i.Name)
+		}
+	}
+	concernsSidecars := api.BuiltIn(c.Method) && c.Method != api.PingMethod && c.Rolling == nil
+	if c.IsOneWay || concernsSidecars {
+		start.Select = s.Table.MembersOf(s.Now, sel)
+		return
+	}
+	start.Select = sel.Selector
+	c.Table = s.Table
+	choosesRule := sel.Require != "" && sel.Require != instances.RequireMembers
+	sel.Predecessors = !c.IsSample
+	sel.AwaitsServing = !c.IsSample && (choosesRule || c.AsksToWait)
+	sel.Require = cmp.Or(sel.Require, s.Table.DefaultRequire(c.Method))
+	c.awaitsReturns = !c.IsAbcast && (c.IsFollowed || sel.AwaitsServing)
+	c.restarting = s.Table.Restarting(s.Now, s.Stops, sel, c.Method)
+	isPlain := c.Hanging == nil && s.Table.IsPlain(s.Now, sel)
+	if c.Rolling != nil || c.returning(s) != nil || (!isPlain && !c.IsAbcast) {
+		c.plan = &plan{}
+		return
+	}
+	if !isPlain {
+		start.Select = c.nameTargets(s.Now)
+	}
+	c.noteList()
+	// A listed instance needs a result, also if it leaves before the call starts. So does one whose sidecar is replaced
+	// by then, because the successor has no methods and groups yet.
+	if s.Table.List.HasEntries() || (!c.IsSample && (sel.Handler != "" || sel.Group != "")) {
+		start.Known = &s.Table.Targets
+		start.KnownAt = s.Now
+	}
+}
+
+// noteList marks the call as incomplete if it is for instances that no source has listed yet.
+func (c *Call) noteList() {
+	if c.Selector.IDs == nil {
+		c.Incomplete = c.Table.List.Incomplete()
+	}
+}
+
+// nameTargets lists the targets of an abcast. It has one place in the order of its topic, so it cannot wait for a
+// missing instance. Without the list, an instance that is reported as not executed could get it from another node.
+func (c *Call) nameTargets(now time.Time) protocol.Selector {
+	c.hasHeir = c.Table.HasHeir(now, &c.Selector)
+	named := protocol.Selector{IDs: []peer.ID{}, Draining: true}
+	for _, i := range c.Table.Select(now, &c.Selector) {
+		if !i.IsMissing(now) && !c.Hanging[i.Name] {
+			named.IDs = append(named.IDs, i.Member.Entry.ID)
+			continue
+		}
+		c.missing = append(c.missing, i)
+		if c.hasHeir && !slices.Contains(c.absent, i.Name) { // it still needs its gap
+			c.absent = append(c.absent, i.Name)
+		}
+	}
+	return named
+}
+
+// Gaps returns the nodes that report a gap if an abcast to some targets does not arrive: those that expected selects,
+// and those with a name in absent. A missing instance is among them, because it may be running after all.
+func (c *Call) Gaps(targets *protocol.Selector) (expected *protocol.Selector, absent []string) {
+	if c.Selector.NeedsTable() || c.hasHeir {
+		return targets, c.absent
+	}
+	return &c.Selector.Selector, c.absent
+}
+
+// Missing returns the results of the instances that a call without a plan has not asked.
+func (c *Call) Missing(now time.Time) (results []protocol.CallVerdict) {
+	for _, i := range c.missing {
+		verdict, reason := protocol.NotAttempted, whyHanging
+		if !c.Hanging[i.Name] {
+			verdict, reason = i.Absence(now)
+		}
+		results = append(results, c.notSent(now, i, verdict, reason))
+	}
+	return results
+}
+
+const whyHanging = "its application has not responded to earlier requests, so the call has not waited for it"
+
+// notSent returns the result of an instance that the request cannot have reached.
+func (c *Call) notSent(now time.Time, i *instances.Instance, v protocol.Verdict, reason string) protocol.CallVerdict {
+	result := protocol.CallVerdict{
+		Ref: c.Ref, Name: i.Name, Verdict: v, Executed: protocol.ExecutedNo, Stage: protocol.StageNotSent,
+		Reason: reason, Elapsed: now.Sub(c.Started),
+	}
+	if i.Member != nil {
+		result.Node = i.Member.Entry.ID
+	}
+	return result
+}
+
+// LeftOut returns the instances that match the selector, and have no result that counts.
+func (c *Call) LeftOut() instances.LeftOut { return c.leftOut.With(c.restarting) }

@@ -1,0 +1,87 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Result is the result of a node, or of one of its applications. Verdict has the values of the API.
+type Result struct {
+	Node   peer.ID          // zero: the instance has no sidecar
+	Member *protocol.Member // as the overlay knew the node at the start, or nil
+
+	Name, Verdict, Code, Reason string
+	HasSucceeded, IsExtra       bool
+}
+
+// Judgment is what a result means for its call.
+type Judgment struct {
+	State     instances.State // empty: unknown
+	IsExcused bool            // it is a failure that does not count
+}
+
+// Judge returns the state of the instance of a result, and whether its failure is excused. The call must have a Table.
+func (c *Call) Judge(s *Situation, r *Result) Judgment {
+	// An instance can begin to terminate during the call, so a failure needs the present state.
+	before, after := c.Table.Named(r.Name), s.Table.Named(r.Name)
+	switch {
+	case r.HasSucceeded && before != nil:
+		// What an earlier sidecar has announced is no longer true of an instance whose next one has replied.
+		if isSuccessor := before.Member != nil && before.Member.Entry.ID != r.Node; isSuccessor && after != nil {
+			return Judgment{State: after.State(s.Now)}
+		}
+		return Judgment{State: before.State(c.Started)}
+	case after != nil:
+	case before != nil:
+		after = s.Table.Current(before)
+	case r.Code == protocol.CodeNeverServed && s.Table.IsComplete():
+		// The overlay calls a new member a moment before the table has it. If each listed instance has a member, the
+		// list does not have this one.
+		after = &instances.Instance{Name: r.Name}
+	default:
+		return Judgment{}
+	}
+	if c.Selector.AwaitsServing {
+		after = updated(after, s.Table, r)
+	}
+	state, counts := c.Selector.Require.Judge(s.Now, &instances.Failure{
+		Verdict: r.Verdict, Code: r.Code, Reason: r.Reason, Before: cmp.Or(before, after), After: after,
+		IsListWhole: s.Table.List.IsWhole, WasServed: s.Table.WasServed(r.Name, r.Node, c.Method),
+	})
+	return Judgment{State: state, IsExcused: !counts && !r.HasSucceeded}
+}
+
+// updated returns an instance with what the overlay has learned a moment before the table.
+func updated(i *instances.Instance, table *instances.Table, r *Result) *instances.Instance {
+	newer := *i
+	switch {
+	case r.Code == protocol.CodeNeverServed && table.Roster.Get(r.Node) == nil:
+		newer.Member = nil // the end of its predecessor does not excuse a new sidecar
+	case r.Member != nil && r.Member.Status == protocol.StatusLeft:
+		newer.Member = r.Member // its last entry shows whether the whole instance has ended
+	}
+	return &newer
+}
+
+// Count notes a result. The driver calls it for each one that is not an Unasked.
+func (c *Call) Count(r *Result, j Judgment) {
+	if !j.IsExcused { // or the refusal of a sidecar that leaves would hide its serving instance
+		c.restarting = slices.DeleteFunc(c.restarting, func(name string) bool { return name == r.Name })
+	}
+	p := c.plan
+	if p == nil || r.IsExtra {
+		return
+	}
+	p.hasResults = true
+	switch {
+	case r.HasSucceeded:
+		p.replied++
+	case j.IsExcused, c.Rolling == nil:
+	case len(p.failed) < c.Rolling.FailuresMax && !slices.Contains(p.failed, r.Name): // it can have several applications
+		p.failed = append(p.failed, r.Name)
+	}
+}

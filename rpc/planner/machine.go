@@ -1,0 +1,209 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+const (
+	// LookEvery is the time between two looks at what a call waits for.
+	LookEvery = 50 * time.Millisecond
+	// batchTimeMin is the least time that must be left for a batch or a round to begin.
+	batchTimeMin = 20 * time.Millisecond
+)
+
+// Output is a decision of the Machine about the call with a Ref.
+//
+//sumtype:decl
+type Output interface{ isOutput() }
+
+type (
+	// Selected reports that the call has its Table and its Targets.
+	Selected struct{ Ref uint64 }
+	// ConfirmList asks discovery whether its list is current. The driver answers at once, with ListConfirmed.
+	ConfirmList struct{ Ref uint64 }
+	// Unasked is the result of an instance that is in no round. It is already counted.
+	Unasked struct {
+		Verdict  protocol.CallVerdict
+		Judgment Judgment
+	}
+	// Round is a call of the overlay. The driver reports its start, and then its end or its refusal.
+	Round struct {
+		Ref   uint64
+		Start protocol.StartCall // without Ref and Request
+
+		targets []*instances.Instance
+	}
+	// Finished is the last output of a call.
+	Finished struct {
+		Ref     uint64
+		Refused string // why the overlay has refused it, if its caller gets that error instead of results
+	}
+)
+
+func (Selected) isOutput()    {}
+func (ConfirmList) isOutput() {}
+func (Unasked) isOutput()     {}
+func (*Round) isOutput()      {}
+func (Finished) isOutput()    {}
+
+// Machine runs the plans of all calls of a node. The zero value has none. It is not safe for concurrent use.
+type Machine struct {
+	timers  deadline.Queue[*Call]
+	waits   instances.Waits
+	leftOut instances.LeftOutCache
+}
+
+// plan is the progress of a call.
+type plan struct {
+	selected []*instances.Instance // all of them
+	later    []*instances.Instance // their batch has not begun
+	open     []*instances.Instance // of the present batch, and in no round yet
+	answered map[string]bool       // the names that have a result or are in a round; nil before the selection
+	restarts map[string]bool       // the names whose sidecars have restarted during the call
+
+	size     int           // of a batch; 0: all instances
+	began    time.Time     // of the present batch
+	deadline time.Time     // of the present batch
+	timeout  time.Duration // of the present batch
+	longest  time.Duration // of all batches
+
+	rounds, running int
+	replied         int
+	failed          []string // at most Rolling.FailuresMax
+	hasResults      bool
+	isCanceled      bool
+	isFinished      bool
+
+	waits    []wait // since lookedAt
+	lookedAt time.Time
+	timer    deadline.Timer[*Call]
+	next     func(*step, *Call) // when the timer is due
+}
+
+// step is the work of the machine for one event.
+type step struct {
+	*Machine
+	*Situation
+
+	out []Output
+}
+
+func (m *Machine) step(s *Situation, c *Call, do func(*step, *Call)) []Output {
+	t := step{Machine: m, Situation: s}
+	do(&t, c)
+	return t.out
+}
+
+func (t *step) add(o Output) { t.out = append(t.out, o) }
+
+// continueAt sets the next step of a call, in place of any that was due.
+func (m *Machine) continueAt(c *Call, at time.Time, next func(*step, *Call)) {
+	c.plan.next = next
+	c.plan.timer.Owner = c
+	m.timers.Set(&c.plan.timer, at)
+}
+
+// Deadline returns when the next call is due, or zero.
+func (m *Machine) Deadline() time.Time { return m.timers.First() }
+
+// Due returns a call that the driver must pass to Wake, or nil.
+func (m *Machine) Due(now time.Time) *Call {
+	if timer := m.timers.Due(now); timer != nil {
+		return timer.Owner
+	}
+	return nil
+}
+
+// Wake continues a call that is due.
+func (m *Machine) Wake(s *Situation, c *Call) []Output { return m.step(s, c, c.plan.next) }
+
+// Start starts a call with a plan.
+func (m *Machine) Start(s *Situation, c *Call) []Output {
+	if c.Rolling == nil {
+		c.End = deadline.Earliest(c.End, c.Started.Add(c.Timeout))
+	}
+	return m.step(s, c, (*step).selectInstances)
+}
+
+// Started notes that the overlay has selected the targets of a call without a plan. Only then is it certain which
+// members are left out instead.
+func (m *Machine) Started(now time.Time, c *Call, targets int) {
+	c.Targets = targets
+	if c.Table != nil {
+		c.leftOut = m.leftOut.Of(now, c.Table, &c.Selector)
+	}
+}
+
+// ListConfirmed answers ConfirmList, in the same situation.
+func (m *Machine) ListConfirmed(s *Situation, c *Call, isCurrent bool) []Output {
+	if c.plan.isCanceled { // by an earlier output of this step
+		return nil
+	}
+	return m.step(s, c, func(t *step, c *Call) { t.look(c).decide(isCurrent) })
+}
+
+// RoundStarted gives a result to the targets of a round that the overlay no longer knows.
+func (m *Machine) RoundStarted(s *Situation, c *Call, r *Round, known []*protocol.Member) []Output {
+	if len(known) == len(r.targets) {
+		return nil
+	}
+	isKnown := map[peer.ID]bool{}
+	for _, member := range known {
+		isKnown[member.Entry.ID] = true
+	}
+	t := step{Machine: m, Situation: s}
+	for _, i := range r.targets {
+		if !isKnown[i.Member.Entry.ID] {
+			t.report(c, c.notSent(s.Now, i, protocol.NotAttempted, "the node was no longer a member when the request was due"))
+		}
+	}
+	return t.out
+}
+
+// RoundDone continues a call after the last result of a round.
+func (m *Machine) RoundDone(s *Situation, c *Call) []Output {
+	c.plan.running--
+	return m.step(s, c, (*step).continueBatch)
+}
+
+// RoundRefused ends a call whose round the overlay has not started.
+func (m *Machine) RoundRefused(s *Situation, c *Call, r *Round, why string) []Output {
+	p := c.plan
+	p.running--
+	// If no instance has got the call, an error lets its caller use another node. Results would cause the recovery of
+	// all instances, and this node may be past its last write.
+	mayRepeat := c.awaitsReturns && p.rounds == 1 && !c.IsStream
+	if c.Rolling == nil && (mayRepeat || !p.hasResults) {
+		return m.step(s, c, func(t *step, c *Call) { t.finish(c, why) })
+	}
+	for _, i := range r.targets {
+		delete(p.answered, i.Name)
+	}
+	p.open = slices.Concat(r.targets, p.open)
+	return m.step(s, c, func(t *step, c *Call) { t.stop(c, why) })
+}
+
+// Cancel ends a call after its running round, which the driver cancels, or else at the next Wake.
+func (m *Machine) Cancel(now time.Time, c *Call) {
+	c.plan.isCanceled = true
+	if c.plan.running == 0 && !c.plan.isFinished {
+		m.continueAt(c, now, (*step).continueBatch)
+	}
+}
+
+// report gives an instance a result without asking it.
+func (t *step) report(c *Call, v protocol.CallVerdict) {
+	r := Result{
+		Node: v.Node, Member: c.Table.Roster.Get(v.Node), Name: v.Name, Verdict: v.Verdict.String(), Reason: v.Reason,
+		IsExtra: v.Extra,
+	}
+	j := c.Judge(t.Situation, &r)
+	c.Count(&r, j)
+	t.add(Unasked{v, j})
+}

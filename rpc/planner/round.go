@@ -1,0 +1,131 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// continueBatch looks at the open instances of a call.
+func (t *step) continueBatch(c *Call) {
+	if c.plan.isCanceled {
+		t.stop(c, "the caller canceled it")
+		return
+	}
+	l := t.look(c)
+	if slices.ContainsFunc(c.plan.open, l.needsCurrentList) {
+		t.add(ConfirmList{c.Ref})
+		return
+	}
+	l.decide(true)
+}
+
+// decide calls the open instances that are ready. If there are none, it waits for the others or ends the batch.
+func (l *look) decide(isListCurrent bool) {
+	c, p := l.call, l.call.plan
+	var open []*instances.Instance
+	var waits []wait
+	for _, selected := range p.open {
+		name := l.Table.Current(selected).Name
+		if p.answered[name] { // the address has turned out to be one of a member
+			continue
+		}
+		switch why := l.whyWait(selected, isListCurrent); {
+		case why != "":
+			p.restarts[name] = p.restarts[name] || why == api.WaitRestart
+			open = append(open, selected)
+			waits = append(waits, wait{why, name})
+		case len(l.round) == protocol.MaxSelectIDs:
+			open = append(open, selected)
+		default:
+			l.settle(selected)
+		}
+	}
+	p.open = open
+	c.noteWaits(l.Now, waits)
+	switch {
+	case len(l.round) > 0:
+		l.startRound(c, l.round)
+	case len(p.open) > 0:
+		l.continueAt(c, deadline.Earliest(l.Now.Add(LookEvery), p.deadline.Add(-batchTimeMin)), (*step).continueBatch)
+	default:
+		l.endBatch(c)
+	}
+}
+
+// settle moves an instance into the next round, or gives it its result.
+func (l *look) settle(selected *instances.Instance) {
+	c, p := l.call, l.call.plan
+	i := l.Table.Current(selected)
+	isReturning := l.returning[i.Name] != nil && i.IsLiving(l.Now)
+	switch {
+	case l.hasLapsed(i):
+		c.Targets-- // it has no result, as in a call that does not wait
+		c.restarting = append(c.restarting, i.Name)
+		return
+	case !isReturning && l.hasJoined(selected) && c.Selector.IDs == nil && !l.matches(i):
+		return // only now its tags are known
+	}
+	p.answered[i.Name] = true
+	skip := func(v protocol.Verdict, reason string) { l.report(c, c.notSent(l.Now, i, v, reason)) }
+	switch {
+	case isReturning && c.IsFollowed:
+		skip(protocol.Left, "its sidecar restarts")
+	case isReturning && !hasMethod(i, c.Method):
+		skip(protocol.NoHandler, "its sidecar has restarted, and its application has not reconnected")
+	case i.IsMissing(l.Now):
+		if l.wouldWait && l.awaitsJoin(c, i) {
+			l.waits.Add(l.Now, l.Table, i, p.timeout)
+		}
+		skip(i.Absence(l.Now))
+	case c.Hanging[i.Name] && !p.restarts[i.Name]:
+		skip(protocol.NotAttempted, whyHanging)
+	case l.isEnough:
+		skip(protocol.NotAttempted, "the caller received enough replies")
+	default:
+		l.round = append(l.round, i)
+	}
+}
+
+// startRound calls some instances.
+func (t *step) startRound(c *Call, targets []*instances.Instance) {
+	p := c.plan
+	p.rounds++
+	p.running++
+	start := protocol.StartCall{
+		Select: protocol.Selector{IDs: make([]peer.ID, len(targets)), Draining: true},
+		Budget: max(p.deadline.Sub(t.Now), time.Nanosecond), MinReplies: max(c.MinReplies-p.replied, 0),
+	}
+	for n, i := range targets {
+		start.Select.IDs[n] = i.Member.Entry.ID
+	}
+	start.Among, start.Absent = c.shortForm(start.Select.IDs)
+	t.add(&Round{Ref: c.Ref, Start: start, targets: targets})
+}
+
+// shortForm describes a round by the members that it lacks, see protocol.StartCall. It returns nil if only the list of
+// its targets is certain.
+func (c *Call) shortForm(targets []peer.ID) (among *protocol.Selector, absent []peer.ID) {
+	if c.Rolling != nil || c.Selector.IDs != nil || c.Selector.NeedsTable() {
+		return nil, nil
+	}
+	for _, i := range c.plan.selected { // the targets have the same order
+		switch {
+		case i.Member == nil: // no ID would stop its first sidecar
+			return nil, nil
+		case len(targets) > 0 && targets[0] == i.Member.Entry.ID:
+			targets = targets[1:]
+		default:
+			absent = append(absent, i.Member.Entry.ID)
+		}
+	}
+	if len(targets) > 0 { // a successor, which would refrain
+		return nil, nil
+	}
+	return new(c.Selector.Selector), absent
+}
