@@ -7,6 +7,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/batch"
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -137,7 +138,7 @@ func (s *Service) submitResultsLocked(id protocol.CallID, r protocol.Result, mes
 			Type: RequestEnded, ID: id, Verdict: r.Outcome.String(), Executed: r.Executed.String(), Reason: r.Reason,
 		})
 	}
-	r.Reason = truncate(r.Reason, protocol.MaxValue)
+	r.Reason = human.Abridge(r.Reason, protocol.MaxValue)
 	r.Size = uint32(len(r.Payload))
 	s.mesh.Submit(protocol.LocalResult{ID: id, Result: r})
 }

@@ -220,6 +220,20 @@ func TestTheErrorOfAHandlerIsNotChanged(t *testing.T) {
 	}
 }
 
+func TestALongErrorKeepsItsEnd(t *testing.T) {
+	s := newTestService(t)
+	a := s.app("app", "m")
+	id := s.receiveCall(protocol.ModeCall, "m", time.Hour)
+	traceback := "Traceback" + strings.Repeat("\n  File", 1000) + "KeyError"
+	if _, err := a.Reply(errorReply(s.takeRequest(a).GetId(), "error", traceback)); err != nil {
+		t.Fatal(err)
+	}
+	got := s.result(id).Reason
+	if len(got) > protocol.MaxValue || !strings.HasPrefix(got, "Traceback") || !strings.HasSuffix(got, "KeyError") {
+		t.Errorf("got %q", got)
+	}
+}
+
 // A handler that uses its context returns "context canceled" when the caller's time is over, and some return nothing. Neither is a result
 // of the application.
 func TestAHandlerThatGivesUpAtTheDeadlineHasTimedOut(t *testing.T) {

@@ -26,17 +26,20 @@ func LacksSidecar(verdict string) bool {
 	return slices.Contains([]string{"down", "lost", "unreachable", "left"}, verdict)
 }
 
-// replyMax is how many characters of a reply a table shows.
-const replyMax = 100
+// What a table shows of a result. The reasons that sidecars give are always whole.
+const (
+	replyMax = 100 // characters from the beginning of a reply
+	errorMax = 400 // bytes from both ends of the message of an application's error
+)
 
 // DescribeResult returns the reply or the reason of a result in one line. It can contain control characters.
 func DescribeResult(v *starlingv1.NodeVerdict) string {
-	text := v.GetReason()
-	switch {
-	case v.GetError() != nil:
-		text = v.GetError().GetCode() + ": " + v.GetError().GetMessage()
+	text := oneLine(v.GetReason())
+	switch e := v.GetError(); {
+	case e != nil:
+		text = oneLine(e.GetCode() + ": " + human.Abridge(oneLine(e.GetMessage()), errorMax))
 	case Succeeded(v):
-		text = PayloadText(v.GetPayload().GetData(), v.GetPayload().GetContentType())
+		text = shorten(PayloadText(v.GetPayload().GetData(), v.GetPayload().GetContentType()))
 	}
 	if v.GetExtra() {
 		text = "(not a target of this call) " + text
@@ -50,8 +53,10 @@ func DescribeResult(v *starlingv1.NodeVerdict) string {
 	} else if state != "" && state != "serving" {
 		text = "(" + state + ") " + text
 	}
-	return shorten(text)
+	return strings.TrimSpace(text)
 }
+
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // shorten returns the beginning of a text in one line. It does not copy the rest, which can have megabytes.
 func shorten(text string) string {

@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -219,13 +221,23 @@ func (c *conn) response(verb string) (*http.Response, error) {
 // location is the header that each result keeps, because a redirect is not followed.
 const location = "Location"
 
+// excerpt returns both ends of a body, as the message of an error. It does not copy the middle, which can be large.
+func excerpt(body []byte) string {
+	const limit = protocol.MaxValue
+	body = bytes.TrimSpace(body)
+	if len(body) > 2*limit {
+		body = slices.Concat(body[:limit], body[len(body)-limit:])
+	}
+	return human.Abridge(strings.ToValidUTF8(string(body), "?"), limit)
+}
+
 // reply returns the reply for a response. An error status is worth more than its body, which can be incomplete.
 func (a *answer) reply(id uint32, payload *starlingv1.Payload) *starlingv1.Reply {
 	if a.accepted && a.unhealthy == nil && len(a.dropped) == 0 {
 		return &starlingv1.Reply{Id: id, Outcome: &starlingv1.Reply_Payload{Payload: payload}}
 	}
-	data := a.payload.GetData()
-	code, message := "http_"+strconv.Itoa(a.Status), strings.TrimSpace(string(data[:min(len(data), protocol.MaxValue)]))
+	code := "http_" + strconv.Itoa(a.Status)
+	message := excerpt(a.payload.GetData())
 	switch {
 	case a.unhealthy != nil:
 		code = "unhealthy"

@@ -21,6 +21,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/targets"
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
@@ -49,7 +50,7 @@ type Config struct {
 const (
 	wordsMax  = 64               // in command and in environment
 	outputMax = userfile.ListMax // bytes of standard output
-	errorMax  = 1024             // bytes of standard error that are kept, as in go-netaddrs
+	errorMax  = 1024             // bytes from both ends of standard error that are reported
 	pipeDelay = time.Second
 )
 
@@ -135,7 +136,7 @@ func (e *Exec) run(ctx context.Context) ([]byte, error) {
 	name := e.cfg.Command[0]
 	cmd := exec.CommandContext(ctx, name, e.cfg.Command[1:]...) // the purpose of this source
 	stdout := &limitedBuffer{limit: outputMax, exceeded: func() { killGroup(cmd) }}
-	stderr := &limitedBuffer{limit: errorMax, exceeded: func() {}}
+	stderr := &limitedBuffer{limit: outputMax, exceeded: func() {}}
 	cmd.Stderr = stderr
 	cmd.Env = e.environment()
 	// The process group allows to kill the processes that the program starts.
@@ -155,7 +156,8 @@ func (e *Exec) run(ctx context.Context) ([]byte, error) {
 		return nil, discovery.Classed(discovery.NotFound, "%w", err)
 	case err != nil:
 		if text := strings.Fields(strings.ToValidUTF8(string(stderr.data), "?")); len(text) > 0 {
-			return nil, fmt.Errorf("%s: %w: %s", name, err, e.cfg.hideSecrets(strings.Join(text, " ")))
+			line := e.cfg.hideSecrets(strings.Join(text, " ")) // first, because it would not find a part of a secret
+			return nil, fmt.Errorf("%s: %w: %s", name, err, human.Abridge(line, errorMax))
 		}
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}

@@ -90,9 +90,9 @@ func TestCommandsForGoNetaddrsWork(t *testing.T) {
 	if err == nil || err.Error() != "/bin/sh: exit status 3: no rights" {
 		t.Errorf("got %v, want the exit code and the standard error", err)
 	}
-	_, err = query(t, newExec(t, nil, sh("head -c 100000 /dev/zero | tr '\\0' x >&2; exit 1")...))
-	if err == nil || len(err.Error()) > 2*errorMax {
-		t.Errorf("the error contains %d bytes of 100,000", len(err.Error()))
+	_, err = query(t, newExec(t, nil, sh("head -c 100000 /dev/zero | tr '\\0' x >&2; echo why >&2; exit 1")...))
+	if err == nil || len(err.Error()) > 2*errorMax || !strings.HasSuffix(err.Error(), "xwhy") {
+		t.Errorf("got %v, want both ends of 100,000 bytes", err)
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package human formats counts, durations and lists for people. It does not know terminals.
+// Package human formats counts, durations, lists and long texts for people. It does not know terminals.
 package human
 
 import (
@@ -39,6 +39,19 @@ func ShortList(names []string) string {
 		return strings.Join(names, " ")
 	}
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], " "), len(names)-most)
+}
+
+// Abridge returns at most limit bytes of a text, by replacing its middle with an ellipsis. It keeps more of the end,
+// where tracebacks and wrapped errors have their cause.
+func Abridge(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	const ellipsis = "…"
+	kept := limit - len(ellipsis)
+	head := text[:kept/3]
+	tail := text[len(text)-(kept-len(head)):]
+	return strings.ToValidUTF8(head, "") + ellipsis + strings.ToValidUTF8(tail, "")
 }
 
 // Since returns the time that has passed since t.
