@@ -95,6 +95,7 @@ type topTable struct {
 	sample *health.Sample // nil before the first one
 	err    error          // why there is no newer sample
 	scroll int            // the number of rows above the screen
+	page   int            // the number of rows on it
 }
 
 // ask requests the statistics of all nodes with one call.
@@ -179,15 +180,15 @@ func (t *topTable) show(ctx context.Context, screen *term.Screen) error {
 				t.sample = r.sample
 			}
 		case key, open := <-keys:
-			if _, height := screen.Size(); !open || !t.press(key, height-headLines) {
+			if !open || !t.press(key) {
 				return nil
 			}
 		}
 	}
 }
 
-// press handles a key. page is the number of rows on the screen. It returns false if the key ends the command.
-func (t *topTable) press(key string, page int) bool {
+// press handles a key. It returns false if the key ends the command.
+func (t *topTable) press(key string) bool {
 	switch key {
 	case "q", "\x03", "\x04", "\x1b": // also Ctrl-C, Ctrl-D and Escape
 		return false
@@ -196,9 +197,9 @@ func (t *topTable) press(key string, page int) bool {
 	case "\x1b[B", "\x1bOB":
 		t.scroll++
 	case "\x1b[5~":
-		t.scroll -= page
+		t.scroll -= t.page
 	case "\x1b[6~", " ":
-		t.scroll += page
+		t.scroll += t.page
 	}
 	for _, o := range health.Orders {
 		if o.Name[:1] == key {
@@ -208,9 +209,6 @@ func (t *topTable) press(key string, page int) bool {
 	return true
 }
 
-// headLines is the number of lines above the rows.
-const headLines = 3
-
 // lines returns the content of the screen.
 func (t *topTable) lines(width, height int) []string {
 	help := fmt.Sprintf("sorted by %s; keys: q quit", t.order.Name)
@@ -218,24 +216,36 @@ func (t *topTable) lines(width, height int) []string {
 		help += ", " + o.Name[:1] + " " + o.Name
 	}
 	if t.sample == nil {
-		return []string{"waiting for the replies of the nodes", term.Cut(t.status(help), width)}
+		lines := slices.Concat([]string{"waiting for the replies of the nodes"}, t.status(help, width))
+		return lines[:min(len(lines), height)]
 	}
 	t.sample.Sort(t.order)
-	table := sampleTable(t.sample).Lines(width, t.colored)
-	head, rows, page := table[0], table[1:], max(height-headLines, 0)
-	t.scroll = max(min(t.scroll, len(rows)-page), 0)
-	last := min(t.scroll+page, len(rows))
-	if last-t.scroll < len(rows) {
+	head, rows := screenRows(t.sample, width, t.colored)
+	const otherLines = 2 // the summary and the head
+	t.scrollWithin(rows, height-otherLines-len(t.status(help, width)))
+	last := t.scroll + t.page
+	if t.page < len(rows) {
 		help = fmt.Sprintf("rows %d to %d of %d, ", t.scroll+1, last, len(rows)) + help
 	}
-	lines := append([]string{term.Cut(topSummary(t.sample), width), term.Cut(t.status(help), width), head}, rows[t.scroll:last]...)
+	lines := slices.Concat([]string{term.Cut(topSummary(t.sample), width)}, t.status(help, width), []string{head})
+	lines = append(lines, slices.Concat(rows[t.scroll:last]...)...)
 	return lines[:min(len(lines), height)]
 }
 
-// status returns the reason why the table is not updated, or else the help.
-func (t *topTable) status(help string) string {
+// scrollWithin selects the rows for a number of lines. It scrolls no further than the last row needs.
+func (t *topTable) scrollWithin(rows [][]string, lines int) {
+	backward := slices.Clone(rows)
+	slices.Reverse(backward)
+	lastPage := max(rowsWithin(backward, lines), 1)
+	t.scroll = max(min(t.scroll, len(rows)-lastPage), 0)
+	rest := rows[t.scroll:]
+	t.page = min(max(rowsWithin(rest, lines), 1), len(rest))
+}
+
+// status returns the lines with the reason why the table is not updated, or else the help.
+func (t *topTable) status(help string, width int) []string {
 	if t.err == nil {
-		return help
+		return []string{term.Cut(help, width)}
 	}
-	return "no new data: " + term.Visible(t.err.Error())
+	return term.Wrap("no new data: "+term.Visible(t.err.Error()), width)
 }

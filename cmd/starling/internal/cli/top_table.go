@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/starlingmesh/starling/internal/base/human"
 
@@ -50,13 +51,44 @@ func sampleTable(s *health.Sample) *term.Table {
 	return t
 }
 
-// short returns the beginning of a name or version.
-func short(text string) string {
-	const most = 24
-	if cut := term.Cut(text, most-1); len(cut) < len(text) {
-		return cut + "…"
+// screenRows returns the head of the table, and the lines of each node. Problems that do not fit into the width of the
+// screen move below their node.
+func screenRows(s *health.Sample, width int, colored bool) (head string, rows [][]string) {
+	const indent = "  "
+	fitting := &health.Sample{Nodes: slices.Clone(s.Nodes)}
+	rows = make([][]string, len(s.Nodes))
+	for i, line := range sampleTable(s).Lines(0, false)[1:] {
+		if utf8.RuneCountInString(line) <= width {
+			continue
+		}
+		fitting.Nodes[i].Problems = nil
+		problems := term.Visible(strings.Join(s.Nodes[i].Problems, ", "))
+		for _, part := range term.Wrap(problems, width-len(indent)) {
+			rows[i] = append(rows[i], indent+part)
+		}
 	}
-	return text
+	table := sampleTable(fitting).Lines(width, colored)
+	for i, line := range table[1:] {
+		rows[i] = slices.Insert(rows[i], 0, line)
+	}
+	return table[0], rows
+}
+
+// rowsWithin returns how many of the first rows fit into a number of lines.
+func rowsWithin(rows [][]string, lines int) int {
+	for i, row := range rows {
+		lines -= len(row)
+		if lines < 0 {
+			return i
+		}
+	}
+	return len(rows)
+}
+
+// short limits a name or version. It keeps the end, in which the pods of a workload differ.
+func short(text string) string {
+	const most = 26
+	return human.Abridge(text, most)
 }
 
 func number(n float64) string {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -139,6 +140,45 @@ func TestANodeCannotControlTheTerminal(t *testing.T) {
 	for _, line := range append(sampleTable(s).Lines(0, false), topSummary(s)) {
 		if strings.ContainsAny(line, "\x1b\a\u202e") || len(line) > 400 {
 			t.Errorf("%q", line)
+		}
+	}
+}
+
+func TestANarrowScreenShowsEachProblemWhole(t *testing.T) {
+	const width, height = 60, 10
+	reason := strings.Repeat("a step failed: ", 6) + "refused"
+	var c cluster
+	c.replied("checkout-7d9f8b6c5d-long-abcde", health.Stats{Problems: []string{"clock: 2 hours ahead"}})
+	for i := range 7 {
+		c.failed(fmt.Sprint("n", i), "suspect", "lost", fmt.Sprint(reason, i))
+	}
+	top := &topTable{order: health.Orders[0], sample: new(health.View).Add(c.members, c.replies)}
+	var seen strings.Builder
+	look := func() {
+		lines := top.lines(width, height)
+		if len(lines) > height {
+			t.Errorf("%d lines", len(lines))
+		}
+		for _, line := range lines {
+			if len([]rune(line)) > width {
+				t.Errorf("too long: %s", line)
+			}
+			seen.WriteString(strings.TrimPrefix(line, "  "))
+		}
+	}
+	for range len(c.members) {
+		look()
+		top.press(" ")
+	}
+	top.err = errors.New(reason + " here")
+	look()
+	wanted := []string{"-long-abcde", "clock: 2 hours ahead", "no new data: " + reason + " here"}
+	for i := range 7 {
+		wanted = append(wanted, fmt.Sprint(reason, i))
+	}
+	for _, want := range wanted {
+		if !strings.Contains(seen.String(), want) {
+			t.Errorf("no page has %q", want)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -108,6 +109,14 @@ func Cut(text string, most int) string {
 		return string(r[:most])
 	}
 	return text
+}
+
+// Wrap divides a text into lines of at most width characters.
+func Wrap(text string, width int) (lines []string) {
+	for line := range slices.Chunk([]rune(text), max(width, 1)) {
+		lines = append(lines, string(line))
+	}
+	return lines
 }
 
 // SupportsColor reports whether w is a terminal with colors, and NO_COLOR (no-color.org) is not set.
