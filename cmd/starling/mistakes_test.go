@@ -52,6 +52,19 @@ func TestEveryUnknownSubcommandFails(t *testing.T) {
 	})
 }
 
+func TestACommandOfASimilarToolSuggestsOurs(t *testing.T) {
+	for typed, meant := range map[string]string{
+		"start": "agent", "join": "agent", "query": "multicall", "broadcast": "abcast", "watch": "events",
+		"health": "check",
+	} {
+		want := `did you mean "` + meant + `"?`
+		wantUsageError(t, []string{typed, "x"}, want)
+		if meant != "agent" {
+			wantUsageError(t, []string{plugin.Name, typed}, want)
+		}
+	}
+}
+
 func TestEveryCommandNamesItsMissingArgument(t *testing.T) {
 	eachCommand(func(c *cobra.Command, words []string) {
 		for _, name := range strings.Fields(c.Use)[1:] {

@@ -67,7 +67,7 @@ func (n pageNode) Look(ctx context.Context, replies *starlingv1.MulticallRespons
 	}
 	pinged := asPing(replies, list, v.Status.GetDraining())
 	findings := append(health.Findings(v.Status, list, pinged, 0), health.SourceFindings(v.Sources)...)
-	v.Findings = health.Named(findings, slices.Concat(before, after), pinged)
+	v.Findings = health.Named(health.ForPeople(findings, 0), slices.Concat(before, after), pinged)
 	return v, nil
 }
 

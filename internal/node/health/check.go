@@ -36,11 +36,20 @@ const (
 )
 
 const (
+	whatExpected = "all expected members are in the cluster"
 	whatLinks    = "the node is connected to other members"
 	whatMajority = "the node reaches a majority of the members"
 	whatSuspects = "no member is suspect"
 	whatPings    = "every sidecar replies to a ping"
 )
+
+// ForPeople returns the findings without the passed check of the expected members, unless the user has given their
+// number. It has then compared nothing, and would contradict the finding about a member that is down.
+func ForPeople(findings []*starlingv1.Finding, expect uint32) []*starlingv1.Finding {
+	return slices.DeleteFunc(slices.Clone(findings), func(f *starlingv1.Finding) bool {
+		return expect == 0 && f.GetOk() && f.GetWhat() == whatExpected
+	})
+}
 
 // Named adds the names of the checks and of the nodes to the result of [Findings], because the API does not have them.
 // known are the findings of the Doctor, and pinged is the response that Findings got.
@@ -110,7 +119,7 @@ const namesRevision = 6
 func checkDiscovery(s *starlingv1.GetStatusResponse, expect uint32) *starlingv1.Finding {
 	alive, list := s.GetAlive()+s.GetSuspect(), s.GetSnapshot()
 	f := &starlingv1.Finding{
-		What: "all expected members are in the cluster",
+		What: whatExpected,
 		Fix:  "compare `starling discover` with `starling members` to find the missing node, then look for rejected connections in its log; on Kubernetes, restart its pod if it has no container named starling",
 	}
 	switch {

@@ -71,7 +71,7 @@ func Check(version string, checkSources func(ctx context.Context, file string) (
 		for _, f := range findings {
 			f.Fix = withSockets(c, f.GetFix())
 		}
-		return PrintFindings(c.OutOrStdout(), *output, findings)
+		return PrintFindings(c.OutOrStdout(), *output, findings, *expect)
 	}
 	return c
 }
@@ -159,7 +159,8 @@ func checkKnownSources(ctx context.Context, admin, socket string) []*starlingv1.
 }
 
 // PrintFindings prints findings as a table or as JSON. It returns an error with an exit code if a check has failed.
-func PrintFindings(w io.Writer, format string, findings []*starlingv1.Finding) error {
+// expect is the value of --expect.
+func PrintFindings(w io.Writer, format string, findings []*starlingv1.Finding, expect uint32) error {
 	failed := false
 	for _, f := range findings {
 		failed = failed || !f.GetOk()
@@ -176,7 +177,7 @@ func PrintFindings(w io.Writer, format string, findings []*starlingv1.Finding) e
 			return err
 		}
 	} else {
-		printFindingsTable(w, findings)
+		printFindingsTable(w, health.ForPeople(findings, expect))
 	}
 	if failed {
 		return term.Exit{Code: term.Findings}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -44,6 +46,7 @@ have been missed. With -o json, it prints one JSON object per line.`,
 		}
 		var err error
 		if *topic != "" {
+			noteWildcard(c.ErrOrStderr(), *topic)
 			opts = append([]client.SubscribeOption{client.Patience(*patience)}, opts...)
 			err = p.messages(c.Context(), *socket, *topic, opts)
 		} else {
@@ -55,6 +58,16 @@ have been missed. With -o json, it prints one JSON object per line.`,
 		return err
 	}
 	return c
+}
+
+// noteWildcard explains the silence of a topic whose name would be a pattern in NATS, Redis or MQTT.
+func noteWildcard(w io.Writer, topic string) {
+	parts := strings.FieldsFunc(topic, func(r rune) bool { return r == '.' || r == '/' })
+	isWildcard := func(part string) bool { return part == ">" || part == "#" || part == "+" }
+	if strings.Contains(topic, "*") || slices.ContainsFunc(parts, isWildcard) {
+		term.Fprintf(w, "note: topics have no wildcards, so only messages to the exact name %q arrive; "+
+			"`starling topics` lists the topics\n", topic)
+	}
 }
 
 // slowOptions has the values of --when-slow.

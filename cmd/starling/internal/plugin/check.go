@@ -50,7 +50,7 @@ that a quota refuses. Only -o json lists the consequences of a dead node. The ex
 				findings = r.condensed()
 			}
 			if time.Now().After(end) || !slices.ContainsFunc(findings, func(f *finding) bool { return !f.GetOk() }) {
-				return cli.PrintFindings(c.OutOrStdout(), *output, findings)
+				return cli.PrintFindings(c.OutOrStdout(), *output, findings, *expect)
 			}
 			select {
 			case <-c.Context().Done():

@@ -51,6 +51,11 @@ func prepare(c *cobra.Command) {
 	}
 }
 
+// familiar maps the commands of similar tools, such as Serf and Consul, to those of the binary and the plugin.
+var familiar = map[string]string{
+	"start": "agent", "join": "agent", "query": "multicall", "broadcast": "abcast", "watch": "events", "health": "check",
+}
+
 func unknownCommand(parent *cobra.Command, typed string) error {
 	var names []string
 	meant := ""
@@ -59,7 +64,7 @@ func unknownCommand(parent *cobra.Command, typed string) error {
 			continue
 		}
 		names = slices.Concat(names, []string{c.Name()}, c.Aliases)
-		if slices.Contains(c.SuggestFor, typed) {
+		if slices.Contains(c.SuggestFor, typed) || (!parent.HasParent() && familiar[typed] == c.Name()) {
 			meant = c.Name()
 		}
 	}
