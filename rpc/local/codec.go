@@ -40,7 +40,7 @@ func (c jsonCodec) Unmarshal(data []byte, v any) error {
 			return fmt.Errorf(`%w; write a duration as text with a unit, such as "500ms" or "1m30s"`, err)
 		}
 		d := m.ProtoReflect().Descriptor()
-		return fmt.Errorf("%w; %s has the fields: %s", err, d.Name(), fieldNames(d))
+		return fmt.Errorf("%w; %s has the fields: %s", err, d.Name(), fieldNames(d, fieldDepth))
 	}
 	return nil
 }
@@ -51,7 +51,11 @@ var notText = regexp.MustCompile(`invalid value for string field (\w+): `)
 // durations are the JSON names of the fields that are durations.
 var durations = []string{"delay", "drain", "duration", "keep", "stableFor", "timeout", "wait"}
 
-func fieldNames(d protoreflect.MessageDescriptor) string {
+// fieldDepth is how many levels of nested messages an error lists. The unknown field can be in one of them, or belong
+// there.
+const fieldDepth = 2
+
+func fieldNames(d protoreflect.MessageDescriptor, depth int) string {
 	if d.Fields().Len() == 0 {
 		return "none"
 	}
@@ -59,8 +63,12 @@ func fieldNames(d protoreflect.MessageDescriptor) string {
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
 		name := string(f.Name())
-		if f.Message() != nil && f.Message().FullName() == "starling.v1.Payload" {
+		switch inner := f.Message(); {
+		case inner == nil, f.IsMap(), inner.ParentFile().Package() != d.ParentFile().Package():
+		case inner.FullName() == "starling.v1.Payload":
 			name += " {text | data (base64) | json, content_type}"
+		case depth > 0:
+			name += " {" + fieldNames(inner, depth-1) + "}"
 		}
 		names = append(names, name)
 	}

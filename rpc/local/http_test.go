@@ -65,6 +65,9 @@ func TestErrorsExplainTheMistake(t *testing.T) {
 	}{
 		{"unknown field", "Multicall", `{"metod":"x"}`, 400, "", []string{`"metod"`, "method, payload"}},
 		{"unknown field of a payload", "Multicall", `{"method":"x","payload":{"txt":"a"}}`, 400, "", []string{`"txt"`, "text | data"}},
+		{"a field beside targets", "Multicall", `{"require":"serving"}`, 400, "", []string{"targets {", " require"}},
+		{"a field in targets", "Abcast", `{"targets":{"serving":"x"}}`, 400, "", []string{"targets {", " handler"}},
+		{"a field in rolling", "Multicall", `{"rolling":{"size":"1"}}`, 400, "", []string{"rolling {batch"}},
 		{"invalid JSON", "Multicall", `{`, 400, "", []string{"unexpected end of JSON input"}},
 		{"no method", "Multicall", `{}`, 400, "BAD_REQUEST", []string{"method"}},
 		{"payload over the limit", "Multicall", `{"method":"x","payload":{"text":"` + strings.Repeat("x", 2049) + `"}}`, 400, "PAYLOAD_TOO_LARGE", []string{"2049", "2048", "message_max"}},
