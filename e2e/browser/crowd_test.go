@@ -87,7 +87,8 @@ func (c *crowd) Look(context.Context, *starlingv1.MulticallResponse) (*page.View
 	for i := range c.size {
 		m := &starlingv1.MemberEvidence{
 			Member: &starlingv1.Member{
-				NodeId: fmt.Sprintf("%032x", i), Name: c.name(i), Status: "alive", Version: "1.0.0", Zone: fmt.Sprintf("eu-%c", 'a'+i%3), Self: i == 0, Linked: i%83 == 1,
+				NodeId: fmt.Sprintf("%032x", i), Name: c.name(i), Status: "alive", Version: "v0.11.0-dev+9d82e0d8",
+				Zone: fmt.Sprintf("eu-%c", 'a'+i%3), Self: i == 0, Linked: i%83 == 1,
 				Addresses: []string{fmt.Sprintf("10.1.%d.%d:7827", i/256, i%256)}, Handlers: []string{"cache.clear", "config.reload"},
 			},
 			Since: timestamppb.New(time.Now().Add(-time.Duration(i) * time.Minute).Truncate(time.Hour)),
@@ -147,6 +148,11 @@ func TestThePageIsSmoothWith500MembersAndShowsHostileTextAsText(t *testing.T) {
 	b.shows("#topics-text", "100,000 subscriptions; these are the 50 busiest")
 	b.shows("#buckets table", hostile)
 	b.shows("#buckets-text", "200 buckets on this node; these are the 50 largest")
+	b.wait(`[...document.querySelectorAll('td.version')].every((cell) => {
+		const text = document.createRange();
+		text.selectNodeContents(cell);
+		return text.getClientRects().length === 1 && cell.scrollWidth <= cell.clientWidth;
+	})`) // each version is whole, and on one line
 	b.picture("crowd")
 	b.press("#topics button", "Show 50 topics")
 	b.wait("document.querySelectorAll('#topics tbody').length === 50")

@@ -29,7 +29,9 @@ export function updateMembers({ member, stats }, now, changed) {
     setText(find('members-count'), Object.entries(count).map(([status, n]) => `${n.toLocaleString('en')} ${status}`).join(', '));
     const table = find('members').querySelector('table');
     table.classList.toggle('no-zone', !sorted.some(({ m }) => m.member.zone));
-    table.classList.toggle('no-version', !sorted.some(({ m }) => m.member.version));
+    const longest = sorted.reduce((most, { m }) => Math.max(most, m.member.version?.length ?? 0), 0);
+    table.classList.toggle('no-version', longest === 0);
+    table.style.setProperty('--version', `${longest + 1}ch`);
   }
   const words = find('filter').value.toLowerCase().split(/\s+/).filter(Boolean);
   const matching = words.length ? sorted.filter(({ m }) => words.every((word) => searched(m.member).includes(word))) : sorted;
