@@ -45,13 +45,15 @@ const (
 
 // decision is how a candidate is used, and why.
 type decision struct {
+	rec      *record
 	use      Use
 	sameAs   string // for a duplicate: key of the contact with the same node; empty: only the addresses are the same
 	contacts int    // for a crowded candidate: number of contacts
 }
 
 // explain returns the reason for a decision.
-func (r *registry) explain(rec *record, d decision, now time.Time) string {
+func (r *registry) explain(d decision, now time.Time) string {
+	rec := d.rec
 	switch d.use {
 	case UseSelf:
 		return "this is the local node"
@@ -81,30 +83,35 @@ func (r *registry) explain(rec *record, d decision, now time.Time) string {
 	}
 }
 
-// contacts returns the contacts, the best first, and the decision for each candidate.
+// contacts returns the contacts, the best first.
+func (r *registry) contacts(now time.Time) []Contact {
+	contacts, _ := r.choose(r.sorted, r.cfg.ContactsMax, now)
+	return r.addFormer(contacts)
+}
+
+// choose compares some candidates. It returns at most limit contacts, and the decisions for the candidates that lose
+// their place to another one.
 //
 // Each node has its own order, so that nodes which start together do not all connect to the same node. The order alternates between
 // sources and zones, so that a wrong source or an unreachable zone does not fill the first places.
-func (r *registry) contacts(now time.Time) ([]Contact, map[string]decision) {
-	decisions := make(map[string]decision, len(r.records))
-	order := make([]*ranked, 0, len(r.records))
+func (r *registry) choose(among []*record, limit int, now time.Time) (contacts []Contact, losers []decision) {
+	order := make([]ranked, 0, len(among))
 	groups := map[group]uint64{}
-	for _, rec := range r.records {
-		use := r.useOf(rec, now)
-		decisions[rec.key] = decision{use: use}
-		if use == UseContact || use == UseLater || use == UseLedBack {
+	for _, rec := range among {
+		if use := r.useOf(rec, now); use == UseContact || use == UseLater || use == UseLedBack {
 			order = append(order, r.rank(rec, groups, now))
 		}
 	}
 	sortContacts(order)
 
-	var contacts []Contact
-	byAddr, byNode := map[string]int{}, map[string]int{} // index in contacts
+	size := min(len(order), limit)
+	contacts = slices.Grow(contacts, size)
+	isUsed := make(map[string]bool, size) // by address
+	byNode := make(map[string]int, size)  // index in contacts
 	for _, o := range order {
 		rec, node := o.rec, r.nodeOf(o.rec, now)
 		addrs := slices.DeleteFunc(slices.Clone(rec.addrs()), func(a string) bool {
-			_, used := byAddr[a]
-			return used || r.isSelfAddr(a, now)
+			return isUsed[a] || r.isSelfAddr(a, now)
 		})
 		at, sameNode := byNode[node]
 		switch {
@@ -112,35 +119,36 @@ func (r *registry) contacts(now time.Time) ([]Contact, map[string]decision) {
 			c := &contacts[at]
 			c.Addrs = append(c.Addrs, addrs...)
 			c.Listed = c.Listed || r.listed(rec)
-			decisions[rec.key] = decision{use: UseDuplicate, sameAs: c.Key}
+			losers = append(losers, decision{rec: rec, use: UseDuplicate, sameAs: c.Key})
 		case len(addrs) == 0: // perhaps another node, but there is no other address to try
-			decisions[rec.key] = decision{use: UseDuplicate}
-		case len(contacts) >= r.cfg.ContactsMax:
-			decisions[rec.key] = decision{use: UseCrowded, contacts: len(contacts)}
+			losers = append(losers, decision{rec: rec, use: UseDuplicate})
+		case len(contacts) >= limit:
+			losers = append(losers, decision{rec: rec, use: UseCrowded, contacts: len(contacts)})
 			continue
 		default:
-			at = len(contacts)
-			contacts = append(contacts, r.contact(rec, addrs, node, now))
 			if node != "" {
-				byNode[node] = at
+				byNode[node] = len(contacts)
 			}
+			contacts = append(contacts, r.contact(rec, addrs, node, now))
 		}
 		for _, a := range addrs {
-			byAddr[a] = at
+			isUsed[a] = true
 		}
 	}
-	return r.addFormer(contacts, byAddr), decisions
+	return contacts, losers
 }
 
 // addFormer adds the addresses of live members whose candidate has moved to another address.
-func (r *registry) addFormer(contacts []Contact, byAddr map[string]int) []Contact {
+func (r *registry) addFormer(contacts []Contact) []Contact {
 	var former []string
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		former = append(former, rec.former...)
 	}
 	slices.Sort(former)
 	for _, a := range slices.Compact(former) {
-		if _, used := byAddr[a]; !used && len(contacts) < r.cfg.ContactsMax {
+		isShared := len(r.byAddr[a]) > 1 // only then can another contact have it
+		isUsed := isShared && slices.ContainsFunc(contacts, func(c Contact) bool { return slices.Contains(c.Addrs, a) })
+		if !isUsed && len(contacts) < r.cfg.ContactsMax {
 			contacts = append(contacts, Contact{Key: a, Addrs: []string{a}, Alive: true})
 		}
 	}
@@ -200,8 +208,8 @@ type group struct {
 	zone   string
 }
 
-func (r *registry) rank(rec *record, groups map[group]uint64, now time.Time) *ranked {
-	o := &ranked{rec: rec, dialed: !rec.dialedAt.IsZero() && now.Sub(rec.dialedAt) < recentlyDialed}
+func (r *registry) rank(rec *record, groups map[group]uint64, now time.Time) ranked {
+	o := ranked{rec: rec, dialed: !rec.dialedAt.IsZero() && now.Sub(rec.dialedAt) < recentlyDialed}
 	g := group{len(r.sources) - 1, rec.candidate().Labels[LabelZone]}
 	for _, l := range rec.listings {
 		if l.withdrawn.IsZero() {
@@ -223,19 +231,25 @@ func (r *registry) rank(rec *record, groups map[group]uint64, now time.Time) *ra
 }
 
 // sortContacts sorts by tier. Within a tier, it takes one contact of each group in turn.
-func sortContacts(order []*ranked) {
-	slices.SortFunc(order, func(a, b *ranked) int {
-		return cmp.Or(cmp.Compare(a.tier, b.tier), compareBool(a.dialed, b.dialed), cmp.Compare(a.group, b.group),
-			cmp.Compare(a.rec.rank, b.rec.rank), cmp.Compare(a.rec.key, b.rec.key))
+func sortContacts(order []ranked) {
+	slices.SortFunc(order, func(a, b ranked) int {
+		if c := cmp.Or(compareTiers(a, b), cmp.Compare(a.group, b.group), cmp.Compare(a.rec.rank, b.rec.rank)); c != 0 {
+			return c
+		}
+		return cmp.Compare(a.rec.key, b.rec.key)
 	})
 	for i := 1; i < len(order); i++ {
-		if a, b := order[i-1], order[i]; a.tier == b.tier && a.dialed == b.dialed && a.group == b.group {
-			b.turn = a.turn + 1
+		if a, b := order[i-1], order[i]; compareTiers(a, b) == 0 && a.group == b.group {
+			order[i].turn = a.turn + 1
 		}
 	}
-	slices.SortStableFunc(order, func(a, b *ranked) int {
-		return cmp.Or(cmp.Compare(a.tier, b.tier), compareBool(a.dialed, b.dialed), cmp.Compare(a.turn, b.turn))
+	slices.SortFunc(order, func(a, b ranked) int {
+		return cmp.Or(compareTiers(a, b), cmp.Compare(a.turn, b.turn), cmp.Compare(a.group, b.group))
 	})
+}
+
+func compareTiers(a, b ranked) int {
+	return cmp.Or(cmp.Compare(a.tier, b.tier), compareBool(a.dialed, b.dialed))
 }
 
 // compareBool compares like [cmp.Compare], with false before true.

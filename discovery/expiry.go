@@ -10,7 +10,8 @@ import (
 // tick does what depends only on the time: it withdraws expired candidates and forgets withdrawn ones. It returns the sources to
 // query because of a suspicious result.
 func (r *registry) tick(now time.Time) (query []int) {
-	for key, rec := range r.records {
+	kept := r.sorted[:0]
+	for _, rec := range r.sorted {
 		for _, l := range rec.listings {
 			if r.expired(l, now) {
 				// The grace period begins now, and not when the candidate expired: after a long pause of this process, all of them have
@@ -29,9 +30,13 @@ func (r *registry) tick(now time.Time) (query []int) {
 			for _, a := range slices.Concat(rec.addrs(), rec.former) {
 				r.removeAddr(a, rec)
 			}
-			delete(r.records, key)
+			delete(r.records, rec.key)
+			continue
 		}
+		kept = append(kept, rec)
 	}
+	clear(r.sorted[len(kept):])
+	r.sorted = kept
 	for a, p := range r.responders {
 		if !p.valid(now) {
 			delete(r.responders, a)
@@ -71,7 +76,7 @@ func (r *registry) deadline(now time.Time) time.Time {
 			next = deadline.Earliest(next, t)
 		}
 	}
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		for _, l := range rec.listings {
 			switch {
 			case !l.withdrawn.IsZero():
@@ -98,7 +103,7 @@ func (r *registry) deadline(now time.Time) time.Time {
 // expireCache sets the lifetime of the candidates from the cache file. It begins with the first result of a source.
 func (r *registry) expireCache(now time.Time) {
 	cache := len(r.sources) - 1
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		if l := rec.by(cache); l != nil && l.cand.Expires.IsZero() && l.withdrawn.IsZero() {
 			l.cand.Expires = now.Add(cacheKeep)
 		}

@@ -47,6 +47,7 @@ func TestFaultsOfSourcesLoseNoLiveMember(t *testing.T) {
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
 			c.step(rt, seen)
 			c.check(rt)
+			c.checkShared(rt)
 			kept += len(c.known)
 		}
 		c.checkForgotten(rt)
@@ -58,6 +59,21 @@ func TestFaultsOfSourcesLoseNoLiveMember(t *testing.T) {
 		}
 	}
 	t.Logf("%d schedules, %d checks of live members; faults: %v", tried, kept, seen)
+}
+
+// checkShared wants the shared snapshot to compare each candidate that the ranking of all finds to be a duplicate.
+func (c *faultySources) checkShared(rt *rapid.T) {
+	isOutOfPlace := func(rec *record) bool { return c.r.sorted[c.r.place(rec.key)] != c.r.records[rec.key] }
+	if len(c.r.sorted) != len(c.r.records) || slices.ContainsFunc(c.r.sorted, isOutOfPlace) {
+		rt.Fatal("the sorted records differ from the map")
+	}
+	rivals := c.r.rivals(c.r.uncompared(c.now).Candidates)
+	_, losers := c.r.choose(c.r.sorted, len(c.r.sorted), c.now)
+	for _, d := range losers {
+		if !slices.Contains(rivals, d.rec) {
+			rt.Fatalf("%s is a duplicate, but the shared snapshot does not compare it", d.rec.key)
+		}
+	}
 }
 
 func (c *faultySources) step(rt *rapid.T, seen map[string]int) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/rendezvous"
@@ -26,6 +27,7 @@ type registry struct {
 	cfg     Config
 	sources []*sourceState
 	records map[string]*record // by candidate key
+	sorted  []*record          // the same, sorted by key
 
 	byAddr     map[string][]*record // by address
 	members    map[string][]string  // advertised addresses of live members, by node ID
@@ -215,7 +217,7 @@ func (r *registry) endFailure(now time.Time, source int) {
 	}
 	lasted := now.Sub(s.failingSince)
 	s.failingSince = time.Time{}
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		if l := rec.by(source); l != nil && !l.cand.Expires.IsZero() {
 			l.cand.Expires = l.cand.Expires.Add(lasted)
 		}
@@ -246,12 +248,21 @@ func (r *registry) add(now time.Time, source int, cands []Candidate, skipped []S
 		if rec == nil {
 			rec = &record{key: c.Key, rank: rendezvous.Rank(r.cfg.Self, c.Key)}
 			r.records[c.Key] = rec
+			r.sorted = slices.Insert(r.sorted, r.place(c.Key), rec)
 		}
 		r.list(now, source, rec, c)
 		seen[c.Key] = rec
 	}
 	r.sources[source].health.Skipped = skipped
 	return seen
+}
+
+// place returns the index in sorted at which a key is, or belongs.
+func (r *registry) place(key string) int {
+	at, _ := slices.BinarySearchFunc(r.sorted, key, func(rec *record, key string) int {
+		return strings.Compare(rec.key, key)
+	})
+	return at
 }
 
 // list records that a source lists a candidate.

@@ -75,10 +75,7 @@ func (f *fixture) up(names string) {
 func (f *fixture) down(name string) { f.r.end(f.now, "node-"+name, wentDown); f.pass(0) }
 func (f *fixture) left(name string) { f.r.end(f.now, "node-"+name, hasLeft); f.pass(0) }
 
-func (f *fixture) contacts() []Contact {
-	cs, _ := f.r.contacts(f.now)
-	return cs
-}
+func (f *fixture) contacts() []Contact { return f.r.contacts(f.now) }
 
 func (f *fixture) contactKeys() string {
 	var keys []string

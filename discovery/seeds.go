@@ -34,7 +34,7 @@ func (r *registry) lostSeeds(now time.Time) (sources []int) {
 
 func (r *registry) hasLostSeeds(now time.Time, source int) bool {
 	hasEnded := false
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		switch {
 		case !rec.isFrom(source):
 		case r.alive(rec, now), r.isSelf(rec, now): // a replacement finds that seed by itself

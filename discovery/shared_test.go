@@ -140,3 +140,22 @@ func TestALongListIsNotBuiltAgainForEachFailedConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestASharedSnapshotRanksOnlyPossibleDuplicates(t *testing.T) {
+	f := newFixture(t, sourceWith(RemoveTwoSignal))
+	f.r.cfg.ContactsMax = 1
+	f.complete(0, "a b c d e twin@a")
+	f.up("a b c")
+	f.r.dialed(f.now, addr("d"), "node-b", nil, 0)
+	s := f.r.sharedSnapshot(f.now)
+	var rivals []string
+	for _, rec := range f.r.rivals(s.Candidates) {
+		rivals = append(rivals, rec.key)
+	}
+	if got := fmt.Sprint(rivals); got != "[a b d twin]" {
+		t.Errorf("it ranks %s", got)
+	}
+	if s.Listed() != 4 {
+		t.Errorf("%d nodes, want 4 whatever the limit of contacts: %+v", s.Listed(), s.Candidates)
+	}
+}

@@ -125,15 +125,54 @@ func (s Snapshot) Find(text string) []Explained {
 }
 
 func (r *registry) snapshot(now time.Time) Snapshot {
+	s := r.uncompared(now)
+	r.compare(s.Candidates, r.sorted, r.cfg.ContactsMax, now)
+	return s
+}
+
+// sharedSnapshot ignores the limit of contacts, so that it has to rank only the candidates that can be duplicates.
+func (r *registry) sharedSnapshot(now time.Time) Snapshot {
+	s := r.uncompared(now)
+	rivals := r.rivals(s.Candidates)
+	r.compare(s.Candidates, rivals, len(rivals), now)
+	return s
+}
+
+// rivals returns the records that share their node or an address with another one, or an address with this node.
+func (r *registry) rivals(all []Explained) (rivals []*record) {
+	count := make(map[string]int, len(all)) // by node
+	for i := range all {
+		count[all[i].Node]++
+	}
+	isShared := func(a string) bool { return len(r.byAddr[a]) > 1 || slices.Contains(r.cfg.SelfAddrs, a) }
+	for i, rec := range r.sorted {
+		if e := &all[i]; (e.Node != "" && count[e.Node] > 1) || slices.ContainsFunc(e.Addrs, isShared) {
+			rivals = append(rivals, rec)
+		}
+	}
+	return rivals
+}
+
+// compare corrects the use of the candidates that lose their place to another one among some records.
+func (r *registry) compare(all []Explained, among []*record, limit int, now time.Time) {
+	_, losers := r.choose(among, limit, now)
+	for _, d := range losers {
+		e := &all[r.place(d.rec.key)]
+		e.Use = d.use
+		e.Why = r.explain(d, now)
+	}
+}
+
+// uncompared returns a snapshot in which no candidate is a duplicate or crowded. They have the order of r.sorted.
+func (r *registry) uncompared(now time.Time) Snapshot {
 	s := Snapshot{At: now, Isolated: r.isolated, Sources: r.health(now)}
 	s.Candidates = slices.Grow(s.Candidates, len(r.records))
-	_, decisions := r.contacts(now)
 	second := r.secondAddresses(now)
-	for _, rec := range r.records {
-		d := decisions[rec.key]
+	for _, rec := range r.sorted {
+		d := decision{rec: rec, use: r.useOf(rec, now)}
 		e := Explained{
 			Candidate: rec.candidate(), Node: r.nodeOf(rec, now), Alive: r.alive(rec, now), Listed: r.listed(rec),
-			Use: d.use, Why: r.explain(rec, d, now), Tried: !rec.dialedAt.IsZero(), DialErr: rec.dialErr,
+			Use: d.use, Why: r.explain(d, now), Tried: !rec.dialedAt.IsZero(), DialErr: rec.dialErr,
 			Kept: r.counts(rec) && !r.listed(rec), Second: second[rec],
 		}
 		e.Addrs = slices.Clone(rec.addrs())
@@ -145,14 +184,13 @@ func (r *registry) snapshot(now time.Time) Snapshot {
 		}
 		s.Candidates = append(s.Candidates, e)
 	}
-	slices.SortFunc(s.Candidates, func(a, b Explained) int { return strings.Compare(a.Key, b.Key) })
 	return s
 }
 
 // health returns the states of the configured sources.
 func (r *registry) health(now time.Time) (list []Health) {
 	listed := make([]int, len(r.sources))
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		for _, l := range rec.listings {
 			if r.mayRun(l) {
 				listed[l.source]++

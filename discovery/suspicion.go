@@ -28,7 +28,7 @@ func (r *registry) withdrawMissing(now time.Time, source int, seen map[string]*r
 	s := r.sources[source]
 	var missing []*listing
 	var alive, aliveMissing int
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		l := rec.by(source)
 		if l == nil || !l.withdrawn.IsZero() {
 			continue

@@ -49,7 +49,7 @@ func vouchFor(source int, records map[string]*record) {
 
 // noteAbsent begins the absence of each candidate that a whole result lacks.
 func (r *registry) noteAbsent(now time.Time, source int, seen map[string]*record) {
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		if l := rec.by(source); l != nil && l.absence == nil && seen[rec.key] == nil {
 			l.absence = &absence{rec: rec, member: r.memberOf(rec, now)}
 		}
@@ -62,7 +62,7 @@ func (r *registry) observeSample(now time.Time, source int, seen map[string]*rec
 	r.noteAbsent(now, source, seen)
 	isRefuted := r.returnsAreReuses(now, source, seen) && !r.sources[source].health.Truncated
 	r.sources[source].isPartial = isProven && !isRefuted
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		switch l := rec.by(source); {
 		case l == nil || !l.withdrawn.IsZero() || seen[rec.key] != nil:
 		case isProven && !isRefuted:
@@ -118,7 +118,7 @@ func (r *registry) secondAddresses(now time.Time) map[*record]bool {
 	type versions struct{ own, other []*record }
 	byName := map[string]versions{}
 	ownIsV6 := len(r.cfg.SelfAddrs) > 0 && isV6(r.cfg.SelfAddrs[0])
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		c := rec.candidate()
 		if c.Host == "" || c.Key != c.Addrs[0] || !r.counts(rec) { // other candidates have all addresses of their node
 			continue

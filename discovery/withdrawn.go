@@ -51,7 +51,7 @@ func (m *Manager) Vacancies() []Vacancy {
 	var found []Vacancy
 	r, now := m.registry, time.Now()
 	lost := r.lostSeeds(now)
-	for _, rec := range r.records {
+	for _, rec := range r.sorted {
 		mayStart := rec.ended != notEnded || slices.ContainsFunc(lost, rec.isFrom)
 		if !mayStart || !r.listed(rec) || r.alive(rec, now) || r.isSelf(rec, now) {
 			continue
