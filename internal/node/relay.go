@@ -1,8 +1,10 @@
 package node
 
 import (
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -19,6 +21,14 @@ type relay struct {
 
 	mu        sync.Mutex                                // guards receivers; held while one is called
 	receivers map[string]func(from string, data []byte) // by topic
+
+	living atomic.Pointer[livingIDs]
+}
+
+// livingIDs has the result of Members for a member list. Sources ask for it each second.
+type livingIDs struct {
+	roster *protocol.Roster
+	ids    []string
 }
 
 func newRelay(mesh *overlay.Overlay) *relay {
@@ -30,13 +40,18 @@ func (r *relay) Self() string { return r.mesh.Self().ID.String() }
 
 // Members returns the IDs of the live members.
 func (r *relay) Members() []string {
-	var ids []string
-	for _, m := range r.mesh.Roster().Members {
-		if m.TakesPart() {
-			ids = append(ids, m.Entry.ID.String())
+	roster := r.mesh.Roster()
+	living := r.living.Load()
+	if living == nil || living.roster != roster {
+		living = &livingIDs{roster: roster, ids: make([]string, 0, len(roster.Members))}
+		for _, m := range roster.Members {
+			if m.TakesPart() {
+				living.ids = append(living.ids, m.Entry.ID.String())
+			}
 		}
+		r.living.Store(living)
 	}
-	return ids
+	return slices.Clone(living.ids)
 }
 
 // Join calls receive for each message from another node to the channel. A channel has one receiver at a time.

@@ -67,7 +67,7 @@ func (r *reporter) run(ctx context.Context) {
 			return
 		case u := <-r.updates:
 			r.latest[u.namespace] = &u.Update
-			if r.update() && complete == nil {
+			if r.update(u.Changed) && complete == nil {
 				complete = time.After(missingFor)
 			}
 			continue
@@ -83,8 +83,8 @@ func (r *reporter) run(ctx context.Context) {
 }
 
 // update reports the latest changes. It reports nothing before each namespace has a list or an error, so that the first report is
-// complete if possible.
-func (r *reporter) update() (completeLater bool) {
+// complete if possible. changed is that of the newest update.
+func (r *reporter) update(changed []string) (completeLater bool) {
 	var failed error
 	for _, u := range r.latest {
 		if u == nil {
@@ -94,16 +94,40 @@ func (r *reporter) update() (completeLater bool) {
 			failed = u.Err
 		}
 	}
+	if failed == nil && r.complete && changed != nil {
+		r.reportChanges(r.lookUp(time.Now(), changed))
+		return true
+	}
 	r.updateMissing(time.Now())
 	if failed == nil && !r.complete {
 		return r.reportAll()
 	}
-	r.reportChanges()
+	for _, u := range r.latest {
+		r.reportChanges(u.Candidates)
+	}
 	if failed != nil {
 		r.complete, r.missing = false, nil // the time of a failure does not count
 		r.sink.Fail(r.k.explain(failed, r.namespaces))
 	}
 	return failed == nil
+}
+
+// lookUp returns the pods with some keys, and does what updateMissing does for these keys.
+func (r *reporter) lookUp(now time.Time, keys []string) (pods []discovery.Candidate) {
+	for _, key := range keys {
+		before := len(pods)
+		for _, u := range r.latest {
+			if c := u.Find(key); c != nil {
+				pods = append(pods, *c)
+			}
+		}
+		if _, known := r.known[key]; known && len(pods) == before {
+			r.missing[key] = cmp.Or(r.missing[key], now)
+		} else {
+			delete(r.missing, key)
+		}
+	}
+	return pods
 }
 
 // updateMissing records which known pods are missing from the latest updates.
@@ -149,6 +173,8 @@ func (r *reporter) reportAll() (again bool) {
 			known[key] = c
 			o.Candidates = append(o.Candidates, c)
 			again = true
+		} else {
+			delete(r.missing, key)
 		}
 	}
 	r.known, r.complete = known, true
@@ -156,22 +182,20 @@ func (r *reporter) reportAll() (again bool) {
 	return again
 }
 
-// reportChanges reports pods that are new or have changed.
-func (r *reporter) reportChanges() {
+// reportChanges reports those of some pods that are new or have changed.
+func (r *reporter) reportChanges(pods []discovery.Candidate) {
 	var changed []discovery.Candidate
 	own := r.ownRevision()
-	for _, u := range r.latest {
-		for i := range u.Candidates {
-			c := new(corrected(u.Candidates[i]))
-			old, known := r.known[c.Key]
-			if known && old.Equal(*c) {
-				continue
-			}
-			// A known pod that is terminating is reported before it is withdrawn, so that it gets no new connections.
-			if r.exclude(c, own) == "" || known && c.Terminating == discovery.Yes {
-				r.known[c.Key] = *c
-				changed = append(changed, *c)
-			}
+	for i := range pods {
+		c := corrected(pods[i])
+		old, known := r.known[c.Key]
+		if known && old.Equal(c) {
+			continue
+		}
+		// A known pod that is terminating is reported before it is withdrawn, so that it gets no new connections.
+		if r.exclude(&c, own) == "" || (known && c.Terminating == discovery.Yes) {
+			r.known[c.Key] = c
+			changed = append(changed, c)
 		}
 	}
 	switch {

@@ -45,6 +45,18 @@ type Update struct {
 	Candidates []discovery.Candidate // sorted by key
 	Skipped    []discovery.Skipped
 	Err        error // why the candidates can be outdated; nil if they are current
+
+	// Changed has the keys of all candidates that can be new, changed or removed since the previous update, sorted.
+	// If it is nil, any can be.
+	Changed []string
+}
+
+// Find returns the candidate with a key, or nil.
+func (u *Update) Find(key string) *discovery.Candidate {
+	if at, found := search(u.Candidates, key); found {
+		return &u.Candidates[at]
+	}
+	return nil
 }
 
 // Watch describes a watch that several nodes can share.
@@ -101,9 +113,11 @@ type node struct {
 	table  table // what the watching nodes have broadcast
 	filled bool  // the local watch has reported a complete list
 
+	reported []discovery.Candidate // the table at its last report; nil if the local watch has run since
+	changed  []string              // the keys in the messages since that report
+
 	ids          []string  // live members
-	members      []string  // the same in the order in which they watch
-	rank         int       // of this node in members
+	ahead        []member  // those that watch before this node does, in that order
 	largeSince   time.Time // when the cluster became too large for all to watch; zero: it is not
 	membersAt    time.Time // next update of members
 	heard        map[string]heard
@@ -119,6 +133,12 @@ type node struct {
 	beatAt    time.Time // next heartbeat
 	reportAt  time.Time // deadline for received changes
 	err       error     // the last reported failure of the watching nodes
+}
+
+// member is a node with its place in the order of watching: the highest rank is first.
+type member struct {
+	id   string
+	rank uint64
 }
 
 // heard is the last message of a node.
@@ -160,16 +180,25 @@ func (n *node) updateMembers(now time.Time) {
 			delete(n.heard, id)
 		}
 	}
-	self := n.Relay.Self()
-	ids := append(n.Relay.Members(), self)
-	slices.Sort(ids)
-	if ids = slices.Compact(ids); slices.Equal(ids, n.ids) {
+	ids := n.Relay.Members()
+	if slices.Equal(ids, n.ids) {
 		return
 	}
-	n.ids, n.members = ids, slices.Clone(ids)
-	slices.SortFunc(n.members, func(a, b string) int { return cmp.Compare(rendezvous.Rank(b), rendezvous.Rank(a)) })
-	n.rank = slices.Index(n.members, self)
-	if len(n.members) <= cmp.Or(n.Watchers, allWatchMax) {
+	n.ids = ids
+	n.ahead = n.ahead[:0]
+	self := n.Relay.Self()
+	own := rendezvous.Rank(self)
+	for _, id := range ids {
+		if rank := rendezvous.Rank(id); rank > own {
+			n.ahead = append(n.ahead, member{id, rank})
+		}
+	}
+	slices.SortFunc(n.ahead, func(a, b member) int { return cmp.Compare(b.rank, a.rank) })
+	size := len(ids)
+	if !slices.Contains(ids, self) {
+		size++
+	}
+	if size <= cmp.Or(n.Watchers, allWatchMax) {
 		n.largeSince = time.Time{}
 	} else if n.largeSince.IsZero() {
 		n.largeSince = now
@@ -182,17 +211,20 @@ func (n *node) mustServe(now time.Time) bool {
 		return false
 	}
 	watchers := cmp.Or(n.Watchers, defaultWatchers)
-	group := n.rank / watchers
+	group := len(n.ahead) / watchers
 	if group == 0 {
 		return true
 	}
-	responding := 0
-	for _, id := range n.members[:group*watchers] {
-		if now.Sub(deadline.Later(n.heard[id].at, n.largeSince)) < time.Duration(group+1)*heartbeat {
-			responding++
+	lacking := min(respondingMin, watchers)
+	for _, m := range n.ahead[:group*watchers] {
+		if now.Sub(deadline.Later(n.heard[m.id].at, n.largeSince)) < time.Duration(group+1)*heartbeat {
+			lacking--
+		}
+		if lacking == 0 {
+			return false
 		}
 	}
-	return responding < min(respondingMin, watchers)
+	return true
 }
 
 // setWatching starts or ends the local watch.
@@ -216,9 +248,12 @@ func (n *node) setWatching(ctx context.Context, watching bool) {
 			})
 		}()
 		n.stop, n.err = func() { cancel(); <-done }, nil
+		n.reported = nil
+		n.changed = nil
 	}
 	if !n.largeSince.IsZero() {
-		n.Log.Debug("kubernetes: the role of this sidecar in watching the API server changed", "watching", watching, "members", len(n.members))
+		n.Log.Debug("kubernetes: the role of this sidecar in watching the API server changed",
+			"watching", watching, "members", len(n.ids))
 	}
 }
 
@@ -239,7 +274,7 @@ func (n *node) observe(now time.Time, u Update) {
 
 // delay returns how long this node waits before it broadcasts a change.
 func (n *node) delay() time.Duration {
-	return time.Duration(n.rank%cmp.Or(n.Watchers, defaultWatchers)) * stagger
+	return time.Duration(len(n.ahead)%cmp.Or(n.Watchers, defaultWatchers)) * stagger
 }
 
 // publish broadcasts what the local watch has reported and the others do not know.
@@ -276,16 +311,31 @@ func (n *node) receive(now time.Time, m message) {
 		n.publishAt = now.Add(n.delay())
 	}
 	if n.stop == nil {
+		n.changed = append(n.changed, m.Removed...)
+		for i := range m.Candidates {
+			n.changed = append(n.changed, m.Candidates[i].Key)
+		}
 		n.reportAt = deadline.Earliest(n.reportAt, now.Add(collectFor+time.Duration(len(n.table))*collectForEach))
 	}
 }
 
 // reportTable reports the candidates in the table, unless the local watch reports them.
 func (n *node) reportTable(now time.Time) {
-	if n.stop == nil {
-		n.err = n.watchersErr(now)
-		n.report(Update{Version: 1, Candidates: n.table.candidates(), Err: n.err})
+	if n.stop != nil {
+		return
 	}
+	n.err = n.watchersErr(now)
+	u := Update{Version: 1, Err: n.err}
+	if n.reported == nil {
+		u.Candidates = n.table.candidates()
+	} else {
+		slices.Sort(n.changed)
+		u.Changed = slices.Compact(n.changed)
+		u.Candidates = n.table.renew(n.reported, u.Changed)
+	}
+	n.reported = u.Candidates
+	n.changed = nil
+	n.report(u)
 }
 
 // watchersErr returns an error if no other node can watch the API server for this one.

@@ -33,6 +33,7 @@ type cluster struct {
 	changed  chan struct{} // closed at each change
 	failure  error         // of the API server
 	watching int           // nodes whose watch runs
+	partial  int           // updates that name their changes
 	watches  int           // watches that have been started
 
 	members  []string
@@ -85,6 +86,7 @@ func (c *cluster) startNode(id string) {
 		w.RunDelegated(ctx, func(u Update) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
+			c.checkChanged(&n.last, &u)
 			n.last = u
 			if u.Err != nil {
 				n.failures++
@@ -92,6 +94,26 @@ func (c *cluster) startNode(id string) {
 		})
 	}()
 	n.stop = func() { cancel(); <-done }
+}
+
+// checkChanged wants an update to be sorted, and to name each difference from the previous one, if it names any.
+func (c *cluster) checkChanged(before, after *Update) {
+	if after.Changed == nil {
+		return
+	}
+	c.partial++
+	for i := 1; i < len(after.Candidates); i++ {
+		if after.Candidates[i-1].Key >= after.Candidates[i].Key {
+			c.t.Errorf("%s is out of order", after.Candidates[i].Key)
+		}
+	}
+	for _, pod := range slices.Concat(before.Candidates, after.Candidates) {
+		was, is := before.Find(pod.Key), after.Find(pod.Key)
+		isSame := was != nil && is != nil && was.Equal(*is)
+		if !isSame && !slices.Contains(after.Changed, pod.Key) {
+			c.t.Errorf("%s has changed, but the update names only %v", pod.Key, after.Changed)
+		}
+	}
 }
 
 // kill stops a node. The other members notice it after some seconds.
@@ -260,6 +282,9 @@ func TestEightOfAHundredNodesWatch(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		c.wantAllCurrent()
+		if read(c, &c.partial) == 0 {
+			t.Error("no update names its changes, so each node compares all pods")
+		}
 		sent := read(c, &c.sent)
 		t.Logf("each change was sent %.1f times", float64(sent)/float64(changes))
 		if sent > 3*changes {

@@ -3,6 +3,8 @@ package delegate
 import (
 	"maps"
 	"slices"
+	"sort"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -76,6 +78,27 @@ func (t table) candidates() []discovery.Candidate {
 		all = append(all, t[key].candidate)
 	}
 	return all
+}
+
+// renew returns the same as candidates, given an earlier result and the sorted keys that may have changed since.
+func (t table) renew(earlier []discovery.Candidate, keys []string) []discovery.Candidate {
+	all := make([]discovery.Candidate, 0, len(earlier)+len(keys))
+	for _, key := range keys {
+		at, found := search(earlier, key)
+		all = append(all, earlier[:at]...)
+		if found {
+			at++
+		}
+		earlier = earlier[at:]
+		if e := t[key]; e.hash != 0 {
+			all = append(all, e.candidate)
+		}
+	}
+	return append(all, earlier...)
+}
+
+func search(sorted []discovery.Candidate, key string) (at int, found bool) {
+	return sort.Find(len(sorted), func(i int) int { return strings.Compare(key, sorted[i].Key) })
 }
 
 // forget deletes the entries of candidates that were removed long ago.
