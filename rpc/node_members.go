@@ -110,10 +110,15 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 	st.Version, st.UptimeSeconds, st.ApiRevision = s.cfg.Version, time.Since(s.started).Seconds(), Revision
 	st.Cluster = s.cfg.Cluster
 	st.Snapshot, st.Phase = s.snapshot(l), string(s.cfg.Life.State().Phase())
+	st.Draining = s.IsDraining()
+	return st
+}
+
+// IsDraining reports whether the node drains, or its instance terminates.
+func (s *Service) IsDraining() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st.Draining = s.draining || s.terminating
-	return st
+	return s.draining || s.terminating
 }
 
 // GetStatus returns the complete status of the local node.

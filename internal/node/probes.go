@@ -121,6 +121,9 @@ func (n *Node) Ready() error {
 	if err := n.probes.started(); err != nil {
 		return err
 	}
+	if n.doctor.StaysReady() {
+		return nil
+	}
 	if v, _ := n.doctor.Check(); !v.Ready {
 		return errors.New(v.Waiting)
 	}

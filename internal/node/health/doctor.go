@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
@@ -53,10 +54,10 @@ type Doctor struct {
 	Parts
 
 	statsWanted chan protocol.CallID // see WantsStats
+	wasReady    atomic.Bool
 
 	mu        sync.Mutex // guards the rest
 	checkedAt time.Time
-	wasReady  bool
 	status    Status
 	findings  []Finding
 	history   history
@@ -110,10 +111,15 @@ func (d *Doctor) Check() (Status, []Finding) {
 		d.recoveries = len(f.Recoveries)
 		d.status, d.findings = f.check(d.members.findings)
 		d.findings = append(d.findings, loopbackNote(d.Listen, d.Mesh.Addr().String(), f.Contacts)...)
-		d.wasReady = d.wasReady || d.status.Ready
+		if d.status.Ready {
+			d.wasReady.Store(true)
+		}
 	}
 	return d.status, d.findings
 }
+
+// StaysReady reports whether the node is ready because it was before. Unlike Check, it reads no list.
+func (d *Doctor) StaysReady() bool { return d.wasReady.Load() && !d.Calls.IsDraining() }
 
 // Problems returns the number of failed checks by name.
 func (d *Doctor) Problems() map[string]int {
@@ -174,7 +180,8 @@ func (d *Doctor) facts(now time.Time) Facts {
 	f := Facts{
 		State: State{
 			Up: seconds(s.GetUptimeSeconds()), Links: int(s.GetLinks()), Members: int(s.GetAlive() + s.GetSuspect()),
-			Draining: s.GetDraining(), WasReady: d.wasReady, Expect: d.Expect, Unchanged: seconds(s.GetStableSeconds()), StableFor: d.StableFor,
+			Draining: s.GetDraining(), WasReady: d.wasReady.Load(),
+			Expect: d.Expect, Unchanged: seconds(s.GetStableSeconds()), StableFor: d.StableFor,
 			Sources: sourcesOf(found), Contacts: contactsOf(found), NoAddress: d.Mesh.MissingAddress(),
 		},
 		Now: now, Self: d.Mesh.Self().Name, Version: s.GetVersion(), Config: d.config, Recoveries: d.Recoveries(),
