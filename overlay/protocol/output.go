@@ -212,7 +212,12 @@ type MemberChange struct {
 
 // MembersChanged has the changes of the member list since the last MembersChanged. One follows each change of a member in the roster.
 // It is empty if nothing is left to report, for example if a member has come and left since the last one.
-type MembersChanged struct{ Changes []MemberChange }
+type MembersChanged struct {
+	Changes []MemberChange
+	// IsSynced is set once this node has received its first member list, or has stopped waiting for it. The first report
+	// with it has the rest of that list.
+	IsSynced bool
+}
 
 // NeighborUp reports that a node is in the active view now.
 type NeighborUp struct {

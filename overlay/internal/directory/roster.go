@@ -121,7 +121,7 @@ func (d *Directory) notifyDue(now time.Time, out *protocol.Out) {
 			changes = d.reportUp(changes, r)
 		}
 	}
-	out.Add(protocol.MembersChanged{Changes: changes})
+	out.Add(protocol.MembersChanged{Changes: changes, IsSynced: d.Synced()})
 }
 
 // isNameUp reports whether applications know another process with the same name as up.
