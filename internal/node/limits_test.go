@@ -33,7 +33,11 @@ func limitsReference() string {
 	for _, r := range [][4]string{
 		{"members, including those that are down", count(dir.EntriesMax) + ", " + size(dir.BytesMax), "peer: " + count(dir.NewMax/4) + " new ones within 10 s", "Members that are down or have left are deleted. If there are none, new members are ignored."},
 		{"new members within 10 s", count(dir.NewMax), "peer: " + count(dir.NewMax/4), "Further ones are ignored until the next 10 s."},
-		{"deleted members, so that they do not return", count(dir.TombstonesMax) + ", up to 700 bytes each", "-", "The oldest are forgotten."},
+		{
+			"deleted members, so that they do not return", count(dir.TombstonesMax) + ", up to 700 bytes each",
+			"new node: receives the newest " + count(dir.TombstonesSent),
+			"The oldest are forgotten. If a long-absent node brings one back, it is alive until a probe fails.",
+		},
 		{"requests of other nodes", size(calls.Receiver.OpenBytes), fmt.Sprintf("caller: %s, %s calls", size(calls.Receiver.OpenBytes/4*3), count(calls.Receiver.OpenMax)), "The call is not run. Its result is `overloaded`."},
 		{"replies that their callers may request again", size(calls.Receiver.KeptBytes), "caller: " + size(calls.Receiver.KeptBytes/2), "The oldest reply is discarded. If its caller did not receive it, the result is `result_lost`."},
 		{"results that a node forwards to callers", size(calls.Receiver.GatheredBytes), "call: " + size(calls.Receiver.GatheredBytes/4), "Further results are not forwarded. The caller requests them from their nodes."},

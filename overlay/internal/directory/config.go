@@ -91,6 +91,9 @@ type Config struct {
 	// records need about 1 KB, and a tombstone at most 700 bytes. If a limit is reached, members that are down or have left
 	// are deleted. If there are none, new members and larger entries are ignored. Old tombstones are deleted.
 	EntriesMax, TombstonesMax, BytesMax int
+	// TombstonesSent is the number of tombstones that a new node receives: the newest ones. It verifies each of them before
+	// it is ready. With too few, a node that was absent for long can restore a dead member until a probe of it fails.
+	TombstonesSent int
 	// NewMax is the number of unknown nodes that all peers can introduce within ten seconds. One peer can introduce a quarter
 	// of them. If it is too low, a large cluster needs longer to start. If it is too high, a hostile member can invent more
 	// members than the others can check.
@@ -109,7 +112,7 @@ func Default() Config {
 		BatchMin: 50 * time.Millisecond, BatchMax: 100 * time.Millisecond, NotifyAfter: 100 * time.Millisecond,
 		SyncEvery: 500 * time.Millisecond, ChunkBytes: 256 << 10,
 		PurgeAfter: 24 * time.Hour, TombstoneFor: 7 * 24 * time.Hour, StoppedMax: 12 * time.Hour,
-		EntriesMax: 65_536, TombstonesMax: 65_536, BytesMax: 128 << 20, NewMax: 2048,
+		EntriesMax: 65_536, TombstonesMax: 65_536, TombstonesSent: 4096, BytesMax: 128 << 20, NewMax: 2048,
 	}
 }
 
@@ -159,6 +162,7 @@ func (c *Config) Validate() error {
 		{"chunk_bytes", c.ChunkBytes, 1 << 10, protocol.MaxFrame / 2},
 		{"entries_max", c.EntriesMax, 16, 1 << 20},
 		{"tombstones_max", c.TombstonesMax, 16, 1 << 20},
+		{"tombstones_sent", c.TombstonesSent, 1, 1 << 20},
 		{"bytes_max", c.BytesMax, 1 << 20, math.MaxInt},
 		{"new_max", c.NewMax, 4, 1 << 20},
 	} {

@@ -104,6 +104,7 @@
 // (anti-entropy). A long list is sent in windows, see transfer.go, and a new node fetches it from
 // one peer, see request.go. Records of members that are down or have left are kept for 24 hours, or until
 // Forget. They do not expire while half of the members are down. Then a
-// tombstone is kept for 7 days, so that an old copy of the record cannot restore the member. A
-// member that never responded is kept only for a minute, see newcomer.go.
+// tombstone is kept for 7 days, so that an old copy of the record cannot restore the member. A new
+// node receives only the newest tombstones, see tombstonesFor. A member that never responded is kept only for a
+// minute, see newcomer.go.
 package directory

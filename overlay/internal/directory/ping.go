@@ -14,6 +14,7 @@ import (
 type link struct {
 	id         protocol.LinkID
 	peer       peer.ID
+	name       string        // of the peer
 	pingAt     time.Time     // the next ping
 	pingedAt   time.Time     // the last ping of this node
 	unanswered time.Time     // the first ping after the last Pong; zero: none
@@ -46,7 +47,7 @@ func (d *Directory) NeighborUp(now time.Time, id protocol.LinkID, who protocol.P
 		return
 	}
 	d.links = slices.Insert(d.links, i, link{
-		id: id, peer: who.ID, owesTombstones: !d.records.Has(who.ID) && d.tombstones.Len() > 0,
+		id: id, peer: who.ID, name: who.Name, owesTombstones: !d.records.Has(who.ID) && d.tombstones.Len() > 0,
 		differences: differencesMin, // no broadcast has used this link
 	})
 	l := &d.links[i]

@@ -84,7 +84,7 @@ func (d *Directory) listBuckets(
 		// An unknown member may have been forgotten, have old copies of the records, or have an older clock than an
 		// earlier process of its name. A new node gets the tombstones only from the peer that sends it the list.
 		l.owesTombstones = false
-		for _, t := range d.tombstones.All() {
+		for _, t := range d.tombstonesFor(l) {
 			list.add(t.exportAt(d.last))
 		}
 	}

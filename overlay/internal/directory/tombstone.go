@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
@@ -21,6 +22,25 @@ type tombstone struct {
 // exportAt returns the record that carries a tombstone and its age.
 func (t tombstone) exportAt(now time.Time) protocol.Record {
 	return protocol.Record{Tombstone: t.Tombstone, EndedFor: now.Sub(t.since)}
+}
+
+// tombstonesFor returns the tombstones for a peer that has no record. A forgotten member gets all. Any other peer is
+// new, even if it has just received its list from another node, and gets the newest ones. Digests do not cover
+// tombstones, so the difference causes no exchange.
+func (d *Directory) tombstonesFor(l *link) []tombstone {
+	all := d.tombstones.Values()
+	if len(all) <= d.cfg.TombstonesSent || d.tombstones.Has(l.peer) {
+		return all
+	}
+	slices.SortFunc(all, func(a, b tombstone) int { return b.since.Compare(a.since) })
+	newest, older := all[:d.cfg.TombstonesSent], all[d.cfg.TombstonesSent:]
+	// The peer must choose a later start than the last process with its name, see publishSelf.
+	if claims := d.names[l.name]; len(claims) > 0 {
+		if i := slices.IndexFunc(older, func(t tombstone) bool { return t.ID == claims[0].id }); i >= 0 {
+			return append(newest, older[i])
+		}
+	}
+	return newest
 }
 
 // applyTombstone merges a received tombstone, and reports whether it is new. The tombstone

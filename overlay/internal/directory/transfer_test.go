@@ -146,3 +146,53 @@ func TestOnlyADifferenceThatLastsStartsAnExchange(t *testing.T) {
 		}
 	}
 }
+
+func TestTheFirstReportOfASyncedNodeEndsItsFirstList(t *testing.T) {
+	d := New(Default(), *entryOf(0, "self", 0), newDirectory(idOf(0), nil).rng, noon)
+	d.NeighborUp(noon, 1, protocol.PeerInfo{ID: idOf(1)}, &protocol.Out{})
+	now := noon
+	for i, more := range []bool{true, false} {
+		part := protocol.SyncRecords{Records: []protocol.Record{{Entry: entryOf(1+i, fmt.Sprint("m", i), 1000)}}, More: more}
+		d.Receive(now, 1, idOf(1), part, &protocol.Out{})
+		var out *protocol.Out
+		now, out = wait(d, now, d.cfg.NotifyAfter)
+		report, _ := out.List[len(out.List)-1].(protocol.MembersChanged)
+		if len(report.Changes) == 0 || report.IsSynced == more {
+			t.Errorf("the report after part %d is %+v", i, report)
+		}
+	}
+}
+
+func TestOnlyAForgottenMemberReceivesAllTombstones(t *testing.T) {
+	const all, newest = 50, 10
+	for name, tt := range map[string]struct {
+		peer       protocol.PeerInfo
+		size       uint32
+		count, old int // old is the index of an older tombstone that it needs
+	}{
+		"a node without a list":           {peer: protocol.PeerInfo{ID: idOf(1), Name: "new"}, count: newest},
+		"a node that has just got a list": {peer: protocol.PeerInfo{ID: idOf(1), Name: "new"}, size: 9, count: newest},
+		"the successor of an old process": {peer: protocol.PeerInfo{ID: idOf(1), Name: "t30"}, count: newest + 1, old: 30},
+		"the successor of a recent one":   {peer: protocol.PeerInfo{ID: idOf(1), Name: "t3"}, count: newest},
+		"a forgotten member":              {peer: protocol.PeerInfo{ID: idOf(140), Name: "t40"}, size: 9, count: all},
+	} {
+		d := newDirectory(idOf(0), func(c *Config) { c.TombstonesSent = newest })
+		for i := range all {
+			old := protocol.Tombstone{ID: idOf(100 + i), Name: fmt.Sprint("t", i), Started: 1000, Incarnation: 1000}
+			d.putTombstone(noon, old, time.Duration(i)*time.Hour)
+		}
+		var out protocol.Out
+		d.NeighborUp(noon, 1, tt.peer, &out)
+		d.Receive(noon, 1, tt.peer.ID, protocol.Ping{Size: tt.size}, &out)
+		d.Receive(noon, 1, tt.peer.ID, protocol.SyncHashes{Buckets: make([]uint64, protocol.Buckets)}, &out)
+		ages := map[time.Duration]bool{}
+		for _, rec := range sentIn[protocol.SyncRecords](&out)[0].Records {
+			if rec.Tombstone != nil {
+				ages[rec.EndedFor] = true
+			}
+		}
+		if len(ages) != tt.count || !ages[0] || !ages[(newest-1)*time.Hour] || !ages[time.Duration(tt.old)*time.Hour] {
+			t.Errorf("%s receives tombstones with the ages %v, want %d", name, ages, tt.count)
+		}
+	}
+}
