@@ -245,6 +245,7 @@ func (d *Directory) tick(now time.Time, out *protocol.Out) {
 	d.tickAt = d.nextTick(now)
 	if d.meter.EndStrain(now) {
 		d.rosterChanged() // for its Pause and IsBehind
+		d.resumeProbes(now)
 	}
 }
 

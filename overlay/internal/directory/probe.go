@@ -290,6 +290,13 @@ func (d *Directory) probePause() time.Duration {
 	return d.cfg.SweepEvery
 }
 
+// resumeProbes ends the long probePause of a strained node. It grows with ProbeTimeout, so it can last minutes longer than
+// the strain, and new members are not called meanwhile.
+func (d *Directory) resumeProbes(now time.Time) {
+	d.sweepAt = deadline.Earliest(d.sweepAt, now)
+	d.newcomers.testAt = deadline.Earliest(d.newcomers.testAt, now)
+}
+
 // watching returns the number of running probes of random members.
 func (d *Directory) watching() (n int) {
 	for _, p := range d.probes.All() {

@@ -114,3 +114,32 @@ func TestALateNodeHoldsATimeoutLessAgainstNewMembers(t *testing.T) {
 		}
 	}
 }
+
+func TestThePauseOfProbesEndsWithTheStrain(t *testing.T) {
+	for _, why := range []purpose{forNewcomer, forWatch} {
+		c := newChecker(t, 10, func(c *Config) {
+			c.ProbeTimeout, c.SuspectMin, c.SuspectMax = 30*time.Second, time.Minute, time.Minute
+		})
+		c.link(1)
+		c.strain()
+		if why == forWatch {
+			c.d.sweep(c.now)
+		} else {
+			c.d.newcomers = newcomers{since: c.now, believed: 2 * newMin}
+			c.receive(protocol.Record{Entry: entryOf(1000, "new", 1000)})
+		}
+		takeProbe := func() bool {
+			p := c.d.findProbe(func(p *probe) bool { return p.purpose&why != 0 })
+			if p != nil {
+				c.d.DialFailed(c.now, protocol.DialFailed{Tag: p.tag, Why: protocol.DialLocal}, &c.out)
+			}
+			return p != nil
+		}
+		c.run(time.Millisecond, 1)
+		c.expect("the first probe does not wait", takeProbe())
+		c.run(overload.StrainFor-time.Second, 1)
+		c.expect("a strained node pauses", !takeProbe())
+		c.run(2*time.Second, 1)
+		c.expect("it continues after the strain", takeProbe())
+	}
+}

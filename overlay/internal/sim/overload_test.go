@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -99,5 +100,42 @@ func TestAnOutageDoesNotFeedItself(t *testing.T) {
 				t.Fatalf("seed %d: a minute after the partition, a call has the results %v", seed, got)
 			}
 		}
+	})
+}
+
+// TestAllMembersAreCalledSoonAfterAnOverload: a strained node pauses its tests of new members, and calls few of them
+// meanwhile. With long timeouts, this pause is longer than the strain.
+func TestAllMembersAreCalledSoonAfterAnOverload(t *testing.T) {
+	forSeeds(t, 3, func(t *testing.T, seed uint64) {
+		cfg := LAN(seed)
+		dir := &cfg.Core.Directory
+		for _, d := range []*time.Duration{
+			&dir.PingEvery, &dir.ProbeTimeout, &dir.ProbeEvery, &dir.RankEvery, &dir.SuspectMin, &dir.SuspectMax, &dir.DenyFor,
+		} {
+			*d *= 10 // tuning.detection_factor
+		}
+		cfg.Core.DialTimeout, cfg.Core.Views.DialTimeout = 10*time.Second, 10*time.Second
+		cfg.Core.Views.RequestTimeout = 5 * time.Second
+		w := New(cfg)
+		cpu := &CPU{Cores: 0.06}
+		for range 50 {
+			n := w.StartOn(w.AddHost(""))
+			n.RunOn(cpu)
+			n.Contacts(w.Nodes[0].Addr())
+			w.Run(500 * time.Millisecond)
+		}
+		w.Run(30 * time.Second)
+		if w.OneCluster(w.Nodes) == "" {
+			t.Fatalf("seed %d: the cores were enough", seed)
+		}
+		for _, n := range w.Nodes {
+			n.cpu = nil
+			w.Pause(n) // discards the work that it had planned at the old speed
+			w.Resume(n)
+		}
+		t.Log(waitFor(t, w, 2*overload.StrainFor, func() string {
+			w.Run(time.Second) // the check takes long
+			return w.OneCluster(w.Nodes)
+		}))
 	})
 }
