@@ -39,8 +39,11 @@ type Config struct {
 
 // Default returns the configuration of a released node.
 func Default() Config {
+	broadcast := plumtree.Default()
+	broadcast.BeaconWait = beaconWait
 	return Config{
-		Views: hyparview.Default(), Broadcast: plumtree.Default(), Directory: directory.Default(), Calls: multicall.Default(), State: state.Default(),
+		Views: hyparview.Default(), Broadcast: broadcast, Directory: directory.Default(),
+		Calls: multicall.Default(), State: state.Default(),
 		DirectMax: 16,
 		PoolMax:   512, PoolIdle: 30 * time.Second, PoolQueue: 256, DialTimeout: time.Second, Drain: 5 * time.Second,
 	}

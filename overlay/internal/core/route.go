@@ -26,8 +26,14 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 	switch o := out.(type) {
 	case protocol.Send:
 		l := c.links[o.Link]
-		if call, ok := o.Msg.(protocol.Call); ok && call.Round == 0 && l != nil {
-			c.pool.used(now, l.peer.ID, l.id, true)
+		switch m := o.Msg.(type) {
+		case protocol.Call:
+			if m.Round == 0 && l != nil {
+				c.pool.used(now, l.peer.ID, l.id, true)
+			}
+		case protocol.Ping, protocol.Pong:
+			c.tree.AnnounceNow(now, o.Link, &c.inner)
+		default:
 		}
 		return l != nil && l.knows(o.Msg)
 	case protocol.Hangup:

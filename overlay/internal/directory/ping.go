@@ -112,7 +112,7 @@ func (d *Directory) Receive(now time.Time, id protocol.LinkID, from peer.ID, msg
 		clock := d.clock(now)
 		out.Add(protocol.Send{Link: id, Msg: protocol.Pong{
 			Seq: m.Seq, Echo: m.Sent, Received: clock, Sent: clock,
-			Digest: d.digest, Component: d.component, Size: d.size(), Load: d.meter.Load(),
+			Digest: d.digest, Component: d.componentFor(id), Size: d.size(), Load: d.meter.Load(),
 		}})
 		d.compare(now, id, m.Digest, m.Size, out)
 		d.takeTurns(now, id, m)
@@ -160,12 +160,17 @@ func (d *Directory) size() uint32 {
 	return uint32(d.living)
 }
 
+// componentFor returns the component for a Pong. A peer needs none, because their link puts both nodes into the same one.
+func (d *Directory) componentFor(id protocol.LinkID) peer.ID {
+	if d.link(id) != nil {
+		return peer.ID{}
+	}
+	return d.component
+}
+
 func (d *Directory) newPing(now time.Time) protocol.Ping {
 	d.pingSeq++
-	return protocol.Ping{
-		Seq: d.pingSeq, Sent: d.clock(now), Digest: d.digest, Component: d.component, Size: d.size(),
-		Load: d.meter.Load(),
-	}
+	return protocol.Ping{Seq: d.pingSeq, Sent: d.clock(now), Digest: d.digest, Size: d.size(), Load: d.meter.Load()}
 }
 
 func (d *Directory) ping(now time.Time, l *link, out *protocol.Out) {

@@ -18,6 +18,9 @@ type Config struct {
 	// AnnouncePause is the minimum time between two announcements of a few small broadcasts; others wait half as long. If it is too short, a steady publisher causes
 	// more announcements than broadcasts. If it is too long, the children of a hanging node wait for longer.
 	AnnouncePause time.Duration
+	// BeaconWait is the time for which the announcement of a beacon waits for AnnounceNow. In an idle cluster, it would
+	// otherwise wake both nodes of each lazy link. If it is too long, a node whose parent has failed misses beacons.
+	BeaconWait time.Duration
 
 	// GraftAfter is the minimum time between an announcement and the request for the broadcast
 	// (T1 in section 3.5 of the paper). T1 is three round trips of the link if that is longer. The

@@ -57,6 +57,9 @@ const (
 func (t *Tree) announce(now time.Time, n *neighbor, e *cached, out *protocol.Out) {
 	n.announce, n.announceBytes = append(n.announce, e), n.announceBytes+e.size
 	at := now.Add(t.announceEvery())
+	if _, isBeacon := e.body.(protocol.BeaconBody); isBeacon {
+		at = deadline.Later(at, now.Add(t.cfg.BeaconWait))
+	}
 	if pause := t.cfg.AnnouncePause; n.hasRoutes(e.id.Stream) {
 		if n.announceBytes >= busyFrom {
 			pause /= 2
@@ -64,6 +67,13 @@ func (t *Tree) announce(now time.Time, n *neighbor, e *cached, out *protocol.Out
 		at = deadline.Later(at, n.announcedAt.Add(pause))
 	}
 	if n.announceAt = deadline.Earliest(n.announceAt, at); len(n.announce) >= announceMax {
+		n.sendAnnouncements(now, out)
+	}
+}
+
+// AnnounceNow is called when a ping or a pong is sent over a link. The collected announcements share its packet.
+func (t *Tree) AnnounceNow(now time.Time, link protocol.LinkID, out *protocol.Out) {
+	if n := t.neighbor(link); n != nil && len(n.announce) > 0 {
 		n.sendAnnouncements(now, out)
 	}
 }

@@ -76,3 +76,38 @@ func TestTurnsOfPingsTakeNoTimeFromShortCalls(t *testing.T) {
 		}
 	}
 }
+
+func TestAnIdleClusterAnnouncesBeaconsTogetherWithPings(t *testing.T) {
+	w := startSettled(t, 1, 12)
+	w.Run(30 * time.Second)
+	shared, alone, components := 0, 0, 0
+	for _, n := range w.Nodes {
+		var pingedAt time.Duration
+		n.Tap = func(m protocol.Message) {
+			switch m := m.(type) {
+			case protocol.Ping:
+				pingedAt = w.Now()
+			case protocol.Pong:
+				pingedAt = w.Now()
+				c, _ := n.find(w.input.(protocol.Received).Link)
+				if c.kind == protocol.LinkOverlay && !m.Component.IsZero() {
+					components++
+				}
+			case protocol.IHave:
+				if pingedAt == w.Now() {
+					shared++
+				} else {
+					alone++
+				}
+			default:
+			}
+		}
+	}
+	w.Run(30 * time.Second)
+	if shared == 0 || alone > shared/20 {
+		t.Errorf("%d announcements were sent with a ping or a pong, and %d alone", shared, alone)
+	}
+	if components > 0 {
+		t.Errorf("%d pongs have named the component to a peer", components)
+	}
+}
