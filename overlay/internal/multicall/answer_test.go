@@ -376,3 +376,53 @@ func TestNumbersOfDirectCallsAreNeverUsedTwice(t *testing.T) {
 		}
 	}
 }
+
+func TestARelayCarriesMoreRepliesWhileThereIsRoomButRepeatsOnlyTheFirst(t *testing.T) {
+	const each, count = 8000, 20
+	hasRoom := true
+	s := newSingle(t, 4, func(c *Config) { c.Receiver.MayCarry = func(protocol.LinkID, int) bool { return hasRoom } })
+	s.linked(1, 2)
+	m := s.call(3, 1)
+	s.from(1, m)
+	next := 10
+	gather := func() {
+		s.did()
+		for range count {
+			next++
+			result := protocol.NodeResult{Node: nodeID(next), Result: reply(string(make([]byte, each)))}
+			s.from(2, protocol.Echo{ID: m.ID, Round: 1, Results: []protocol.NodeResult{result}})
+		}
+		s.pass(echo.AliveMin)
+	}
+	expect := func(when string, wantResults, wantReplies int) {
+		t.Helper()
+		echoes := outputs[protocol.Echo](s)
+		for _, o := range outputs[protocol.OrphanResults](s) {
+			echoes = append(echoes, o.Echo)
+		}
+		results, replies := 0, 0
+		for _, e := range echoes {
+			for _, r := range e.Results {
+				results += int(r.Result.Size) / each
+				replies += len(r.Result.Payload) / each
+			}
+		}
+		if results != wantResults || replies != wantReplies {
+			t.Errorf("%s, it sent %d results with %d replies, want %d with %d", when, results, replies, wantResults, wantReplies)
+		}
+		if held := s.calls.Stats().Receiver.GatheredBytes; held > echo.RelayBytes*5/4 {
+			t.Errorf("%s, it holds %d bytes", when, held)
+		}
+	}
+	gather()
+	expect("with room", count, count)
+	hasRoom = false
+	gather()
+	expect("without room", count, 0)
+	hasRoom = true
+	s.did()
+	s.down(1, 1)
+	expect("after the loss of its parent", 2*count, echo.RelayBytes/each)
+	gather()
+	expect("as an orphan", count, 0)
+}

@@ -100,6 +100,7 @@ func (w *World) StartOn(h *Host) *Node {
 	}
 	rng := rand.New(rand.NewPCG(w.cfg.Seed, binary.BigEndian.Uint64(n.ID[:])))
 	cfg := w.cfg.Core
+	cfg.Calls.Receiver.MayCarry = func(protocol.LinkID, int) bool { return h.busy[0] <= w.now } // no data waits
 	if w.cfg.Signed {
 		cfg.Directory.Sign = n.sign
 	}

@@ -151,3 +151,17 @@ func TestARelayThatHangsNearTheEndOfSlowHandlersDelaysOnlyBriefly(t *testing.T) 
 		w.Run(2 * time.Second)
 	}
 }
+
+func TestManySmallRepliesReturnAlongTheTree(t *testing.T) {
+	forSeeds(t, 3, func(t *testing.T, seed uint64) {
+		w := startLean(t, seed, 60, 0)
+		w.SetBehavior(Behavior{ReplySize: 8000})
+		for range 2 { // a flood, and its tree
+			w.Report = NewReport()
+			costOfCalls(t, w, 1)
+			if asks := w.Report.Messages["ask"]; asks > 0 {
+				t.Errorf("seed %d: the caller has fetched %d replies", seed, asks)
+			}
+		}
+	})
+}

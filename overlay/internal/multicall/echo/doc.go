@@ -23,6 +23,8 @@
 //     Otherwise a link that opens meanwhile blocks both sides.
 //   - A relay does not wait for all results. It sends those that it has as PART after 2 ms, 16 KiB or 64 results, so one
 //     slow handler does not delay the results of others. An empty PART means that the node still works.
+//   - Beyond 64 KiB for a call, a relay carries replies only while it has memory and its parent keeps up. Otherwise it
+//     reports their sizes, and the caller fetches them.
 //   - A relay reports which of its branches are silent or broken. This distinguishes a slow handler from a node that hangs.
 //   - A relay that loses the link to its parent is an orphan. It sends its results directly to the caller (ORPHAN_RESULTS).
 //   - Each node has less time than its parent, so that its results arrive before the parent's deadline.

@@ -1,6 +1,7 @@
 package echo
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
@@ -20,7 +21,8 @@ const (
 
 	// InlineReply is the largest reply, in bytes, that relays carry. The caller fetches a larger one from its node.
 	InlineReply = 8 << 10
-	// RelayBytes limits the replies that one relay carries for a call. Of all others it reports only the size.
+	// RelayBytes is how many bytes of replies a relay always carries for a call, and keeps to repeat them. It carries more
+	// only while there is room, see Trim.
 	RelayBytes = 64 << 10
 )
 
@@ -108,7 +110,26 @@ func (r *Relay) Finished(result protocol.NodeResult) {
 	r.unsent.addResult(result)
 }
 
-// Echo adds what a child reports.
+// Trim returns a child's results without the replies beyond RelayBytes. Their sizes remain, so the caller fetches them
+// from their nodes. That costs it a connection for each, so the replies stay if hasRoom reports that the link to the
+// parent can take their bytes. An orphan has no such link.
+func (r *Relay) Trim(
+	results []protocol.NodeResult, hasRoom func(parent protocol.LinkID, bytes int) bool,
+) []protocol.NodeResult {
+	bytes := 0
+	for i := range results {
+		bytes += len(results[i].Result.Payload)
+	}
+	left := RelayBytes - r.unsent.bytes - r.sent.bytes
+	if bytes == 0 || bytes <= left || (hasRoom != nil && !r.orphan && hasRoom(r.parent.ID, bytes)) {
+		return results
+	}
+	trimmed := slices.Clone(results)
+	dropReplies(trimmed, left)
+	return trimmed
+}
+
+// Echo adds what a child reports. Call Trim for its results first.
 func (r *Relay) Echo(now time.Time, on protocol.LinkID, m *protocol.Echo) {
 	if s := r.find(on, m.Round); s != nil && s.silent && s.reports <= reportsMax {
 		// The child was only late. Another receipt takes the report back.
@@ -116,9 +137,6 @@ func (r *Relay) Echo(now time.Time, on protocol.LinkID, m *protocol.Echo) {
 	}
 	r.Branches.Echo(now, on, m)
 	for _, result := range m.Results {
-		if r.unsent.bytes+r.sent.bytes+len(result.Result.Payload) > RelayBytes {
-			result.Result.Payload = nil
-		}
 		r.unsent.addResult(result)
 		r.unsent.hasWaited = r.unsent.hasWaited || !m.Final
 	}

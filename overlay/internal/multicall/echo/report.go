@@ -39,6 +39,27 @@ func (u *updates) add(more updates) {
 	u.reasons += more.reasons
 }
 
+// keep adds updates that were sent. It keeps only RelayBytes of replies, because an orphan repeats them all at once.
+func (u *updates) keep(more updates) {
+	first := len(u.results)
+	left := RelayBytes - u.bytes
+	u.add(more)
+	u.bytes -= dropReplies(u.results[first:], left)
+}
+
+// dropReplies removes the replies that do not fit into some bytes, and returns their size.
+func dropReplies(results []protocol.NodeResult, left int) (dropped int) {
+	for i := range results {
+		if size := len(results[i].Result.Payload); size <= left {
+			left -= size
+		} else {
+			results[i].Result.Payload = nil
+			dropped += size
+		}
+	}
+	return dropped
+}
+
 // flush sends a PART.
 func (r *Relay) flush(now time.Time, out *protocol.Out) {
 	r.interval = AliveMin
@@ -74,7 +95,7 @@ func (r *Relay) report(final bool, out *protocol.Out) {
 		}
 	}
 	if r.closed = final; !final {
-		r.sent.add(r.unsent)
+		r.sent.keep(r.unsent)
 		r.unsent = updates{}
 		return
 	}

@@ -176,6 +176,7 @@ func (r *Calls) Echo(now time.Time, on protocol.LinkID, from protocol.PeerInfo, 
 			out.Add(protocol.Ignored{Why: "call_reports_limit_reached", Peer: from.ID})
 			m.Results, m.Receipts, m.PeerReports = nil, nil, nil
 		}
+		m.Results = c.relay.Trim(m.Results, r.cfg.MayCarry)
 		c.relay.Echo(now, on, &m)
 		r.update(now, c, out)
 		return
