@@ -90,8 +90,7 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 		a.registering += min(len(r.GetTopics()), 1)
 	}
 	for _, method := range a.registered.methods {
-		s.hasServed = true
-		s.isUndrained = false
+		s.instance.Serve()
 		s.countMissedLocked(method, 0) // from now on, messages to all nodes are meant for this one, too
 		if _, wasServed := slices.BinarySearch(old.methods, method); !wasServed {
 			a.catchUpLocked(method)
@@ -150,7 +149,9 @@ func updateIndex(index map[string][]*App, a *App, old, names []string) {
 // announceLocked publishes what this node serves.
 func (s *Service) announceLocked() {
 	groups, tags := s.profileLocked(nil)
-	up := protocol.UpdateSelf{Zone: s.cfg.Zone, Tags: tags, Draining: s.draining || s.terminating, Handlers: sortedKeys(s.methods), Groups: groups}
+	up := protocol.UpdateSelf{
+		Zone: s.cfg.Zone, Tags: tags, Draining: s.instance.LooksDrained(), Handlers: sortedKeys(s.methods), Groups: groups,
+	}
 	up.Addresses = s.courier.addresses()
 	s.Members.Describe(&up)
 	for _, a := range s.apps {
@@ -202,26 +203,19 @@ func (s *Service) profileLocked(without *uint32) (groups []string, tags []protoc
 		}
 		maps.Copy(values, a.registered.tags)
 	}
-	if s.returns && len(joined) < protocol.MaxGroups {
-		joined[s.returnGroup] = true
-	}
-	if s.hasEnded && len(joined) < protocol.MaxGroups {
-		joined[instances.EndedGroup] = true
-	}
-	for _, g := range s.ownGroups {
+	for _, g := range slices.Concat(s.instance.Groups(), s.ownGroups) {
 		if len(joined) < protocol.MaxGroups {
 			joined[g] = true
 		}
 	}
-	if s.cfg.IsGateway && !s.hasServed && len(joined) < protocol.MaxGroups {
+	if s.cfg.IsGateway && !s.instance.HasServed() && len(joined) < protocol.MaxGroups {
 		joined[instances.GatewayGroup] = true
 	}
 	maps.Copy(values, protocol.TagMap(s.cfg.Tags))
-	if s.terminating && len(values) < protocol.MaxTags {
-		values[instances.TerminatingTag] = "true"
-	}
-	if s.leaving && len(values) < protocol.MaxTags {
-		values[instances.LeavingTag] = "true"
+	for _, key := range s.instance.Tags() {
+		if len(values) < protocol.MaxTags {
+			values[key] = "true"
+		}
 	}
 	return sortedKeys(joined), protocol.TagList(values)
 }

@@ -239,7 +239,7 @@ func (s *Service) submitCallLocked(c *call) {
 	switch {
 	case c.canceled || c.inbox == nil:
 		s.mesh.Submit(protocol.CancelCall{Ref: c.ref})
-	case s.leaving: // the overlay may refuse it, so only finish accepts it
+	case s.instance.IsLeaving(): // the overlay may refuse it, so only finish accepts it
 	case c.plan.IsOneWay && s.callsOf.Of(c.uid) <= s.cfg.CallsMax/2:
 		s.acceptedLocked(c) // otherwise finish accepts it, which slows the application down
 	}

@@ -62,7 +62,7 @@ func (o *order) setRolling(r *starlingv1.Rolling) (err *api.Error) {
 // situationLocked returns what the planner needs for one step of a call.
 func (s *Service) situationLocked(c *call) *planner.Situation {
 	return &planner.Situation{
-		Now: time.Now(), Table: s.Instances(), Stops: &s.stops, IsStopping: s.leaving,
+		Now: time.Now(), Table: s.Instances(), Stops: &s.stops, IsStopping: s.instance.IsLeaving(),
 		HasQueue: c.caller.HasQueue != nil && c.caller.HasQueue(),
 	}
 }

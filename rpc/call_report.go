@@ -210,7 +210,7 @@ func (s *Service) ReportUnsent(r *starlingv1.MulticallRequest, uid uint32) (foll
 	report.IsUnsent = true
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.leaving {
+	if s.instance.IsLeaving() {
 		report.Request = nil // a sidecar that stops has no time to repeat it
 	}
 	for _, next := range s.cfg.Reporter.FollowUps(report) {

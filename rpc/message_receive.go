@@ -28,7 +28,7 @@ func (c *courier) pass(p *delivery.Pass) {
 		for _, a := range subscribers {
 			a.addMessageLocked(newEvent(request, from), payload, from)
 		}
-	case s.draining:
+	case s.instance.IsDraining():
 		s.countManyLocked("dropped", "abcast_while_draining", batch.Messages(request.Count))
 		s.missBroadcastLocked(method, uint64(batch.Messages(request.Count)), isForEach(request))
 	default:

@@ -118,7 +118,7 @@ func (s *Service) Status() *starlingv1.GetStatusResponse {
 func (s *Service) IsDraining() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.draining || s.terminating
+	return s.instance.LooksDrained()
 }
 
 // GetStatus returns the complete status of the local node.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -19,10 +18,7 @@ import (
 func (s *Service) Drain(on bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !on && (s.draining || s.terminating) {
-		s.isUndrained = len(s.methods) == 0
-	}
-	s.draining, s.terminating = on, s.terminating && on
+	s.instance.Drain(on, len(s.methods) > 0)
 	s.announceLocked()
 	return s.openRequestsLocked()
 }
@@ -31,12 +27,7 @@ func (s *Service) Drain(on bool) int {
 func (s *Service) Leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.leaving {
-		seemsToServe := len(s.methods)+len(s.cfg.Served) > 0
-		hasExited := s.hasServed && len(s.methods) == 0
-		s.hasEnded = seemsToServe && (hasExited || s.draining || s.terminating || s.stopping)
-	}
-	s.draining, s.leaving = true, true
+	s.instance.Leave(len(s.methods) > 0)
 	s.announceLocked()
 }
 
@@ -45,7 +36,7 @@ func (s *Service) Leave() {
 func (s *Service) Terminate() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.terminating = true
+	s.instance.Terminate()
 	s.announceLocked()
 	return s.openRequestsLocked()
 }
@@ -55,16 +46,7 @@ func (s *Service) Terminate() int {
 func (s *Service) ExpectExit() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stopping = true
-}
-
-// absenceLocked completes the reason of a result whose application is gone. The result can reach a caller before the
-// announcement of a drain does.
-func (s *Service) absenceLocked(reason string) string {
-	if s.stopping || s.terminating || (s.draining && !s.leaving) {
-		return protocol.WordsStopping + reason
-	}
-	return reason
+	s.instance.ExpectExit()
 }
 
 // oneWayRequestsLocked returns the number of those that wait or run.
@@ -108,18 +90,14 @@ func (s *Service) AwaitHandlers(ctx context.Context) {
 // PlanReturn begins a stop, and reports whether an application goes on. runs reports whether the application of one of
 // some methods is running.
 func (s *Service) PlanReturn(runs func(methods []string) bool) bool {
-	var group string
-	switch followed, others := s.outlasting(); {
-	case runs(followed):
-		group = instances.ReturnsGroup
-	case runs(others):
-		group = instances.RestartsGroup
-	default:
+	followed, others := s.outlasting()
+	hasRecovery := runs(followed)
+	if !hasRecovery && !runs(others) {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.returnGroup = group
+	s.instance.PlanReturn(hasRecovery)
 	return true
 }
 
@@ -128,7 +106,7 @@ func (s *Service) PlanReturn(runs func(methods []string) bool) bool {
 func (s *Service) AnnounceReturn() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.returns = true
+	s.instance.AnnounceReturn()
 	s.announceLocked()
 }
 
@@ -136,23 +114,16 @@ func (s *Service) AnnounceReturn() {
 func (s *Service) outlasting() (followed, others []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.draining || s.terminating { // the instance ends, or it misses calls anyway
-		return nil, nil
-	}
 	for _, method := range sortedKeys(s.methods) {
-		if s.cfg.Reporter != nil && s.cfg.Reporter.Follows(method) {
+		switch hasRecovery := s.cfg.Reporter != nil && s.cfg.Reporter.Follows(method); {
+		case !s.instance.MayOutlast(hasRecovery):
+		case hasRecovery:
 			followed = append(followed, method)
-		} else if !s.stopping { // otherwise a wait would be for a new application, and save no recovery
+		default:
 			others = append(others, method)
 		}
 	}
 	return followed, others
-}
-
-// servesOwnLocked reports whether AnnounceReturn applies to a request.
-func (s *Service) servesOwnLocked(d *protocol.Dispatch) bool {
-	isOwnCall := d.From.ID == s.mesh.Roster().Self && d.Request.Mode == protocol.ModeCall
-	return s.returns && isOwnCall && len(s.methods[d.Request.Method]) > 0
 }
 
 // A sidecar that stops marks what it has not begun, so that client libraries send it to the next one. The rest decides
@@ -161,7 +132,7 @@ func (s *Service) servesOwnLocked(d *protocol.Dispatch) bool {
 // expectsSuccessorLocked reports whether the applications may continue with the next sidecar, after this one has waited
 // for their leaders. If one still works, another node takes over, and its late writes must fail.
 func (s *Service) expectsSuccessorLocked() bool {
-	return !s.terminating && !s.Entries.HasRoles()
+	return !s.instance.IsTerminating() && !s.Entries.HasRoles()
 }
 
 // overlayRefusalLocked returns the error of a call or message that the overlay has refused.
@@ -180,7 +151,7 @@ func (a *App) limitMarkLocked(f *starlingv1.Failure) {
 	// that, so their wait cannot be the cause of a stall.
 	mayStall := a.svc.stalled && f.GetReason() == string(api.ShuttingDown)
 	// The sidecar waits for the confirmations of subscriptions, whose code a library cannot always recognize.
-	if a.svc.terminating || mayStall || len(a.confirms) > 0 {
+	if a.svc.instance.IsTerminating() || mayStall || len(a.confirms) > 0 {
 		f.NotBegun = false
 	}
 }

@@ -42,18 +42,17 @@ func (s *Service) dispatchLocked(d *protocol.Dispatch) {
 	}
 }
 
-const whyDraining = protocol.WordsDraining + " and accepts no new calls"
-
 // refusalLocked returns why this node does not accept a request, or an empty string. The code is that of
 // protocol.Result.
 func (s *Service) refusalLocked(d *protocol.Dispatch) (why, code string) {
-	switch denied := s.cfg.Permit.CallFrom(d.From.Name, d.Direct, d.Request.Method); {
+	r := &d.Request
+	isOwnCall := d.From.ID == s.mesh.Roster().Self && r.Mode == protocol.ModeCall && len(s.methods[r.Method]) > 0
+	why, code = s.instance.Refusal(s.closed, isOwnCall)
+	switch denied := s.cfg.Permit.CallFrom(d.From.Name, d.Direct, r.Method); {
 	case denied != nil:
 		return denied.Error(), ""
-	case s.closed || (s.leaving && !s.servesOwnLocked(d)):
-		return whyDraining, protocol.CodeLeaving
-	case s.draining && !s.leaving:
-		return whyDraining, protocol.CodeDraining
+	case why != "":
+		return why, code
 	case len(d.Request.Payload) > s.cfg.MessageMax && d.Request.Count == 0: // place checks the messages of a batch
 		return "the payload is larger than the target node's limit (api.message_max) of " + sizeText(s.cfg.MessageMax), ""
 	case d.Budget <= 0:
@@ -127,11 +126,7 @@ func (s *Service) submitResultLocked(id protocol.CallID, r protocol.Result) {
 
 // submitResultsLocked does the same for a request with several messages.
 func (s *Service) submitResultsLocked(id protocol.CallID, r protocol.Result, messages int) {
-	// The sidecar delays its stop only for the application. If that stops too, the delay must not fail calls.
-	if r.Outcome == protocol.NoHandler && s.returnGroup != "" && !s.leaving {
-		r = notExecuted(protocol.Rejected, whyDraining)
-		r.Code = protocol.CodeLeaving
-	}
+	s.instance.Amend(&r)
 	s.countManyLocked("served", r.Outcome.String(), messages)
 	if s.observedLocked() {
 		s.observeLocked(Step{

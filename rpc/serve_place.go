@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -101,32 +100,10 @@ func (s *Service) notPlacedLocked(t *task, r protocol.Result) {
 
 // noHandlerLocked returns the result for a method that no application serves.
 func (s *Service) noHandlerLocked(method string) protocol.Result {
-	r := notExecuted(protocol.NoHandler, s.otherMethodsLocked(method))
 	_, wasServed := s.missed[method]
-	if wasServed || len(s.methods) == 0 { // otherwise the application is there, and lacks the method
-		r.Reason = s.absenceLocked(r.Reason)
-	}
-	// Callers before 0.7.0 excuse an instance that terminates only if its result has no code.
-	if !wasServed && !s.draining && !s.terminating {
-		r.Code = protocol.CodeNeverServed
-	}
+	r := notExecuted(protocol.NoHandler, "")
+	r.Reason, r.Code = s.instance.NoHandler(method, wasServed, sortedKeys(s.methods))
 	return r
-}
-
-// otherMethodsLocked returns the reason for the verdict no_handler. It lists the methods that the node serves, because
-// the name may be misspelled.
-func (s *Service) otherMethodsLocked(method string) string {
-	reason := "no application on this node serves " + method
-	switch {
-	case len(s.methods) > 0:
-		return reason + "; it has handlers for " + strings.Join(sortedKeys(s.methods), ", ")
-	case s.isUndrained:
-		return reason + protocol.WordsNoMethodSinceDrain
-	case !s.hasServed && !slices.Contains(s.cfg.Served, method):
-		return reason + protocol.WordsNoMethodYet
-	default:
-		return reason + ", or any other method"
-	}
 }
 
 // SetWaiting sets whether the application waits for requests. An application that uses Poll does not wait between two polls, and its
@@ -171,7 +148,7 @@ func (a *App) returnTasksLocked() {
 	}
 	gone := protocol.Result{
 		Outcome: protocol.HandlerGone, Executed: protocol.ExecutedMaybe, Stage: protocol.StageStarted,
-		Reason: s.absenceLocked("the application " + a.name + " disconnected before it replied"),
+		Reason: s.instance.Gone("the application " + a.name + " disconnected before it replied"),
 	}
 	for _, t := range running {
 		delete(s.tasks, t.call)
@@ -202,7 +179,7 @@ func (s *Service) placeAgainLocked(t *task) {
 		return
 	}
 	reason := "the application " + t.app.name + " disconnected before it received the request"
-	s.endRequestLocked(t, notExecuted(protocol.NoHandler, s.absenceLocked(reason)))
+	s.endRequestLocked(t, notExecuted(protocol.NoHandler, s.instance.Gone(reason)))
 }
 
 // nextTaskLocked removes the oldest request from the queue and returns it. It returns nil if the deadline of that

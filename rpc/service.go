@@ -52,21 +52,12 @@ type Service struct {
 	hasWarnedOfEach atomic.Bool // see addressAll
 
 	// mu guards the rest. Handle needs it on the event loop of the overlay, so nothing slow may run while it is held.
-	mu       sync.Mutex
-	closed   bool
-	draining bool
-	leaving  bool // it drains because the sidecar stops
-	stalled  bool // see WatchStop
-	// terminating means that the instance was asked to stop. Other nodes see this one as draining, but it accepts calls.
-	terminating  bool
-	returnGroup  string   // see PlanReturn
-	returns      bool     // see AnnounceReturn
+	mu           sync.Mutex
+	instance     instances.Local // its start and stop, as callers see them
+	closed       bool
+	stalled      bool     // see WatchStop
 	endsFollowed bool     // see EndFollowed
 	ownGroups    []string // see SetOwnGroups
-	hasServed    bool     // an application or a route has registered a method
-	isUndrained  bool     // a drain has ended, and no method was served since
-	stopping     bool     // see ExpectExit
-	hasEnded     bool     // see instances.EndedGroup
 
 	// The applications, see app*.go.
 	apps    []*App // in the order in which they connected
@@ -116,7 +107,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &Service{
-		cfg: cfg, mesh: mesh, started: time.Now(),
+		cfg: cfg, mesh: mesh, started: time.Now(), instance: instances.Local{Inherited: cfg.Served},
 		calls: map[uint64]*call{}, plans: plans{rounds: map[uint64]*round{}},
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax),
 		methods: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},

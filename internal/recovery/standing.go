@@ -156,7 +156,7 @@ func (v *view) isRemoved(i *instances.Instance) bool {
 		return true
 	}
 	// A sidecar that knows how to announce its return would have done so if its application had been running.
-	staysAway := inGroup(m.Entry, ExecutorGroup) && !inGroup(m.Entry, instances.ReturnsGroup)
+	staysAway := inGroup(m.Entry, ExecutorGroup) && !instances.ReturnsForRecovery(m.Entry)
 	return m.Status == protocol.StatusLeft && (staysAway || v.now.Sub(m.Since) > removedAfter)
 }
 
@@ -206,11 +206,6 @@ func isNotReady(i *instances.Instance) bool {
 
 func isPod(i *instances.Instance) bool { return i.Record != nil && i.Record.Pod != "" }
 
-func terminates(m *protocol.Member) bool { return hasTag(m, instances.TerminatingTag) }
-
-func hasTag(m *protocol.Member, key string) bool {
-	_, has := m.Entry.Tag(key)
-	return has
-}
+func terminates(m *protocol.Member) bool { return instances.Terminates(m.Entry) }
 
 func startOf(e *protocol.Entry) time.Time { return time.UnixMilli(int64(e.Started)) }

@@ -3,7 +3,6 @@ package instances
 import (
 	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -12,18 +11,10 @@ import (
 // This file collects the facts about an instance, and asks the table in rules.go.
 
 const (
-	// TerminatingTag is published by a node whose instance was asked to stop, and which serves until its applications
-	// exit.
-	TerminatingTag = "starling.terminating"
-	// LeavingTag is published by a node that drains because its sidecar stops, and not on an operator's order.
-	LeavingTag = "starling.leaving"
 	// ServingGroup, followed by a method, is published by a node whose route sets RequireServing.
 	ServingGroup = "starling.forward::serving:"
 	// GatewayGroup is published by a node that has a gateway, and has never served a method.
 	GatewayGroup = "starling.forward::gateway"
-	// EndedGroup is published by a sidecar that leaves when its instance no longer serves users, if its methods or
-	// those of its predecessor suggest otherwise.
-	EndedGroup = "starling.forward::ended"
 )
 
 // DefaultRequire returns the rule for a call that sets none.
@@ -69,7 +60,7 @@ func (i *Instance) status(now time.Time) facts {
 		return never
 	case m.TakesPart():
 		return living
-	case m.Status == protocol.StatusLeft, i.hasTag(LeavingTag): // it can be killed while it leaves
+	case m.Status == protocol.StatusLeft, Leaves(m.Entry): // it can be killed while it leaves
 		return left
 	case m.IsTarget(now):
 		return down
@@ -81,25 +72,17 @@ func (i *Instance) status(now time.Time) facts {
 // notice returns what was announced. A result with a code, which can be empty, can be newer than the member list.
 func (i *Instance) notice(code string) facts {
 	switch m := i.Member; {
-	case i.Record != nil && i.Record.State == Terminating, i.hasTag(TerminatingTag), i.isReplaced:
+	case i.Record != nil && i.Record.State == Terminating, m != nil && Terminates(m.Entry), i.isReplaced:
 		return terminating
 	case m == nil:
 		return noNotice
-	case code == protocol.CodeLeaving, m.Status == protocol.StatusLeft, i.hasTag(LeavingTag):
+	case code == protocol.CodeLeaving, m.Status == protocol.StatusLeft, Leaves(m.Entry):
 		return leaving
 	case code == protocol.CodeDraining, m.Entry.Draining:
 		return drained
 	default:
 		return noNotice
 	}
-}
-
-func (i *Instance) hasTag(key string) bool {
-	if i.Member == nil {
-		return false
-	}
-	_, has := i.Member.Entry.Tag(key)
-	return has
 }
 
 // row returns the decision for an instance that has no result yet.
@@ -180,51 +163,6 @@ func (f *Failure) result(now time.Time, code string) facts {
 		return f.absence(code)
 	default:
 		return failed
-	}
-}
-
-// absence returns why no application has handled a request. A closed connection alone can be a crash.
-func (f *Failure) absence(code string) facts {
-	switch {
-	case strings.HasPrefix(f.Reason, protocol.WordsStopping):
-		return exited
-	case f.Before.IsListed(), f.After.IsListed():
-		return noApp
-	case code == protocol.CodeNeverServed && f.IsListWhole,
-		strings.HasSuffix(f.Reason, protocol.WordsNoMethodYet) && !f.WasServed,
-		strings.HasSuffix(f.Reason, protocol.WordsNoMethodSinceDrain):
-		return notYet
-	default:
-		return noApp
-	}
-}
-
-// code returns why the sidecar did not pass the request on, or an empty string.
-func (f *Failure) code() string {
-	switch f.Verdict {
-	case "left":
-		return protocol.CodeLeaving
-	case "rejected", "no_handler":
-		return cmp.Or(f.Code, f.releasedCode())
-	default: // the code of an app_error is the application's
-		return ""
-	}
-}
-
-// releasedCode returns the code for a sidecar of 0.4.0 or earlier, which sends none.
-func (f *Failure) releasedCode() string {
-	says := func(words string) bool { return strings.Contains(f.Reason, words) }
-	switch {
-	case says(protocol.WordsLeaving), says(protocol.WordsDraining) && f.After.hasTag(TerminatingTag):
-		return protocol.CodeLeaving
-	case says(protocol.WordsDraining):
-		return protocol.CodeDraining
-	case !says(protocol.WordsNoConnection):
-		return ""
-	case says("connection refused"), says("no such file or directory"):
-		return protocol.CodePortClosed
-	default:
-		return protocol.CodeRouteFailed
 	}
 }
 

@@ -79,7 +79,7 @@ func (t *Table) WasServed(name string, process peer.ID, method string) bool {
 
 // ServedAtStop returns the methods whose applications may have outlasted a sidecar with this last entry.
 func ServedAtStop(last *protocol.Entry) []string {
-	if slices.Contains(last.Groups, EndedGroup) {
+	if hasEnded(last) {
 		return nil
 	}
 	return last.Handlers

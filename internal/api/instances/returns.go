@@ -8,15 +8,6 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// A sidecar that is about to stop while an application goes on, as in an upgrade, publishes one of these groups. Unlike
-// a tag, applications cannot publish them.
-const (
-	// ReturnsGroup means that the application serves a method with a recovery. Callers before 0.10.0 know only this one.
-	ReturnsGroup = "starling.forward::returns"
-	// RestartsGroup is for any other application. Only calls with Selector.AwaitsServing wait for it.
-	RestartsGroup = "starling.forward::restarts"
-)
-
 // secondStop is the time after a sidecar has left in which its successor can join and leave without an application.
 const secondStop = 2 * restart.Return
 
@@ -30,7 +21,7 @@ func (t *Table) Returning(
 		i := t.byName[was.Name]
 		lacksApplications := isForAll && now.Sub(i.Member.Since) < restart.Reconnect
 		e := was.Member.Entry
-		isAwaited := slices.Contains(e.Handlers, method) && (s.AwaitsServing || slices.Contains(e.Groups, ReturnsGroup))
+		isAwaited := slices.Contains(e.Handlers, method) && (s.AwaitsServing || ReturnsForRecovery(e))
 		if !isAwaited || (i.isBack(now, was, method) && !lacksApplications) {
 			continue
 		}
@@ -85,8 +76,8 @@ func (t *Table) lastStop(m *protocol.Member) *protocol.Member {
 		if e := next.Entry; e.Name != m.Entry.Name || e.Started <= last.Entry.Started || len(e.Handlers) > 0 {
 			continue
 		}
-		hasEnded := slices.Contains(next.Entry.Groups, EndedGroup)
-		if i := (Instance{Member: next}); i.notice("") == leaving && !hasEnded && next.Since.Sub(m.Since) < secondStop {
+		i := Instance{Member: next}
+		if i.notice("") == leaving && !hasEnded(next.Entry) && next.Since.Sub(m.Since) < secondStop {
 			last = next
 		}
 	}
@@ -96,7 +87,8 @@ func (t *Table) lastStop(m *protocol.Member) *protocol.Member {
 // noteReturns lists the sidecars that have announced their return lately. A node cannot wait for its own successor.
 func (t *Table) noteReturns(now time.Time) {
 	for _, m := range t.Roster.Members {
-		if announcesReturn(m) && m.Entry.ID != t.Roster.Self && isInTime(now.Add(-secondStop-restart.Reconnect), m) {
+		if announcesReturn(m.Entry) && m.Entry.ID != t.Roster.Self &&
+			isInTime(now.Add(-secondStop-restart.Reconnect), m) {
 			t.returns = append(t.returns, m)
 		}
 	}

@@ -1,7 +1,6 @@
 package instances
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -24,7 +23,7 @@ func (s *Stops) Note(now time.Time, roster *protocol.Roster, changes []protocol.
 		s.at = map[peer.ID]time.Time{}
 	}
 	for _, c := range changes {
-		if id := c.Member.Entry.ID; announcesReturn(c.Member) && s.at[id].IsZero() {
+		if id := c.Member.Entry.ID; announcesReturn(c.Member.Entry) && s.at[id].IsZero() {
 			s.at[id] = now
 		}
 	}
@@ -43,8 +42,4 @@ func (s *Stops) announcedAt(now time.Time, m *protocol.Member) time.Time {
 		return at
 	}
 	return now
-}
-
-func announcesReturn(m *protocol.Member) bool {
-	return slices.Contains(m.Entry.Groups, ReturnsGroup) || slices.Contains(m.Entry.Groups, RestartsGroup)
 }

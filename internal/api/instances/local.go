@@ -1,0 +1,264 @@
+package instances
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// The start and the stop of an instance reach callers in two ways. The member's entry has a flag, tags and groups. A
+// result has a code and fixed words, because it can be newer than the entry. This file writes and reads both. Released
+// sidecars do so too, so none of it may change.
+
+const (
+	// TerminatingTag is published by a node whose instance was asked to stop, and which serves until its applications
+	// exit.
+	TerminatingTag = "starling.terminating"
+	// LeavingTag is published by a node that drains because its sidecar stops, and not on an operator's order.
+	LeavingTag = "starling.leaving"
+	// EndedGroup is published by a sidecar that leaves when its instance no longer serves users, if its methods or
+	// those of its predecessor suggest otherwise.
+	EndedGroup = "starling.forward::ended"
+	// ReturnsGroup is published by a sidecar that is about to stop while an application goes on, as in an upgrade, if
+	// that serves a method with a recovery. Callers before 0.10.0 know only this one. Unlike a tag, applications cannot
+	// publish such a group.
+	ReturnsGroup = "starling.forward::returns"
+	// RestartsGroup is the same for any other application. Only calls with Selector.AwaitsServing wait for it.
+	RestartsGroup = "starling.forward::restarts"
+
+	whyDraining = protocol.WordsDraining + " and accepts no new calls"
+)
+
+// Local is what a sidecar knows about the start and the stop of its own instance. The zero value has just started. It
+// is not safe for concurrent use.
+type Local struct {
+	// Inherited has the methods that the previous sidecar served when it stopped.
+	Inherited []string
+
+	hasServed   bool // an application or a route has registered a method
+	isUndrained bool // a drain has ended, and no method was served since
+
+	isDraining    bool // it rejects requests
+	isTerminating bool // the instance was asked to stop; it looks drained to others, but accepts requests
+	expectsExit   bool // the application was asked to stop, so its absence is not a crash
+
+	isLeaving   bool   // it drains because the sidecar stops
+	hasEnded    bool   // see EndedGroup
+	returnGroup string // empty unless an application outlasts the sidecar
+	isReturning bool   // returnGroup is published
+}
+
+// Serve notes that a method was registered.
+func (l *Local) Serve() {
+	l.hasServed = true
+	l.isUndrained = false
+}
+
+// Drain begins or ends a drain. Its end also takes back Terminate. serves means that a method has a handler now.
+func (l *Local) Drain(on, serves bool) {
+	if !on && l.LooksDrained() {
+		l.isUndrained = !serves
+	}
+	l.isDraining = on
+	l.isTerminating = l.isTerminating && on
+}
+
+// Terminate notes that the instance was asked to stop.
+func (l *Local) Terminate() { l.isTerminating = true }
+
+// ExpectExit notes that the application was asked to stop.
+func (l *Local) ExpectExit() { l.expectsExit = true }
+
+// MayOutlast reports whether the application of a method may go on if the sidecar stops now. If it was asked to stop,
+// callers would wait for a new one, which is only worth it to save a recovery.
+func (l *Local) MayOutlast(hasRecovery bool) bool {
+	return !l.LooksDrained() && (hasRecovery || !l.expectsExit)
+}
+
+// PlanReturn notes that the sidecar begins to stop while an application goes on.
+func (l *Local) PlanReturn(hasRecovery bool) {
+	l.returnGroup = RestartsGroup
+	if hasRecovery {
+		l.returnGroup = ReturnsGroup
+	}
+}
+
+// AnnounceReturn publishes that, after PlanReturn.
+func (l *Local) AnnounceReturn() { l.isReturning = true }
+
+// Leave drains the node for good. serves is as for Drain.
+func (l *Local) Leave(serves bool) {
+	if !l.isLeaving {
+		seemsToServe := serves || len(l.Inherited) > 0
+		hasExited := l.hasServed && !serves
+		l.hasEnded = seemsToServe && (hasExited || l.LooksDrained() || l.expectsExit)
+	}
+	l.isDraining = true
+	l.isLeaving = true
+}
+
+// HasServed reports whether Serve was called.
+func (l *Local) HasServed() bool { return l.hasServed }
+
+// IsDraining reports whether the node rejects requests.
+func (l *Local) IsDraining() bool { return l.isDraining }
+
+// IsTerminating reports whether the instance was asked to stop.
+func (l *Local) IsTerminating() bool { return l.isTerminating }
+
+// IsLeaving reports whether the sidecar stops.
+func (l *Local) IsLeaving() bool { return l.isLeaving }
+
+// The entry.
+
+// LooksDrained returns the flag of the entry.
+func (l *Local) LooksDrained() bool { return l.isDraining || l.isTerminating }
+
+// Tags returns the keys of the entry's tags, the most important one first.
+func (l *Local) Tags() (keys []string) {
+	if l.isTerminating {
+		keys = append(keys, TerminatingTag)
+	}
+	if l.isLeaving {
+		keys = append(keys, LeavingTag)
+	}
+	return keys
+}
+
+// Terminates reports whether the instance of an entry was asked to stop.
+func Terminates(e *protocol.Entry) bool { return hasTag(e, TerminatingTag) }
+
+// Leaves reports whether the sidecar of an entry stops.
+func Leaves(e *protocol.Entry) bool { return hasTag(e, LeavingTag) }
+
+func hasTag(e *protocol.Entry, key string) bool {
+	_, has := e.Tag(key)
+	return has
+}
+
+// Groups returns the entry's groups, the most important one first.
+func (l *Local) Groups() (groups []string) {
+	if l.isReturning {
+		groups = append(groups, l.returnGroup)
+	}
+	if l.hasEnded {
+		groups = append(groups, EndedGroup)
+	}
+	return groups
+}
+
+// ReturnsForRecovery reports whether an application with a recovery outlasts the sidecar of an entry.
+func ReturnsForRecovery(e *protocol.Entry) bool { return slices.Contains(e.Groups, ReturnsGroup) }
+
+func announcesReturn(e *protocol.Entry) bool {
+	return ReturnsForRecovery(e) || slices.Contains(e.Groups, RestartsGroup)
+}
+
+func hasEnded(e *protocol.Entry) bool { return slices.Contains(e.Groups, EndedGroup) }
+
+// The result of a request that the sidecar refuses.
+
+// Refusal returns the reason and the code with which the node rejects a request, or empty strings. A sidecar that
+// returns cannot wait for its own successor, so it accepts its own calls to a method that it serves.
+func (l *Local) Refusal(isClosed, isOwnCall bool) (why, code string) {
+	switch {
+	case isClosed, l.isLeaving && (!l.isReturning || !isOwnCall):
+		return whyDraining, protocol.CodeLeaving
+	case l.isDraining && !l.isLeaving:
+		return whyDraining, protocol.CodeDraining
+	default:
+		return "", ""
+	}
+}
+
+// Amend replaces no_handler by a refusal while the sidecar delays its stop only for the application. If that stops too,
+// the delay must not fail calls.
+func (l *Local) Amend(r *protocol.Result) {
+	if r.Outcome == protocol.NoHandler && l.returnGroup != "" && !l.isLeaving {
+		*r = protocol.Result{
+			Outcome: protocol.Rejected, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived,
+			Reason: whyDraining, Code: protocol.CodeLeaving,
+		}
+	}
+}
+
+// code returns why the sidecar did not pass the request on, or an empty string.
+func (f *Failure) code() string {
+	switch f.Verdict {
+	case "left":
+		return protocol.CodeLeaving
+	case "rejected", "no_handler":
+		return cmp.Or(f.Code, f.releasedCode())
+	default: // the code of an app_error is the application's
+		return ""
+	}
+}
+
+// releasedCode returns the code for a sidecar of 0.4.0 or earlier, which sends none.
+func (f *Failure) releasedCode() string {
+	says := func(words string) bool { return strings.Contains(f.Reason, words) }
+	switch m := f.After.Member; {
+	case says(protocol.WordsLeaving), says(protocol.WordsDraining) && m != nil && Terminates(m.Entry):
+		return protocol.CodeLeaving
+	case says(protocol.WordsDraining):
+		return protocol.CodeDraining
+	case !says(protocol.WordsNoConnection):
+		return ""
+	case says("connection refused"), says("no such file or directory"):
+		return protocol.CodePortClosed
+	default:
+		return protocol.CodeRouteFailed
+	}
+}
+
+// The result of a request whose application is absent.
+
+// Gone completes the reason of a result whose application has disconnected.
+func (l *Local) Gone(reason string) string {
+	if l.expectsExit || l.isTerminating || (l.isDraining && !l.isLeaving) {
+		return protocol.WordsStopping + reason
+	}
+	return reason
+}
+
+// NoHandler returns the reason and the code for a method without a handler. The reason lists the others, because the
+// name may be misspelled. wasServed means that the method has had one.
+func (l *Local) NoHandler(method string, wasServed bool, others []string) (reason, code string) {
+	reason = "no application on this node serves " + method
+	switch {
+	case len(others) > 0:
+		reason += "; it has handlers for " + strings.Join(others, ", ")
+	case l.isUndrained:
+		reason += protocol.WordsNoMethodSinceDrain
+	case !l.hasServed && !slices.Contains(l.Inherited, method):
+		reason += protocol.WordsNoMethodYet
+	default:
+		reason += ", or any other method"
+	}
+	if wasServed || len(others) == 0 { // otherwise the application is there, and lacks the method
+		reason = l.Gone(reason)
+	}
+	// Callers before 0.7.0 excuse an instance that terminates only if its result has no code.
+	if !wasServed && !l.LooksDrained() {
+		code = protocol.CodeNeverServed
+	}
+	return reason, code
+}
+
+// absence returns why no application has handled a request. A closed connection alone can be a crash.
+func (f *Failure) absence(code string) facts {
+	switch {
+	case strings.HasPrefix(f.Reason, protocol.WordsStopping):
+		return exited
+	case f.Before.IsListed(), f.After.IsListed():
+		return noApp
+	case code == protocol.CodeNeverServed && f.IsListWhole,
+		strings.HasSuffix(f.Reason, protocol.WordsNoMethodYet) && !f.WasServed,
+		strings.HasSuffix(f.Reason, protocol.WordsNoMethodSinceDrain):
+		return notYet
+	default:
+		return noApp
+	}
+}

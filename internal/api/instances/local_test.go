@@ -1,0 +1,122 @@
+package instances
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// liveThrough returns a sidecar after some events.
+func liveThrough(events string) *Local {
+	l := &Local{}
+	var methods []string
+	do := map[string]func(){
+		"inherit": func() { l.Inherited = []string{"m"} },
+		"serve": func() {
+			methods = []string{"m"}
+			l.Serve()
+		},
+		"exit":      func() { methods = nil },
+		"drain":     func() { l.Drain(true, methods != nil) },
+		"undo":      func() { l.Drain(false, methods != nil) },
+		"terminate": l.Terminate,
+		"signal":    l.ExpectExit,
+		"plan":      func() { l.PlanReturn(false) },
+		"plan+":     func() { l.PlanReturn(true) },
+		"announce":  l.AnnounceReturn,
+		"leave":     func() { l.Leave(methods != nil) },
+	}
+	for event := range strings.FieldsSeq(events) {
+		do[event]()
+	}
+	return l
+}
+
+// published returns the instance that a caller sees.
+func published(l *Local) *Instance {
+	m := alive(1, "a-1")
+	m.Entry.Draining = l.LooksDrained()
+	m.Entry.Groups = l.Groups()
+	for _, key := range l.Tags() {
+		m.Entry.Tags = append(m.Entry.Tags, protocol.Tag{Key: key, Value: "true"})
+	}
+	return &Instance{Member: m}
+}
+
+// refusalOf returns the result of a request that no application gets.
+func refusalOf(l *Local) protocol.Result {
+	r := protocol.Result{Outcome: protocol.Rejected}
+	r.Reason, r.Code = l.Refusal(false, false)
+	if r.Reason == "" {
+		r.Outcome = protocol.NoHandler
+		r.Reason, r.Code = l.NoHandler("m", l.HasServed(), nil)
+	}
+	l.Amend(&r)
+	return r
+}
+
+func TestACallerReadsWhatASidecarKnowsAboutItsStartAndStop(t *testing.T) {
+	for events, want := range map[string]struct {
+		entry  facts // the notice in its entry
+		result facts // the notice and the cause in a result that has overtaken the entry
+		group  string
+	}{
+		"":                            {noNotice, noNotice | notYet, ""},
+		"inherit":                     {noNotice, noNotice | noApp, ""},
+		"serve exit":                  {noNotice, noNotice | noApp, ""},
+		"serve signal exit":           {noNotice, noNotice | exited, ""},
+		"serve drain":                 {drained, drained | failed, ""},
+		"serve drain exit undo":       {noNotice, noNotice | notYet, ""},
+		"serve drain undo exit":       {noNotice, noNotice | noApp, ""},
+		"drain undo serve exit":       {noNotice, noNotice | noApp, ""},
+		"serve terminate exit":        {terminating, noNotice | exited, ""},
+		"serve terminate exit undo":   {noNotice, noNotice | notYet, ""},
+		"serve plan exit":             {noNotice, leaving | noSidecar, ""},
+		"serve plan announce leave":   {leaving, leaving | noSidecar, "restarts"},
+		"serve plan+ announce leave":  {leaving, leaving | noSidecar, "returns"},
+		"serve exit leave":            {leaving, leaving | noSidecar, ""},
+		"serve leave leave":           {leaving, leaving | noSidecar, ""},
+		"serve signal leave":          {leaving, leaving | noSidecar, "ended"},
+		"serve drain leave":           {leaving, leaving | noSidecar, "ended"},
+		"serve terminate leave":       {terminating, leaving | noSidecar, "ended"},
+		"inherit serve exit leave":    {leaving, leaving | noSidecar, "ended"},
+		"inherit plan announce leave": {leaving, leaving | noSidecar, "restarts"},
+	} {
+		l := liveThrough(events)
+		i := published(l)
+		if got := i.notice(""); got != want.entry {
+			t.Errorf("%q: the entry shows %b, want %b", events, got, want.entry)
+		}
+		e := i.Member.Entry
+		got := []bool{announcesReturn(e) && !ReturnsForRecovery(e), ReturnsForRecovery(e), hasEnded(e)}
+		if !slices.Equal(got, []bool{want.group == "restarts", want.group == "returns", want.group == "ended"}) {
+			t.Errorf("%q: the groups %q are read as %v, want %q", events, e.Groups, got, want.group)
+		}
+		r, old := refusalOf(l), published(&Local{})
+		f := Failure{Verdict: r.Outcome.String(), Code: r.Code, Reason: r.Reason, Before: old, After: old}
+		if got := f.facts(now) & (anyNotice | anyResult); got != want.result {
+			t.Errorf("%q: the result %+v shows %b, want %b", events, r, got, want.result)
+		}
+	}
+}
+
+func TestTheStartAndTheStopKeepTheWordsThatReleasedSidecarsRead(t *testing.T) {
+	const absent, draining = "no application on this node serves m, or any other method", oldDraining
+	for events, want := range map[string]string{
+		"":                           "never_served: " + absent + " yet",
+		"serve drain exit undo":      ": " + absent + " since its drain ended",
+		"serve terminate exit":       "starling.terminating : the instance is stopping: " + absent,
+		"serve drain":                "draining: " + draining,
+		"serve signal leave":         "starling.leaving starling.forward::ended leaving: " + draining,
+		"serve plan announce leave":  "starling.leaving starling.forward::restarts leaving: " + draining,
+		"serve plan+ announce leave": "starling.leaving starling.forward::returns leaving: " + draining,
+	} {
+		l := liveThrough(events)
+		r := refusalOf(l)
+		if got := strings.Join(slices.Concat(l.Tags(), l.Groups(), []string{r.Code + ":", r.Reason}), " "); got != want {
+			t.Errorf("%q:\n got %q\nwant %q", events, got, want)
+		}
+	}
+}
