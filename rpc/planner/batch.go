@@ -14,12 +14,12 @@ import (
 
 // selectInstances selects the instances of a plan, and starts its first batch.
 func (t *step) selectInstances(c *Call) {
-	p, waited := c.plan, t.Now.Sub(c.Started)
-	if t.Table.List.Starting && c.Selector.IDs == nil && waited < c.Timeout/2 {
-		t.continueAt(c, t.Now.Add(LookEvery), (*step).selectInstances) // the first list is probably on its way
+	p, halfTime := c.plan, c.Started.Add(c.Timeout/2)
+	if t.Table.List.Starting && c.Selector.IDs == nil && t.Now.Before(halfTime) {
+		t.lookAgain(c, halfTime, (*step).selectInstances) // the first list is probably on its way
 		return
 	}
-	c.Waits.Add(api.WaitFirstList, "", waited)
+	c.Waits.Add(api.WaitFirstList, "", t.Now.Sub(c.Started))
 	c.Table = t.Table
 	c.noteList()
 	c.leftOut = t.leftOut.Of(t.Now, c.Table, &c.Selector)

@@ -109,6 +109,11 @@ func (m *Machine) continueAt(c *Call, at time.Time, next func(*step, *Call)) {
 	m.timers.Set(&c.plan.timer, at)
 }
 
+// lookAgain is continueAt for a call that waits, until some time at most.
+func (t *step) lookAgain(c *Call, until time.Time, next func(*step, *Call)) {
+	t.continueAt(c, deadline.Earliest(t.Now.Add(LookEvery), until), next)
+}
+
 // Deadline returns when the next call is due, or zero.
 func (m *Machine) Deadline() time.Time { return m.timers.First() }
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/api/instances"
-	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -52,7 +51,7 @@ func (l *look) decide(isListCurrent bool) {
 	case len(l.round) > 0:
 		l.startRound(c, l.round)
 	case len(p.open) > 0:
-		l.continueAt(c, deadline.Earliest(l.Now.Add(LookEvery), p.deadline.Add(-batchTimeMin)), (*step).continueBatch)
+		l.lookAgain(c, p.deadline.Add(-batchTimeMin), (*step).continueBatch)
 	default:
 		l.endBatch(c)
 	}

@@ -1,0 +1,237 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+const method = "m"
+
+var epoch = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// cluster is what the calling node knows: the members, of which it is the first, and the list of discovery.
+type cluster struct {
+	now       time.Time
+	processes []*process
+	list      instances.List
+	stops     instances.Stops
+	table     *instances.Table // nil after a change
+}
+
+// process is a sidecar with its application.
+type process struct {
+	instances.Local
+
+	member     *protocol.Member
+	zone       string
+	serves     bool
+	fails      bool // its handler
+	portClosed bool // of its route
+}
+
+// process returns the last process with a name, or nil.
+func (w *cluster) process(name string) *process {
+	for _, p := range slices.Backward(w.processes) {
+		if p.member.Entry.Name == name {
+			return p
+		}
+	}
+	return nil
+}
+
+func (w *cluster) byID(id peer.ID) *process { return w.processes[id[0]-1] }
+
+func addressOf(name string) string { return name + ":1" }
+
+// join adds a process that has started some time ago.
+func (w *cluster) join(name string, age time.Duration, serves bool) {
+	p := &process{}
+	if before := w.process(name); before != nil {
+		p.Inherited = instances.ServedAtStop(before.member.Entry)
+		w.change(before, func(m *protocol.Member) {
+			m.Superseded = true
+			m.Unique = false
+			if m.TakesPart() {
+				m.Status = protocol.StatusDown
+			}
+		})
+	}
+	p.member = &protocol.Member{
+		Status: protocol.StatusAlive, Since: w.now.Add(-age), Unique: w.process(name) == nil,
+		Entry: &protocol.Entry{
+			ID: peer.ID{byte(len(w.processes) + 1)}, Name: name, Addrs: []string{addressOf(name)},
+			Started: uint64(w.now.Add(-age).UnixMilli()),
+		},
+	}
+	w.processes = append(w.processes, p)
+	if serves {
+		p.serve()
+	}
+	w.publish(p)
+}
+
+func (p *process) serve() {
+	p.serves = true
+	p.Serve()
+}
+
+// publish lets the caller see the present entry of a process.
+func (w *cluster) publish(p *process) {
+	w.change(p, func(m *protocol.Member) {
+		e := *m.Entry
+		e.Zone = p.zone
+		e.Draining = p.LooksDrained()
+		e.Groups = p.Groups()
+		e.Tags = nil
+		for _, key := range p.Tags() {
+			e.Tags = append(e.Tags, protocol.Tag{Key: key, Value: "true"})
+		}
+		e.Handlers = nil
+		if p.serves {
+			e.Handlers = []string{method}
+		}
+		m.Entry = &e
+	})
+}
+
+func (w *cluster) setStatus(p *process, status protocol.Status) {
+	w.change(p, func(m *protocol.Member) {
+		m.Status = status
+		m.Since = w.now
+	})
+}
+
+func (w *cluster) change(p *process, edit func(*protocol.Member)) {
+	p.member = new(*p.member)
+	edit(p.member)
+	w.table = nil
+	w.stops.Note(w.now, w.roster(), []protocol.MemberChange{{Member: p.member}})
+}
+
+func (w *cluster) roster() *protocol.Roster {
+	r := &protocol.Roster{Self: w.processes[0].member.Entry.ID}
+	for _, p := range w.processes {
+		r.Members = append(r.Members, p.member)
+	}
+	return r
+}
+
+// record changes the record of an instance in the list, or adds it.
+func (w *cluster) record(name string, edit func(*instances.Record)) {
+	w.list.Records = slices.Clone(w.list.Records)
+	n := slices.IndexFunc(w.list.Records, func(r instances.Record) bool { return r.Key == name })
+	if n < 0 {
+		n = len(w.list.Records)
+		r := instances.Record{Key: name, Addrs: []string{addressOf(name)}, Listed: true, Since: w.now}
+		w.list.Records = append(w.list.Records, r)
+	}
+	edit(&w.list.Records[n])
+	w.list.At = w.now
+	w.table = nil
+}
+
+func (w *cluster) instances() *instances.Table {
+	if w.table == nil {
+		w.table = instances.Compare(w.now, w.roster(), new(w.list))
+	}
+	return w.table
+}
+
+// respond returns the result of a process that a request is sent to.
+func (p *process) respond() Result {
+	r := protocol.Result{Outcome: protocol.Rejected}
+	r.Reason, r.Code = p.Refusal(false, false)
+	switch {
+	case p.member.Status == protocol.StatusLeft:
+		r = protocol.Result{Outcome: protocol.Left}
+	case !p.member.TakesPart():
+		r = protocol.Result{Outcome: protocol.Down}
+	case r.Reason != "":
+	case !p.serves:
+		r.Outcome = protocol.NoHandler
+		r.Reason, r.Code = p.NoHandler(method, p.HasServed(), nil)
+	case p.portClosed:
+		r = protocol.Result{Outcome: protocol.NoHandler, Code: protocol.CodePortClosed}
+	case p.fails:
+		r.Outcome = protocol.AppError
+	default:
+		r.Outcome = protocol.Replied
+	}
+	p.Amend(&r)
+	return Result{
+		Node: p.member.Entry.ID, Member: p.member, Name: p.member.Entry.Name, Verdict: r.Outcome.String(), Code: r.Code,
+		Reason: r.Reason, HasSucceeded: r.Outcome == protocol.Replied,
+	}
+}
+
+// happen changes one instance. TestScripts describes the events.
+func (w *cluster) happen(event, name string) {
+	states := map[string]instances.State{
+		"ready": instances.Serving, "unready": instances.Starting, "deleted": instances.Terminating,
+	}
+	switch event {
+	case "members":
+		w.join(name, time.Hour, true)
+	case "join", "return":
+		w.join(name, 0, event == "return")
+	case "list":
+		w.record(name, func(*instances.Record) {})
+	case "withdraw":
+		w.record(name, func(r *instances.Record) {
+			r.Listed = false
+			r.Withdrawn = true
+			r.WithdrawnAt = w.now
+		})
+	case "ready", "unready", "deleted":
+		w.record(name, func(r *instances.Record) {
+			r.Pod = name
+			r.State = states[event]
+			r.Listed = event != "deleted"
+		})
+	case "down":
+		w.setStatus(w.process(name), protocol.StatusDown)
+	case "restart":
+		w.happen("announce", name)
+		w.happen("stop", name)
+	case "stop":
+		w.happen("leaving", name)
+		w.setStatus(w.process(name), protocol.StatusLeft)
+	default:
+		p := w.process(name)
+		p.happen(event)
+		w.publish(p)
+	}
+}
+
+func (p *process) happen(event string) {
+	switch event {
+	case "serve":
+		p.serve()
+	case "exit":
+		p.serves = false
+	case "signal":
+		p.ExpectExit()
+	case "terminate":
+		p.Terminate()
+	case "drain", "undrain":
+		p.Drain(event == "drain", p.serves)
+	case "announce", "announce-recovery":
+		p.PlanReturn(event != "announce")
+		p.AnnounceReturn()
+	case "leaving":
+		p.Leave(p.serves)
+	case "fail":
+		p.fails = true
+	case "close-port":
+		p.portClosed = true
+	case "east":
+		p.zone = event
+	default:
+		panic(fmt.Sprintf("unknown event %q", event))
+	}
+}

@@ -1,0 +1,99 @@
+package planner
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+var (
+	names     = []string{"b", "c", "d", "e"}
+	listings  = []string{"list", "withdraw", "ready", "unready", "deleted"}
+	arrivals  = []string{"join", "return"}
+	behaviors = []string{
+		"serve", "exit", "signal", "fail", "drain", "undrain", "terminate", "announce", "announce-recovery", "leaving",
+		"stop", "restart", "restart", "down", "forget", "east",
+	}
+	changes = []string{
+		"wait 5ms", "wait 60ms", "wait 700ms", "wait 3s", "wait 70s", "rounds 1ms", "rounds 400ms", "rounds 1m",
+		"source starting", "source stale", "source current", "stopping", "queue", "refuse", "cancel 1",
+	}
+	options = []string{
+		"require=serving", "require=serving", "require=all", "retry", "recover", "stream", "applications", "serving",
+		"timeout=15ms", "timeout=1s", "min=2", "zone=east", "node=b", "id=b", "batch=1", "batch=50% pause=1s total=8s",
+	}
+)
+
+// randomLine returns a line of a script that is possible in a cluster.
+func (d *driver) randomLine(t *rapid.T) string {
+	pick := func(list []string) string { return rapid.SampledFrom(list).Draw(t, "word") }
+	name := pick(names)
+	switch kind, p := rapid.IntRange(0, 5).Draw(t, "kind"), d.process(name); {
+	case kind == 0, len(d.calls) == 0 && kind == 1:
+		words := rapid.SliceOfN(rapid.SampledFrom(options), 0, 3).Draw(t, "options")
+		return "call " + strings.Join(words, " ")
+	case kind == 1:
+		return pick(changes)
+	case kind == 2:
+		return pick(listings) + " " + name
+	case p == nil || !p.member.TakesPart():
+		return pick(arrivals) + " " + name
+	default:
+		return pick(behaviors) + " " + name
+	}
+}
+
+func TestEachNameHasOneResultAndOneRoundBeforeTheDeadline(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		d := newDriver()
+		d.do(t, strings.Fields("members a b c"))
+		for range rapid.IntRange(5, 60).Draw(rt, "lines") {
+			line := d.randomLine(rt)
+			rt.Log(line)
+			d.do(t, strings.Fields(line))
+			d.pass(time.Millisecond) // so that processes of one name start at different times
+		}
+		d.pass(time.Hour)
+		for _, c := range d.calls {
+			if wrong := c.check(); wrong != "" {
+				rt.Fatalf("call #%d: %s\n%s", c.Ref, wrong, &d.log)
+			}
+		}
+		if !d.machine.Deadline().IsZero() {
+			rt.Fatal("a timer has outlived its call")
+		}
+	})
+}
+
+// check returns the promise that a call has broken, or an empty string.
+func (c *story) check() string {
+	if !c.HasPlan() {
+		return ""
+	}
+	end := c.End
+	if end.IsZero() { // each batch of a rolling call has the timeout
+		end = c.Started.Add(time.Duration(c.Targets+1) * (c.Timeout + time.Second))
+	}
+	if c.endedAt.IsZero() || c.endedAt.After(end) {
+		return "it has not ended by its deadline"
+	}
+	for name, count := range c.results {
+		if count > 1 || c.asked[name] > 1 {
+			return name + " has several results or rounds"
+		}
+	}
+	for _, selected := range c.plan.selected {
+		isCertain := selected.Member != nil && !c.plan.restarts[selected.Name] && !selected.IsMissing(c.endedAt)
+		if isCertain && !c.wasRefused && c.results[selected.Name] != 1 {
+			return selected.Name + " has no result"
+		}
+	}
+	for name := range c.asked {
+		if c.results[name] == 0 {
+			return name + " was asked, and has no result"
+		}
+	}
+	return ""
+}

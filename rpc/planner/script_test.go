@@ -1,0 +1,141 @@
+package planner
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// TestScripts runs the stories in testdata. Each begins with "story", and ends when its calls have. The first member
+// makes the calls, to the method m. The output has the time and the number of the call, and omits successful results.
+// Use -rewrite to update the outputs, and check the difference.
+//
+//	call OPTION…, abcast OPTION…   start one; request has the options. The default timeout is 5s
+//	cancel NUMBER                  cancel a call
+//	wait TIME                      let time pass
+//	rounds TIME                    the time that each later round takes; the default is 10ms
+//	source starting|stale|current  discovery runs its first query, a later one, or none
+//	reaches ADDRESS NAME           a listed address turns out to be one of a member
+//	stopping, queue, refuse        this sidecar stops; another rolling call waits; the overlay refuses rounds
+//
+// All other lines are an event and the names of instances:
+//
+//	members                     have run and served for an hour
+//	join, return                a new sidecar joins, without or with the method
+//	serve, exit, signal         the application registers the method, disconnects, or is asked to stop
+//	fail, close-port            its handler fails; nothing listens at its route
+//	drain, undrain, terminate   as the commands do
+//	announce, announce-recovery the sidecar announces its return
+//	leaving, stop, restart      it refuses calls; it also leaves; it announces its return, and leaves
+//	down, forget                it is reported down; the overlay no longer knows it
+//	list, withdraw              a complete list has the address, or drops it
+//	ready, unready, deleted     Kubernetes reports the pod
+//	east                        the member is in the zone east
+func TestScripts(t *testing.T) {
+	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		datadriven.RunTest(t, path, func(t *testing.T, td *datadriven.TestData) string {
+			d := newDriver()
+			for line := range strings.Lines(td.Input) {
+				d.do(t, strings.Fields(line))
+			}
+			d.pass(time.Hour)
+			return d.log.String()
+		})
+	})
+}
+
+func (d *driver) do(t *testing.T, words []string) {
+	t.Helper()
+	switch verb, rest := words[0], words[1:]; verb {
+	case "call", "abcast":
+		d.start(d.request(t, verb == "abcast", rest))
+	case "cancel":
+		d.cancel(d.calls[parsed(t, strconv.Atoi, rest[0])-1])
+	case "wait":
+		d.pass(parsed(t, time.ParseDuration, rest[0]))
+	case "rounds":
+		d.roundTime = parsed(t, time.ParseDuration, rest[0])
+	case "source":
+		d.isStale = rest[0] == "stale"
+		d.list.Starting = rest[0] == "starting"
+		d.list.Unanswered = map[string]string{"starting": "dns"}[rest[0]]
+		d.list.At = d.now
+		d.table = nil
+	case "stopping":
+		d.isStopping = true
+	case "queue":
+		d.hasQueue = true
+	case "refuse":
+		d.refuses = true
+	case "reaches":
+		d.record(rest[0], func(r *instances.Record) { r.Reached = d.process(rest[1]).member.Entry.ID })
+	case "forget":
+		d.forgotten[d.process(rest[0]).member.Entry.ID] = true
+	default:
+		for _, name := range rest {
+			d.happen(verb, name)
+		}
+	}
+}
+
+func (d *driver) request(t *testing.T, isAbcast bool, options []string) Request {
+	t.Helper()
+	r := Request{Method: method, Timeout: 5 * time.Second, IsAbcast: isAbcast}
+	r.Selector.Draining = true
+	flags := map[string]*bool{
+		"retry": &r.AsksToWait, "recover": &r.IsFollowed, "stream": &r.IsStream, "applications": &r.IsForAll,
+		"sample": &r.IsSample, "plain": &r.IsOneWay,
+	}
+	for _, option := range options {
+		switch key, value, _ := strings.Cut(option, "="); key {
+		case "require":
+			r.Selector.Require = instances.Require(value)
+		case "timeout":
+			r.Timeout = parsed(t, time.ParseDuration, value)
+		case "min":
+			r.MinReplies = parsed(t, strconv.Atoi, value)
+		case "ping":
+			r.Method = api.PingMethod
+		case "hanging":
+			r.Hanging = map[string]bool{value: true}
+		case "serving":
+			r.Selector.Handler = method
+		case "zone":
+			r.Selector.Zone = value
+		case "node", "id":
+			m := d.process(value).member
+			r.Selector.IDs = append(r.Selector.IDs, m.Entry.ID)
+			if key == "id" {
+				r.Selector.Processes = map[string]*protocol.Member{value: m}
+			}
+		case "batch":
+			size, isPercent := strings.CutSuffix(value, "%")
+			r.Rolling = &Rolling{Size: parsed(t, strconv.Atoi, size), IsPercent: isPercent, FailuresMax: 1}
+		case "pause":
+			r.Rolling.Pause = parsed(t, time.ParseDuration, value)
+		case "failures":
+			r.Rolling.FailuresMax = parsed(t, strconv.Atoi, value)
+		case "total":
+			r.End = d.now.Add(parsed(t, time.ParseDuration, value))
+		default:
+			*flags[key] = true
+		}
+	}
+	return r
+}
+
+func parsed[T any](t *testing.T, parse func(string) (T, error), text string) T {
+	t.Helper()
+	value, err := parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return value
+}
