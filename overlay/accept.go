@@ -152,7 +152,7 @@ func (o *Overlay) rejected(c *tcpConn, err error) {
 		return
 	}
 	switch cause := causeOf(r); cause {
-	case CauseKey, CauseCertificate, CauseOurs, CauseCluster, CauseVersion, CauseName:
+	case CauseKey, CauseCertificate, CauseOurs, CauseUsage, CauseOurUsage, CauseCluster, CauseVersion, CauseName:
 		o.foreign.Add("", c.RemoteAddr().String(), string(cause))
 	default: // not a node, or one that this node accepts at another time
 	}

@@ -31,6 +31,8 @@ const (
 	CauseKey         Cause = "key"         // its certificate comes from another key, cluster or authority
 	CauseCertificate Cause = "certificate" // its certificate is not valid at this time
 	CauseOurs        Cause = "ours"        // it rejects this node's certificate
+	CauseUsage       Cause = "usage"       // its certificate is only for servers, or only for clients
+	CauseOurUsage    Cause = "our_usage"   // the same for this node's certificate
 	CauseCluster     Cause = "cluster"     // another cluster name
 	CauseVersion     Cause = "version"     // no protocol version in common
 	CauseName        Cause = "name"        // its certificate was issued for another node
@@ -56,6 +58,8 @@ var causes = map[Cause][2]string{
 	CauseKey:         {"it has another security.key, cluster or certificate authority", "use the same security.key and cluster on all nodes, or the same authority_file"},
 	CauseCertificate: {"its certificate has expired, or is not valid yet", "renew the certificate there, or correct the clock of this machine"},
 	CauseOurs:        {"it rejects this node's certificate", "compare security.key or the certificate authorities, the clocks and security.identity on both nodes"},
+	CauseUsage:       {"its certificate does not allow both server auth and client auth", keys.UsageFix},
+	CauseOurUsage:    {"this node's certificate does not allow both server auth and client auth", keys.UsageFix},
 	CauseCluster:     {"it belongs to another cluster", "use the same cluster on all nodes, or remove the address from discovery.sources"},
 	CauseVersion:     {"it speaks other versions of the protocol", "upgrade the older node"},
 	CauseOtherName:   {"its certificate has another name than the one of this node", "set security.identity: per_node on all nodes if each one has its own certificate, or else use the same name in all certificates"},
@@ -144,6 +148,10 @@ func tlsCause(err error) Cause {
 		return CauseCertificate
 	case errors.Is(err, keys.ErrOtherService):
 		return CauseOtherName
+	case keys.IsWrongUsage(err):
+		return CauseUsage
+	case errors.Is(err, errOurUsage):
+		return CauseOurUsage
 	case errors.As(err, &invalid):
 		return CauseKey
 	case errors.As(err, &remote) && remote.Op == "remote error": // an alert (RFC 8446, section 6)

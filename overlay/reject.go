@@ -88,6 +88,10 @@ func reject(why rejectReason, err error) *rejection {
 // connection are small, and those of the handshake have the full size.
 var errPacketsLost = errors.New("large packets are lost; check the MTU of the network")
 
+// errOurUsage is a part of the error of a handshake in which the peer rejected a certificate that lacks a usage. The
+// peer's alert does not give a reason.
+var errOurUsage = errors.New("this node's certificate lacks a usage")
+
 // stalled reports whether the handshake timed out, also by the timer of the kernel for unacknowledged data.
 func (r *rejection) stalled() bool {
 	return r.why == handshakeTimeout || errors.Is(r.err, syscall.ETIMEDOUT)

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -47,14 +48,41 @@ func (o *Overlay) Deny(list []string) {
 	o.deny.Store(deny)
 }
 
-func (o *Overlay) denies(c *credentials) bool {
+// denies reports whether the list has the name of a peer, the other end of its connection, or an address that it
+// advertises. A machine with several addresses can connect from one that the member list does not show.
+func (o *Overlay) denies(c *credentials, who protocol.PeerInfo) bool {
 	deny := o.deny.Load()
-	return slices.Contains(deny.names, c.name) || slices.ContainsFunc(deny.networks, func(p netip.Prefix) bool { return p.Contains(c.addr) })
+	if len(deny.names) == 0 {
+		return false
+	}
+	return slices.Contains(deny.names, c.name) || deny.hasIP(c.addr) || slices.ContainsFunc(o.addrsOf(who), deny.hasHost)
+}
+
+func (d *denyList) hasIP(ip netip.Addr) bool {
+	ip = ip.Unmap().WithZone("")
+	return slices.ContainsFunc(d.networks, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
+// hasHost reports whether the list has the host of an address. A host name is compared as text, and never resolved.
+func (d *denyList) hasHost(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr) // an invalid address has no host
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return d.hasIP(ip)
+	}
+	return host != "" && slices.Contains(d.names, host)
+}
+
+// addrsOf returns the addresses of a peer in the member list or, if it is not there, those of its handshake.
+func (o *Overlay) addrsOf(who protocol.PeerInfo) []string {
+	if m := o.Roster().Get(who.ID); m != nil {
+		return m.Entry.Addrs
+	}
+	return who.Addrs
 }
 
 // accepts returns an error if a peer with these credentials could not connect now.
-func (o *Overlay) accepts(c *credentials) error {
-	if o.denies(c) {
+func (o *Overlay) accepts(c *credentials, who protocol.PeerInfo) error {
+	if o.denies(c, who) {
 		return errDenied
 	}
 	if err := o.keys.Check(c.chain, c.server); err != nil {
@@ -101,7 +129,7 @@ func (o *Overlay) checkLinks(ctx context.Context, changed bool) {
 		c := o.table.credentials(l.ID)
 		switch {
 		case c.chain == nil: // it has ended
-		case o.denies(&c):
+		case o.denies(&c, l.Peer):
 			o.expel(l, errDenied)
 		case changed || time.Now().After(keys.Expiry(c.chain)):
 			checks.Go(func() error { o.checkLink(ctx, l); return nil })
@@ -115,11 +143,7 @@ func (o *Overlay) checkLinks(ctx context.Context, changed bool) {
 func (o *Overlay) checkLink(ctx context.Context, l *link.Link) {
 	dialing, cancel := context.WithTimeout(ctx, o.cfg.Limits.Handshake)
 	defer cancel()
-	addrs := l.Peer.Addrs
-	if m := o.Roster().Get(l.Peer.ID); m != nil {
-		addrs = m.Entry.Addrs
-	}
-	for _, addr := range addrs {
+	for _, addr := range o.addrsOf(l.Peer) {
 		g, err := o.connect(dialing, addr, role{dialed: true, kind: protocol.LinkProbe, expect: l.Peer.ID})
 		if err == nil {
 			_ = g.conn.CloseWrite()
@@ -131,7 +155,7 @@ func (o *Overlay) checkLink(ctx context.Context, l *link.Link) {
 	if c.chain == nil || ctx.Err() != nil {
 		return
 	}
-	if err := o.accepts(&c); err != nil {
+	if err := o.accepts(&c, l.Peer); err != nil {
 		o.expel(l, err)
 	}
 }

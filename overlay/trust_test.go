@@ -110,3 +110,24 @@ func TestDeniedNodesAreDisconnected(t *testing.T) {
 		})
 	}
 }
+
+func TestTheDenyListAlsoMatchesAnAdvertisedAddress(t *testing.T) {
+	for item, advertised := range map[string]string{
+		"127.0.0.9":    "127.0.0.9:1",
+		"127.0.0.8/30": "127.0.0.9:1",
+		"localhost":    "localhost:1",
+	} {
+		t.Run(item, func(t *testing.T) {
+			a := newNode(t, "a")
+			b := newNode(t, "b", func(c *Config) { c.Advertise = []string{advertised} })
+			up, _ := a.linkTo(b) // at 127.0.0.1
+			a.Deny([]string{item})
+			awaitDown(a, up.Link)
+			if up, _ := a.dials(protocol.LinkOverlay, b.me.ID, b.Addr().String()); up.Link != 0 {
+				t.Error("the denied node is connected again")
+			}
+			a.Deny([]string{"127.0.0.100"})
+			a.linkTo(b)
+		})
+	}
+}

@@ -45,6 +45,9 @@ A missing or invalid file is only a warning if the sidecar can start without it.
 				fmt.Fprintf(c.ErrOrStderr(), "warning: %s\n", p)
 			}
 		}
+		for _, p := range cfg.CertificateWarnings(file) {
+			fmt.Fprintf(c.ErrOrStderr(), "warning: %s\n", p)
+		}
 		if len(problems) > 0 {
 			return term.Exit{Code: term.Usage, Err: problems}
 		}

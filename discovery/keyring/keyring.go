@@ -20,6 +20,9 @@ const KeyLen = 32
 
 const keysMax = 16 // a message with an unknown key is tried with all of them
 
+// ErrNoKey means that there is neither a file nor a pre-shared key from which to derive a key.
+var ErrNoKey = errors.New("no encryption key; set keyring_file, which is required if the cluster uses certificates")
+
 // Ring is a list of keys. Its methods can be called from any goroutine.
 type Ring struct {
 	path    string          // empty: the keys come from current
@@ -34,7 +37,7 @@ type Ring struct {
 func Open(path string, current func() [][]byte) (*Ring, error) {
 	r := &Ring{path: path, current: current}
 	if path == "" && (current == nil || len(current()) == 0) {
-		return nil, errors.New("no encryption key; set keyring_file, which is required if the cluster uses certificates")
+		return nil, ErrNoKey
 	}
 	_, err := r.Reload()
 	return r, err

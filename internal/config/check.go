@@ -1,11 +1,13 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
 
+	"github.com/starlingmesh/starling/discovery/keyring"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 	"github.com/starlingmesh/starling/overlay/keys"
 )
@@ -18,8 +20,7 @@ type fileChecker interface{ CheckFiles() error }
 func (c *Config) CheckFiles(file string, known Problems) Problems {
 	v, s, g := validation{file: file, problems: known}, c.Security, c.Gateway
 	if v.pemFiles("security.", "certificate_file", s.CertificateFile, "key_file", s.KeyFile, "authority_file", s.AuthorityFile) {
-		files := keys.Files{Cert: s.CertificateFile, Key: s.KeyFile, CA: s.AuthorityFile, Identity: keys.Identity(s.Identity)}
-		if _, err := keys.FromFiles(files, slog.New(slog.DiscardHandler)); err != nil {
+		if _, err := s.certificates(); err != nil {
 			v.add("security", "%v", err)
 		}
 	}
@@ -41,7 +42,27 @@ func (c *Config) CheckFiles(file string, known Problems) Problems {
 			for line := range strings.Lines(err.Error()) {
 				v.add(key, "%s", strings.TrimSpace(line))
 			}
+		} else if s.CertificateFile != "" && errors.Is(c.createWithoutKey(source), keyring.ErrNoKey) {
+			v.add(key, "%v", keyring.ErrNoKey)
 		}
+	}
+	return v.problems
+}
+
+func (s *Security) certificates() (keys.Source, error) {
+	files := keys.Files{Cert: s.CertificateFile, Key: s.KeyFile, CA: s.AuthorityFile, Identity: keys.Identity(s.Identity)}
+	return keys.FromFiles(files, slog.New(slog.DiscardHandler))
+}
+
+// CertificateWarnings returns the flaws of the node's certificate with which a sidecar still starts.
+func (c *Config) CertificateWarnings(file string) Problems {
+	source, err := c.Security.certificates()
+	if err != nil {
+		return nil // there is no certificate, or CheckFiles reports it
+	}
+	v := validation{file: file}
+	if err := keys.CheckUsages(source); err != nil {
+		v.add("security.certificate_file", "%v; %s", err, keys.UsageFix)
 	}
 	return v.problems
 }

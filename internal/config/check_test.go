@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -116,6 +117,31 @@ func TestEveryFileThatAKeyNamesIsChecked(t *testing.T) {
 		c, err := loadAmong(t, map[string]string{"f": text})
 		if got := fmt.Sprint(err, c.CheckFiles("f", nil)); !strings.Contains(got, "the input is longer than") {
 			t.Errorf("%s: %s", key, got)
+		}
+	}
+}
+
+func TestWithCertificatesASourceThatEncryptsNeedsAKeyring(t *testing.T) {
+	const certificates = "security: {certificate_file: a, key_file: a, authority_file: a}\n"
+	for text, want := range map[string]bool{
+		certificates + "discovery: {sources: [{kind: gossip}]}":                       true,
+		certificates + "discovery: {sources: [{kind: announce}]}":                     true,
+		certificates + "discovery: {sources: [{kind: gossip, encryption: off}]}":      false,
+		certificates + "discovery: {sources: [{kind: gossip, keyring_file: ring}]}":   false,
+		certificates + "discovery: {sources: [{kind: announce, keyring_file: ring}]}": false,
+		certificates + "discovery: {sources: [{kind: kubernetes, services: [a]}]}":    false,
+		"security: {key: 'file:key'}\ndiscovery: {sources: [{kind: gossip}]}":         false,
+	} {
+		c, err := loadAmong(t, map[string]string{
+			"f": "cluster: c\n" + text, "ring": strings.Repeat("A", 43) + "=", "key": keys.New().Reveal(),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		problems := c.CheckFiles("f", nil)
+		stopsTheStart := func(p Problem) bool { return p.Key == "discovery.sources[0]" && !c.StartsDespite(p) }
+		if slices.ContainsFunc(problems, stopsTheStart) != want {
+			t.Errorf("%s: %v", text, problems)
 		}
 	}
 }

@@ -130,9 +130,9 @@ type Security struct {
 	KeyFile string `yaml:"key_file" eg:"/etc/starling/tls.key"`
 	// PEM file with the certificate authorities (CAs) that sign the certificates of the cluster's nodes.
 	AuthorityFile string `yaml:"authority_file" eg:"/etc/starling/ca.crt"`
-	// Whether a certificate proves the name of its node. With shared, all nodes can use the same certificate, and a node can
-	// choose any name. With per_node, the node name must be the only subject alternative name of the certificate, so that no
-	// node can use the name of another.
+	// Whether a certificate proves the name of its node. With shared, all certificates must have the same set of subject
+	// alternative names, and a node can choose any name. With per_node, the node name must be the only subject alternative
+	// name of the certificate, so that no node can use the name of another.
 	Identity string `yaml:"identity" oneof:"shared,per_node"`
 	// Turns off authentication and effective encryption: every process that can reach the port can join. Allowed only if
 	// listen is a loopback address. Use it only for tests on one machine.
@@ -142,9 +142,10 @@ type Security struct {
 	// from discovery are not limited. If the list is empty, all addresses are allowed, except loopback and link-local
 	// addresses in clusters that do not use them.
 	AllowedNetworks []string `yaml:"allowed_networks" eg:"[10.0.0.0/8]"`
-	// Nodes that this node does not connect to: names of nodes, IP addresses, or networks such as 10.1.2.0/24. The node closes
-	// its connections to them and rejects new ones. Changes need no restart. The list is not sent to other nodes, so set it on
-	// all of them. An attacker with the key can choose another name, so change the key as well.
+	// Nodes that this node does not connect to: names of nodes, IP addresses, or networks such as 10.1.2.0/24. An address
+	// matches a node that connects from it or advertises it. The node closes its connections to them and rejects new ones.
+	// Changes need no restart. The list is not sent to other nodes, so set it on all of them. An attacker with the key can
+	// choose another name, so change the key as well.
 	Deny []string `yaml:"deny" eg:"[cart-7, 10.1.2.3]"`
 }
 

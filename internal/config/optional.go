@@ -19,13 +19,18 @@ func (c *Config) StartsDespite(p Problem) bool {
 		if p.Key != fmt.Sprintf("discovery.sources[%d]", i) {
 			continue
 		}
-		_, err := source.Options.Source(discovery.Sidecar{
-			Cluster: c.Cluster,
-			Addrs:   func() []string { return nil },
-			Keys:    func(string) [][]byte { return nil },
-			Log:     slog.New(slog.DiscardHandler),
-		})
-		return err == nil
+		return c.createWithoutKey(source) == nil
 	}
 	return false
+}
+
+// createWithoutKey creates a source as a sidecar without a pre-shared key does, and returns the error.
+func (c *Config) createWithoutKey(source Source) error {
+	_, err := source.Options.Source(discovery.Sidecar{
+		Cluster: c.Cluster,
+		Addrs:   func() []string { return nil },
+		Keys:    func(string) [][]byte { return nil },
+		Log:     slog.New(slog.DiscardHandler),
+	})
+	return err
 }

@@ -3,6 +3,7 @@ package keys
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -20,7 +21,7 @@ const (
 	// PerNode means that the only subject alternative name of a certificate is the name of its node. No node can use
 	// the name of another.
 	PerNode Identity = "per_node"
-	// Shared means that the certificates of all nodes have the same subject alternative name, for example one
+	// Shared means that the certificates of all nodes have the same set of subject alternative names, for example one
 	// Kubernetes Secret or SPIFFE ID for all pods. A node can choose any name.
 	Shared Identity = "shared"
 )
@@ -49,8 +50,10 @@ type certs struct {
 // certSet is the content of the files. It is never changed.
 type certSet struct {
 	own   *tls.Certificate
-	name  string // the only subject alternative name of this node's certificate
+	names []string // the subject alternative names of this node's certificate, see namesIn
 	roots *x509.CertPool
+
+	lacksUsage error // see CheckUsages
 
 	signedBy string   // fingerprint of the authority that has signed this node's certificate
 	accepted []string // fingerprints of all authorities
@@ -124,11 +127,11 @@ func (c *certs) load() (certSet, error) {
 	if err != nil {
 		return set, fmt.Errorf("read the certificate authority file: %w", err)
 	}
-	name, err := c.nameIn(pair.Leaf)
+	names, err := c.namesIn(pair.Leaf)
 	if err != nil {
 		return set, fmt.Errorf("%s: %w", c.files.Cert, err)
 	}
-	set = certSet{own: &pair, name: name, roots: roots}
+	set = certSet{own: &pair, names: names, roots: roots, lacksUsage: checkUsages(&pair, roots)}
 	set.signedBy, set.accepted = fingerprints(&pair, pem)
 	return set, nil
 }
@@ -138,19 +141,10 @@ func (c *certs) authorities() (own string, accepted []string) {
 	return set.signedBy, set.accepted
 }
 
-// nameIn returns the name for which a certificate was issued. With PerNode it must be a DNS name, because an authority can
-// also sign certificates for the e-mail addresses of people and for other services.
-func (c *certs) nameIn(leaf *x509.Certificate) (string, error) {
-	name, err := onlyName(leaf)
-	if err == nil && c.files.Identity == PerNode && len(leaf.DNSNames) == 0 {
-		return "", fmt.Errorf("the certificate was issued for %q, which is not a DNS name; the certificate of a node must have the node's name as its DNS name", name)
-	}
-	return name, err
-}
-
-// onlyName returns the subject alternative name of a certificate. It is an error if there is not exactly one, because
-// the identity would be ambiguous.
-func onlyName(leaf *x509.Certificate) (string, error) {
+// namesIn returns the subject alternative names of a certificate as a sorted set, because issuers reorder them. With
+// PerNode there must be exactly one. It must be a DNS name, because an authority can also sign certificates for the
+// e-mail addresses of people and for other services.
+func (c *certs) namesIn(leaf *x509.Certificate) ([]string, error) {
 	names := slices.Concat(leaf.DNSNames, leaf.EmailAddresses)
 	for _, u := range leaf.URIs {
 		names = append(names, u.String())
@@ -158,10 +152,17 @@ func onlyName(leaf *x509.Certificate) (string, error) {
 	for _, ip := range leaf.IPAddresses {
 		names = append(names, ip.String())
 	}
-	if len(names) != 1 {
-		return "", fmt.Errorf("the certificate has %d subject alternative names; exactly one is required", len(names))
+	switch perNode := c.files.Identity == PerNode; {
+	case perNode && len(names) != 1:
+		return nil, fmt.Errorf("the certificate has %d subject alternative names; exactly one is required", len(names))
+	case perNode && len(leaf.DNSNames) == 0:
+		return nil, fmt.Errorf("the certificate was issued for %q, which is not a DNS name; "+
+			"the certificate of a node must have the node's name as its DNS name", names[0])
+	case len(names) == 0:
+		return nil, errors.New("the certificate has 0 subject alternative names; at least one is required")
 	}
-	return names[0], nil
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 func (c *certs) Own() (*tls.Certificate, error) { return c.current().own, nil }
@@ -171,11 +172,11 @@ func (c *certs) Check(chain []*x509.Certificate, server bool) error {
 	if err := verify(chain, set.roots, server); err != nil {
 		return err
 	}
-	name, err := c.nameIn(chain[0])
+	names, err := c.namesIn(chain[0])
 	if err != nil {
 		return err
 	}
-	if c.files.Identity == Shared && name != set.name {
+	if c.files.Identity == Shared && !slices.Equal(names, set.names) {
 		return ErrOtherService
 	}
 	return nil
@@ -214,10 +215,8 @@ func ends(own *tls.Certificate, roots *x509.CertPool) time.Time {
 // chainsOf returns the chains from a certificate to an authority, also if the certificate has expired.
 func chainsOf(own *tls.Certificate, roots *x509.CertPool) ([][]*x509.Certificate, error) {
 	between := x509.NewCertPool()
-	for _, der := range own.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil {
-			between.AddCert(c)
-		}
+	for _, c := range parseChain(own)[1:] {
+		between.AddCert(c)
 	}
 	options := x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	chains, err := own.Leaf.Verify(options)
@@ -239,12 +238,12 @@ func (c *certs) CheckName(leaf *x509.Certificate, name string) error {
 	if c.files.Identity == Shared {
 		return nil
 	}
-	got, err := c.nameIn(leaf)
+	got, err := c.namesIn(leaf)
 	if err != nil {
 		return err
 	}
-	if got != name {
-		return fmt.Errorf("the certificate was issued for %q, but the node's name is %q", got, name)
+	if got[0] != name {
+		return fmt.Errorf("the certificate was issued for %q, but the node's name is %q", got[0], name)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package keys
 
 import (
 	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/url"
@@ -25,6 +26,52 @@ func TestOnlyADNSNameIsTheNameOfANode(t *testing.T) {
 		other := fromFiles(t, dir, Shared).current().own
 		if err := node.Check([]*x509.Certificate{other.Leaf}, false); err == nil {
 			t.Errorf("%s: the certificate proves membership", name)
+		}
+	}
+}
+
+func TestASharedIdentityComparesSetsOfNames(t *testing.T) {
+	ca := newAuthority(t)
+	with := func(names ...string) string {
+		return ca.issue("", func(c *x509.Certificate) { c.DNSNames = names })
+	}
+	ours := fromFiles(t, with("a", "b"), Shared)
+	for _, test := range []struct {
+		names []string
+		ok    bool
+	}{
+		{[]string{"b", "a"}, true},
+		{[]string{"a", "b", "a"}, true},
+		{[]string{"a"}, false},
+		{[]string{"a", "c"}, false},
+		{[]string{"a", "b", "c"}, false},
+		{[]string{"a b"}, false},
+		{[]string{"a,b"}, false},
+	} {
+		_, _, server, client := meet(t, ours, fromFiles(t, with(test.names...), Shared))
+		if ok := server == nil && client == nil; ok != test.ok {
+			t.Errorf("%q: server says %v, client %v", test.names, server, client)
+		}
+	}
+	if _, err := FromFiles(files(with(), Shared), slog.New(slog.DiscardHandler)); err == nil {
+		t.Error("a certificate without a name is accepted")
+	}
+}
+
+func TestOnlyRestrictedUsagesCanBeMissing(t *testing.T) {
+	ca := newAuthority(t)
+	for _, test := range []struct {
+		usages []x509.ExtKeyUsage
+		want   string
+	}{
+		{nil, "<nil>"},
+		{[]x509.ExtKeyUsage{x509.ExtKeyUsageAny}, "<nil>"},
+		{[]x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, "usage client auth"},
+		{[]x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning}, "usage server auth and client auth"},
+	} {
+		source := fromFiles(t, ca.issue("a", func(c *x509.Certificate) { c.ExtKeyUsage = test.usages }), Shared)
+		if got := fmt.Sprint(CheckUsages(source)); !strings.HasSuffix(got, test.want) {
+			t.Errorf("%v: got %s, want %s", test.usages, got, test.want)
 		}
 	}
 }

@@ -31,7 +31,8 @@ var (
 	// ErrNotStarling means that the server supports TLS, but not the protocol of Starling.
 	ErrNotStarling = errors.New("the server at this address is not a Starling node")
 	// ErrOtherService means that the certificate was signed by the right authority, but for another service.
-	ErrOtherService = errors.New("the certificate is signed by this cluster's authority, but its subject alternative name differs from this node's")
+	ErrOtherService = errors.New("the certificate is signed by this cluster's authority, " +
+		"but its subject alternative names differ from this node's")
 )
 
 // TLS returns a configuration for TLS 1.3 in which both sides need a certificate. VerifyConnection checks the chain,

@@ -49,12 +49,16 @@ func newECKey(t *testing.T) *ecdsa.PrivateKey {
 }
 
 // issue writes a certificate for one name into a directory.
-func (a *authority) issue(dir, name string) keys.Files {
+func (a *authority) issue(dir, name string, changes ...func(*x509.Certificate)) keys.Files {
 	key := newECKey(a.t)
-	leaf, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, NotAfter: validUntil, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}, a.cert, key.Public(), a.key)
+	}
+	for _, change := range changes {
+		change(template)
+	}
+	leaf, err := x509.CreateCertificate(rand.Reader, template, a.cert, key.Public(), a.key)
 	check(a.t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	check(a.t, err)

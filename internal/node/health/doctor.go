@@ -197,6 +197,7 @@ func (d *Doctor) facts(now time.Time) Facts {
 	f.Missing, f.Stale = d.Calls.Missing(), api.DescribeStale(s.GetSnapshot())
 	f.CacheFile, f.CacheError = found.Cache.Path, found.Cache.Degraded
 	f.CertificateFrom, f.CertificateEnds = d.Mesh.Certificate()
+	f.LacksUsage = d.Mesh.CheckUsages()
 	if d.members.roster != roster {
 		d.members = memberFactsOf(roster, f)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/recovery"
+	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -77,6 +78,7 @@ type Facts struct {
 	Config Config
 
 	CertificateFrom, CertificateEnds time.Time // when it is valid; zero if it does not expire
+	LacksUsage                       error     // the certificate is only for servers, or only for clients
 	Clocks                           []Clock
 	Nodes                            []Node
 	Down                             []Down
@@ -169,6 +171,7 @@ func (f Facts) check(nodes nodeFindings) (Status, []Finding) {
 	return status, slices.Concat( // their notes have a Fix
 		findings, f.overload(), f.instances(), f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(),
 		f.slowFiles(), f.recoveries(), []Finding{nodes.versions}, f.strangers(), f.truncated(), f.lostAddress(),
+		f.usages(),
 	)
 }
 
@@ -244,6 +247,17 @@ func (f Facts) certificate() []Finding {
 		c.Fix = "correct the clock of this machine, which shows " + f.Now.Format(time.RFC3339)
 	}
 	return []Finding{c}
+}
+
+// usages returns a note if the certificate lacks a usage. It is not a failure, because the node can still be a member.
+func (f Facts) usages() []Finding {
+	if f.LacksUsage == nil {
+		return nil
+	}
+	return []Finding{{
+		Name: CheckCertificate, OK: true, What: "the certificate is for servers and clients",
+		Saw: f.LacksUsage.Error(), Fix: keys.UsageFix,
+	}}
 }
 
 const (
