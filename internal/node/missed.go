@@ -6,9 +6,11 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/base/atomicfile"
+	"github.com/starlingmesh/starling/internal/base/disk"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
@@ -32,6 +34,15 @@ func besideMembers(membersPath, ending string) string {
 		return ""
 	}
 	return strings.TrimSuffix(membersPath, "members") + ending
+}
+
+// saveJSON replaces a file next to the members file. At a first start, their directory may not exist yet.
+func saveJSON(path string, content any) error {
+	defer disk.Watch(path)()
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return atomicfile.Replace(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(content) })
 }
 
 // takeMissed reads the file, and removes it so that no number is reported twice.
@@ -66,9 +77,7 @@ func (n *Node) saveMissed() {
 	if n.missedPath == "" {
 		return
 	}
-	err := atomicfile.Replace(n.missedPath, func(w io.Writer) error {
-		return json.NewEncoder(w).Encode(missedFile{Format: missedFormat, Missed: missed})
-	})
+	err := saveJSON(n.missedPath, missedFile{Format: missedFormat, Missed: missed})
 	if err != nil {
 		n.log.Warn("cannot save their number for the next process", "file", n.missedPath, "err", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/base/atomicfile"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 	"github.com/starlingmesh/starling/internal/recovery"
@@ -70,7 +68,7 @@ func (r *recoverer) save() {
 	err := errors.New("the node has no place for files; set state.folder")
 	if r.path != "" {
 		content := recoveriesFile{Saved: saved, Format: recoveriesFormat, Cluster: r.node.cfg.Cluster, At: time.Now()}
-		err = atomicfile.Replace(r.path, func(w io.Writer) error { return json.NewEncoder(w).Encode(content) })
+		err = saveJSON(r.path, content)
 	}
 	// A line for each mark would exceed the limit of the log.
 	names, since := map[string][]string{}, map[string]time.Time{}

@@ -4,14 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api/instances"
-	"github.com/starlingmesh/starling/internal/base/atomicfile"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -98,7 +96,5 @@ func (n *Node) writeServed(methods []string) {
 		_ = os.Remove(n.servedPath)
 		return
 	}
-	_ = atomicfile.Replace(n.servedPath, func(w io.Writer) error {
-		return json.NewEncoder(w).Encode(servedFile{Format: servedFormat, Methods: methods})
-	})
+	_ = saveJSON(n.servedPath, servedFile{Format: servedFormat, Methods: methods})
 }
