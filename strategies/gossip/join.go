@@ -103,9 +103,11 @@ func (s *session) join(ctx context.Context, snapshot []netip.AddrPort, lookupFor
 	return discovery.Classed(class, "gossip: no node responded (tried %d); %w", len(targets), err)
 }
 
-// contact exchanges the members with the node at an address.
+// contact exchanges the members with the node at an address. It avoids Serf.Join, which holds a lock while it dials, so
+// that one silent address would delay all other attempts. Serf reconnects in the same way. Its Join only adds rules for
+// events and for names that are used again, and this package has neither.
 func (s *session) contact(to netip.AddrPort) error {
-	if _, err := s.serf.Join([]string{to.String()}, true); err != nil {
+	if _, err := s.serf.Memberlist().Join([]string{to.String()}); err != nil {
 		return err
 	}
 	s.library.count(countJoins)

@@ -58,6 +58,42 @@ func TestMembersFindASeedThatWasReplacedUnderItsName(t *testing.T) {
 	await(t, "that the seed is found", w.candidates(three[0]), all)
 }
 
+func TestASilentAddressDoesNotDelayTheContactOfAnother(t *testing.T) {
+	w := newCluster(t)
+	w.start(three[0], nil)
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	g := w.build(three[1], nil)
+	g.tune = func(c *serf.Config) {
+		trusting(c)
+		c.MemberlistConfig.TCPTimeout = time.Hour
+	}
+	s, err := g.start(t.Context(), &recorder{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.stop()
+	s.joiner.Go(func() { _ = s.contact(netip.MustParseAddrPort(silent.Addr().String())) })
+	waiting, err := silent.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer waiting.Close()
+	joined := make(chan error, 1)
+	s.joiner.Go(func() { joined <- s.contact(netip.MustParseAddrPort(w.hub)) })
+	select {
+	case err := <-joined:
+		if err != nil {
+			t.Error(err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("the contact waits for the silent address")
+	}
+}
+
 func TestOnlyDepartedSeedsAreAwaited(t *testing.T) {
 	at := func(host byte, left string) serf.Member {
 		tags := map[string]string{tagLeft: left}
