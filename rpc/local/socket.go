@@ -131,6 +131,9 @@ func place(ctx context.Context, s *Socket, temp string, link func(from, to strin
 	if err := os.Chmod(temp, mode); err != nil {
 		return nil, fmt.Errorf("set the mode of the socket %s: %w", s.Path, err)
 	}
+	// systemd-tmpfiles would delete the socket when it is old, because the kernel knows only its temporary name. It
+	// keeps files with the sticky bit. Some systems refuse that bit.
+	_ = os.Chmod(temp, mode|fs.ModeSticky)
 	for range 3 {
 		if err := makeRoom(ctx, s.Path); err != nil {
 			return nil, err

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -35,6 +36,31 @@ func TestASocketThatIsInUseIsNotReplaced(t *testing.T) {
 	_, err := listen(t.Context(), &Socket{Path: s.socket})
 	wantError(t, err, s.socket, fmt.Sprintf("uid %d", os.Getuid()), "stop that process or configure another path")
 	s.wantWorking()
+}
+
+func TestSystemdTmpfilesKeepsAnOldSocket(t *testing.T) {
+	if _, err := exec.LookPath("systemd-tmpfiles"); err != nil {
+		t.Skip(err)
+	}
+	dir := socketdir.New(t)
+	ln, err := listen(t.Context(), &Socket{Path: filepath.Join(dir, "run", "api.sock")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	other := filepath.Join(dir, "other")
+	if err := os.WriteFile(other, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	clean := exec.CommandContext(t.Context(), "systemd-tmpfiles", "--clean", "-")
+	clean.Stdin = strings.NewReader("e " + dir + " - - - 0\n") // every file is too old
+	out, err := clean.CombinedOutput()
+	if _, exists := os.Stat(other); err != nil || exists == nil {
+		t.Fatalf("nothing was cleaned: %v: %s", err, out)
+	}
+	if _, err := os.Stat(ln.path); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestAnUnusedSocketIsReplaced(t *testing.T) {
