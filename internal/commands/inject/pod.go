@@ -98,6 +98,10 @@ func (p *Pod) volumesFor(spec, claims *yaml.Node) *yaml.Node {
 func (p *Pod) sideEffects(spec *yaml.Node) (notes []string) {
 	if word(spec, "hostNetwork") == "true" {
 		notes = append(notes, "with hostNetwork, the sidecar uses ports of the machine, so only one such pod fits on each")
+		if policy := word(spec, "dnsPolicy"); policy != "ClusterFirstWithHostNet" && policy != "None" {
+			notes = append(notes, "with hostNetwork, the strategies dns and gossip find no pods unless you set "+
+				"dnsPolicy: ClusterFirstWithHostNet")
+		}
 	}
 	completes := slices.Contains([]string{"Never", "OnFailure"}, word(spec, "restartPolicy"))
 	if completes && len(p.Spec.Containers.Content) > 0 {

@@ -55,3 +55,30 @@ func TestThePodStaysValidAndKeepsItsClass(t *testing.T) {
 		}
 	}
 }
+
+func TestHostNetworkGetsANoteUnlessThePodCanResolveServices(t *testing.T) {
+	p, err := ForRelease("starling")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for spec, want := range map[string]bool{
+		"hostNetwork: true":                                     true,
+		"hostNetwork: true, dnsPolicy: ClusterFirst":            true,
+		"hostNetwork: true, dnsPolicy: ClusterFirstWithHostNet": false,
+		"hostNetwork: false":                                    false,
+	} {
+		var out bytes.Buffer
+		manifest := "{kind: Pod, metadata: {name: a}, spec: {containers: [{name: a}], " + spec + "}}"
+		changes, err := p.Inject(strings.NewReader(manifest), &out, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		notes := strings.Join(changes[0].Notes, "\n")
+		if strings.Contains(notes, "dnsPolicy: ClusterFirstWithHostNet") != want {
+			t.Errorf("%s: the notes are %q", spec, notes)
+		}
+		if strings.Count(out.String(), "dnsPolicy") != strings.Count(spec, "dnsPolicy") {
+			t.Errorf("%s: the policy was set:\n%s", spec, &out)
+		}
+	}
+}
