@@ -45,6 +45,7 @@ or else in $XDG_RUNTIME_DIR/starling, or else in a temporary directory.`,
 		if err != nil {
 			return err
 		}
+		n.warnOfMainProcessFeatures()
 		p := exec.Command(args[0], args[1:]...) //nolint:noctx // it is ended by signals
 		p.Stdin, p.Stdout, p.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
 		p.Env = append(os.Environ(), client.EnvSocket+"="+n.Socket())
@@ -52,6 +53,18 @@ or else in $XDG_RUNTIME_DIR/starling, or else in a temporary directory.`,
 		return runTogether(c.Context(), n, p, signals)
 	}
 	return c
+}
+
+// warnOfMainProcessFeatures logs the features that systemd gives only to the main process of a unit, and so not to the
+// command.
+func (n *sidecar) warnOfMainProcessFeatures() {
+	const fix = "give the application its own unit, and run the sidecar with `starling agent`"
+	if os.Getenv("LISTEN_FDS") != "" {
+		n.log.Warn("socket activation does not reach the command of `starling run`", "fix", fix)
+	}
+	if os.Getenv("WATCHDOG_USEC") != "" {
+		n.log.Warn("the command of `starling run` cannot serve the watchdog of systemd", "fix", fix)
+	}
 }
 
 // runTogether runs the node and the command. The node ends last, because the command can use it until its own end.

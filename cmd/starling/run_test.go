@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +33,63 @@ func TestRunNotifiesSystemd(t *testing.T) {
 	_ = systemd.SetReadDeadline(time.Now().Add(patience))
 	if n, err := systemd.Read(message); err != nil || string(message[:n]) != "READY=1" {
 		t.Errorf("got %q, %v", message[:n], err)
+	}
+}
+
+func TestRunWarnsOfWhatSystemdGivesOnlyToIt(t *testing.T) {
+	t.Parallel()
+	for variable, want := range map[string]string{"LISTEN_FDS=1": "socket activation", "WATCHDOG_USEC=1": "watchdog"} {
+		c := exec.CommandContext(t.Context(), "starling", "run", "-c", "-", "--", "true")
+		c.Env = []string{"PATH=" + os.Getenv("PATH"), variable}
+		c.Stdin, _ = loneSidecar(t)
+		out, err := c.CombinedOutput()
+		if err != nil || !strings.Contains(string(out), want) || strings.Count(string(out), "its own unit") != 1 {
+			t.Errorf("%s: %v: %s", variable, err, out)
+		}
+	}
+}
+
+// guideUnit returns the unit for `starling run` in the guide, and the socket that the guide gives it.
+func guideUnit(t *testing.T) (unit, socket string) {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/how-to/run-a-sidecar.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := regexp.MustCompile("(?s)## Run both in one.*?socket: (/[a-z/.]+).*?```ini\n(.*?)```").FindSubmatch(page)
+	if found == nil {
+		t.Fatal("the guide has no unit for starling run")
+	}
+	return string(found[2]), string(found[1])
+}
+
+func TestTheUnitOfTheGuideStopsInOrderAndOwnsItsSocket(t *testing.T) {
+	t.Parallel()
+	unit, socket := guideUnit(t)
+	directory := strings.TrimPrefix(filepath.Dir(socket), "/run/")
+	for _, line := range []string{"Type=notify", "KillMode=mixed", "RuntimeDirectory=" + directory} {
+		if !strings.Contains(unit, "\n"+line+"\n") {
+			t.Errorf("the unit lacks %s", line)
+		}
+	}
+	if filepath.Dir(socket) == filepath.Dir(client.DefaultSocket) {
+		t.Error("a stop of the unit would remove the socket of starling.service")
+	}
+	if _, err := exec.LookPath("systemd-analyze"); err != nil {
+		t.Skip(err)
+	}
+	binary, err := exec.LookPath("starling")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), directory+".service")
+	if err := os.WriteFile(path, []byte(strings.ReplaceAll(unit, "/usr/bin/starling", binary)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	// An unknown key is only a warning, which names the file.
+	out, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", path).CombinedOutput()
+	if err != nil || strings.Contains(string(out), path+":") {
+		t.Errorf("%v: %s", err, out)
 	}
 }
 

@@ -63,10 +63,11 @@ func forward(ctx context.Context, signals <-chan os.Signal, p *os.Process, stops
 	}
 }
 
-// fromTerminal reports whether the terminal has sent the signal to the command as well. It sends Ctrl-C and Ctrl-\ to all
-// processes in the foreground.
+// fromTerminal reports whether the terminal has sent the signal to the command as well. It sends Ctrl-C to all
+// processes in the foreground. The same holds for Ctrl-\, but SIGQUIT is also the stop signal of nginx and PHP-FPM, and
+// its sender is unknown. So it is passed on, even if it then arrives twice.
 func fromTerminal(s os.Signal) bool {
-	if !slices.Contains([]os.Signal{syscall.SIGINT, syscall.SIGQUIT}, s) {
+	if s != syscall.SIGINT {
 		return false
 	}
 	foreground, err := unix.IoctlGetInt(int(os.Stdin.Fd()), unix.TIOCGPGRP)

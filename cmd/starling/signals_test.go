@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/creack/pty"
 
 	"github.com/starlingmesh/starling/internal/testing/poll"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
@@ -95,5 +99,29 @@ func TestOnlyAStopSignalExcusesTheExitOfTheCommand(t *testing.T) {
 		if stops != want {
 			t.Errorf("%v counts as a stop: %t", s, stops)
 		}
+	}
+}
+
+func TestRunPassesOnSIGQUITAlsoWithATerminal(t *testing.T) {
+	t.Parallel()
+	config, socket := loneSidecar(t)
+	text, _ := io.ReadAll(config)
+	if err := os.WriteFile(socket+".yaml", text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	const application = `trap "exit 7" QUIT; kill -QUIT $PPID; while :; do sleep 0.05; done`
+	// The test itself can run in the background, and then ignores the signal.
+	c := exec.CommandContext(ctx, "env", "--default-signal=QUIT",
+		"starling", "run", "-c", socket+".yaml", "--", "sh", "-c", application)
+	terminal, err := pty.Start(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer terminal.Close()
+	out, _ := io.ReadAll(terminal) // a terminal ends with an error
+	if err := c.Wait(); c.ProcessState.ExitCode() != 7 {
+		t.Errorf("%v: %s", err, out)
 	}
 }
