@@ -92,8 +92,8 @@ autoInject:
 
 discovery:
   # How sidecars find each other. kubernetes: watch the API server; requires a Role, which the chart creates. dns: query the SRV
-  # records of the Service; requires no permissions. gossip: use the gossip protocol of HashiCorp Serf. none: use only the sources
-  # in config.discovery.sources.
+  # records of the Service; requires no permissions. gossip: use the gossip protocol of HashiCorp Serf; requires a pre-shared
+  # key. none: use only the sources in config.discovery.sources.
   # @schema {"enum": ["kubernetes", "dns", "gossip", "none"]}
   strategy: kubernetes
   # Kind of resource to watch. Only for strategy kubernetes.
@@ -147,6 +147,15 @@ security:
         kind: Issuer
         # API group of the issuer.
         group: cert-manager.io
+      # DNS name in the certificate, which must be the same in all namespaces of the cluster. Defaults to SERVICE.NAMESPACE.svc, with
+      # the first namespace in discovery.namespaces. If that list is empty or has "*", it is the namespace of the release.
+      dnsName: ""
+      # Common name in the certificate, for an issuer that requires one. If empty, the certificate has none.
+      # @schema {"type": ["string", "integer"]}
+      commonName: ""
+      # Algorithm of the private key. A Vault role with default settings requires RSA.
+      # @schema {"enum": ["Ed25519", "ECDSA", "RSA"]}
+      keyAlgorithm: Ed25519
       # How long a certificate is valid.
       duration: 2160h
       # How long before it expires a certificate is renewed.

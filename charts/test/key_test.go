@@ -69,6 +69,24 @@ func TestAnUpgradeCreatesOnlyTheFirstKey(t *testing.T) {
 	w.withKey("cart-starling-key", map[string]string{"key": aKey}).mustRender(t)
 }
 
+func TestTheNotesWarnOfAnUpgradeThatCreatesAKey(t *testing.T) {
+	for _, c := range []struct {
+		values        string
+		upgrade, want bool
+	}{
+		{"nameOverride: other", true, true},
+		{"nameOverride: other", false, false},
+		{"namespaces: [checkout]", true, false},
+		{"{nameOverride: other, security: {existingSecret: own}}", true, false},
+	} {
+		w := newWorld(t, c.values).withKey("cart-starling-key", map[string]string{"key": aKey})
+		w.upgrade = c.upgrade
+		if _, notes := w.mustRender(t); strings.Contains(notes, "has created a new key") != c.want {
+			t.Errorf("%+v:\n%s", c, notes)
+		}
+	}
+}
+
 func TestAllNamespacesHaveTheSameKey(t *testing.T) {
 	files, _ := newWorld(t, "{namespaces: [checkout]}").mustRender(t)
 	secrets := all[*corev1.Secret](objects(t, files))

@@ -87,6 +87,11 @@ func newDraw(seed uint64) *draw {
 			object{"certificates": object{"certManager": object{"enabled": true, "issuer": object{"name": d.passed(d.issuer)}}}},
 		),
 	}
+	if as[object](d.values["security"])["certificates"] != nil { // gossip needs a pre-shared key
+		discovery := as[object](d.values["discovery"])
+		discovery["strategy"] = pick(r, "kubernetes", "dns")
+		d.values["discovery"] = discovery
+	}
 	return d
 }
 

@@ -64,6 +64,9 @@ starling.source is a list with the source for .Values.discovery.strategy, or an 
 {{- if and (has "*" $d.namespaces) (has $d.strategy (list "dns" "gossip")) -}}
 {{- fail (printf "discovery.namespaces: [\"*\"] requires discovery.strategy: kubernetes; list the namespaces for %s" $d.strategy) -}}
 {{- end -}}
+{{- if and (eq $d.strategy "gossip") (include "starling.certificates" .) -}}
+{{- fail "discovery.strategy: gossip derives its key from the pre-shared key, so it does not work with certificates; use kubernetes or dns, or use none and add a gossip source with keyring_file to config.discovery.sources" -}}
+{{- end -}}
 {{- if eq $d.strategy "kubernetes" }}
 - kind: kubernetes
   resource: {{ $d.resource }}

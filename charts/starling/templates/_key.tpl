@@ -20,6 +20,17 @@ starling1-{{ substr 0 51 $text }}{{ index $letters (int $middle) }}
 {{- end -}}
 
 {{/*
+starling.keptKeySecret is the existing Secret with the key as JSON, from the first namespace that has it. Without one, it is {}.
+*/}}
+{{- define "starling.keptKeySecret" -}}
+{{- $kept := dict -}}
+{{- range include "starling.namespaces" . | fromJsonArray -}}
+{{- $kept = $kept | default (lookup "v1" "Secret" . (include "starling.keySecret" $)) -}}
+{{- end -}}
+{{- toJson $kept -}}
+{{- end -}}
+
+{{/*
 starling.key is the key of the release: the one in its Secret, or a new one when the release is installed. It fails if no API server
 can be queried, as with helm template: each rendering would contain a different key, and sidecars with different keys cannot connect.
 To find out, it looks for the ServiceAccount "default". If the namespace does not exist yet, it looks for the namespace "default".
@@ -27,10 +38,7 @@ An upgrade that adds this chart to a release counts as an installation.
 */}}
 {{- define "starling.key" -}}
 {{- $name := include "starling.keySecret" . -}}
-{{- $kept := dict -}}
-{{- range include "starling.namespaces" . | fromJsonArray -}}
-{{- $kept = $kept | default (lookup "v1" "Secret" . $name) -}}
-{{- end -}}
+{{- $kept := include "starling.keptKeySecret" . | fromJson -}}
 {{- $create := printf "\n\n    kubectl create secret generic %s --namespace %s --from-literal=%s=\"$(starling keygen)\"\n" $name .Release.Namespace .Values.security.keyEntry -}}
 {{- if $kept -}}
 {{- $key := index (default dict $kept.data) .Values.security.keyEntry -}}

@@ -170,6 +170,17 @@ starling.certificateSecret is the name of the Secret with tls.crt, tls.key and c
 {{- end -}}
 
 {{/*
+starling.certificateName is the DNS name in the certificates from cert-manager. Sidecars accept only their own name, so all namespaces
+of a cluster use the same one. It contains a namespace, so that a release of the same name elsewhere, such as in staging, gets another.
+*/}}
+{{- define "starling.certificateName" -}}
+{{- $namespace := .Release.Namespace -}}
+{{- with .Values.discovery.namespaces }}{{ if not (has "*" .) }}{{ $namespace = include "starling.text" (first .) }}{{ end }}{{ end -}}
+{{- $name := printf "%s.%s.svc" (include "starling.serviceName" .) $namespace -}}
+{{- include "starling.text" .Values.security.certificates.certManager.dnsName | default $name -}}
+{{- end -}}
+
+{{/*
 starling.certificates is not empty if the cluster uses certificates instead of a pre-shared key.
 */}}
 {{- define "starling.certificates" -}}

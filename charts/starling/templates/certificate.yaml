@@ -12,9 +12,12 @@ metadata:
     {{- include "starling.labels" $ | nindent 4 }}
 spec:
   secretName: {{ include "starling.certificateSecret" $ | quote }}
-  dnsNames: [{{ printf "%s.%s.svc" (include "starling.serviceName" $) . | quote }}]
+  dnsNames: [{{ include "starling.certificateName" $ | quote }}]
+  {{- with include "starling.text" $c.certManager.commonName }}
+  commonName: {{ quote . }}
+  {{- end }}
   usages: [server auth, client auth]
-  privateKey: {algorithm: Ed25519, rotationPolicy: Always}
+  privateKey: {algorithm: {{ default "Ed25519" $c.certManager.keyAlgorithm }}, rotationPolicy: Always}
   duration: {{ $c.certManager.duration | quote }}
   renewBefore: {{ $c.certManager.renewBefore | quote }}
   issuerRef:

@@ -138,7 +138,7 @@ spec:
       applyConfiguration:
         expression: |-
           Object{
-            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"7c2045fe1656872d"}},
+            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"395fa7ba0d677847"}},
             spec: Object.spec{
               initContainers: object.spec.initContainers.filter(c, c.name != "starling").map(c, Object.spec.initContainers{
                 name: c.name,
@@ -188,7 +188,7 @@ metadata:
     helm.sh/chart: starling-0.11.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "8cdfc7141488d53a"
+    starlingmesh.github.io/needs: "093afdaeec660390"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -250,7 +250,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "7c2045fe1656872d"
+        starlingmesh.github.io/definition: "395fa7ba0d677847"
     spec:
       initContainers:
         - name: starling
@@ -376,7 +376,7 @@ metadata:
     helm.sh/chart: starling-0.11.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "8cdfc7141488d53a"
+    starlingmesh.github.io/needs: "093afdaeec660390"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -438,7 +438,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "7c2045fe1656872d"
+        starlingmesh.github.io/definition: "395fa7ba0d677847"
     spec:
       initContainers:
         - name: starling
@@ -557,7 +557,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-9d098d2f34"
+  name: "cart-starling-config-6106b9506a"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -689,7 +689,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-9d098d2f34"
+  name: "cart-starling-config-6106b9506a"
   namespace: "checkout"
   labels:
     app.kubernetes.io/instance: cart
@@ -976,7 +976,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "d050d71d40a4ee14"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "7c2045fe1656872d"
+    starlingmesh.github.io/definition: "395fa7ba0d677847"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.11.0
     helm.sh/chart: starling-0.11.0
   annotations:
-    starlingmesh.github.io/needs: "d985c6863f09994a"
+    starlingmesh.github.io/needs: "50380e7f83a2631c"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -72,7 +72,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "70d3e37f161c65ba"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: per_node\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "2e8f80c838030ffc"
+        starlingmesh.github.io/definition: "a168bd81d910e1ab"
     spec:
       initContainers:
         - name: starling
@@ -239,7 +239,7 @@ spec:
             identity: per_node
             key_file: /etc/starling-tls/tls.key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 2e8f80c838030ffc
+        starlingmesh.github.io/definition: a168bd81d910e1ab
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -380,7 +380,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-3661d7a318"
+  name: "cart-starling-config-8e179176b6"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -577,7 +577,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "70d3e37f161c65ba"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: per_node\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "2e8f80c838030ffc"
+    starlingmesh.github.io/definition: "a168bd81d910e1ab"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.11.0
     helm.sh/chart: starling-0.11.0
   annotations:
-    starlingmesh.github.io/needs: "ca43bdd31f912d38"
+    starlingmesh.github.io/needs: "9203b6734ba3f7e3"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -66,7 +66,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "a5895d9c7e9df628"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    label_selector: starlingmesh.github.io/cluster=cart-starling\n    port: starling\n    resource: pods\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "d196f02a6d113efb"
+        starlingmesh.github.io/definition: "e784b33ea6d21a6d"
     spec:
       initContainers:
         - name: starling
@@ -227,7 +227,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: d196f02a6d113efb
+        starlingmesh.github.io/definition: e784b33ea6d21a6d
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -365,7 +365,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-a7ba800d02"
+  name: "cart-starling-config-2f953ced49"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -553,7 +553,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "a5895d9c7e9df628"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    label_selector: starlingmesh.github.io/cluster=cart-starling\n    port: starling\n    resource: pods\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "d196f02a6d113efb"
+    starlingmesh.github.io/definition: "e784b33ea6d21a6d"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

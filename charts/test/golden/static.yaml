@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.11.0
     helm.sh/chart: starling-0.11.0
   annotations:
-    starlingmesh.github.io/needs: "427126aae6e86ee1"
+    starlingmesh.github.io/needs: "96d491aecfc453a3"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -80,7 +80,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "dafe1fabc875b518"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\napi:\n  casts_per_second: 1000000\n  message_max: 1MiB\ncluster: shop/cart\ndiscovery:\n  grace: 1m\n  sources:\n  - contacts:\n    - seed.example:7827\n    kind: static\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-debug}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\ntags:\n  role: ${ROLE:-cart}\ntuning:\n  peers: 7\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "073ddd0bb7f047b7"
+        starlingmesh.github.io/definition: "7cd7e2de56997dc6"
     spec:
       initContainers:
         - name: starling
@@ -241,7 +241,7 @@ spec:
           tuning:
             peers: 7
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 073ddd0bb7f047b7
+        starlingmesh.github.io/definition: 7cd7e2de56997dc6
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -372,7 +372,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-4ea544239a"
+  name: "cart-starling-config-b860c4bcf7"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -546,7 +546,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "dafe1fabc875b518"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\napi:\n  casts_per_second: 1000000\n  message_max: 1MiB\ncluster: shop/cart\ndiscovery:\n  grace: 1m\n  sources:\n  - contacts:\n    - seed.example:7827\n    kind: static\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-debug}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\ntags:\n  role: ${ROLE:-cart}\ntuning:\n  peers: 7\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "073ddd0bb7f047b7"
+    starlingmesh.github.io/definition: "7cd7e2de56997dc6"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

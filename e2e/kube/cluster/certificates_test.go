@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,7 +33,7 @@ spec:
   isCA: true
   commonName: birds
   secretName: authority
-  privateKey: {algorithm: Ed25519}
+  privateKey: {algorithm: Ed25519, rotationPolicy: Never}
   issuerRef: {name: bootstrap}
 ---
 apiVersion: cert-manager.io/v1
@@ -84,6 +85,61 @@ func TestACertificateOfCertManagersIsUsedAndRenewed(t *testing.T) {
 			t.Errorf("the sidecar of %s was restarted %d times, want 0", p.Name, n)
 		}
 	}
+}
+
+const commit0100 = "9d82e0d8"
+
+// shareIssuer gives another namespace the same issuer, as a ClusterIssuer would.
+func (w *world) shareIssuer(other *world) {
+	w.t.Helper()
+	w.kubectl("wait", "--for=condition=Ready", "--timeout="+patience.String(), "certificate/authority")
+	data := w.kubectl("get", "secret", "authority", "-o", "jsonpath={.data}")
+	other.apply("apiVersion: v1\nkind: Secret\nmetadata: {name: authority}\ndata: " + data + "\n" +
+		issuers[strings.LastIndex(issuers, "---"):])
+}
+
+// In 0.10.0, each namespace has another name in its certificate, so its pods stay apart.
+func TestAnUpgradeWithCertificatesJoinsTheNamespaces(t *testing.T) {
+	w, other := newWorld(t), newWorld(t)
+	w.certManager()
+	w.apply(issuers)
+	w.shareIssuer(other)
+	earlier := w.earlierChart(commit0100)
+	for _, in := range []*world{w, other} {
+		in.helm("install", "birds", earlier, "--set", "cluster=birds,demo.replicas=1,image.tag="+commit0100,
+			"--set", fmt.Sprintf("discovery.namespaces={%s,%s}", w.ns, other.ns),
+			"--set-json", `security.certificates.certManager={"enabled":true,"issuer":{"name":"birds"}}`)
+	}
+	awaitName := func(in *world, namespace string) {
+		in.await("the sidecar in "+in.ns+" shows the name of "+namespace, func() error {
+			pods := in.pods(demo)
+			if len(pods) != 1 || pods[0].Status.PodIP == "" {
+				return fmt.Errorf("the pods are %v", names(pods))
+			}
+			leaf, err := shown(t.Context(), pods[0])
+			if err == nil && !slices.Equal(leaf.DNSNames, []string{"birds-starling." + namespace + ".svc"}) {
+				err = fmt.Errorf("it has the names %v", leaf.DNSNames)
+			}
+			return err
+		})
+	}
+	awaitName(w, w.ns)
+	awaitName(other, other.ns)
+
+	// The first namespace keeps its name, so its pod of 0.10.0 accepts the upgraded one.
+	awaitCluster := func(what string) {
+		first := w.pods(demo)[0].Name
+		w.awaitMembers(what, []string{first + "." + w.ns, other.pods(demo)[0].Name + "." + other.ns}, first)
+	}
+	upgrade := func(in *world) {
+		in.helm("upgrade", "birds", chart(t), "--reuse-values", "--set", "image.tag=")
+		in.kubectl("rollout", "status", "deployment/birds-starling-demo", "--timeout="+patience.String())
+		awaitName(in, w.ns)
+	}
+	upgrade(other)
+	awaitCluster("both versions are one cluster")
+	upgrade(w)
+	awaitCluster("the upgraded pods are one cluster")
 }
 
 // certManager runs the controllers of cert-manager until the test ends.

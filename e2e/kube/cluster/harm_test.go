@@ -56,7 +56,7 @@ const (
 // downloadEarlier fetches the modules that earlierChart needs, because the tests have no network.
 func downloadEarlier(ctx context.Context, repository string) error {
 	const script = `mkdir "$2" && git archive "$1" go.mod go.sum | tar -x -C "$2" && go -C "$2" mod download`
-	for _, commit := range []string{commit030, commit040, commit070} {
+	for _, commit := range []string{commit030, commit040, commit070, commit0100} {
 		download := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, built(commit))
 		download.Dir = repository
 		out, err := download.CombinedOutput()
