@@ -29,7 +29,7 @@ import { Connection } from './connection.js';
 import type { CallVerdict, MembersUpdate } from './gen/starling/v1/session_pb.js';
 import { type LeadOptions, lead, Roles } from './lead.js';
 import { AWAIT_MAX } from './outbox.js';
-import { exitIfStuck, onStop } from './process.js';
+import { exitIfStuck, ignoreSigterm, onStop } from './process.js';
 import type { Part } from './registry.js';
 import { merge, notExecuted, retryNodes, unanswered } from './retry.js';
 import { type Handler, Server, Subscription } from './server.js';
@@ -256,7 +256,8 @@ export class App {
 
   /**
    * Starts, serves until the process receives SIGTERM or SIGINT (Ctrl-C), and closes. It also ends when the signal aborts,
-   * when the app is closed, and when a worker of the module cluster is disconnected.
+   * when the app is closed, and when a worker of the module cluster is disconnected. Ctrl-C interrupts the close, but
+   * another SIGTERM does not.
    *
    * It waits for the sidecar without a limit, unless `timeout` sets one.
    *
@@ -278,8 +279,9 @@ export class App {
       if (!stop.signal.aborted) throw error;
     } finally {
       stopListening();
+      const stopIgnoring = exiting ? ignoreSigterm() : undefined; // first, so that SIGTERM always has a listener
       stopWatching();
-      await this.close();
+      await this.close().finally(stopIgnoring);
       if (exiting) exitIfStuck(() => this.#server.busy && !this.#connection.running, this.#server.log);
     }
   }

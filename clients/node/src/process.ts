@@ -15,10 +15,17 @@ export function onStop(then: () => void): Stop {
     if (cluster.isWorker) process.channel?.unref();
     then();
   };
-  for (const event of events) process.once(event, stop);
+  for (const event of events) process.on(event, stop);
   return () => {
     for (const event of events) process.off(event, stop);
   };
+}
+
+/** Keeps SIGTERM from ending a process that already stops. systemd and `starling run` can each send one. */
+export function ignoreSigterm(): Stop {
+  const ignore = () => {};
+  process.on('SIGTERM', ignore);
+  return () => process.off('SIGTERM', ignore);
 }
 
 const exiting = new Set<() => void>();

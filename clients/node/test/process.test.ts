@@ -20,6 +20,34 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   });
 }
 
+for (const second of ['SIGTERM', 'SIGINT'] as const) {
+  test(`${second} ${second === 'SIGINT' ? 'interrupts' : 'does not interrupt'} the close of run()`, async () => {
+    await using agent = await Agent.start();
+    await using app = await agent.started();
+    using program = await agent.run(`
+      const app = new App();
+      const close = app.close.bind(app);
+      app.close = () => (console.log('closing'), close({ timeout: Infinity }));
+      app.handle('work', () => new Promise(done => { process.once('SIGUSR2', () => done('done')); console.log('working'); }));
+      process.on('SIGHUP', () => console.log('still here'));
+      await app.run();`);
+    const call = app.call('work', 1, { node, timeout: Infinity, retry: 'if_not_executed' });
+    await program.says('working');
+    program.process.kill('SIGTERM');
+    await program.says('closing');
+    program.process.kill(second);
+    if (second === 'SIGINT') {
+      assert.deepEqual(await program.ended, [null, 'SIGINT']);
+      assert.equal((await call).ok, false);
+      return;
+    }
+    program.process.kill('SIGHUP');
+    await program.says('still here');
+    await program.stop('SIGUSR2');
+    assert.equal((await call).value, 'done');
+  });
+}
+
 test('a process exits although a handler hangs, after the code that follows run()', async () => {
   await using agent = await Agent.start();
   await using app = await agent.started();

@@ -2,6 +2,7 @@
 
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support import PATCHES, PATIENCE, Programs, Proxy, outlast_a_role, until
@@ -179,6 +180,70 @@ def test_run_ends_with_a_signal(programs: Programs, app: App, main: str, number:
             program.process.send_signal(number)
             assert program.wait() == 0, program.output
         until(lambda: not app.members(serving="m"))
+
+
+RUN = """
+    app = {main}(socket=sys.argv[1])
+
+    def work(request):
+        print("working")
+        os.read(0, 1)
+        return "done"
+
+    async def work_in_loop(request):
+        print("working")
+        proceeds = asyncio.Event()
+        asyncio.get_running_loop().add_reader(0, proceeds.set)
+        await proceeds.wait()
+        return "done"
+
+    app.handle("m")(work_in_loop if "aio" in "{main}" else work)
+    close = app.close
+    app.close = lambda: print("closing") or close({patience})
+    signal.signal(signal.SIGUSR1, lambda *_: print("still here"))
+    {prepare}
+    if serving := app.run():
+        asyncio.run(serving)
+    print("ended")
+"""
+
+
+@pytest.mark.parametrize("second", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("first", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("main", ["starlingmesh.App", "starlingmesh.aio.App"])
+def test_only_ctrl_c_interrupts_the_close_of_run(
+    programs: Programs, app: App, main: str, first: signal.Signals, second: signal.Signals
+) -> None:
+    program = programs.code(RUN.format(main=main, patience=2 * PATIENCE, prepare=""), programs.path)
+    with app, ThreadPoolExecutor() as pool:
+        until(lambda: app.members(serving="m"))
+        call = pool.submit(app.call, "m", node="node-1", timeout=PATIENCE)
+        program.expect("working")
+        program.process.send_signal(first)
+        program.expect("closing")
+        until(lambda: not app.members(serving="m"))
+        program.process.send_signal(second)
+        if second == signal.SIGINT:
+            program.expect("ended")
+            program.kill()
+            return
+        program.process.send_signal(signal.SIGUSR1)
+        program.expect("still here")
+        assert app.call("starling.ping", node="node-1", timeout=PATIENCE).ok
+        assert "ended" not in program.output
+        program.proceed()
+        assert call.result().value == "done"
+        assert program.wait() == 0, program.output
+
+
+@pytest.mark.parametrize("main", ["starlingmesh.App", "starlingmesh.aio.App"])
+def test_run_ends_with_a_signal_that_another_thread_receives(programs: Programs, app: App, main: str) -> None:
+    prepare = "threading.Thread(target=lambda: (input(), signal.raise_signal(signal.SIGTERM))).start()"
+    program = programs.code(RUN.format(main=main, patience=PATIENCE, prepare=prepare), programs.path)
+    with app:
+        until(lambda: app.members(serving="m"))
+    program.proceed()
+    assert program.wait() == 0, program.output
 
 
 def test_a_leader_that_was_stopped_keeps_its_role_until_its_sidecar_hangs(

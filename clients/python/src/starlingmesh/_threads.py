@@ -1,7 +1,7 @@
 """App for programs with threads."""
 
+import os
 import signal
-import threading
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -24,6 +24,9 @@ T = TypeVar("T")
 
 REGISTER_TIMEOUT = 5
 """How many seconds handle() and subscribe() wait for a sidecar that hangs."""
+
+SIGNAL_DELAY = 0.5
+"""After how many seconds run() notices a signal that another thread has received, which does not wake the main one."""
 
 
 class App(Base):
@@ -70,12 +73,24 @@ class App(Base):
 
     def run(self) -> None:
         """Start, serve until the process receives SIGTERM or SIGINT (Ctrl-C), and close. Call it in the main
-        thread.
+        thread. Ctrl-C interrupts the close, but another SIGTERM does not.
         """
-        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        stopping: int | None = None  # the process that stops, because a forked child inherits the handler
+
+        def stop(*_: object) -> None:
+            nonlocal stopping
+            if stopping != os.getpid():  # systemd and `starling run` can each send SIGTERM
+                stopping = os.getpid()
+                raise KeyboardInterrupt
+
+        before = signal.signal(signal.SIGTERM, stop)
         try:
             with suppress(KeyboardInterrupt), self:
-                threading.Event().wait()
+                try:
+                    while True:
+                        time.sleep(SIGNAL_DELAY)
+                finally:
+                    stopping = os.getpid()
         finally:
             signal.signal(signal.SIGTERM, before or signal.SIG_DFL)
 

@@ -69,17 +69,27 @@ class App(Base):
         await self.close()
 
     async def run(self) -> None:
-        """Start, serve until the process receives SIGTERM or SIGINT (Ctrl-C), and close: asyncio.run(app.run())."""
+        """Start, serve until the process receives SIGTERM or SIGINT (Ctrl-C), and close: asyncio.run(app.run()).
+
+        Ctrl-C interrupts the close, but another SIGTERM does not.
+        """
+        stopping = False
 
         async def serve() -> None:
             async with self:
                 await asyncio.Event().wait()
 
+        def stop(number: signal.Signals) -> None:
+            nonlocal stopping
+            if number == signal.SIGINT or not stopping:  # systemd and `starling run` can each send SIGTERM
+                serving.cancel()
+            stopping = True
+
         loop, serving = asyncio.get_running_loop(), asyncio.create_task(serve())
         numbers = (signal.SIGTERM, signal.SIGINT)
         try:
             for number in numbers:
-                loop.add_signal_handler(number, serving.cancel)
+                loop.add_signal_handler(number, stop, number)
             await asyncio.wait([serving])
         finally:
             try:

@@ -79,6 +79,20 @@ def test_a_command_that_has_not_used_its_layer_exits_during_a_long_query(starlin
     assert command.wait() == -signal.SIGTERM
 
 
+def test_a_command_exits_if_a_thread_without_python_receives_the_signal(starling: Starling) -> None:
+    """Each new thread is such a thread for a moment."""
+    code = """
+import ctypes
+libc, thread = ctypes.CDLL(None), ctypes.c_void_p()
+libc.pthread_create(ctypes.byref(thread), None, libc.pause, None)
+import threading, time
+threading.Timer(0.2, libc.pthread_kill, (thread, signal.SIGTERM)).start()
+time.sleep(3600)
+"""
+    command = starling.code(1, QUERY + code)
+    assert command.wait() == -signal.SIGTERM, command.output
+
+
 def test_the_thread_that_ends_a_command_never_receives_the_signal_itself(starling: Starling) -> None:
     code = """
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])

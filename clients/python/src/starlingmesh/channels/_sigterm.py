@@ -4,8 +4,9 @@ atexit is not enough: runworker has no handler for the signal, and Uvicorn raise
 
 Python runs a handler only in the main thread, and not during a call of C code, such as a database query. So a process
 without a handler of its own is ended by another thread. That thread learns of the signal from faulthandler, which
-writes to a pipe at once. signal.set_wakeup_fd does not fit: event loops replace it, and it also reports the signals
-that go to a later handler.
+writes to a pipe at once. signal.set_wakeup_fd alone does not fit: event loops replace it, and it also reports the
+signals that go to a later handler. It covers a signal that reaches a thread without Python, such as one that is
+starting, for which faulthandler writes nothing.
 """
 
 import asyncio
@@ -55,7 +56,48 @@ def watch() -> bool:
             handler.pipe = _start_terminator(os.getpid())
             faulthandler.unregister(signal.SIGTERM)  # after an earlier registration, the next one would do nothing
             faulthandler.register(signal.SIGTERM, handler.pipe, all_threads=False, chain=True)
+            _watch_other_threads(handler.pipe)
     return True
+
+
+class _Wakeup:
+    """The pipe that was given to signal.set_wakeup_fd, and the address of faulthandler's handler."""
+
+    pipe = -1
+    handler: int | None = None
+
+
+def _watch_other_threads(pipe: int) -> None:
+    with suppress(ImportError, AttributeError):
+        _Wakeup.handler = _handler_in_c()
+        _Wakeup.pipe = pipe
+        _replace_wakeup(-1, pipe)
+
+
+def _replace_wakeup(old: int, new: int) -> None:
+    """Keep any other descriptor: its event loop wakes the main thread."""
+    if (found := signal.set_wakeup_fd(new)) != old:
+        signal.set_wakeup_fd(found)
+
+
+def _handler_in_c() -> int | None:
+    import ctypes
+
+    get = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
+    address: int | None = get(signal.SIGTERM)
+    return address
+
+
+def _await_sigterm(pipe: int) -> bool:
+    """Return False if the program has closed all files."""
+    while data := posix.read(pipe, 512):
+        if 0 in data or max(data) >= signal.NSIG:  # not signal numbers, but from _Handler or faulthandler
+            return True
+        if signal.SIGTERM in data:
+            original("time", "sleep")(0.05)  # faulthandler removes itself while it passes a signal on
+            if _handler_in_c() == _Wakeup.handler:  # otherwise a later handler has got it
+                return True
+    return False
 
 
 @cache
@@ -74,7 +116,7 @@ def _start_terminator(pid: int) -> int:
 
 def _terminate(pipe: int) -> None:
     """Wait for SIGTERM, hand over, and do what the signal does by default."""
-    if not posix.read(pipe, 1):  # the program has closed all files
+    if not _await_sigterm(pipe):
         return
     try:
         futures, deadline = _leave(), time.monotonic() + LEAVE_TIMEOUT
@@ -157,6 +199,9 @@ def _after_fork() -> None:
 
 def _forked() -> None:
     """A child has no messages, and must end at once even if it is blocked outside of Python."""
+    if _Wakeup.pipe >= 0:
+        with suppress(ValueError, OSError):  # see below; or the other descriptor is closed
+            _replace_wakeup(_Wakeup.pipe, -1)
     if isinstance(handler := signal.getsignal(signal.SIGTERM), _Handler):
         if handler.pipe is not None:
             faulthandler.unregister(signal.SIGTERM)
