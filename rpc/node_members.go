@@ -28,6 +28,7 @@ func (s *Service) snapshot(l *members.List) *starlingv1.Snapshot {
 	}
 	list := s.cfg.instanceList()
 	snap.StaleSource, snap.StaleSeconds = list.Failing, list.Age(time.Now()).Seconds()
+	snap.UnansweredSource = list.AnyUnanswered
 	setSize(snap, l.Roster.Revision, l.Alive)
 	snap.AgeSeconds = s.Members.Age().Seconds()
 	return snap

@@ -50,6 +50,7 @@ func listOf(inventory *discovery.Inventory) *instances.List {
 	list := &instances.List{At: inventory.At, Failing: inventory.Failing, FailingSince: inventory.FailingSince}
 	list.IsWhole = inventory.Answered && !inventory.Partial && inventory.Unanswered+inventory.Failing == ""
 	list.IsAnswered = inventory.Answered
+	list.AnyUnanswered = inventory.Unanswered
 	if !inventory.Answered { // one complete list is enough
 		list.Unanswered, list.Starting = inventory.Unanswered, inventory.Starting
 	}

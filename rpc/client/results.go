@@ -121,6 +121,9 @@ type Snapshot struct {
 	Stale       time.Duration
 	StaleSource string
 
+	// UnansweredSource is the name of a discovery source with a complete list that has never answered.
+	UnansweredSource string
+
 	// Deprecated: Use Revision, which has the same value.
 	Version uint64
 }
@@ -215,6 +218,7 @@ func snapshot(s *starlingv1.Snapshot) Snapshot {
 	return Snapshot{
 		Revision: s.GetRevision(), Size: int(s.GetSize()), Age: seconds(s.GetAgeSeconds()),
 		Incomplete: s.GetIncomplete(), Stale: seconds(s.GetStaleSeconds()), StaleSource: s.GetStaleSource(),
+		UnansweredSource: s.GetUnansweredSource(),
 		Discovery: s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(), Version: uint64(s.GetRevision()),
 	}
 }

@@ -122,6 +122,7 @@ function accepted(r: Reader, end: number): CallDone | undefined {
     incomplete: r.text(7, end),
     staleSource: r.text(8, end),
     staleSeconds: r.double(9, end),
+    unansweredSource: r.text(10, end),
   };
   return {
     $typeName: 'starling.v1.CallDone',

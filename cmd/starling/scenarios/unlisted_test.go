@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -104,6 +106,39 @@ func TestAnApplicationThatOutlastsAllSidecarsIsNotExcusedAsStarting(t *testing.T
 			w.Sleep(10 * time.Second)
 			if said, code := w.run(w.Node(1), "multicall clear --require serving"); (code == 0) != c.isDrained {
 				t.Errorf("%s: exit code %d: %s", name, code, said)
+			}
+		})
+	}
+}
+
+func TestANodeThatNeverGotAListFailsCallsWithRequire(t *testing.T) {
+	for list, want := range map[string]int{"/.": term.Partial, "/peers, complete: false": term.OK} {
+		synctest.Test(t, func(t *testing.T) {
+			config := func(n *nodetest.Node) string {
+				n.WriteFile("peers", "10.0.0.1:7827 10.0.0.2:7827") // a directory, in contrast, cannot be read
+				return "discovery: {sources: [{kind: file, format: list, path: " + n.Dir() + list + "}]}"
+			}
+			w := world{nodetest.New(t, nodetest.Options{Nodes: 2, ConfigOf: config}), t}
+			n := w.Node(1)
+			n.Start()
+			w.Sleep(2 * time.Minute)
+			const call = "multicall " + nodetest.EchoMethod
+			const abcast = "abcast " + nodetest.EchoMethod
+			for command, want := range map[string]int{
+				call:                        term.OK,
+				call + " --require members": want,
+				call + " --require members --min-replies 1":     term.OK,
+				abcast + " --require members":                   term.OK,
+				abcast + " --confirm handler":                   term.OK,
+				abcast + " --confirm handler --require members": want,
+			} {
+				if said, code := w.run(n, command); code != want {
+					t.Errorf("%s: %s: exit code %d, want %d: %s", list, command, code, want, said)
+				}
+			}
+			s := n.Multicall().Snapshot
+			if !life.IsPartition(s.Incomplete) || (s.UnansweredSource == "file") != (want == term.Partial) {
+				t.Errorf("%s: %+v", list, s)
 			}
 		})
 	}

@@ -32,6 +32,8 @@ type List struct {
 	IsWhole bool
 	// Unanswered is the name of such a source if none of them has ever reported a result.
 	Unanswered string
+	// AnyUnanswered is the name of such a source that has never reported a result, even if another one has.
+	AnyUnanswered string
 	// Starting means that the first query of such a source is still running.
 	Starting bool
 	// Failing is the name of a source that cannot be queried. Records has its last result.

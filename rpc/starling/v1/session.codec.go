@@ -3380,6 +3380,9 @@ func (m *Snapshot) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.UnansweredSource != "" {
+		e.Text(10, m.UnansweredSource)
+	}
 	if m.StaleSeconds != 0 {
 		e.Double(9, m.StaleSeconds)
 	}
@@ -3431,6 +3434,8 @@ func (m *Snapshot) Decode(d *codec.Decoder) {
 			m.StaleSource = d.Text()
 		case 9<<3 | 1:
 			m.StaleSeconds = d.Double()
+		case 10<<3 | 2:
+			m.UnansweredSource = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

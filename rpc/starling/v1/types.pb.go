@@ -632,9 +632,12 @@ type Snapshot struct {
 	// The name of a discovery source that cannot be queried. Calls use its last list of instances.
 	StaleSource string `protobuf:"bytes,8,opt,name=stale_source,json=staleSource,proto3" json:"stale_source,omitempty"`
 	// For how long that source has failed. Its list is at least this old.
-	StaleSeconds  float64 `protobuf:"fixed64,9,opt,name=stale_seconds,json=staleSeconds,proto3" json:"stale_seconds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StaleSeconds float64 `protobuf:"fixed64,9,opt,name=stale_seconds,json=staleSeconds,proto3" json:"stale_seconds,omitempty"`
+	// The name of a discovery source with a complete list that has never answered. If `incomplete` is set
+	// too, this node may be alone because of its permissions or its network, and not because of a partition.
+	UnansweredSource string `protobuf:"bytes,10,opt,name=unanswered_source,json=unansweredSource,proto3" json:"unanswered_source,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Snapshot) Reset() {
@@ -728,6 +731,13 @@ func (x *Snapshot) GetStaleSeconds() float64 {
 		return x.StaleSeconds
 	}
 	return 0
+}
+
+func (x *Snapshot) GetUnansweredSource() string {
+	if x != nil {
+		return x.UnansweredSource
+	}
+	return ""
 }
 
 // Summary has the outcome of a call, and counts its results.
@@ -1240,7 +1250,7 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\vapplication\x18\f \x01(\tR\vapplication\x12\x14\n" +
 	"\x05state\x18\r \x01(\tR\x05state\x12\x18\n" +
 	"\aexcused\x18\x0e \x01(\bR\aexcused\x12\x1b\n" +
-	"\tfollow_up\x18\x0f \x01(\tR\bfollowUp\"\x99\x02\n" +
+	"\tfollow_up\x18\x0f \x01(\tR\bfollowUp\"\xc6\x02\n" +
 	"\bSnapshot\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\rR\brevision\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\rR\x04size\x12\x1f\n" +
@@ -1253,7 +1263,9 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"incomplete\x18\a \x01(\tR\n" +
 	"incomplete\x12!\n" +
 	"\fstale_source\x18\b \x01(\tR\vstaleSource\x12#\n" +
-	"\rstale_seconds\x18\t \x01(\x01R\fstaleSeconds\"\x85\x03\n" +
+	"\rstale_seconds\x18\t \x01(\x01R\fstaleSeconds\x12+\n" +
+	"\x11unanswered_source\x18\n" +
+	" \x01(\tR\x10unansweredSource\"\x85\x03\n" +
 	"\aSummary\x12\x14\n" +
 	"\x05asked\x18\x01 \x01(\rR\x05asked\x12\x18\n" +
 	"\areplied\x18\x02 \x01(\rR\areplied\x12!\n" +

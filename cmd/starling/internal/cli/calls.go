@@ -365,7 +365,7 @@ func Abcast() *cobra.Command {
 		case err != nil:
 			return err
 		case r.GetConfirm() != "none":
-			return printConfirmations(c, *output, response)
+			return printConfirmations(c, *output, response, goal{require: r.GetTargets().GetRequire()})
 		case *output == "json":
 			return cmp.Or(WriteJSON(c.OutOrStdout(), response, false), incomplete(response.GetSnapshot()))
 		}
@@ -377,12 +377,12 @@ func Abcast() *cobra.Command {
 }
 
 // printConfirmations prints the results of a confirmed abcast.
-func printConfirmations(c *cobra.Command, format string, r *starlingv1.AbcastResponse) error {
+func printConfirmations(c *cobra.Command, format string, r *starlingv1.AbcastResponse, g goal) error {
 	var failures excuses
 	for _, v := range r.GetVerdicts() {
 		failures.add(v)
 	}
-	err := printResponse(c.OutOrStdout(), format, r, goal{})
+	err := printResponse(c.OutOrStdout(), format, r, g)
 	failures.suggest(c, format, err)
 	return err
 }

@@ -88,10 +88,11 @@ func addResult(t *term.Table, v *starlingv1.NodeVerdict) {
 type goal struct {
 	minReplies uint32
 	expect     uint32 // at least minReplies
+	require    string // empty if the caller has not set it
 }
 
 func goalOf(r *starlingv1.MulticallRequest) goal {
-	return goal{minReplies: r.GetMinReplies(), expect: r.GetExpect()}
+	return goal{minReplies: r.GetMinReplies(), expect: r.GetExpect(), require: r.GetTargets().GetRequire()}
 }
 
 // exitCode returns an error with the exit code for the outcome of a call, or nil. It has a text if the table does not show
@@ -107,6 +108,11 @@ func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot) error {
 		return term.Exit{Code: term.Failed}
 	case s.GetReplied() < g.expect:
 		err := fmt.Errorf("%d of %d expected nodes replied; run `starling members --gone`", s.GetReplied(), g.expect)
+		return term.Exit{Code: term.Partial, Err: err}
+	case outcome == api.OutcomeUnknown && g.require != "" && list.GetUnansweredSource() != "":
+		// Unlike one side of a partition, this node has never known which instances are required.
+		err := fmt.Errorf("the result is incomplete: the discovery source %s has never answered; run `starling check`",
+			list.GetUnansweredSource())
 		return term.Exit{Code: term.Partial, Err: err}
 	case outcome == api.OutcomeUnknown:
 		return incomplete(list)
