@@ -49,6 +49,18 @@ func (s *Service) ExpectExit() {
 	s.instance.ExpectExit()
 }
 
+// CancelExit takes back ExpectExit if an application is connected, or if listens is set because that of a route still
+// runs. It reports whether it did.
+func (s *Service) CancelExit(listens bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !listens && !slices.ContainsFunc(s.apps, func(a *App) bool { return !a.own }) {
+		return false
+	}
+	s.instance.CancelExit()
+	return true
+}
+
 // oneWayRequestsLocked returns the number of those that wait or run.
 func (s *Service) oneWayRequestsLocked() (n int) {
 	for _, a := range s.apps {

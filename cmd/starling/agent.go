@@ -84,6 +84,8 @@ type sidecar struct {
 	*node.Node
 	log    node.Logger
 	memory *memoryUse
+
+	shutdownTimeout time.Duration
 }
 
 func (n *sidecar) notifySystemd(ctx context.Context) {
@@ -119,7 +121,7 @@ func prepare(c *cobra.Command, file string, adjust func(*config.Config)) (*sidec
 	if err != nil {
 		return nil, err
 	}
-	return &sidecar{n, log, memory}, nil
+	return &sidecar{n, log, memory, cfg.ShutdownTimeout}, nil
 }
 
 // prepareUnlessStopped is prepare, which a file can block. It returns neither a node nor an error if a signal has asked

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"runtime"
+	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -85,13 +86,16 @@ func runTogether(ctx context.Context, n *sidecar, p *exec.Cmd, signals <-chan os
 	}
 	n.notifySystemd(ctx)
 	ended := make(chan struct{})
-	both.Go(func() error { forward(ctx, signals, p.Process, n.ExpectExit, ended); return nil })
+	notice := &stopNotice{node: n, lapseAfter: n.shutdownTimeout}
+	var forwarding sync.WaitGroup
+	forwarding.Go(func() { forward(ctx, signals, p.Process.Signal, notice, ended) })
 	defer context.AfterFunc(life, func() { _ = p.Process.Signal(syscall.SIGTERM) })() // it may have ended
 	failed := p.Wait()
 	close(ended)
+	forwarding.Wait()
 	// DNS lists an instance for a while after its end. Calls need not wait for one that was asked to stop, but must not
 	// overlook one that has crashed. Most programs go on after the other stop signals, so the exit code decides there.
-	if ctx.Err() != nil || (len(otherStops) > 0 && failed == nil) {
+	if (ctx.Err() != nil && !notice.hasLapsed) || (len(otherStops) > 0 && failed == nil) {
 		n.EndInstance()
 	}
 	end()

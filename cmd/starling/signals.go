@@ -6,6 +6,7 @@ import (
 	"os/signal"
 	"slices"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,30 +35,75 @@ var forwarded = []os.Signal{
 	syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
 }
 
+// exitWatcher is the part of a node that learns whether the command was asked to stop.
+type exitWatcher interface {
+	ExpectExit()
+	CancelExit(ctx context.Context) bool
+}
+
+// A stopNotice tells the node that the command stops. A JVM only prints its threads after SIGQUIT, so the notice of that
+// signal lapses if the application goes on. Otherwise it would excuse all later failures.
+type stopNotice struct {
+	node       exitWatcher
+	lapseAfter time.Duration
+
+	isFinal   bool             // SIGTERM or SIGINT has arrived
+	hasLapsed bool             // and no stop signal has arrived since
+	due       <-chan time.Time // nil: nothing can lapse
+}
+
+// give notes a signal. It ignores those that are not stop signals.
+func (n *stopNotice) give(s os.Signal) {
+	if !slices.Contains(stopSignals, s) {
+		return
+	}
+	n.node.ExpectExit()
+	n.isFinal = n.isFinal || s != syscall.SIGQUIT
+	n.hasLapsed = false
+	n.due = nil
+	if !n.isFinal {
+		n.due = time.After(n.lapseAfter)
+	}
+}
+
+// lapse is called when due fires. An application that is not connected may still be starting, so it is asked again.
+func (n *stopNotice) lapse(ctx context.Context) {
+	n.hasLapsed = n.node.CancelExit(ctx)
+	n.due = nil
+	if !n.hasLapsed {
+		n.due = time.After(n.lapseAfter)
+	}
+}
+
 // forward passes signals on to the command until done is closed. If ctx ends without a signal, the command gets SIGTERM.
-// It calls stops before it asks the command to stop.
-func forward(ctx context.Context, signals <-chan os.Signal, p *os.Process, stops func(), done <-chan struct{}) {
+// It gives the notice before it asks the command to stop.
+func forward(
+	ctx context.Context, signals <-chan os.Signal, send func(os.Signal) error, notice *stopNotice, done <-chan struct{},
+) {
 	canceled, received := ctx.Done(), false
 	for {
 		select {
 		case s := <-signals:
 			received = true
-			if slices.Contains(stopSignals, s) {
-				stops()
-			}
+			notice.give(s)
 			if !fromTerminal(s) {
-				_ = p.Signal(s) // an error means that it has ended
+				_ = send(s) // an error means that it has ended
 			}
 		case <-canceled:
 			canceled = nil
-			stops()
 			// Package signal passes a signal to one channel after the other, and holds a lock meanwhile. Stop waits for this lock, so
 			// afterwards a signal that has ended ctx is in the channel.
 			signal.Stop(make(chan os.Signal))
 			if !received && len(signals) == 0 {
-				_ = p.Signal(syscall.SIGTERM)
+				notice.give(syscall.SIGTERM)
+				_ = send(syscall.SIGTERM)
 			}
+		case <-notice.due:
+			notice.lapse(context.WithoutCancel(ctx))
 		case <-done:
+			for len(signals) > 0 { // the command can have got the same signal, and ended first
+				notice.give(<-signals)
+			}
 			return
 		}
 	}

@@ -8,8 +8,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/creack/pty"
@@ -82,23 +84,59 @@ func TestOtherCommandsEndQuietlyInAClosedPipe(t *testing.T) {
 	}
 }
 
-func TestOnlyAStopSignalExcusesTheExitOfTheCommand(t *testing.T) {
-	for s, want := range map[os.Signal]bool{syscall.SIGTERM: true, syscall.SIGHUP: false, syscall.SIGUSR1: false} {
-		p := exec.CommandContext(t.Context(), "true")
-		if err := p.Run(); err != nil {
-			t.Fatal(err)
-		}
-		signals := make(chan os.Signal)
-		done := make(chan struct{})
-		go func() {
-			signals <- s
-			close(done)
-		}()
-		stops := false
-		forward(t.Context(), signals, p.Process, func() { stops = true }, done)
-		if stops != want {
-			t.Errorf("%v counts as a stop: %t", s, stops)
-		}
+// fakeExits is a node whose application can be connected.
+type fakeExits struct{ isConnected, expects atomic.Bool }
+
+func (f *fakeExits) ExpectExit() { f.expects.Store(true) }
+
+func (f *fakeExits) CancelExit(context.Context) bool {
+	if f.isConnected.Load() {
+		f.expects.Store(false)
+	}
+	return f.isConnected.Load()
+}
+
+func TestOnlyAStopSignalExcusesTheExitOfTheCommandAndOnlySIGQUITLapses(t *testing.T) {
+	signalOf := map[string]os.Signal{
+		"TERM": syscall.SIGTERM, "INT": syscall.SIGINT, "QUIT": syscall.SIGQUIT, "HUP": syscall.SIGHUP, "USR1": syscall.SIGUSR1,
+	}
+	for story, want := range map[string]string{ // two waits exceed the timeout
+		"HUP USR1":                         "runs",
+		"connect TERM wait wait":           "stops",
+		"connect INT wait wait":            "stops",
+		"connect QUIT wait":                "stops",
+		"connect QUIT wait wait":           "lapsed",
+		"connect QUIT wait QUIT wait":      "stops",
+		"connect QUIT TERM wait wait":      "stops",
+		"connect TERM QUIT wait wait":      "stops",
+		"connect QUIT wait wait HUP":       "lapsed",
+		"connect QUIT wait wait TERM":      "stops",
+		"QUIT wait wait":                   "stops",
+		"QUIT wait wait connect wait wait": "lapsed",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			node := &fakeExits{}
+			notice := &stopNotice{node: node, lapseAfter: 5 * time.Second}
+			signals := make(chan os.Signal)
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				for step := range strings.FieldsSeq(story) {
+					switch step {
+					case "connect":
+						node.isConnected.Store(true)
+					case "wait":
+						<-time.After(3 * time.Second)
+					default:
+						signals <- signalOf[step]
+					}
+				}
+			}()
+			forward(t.Context(), signals, func(os.Signal) error { return nil }, notice, done)
+			if node.expects.Load() != (want == "stops") || notice.hasLapsed != (want == "lapsed") {
+				t.Errorf("%s: expects the exit: %t, has lapsed: %t, want %s", story, node.expects.Load(), notice.hasLapsed, want)
+			}
+		})
 	}
 }
 

@@ -265,6 +265,15 @@ func (n *Node) Overlay() *overlay.Overlay { return n.mesh }
 // ExpectExit reports that the application was asked to stop, and that the node ends with it.
 func (n *Node) ExpectExit() { n.calls.ExpectExit() }
 
+// CancelExit takes back ExpectExit if the application still runs, and reports whether it did.
+func (n *Node) CancelExit(ctx context.Context) bool {
+	if !n.calls.CancelExit(n.plain.forwarder.Listens(ctx, n.served())) {
+		return false
+	}
+	n.log.Info("the application still runs after shutdown_timeout, so its instance no longer counts as stopping")
+	return true
+}
+
 // EndInstance reports that the whole instance has stopped on request, and not only its sidecar. The other nodes learn
 // that only if their list follows a platform with a delay. Any other list names the instances that should run, so calls
 // wait for a restart.

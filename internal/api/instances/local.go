@@ -71,6 +71,9 @@ func (l *Local) Terminate() { l.isTerminating = true }
 // ExpectExit notes that the application was asked to stop.
 func (l *Local) ExpectExit() { l.expectsExit = true }
 
+// CancelExit takes back ExpectExit.
+func (l *Local) CancelExit() { l.expectsExit = false }
+
 // MayOutlast reports whether the application of a method may go on if the sidecar stops now. If it was asked to stop,
 // callers would wait for a new one, which is only worth it to save a recovery.
 func (l *Local) MayOutlast(hasRecovery bool) bool {

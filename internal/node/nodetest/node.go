@@ -269,6 +269,13 @@ func (n *Node) StopAfter(exit func()) {
 	n.Stop()
 }
 
+// Quit is like `starling run` after SIGQUIT. The result does what follows after shutdown_timeout, and reports whether
+// the stop has lapsed.
+func (n *Node) Quit() (lapse func() bool) {
+	n.latest().ExpectExit()
+	return func() bool { return n.latest().CancelExit(n.c.t.Context()) }
+}
+
 // Wait waits until the latest process has exited, and returns its error. Only a name that is in use does not fail the test.
 func (n *Node) Wait() error {
 	n.c.t.Helper()
