@@ -15,20 +15,27 @@ import (
 	"github.com/starlingmesh/starling/overlay/keys"
 )
 
+// newLoneNode returns a node on a network in memory. It does not run yet.
+func newLoneNode(t *testing.T) *Node {
+	t.Helper()
+	text := "{cluster: c, listen: '10.0.0.1:7827', security: {key: " + keys.New().Reveal() + "}}"
+	cfg, err := config.Parse("f", []byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.API.Socket, cfg.Admin.Socket, cfg.HTTP.Listen = "", "", ""
+	host := memnet.New(time.Millisecond).Host(netip.MustParseAddr("10.0.0.1"))
+	network := overlay.Network{Listen: host.Listen, Dial: host.Dial}
+	n, err := New(t.Context(), Options{Config: cfg, Log: NewLogger(io.Discard, cfg.Log), Network: network})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
 func TestAReadyNodeAnswersProbesWithoutItsListsUntilItDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		text := "{cluster: c, listen: '10.0.0.1:7827', security: {key: " + keys.New().Reveal() + "}}"
-		cfg, err := config.Parse("f", []byte(text))
-		if err != nil {
-			t.Fatal(err)
-		}
-		cfg.API.Socket, cfg.Admin.Socket, cfg.HTTP.Listen = "", "", ""
-		host := memnet.New(time.Millisecond).Host(netip.MustParseAddr("10.0.0.1"))
-		network := overlay.Network{Listen: host.Listen, Dial: host.Dial}
-		n, err := New(t.Context(), Options{Config: cfg, Log: NewLogger(io.Discard, cfg.Log), Network: network})
-		if err != nil {
-			t.Fatal(err)
-		}
+		n := newLoneNode(t)
 		reads := make(chan struct{}, 1000)
 		n.doctor.Found = func() discovery.Snapshot {
 			reads <- struct{}{}
