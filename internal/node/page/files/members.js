@@ -31,7 +31,7 @@ export function updateMembers({ member, stats }, now, changed) {
     table.classList.toggle('no-zone', !sorted.some(({ m }) => m.member.zone));
     const longest = sorted.reduce((most, { m }) => Math.max(most, m.member.version?.length ?? 0), 0);
     table.classList.toggle('no-version', longest === 0);
-    table.style.setProperty('--version', `${longest + 1}ch`);
+    table.style.setProperty('--version', `${0.64 * longest}rem`); // not ch: the head has a smaller font
   }
   const words = find('filter').value.toLowerCase().split(/\s+/).filter(Boolean);
   const matching = words.length ? sorted.filter(({ m }) => words.every((word) => searched(m.member).includes(word))) : sorted;
