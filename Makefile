@@ -112,8 +112,8 @@ soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name 
 bench: ## compare the speed with NATS, Redis and dskit (10 minutes; N=32 for another number of nodes; as root; needs redis-server, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
-# BENCHFLAGS="-systems starling -n 50 -simulated=" runs a part. BENCHFLAGS=-help prints all options.
-bench-scale: ## measure 10 and 100 nodes beside Serf, NATS and Erlang, and 1,000 simulated ones (30 minutes; as root; needs iproute2 and erlang-base)
+# BENCHFLAGS="-systems starling -n 50 -simulated= -played= -embedded=" runs a part. BENCHFLAGS=-help prints all options.
+bench-scale: ## measure 10 and 100 nodes beside Serf, NATS and Erlang, and sidecars among 2,000 played members (40 minutes; as root; needs iproute2 and erlang-base)
 	cd bench && go run . scale $(BENCHFLAGS)
 
 # BENCHFLAGS="-systems starling -operations partition-5 -seeds 1" runs a part. BENCHFLAGS=-help prints all options.

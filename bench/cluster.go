@@ -38,6 +38,7 @@ type cluster struct {
 	views *views
 
 	secret string // the result of key, for nodes that start later
+	source string // the discovery source of the sidecars that start next; empty: the seeds
 
 	round      int
 	runs       int // bursts and groups of entries so far

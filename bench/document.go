@@ -20,6 +20,7 @@ const (
 	resultsFile   = "docs/figures/benchmarks.json"
 	outagesFile   = "docs/figures/outages.json"
 	scaleFile     = "docs/figures/scale.json"
+	largeFile     = "docs/figures/large.json"
 	scalePlotFile = "docs/figures/scale.svg"
 	plotFile      = "docs/figures/benchmarks.svg"
 	guidePage     = "docs/benchmarks.md"
@@ -90,6 +91,7 @@ type document struct {
 	page
 	Outages *outageRun // nil if there is none
 	Scale   *scaleRun  // nil if there is none
+	Large   *scaleRun  // played members and embedded nodes; nil if there is none
 }
 
 // Operations returns the operations of the benchmark of outages.
@@ -115,11 +117,10 @@ func publishAgain(root string) error {
 	if err := readJSON(root, resultsFile, &p.page); err != nil {
 		return err
 	}
-	if err := readJSON(root, outagesFile, &p.Outages); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	if err := readJSON(root, scaleFile, &p.Scale); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
+	for file, run := range map[string]any{outagesFile: &p.Outages, scaleFile: &p.Scale, largeFile: &p.Large} {
+		if err := readJSON(root, file, run); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
 	}
 	if len(p.page) == 0 {
 		return fmt.Errorf("%s has no results", resultsFile)

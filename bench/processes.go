@@ -109,7 +109,7 @@ const orderLimit = 45 * time.Second
 // do sends an order and waits for the result.
 func (a *application) do(order string, arguments ...any) (load.Result, error) {
 	limit := orderLimit
-	if order == "ready" || order == "members" {
+	if order == "ready" || order == "members" || order == "join" {
 		limit *= 3 // a large cluster starts slowly
 	}
 	late := time.AfterFunc(limit, a.Kill)

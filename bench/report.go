@@ -13,12 +13,18 @@ func figure(v float64) string {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return "-"
 	}
-	v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'e', 2, 64), 64) // it rounds
+	v = rounded(v, 3)
 	text := strconv.FormatFloat(v, 'f', -1, 64)
 	for i := len(text) - 3; i > 0 && v >= 1000; i -= 3 {
 		text = text[:i] + "," + text[i:]
 	}
 	return text
+}
+
+// rounded returns a number with some significant digits.
+func rounded(v float64, digits int) float64 {
+	v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'e', digits-1, 64), 64) // it reads all that FormatFloat writes
+	return v
 }
 
 // print writes the result as a table for the terminal. It has more columns than the page.

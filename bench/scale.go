@@ -30,6 +30,8 @@ type scaleOptions struct {
 	systems   []*system
 	sizes     []int
 	simulated []int
+	played    []int
+	embedded  []int
 	tree      string
 	report    bool
 	keep      bool
@@ -39,6 +41,8 @@ type scaleOptions struct {
 type scaleRun struct {
 	Setting
 	Rows []scaleRow `json:"rows"`
+
+	failed error
 }
 
 // A scaleRow has the results of one system with one number of nodes.
@@ -56,6 +60,9 @@ func parseScale(args []string) (o scaleOptions, err error) {
 		"systems to measure; tree (Starling with tuning.direct_max: 0) and erlang run only with the largest -n")
 	sizes := f.String("n", "10,100", "numbers of real nodes")
 	simulatedSizes := f.String("simulated", "100,1000", "numbers of simulated nodes; empty: no simulation")
+	played := f.String("played", "1000,2000", "numbers of played members around a few real sidecars; empty: none")
+	embeddedSizes := f.String("embedded", "10,100", "numbers of embedded nodes, which are compared with NATS; empty: none")
+	onlyLarge := f.Bool("large", false, "measure only -played and -embedded (8 minutes); -report keeps the other figures")
 	f.StringVar(&o.tree, "starling", root, "the source `directory` of the real sidecars")
 	f.BoolVar(&o.report, "report", false, "after a whole run, write the benchmark pages and the README's table")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directories with configurations and logs")
@@ -66,19 +73,30 @@ func parseScale(args []string) (o scaleOptions, err error) {
 	if err != nil {
 		return o, fmt.Errorf("-systems: %w", err)
 	}
-	o.sizes, err = parseSizes(*sizes, 250)
-	if err != nil {
-		return o, fmt.Errorf("-n: %w", err)
-	}
-	o.simulated, err = parseSizes(*simulatedSizes, 5000)
-	if err != nil {
-		return o, fmt.Errorf("-simulated: %w", err)
+	for _, option := range []struct {
+		name, text string
+		most       int
+		sizes      *[]int
+	}{
+		{"n", *sizes, 250, &o.sizes},
+		{"simulated", *simulatedSizes, 5000, &o.simulated},
+		{"played", *played, 5000, &o.played},
+		{"embedded", *embeddedSizes, 250, &o.embedded},
+	} {
+		*option.sizes, err = parseSizes(option.text, option.most)
+		if err != nil {
+			return o, fmt.Errorf("-%s: %w", option.name, err)
+		}
 	}
 	if f.NArg() > 0 || len(o.sizes)+len(o.simulated) == 0 {
 		return o, errors.New("want a number of nodes in -n or -simulated, and no other arguments")
 	}
+	if *onlyLarge {
+		o.sizes = nil
+		o.simulated = nil
+	}
 	f.Visit(func(set *flag.Flag) {
-		if o.report && set.Name != "report" && set.Name != "keep" {
+		if o.report && !slices.Contains([]string{"report", "keep", "large"}, set.Name) {
 			err = fmt.Errorf("-report publishes a whole run of this source tree; remove -%s", set.Name)
 		}
 	})
@@ -98,7 +116,8 @@ func parseSizes(text string, most int) (sizes []int, err error) {
 	return slices.Compact(sizes), nil
 }
 
-// runScale runs the benchmark of sizes. If a cluster fails, it prints the other results, and publishes nothing.
+// runScale runs the benchmark of sizes, whose two parts are stored apart. If a cluster fails, it prints the other
+// results, and does not publish that part.
 func runScale(ctx context.Context, args []string) error {
 	o, err := parseScale(args)
 	if err != nil {
@@ -108,46 +127,78 @@ func runScale(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	run := &scaleRun{Setting: Setting{Machine: machine(), Load: loadAverage()}}
 	began := time.Now()
-	var failed error
-	add := func(row scaleRow, err error) {
-		if err != nil {
-			say("FAILED: %v", err)
-			failed = errors.Join(failed, fmt.Errorf("%s with %d nodes has failed", row.System, row.Nodes))
-			return
+	for _, part := range []struct {
+		file    string
+		measure func(*scaleRun, context.Context, *builder, scaleOptions)
+	}{{scaleFile, (*scaleRun).measureSizes}, {largeFile, (*scaleRun).measureLarge}} {
+		run := &scaleRun{Setting: Setting{Machine: machine(), Load: loadAverage()}}
+		part.measure(run, ctx, b, o)
+		if ctx.Err() != nil {
+			return ctx.Err()
 		}
-		say("%s with %d nodes is measured", row.System, row.Nodes)
-		run.Rows = append(run.Rows, row)
+		if len(run.Rows) > 0 {
+			fmt.Printf("%s\n%s\n", run.Table(), run.About())
+		}
+		if o.report && run.failed == nil && len(run.Rows) > 0 {
+			run.failed = publishRows(root, part.file, run, "system")
+		}
+		err = errors.Join(err, run.failed)
 	}
-	// Only one cluster runs at a time, because a hundred idle nodes would disturb the others.
+	say("the run has taken %v", time.Since(began).Round(time.Second))
+	return err
+}
+
+func (r *scaleRun) add(row scaleRow, err error) {
+	if err != nil {
+		say("FAILED: %v", err)
+		r.failed = errors.Join(r.failed, fmt.Errorf("%s with %d nodes has failed", row.System, row.Nodes))
+		return
+	}
+	say("%s with %d nodes is measured", row.System, row.Nodes)
+	r.Rows = append(r.Rows, row)
+}
+
+// measureSizes runs one cluster at a time, because a hundred idle nodes would disturb the others.
+func (r *scaleRun) measureSizes(ctx context.Context, b *builder, o scaleOptions) {
 	for _, size := range o.sizes {
 		for _, s := range o.systems {
-			if (s == onTree || s == erlang) && size != slices.Max(o.sizes) { // this keeps the run short
-				continue
-			}
-			add(measureSize(ctx, b, s, size, o))
-			if ctx.Err() != nil {
-				return ctx.Err()
+			isSkipped := (s == onTree || s == erlang) && size != slices.Max(o.sizes) // this keeps the run short
+			if !isSkipped && ctx.Err() == nil {
+				r.add(measureSize(ctx, b, s, size, o))
 			}
 		}
 	}
 	for _, size := range o.simulated {
-		add(simulate(ctx, b, size))
+		r.add(simulate(ctx, b, size))
 	}
-	run.addRatio("idle_cpu", serf)
-	run.addRatio("multicall_busiest", nats)
-	fmt.Printf("%s\n%s\n", run.Table(), run.About())
-	say("the run has taken %v", time.Since(began).Round(time.Second))
-	if o.report && failed == nil {
-		return publishRows(root, scaleFile, run, "system")
+	r.addRatio("idle_cpu", serf)
+	r.addRatio("multicall_busiest", nats)
+}
+
+// measureLarge measures sidecars among played members, and embedded nodes beside NATS.
+func (r *scaleRun) measureLarge(ctx context.Context, b *builder, o scaleOptions) {
+	for _, size := range o.played {
+		rows, err := measurePlayed(ctx, b, size, o)
+		if err != nil {
+			r.add(scaleRow{System: "a cluster of played members", Nodes: size}, err)
+			continue
+		}
+		for _, row := range rows {
+			r.add(row, nil)
+		}
 	}
-	return failed
+	for _, size := range o.embedded {
+		r.add(measureMulticall(ctx, b, inProcess, size, o))
+		r.add(measureMulticall(ctx, b, nats, size, o))
+	}
+	r.addRatio("multicall", nats)
 }
 
 // addRatio divides a figure of Starling by that of another system with as many nodes, if the run has both.
 func (r *scaleRun) addRatio(key string, to *system) {
-	for _, ours := range slices.Concat(r.having(key, starling.name), r.having(key, onTree.name)) {
+	rows := slices.Concat(r.having(key, starling.name), r.having(key, onTree.name), r.having(key, inProcess.name))
+	for _, ours := range rows {
 		for _, other := range r.having(key, to.name) {
 			if other.Nodes == ours.Nodes && other.Figures[key] > 0 {
 				ours.Figures[key+"_ratio"] = ours.Figures[key] / other.Figures[key]

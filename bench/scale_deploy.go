@@ -12,6 +12,9 @@ import (
 // seeds is the number of nodes that all others know at their start. A deployment does not replace them.
 const seeds = 3
 
+// aftermath is the time for the work that follows a change of the members.
+const aftermath = 2 * time.Second
+
 // A deployment replaces the nodes of an idle cluster by nodes with new names and addresses, the oldest first.
 type deployment struct {
 	*sizing
@@ -105,7 +108,6 @@ func (d *deployment) add(host string) error {
 
 // settle waits until each node knows exactly the running ones, and then for the work that follows a change.
 func (d *deployment) settle() error {
-	const aftermath = 2 * time.Second
 	_, err := doAll(d.running(), "members", len(d.running()))
 	time.Sleep(aftermath)
 	return err

@@ -51,8 +51,25 @@ func measureSize(ctx context.Context, b *builder, of *system, size int, o scaleO
 	return row, s.takeSteps(ctx, s.deploySteps(), size, o.keep)
 }
 
+// measureMulticall measures only the multicall of one system with one number of nodes.
+func measureMulticall(ctx context.Context, b *builder, of *system, size int, o scaleOptions) (scaleRow, error) {
+	row := scaleRow{System: of.name, Nodes: size}
+	s := &sizing{cluster: &cluster{system: of}, figures: map[string]float64{}}
+	if err := b.prepare(ctx, workload{}, s.cluster); err != nil {
+		return row, err
+	}
+	row.Version = s.version
+	row.Others = machineUse()
+	err := s.takeSteps(ctx, []func() error{s.form, s.multicalls}, size, o.keep)
+	row.Figures = map[string]float64{"multicall": s.figures["multicall"], "lost": s.figures["lost"]}
+	return row, err
+}
+
 // takeSteps runs the steps of one cluster in a new lab.
 func (s *sizing) takeSteps(ctx context.Context, steps []func() error, size int, keep bool) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
 	l, err := newLab(network{counted: true})
 	if err != nil {
 		return err

@@ -20,6 +20,7 @@ var quantities = []quantity{
 	{"idle_bytes", "idle: bytes/s per node", true},
 	{"memory", "idle: private memory of a sidecar, agent or server, MiB", false},
 	{"multicall", "multicall: ms", true},
+	{"multicall_ratio", "the same ÷ NATS", false},
 	{"multicall_bytes", "multicall: bytes per node", true},
 	{"multicall_busiest", "multicall: µs of CPU time in the busiest process", false},
 	{"multicall_busiest_ratio", "the same ÷ NATS", false},
@@ -38,10 +39,23 @@ var quantities = []quantity{
 	{"half_multicall", "half killed: survivors that reply, %", false},
 	{"replace_cpu", "one node replaced: ms of CPU time on each other node", false},
 	{"deploy_cpu", "deployment: seconds of CPU time on all nodes", false},
+	{"played_idle", "idle: millicores", false},
+	{"played_newcomer", "a new sidecar joins: its CPU time, ms", false},
+	{"played_replace", "one pod replaced: ms of CPU time on each other sidecar", false},
+	{"played_multicall", "multicall: ms of CPU time in the caller's sidecar", false},
+	{"played_peak", "peak of private memory, MiB", false},
+}
+
+// counted are the quantities that do not depend on the speed of the machine. All others are noisy.
+var counted = []string{
+	"connections", "connections_max", "tree_messages", "tree_down_messages", "lost", "half_abcast", "half_multicall",
 }
 
 // scaleNames has the systems in the order of tables and plots.
 var scaleNames = []string{starling.name, onTree.name, simulated, serf.name, nats.name, erlang.name}
+
+// largeNames has the systems that are only in tables.
+var largeNames = []string{withSeeds, withKubernetes, inProcess.name}
 
 // About names the machine and the versions, and what else used the machine.
 func (r *scaleRun) About() string {
@@ -80,14 +94,24 @@ func (r *scaleRun) having(key, system string) []scaleRow {
 	})
 }
 
-// Of returns one figure, or a dash if it was not measured.
+// Of returns one figure, or a dash if it was not measured. A noisy one has two digits.
 func (r *scaleRun) Of(key, system string, size int) string {
 	for _, row := range r.having(key, system) {
-		if row.Nodes == size {
+		switch {
+		case row.Nodes != size:
+		case slices.Contains(counted, key):
 			return figure(row.Figures[key])
+		default:
+			return figure(rounded(row.Figures[key], 2))
 		}
 	}
 	return "-"
+}
+
+// Only returns the part of the run with some systems.
+func (r *scaleRun) Only(systems ...string) *scaleRun {
+	isOther := func(row scaleRow) bool { return !slices.Contains(systems, row.System) }
+	return &scaleRun{Setting: r.Setting, Rows: slices.DeleteFunc(slices.Clone(r.Rows), isOther)}
 }
 
 // Headline returns the cells of a quantity for Starling, Serf, NATS and Erlang with 100 nodes.
@@ -115,7 +139,7 @@ func (r *scaleRun) Table() string {
 	fmt.Fprintf(&b, "\n|---|---|%s\n", strings.Repeat("---|", len(r.sizes())))
 	for _, q := range quantities {
 		title := q.about
-		for _, system := range scaleNames {
+		for _, system := range slices.Concat(largeNames, scaleNames) {
 			if len(r.having(q.key, system)) == 0 {
 				continue
 			}

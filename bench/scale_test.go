@@ -16,8 +16,8 @@ func TestARunOfSizesReplacesItsFiguresOnAllPages(t *testing.T) {
 	if err := publishRows(dir, scaleFile, run, "system"); err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, read(t, dir, clusterPage), "| multicall: ms | Starling | 0.5 | 7 |\n|  | Serf | - | 1,230 |\n")
-	wantText(t, read(t, dir, readmeFile), "| 7 | 1,230 | - | - |", "| 9 | 0 | - | - |")
+	wantText(t, read(t, dir, clusterPage), "| multicall: ms | Starling | 0.5 | 7 |\n|  | Serf | - | 1,200 |\n")
+	wantText(t, read(t, dir, readmeFile), "| 7 | 1,200 | - | - |", "| 9 | 0 | - | - |")
 	plot := read(t, dir, scalePlotFile)
 	wantText(t, plot, "multicall: ms (log scale)", ">10,000<")
 	if err := xml.Unmarshal([]byte(plot), new(any)); err != nil || strings.Contains(plot, "NaN") {
@@ -55,4 +55,31 @@ func TestARatioOfSizesNeedsBothSystemsWithTheSameSize(t *testing.T) {
 	}}
 	run.addRatio("idle_cpu", serf)
 	wantText(t, run.Table(), "| the same ÷ Serf | Starling | - | 1.5 |\n")
+}
+
+func TestARunOfTheLargePartKeepsTheOtherFigures(t *testing.T) {
+	o, err := parseScale([]string{"-large", "-report"})
+	if err != nil || len(o.sizes)+len(o.simulated) > 0 || len(o.played) != 2 || len(o.embedded) != 2 {
+		t.Fatalf("%+v, %v", o, err)
+	}
+	if _, err := parseScale([]string{"-large", "-report", "-played=100"}); err == nil {
+		t.Error("another size is published")
+	}
+	dir := copyOfPages(t)
+	run := &scaleRun{Rows: []scaleRow{
+		{System: withSeeds, Nodes: 2000, Figures: map[string]float64{"played_newcomer": 1234}},
+		{System: withKubernetes, Nodes: 2000, Figures: map[string]float64{"played_idle": 4.321}},
+		{System: inProcess.name, Nodes: 100, Figures: map[string]float64{"multicall": 9, "lost": 123}},
+		{System: nats.name, Nodes: 100, Figures: map[string]float64{"multicall": 6}},
+	}}
+	run.addRatio("multicall", nats)
+	if err := publishRows(dir, largeFile, run, "system"); err != nil {
+		t.Fatal(err)
+	}
+	wantText(t, read(t, dir, clusterPage), "| seeds | 1,200 |\n", "| Kubernetes | 4.3 |\n", "| idle: bytes/s per node |",
+		"| the same ÷ NATS | Starling, embedded | 1.5 |\n", "| Starling, embedded | 123 |\n")
+	wantText(t, read(t, dir, guidePage), "4.3 millicores", "1.5 times")
+	if read(t, dir, readmeFile) != read(t, root, readmeFile) {
+		t.Error("the README has changed")
+	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -47,6 +48,9 @@ var (
 	onTree = &system{
 		name: "Starling, tree", program: "starling", tuning: "direct_max: 0", start: sidecars("app"), ready: answers,
 	}
+
+	// inProcess is embedded, for tables that also have sidecars.
+	inProcess = &system{name: "Starling, embedded", program: "embedded", start: startEmbedded, ready: answers}
 
 	httpLoop = &system{name: "parallel HTTP requests", product: "http", program: "starling", start: startLoop, ready: answers}
 	erlang   = &system{name: "Erlang", product: "erlang", program: "erlang", start: startErlang, ready: answers}
@@ -143,7 +147,7 @@ security: {key: %s}
 api: {socket: %q, %s}
 admin: {socket: %q}
 http: {listen: %q}
-discovery: {sources: [{kind: static, contacts: [%s]}]}
+discovery: {sources: [%s]}
 %s`
 
 // startSidecar starts a sidecar, and waits for its socket. Keys that influence the measurement have their default values.
@@ -153,8 +157,9 @@ func (c *cluster) startSidecar(i int, key, more string) error {
 	if c.tuning != "" {
 		more += "tuning: {" + c.tuning + "}\n"
 	}
+	seedList := "{kind: static, contacts: [" + strings.Join(c.contacts(starlingPort), ", ") + "]}"
 	text := fmt.Sprintf(configuration, nodeName(i), withPort(c.hosts, starlingPort)[i], key, n.address, c.apiKeys,
-		n.admin, metrics, strings.Join(c.contacts(starlingPort), ", "), more)
+		n.admin, metrics, cmp.Or(c.source, seedList), more)
 	if err := os.WriteFile(c.file(i, ".yaml"), []byte(text), 0o600); err != nil {
 		return err
 	}

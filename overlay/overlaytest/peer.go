@@ -178,6 +178,9 @@ func (p *Peer) Join() error {
 	return errors.New("the node closed the connection")
 }
 
+// Received returns the messages of a peer that has dialed. It is closed with the connection.
+func (p *Peer) Received() <-chan protocol.Message { return p.received }
+
 // Send sends messages.
 func (p *Peer) Send(messages ...protocol.Message) {
 	for _, m := range messages {
