@@ -7,8 +7,8 @@ import "github.com/starlingmesh/starling/overlay/protocol"
 // the caller connect to their nodes.
 const carryShare = 32
 
-// mayCarry reports whether a relay can pass on replies that the caller could also fetch. The core calls it during a step.
-// The queues do not have the messages of that step yet, so it counts what it has allowed.
+// mayCarry reports whether a relay can pass on replies that the caller could also fetch. The core calls it during a
+// step. The queues do not have the messages of that step yet, so it counts what it has allowed.
 func (o *Overlay) mayCarry(parent protocol.LinkID, bytes int) bool {
 	l := o.table.get(parent)
 	if l == nil || l.Delays() { // an injected delay keeps the frames outside of the queue

@@ -12,8 +12,8 @@ import (
 // deployment of n nodes would log n² lines about members that have not changed.
 const firstListMax = 100
 
-// memberLog logs the changes of the member list. The first list arrives in parts, so its lines wait until it is complete
-// or too long.
+// memberLog logs the changes of the member list. The first list arrives in parts, so its lines wait until it is
+// complete or too long.
 type memberLog struct {
 	log  *slog.Logger
 	self peer.ID

@@ -43,7 +43,8 @@ func limitsReference() string {
 		{"results that a node forwards to callers", size(calls.Receiver.GatheredBytes), "call: " + size(calls.Receiver.GatheredBytes/4), "Further results are not forwarded. The caller requests them from their nodes."},
 		{
 			"replies of up to 8 KiB that a node forwards to callers", "half of the memory limit",
-			"call: 64 KiB, and more while under 1 MiB waits on the link", "The caller fetches the others from their nodes.",
+			"call: 64 KiB, and more while under 1 MiB waits on the link",
+			"The caller fetches the others from their nodes.",
 		},
 		{
 			"large requests that are on their way", "-", "link: 16 MiB of calls to single nodes, 8 MiB of others",

@@ -13,7 +13,7 @@ import (
 const (
 	beaconEvery  = 5 * time.Second
 	beaconFor    = 3 * beaconEvery        // the time for which a beacon is valid
-	beaconWait   = beaconEvery / 3        // for a ping to carry the announcement; longer than the time between two pings
+	beaconWait   = beaconEvery / 3        // for a ping that carries its announcement
 	beaconsMax   = 64                     // number of origins that are kept
 	bridgesWant  = 8                      // number of bridges that one side of a partition opens, on average
 	probeTimeout = time.Second            // for the connection, and again for the Pong

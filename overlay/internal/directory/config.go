@@ -91,8 +91,8 @@ type Config struct {
 	// records need about 1 KB, and a tombstone at most 700 bytes. If a limit is reached, members that are down or have left
 	// are deleted. If there are none, new members and larger entries are ignored. Old tombstones are deleted.
 	EntriesMax, TombstonesMax, BytesMax int
-	// TombstonesSent is the number of tombstones that a new node receives: the newest ones. It verifies each of them before
-	// it is ready. With too few, a node that was absent for long can restore a dead member until a probe of it fails.
+	// TombstonesSent is the number of tombstones that a new node receives: the newest ones. It verifies each of them
+	// before it is ready. With too few, a node that was absent for long can restore a dead member until a probe fails.
 	TombstonesSent int
 	// NewMax is the number of unknown nodes that all peers can introduce within ten seconds. One peer can introduce a quarter
 	// of them. If it is too low, a large cluster needs longer to start. If it is too high, a hostile member can invent more

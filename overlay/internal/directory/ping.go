@@ -160,7 +160,7 @@ func (d *Directory) size() uint32 {
 	return uint32(d.living)
 }
 
-// componentFor returns the component for a Pong. A peer needs none, because their link puts both nodes into the same one.
+// componentFor returns the component for a Pong. A peer needs none, because it is in the same one.
 func (d *Directory) componentFor(id protocol.LinkID) peer.ID {
 	if d.link(id) != nil {
 		return peer.ID{}

@@ -290,11 +290,14 @@ func (d *Directory) probePause() time.Duration {
 	return d.cfg.SweepEvery
 }
 
-// resumeProbes ends the long probePause of a strained node. It grows with ProbeTimeout, so it can last minutes longer than
-// the strain, and new members are not called meanwhile.
+// resumeProbes shortens the probePause when a strain has ended. It grows with ProbeTimeout, so it could last minutes
+// longer, and new members are not called meanwhile. A short rest remains, because other work resumes now too.
 func (d *Directory) resumeProbes(now time.Time) {
-	d.sweepAt = deadline.Earliest(d.sweepAt, now)
-	d.newcomers.testAt = deadline.Earliest(d.newcomers.testAt, now)
+	latest := now.Add(overload.StrainPause)
+	d.sweepAt = deadline.Earliest(d.sweepAt, latest)
+	if n := &d.newcomers; n.testAt.After(latest) {
+		n.testAt = latest
+	}
 }
 
 // watching returns the number of running probes of random members.

@@ -115,7 +115,7 @@ func TestALateNodeHoldsATimeoutLessAgainstNewMembers(t *testing.T) {
 	}
 }
 
-func TestThePauseOfProbesEndsWithTheStrain(t *testing.T) {
+func TestThePauseOfProbesEndsSoonAfterTheStrain(t *testing.T) {
 	for _, why := range []purpose{forNewcomer, forWatch} {
 		c := newChecker(t, 10, func(c *Config) {
 			c.ProbeTimeout, c.SuspectMin, c.SuspectMax = 30*time.Second, time.Minute, time.Minute
@@ -139,7 +139,7 @@ func TestThePauseOfProbesEndsWithTheStrain(t *testing.T) {
 		c.expect("the first probe does not wait", takeProbe())
 		c.run(overload.StrainFor-time.Second, 1)
 		c.expect("a strained node pauses", !takeProbe())
-		c.run(2*time.Second, 1)
+		c.run(overload.StrainPause+2*time.Second, 1)
 		c.expect("it continues after the strain", takeProbe())
 	}
 }

@@ -152,7 +152,8 @@ func TestTheFirstReportOfASyncedNodeEndsItsFirstList(t *testing.T) {
 	d.NeighborUp(noon, 1, protocol.PeerInfo{ID: idOf(1)}, &protocol.Out{})
 	now := noon
 	for i, more := range []bool{true, false} {
-		part := protocol.SyncRecords{Records: []protocol.Record{{Entry: entryOf(1+i, fmt.Sprint("m", i), 1000)}}, More: more}
+		entry := entryOf(1+i, fmt.Sprint("m", i), 1000)
+		part := protocol.SyncRecords{Records: []protocol.Record{{Entry: entry}}, More: more}
 		d.Receive(now, 1, idOf(1), part, &protocol.Out{})
 		var out *protocol.Out
 		now, out = wait(d, now, d.cfg.NotifyAfter)
@@ -170,11 +171,11 @@ func TestOnlyAForgottenMemberReceivesAllTombstones(t *testing.T) {
 		size       uint32
 		count, old int // old is the index of an older tombstone that it needs
 	}{
-		"a node without a list":           {peer: protocol.PeerInfo{ID: idOf(1), Name: "new"}, count: newest},
-		"a node that has just got a list": {peer: protocol.PeerInfo{ID: idOf(1), Name: "new"}, size: 9, count: newest},
-		"the successor of an old process": {peer: protocol.PeerInfo{ID: idOf(1), Name: "t30"}, count: newest + 1, old: 30},
-		"the successor of a recent one":   {peer: protocol.PeerInfo{ID: idOf(1), Name: "t3"}, count: newest},
-		"a forgotten member":              {peer: protocol.PeerInfo{ID: idOf(140), Name: "t40"}, size: 9, count: all},
+		"a node without a list":  {peer: protocol.PeerInfo{ID: idOf(1), Name: "new"}, count: newest},
+		"a node with a new list": {peer: protocol.PeerInfo{ID: idOf(1), Name: "new"}, size: 9, count: newest},
+		"an old name":            {peer: protocol.PeerInfo{ID: idOf(1), Name: "t30"}, count: newest + 1, old: 30},
+		"a recent name":          {peer: protocol.PeerInfo{ID: idOf(1), Name: "t3"}, count: newest},
+		"a forgotten member":     {peer: protocol.PeerInfo{ID: idOf(140), Name: "t40"}, size: 9, count: all},
 	} {
 		d := newDirectory(idOf(0), func(c *Config) { c.TombstonesSent = newest })
 		for i := range all {

@@ -408,7 +408,8 @@ func TestARelayCarriesMoreRepliesWhileThereIsRoomButRepeatsOnlyTheFirst(t *testi
 			}
 		}
 		if results != wantResults || replies != wantReplies {
-			t.Errorf("%s, it sent %d results with %d replies, want %d with %d", when, results, replies, wantResults, wantReplies)
+			t.Errorf("%s, it sent %d results with %d replies, want %d with %d",
+				when, results, replies, wantResults, wantReplies)
 		}
 		if held := s.calls.Stats().Receiver.GatheredBytes; held > echo.RelayBytes*5/4 {
 			t.Errorf("%s, it holds %d bytes", when, held)

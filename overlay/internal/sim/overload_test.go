@@ -110,7 +110,8 @@ func TestAllMembersAreCalledSoonAfterAnOverload(t *testing.T) {
 		cfg := LAN(seed)
 		dir := &cfg.Core.Directory
 		for _, d := range []*time.Duration{
-			&dir.PingEvery, &dir.ProbeTimeout, &dir.ProbeEvery, &dir.RankEvery, &dir.SuspectMin, &dir.SuspectMax, &dir.DenyFor,
+			&dir.PingEvery, &dir.ProbeTimeout, &dir.ProbeEvery, &dir.RankEvery,
+			&dir.SuspectMin, &dir.SuspectMax, &dir.DenyFor,
 		} {
 			*d *= 10 // tuning.detection_factor
 		}

@@ -34,8 +34,8 @@ func TestASlowTransferIsNeitherGivenUpNorRepeated(t *testing.T) {
 		{"a request to all", 3, call(all, size, 16)},
 		{"a request to one", 1, call(one, size, 16)},
 		{"a message of a topic", 3, func(t *testing.T, w *World) {
-			// Only the slow node counts. Its copies arrive one after the other, so the first receiver can pass the message
-			// on before the next one has it. Whether it does depends on the tree, and costs the slow link nothing.
+			// Only the slow node counts. Its copies arrive one after the other, so the first receiver can pass the
+			// message on before the next one has it. That depends on the tree, and costs the slow link nothing.
 			for _, n := range w.Nodes[1:] {
 				n.Tap = nil
 			}

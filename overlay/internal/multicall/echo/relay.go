@@ -21,8 +21,8 @@ const (
 
 	// InlineReply is the largest reply, in bytes, that relays carry. The caller fetches a larger one from its node.
 	InlineReply = 8 << 10
-	// RelayBytes is how many bytes of replies a relay always carries for a call, and keeps to repeat them. It carries more
-	// only while there is room, see Trim.
+	// RelayBytes is how many bytes of replies a relay always carries for a call, and keeps to repeat them. It carries
+	// more only while there is room, see Trim.
 	RelayBytes = 64 << 10
 )
 

@@ -19,8 +19,8 @@ type Config struct {
 	OpenBytes int
 	// Room reports whether the process has memory for a request of this size. nil: always.
 	Room func(bytes int) bool
-	// MayCarry reports whether the process and the queue of a link have room for more bytes of other nodes' replies, beyond
-	// echo.RelayBytes. If so, they are sent. nil: never.
+	// MayCarry reports whether the process and the queue of a link have room for more bytes of other nodes' replies,
+	// beyond echo.RelayBytes. If so, they are sent. nil: never.
 	MayCarry func(parent protocol.LinkID, bytes int) bool
 	// CallsMax is the number of calls in the table, including finished ones.
 	CallsMax int
