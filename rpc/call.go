@@ -29,7 +29,8 @@ type call struct {
 	acceptAt time.Time // when a call without confirmation can end for its caller
 	observed bool      // the observer receives the steps of this call
 
-	canceled bool // by its application
+	canceled bool       // by its application
+	refusal  *api.Error // of its last round
 
 	results    []Result          // for the Report
 	repeatable *protocol.Request // see watchLocked
@@ -216,10 +217,8 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 	if c.observed {
 		request.Meta = s.observeLocked(c.step(CallRequested))
 	}
-	switch {
-	case c.plan.HasPlan():
-		at := s.situationLocked(c)
-		s.carryOutLocked(at, s.plans.planner.Start(at, &c.plan))
+	switch hasPlan := s.startPlanLocked(c); {
+	case hasPlan:
 	case c.isMessage():
 		c.call.Ref = c.ref
 		s.reportSentLocked(c)
@@ -288,7 +287,7 @@ func (s *Service) callDoneLocked(out protocol.CallDone) {
 		s.counts[Counter{"dropped", "late_result"}] += uint64(out.Late)
 	}
 	if r := s.plans.rounds[out.Ref]; r != nil {
-		s.roundEndedLocked(r, "")
+		s.roundDoneLocked(r)
 	} else if c := s.calls[out.Ref]; c != nil {
 		for _, v := range c.plan.Missing(time.Now()) {
 			s.resultLocked(&v, nil)
@@ -299,7 +298,7 @@ func (s *Service) callDoneLocked(out protocol.CallDone) {
 
 func (s *Service) callRefusedLocked(out protocol.CallRefused) {
 	if r := s.plans.rounds[out.Ref]; r != nil {
-		s.roundEndedLocked(r, out.Why)
+		s.roundRefusedLocked(r, out.Why, s.overlayRefusalLocked(notStarted, out.Why))
 	} else if c := s.calls[out.Ref]; c != nil {
 		s.finishLocked(c, s.overlayRefusalLocked(notStarted, out.Why))
 	}

@@ -126,6 +126,7 @@ func (s *Service) abcast(r *starlingv1.AbcastRequest) (*order, *api.Error) {
 			o.call.Request.Mode = protocol.ModeDeliver
 		}
 	case "handler":
+		o.plan.IsHandled = !topic
 		if topic {
 			o.call.Request.Mode = protocol.ModeDeliverHandler
 		}

@@ -1,12 +1,14 @@
 package rpc
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/planner"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -62,9 +64,27 @@ func (o *order) setRolling(r *starlingv1.Rolling) (err *api.Error) {
 // situationLocked returns what the planner needs for one step of a call.
 func (s *Service) situationLocked(c *call) *planner.Situation {
 	return &planner.Situation{
-		Now: time.Now(), Table: s.Instances(), Stops: &s.stops, IsStopping: s.instance.IsLeaving(),
-		HasQueue: c.caller.HasQueue != nil && c.caller.HasQueue(),
+		Now: time.Now(), Table: s.Instances(), Stops: &s.stops, Starts: &s.starts,
+		IsStopping: s.instance.IsLeaving(), HasQueue: c.caller.HasQueue != nil && c.caller.HasQueue(),
 	}
+}
+
+// startPlanLocked starts a call if it has a plan, and reports whether it has.
+func (s *Service) startPlanLocked(c *call) bool {
+	m, mode := &s.plans.planner, c.call.Request.Mode
+	isToMethod := c.kind == kindAbcast && (mode == protocol.ModeCall || mode == protocol.ModeCast)
+	needsAdmission := isToMethod && m.Concerns(&c.plan)
+	if !needsAdmission && !c.plan.HasPlan() {
+		return false
+	}
+	at := s.situationLocked(c)
+	if needsAdmission {
+		s.carryOutLocked(at, m.Admit(at, &c.plan, &c.call.Select))
+	}
+	if c.plan.HasPlan() {
+		s.carryOutLocked(at, m.Start(at, &c.plan))
+	}
+	return c.plan.HasPlan()
 }
 
 // carryOutLocked carries out the outputs of one step. None of them causes another step, except by the timer.
@@ -85,11 +105,12 @@ func (s *Service) carryOutLocked(at *planner.Situation, outputs []planner.Output
 		case *planner.Round:
 			s.startRoundLocked(s.calls[out.Ref], out)
 		case planner.Finished:
-			var err *api.Error
-			if out.Refused != "" {
-				err = s.overlayRefusalLocked(notStarted, out.Refused)
+			c := s.calls[out.Ref]
+			if out.IsRefused {
+				s.finishLocked(c, c.refusal)
+			} else {
+				s.finishLocked(c, nil)
 			}
-			s.finishLocked(s.calls[out.Ref], err)
 		}
 	}
 	s.setPlanTimerLocked()
@@ -115,15 +136,25 @@ func (s *Service) wakePlansLocked() {
 	s.setPlanTimerLocked()
 }
 
-// startRoundLocked gives a round to the overlay.
-func (s *Service) startRoundLocked(c *call, r *planner.Round) {
+// startRoundLocked gives a round to the overlay. That of an abcast first needs its place among the messages.
+func (s *Service) startRoundLocked(c *call, planned *planner.Round) {
 	s.lastRef++
+	r := &round{planned, c}
 	r.Start.Ref = s.lastRef
 	r.Start.Request = c.call.Request
 	r.Start.Direct = c.call.Direct
-	s.plans.rounds[r.Start.Ref] = &round{r, c}
+	s.plans.rounds[r.Start.Ref] = r
+	if c.kind == kindAbcast {
+		s.courier.send(time.Now(), &delivery.Outgoing{Call: &r.Start, Expected: r.Expected, Absent: r.Absent})
+		return
+	}
+	s.submitRoundLocked(r, nil)
+}
+
+func (s *Service) submitRoundLocked(r *round, meta []protocol.Tag) {
+	r.Start.Request.Meta = append(slices.Clip(r.Start.Request.Meta), meta...)
 	s.mesh.Submit(r.Start)
-	if c.canceled { // by an earlier output of this step
+	if r.call.canceled {
 		s.mesh.Submit(protocol.CancelCall{Ref: r.Start.Ref})
 	}
 }
@@ -133,15 +164,18 @@ func (s *Service) roundStartedLocked(r *round, known []*protocol.Member) {
 	s.carryOutLocked(at, s.plans.planner.RoundStarted(at, &r.call.plan, r.Round, known))
 }
 
-// roundEndedLocked continues a plan after a round. refused is empty unless the overlay has not started it.
-func (s *Service) roundEndedLocked(r *round, refused string) {
+func (s *Service) roundDoneLocked(r *round) {
 	delete(s.plans.rounds, r.Start.Ref)
-	m, at := &s.plans.planner, s.situationLocked(r.call)
-	if refused != "" {
-		s.carryOutLocked(at, m.RoundRefused(at, &r.call.plan, r.Round, refused))
-		return
-	}
-	s.carryOutLocked(at, m.RoundDone(at, &r.call.plan))
+	at := s.situationLocked(r.call)
+	s.carryOutLocked(at, s.plans.planner.RoundDone(at, &r.call.plan))
+}
+
+// roundRefusedLocked ends a call whose round the overlay has not started. Its caller may get err.
+func (s *Service) roundRefusedLocked(r *round, why string, err *api.Error) {
+	delete(s.plans.rounds, r.Start.Ref)
+	r.call.refusal = err
+	at := s.situationLocked(r.call)
+	s.carryOutLocked(at, s.plans.planner.RoundRefused(at, &r.call.plan, r.Round, why))
 }
 
 // cancelLocked cancels an open call. It ends later, because callers iterate over the calls of an application.

@@ -121,7 +121,7 @@ func (s *Service) Missing() []*starlingv1.MissingInstance {
 // targets selects the nodes of a call.
 func (s *Service) targets(o *order, t *starlingv1.Selector) (err *api.Error) {
 	list, r := s.members(), &o.plan.Request
-	at := planner.Situation{Now: time.Now(), Table: s.Instances(), Stops: &s.stops}
+	at := planner.Situation{Now: time.Now(), Table: s.Instances(), Stops: &s.stops, Starts: &s.starts}
 	r.Selector, err = selectorOf(list, at.Table, t)
 	if err != nil {
 		return err

@@ -62,13 +62,17 @@ func (c *courier) carryOut(out delivery.Output) {
 	case delivery.Submit:
 		s.mesh.Submit(out.Input)
 	case delivery.Call:
-		if call := s.calls[out.Ref]; call != nil {
+		if r := s.plans.rounds[out.Ref]; r != nil {
+			s.submitRoundLocked(r, out.Meta)
+		} else if call := s.calls[out.Ref]; call != nil {
 			call.call.Request.Meta = append(call.call.Request.Meta, out.Meta...)
 			call.canceled = call.canceled || out.Canceled
 			s.submitCallLocked(call)
 		}
 	case delivery.Sent:
-		if call := s.calls[out.Ref]; call != nil {
+		if r := s.plans.rounds[out.Ref]; r != nil { // its header was refused
+			s.roundRefusedLocked(r, out.Refused, s.broadcastErrorLocked(out.Refused))
+		} else if call := s.calls[out.Ref]; call != nil {
 			s.finishLocked(call, s.broadcastErrorLocked(out.Refused))
 		}
 	case *delivery.Pass:

@@ -63,6 +63,7 @@ func (s *Service) membersChangedLocked(out protocol.MembersChanged) {
 		}
 	}
 	s.stops.Note(time.Now(), s.mesh.Roster(), out.Changes)
+	s.starts.Note(time.Now(), out.Changes)
 	s.Members.Changed(out.Changes)
 	if s.outbox.hasOld != s.courier.hasOldMember() {
 		s.outbox.setPace()

@@ -47,7 +47,8 @@ type Service struct {
 	Entries *buckets.Service
 	// Members has the member list and the majority. Its lock may be taken while mu is held.
 	Members *members.Service
-	stops   instances.Stops // it has its own lock
+	stops   instances.Stops  // it has its own lock
+	starts  instances.Starts // so has this
 
 	hasWarnedOfEach atomic.Bool // see addressAll
 

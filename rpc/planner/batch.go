@@ -15,7 +15,7 @@ import (
 // selectInstances selects the instances of a plan, and starts its first batch.
 func (t *step) selectInstances(c *Call) {
 	p, halfTime := c.plan, c.Started.Add(c.Timeout/2)
-	if t.Table.List.Starting && c.Selector.IDs == nil && t.Now.Before(halfTime) {
+	if t.Table.List.Starting && c.Selector.IDs == nil && t.Now.Before(halfTime) && t.isReached == nil {
 		t.lookAgain(c, halfTime, (*step).selectInstances) // the first list is probably on its way
 		return
 	}
@@ -123,7 +123,9 @@ func (t *step) stop(c *Call, why string) {
 	if c.Rolling != nil && p.answered != nil {
 		t.listNewcomers(c)
 	}
-	t.finish(c, "")
+	if !t.sendGaps(c) {
+		t.finish(c, false)
+	}
 }
 
 // listNewcomers gives extra results to the members that would be targets of a rolling call now.
@@ -145,8 +147,9 @@ func (t *step) listNewcomers(c *Call) {
 	}
 }
 
-func (t *step) finish(c *Call, refused string) {
+func (t *step) finish(c *Call, isRefused bool) {
+	t.endWaiting(c)
 	c.plan.isFinished = true
 	t.timers.Set(&c.plan.timer, time.Time{})
-	t.add(Finished{c.Ref, refused})
+	t.add(Finished{c.Ref, isRefused})
 }

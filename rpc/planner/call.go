@@ -16,6 +16,7 @@ type Situation struct {
 	Now        time.Time
 	Table      *instances.Table
 	Stops      *instances.Stops
+	Starts     *instances.Starts
 	IsStopping bool // the sidecar of this node
 	HasQueue   bool // another rolling call waits for the end of this one
 }
@@ -30,6 +31,7 @@ type Request struct {
 	Rolling    *Rolling      // nil unless it is a rolling call
 
 	IsAbcast   bool
+	IsHandled  bool // it is an abcast whose caller waits for the handlers of a method
 	IsOneWay   bool // the caller does not wait for the targets
 	IsStream   bool // the caller gets each result as soon as it is known
 	IsForAll   bool // applications on each target
@@ -63,17 +65,19 @@ type Call struct {
 	Incomplete string           // why the call may not know all instances, or empty
 
 	awaitsReturns bool              // it waits for sidecars that restart
+	awaitsStarts  bool              // it waits for listed applications that start
+	mayGetPlan    bool              // it is an abcast that waits like a multicall, see Admit
 	restarting    []string          // the names of such instances, until they have a result that counts
 	leftOut       instances.LeftOut // without restarting
 	plan          *plan             // nil if one call of the overlay has all results
 
-	// An abcast without a plan.
-	missing []*instances.Instance // get their results at the end
-	absent  []string              // see Gaps
+	// An abcast.
+	missing []*instances.Instance // get their results at the end, if it has no plan
+	absent  []string              // need a gap, see Gaps and sendGaps
 	hasHeir bool                  // a target would not recognize itself by the selector
 }
 
-// HasPlan reports whether the call needs the Machine, after Select.
+// HasPlan reports whether the call needs the Machine, after Select and Admit.
 func (c *Call) HasPlan() bool { return c.plan != nil }
 
 // Select decides whether the call needs a plan. If not, it sets the targets in start.
@@ -91,18 +95,13 @@ func (c *Call) Select(s *Situation, start *protocol.StartCall) {
 	}
 	start.Select = sel.Selector
 	c.Table = s.Table
-	choosesRule := sel.Require != "" && sel.Require != instances.RequireMembers
-	sel.Predecessors = !c.IsSample
-	sel.AwaitsServing = !c.IsSample && (choosesRule || c.AsksToWait)
-	sel.Require = cmp.Or(sel.Require, s.Table.DefaultRequire(c.Method))
-	c.awaitsReturns = !c.IsAbcast && (c.IsFollowed || sel.AwaitsServing)
+	c.chooseWaits(s.Table)
 	c.restarting = s.Table.Restarting(s.Now, s.Stops, sel, c.Method)
-	isPlain := c.Hanging == nil && s.Table.IsPlain(s.Now, sel)
-	if c.Rolling != nil || c.returning(s) != nil || (!isPlain && !c.IsAbcast) {
+	if !c.IsAbcast && c.needsPlan(s) {
 		c.plan = &plan{}
 		return
 	}
-	if !isPlain {
+	if c.IsAbcast && !c.isPlain(s) {
 		start.Select = c.nameTargets(s.Now)
 	}
 	c.noteList()
@@ -114,6 +113,32 @@ func (c *Call) Select(s *Situation, start *protocol.StartCall) {
 	}
 }
 
+// chooseWaits decides what the call waits for, and completes its selector. Only the caller's own options add a wait,
+// and not the rule of a route.
+func (c *Call) chooseWaits(table *instances.Table) {
+	sel := &c.Selector
+	choosesRule := sel.Require != "" && sel.Require != instances.RequireMembers
+	choosesServing := sel.Require == instances.RequireServing && !c.IsSample && !api.BuiltIn(c.Method)
+	sel.Predecessors = !c.IsSample
+	sel.AwaitsServing = !c.IsSample && (choosesRule || c.AsksToWait)
+	sel.Require = cmp.Or(sel.Require, table.DefaultRequire(c.Method))
+	c.mayGetPlan = c.IsHandled && choosesServing && !c.IsFollowed
+	if !c.IsAbcast || c.mayGetPlan {
+		c.awaitsReturns = c.IsFollowed || sel.AwaitsServing
+		c.awaitsStarts = choosesServing
+	}
+}
+
+// needsPlan reports whether one call of the overlay may not be enough.
+func (c *Call) needsPlan(s *Situation) bool {
+	return c.Rolling != nil || !c.isPlain(s) || c.returning(s) != nil ||
+		(c.awaitsStarts && s.Table.HasStarting(s.Now, s.Starts, &c.Selector, c.Timeout))
+}
+
+func (c *Call) isPlain(s *Situation) bool {
+	return c.Hanging == nil && s.Table.IsPlain(s.Now, &c.Selector)
+}
+
 // noteList marks the call as incomplete if it is for instances that no source has listed yet.
 func (c *Call) noteList() {
 	if c.Selector.IDs == nil {
@@ -121,8 +146,8 @@ func (c *Call) noteList() {
 	}
 }
 
-// nameTargets lists the targets of an abcast. It has one place in the order of its topic, so it cannot wait for a
-// missing instance. Without the list, an instance that is reported as not executed could get it from another node.
+// nameTargets lists the targets of an abcast that does not wait for missing instances. Without the list, an instance
+// that is reported as not executed could get it from another node.
 func (c *Call) nameTargets(now time.Time) protocol.Selector {
 	c.hasHeir = c.Table.HasHeir(now, &c.Selector)
 	named := protocol.Selector{IDs: []peer.ID{}, Draining: true}
@@ -139,7 +164,7 @@ func (c *Call) nameTargets(now time.Time) protocol.Selector {
 	return named
 }
 
-// Gaps returns the nodes that report a gap if an abcast to some targets does not arrive: those that expected selects,
+// Gaps returns the nodes that report a gap if an abcast without a plan does not arrive: those that expected selects,
 // and those with a name in absent. A missing instance is among them, because it may be running after all.
 func (c *Call) Gaps(targets *protocol.Selector) (expected *protocol.Selector, absent []string) {
 	if c.Selector.NeedsTable() || c.hasHeir {

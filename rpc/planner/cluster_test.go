@@ -20,6 +20,7 @@ type cluster struct {
 	processes []*process
 	list      instances.List
 	stops     instances.Stops
+	starts    instances.Starts
 	table     *instances.Table // nil after a change
 }
 
@@ -32,6 +33,7 @@ type process struct {
 	serves     bool
 	fails      bool // its handler
 	portClosed bool // of its route
+	isUnseen   bool // only the overlay knows it so far
 }
 
 // process returns the last process with a name, or nil.
@@ -53,6 +55,7 @@ func (w *cluster) join(name string, age time.Duration, serves bool) {
 	p := &process{}
 	if before := w.process(name); before != nil {
 		p.Inherited = instances.ServedAtStop(before.member.Entry)
+		before.isUnseen = false
 		w.change(before, func(m *protocol.Member) {
 			m.Superseded = true
 			m.Unique = false
@@ -110,7 +113,9 @@ func (w *cluster) change(p *process, edit func(*protocol.Member)) {
 	p.member = new(*p.member)
 	edit(p.member)
 	w.table = nil
-	w.stops.Note(w.now, w.roster(), []protocol.MemberChange{{Member: p.member}})
+	changes := []protocol.MemberChange{{Kind: protocol.ChangeUpdated, Member: p.member}}
+	w.stops.Note(w.now, w.roster(), changes)
+	w.starts.Note(w.now, changes)
 }
 
 func (w *cluster) roster() *protocol.Roster {
@@ -137,7 +142,9 @@ func (w *cluster) record(name string, edit func(*instances.Record)) {
 
 func (w *cluster) instances() *instances.Table {
 	if w.table == nil {
-		w.table = instances.Compare(w.now, w.roster(), new(w.list))
+		seen := w.roster()
+		seen.Members = slices.DeleteFunc(seen.Members, func(m *protocol.Member) bool { return w.byID(m.Entry.ID).isUnseen })
+		w.table = instances.Compare(w.now, seen, new(w.list))
 	}
 	return w.table
 }
@@ -179,6 +186,15 @@ func (w *cluster) happen(event, name string) {
 		w.join(name, time.Hour, true)
 	case "join", "return":
 		w.join(name, 0, event == "return")
+	case "appear": // its sidecar has run for a second before the caller learns of it
+		w.join(name, time.Second, true)
+		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
+	case "unseen":
+		w.join(name, 0, false)
+		w.process(name).isUnseen = true
+	case "ahead":
+		w.join(name, -time.Minute, true)
+		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
 	case "list":
 		w.record(name, func(*instances.Record) {})
 	case "withdraw":
@@ -225,6 +241,8 @@ func (p *process) happen(event string) {
 		p.AnnounceReturn()
 	case "leaving":
 		p.Leave(p.serves)
+	case "seen":
+		p.isUnseen = false
 	case "fail":
 		p.fails = true
 	case "close-port":

@@ -12,8 +12,8 @@
 //
 // # A call with a plan
 //
-// A call needs a plan if it is a rolling call, or if an instance is missing or restarts. The plan selects instances
-// once, and divides them into batches. A call that is not rolling has one batch. Each batch has rounds: a round is a
+// A call needs a plan if it is a rolling call, or if an instance is missing, restarts or starts. The plan selects
+// instances once, and divides them into batches. A call that is not rolling has one batch. Each batch has rounds: a round is a
 // call of the overlay to the instances of the batch that are ready by then. It names its targets, and a name is in only
 // one round. So no instance gets the request twice, also if its sidecar restarts, and an instance that was in no round
 // has not executed it.
@@ -33,4 +33,5 @@
 //	batch.go    their selection, their batches and their end
 //	round.go    which instances are in the next round, and which get a result instead
 //	wait.go     whether a call waits for an instance, and why
+//	abcast.go   the order and the gaps of an abcast that waits
 package planner

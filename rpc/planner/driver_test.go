@@ -23,8 +23,9 @@ type driver struct {
 	isStale    bool // a query of the list is running
 	isStopping bool
 	hasQueue   bool
-	refuses    bool             // the overlay
-	forgotten  map[peer.ID]bool // by the overlay
+	refuses    bool                // the overlay
+	forgotten  map[peer.ID]bool    // by the overlay
+	received   map[string][]uint64 // the abcasts that were sent to each instance
 	log        strings.Builder
 }
 
@@ -49,14 +50,21 @@ type running struct {
 	round   *Round // nil: the call has no plan
 	targets []*protocol.Member
 	endAt   time.Time
+
+	isRefused bool
 }
 
 func newDriver() *driver {
-	return &driver{cluster: cluster{now: epoch}, roundTime: 10 * time.Millisecond, forgotten: map[peer.ID]bool{}}
+	return &driver{
+		cluster: cluster{now: epoch}, roundTime: 10 * time.Millisecond, forgotten: map[peer.ID]bool{},
+		received: map[string][]uint64{},
+	}
 }
 
 func (d *driver) situation() *Situation {
-	return &Situation{Now: d.now, Table: d.instances(), Stops: &d.stops, IsStopping: d.isStopping, HasQueue: d.hasQueue}
+	return &Situation{
+		Now: d.now, Table: d.instances(), Stops: &d.stops, Starts: &d.starts, IsStopping: d.isStopping, HasQueue: d.hasQueue,
+	}
 }
 
 func (d *driver) say(c *story, format string, args ...any) {
@@ -70,6 +78,9 @@ func (d *driver) start(r Request) *story {
 	d.calls = append(d.calls, c)
 	c.Ref = uint64(len(d.calls))
 	c.Started = d.now
+	if c.IsAbcast && d.machine.Concerns(&c.Call) {
+		d.carryOut(d.machine.Admit(d.situation(), &c.Call, &start.Select))
+	}
 	if c.HasPlan() {
 		d.carryOut(d.machine.Start(d.situation(), &c.Call))
 		return c
@@ -92,9 +103,20 @@ func (d *driver) send(c *story, what string, r *running) {
 	for _, m := range r.targets {
 		names = append(names, m.Entry.Name)
 		c.asked[m.Entry.Name]++
+		if c.IsAbcast && m.TakesPart() {
+			d.received[m.Entry.Name] = append(d.received[m.Entry.Name], c.Ref)
+		}
 	}
 	slices.Sort(names)
-	d.say(c, "%s %s", what, cmp.Or(strings.Join(names, " "), "no target"))
+	text := cmp.Or(strings.Join(names, " "), "no target")
+	switch round := r.round; {
+	case round == nil || !c.IsAbcast:
+	case round.Expected.IDs == nil:
+		text += "; a gap for all others"
+	case round.Absent != nil:
+		text += "; a gap for " + strings.Join(round.Absent, " ")
+	}
+	d.say(c, "%s %s", what, text)
 	d.running = append(d.running, r)
 }
 
@@ -116,7 +138,7 @@ func (d *driver) carryOut(outputs []Output) {
 		case *Round:
 			d.startRound(d.calls[out.Ref-1], out)
 		case Finished:
-			d.finish(d.calls[out.Ref-1], out.Refused)
+			d.finish(d.calls[out.Ref-1], out.IsRefused)
 		}
 	}
 	for _, c := range d.calls {
@@ -137,16 +159,20 @@ func (d *driver) sayWaits(c *story) {
 
 func (d *driver) startRound(c *story, r *Round) {
 	if d.refuses {
-		d.carryOut(d.machine.RoundRefused(d.situation(), &c.Call, r, "no room"))
+		d.running = append(d.running, &running{story: c, round: r, endAt: d.now, isRefused: true})
 		return
 	}
 	targets := d.targetsOf(r.Start.Select)
-	d.send(c, "round", &running{c, r, targets, d.now.Add(min(d.roundTime, r.Start.Budget))})
+	d.send(c, "round", &running{story: c, round: r, targets: targets, endAt: d.now.Add(min(d.roundTime, r.Start.Budget))})
 	d.carryOut(d.machine.RoundStarted(d.situation(), &c.Call, r, targets))
 }
 
 func (d *driver) endRound(r *running) {
 	c := r.story
+	if r.isRefused {
+		d.carryOut(d.machine.RoundRefused(d.situation(), &c.Call, r.round, "no room"))
+		return
+	}
 	for _, m := range r.targets {
 		d.judge(c, d.byID(m.Entry.ID).respond())
 	}
@@ -157,7 +183,7 @@ func (d *driver) endRound(r *running) {
 	for _, v := range c.Missing(d.now) {
 		d.judge(c, Result{Node: v.Node, Name: v.Name, Verdict: v.Verdict.String(), Reason: v.Reason})
 	}
-	d.finish(c, "")
+	d.finish(c, false)
 }
 
 func (d *driver) judge(c *story, r Result) {
@@ -185,9 +211,9 @@ func (d *driver) result(c *story, r *Result, j Judgment) {
 	c.results[r.Name]++
 }
 
-func (d *driver) finish(c *story, refused string) {
+func (d *driver) finish(c *story, isRefused bool) {
 	c.endedAt = d.now
-	c.wasRefused = refused != ""
+	c.wasRefused = isRefused
 	text := fmt.Sprintf("%d replied, %d failed", c.replied, c.failed)
 	if names := c.LeftOut().Names; names != nil {
 		text += "; left out: " + strings.Join(names, " ")
@@ -195,8 +221,8 @@ func (d *driver) finish(c *story, refused string) {
 	if c.Incomplete != "" {
 		text += "; incomplete: " + c.Incomplete
 	}
-	if refused != "" {
-		text = "refused: " + refused
+	if isRefused {
+		text = "refused"
 	}
 	d.say(c, "end: %s", text)
 }

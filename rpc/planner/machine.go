@@ -36,13 +36,16 @@ type (
 	Round struct {
 		Ref   uint64
 		Start protocol.StartCall // without Ref and Request
+		// Expected and Absent are the nodes that report a gap if the round of an abcast does not arrive, see Call.Gaps.
+		Expected *protocol.Selector
+		Absent   []string
 
 		targets []*instances.Instance
 	}
 	// Finished is the last output of a call.
 	Finished struct {
-		Ref     uint64
-		Refused string // why the overlay has refused it, if its caller gets that error instead of results
+		Ref       uint64
+		IsRefused bool // its caller gets the overlay's refusal instead of results
 	}
 )
 
@@ -57,6 +60,7 @@ type Machine struct {
 	timers  deadline.Queue[*Call]
 	waits   instances.Waits
 	leftOut instances.LeftOutCache
+	waiting map[string][]*Call // the abcasts that wait for an instance, by method and in their order
 }
 
 // plan is the progress of a call.
@@ -77,8 +81,11 @@ type plan struct {
 	replied         int
 	failed          []string // at most Rolling.FailuresMax
 	hasResults      bool
-	isCanceled      bool
+	stopped         string // why the call ends after its running rounds; empty: it goes on
 	isFinished      bool
+
+	passed      map[*instances.Instance]passing // of an abcast, by the selected instance
+	hasSentGaps bool
 
 	waits    []wait // since lookedAt
 	lookedAt time.Time
@@ -91,7 +98,8 @@ type step struct {
 	*Machine
 	*Situation
 
-	out []Output
+	out       []Output
+	isReached func(selected *instances.Instance) bool // by a later abcast; nil unless earlier ones make way for it
 }
 
 func (m *Machine) step(s *Situation, c *Call, do func(*step, *Call)) []Output {
@@ -147,7 +155,7 @@ func (m *Machine) Started(now time.Time, c *Call, targets int) {
 
 // ListConfirmed answers ConfirmList, in the same situation.
 func (m *Machine) ListConfirmed(s *Situation, c *Call, isCurrent bool) []Output {
-	if c.plan.isCanceled { // by an earlier output of this step
+	if c.plan.stopped != "" { // an earlier output of this step has led to Cancel
 		return nil
 	}
 	return m.step(s, c, func(t *step, c *Call) { t.look(c).decide(isCurrent) })
@@ -184,19 +192,20 @@ func (m *Machine) RoundRefused(s *Situation, c *Call, r *Round, why string) []Ou
 	// If no instance has got the call, an error lets its caller use another node. Results would cause the recovery of
 	// all instances, and this node may be past its last write.
 	mayRepeat := c.awaitsReturns && p.rounds == 1 && !c.IsStream
-	if c.Rolling == nil && (mayRepeat || !p.hasResults) {
-		return m.step(s, c, func(t *step, c *Call) { t.finish(c, why) })
+	if c.Rolling == nil && p.running == 0 && len(r.targets) > 0 && (mayRepeat || !p.hasResults) {
+		return m.step(s, c, func(t *step, c *Call) { t.finish(c, true) })
 	}
 	for _, i := range r.targets {
 		delete(p.answered, i.Name)
 	}
 	p.open = slices.Concat(r.targets, p.open)
-	return m.step(s, c, func(t *step, c *Call) { t.stop(c, why) })
+	p.stopped = why
+	return m.step(s, c, (*step).continueBatch)
 }
 
-// Cancel ends a call after its running round, which the driver cancels, or else at the next Wake.
+// Cancel ends a call after its running rounds, which the driver cancels, or else at the next Wake.
 func (m *Machine) Cancel(now time.Time, c *Call) {
-	c.plan.isCanceled = true
+	c.plan.stopped = "the caller canceled it"
 	if c.plan.running == 0 && !c.plan.isFinished {
 		m.continueAt(c, now, (*step).continueBatch)
 	}
@@ -210,5 +219,6 @@ func (t *step) report(c *Call, v protocol.CallVerdict) {
 	}
 	j := c.Judge(t.Situation, &r)
 	c.Count(&r, j)
+	c.absent = append(c.absent, v.Name)
 	t.add(Unasked{v, j})
 }

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -8,10 +9,12 @@ import (
 	"pgregory.net/rapid"
 )
 
+const waits = "confirm=handler require=serving"
+
 var (
 	names     = []string{"b", "c", "d", "e"}
 	listings  = []string{"list", "withdraw", "ready", "unready", "deleted"}
-	arrivals  = []string{"join", "return"}
+	arrivals  = []string{"join", "return", "appear", "unseen"}
 	behaviors = []string{
 		"serve", "exit", "signal", "fail", "drain", "undrain", "terminate", "announce", "announce-recovery", "leaving",
 		"stop", "restart", "restart", "down", "forget", "east",
@@ -19,6 +22,9 @@ var (
 	changes = []string{
 		"wait 5ms", "wait 60ms", "wait 700ms", "wait 3s", "wait 70s", "rounds 1ms", "rounds 400ms", "rounds 1m",
 		"source starting", "source stale", "source current", "stopping", "queue", "refuse", "cancel 1",
+	}
+	abcasts = []string{
+		waits, waits, waits + " timeout=1s", waits + " applications", waits + " node=b", waits + " serving", "plain", "node=b",
 	}
 	options = []string{
 		"require=serving", "require=serving", "require=all", "retry", "recover", "stream", "applications", "serving",
@@ -30,10 +36,12 @@ var (
 func (d *driver) randomLine(t *rapid.T) string {
 	pick := func(list []string) string { return rapid.SampledFrom(list).Draw(t, "word") }
 	name := pick(names)
-	switch kind, p := rapid.IntRange(0, 5).Draw(t, "kind"), d.process(name); {
+	switch kind, p := rapid.IntRange(0, 6).Draw(t, "kind"), d.process(name); {
 	case kind == 0, len(d.calls) == 0 && kind == 1:
 		words := rapid.SliceOfN(rapid.SampledFrom(options), 0, 3).Draw(t, "options")
 		return "call " + strings.Join(words, " ")
+	case kind == 6:
+		return "abcast " + pick(abcasts)
 	case kind == 1:
 		return pick(changes)
 	case kind == 2:
@@ -49,7 +57,7 @@ func TestEachNameHasOneResultAndOneRoundBeforeTheDeadline(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		d := newDriver()
 		d.do(t, strings.Fields("members a b c"))
-		for range rapid.IntRange(5, 60).Draw(rt, "lines") {
+		for range rapid.IntRange(1, 60).Draw(rt, "lines") {
 			line := d.randomLine(rt)
 			rt.Log(line)
 			d.do(t, strings.Fields(line))
@@ -61,8 +69,13 @@ func TestEachNameHasOneResultAndOneRoundBeforeTheDeadline(t *testing.T) {
 				rt.Fatalf("call #%d: %s\n%s", c.Ref, wrong, &d.log)
 			}
 		}
-		if !d.machine.Deadline().IsZero() {
-			rt.Fatal("a timer has outlived its call")
+		for name, refs := range d.received {
+			if !slices.IsSorted(refs) {
+				rt.Fatalf("%s has got the abcasts %v\n%s", name, refs, &d.log)
+			}
+		}
+		if !d.machine.Deadline().IsZero() || len(d.machine.waiting) > 0 {
+			rt.Fatal("the machine has kept a call that has ended")
 		}
 	})
 }

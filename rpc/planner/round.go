@@ -12,21 +12,27 @@ import (
 
 // continueBatch looks at the open instances of a call.
 func (t *step) continueBatch(c *Call) {
-	if c.plan.isCanceled {
-		t.stop(c, "the caller canceled it")
+	p := c.plan
+	if p.stopped != "" {
+		if p.running == 0 {
+			t.stop(c, p.stopped)
+		}
 		return
 	}
-	l := t.look(c)
-	if slices.ContainsFunc(c.plan.open, l.needsCurrentList) {
+	switch l := t.look(c); {
+	case !slices.ContainsFunc(p.open, l.needsCurrentList):
+		l.decide(true)
+	case t.isReached != nil: // the later abcast cannot wait for the answer
+		l.decide(false)
+	default:
 		t.add(ConfirmList{c.Ref})
-		return
 	}
-	l.decide(true)
 }
 
 // decide calls the open instances that are ready. If there are none, it waits for the others or ends the batch.
 func (l *look) decide(isListCurrent bool) {
 	c, p := l.call, l.call.plan
+	l.timers.Set(&p.timer, time.Time{}) // a later abcast can cause a look before its time
 	var open []*instances.Instance
 	var waits []wait
 	for _, selected := range p.open {
@@ -35,6 +41,8 @@ func (l *look) decide(isListCurrent bool) {
 			continue
 		}
 		switch why := l.whyWait(selected, isListCurrent); {
+		case l.wasOvertaken(selected):
+			l.giveUp(selected)
 		case why != "":
 			p.restarts[name] = p.restarts[name] || why == api.WaitRestart
 			open = append(open, selected)
@@ -47,12 +55,16 @@ func (l *look) decide(isListCurrent bool) {
 	}
 	p.open = open
 	c.noteWaits(l.Now, waits)
-	switch {
-	case len(l.round) > 0:
+	if len(l.round) > 0 {
 		l.startRound(c, l.round)
-	case len(p.open) > 0:
+	}
+	if len(p.open) == 0 {
+		l.endWaiting(c)
+	}
+	switch {
+	case len(p.open) > 0 && (p.running == 0 || c.IsAbcast):
 		l.lookAgain(c, p.deadline.Add(-batchTimeMin), (*step).continueBatch)
-	default:
+	case p.running == 0:
 		l.endBatch(c)
 	}
 }
@@ -64,8 +76,7 @@ func (l *look) settle(selected *instances.Instance) {
 	isReturning := l.returning[i.Name] != nil && i.IsLiving(l.Now)
 	switch {
 	case l.hasLapsed(i):
-		c.Targets-- // it has no result, as in a call that does not wait
-		c.restarting = append(c.restarting, i.Name)
+		c.leaveOut(i)
 		return
 	case !isReturning && l.hasJoined(selected) && c.Selector.IDs == nil && !l.matches(i):
 		return // only now its tags are known
@@ -77,6 +88,8 @@ func (l *look) settle(selected *instances.Instance) {
 		skip(protocol.Left, "its sidecar restarts")
 	case isReturning && !hasMethod(i, c.Method):
 		skip(protocol.NoHandler, "its sidecar has restarted, and its application has not reconnected")
+	case l.isOutOfTime && l.isStarting(selected): // a request would have no time for a certain result
+		skip(protocol.NoHandler, "its application has not begun to serve within the timeout")
 	case i.IsMissing(l.Now):
 		if l.wouldWait && l.awaitsJoin(c, i) {
 			l.waits.Add(l.Now, l.Table, i, p.timeout)
@@ -91,20 +104,36 @@ func (l *look) settle(selected *instances.Instance) {
 	}
 }
 
+// leaveOut gives an instance no result, as a call that does not wait for its sidecar.
+func (c *Call) leaveOut(i *instances.Instance) {
+	c.Targets--
+	c.restarting = append(c.restarting, i.Name)
+	c.absent = append(c.absent, i.Name)
+}
+
 // startRound calls some instances.
 func (t *step) startRound(c *Call, targets []*instances.Instance) {
+	r := t.newRound(c, targets)
+	if c.IsAbcast {
+		t.startAbcastRound(c, r)
+		return
+	}
+	r.Start.Among, r.Start.Absent = c.shortForm(r.Start.Select.IDs)
+	t.add(r)
+}
+
+func (t *step) newRound(c *Call, targets []*instances.Instance) *Round {
 	p := c.plan
 	p.rounds++
 	p.running++
-	start := protocol.StartCall{
+	r := &Round{Ref: c.Ref, targets: targets, Start: protocol.StartCall{
 		Select: protocol.Selector{IDs: make([]peer.ID, len(targets)), Draining: true},
 		Budget: max(p.deadline.Sub(t.Now), time.Nanosecond), MinReplies: max(c.MinReplies-p.replied, 0),
-	}
+	}}
 	for n, i := range targets {
-		start.Select.IDs[n] = i.Member.Entry.ID
+		r.Start.Select.IDs[n] = i.Member.Entry.ID
 	}
-	start.Among, start.Absent = c.shortForm(start.Select.IDs)
-	t.add(&Round{Ref: c.Ref, Start: start, targets: targets})
+	return r
 }
 
 // shortForm describes a round by the members that it lacks, see protocol.StartCall. It returns nil if only the list of

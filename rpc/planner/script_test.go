@@ -29,6 +29,8 @@ import (
 //
 //	members                     have run and served for an hour
 //	join, return                a new sidecar joins, without or with the method
+//	unseen, seen                it joins, and only the overlay knows that; now the table has it too
+//	appear, ahead               it has started a second before that; its clock is a minute ahead
 //	serve, exit, signal         the application registers the method, disconnects, or is asked to stop
 //	fail, close-port            its handler fails; nothing listens at its route
 //	drain, undrain, terminate   as the commands do
@@ -101,6 +103,10 @@ func (d *driver) request(t *testing.T, isAbcast bool, options []string) Request 
 			r.Timeout = parsed(t, time.ParseDuration, value)
 		case "min":
 			r.MinReplies = parsed(t, strconv.Atoi, value)
+		case "confirm":
+			r.IsHandled = value == "handler"
+		case "method":
+			r.Method = value
 		case "ping":
 			r.Method = api.PingMethod
 		case "hanging":
@@ -110,7 +116,7 @@ func (d *driver) request(t *testing.T, isAbcast bool, options []string) Request 
 		case "zone":
 			r.Selector.Zone = value
 		case "node", "id":
-			m := d.process(value).member
+			m := d.instances().Named(value).Member
 			r.Selector.IDs = append(r.Selector.IDs, m.Entry.ID)
 			if key == "id" {
 				r.Selector.Processes = map[string]*protocol.Member{value: m}

@@ -17,9 +17,10 @@ type look struct {
 	returning map[string]*instances.Instance
 	round     []*instances.Instance // those that are ready
 
-	isEnough  bool // the caller has the replies that it has asked for
-	wouldWait bool // if there were time
-	mayWait   bool
+	isEnough    bool // the caller has the replies that it has asked for
+	wouldWait   bool // if there were time
+	isOutOfTime bool // only that keeps it from waiting
+	mayWait     bool
 
 	// Each of these needs a pass over the table, so they are nil until they are needed.
 	selection map[*instances.Instance]bool
@@ -31,14 +32,16 @@ func (t *step) look(c *Call) *look {
 	l.isEnough = c.MinReplies > 0 && c.plan.replied >= c.MinReplies
 	l.wouldWait = !l.isEnough && c.Method != api.PingMethod // a ping is a diagnosis
 	// Two sidecars that stop would wait for each other's return.
-	l.mayWait = l.wouldWait && c.plan.deadline.Sub(t.Now) > batchTimeMin && (!c.awaitsReturns || !t.IsStopping)
+	isWilling := l.wouldWait && (!c.awaitsReturns || !t.IsStopping)
+	l.mayWait = isWilling && c.plan.deadline.Sub(t.Now) > batchTimeMin
+	l.isOutOfTime = isWilling && !l.mayWait
 	return l
 }
 
 // whyWait returns why a call waits for an instance that it has selected, or an empty reason.
 func (l *look) whyWait(selected *instances.Instance, isListCurrent bool) api.WaitReason {
 	switch i := l.Table.Current(selected); {
-	case !l.mayWait:
+	case !l.mayWait, l.isPassedNow(selected):
 		return ""
 	case l.returning[i.Name] != nil:
 		return api.WaitRestart
@@ -48,7 +51,7 @@ func (l *look) whyWait(selected *instances.Instance, isListCurrent bool) api.Wai
 		return api.WaitJoin
 	case !isListCurrent && i.NeedsCurrentList(l.Now):
 		return api.WaitCurrentList
-	case l.hasJoined(selected) && i.IsLiving(l.Now) && !hasMethod(i, l.call.Method):
+	case l.hasJoined(selected) && i.IsLiving(l.Now) && !hasMethod(i, l.call.Method), l.isStarting(selected):
 		return api.WaitHandler
 	default:
 		return ""
@@ -73,6 +76,11 @@ func (c *Call) returning(s *Situation) map[string]*instances.Instance {
 // hasJoined reports whether an instance was missing when the call selected it, and is a member now.
 func (l *look) hasJoined(selected *instances.Instance) bool {
 	return selected.IsMissing(l.Now) && !l.Table.Current(selected).IsMissing(l.Now)
+}
+
+// isStarting reports whether the call expects the application of a listed instance to begin to serve.
+func (l *look) isStarting(selected *instances.Instance) bool {
+	return l.call.awaitsStarts && l.Table.IsStarting(l.Now, l.Starts, selected, l.call.Timeout)
 }
 
 // hasLapsed reports whether a call has selected an instance only because its sidecar restarted, which has not returned.

@@ -166,9 +166,12 @@ func (f *Failure) result(now time.Time, code string) facts {
 	}
 }
 
-// Absence returns the verdict of a missing instance, and the reason for people.
+// Absence returns the verdict of an instance without a living member, and the reason for people.
 func (i *Instance) Absence(now time.Time) (protocol.Verdict, string) {
-	m, trouble := i.Member, cmp.Or(i.Record.Trouble, "no sidecar answers")
+	m, trouble := i.Member, "no sidecar answers"
+	if i.Record != nil {
+		trouble = cmp.Or(i.Record.Trouble, trouble)
+	}
 	if m == nil || m.TakesPart() || m.Doubtful {
 		return protocol.Unreachable, fmt.Sprintf("not a member at %s: %s", i.Address(), trouble)
 	}

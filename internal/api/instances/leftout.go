@@ -51,19 +51,19 @@ func (t *Table) noteDown() {
 	}
 }
 
-// leftOut returns the members that Select omits although they match.
-func (t *Table) leftOut(now time.Time, s *Selector) (l LeftOut) {
+// LeftOutNames returns the names of all members that Select omits although they match, sorted. A call that names its
+// nodes has a result for each.
+func (t *Table) LeftOutNames(now time.Time, s *Selector) (names []string) {
+	if len(t.down) == 0 || s.IDs != nil {
+		return nil
+	}
 	matches := t.Matcher(now, s)
 	for _, i := range t.down {
-		if i.IsTarget(now) || s.Require.expects(now, i) || !matches(i) {
-			continue
-		}
-		l.Count++
-		if l.Count <= LeftOutMax {
-			l.Names = append(l.Names, i.Name)
+		if !i.IsTarget(now) && !s.Require.expects(now, i) && matches(i) {
+			names = append(names, i.Name)
 		}
 	}
-	return l
+	return names
 }
 
 // nextLapse returns a time before which no member that is down stops being a target.
@@ -106,7 +106,8 @@ func (c *LeftOutCache) Of(now time.Time, t *Table, s *Selector) LeftOut {
 	if len(c.known) == selectorsMax {
 		c.known = slices.Delete(c.known, 0, 1)
 	}
-	l := t.leftOut(now, s)
+	names := t.LeftOutNames(now, s)
+	l := LeftOut{Names: slices.Clone(names[:min(len(names), LeftOutMax)]), Count: len(names)}
 	c.known = append(c.known, leftOutBy{*s, l})
 	return l
 }

@@ -11,8 +11,9 @@
 // content of the caches. The same shop runs with handlers, whose workers invalidate each other's caches by multicall or
 // abcast. With 30 and 100 nodes that all call, it also counts writes and bytes.
 //
-// A fourth kind deploys applications that use the socket, and that start and exit slowly. Each of their calls with
-// `require: serving` must run once on each instance that served throughout, and succeed.
+// A fourth kind deploys applications that use the socket, and that start and exit slowly. Each of their
+// multicalls and confirmed abcasts with `require: serving` must run once on each instance that served throughout, and
+// succeed. The abcasts must keep their order.
 //
 // The rules in rules_test.go and service_rules_test.go know only the documentation. They use nothing of package
 // instances.

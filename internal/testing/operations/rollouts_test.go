@@ -48,6 +48,46 @@ func TestCallsThatRequireServingAreRightThroughDeployments(t *testing.T) {
 	}
 }
 
+// Compose lists a container as soon as it starts, and so does Kubernetes without a readiness probe.
+func TestCallsSucceedBesideAListedApplicationThatStarts(t *testing.T) {
+	for _, kind := range []string{kindKubernetes, kindDNS} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			s := newSource(t, kind)
+			synctest.Test(t, func(t *testing.T) {
+				w := newTeam(t, s, *from)
+				w.callDuring(*from, []func(*instance){w.addListed, w.addListed, w.restartListedApp})
+				for _, c := range slices.Concat(w.calls, w.abcasts) {
+					if c.Outcome != client.OutcomeAll {
+						t.Fatalf("call %s of %s from %v to %v: %s", c.body, c.from.Name, c.began.Sub(w.began), c.ended.Sub(w.began), c)
+					}
+				}
+			})
+		})
+	}
+}
+
+// addListed starts an instance that is listed as serving before its sidecar starts.
+func (w *team) addListed(*instance) {
+	// Each sender has begun by then. A node can miss a sender's very first broadcast in the moment in which it joins.
+	w.Sleep(restart.Return)
+	i := w.create()
+	w.set(i, func(f *facts) { *f = facts{listed: true, ready: true} })
+	w.sleepUpTo(slowness)
+	w.startSidecar(i)
+	w.connect(i)
+	w.running = append(w.running, i)
+}
+
+// restartListedApp restarts an application in a drain that ends before it has connected. It stays on the list.
+func (w *team) restartListedApp(i *instance) {
+	w.set(i, func(f *facts) { f.serves = false })
+	w.drain(i, &starlingv1.DrainRequest{Terminating: true})
+	w.exit(i)
+	w.drain(i, &starlingv1.DrainRequest{Undo: true})
+	w.connect(i)
+}
+
 func TestAStopUnderRunFailsNoCallWhileDNSStillListsTheInstance(t *testing.T) {
 	s := newSource(t, kindDNS)
 	synctest.Test(t, func(t *testing.T) {
@@ -109,9 +149,6 @@ func newTeam(t *testing.T, s *source, seed uint64) *team {
 
 // run makes calls while each operation happens once, and checks them.
 func (w *team) run(seed uint64) {
-	var calling sync.WaitGroup
-	stop := make(chan struct{})
-	calling.Go(func() { w.callFromAll(stop, rand.New(rand.NewPCG(seed, 2))) })
 	steps := []func(*instance){
 		func(i *instance) { w.restartSidecarAfter(i, 0) },
 		func(i *instance) { w.restartSidecarAfter(i, time.Duration(w.random.Int64N(int64(restart.Start)))) },
@@ -123,15 +160,24 @@ func (w *team) run(seed uint64) {
 			func(i *instance) { w.start(w.create()); end(i) },
 			func(i *instance) { end(i); w.start(i) })
 	}
+	w.callDuring(seed, steps)
+	w.checkFaultsCount(w.running[0], w.running[1])
+}
+
+// callDuring makes calls while each step happens once, to a random instance, and checks them.
+func (w *team) callDuring(seed uint64, steps []func(*instance)) {
+	var calling sync.WaitGroup
+	stop := make(chan struct{})
+	calling.Go(func() { w.callFromAll(stop, rand.New(rand.NewPCG(seed, 2))) })
 	for _, n := range w.random.Perm(len(steps)) {
 		steps[n](w.running[w.random.IntN(len(w.running))])
 		w.sleepUpTo(restart.Return)
 	}
 	close(stop)
 	calling.Wait()
-	w.checkCalls()
-	w.checkAbcasts()
-	w.checkFaultsCount(w.running[0], w.running[1])
+	w.check(w.calls)
+	w.check(w.abcasts)
+	w.checkOrder()
 }
 
 // start starts a sidecar, and then its application.
@@ -145,7 +191,7 @@ func (w *team) start(i *instance) {
 
 func (w *team) connect(i *instance) {
 	w.Sleep(slowness)
-	app := i.Connect(client.Options{})
+	app := i.Connect(client.Options{Handlers: 1}) // so that the order of its runs is that of the requests
 	app.Serve(method, func(ctx context.Context, r *client.Request) (client.Payload, error) {
 		i.noteRun(r.Payload.String())
 		return nodetest.Echo(ctx, r)
@@ -236,8 +282,9 @@ func (w *team) callFromAll(stop <-chan struct{}, random *rand.Rand) {
 		}
 		from, app := w.pick(random)
 		c := &call{body: fmt.Sprint(n), require: "serving", from: from, began: time.Now()}
+		abcast := &call{body: fmt.Sprint("abcast ", n), require: c.require, from: from, began: c.began}
 		open.Go(func() { w.send(app, c) })
-		open.Go(func() { w.abcast(app, &call{body: fmt.Sprint("abcast ", n), from: from, began: time.Now()}) })
+		open.Go(func() { w.abcast(app, abcast) })
 	}
 }
 
@@ -252,6 +299,18 @@ func (w *team) pick(random *rand.Rand) (*instance, *nodetest.App) {
 func (w *team) send(app *nodetest.App, c *call) {
 	var err error
 	c.Results, err = app.Multicall(w.t.Context(), method, client.Text(c.body), client.Require(c.require))
+	w.record(&w.calls, c, err)
+}
+
+// abcast sends the confirmed abcast of the first example.
+func (w *team) abcast(app *nodetest.App, c *call) {
+	var err error
+	c.Results, err = app.Abcast(w.t.Context(), method, client.Text(c.body),
+		client.Require(c.require), client.ConfirmHandler())
+	w.record(&w.abcasts, c, err)
+}
+
+func (w *team) record(list *[]*call, c *call, err error) {
 	c.ended = time.Now()
 	if err != nil {
 		if c.from.servesThroughout(c) {
@@ -261,53 +320,40 @@ func (w *team) send(app *nodetest.App, c *call) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.calls = append(w.calls, c)
+	*list = append(*list, c)
 }
 
-// abcast sends the confirmed abcast of the first example.
-func (w *team) abcast(app *nodetest.App, c *call) {
-	var err error
-	c.Results, err = app.Abcast(w.t.Context(), method, client.Text(c.body),
-		client.Require("serving"), client.ConfirmHandler())
-	c.ended = time.Now()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if err == nil {
-		w.abcasts = append(w.abcasts, c)
-	}
-}
-
-// An abcast cannot wait for a sidecar. If it skips a serving instance, it fails or names that one as left out.
-func (w *team) checkAbcasts() {
-	if len(w.abcasts) == 0 {
-		w.t.Error("no abcast was made")
-	}
+// checkOrder checks that each instance has run the abcasts of each sender in their order.
+func (w *team) checkOrder() {
+	byBody := map[string]*call{}
 	for _, c := range w.abcasts {
-		wrong := w.servingInstancesRunIt(c)
-		if wrong == "" {
-			wrong = w.itSucceeds(c)
-		} else if c.Outcome != client.OutcomeAll || !slices.ContainsFunc(w.instances, c.hides) {
-			wrong = ""
-		}
-		if wrong = cmp.Or(w.executedIsTrue(c, nil), wrong); wrong != "" {
-			w.t.Fatalf("%s: %s of %s at %v, %s", wrong, c.body, c.from.Name, c.began.Sub(w.began), c)
+		byBody[c.body] = c
+	}
+	for _, i := range w.instances {
+		last := map[*instance]*call{}
+		for _, body := range i.runOrder() {
+			c := byBody[body]
+			// A library holds concurrent requests while its own sidecar restarts, and sends them in any order.
+			if c == nil || c.from.sometime(c.began.Add(-restart.Return), c.ended, func(f facts) bool { return f.hasLeft }) {
+				continue
+			}
+			if before := last[c.from]; before != nil && before.began.After(c.began) {
+				w.t.Fatalf("%s has run %s of %s after %s", i.Name, c.body, c.from.Name, before.body)
+			}
+			last[c.from] = c
 		}
 	}
-}
-
-func (c *call) hides(i *instance) bool {
-	return i.servesThroughout(c) && len(i.runsOf(c.body)) == 0 && !slices.Contains(c.LeftOut, i.Name)
 }
 
 func (i *instance) servesThroughout(c *call) bool {
 	return i.always(c.began, c.ended, func(f facts) bool { return f.serves })
 }
 
-func (w *team) checkCalls() {
-	if len(w.calls) == 0 {
+func (w *team) check(calls []*call) {
+	if len(calls) == 0 {
 		w.t.Error("no call was made")
 	}
-	for _, c := range w.calls {
+	for _, c := range calls {
 		if wrong := cmp.Or(w.executedIsTrue(c, nil), w.servingInstancesRunIt(c), w.itSucceeds(c)); wrong != "" {
 			w.t.Fatalf("%s: call %s of %s from %v to %v, %s",
 				wrong, c.body, c.from.Name, c.began.Sub(w.began), c.ended.Sub(w.began), c)

@@ -40,6 +40,7 @@ type instance struct {
 	mu      sync.Mutex // guards the rest
 	changes []change
 	ran     map[string][]time.Time // by the body of the request
+	order   []string               // the bodies of all runs
 }
 
 // set records a change of the facts.
@@ -91,6 +92,13 @@ func (i *instance) noteRun(body string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.ran[body] = append(i.ran[body], time.Now())
+	i.order = append(i.order, body)
+}
+
+func (i *instance) runOrder() []string {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return slices.Clone(i.order)
 }
 
 // slowBody makes the application work for slowTime, which keeps a stopping sidecar waiting.

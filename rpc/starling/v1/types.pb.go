@@ -187,7 +187,9 @@ type Selector struct {
 	// only the instances that serve during the whole call. With `all`, they also include starting
 	// instances that are no members. The default is `members`, unless the route of the method sets
 	// `serving`. A multicall that sets `serving` or `all` waits for a sidecar that restarts next to its
-	// running application. Requests without results ignore this field.
+	// running application. With `serving`, it also waits for a listed application that is starting, and an
+	// abcast to a method with the confirmation `handler` waits for both. Requests without results ignore
+	// this field.
 	Require       string `protobuf:"bytes,12,opt,name=require,proto3" json:"require,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -766,11 +768,10 @@ type Summary struct {
 	// What the call has waited for before it was sent, the longest wait first. It has at most 8, and none
 	// below 0.1 seconds. Waits for different instances can overlap.
 	Waits []*Wait `protobuf:"bytes,10,rep,name=waits,proto3" json:"waits,omitempty"`
-	// The members that match the selection but have no result, because they have been down for more than
-	// a minute or their sidecars are restarting: the first 16 names, sorted. They do not affect the
-	// outcome. A member that is down is listed until it returns, is replaced or is forgotten. Sidecars
-	// before 0.9.0 leave it empty. It also has the entries (host:port) of a complete file, http or exec
-	// list whose names have never resolved, and restarting members whose results are excused.
+	// The instances that match the selection, but do not affect the outcome: the first 16 names, sorted.
+	// There are three causes. The member has been down for more than a minute, and no complete list has
+	// it. Or its sidecar is restarting. Or it is an entry (host:port) of a complete list whose name has
+	// never resolved, and which calls do not expect. Sidecars before 0.9.0 leave it empty.
 	LeftOut []string `protobuf:"bytes,11,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	// The number of these members, including those beyond the first 16.
 	LeftOutCount  uint32 `protobuf:"varint,12,opt,name=left_out_count,json=leftOutCount,proto3" json:"left_out_count,omitempty"`

@@ -1,0 +1,157 @@
+package scenarios
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// In these tests, a confirmed abcast requires the serving instances, and node-3 gets it late or never.
+
+// notes is an application that writes down the requests of the method note, one at a time.
+type notes struct {
+	app *nodetest.App
+
+	mu     sync.Mutex // guards the rest
+	texts  []string
+	missed int
+}
+
+func takeNotes(n *nodetest.Node) *notes {
+	all := &notes{app: n.Connect(client.Options{Handlers: 1})}
+	all.app.Serve("note", func(_ context.Context, r *client.Request) (client.Payload, error) {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		all.texts = append(all.texts, r.Payload.String())
+		all.missed += r.Missed
+		return client.Payload{}, nil
+	})
+	return all
+}
+
+func (n *notes) String() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return fmt.Sprintf("%s; missed %d", strings.Join(n.texts, " "), n.missed)
+}
+
+// withNotes runs a test in a cluster of three such applications.
+func withNotes(t *testing.T, test func(t *testing.T, w world, second, third *notes)) {
+	t.Helper()
+	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
+		takeNotes(w.Node(1))
+		second, third := takeNotes(w.Node(2)), takeNotes(w.Node(3))
+		w.Sleep(time.Second)
+		test(t, w, second, third)
+	})
+}
+
+// confirmNote begins an abcast of node-1, and returns a function that waits for its results.
+func confirmNote(t *testing.T, w world, text string) func() *client.Results {
+	t.Helper()
+	results := make(chan *client.Results, 1)
+	w.Go(func() {
+		r, err := w.Node(1).Client().Abcast(t.Context(), "note", client.Text(text),
+			client.ConfirmHandler(), client.Require("serving"), client.Timeout(10*time.Second))
+		if err != nil {
+			t.Error(err)
+			r = &client.Results{}
+		}
+		results <- r
+	})
+	w.Sleep(7 * time.Millisecond)
+	return func() *client.Results { return <-results }
+}
+
+func wantNotes(t *testing.T, got *notes, want string) {
+	t.Helper()
+	if got.String() != want {
+		t.Errorf("the application has got %q, want %q", got, want)
+	}
+}
+
+func TestAnInstanceRunsTheAbcastsOfItsRestartInOrderAndGetsNoGap(t *testing.T) {
+	withNotes(t, func(t *testing.T, w world, second, third *notes) {
+		w.Node(3).Terminate()
+		w.Sleep(restart.Notice / 2)
+		waiting := []func() *client.Results{confirmNote(t, w, "a")}
+		check(t, w.Node(3).Wait())
+		for _, text := range []string{"b", "c", "d"} {
+			waiting = append(waiting, confirmNote(t, w, text))
+		}
+		wantNotes(t, second, "a b c d; missed 0")
+		w.Sleep(time.Second)
+		w.Node(3).Start()
+		for n, results := range waiting {
+			r := results()
+			if r.Err() != nil || r.Summary.Replied != 3 || (n > 0 && !strings.Contains(fmt.Sprint(r.Waits), "node-3")) {
+				t.Errorf("%+v", r)
+			}
+		}
+		w.Sleep(restart.Arrival)
+		w.must(w.Node(1), "abcast note e --confirm handler --expect 3")
+		wantNotes(t, third, "a b c d e; missed 0")
+	})
+}
+
+func TestAPlainAbcastNeverOvertakesOneThatWaits(t *testing.T) {
+	withNotes(t, func(t *testing.T, w world, _, third *notes) {
+		w.Node(3).Stop()
+		w.Sleep(restart.Notice)
+		results := confirmNote(t, w, "000")
+		w.Go(func() {
+			for n := range 400 {
+				_, _ = w.Node(1).Client().Abcast(t.Context(), "note", client.Text(fmt.Sprintf("%03d", n+1)))
+				<-time.After(5 * time.Millisecond)
+			}
+		})
+		w.Node(3).Start()
+		r := results()
+		w.Sleep(restart.Return)
+		third.mu.Lock()
+		defer third.mu.Unlock()
+		hasRun := r.Summary.ExecutedYes == 3
+		if len(third.texts) == 0 || !slices.IsSorted(third.texts) || hasRun != slices.Contains(third.texts, "000") {
+			t.Errorf("node-3 has run %v after %+v", third.texts, r)
+		}
+	})
+}
+
+func TestAnInstanceThatAnAbcastGivesUpGetsItsGap(t *testing.T) {
+	withNotes(t, func(t *testing.T, w world, second, third *notes) {
+		w.Node(3).Stop()
+		w.Sleep(restart.Notice)
+		third.app.Pause()
+		results := confirmNote(t, w, "a")
+		w.Node(3).Start()
+		w.Sleep(restart.RetryMax)
+		_, err := w.Node(1).Client().Abcast(t.Context(), "note", client.Text("b"), client.To("node-3"), client.ConfirmHandler())
+		check(t, err)
+		if v := w.Verdicts(results())["node-3"]; v.Verdict != client.NoHandler || v.Stage != "not_sent" {
+			t.Errorf("node-3 has %+v", v)
+		}
+		third.app.Resume()
+		w.Sleep(restart.Arrival)
+		w.must(w.Node(1), "abcast note c --confirm handler")
+		wantNotes(t, second, "a c; missed 0")
+		wantNotes(t, third, "c; missed 1")
+	})
+}
+
+func TestAnAbcastSucceedsAfterAScaleInThatStopsTheSidecarFirst(t *testing.T) {
+	withNotes(t, func(t *testing.T, w world, _, _ *notes) {
+		w.Node(3).Stop()
+		r := confirmNote(t, w, "a")()
+		if r.Err() != nil || !slices.Equal(r.LeftOut, []string{"node-3"}) || r.Summary.Elapsed > restart.Return+time.Second {
+			t.Errorf("%+v", r)
+		}
+	})
+}

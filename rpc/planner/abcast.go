@@ -1,0 +1,163 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// An abcast has two more promises than a multicall: each instance gets the abcasts of a method in their order, and a
+// gap for one that it misses. Each round of an abcast with a plan is an abcast of its own, which names its targets.
+//
+// For the order, earlier abcasts make way before a later one is sent. They send a round to the instances that the later
+// one is about to reach, instead of waiting for them any longer. That needs no end of a running round, so the rounds of
+// an abcast can overlap.
+
+// passing notes that a later abcast was sent to all nodes while an instance had no sidecar, as far as this node knew.
+type passing struct {
+	at  time.Time
+	was *instances.Instance
+}
+
+// Concerns reports whether the driver must call Admit before it sends an abcast to a method.
+func (m *Machine) Concerns(c *Call) bool { return c.mayGetPlan || len(m.waiting[c.Method]) > 0 }
+
+// Admit gives an abcast a plan if it may have to wait. Otherwise earlier ones make way for it, and the driver sends it
+// to its targets after the outputs. An abcast can be delayed after Select, so this is decided only now.
+func (m *Machine) Admit(s *Situation, c *Call, targets *protocol.Selector) []Output {
+	if !c.mayGetPlan || s.IsStopping || !c.needsPlan(s) {
+		return m.step(s, c, func(t *step, c *Call) { t.makeWay(c, targets) })
+	}
+	c.plan = &plan{passed: map[*instances.Instance]passing{}}
+	c.absent = nil
+	if m.waiting == nil {
+		m.waiting = map[string][]*Call{}
+	}
+	m.waiting[c.Method] = append(m.waiting[c.Method], c)
+	return nil
+}
+
+// endWaiting notes that an abcast will send no more to any instance.
+func (m *Machine) endWaiting(c *Call) {
+	if rest := slices.DeleteFunc(m.waiting[c.Method], func(other *Call) bool { return other == c }); len(rest) > 0 {
+		m.waiting[c.Method] = rest
+	} else {
+		delete(m.waiting, c.Method)
+	}
+}
+
+// makeWay lets the abcasts before c give way to one of its rounds, the oldest one first.
+func (t *step) makeWay(c *Call, targets *protocol.Selector) {
+	if len(t.waiting[c.Method]) == 0 {
+		return
+	}
+	outer := t.isReached
+	t.isReached = t.reachOf(targets)
+	for _, earlier := range slices.Clone(t.waiting[c.Method]) {
+		if earlier.Ref < c.Ref && earlier.plan.stopped == "" {
+			t.letPass(earlier)
+		}
+	}
+	t.isReached = outer
+}
+
+// reachOf returns a function that reports whether an abcast to some targets may reach a selected instance.
+func (t *step) reachOf(targets *protocol.Selector) func(*instances.Instance) bool {
+	isNamed := map[peer.ID]bool{}
+	for _, id := range targets.IDs {
+		isNamed[id] = true
+	}
+	return func(selected *instances.Instance) bool {
+		m := t.Table.Current(selected).Member
+		if targets.IDs != nil {
+			return m != nil && m.TakesPart() && isNamed[m.Entry.ID]
+		}
+		// Until an application has registered, its groups and tags are unknown.
+		return m == nil || len(m.Entry.Handlers) == 0 || targets.Match(m.Entry)
+	}
+}
+
+// letPass ends the waits of an abcast for the members that a later one reaches.
+func (t *step) letPass(c *Call) {
+	p := c.plan
+	if p.answered == nil {
+		t.selectInstances(c)
+	} else if slices.ContainsFunc(p.open, t.isPassedNow) {
+		t.continueBatch(c)
+	}
+	for _, selected := range p.open {
+		if t.isReached(selected) {
+			p.passed[selected] = passing{t.Now, t.Table.Current(selected)}
+		}
+	}
+}
+
+// isPassedNow reports whether a later abcast is about to be sent to the sidecar of an instance.
+func (t *step) isPassedNow(selected *instances.Instance) bool {
+	return t.isReached != nil && t.isReached(selected) && t.Table.Current(selected).IsLiving(t.Now)
+}
+
+// wasOvertaken reports whether the new sidecar of an instance may have got a later abcast before this node learned of
+// it. That is only ruled out if the sidecar has started after that abcast, by a clock that is not visibly ahead.
+func (l *look) wasOvertaken(selected *instances.Instance) bool {
+	later, isPassed := l.call.plan.passed[selected]
+	i := l.Table.Current(selected)
+	if !isPassed || !i.IsLiving(l.Now) {
+		return false
+	}
+	return slices.ContainsFunc(l.Table.Roster.Members, func(m *protocol.Member) bool {
+		// One that has come and gone between two looks counts too.
+		isNewer := later.was.Member == nil || m.Entry.Started > later.was.Member.Entry.Started
+		started := time.UnixMilli(int64(m.Entry.Started))
+		return m.Entry.Name == i.Name && (m == i.Member || isNewer) && (!started.After(later.at) || started.After(m.Since))
+	})
+}
+
+// giveUp settles an instance that was overtaken, as a call that does not wait would have.
+func (l *look) giveUp(selected *instances.Instance) {
+	c, i := l.call, l.Table.Current(selected)
+	later := c.plan.passed[selected]
+	hadResult := later.was.IsTarget(later.at) || later.was.IsMissing(later.at) || c.Selector.IDs != nil
+	if c.plan.restarts[i.Name] && !hadResult {
+		c.leaveOut(i)
+		return
+	}
+	verdict, reason := later.was.Absence(later.at)
+	c.plan.answered[i.Name] = true
+	l.report(c, c.notSent(l.Now, i, verdict, reason))
+}
+
+// startAbcastRound completes and sends a round of an abcast.
+func (t *step) startAbcastRound(c *Call, r *Round) {
+	p := c.plan
+	t.makeWay(c, &r.Start.Select)
+	r.Expected = &r.Start.Select
+	// If the only round selects as the caller did, the other instances get their gaps with it. That needs no names.
+	if p.rounds == 1 && len(p.open) == 0 && !c.Selector.NeedsTable() && !c.Table.HasHeir(p.began, &c.Selector) {
+		r.Expected = &c.Selector.Selector
+		p.hasSentGaps = true
+	}
+	t.add(r)
+}
+
+// sendGaps starts a last round without targets, for the instances that an abcast has given up or left out. It reports
+// whether there are any.
+func (t *step) sendGaps(c *Call) bool {
+	p := c.plan
+	if !c.IsAbcast || p.hasSentGaps || p.answered == nil {
+		return false
+	}
+	p.hasSentGaps = true
+	absent := slices.Concat(c.absent, c.Table.LeftOutNames(p.began, &c.Selector))
+	if len(absent) == 0 {
+		return false
+	}
+	r := t.newRound(c, nil)
+	r.Expected = &r.Start.Select
+	r.Absent = absent
+	t.add(r)
+	return true
+}
