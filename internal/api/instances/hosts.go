@@ -162,7 +162,10 @@ func (t *Table) addHosts(byAddr map[string]*Instance) {
 		switch r := h.Unresolved; {
 		case r == nil:
 			i = t.instanceAt(h.Keys)
-		case h == self:
+		case h == self: // the guess fails no call, but it can hide an instance, so calls name the entry
+			unexpected := *r
+			unexpected.Listed = false
+			t.unresolved = append(t.unresolved, &Instance{Name: h.Name, Record: &unexpected})
 		case r.Listed:
 			if i == nil {
 				i = t.addStranger(r, byAddr)

@@ -92,6 +92,16 @@ func TestAnUnresolvedNameThatIsNotRequiredIsLeftOut(t *testing.T) {
 	}
 }
 
+func TestACallerOutsideTheListLeavesOutTheEntryThatMayBeItsOwn(t *testing.T) {
+	for _, isRequired := range []bool{false, true} {
+		table := tableOfHosts(listOfHosts("b=10.0.0.2 c", isRequired), alive(2, "b"))
+		got := new(LeftOutCache).Of(now, table, &Selector{})
+		if strings.Join(got.Names, " ") != "c:7827" || len(table.Select(now, &Selector{})) != 2 {
+			t.Errorf("required %v: left out %v, and selected %v", isRequired, got, table.Select(now, &Selector{}))
+		}
+	}
+}
+
 func TestACallFollowsANameThatGetsAnAddress(t *testing.T) {
 	awaited := tableOfHosts(listOfHosts("a b", true)).Named("b:7827")
 	resolved := listOfHosts("a b=10.0.0.2", true)
