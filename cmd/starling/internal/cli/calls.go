@@ -22,8 +22,9 @@ has a verdict, such as replied or timed_out, and whether the handler was execute
 "starling errors" explains the verdicts.
 
 If discovery has a complete list, as on Kubernetes, every serving instance gets a result, even if it is
-not a member. Otherwise, a node that has been down for more than a minute has no result, and one whose
-sidecar restarts may have none. The line "left out" names them, and --expect makes their absence a failure.
+not a member. The line "left out" names instances that do not affect the outcome: a node that has been
+down for more than a minute, a sidecar that restarts, or a listed host name that has never resolved.
+--expect makes their absence a failure.
 
 With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each
 batch. After a failure, the remaining nodes get the verdict not_attempted.
@@ -50,7 +51,7 @@ func Multicall() *cobra.Command {
 		Short: "Call a method on every node and print one result per node",
 		Long:  multicallHelp + PayloadHelp,
 		Example: "  starling multicall demo.echo hello\n" +
-			"  starling multicall cache.clear --workload cart --require serving   # tolerate a rollout\n" +
+			"  starling multicall users.online --workload cart --require serving   # tolerate a rollout\n" +
 			"  starling multicall cache.size --group cache -o json\n" +
 			"  starling multicall report.run @params.json --stream --timeout 1m\n" +
 			"  starling multicall config.reload --batch 25% --pause 10s\n" +
@@ -68,7 +69,7 @@ func Multicall() *cobra.Command {
 	c.Flags().Uint32Var(&r.MinReplies, "min-replies", 0,
 		"return after this `number` of replies (0 waits for all); implies --expect")
 	c.Flags().StringVar(&r.Targets.Applications, "applications", "one", "which applications of a node get the call, if several serve the method: one or all")
-	expect := c.Flags().Int("expect", 0, "exit with code 3 if fewer than this `number` of nodes replied (0: do not check)")
+	expect := expectFlag(c)
 	stream := c.Flags().Bool("stream", false, "print each result as soon as it arrives")
 	rolling := rollingFlags(c)
 	output := term.OutputFlag(c)
@@ -76,7 +77,7 @@ func Multicall() *cobra.Command {
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var err error
 		r.Method = args[0]
-		r.Expect = max(uint32(min(max(*expect, 0), math.MaxInt32)), r.GetMinReplies())
+		r.Expect = max(expect(), r.GetMinReplies())
 		if r.Payload, err = payload(args[1:]); err != nil {
 			return err
 		}
@@ -106,6 +107,12 @@ func Multicall() *cobra.Command {
 		return run(c, args)
 	}
 	return c
+}
+
+// expectFlag adds --expect, and returns a function that reads it.
+func expectFlag(c *cobra.Command) func() uint32 {
+	n := c.Flags().Int("expect", 0, "exit with code 3 if fewer than this `number` of nodes replied (0: do not check)")
+	return func() uint32 { return uint32(min(max(*n, 0), math.MaxInt32)) }
 }
 
 // runMulticall makes the call, and prints its results and the hints after a failure.
@@ -306,7 +313,10 @@ sends the message to the subscribers of a topic.
 
 Without --confirm, the command returns as soon as the local sidecar has accepted the message. With
 --confirm node, it waits until each sidecar has received the message. With --confirm handler, it waits
-until each handler has processed it. Both print one result per node.`
+until each handler has processed it. Both print one result per node.
+
+With --confirm handler and --require serving, it also waits for instances that restart or start, as
+multicall does.`
 
 // Abcast is `starling abcast`.
 func Abcast() *cobra.Command {
@@ -327,14 +337,13 @@ func Abcast() *cobra.Command {
 	c.Flags().StringVar(&r.Targets.Applications, "applications", "one",
 		"which applications of a node get the message, if several serve the method: one or all")
 	c.Flags().StringVar(&r.Confirm, "confirm", "none", "what to wait for on each node: none, node or handler")
+	expect := expectFlag(c)
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		warnOfEmptyNodes(c)
-		if !slices.Contains([]string{"none", "node", "handler"}, r.GetConfirm()) {
-			return term.Usagef("invalid value %q for --confirm: use none, node or handler", r.GetConfirm())
-		}
-		if which := r.GetTargets().GetApplications(); which != "one" && which != "all" {
-			return term.Usagef("invalid value %q for --applications: use one or all", which)
+		r.Expect = expect()
+		if err := checkAbcastFlags(r); err != nil {
+			return err
 		}
 		if r.GetTopic() == "" {
 			if len(args) == 0 {
@@ -365,7 +374,7 @@ func Abcast() *cobra.Command {
 		case err != nil:
 			return err
 		case r.GetConfirm() != "none":
-			return printConfirmations(c, *output, response, goal{require: r.GetTargets().GetRequire()})
+			return printConfirmations(c, *output, response, goal{expect: r.GetExpect(), require: r.GetTargets().GetRequire()})
 		case *output == "json":
 			return cmp.Or(WriteJSON(c.OutOrStdout(), response, false), incomplete(response.GetSnapshot()))
 		}
@@ -374,6 +383,19 @@ func Abcast() *cobra.Command {
 	}
 	httpFlags(c, &r.Metadata)
 	return c
+}
+
+func checkAbcastFlags(r *starlingv1.AbcastRequest) error {
+	switch which := r.GetTargets().GetApplications(); {
+	case !slices.Contains([]string{"none", "node", "handler"}, r.GetConfirm()):
+		return term.Usagef("invalid value %q for --confirm: use none, node or handler", r.GetConfirm())
+	case which != "one" && which != "all":
+		return term.Usagef("invalid value %q for --applications: use one or all", which)
+	case r.GetExpect() > 0 && r.GetConfirm() == "none":
+		return term.Usagef("--expect counts confirmations: add --confirm node or --confirm handler")
+	default:
+		return nil
+	}
 }
 
 // printConfirmations prints the results of a confirmed abcast.
