@@ -1,7 +1,8 @@
-// Hello serves the method hello. With an argument, it also sends that text to all nodes, and exits.
+// Hello serves the method hello. With an argument, it calls all instances, sends them a greeting, and exits.
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -14,34 +15,21 @@ func main() {
 	c, err := client.Dial(ctx, client.Options{}) // connects to $STARLING_SOCKET
 	check(err)
 	check(c.Handle(ctx, "hello", func(_ context.Context, r *client.Request) (client.Payload, error) {
-		return client.Text("hello, " + r.Payload.String()), nil
+		fmt.Print(r.Payload)
+		return client.Text("42"), nil // a number of this instance, such as its users
 	}))
 	if len(os.Args) < 2 {
 		select {} // serve until the process is stopped
 	}
-	text := client.Text(os.Args[1])
-	serving := client.Require("serving") // omit it if instances that start or stop must run the call too
-
-	results, err := c.Multicall(ctx, "hello", text, serving)
+	serving := client.Require("serving") // an instance that starts or stops has no users
+	numbers, err := c.Multicall(ctx, "hello", client.Text(""), serving)
 	check(err) // a failed node is a result, not an error
-	report("multicall:", results)
-
-	results, err = c.Abcast(ctx, "hello", text, serving, client.ConfirmHandler())
+	for _, v := range numbers.Verdicts {
+		fmt.Println(v.Name, v.Verdict, v.Payload)
+	}
+	greeted, err := c.Abcast(ctx, "hello", client.Text("hello, "+os.Args[1]+"\n"), serving, client.ConfirmHandler())
 	check(err)
-	report("abcast:", results)
-	check(c.Close())
-}
-
-func report(kind string, results *client.Results) {
-	for _, v := range results.Verdicts {
-		fmt.Println(kind, v.Name, v.Verdict, v.Payload)
-	}
-	if err := results.Err(); err != nil {
-		fmt.Println("failed:", err)
-	}
-	for _, name := range results.LeftOut { // an abcast cannot wait for a sidecar that restarts
-		fmt.Println("left out:", name)
-	}
+	check(cmp.Or(numbers.Err(), greeted.Err()))
 }
 
 func check(err error) {

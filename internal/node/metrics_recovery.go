@@ -75,7 +75,7 @@ func repetitionMetrics() []metric {
 		},
 		{
 			name: "repeat_replaced_total", kind: counter,
-			help:   "Times that an instance got a recovery instead of a replay of its missed requests.",
+			help:   "Times that an instance got a recovery instead of a repetition of its missed requests.",
 			watch:  "Each one can cost a warm cache.",
 			labels: []label{{name: "reason", means: "why the requests were not repeated", values: reasonValues()}},
 			read: func(s *sample, set setter) {
