@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"testing"
 )
@@ -92,4 +93,33 @@ func callsSent(t *testing.T, nodes []*sidecar) map[version]int {
 		}
 	}
 	return sums
+}
+
+// A call beside a member that is down has its name, in a field that older relays do not know.
+func TestACallWithAnExcludedNamePassesOldRelays(t *testing.T) {
+	begin(t)
+	nodes := startRelays(t)
+	caller, lost := nodes[len(nodes)-1], nodes[1]
+	living := slices.Delete(slices.Clone(nodes), 1, 2)
+	caller.do(t, fmt.Sprintf("await %d --serving note --timeout 1m", len(nodes)))
+	for _, s := range living {
+		lost.do(t, "fault cut "+s.name+" --for 5m")
+	}
+	eventually(t, func() error {
+		if members := data[struct{ Members []any }](t, caller, "members").Members; len(members) != len(living) {
+			return fmt.Errorf("the caller has %d members, want %d", len(members), len(living))
+		}
+		return nil
+	})
+	before := callsSent(t, living)[old]
+	results := caller.run("multicall note a --timeout 1m").stdout
+	for _, s := range nodes {
+		want := map[bool]string{true: "a"}[s != lost]
+		if got := string(must(os.ReadFile(filepath.Join(s.dir, "runs")))(t)); got != want {
+			t.Errorf("%s has run %q, want %q\n%s", s.name, got, want, results)
+		}
+	}
+	if !regexp.MustCompile(lost.name+` +down +no `).MatchString(results) || callsSent(t, living)[old] == before {
+		t.Errorf("no old relay has forwarded a call that excludes %s:\n%s", lost.name, results)
+	}
 }
