@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/planner"
@@ -27,6 +28,10 @@ type plans struct {
 	planner planner.Machine
 	rounds  map[uint64]*round // by their references in the overlay
 	timer   *time.Timer       // calls wakePlansLocked; nil until it is needed
+
+	// The results that arrive together share one table, because lists can change faster than a table is built.
+	sharesTable bool
+	table       *instances.Table // nil until one of them needs it
 }
 
 // round is a call of the overlay for a part of a call with a plan.
@@ -63,8 +68,11 @@ func (o *order) setRolling(r *starlingv1.Rolling) (err *api.Error) {
 
 // situationLocked returns what the planner needs for one step of a call.
 func (s *Service) situationLocked(c *call) *planner.Situation {
+	if !s.plans.sharesTable || s.plans.table == nil {
+		s.plans.table = s.Instances()
+	}
 	return &planner.Situation{
-		Now: time.Now(), Table: s.Instances(), Stops: &s.stops, Starts: &s.starts,
+		Now: time.Now(), Table: s.plans.table, Stops: &s.stops, Starts: &s.starts,
 		IsStopping: s.instance.IsLeaving(), HasQueue: c.caller.HasQueue != nil && c.caller.HasQueue(),
 	}
 }

@@ -155,9 +155,12 @@ func (s *Service) Handle(out protocol.Output) {
 func (s *Service) HandleCalls(events []protocol.Output) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.plans.table = nil
+	s.plans.sharesTable = true
 	for _, event := range events {
 		s.courier.handle(event)
 	}
+	s.plans.sharesTable = false
 }
 
 // handleLocked processes an output that is not for package delivery alone.

@@ -79,6 +79,20 @@ func (s *Selector) Match(e *Entry) bool {
 	return true
 }
 
+// Matcher returns Match for a pass over many entries. It looks up their IDs, instead of searching IDs for each.
+func (s *Selector) Matcher() func(*Entry) bool {
+	if len(s.IDs) < 2 {
+		return s.Match
+	}
+	isNamed := make(map[peer.ID]bool, len(s.IDs))
+	for _, id := range s.IDs {
+		isNamed[id] = true
+	}
+	rest := *s
+	rest.IDs = nil
+	return func(e *Entry) bool { return isNamed[e.ID] && rest.Match(e) }
+}
+
 // Request is what the calling application sends to the handlers. Nodes forward it unchanged.
 type Request struct {
 	Mode        Mode

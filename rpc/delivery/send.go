@@ -228,8 +228,9 @@ func (m *Machine) targetsOf(o *Outgoing) (ids []peer.ID) {
 	if o.IsCast {
 		return sel.IDs
 	}
+	matches := sel.Matcher()
 	for _, member := range m.host.Roster().Members {
-		if id := member.Entry.ID; sel.Match(member.Entry) && member.IsTarget(m.now) && (!sel.NotSelf || id != m.self) {
+		if id := member.Entry.ID; matches(member.Entry) && member.IsTarget(m.now) && (!sel.NotSelf || id != m.self) {
 			ids = append(ids, id)
 		}
 	}

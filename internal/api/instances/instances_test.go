@@ -232,3 +232,23 @@ func TestOnlyANewerListShowsThatAnEarlierMemberIsWithdrawn(t *testing.T) {
 		}
 	}
 }
+
+// The time per member must not grow with their number.
+func BenchmarkSelectAllByName(b *testing.B) {
+	for _, size := range []int{200, 2000} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			roster, s := &protocol.Roster{}, &Selector{}
+			for n := range size {
+				m := alive(0, fmt.Sprint("a-", n))
+				m.Entry.ID = peer.ID{byte(n >> 8), byte(n)}
+				roster.Members = append(roster.Members, m)
+				s.IDs = append(s.IDs, m.Entry.ID)
+			}
+			table := Compare(now, roster, &List{})
+			for b.Loop() {
+				table.Select(now, s)
+			}
+			b.ReportMetric(float64(b.Elapsed())/float64(b.N*size), "ns/member")
+		})
+	}
+}

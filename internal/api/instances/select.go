@@ -138,6 +138,7 @@ func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
 	}
 	withoutHandler := s.Selector
 	withoutHandler.Handler = ""
+	matches, matchesWithoutHandler := s.Selector.Matcher(), withoutHandler.Matcher()
 	return func(i *Instance) bool {
 		switch {
 		case s.Workload != "" && !i.belongsTo(s.Workload), !i.hasLabels(s.Labels):
@@ -150,16 +151,16 @@ func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
 		case i.inherits(now, s):
 			return true
 		case s.WholeWorkloads && i.isPod() && hasHandler[i.workload]:
-			return withoutHandler.Match(i.Member.Entry)
+			return matchesWithoutHandler(i.Member.Entry)
 		case !i.Member.TakesPart() && i.IsListed():
 			// Applications often disconnect before their sidecar ends, so its last methods prove nothing. Those of the
 			// other pods of its workload do, and so does the word of a gateway.
 			isGateway := slices.Contains(i.Member.Entry.Groups, GatewayGroup)
 			isOther := isGateway || (hasLiving[i.workload] && !hasHandler[i.workload])
 			standsIn := (i.isPod() && hasMatch[i.workload]) || (len(i.Member.Entry.Handlers) == 0 && !isOther)
-			return s.Match(i.Member.Entry) || standsIn && withoutHandler.Match(i.Member.Entry)
+			return matches(i.Member.Entry) || (standsIn && matchesWithoutHandler(i.Member.Entry))
 		default:
-			return s.Match(i.Member.Entry)
+			return matches(i.Member.Entry)
 		}
 	}
 }

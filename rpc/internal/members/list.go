@@ -195,16 +195,20 @@ func (l *List) search(id peer.ID) (int, bool) {
 // Members that probably never existed are not in the list a minute after they went down.
 func (l *List) Selected(sel *protocol.Selector, gone bool) []*starlingv1.Member {
 	list := make([]*starlingv1.Member, 0, l.Alive)
+	matches := l.matcher(sel)
 	for _, i := range l.byName {
-		if m := l.Roster.Members[i]; (isAlive(m) || gone && (!m.Doubtful || time.Since(m.Since) < protocol.RecentlyDown)) && l.matches(sel, m) {
+		m := l.Roster.Members[i]
+		isShown := isAlive(m) || (gone && (!m.Doubtful || time.Since(m.Since) < protocol.RecentlyDown))
+		if isShown && matches(m) {
 			list = append(list, l.Describe(i))
 		}
 	}
 	return list
 }
 
-func (l *List) matches(sel *protocol.Selector, m *protocol.Member) bool {
-	return sel.Match(m.Entry) && (!sel.NotSelf || m.Entry.ID != l.Roster.Self)
+func (l *List) matcher(sel *protocol.Selector) func(*protocol.Member) bool {
+	matches := sel.Matcher()
+	return func(m *protocol.Member) bool { return matches(m.Entry) && (!sel.NotSelf || m.Entry.ID != l.Roster.Self) }
 }
 
 // Find returns the index of the member with a name or ID, or -1. If several members have the name, it prefers one that is alive, and then
@@ -255,8 +259,9 @@ func (l *List) Similar(name string) string {
 func (l *List) Sample(sel *protocol.Selector, n int) []peer.ID {
 	ids := []peer.ID{}
 	now := time.Now()
+	matches := l.matcher(sel)
 	for _, m := range l.Roster.Members {
-		if m.IsTarget(now) && l.matches(sel, m) {
+		if m.IsTarget(now) && matches(m) {
 			ids = append(ids, m.Entry.ID)
 		}
 	}
@@ -293,9 +298,9 @@ func (l *List) Select(node string) (int, *api.Error) {
 
 // Targets returns the members that a multicall with the selector has as targets, sorted by name.
 func (l *List) Targets(sel *protocol.Selector) []peer.ID {
-	ids := []peer.ID{}
+	ids, matches := []peer.ID{}, l.matcher(sel)
 	for _, i := range l.byName {
-		if m := l.Roster.Members[i]; l.matches(sel, m) && (sel.IDs != nil || m.IsTarget(time.Now())) {
+		if m := l.Roster.Members[i]; matches(m) && (sel.IDs != nil || m.IsTarget(time.Now())) {
 			ids = append(ids, m.Entry.ID)
 		}
 	}
