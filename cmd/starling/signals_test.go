@@ -98,7 +98,8 @@ func (f *fakeExits) CancelExit(context.Context) bool {
 
 func TestOnlyAStopSignalExcusesTheExitOfTheCommandAndOnlySIGQUITLapses(t *testing.T) {
 	signalOf := map[string]os.Signal{
-		"TERM": syscall.SIGTERM, "INT": syscall.SIGINT, "QUIT": syscall.SIGQUIT, "HUP": syscall.SIGHUP, "USR1": syscall.SIGUSR1,
+		"TERM": syscall.SIGTERM, "INT": syscall.SIGINT, "QUIT": syscall.SIGQUIT,
+		"HUP": syscall.SIGHUP, "USR1": syscall.SIGUSR1,
 	}
 	for story, want := range map[string]string{ // two waits exceed the timeout
 		"HUP USR1":                         "runs",

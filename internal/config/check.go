@@ -56,11 +56,8 @@ func (s *Security) certificates() (keys.Source, error) {
 
 // CertificateWarnings returns the flaws of the node's certificate with which a sidecar still starts.
 func (c *Config) CertificateWarnings(file string) Problems {
-	source, err := c.Security.certificates()
-	if err != nil {
-		return nil // there is no certificate, or CheckFiles reports it
-	}
 	v := validation{file: file}
+	source, _ := c.Security.certificates() // CheckFiles reports the error, and nil lacks no usage
 	if err := keys.CheckUsages(source); err != nil {
 		v.add("security.certificate_file", "%v; %s", err, keys.UsageFix)
 	}
