@@ -176,7 +176,7 @@ func (r *scaleRun) measureSizes(ctx context.Context, b *builder, o scaleOptions)
 	r.addRatio("multicall_busiest", nats)
 }
 
-// measureLarge measures sidecars among played members, and embedded nodes beside NATS.
+// measureLarge measures sidecars among played members, and compares embedded nodes with NATS.
 func (r *scaleRun) measureLarge(ctx context.Context, b *builder, o scaleOptions) {
 	for _, size := range o.played {
 		rows, err := measurePlayed(ctx, b, size, o)
