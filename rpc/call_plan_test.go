@@ -10,7 +10,8 @@ import (
 )
 
 func TestFailedResultsOfOneStepShareATable(t *testing.T) {
-	// tablesFor returns how often a ping reads a list that changes all the time, with as many failures as strangers.
+	// tablesFor returns how often a ping reads a list that changes all the time, if some members fail, and as
+	// many listed instances are missing.
 	tablesFor := func(failures int) (reads int) {
 		var records []instances.Record
 		members := []*protocol.Member{newTestMember(1, "a")}

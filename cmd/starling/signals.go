@@ -41,8 +41,8 @@ type exitWatcher interface {
 	CancelExit(ctx context.Context) bool
 }
 
-// A stopNotice tells the node that the command stops. A JVM only prints its threads after SIGQUIT, so the notice of
-// that signal lapses if the application goes on. Otherwise it would excuse all later failures.
+// A stopNotice reports to the node that the command stops. A JVM only prints its threads after SIGQUIT, so the notice
+// of that signal lapses if the application goes on. Otherwise it would excuse all later failures.
 type stopNotice struct {
 	node       exitWatcher
 	lapseAfter time.Duration

@@ -1,5 +1,5 @@
-// Package planner decides what a call to many nodes does about each instance: whether it is called, awaited, reported as
-// not asked or left out, and whether its failure counts. Package instances has the facts and the table of rules.
+// Package planner decides what a call to many nodes does about each instance: whether it is called, awaited, reported
+// as not asked or left out, and whether its failure counts. Package instances has the facts and the table of rules.
 //
 // The package is pure: it reads no clock, has no timer or lock, and sends nothing. Its driver gives it a [Situation]
 // with each event, carries out each [Output] in order, and calls Wake at the deadline. It does not know applications,
@@ -13,10 +13,10 @@
 // # A call with a plan
 //
 // A call needs a plan if it is a rolling call, or if an instance is missing, restarts or starts. The plan selects
-// instances once, and divides them into batches. A call that is not rolling has one batch. Each batch has rounds: a round is a
-// call of the overlay to the instances of the batch that are ready by then. It names its targets, and a name is in only
-// one round. So no instance gets the request twice, also if its sidecar restarts, and an instance that was in no round
-// has not executed it.
+// instances once, and divides them into batches. A call that is not rolling has one batch. Each batch has rounds: a
+// round is a call of the overlay to the instances of the batch that are ready by then. It names its targets, and a name
+// is in only one round. So no instance gets the request twice, also if its sidecar restarts, and an instance that was
+// in no round has not executed it.
 //
 // Example: web-2 is listed, and its sidecar joins a second after the call has begun.
 //

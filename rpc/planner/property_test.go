@@ -24,7 +24,8 @@ var (
 		"source starting", "source stale", "source current", "stopping", "queue", "refuse", "cancel 1",
 	}
 	abcasts = []string{
-		waits, waits, waits + " timeout=1s", waits + " applications", waits + " node=b", waits + " serving", "plain", "node=b",
+		waits, waits, waits + " timeout=1s", waits + " applications", waits + " node=b", waits + " serving",
+		"plain", "node=b",
 	}
 	options = []string{
 		"require=serving", "require=serving", "require=all", "retry", "recover", "stream", "applications", "serving",

@@ -133,7 +133,8 @@ func TestAnInstanceThatAnAbcastGivesUpGetsItsGap(t *testing.T) {
 		results := confirmNote(t, w, "a")
 		w.Node(3).Start()
 		w.Sleep(restart.RetryMax)
-		_, err := w.Node(1).Client().Abcast(t.Context(), "note", client.Text("b"), client.To("node-3"), client.ConfirmHandler())
+		_, err := w.Node(1).Client().Abcast(t.Context(), "note", client.Text("b"),
+			client.To("node-3"), client.ConfirmHandler())
 		check(t, err)
 		if v := w.Verdicts(results())["node-3"]; v.Verdict != client.NoHandler || v.Stage != "not_sent" {
 			t.Errorf("node-3 has %+v", v)

@@ -138,7 +138,7 @@ func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
 	}
 	withoutHandler := s.Selector
 	withoutHandler.Handler = ""
-	matches, matchesWithoutHandler := s.Selector.Matcher(), withoutHandler.Matcher()
+	matches, matchesWithoutHandler := s.Matcher(), withoutHandler.Matcher()
 	return func(i *Instance) bool {
 		switch {
 		case s.Workload != "" && !i.belongsTo(s.Workload), !i.hasLabels(s.Labels):

@@ -12,8 +12,8 @@ import (
 // Many lists name an instance as soon as its container starts. The entry of its sidecar has no method then, just as
 // after a crash of the application. Only the earlier entries show which of the two it is.
 
-// Starts remembers which members have served a method since they joined, or since their last drain ended. It has at most
-// one entry for each living member. The zero value is empty, and its methods are safe for concurrent use.
+// Starts remembers which members have served a method since they joined, or since their last drain ended. It has at
+// most one entry for each living member. The zero value is empty, and its methods are safe for concurrent use.
 type Starts struct {
 	mu   sync.Mutex
 	byID map[peer.ID]start

@@ -95,7 +95,7 @@ func callsSent(t *testing.T, nodes []*sidecar) map[version]int {
 	return sums
 }
 
-// A call beside a member that is down has its name, in a field that older relays do not know.
+// A call has the name of a member that is down, in a field that older relays do not know.
 func TestACallWithAnExcludedNamePassesOldRelays(t *testing.T) {
 	begin(t)
 	nodes := startRelays(t)

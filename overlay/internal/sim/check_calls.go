@@ -179,7 +179,7 @@ type promise struct {
 	why     string
 }
 
-// covers reports whether the promise holds for a process. A node cannot speak for a duplicate that ran beside it.
+// covers reports whether the promise holds for a process. A node cannot speak for a concurrent duplicate.
 func (p promise) covers(n *Node) bool {
 	if p.refuser == nil || p.refuser == n {
 		return true

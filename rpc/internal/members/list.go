@@ -208,7 +208,9 @@ func (l *List) Selected(sel *protocol.Selector, gone bool) []*starlingv1.Member 
 
 func (l *List) matcher(sel *protocol.Selector) func(*protocol.Member) bool {
 	matches := sel.Matcher()
-	return func(m *protocol.Member) bool { return matches(m.Entry) && (!sel.NotSelf || m.Entry.ID != l.Roster.Self) }
+	return func(m *protocol.Member) bool {
+		return matches(m.Entry) && (!sel.NotSelf || m.Entry.ID != l.Roster.Self)
+	}
 }
 
 // Find returns the index of the member with a name or ID, or -1. If several members have the name, it prefers one that is alive, and then

@@ -52,8 +52,8 @@
 //	not_attempted  a local limit or the deadline, before sending      no
 //
 // "Executed: no" is a promise: the handler did not run and will not run for this call. It has three sources only: the
-// target refused, and has recorded that; no byte of the call was written to any connection, and no flood can follow; or the
-// call itself excludes the target.
+// target refused, and has recorded that; no byte of the call was written to any connection, and no flood can follow;
+// or the call itself excludes the target.
 //
 // Users repeat a call by the name of a node, so the promise also covers a new process with the name of the target. The
 // call carries that name, or lists its targets; see exclude.go and hasNamesake.

@@ -8,7 +8,8 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// executed returns "no" only if nothing of the call was written to a connection that could lead to the target, or will be.
+// executed returns "no" only if nothing of the call was written to a connection that could lead to the target, or
+// will be.
 func (k *call) executed(t *target) protocol.Executed {
 	if k.sent || t.request.MaybeSent > 0 || t.confirmed() || k.mayFloodAfter(t) {
 		return protocol.ExecutedMaybe
@@ -16,8 +17,8 @@ func (k *call) executed(t *target) protocol.Executed {
 	return protocol.ExecutedNo
 }
 
-// mayFloodAfter reports whether the call can still be flooded for other targets when this one has its verdict. The flood
-// would select it too, unless it was gone at the start.
+// mayFloodAfter reports whether the call can still be flooded for other targets when this one has its verdict. The
+// flood would select it too, unless it was gone at the start.
 func (k *call) mayFloodAfter(t *target) bool {
 	if !k.forwarded || t.request.Call == nil || echo.IsFlood(k.Round) || k.isEnding {
 		return false
