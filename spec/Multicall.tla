@@ -45,9 +45,9 @@ Square   == <<<<0, 1>>, <<1, 2>>, <<2, 3>>, <<3, 0>>, <<1, 3>>, <<0, 2>>>>
 Nothing  == <<>>
 
 \* The excluded nodes that run a new process, which the caller does not know. A configuration can replace this definition.
-\* The verdict of such a node is about its name, and the call excludes only the ID of the predecessor.
+\* The verdict of such a node is about its name, which the call carries.
 Restarted == {}
-\* directory/name.go Succeeds
+\* receiver/table.go isExcluded
 Skips(x) == x \in Excluded /\ Fault # "excluded-runs" /\ (x \in Restarted => Fault # "successor-runs")
 AllExcluded == Excluded
 
