@@ -63,8 +63,11 @@ func (d *denyList) hasIP(ip netip.Addr) bool {
 	return slices.ContainsFunc(d.networks, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// hasHost reports whether the list has the host of an address. A host name is compared as text, and never resolved.
+// hasHost reports whether the list has an address or its host. A host name is compared as text, and never resolved.
 func (d *denyList) hasHost(addr string) bool {
+	if slices.Contains(d.names, addr) { // with its port, as the member list shows it
+		return true
+	}
 	host, _, _ := net.SplitHostPort(addr) // an invalid address has no host
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return d.hasIP(ip)

@@ -116,6 +116,7 @@ func TestTheDenyListAlsoMatchesAnAdvertisedAddress(t *testing.T) {
 		"127.0.0.9":    "127.0.0.9:1",
 		"127.0.0.8/30": "127.0.0.9:1",
 		"localhost":    "localhost:1",
+		"127.0.0.9:1":  "127.0.0.9:1",
 	} {
 		t.Run(item, func(t *testing.T) {
 			a := newNode(t, "a")
@@ -126,7 +127,7 @@ func TestTheDenyListAlsoMatchesAnAdvertisedAddress(t *testing.T) {
 			if up, _ := a.dials(protocol.LinkOverlay, b.me.ID, b.Addr().String()); up.Link != 0 {
 				t.Error("the denied node is connected again")
 			}
-			a.Deny([]string{"127.0.0.100"})
+			a.Deny([]string{"127.0.0.100", "127.0.0.9:2"})
 			a.linkTo(b)
 		})
 	}
