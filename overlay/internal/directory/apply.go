@@ -157,7 +157,7 @@ func (d *Directory) changed(now time.Time, r *record) {
 		r.unreported = true
 		d.unreported = append(d.unreported, r)
 	}
-	d.notifyAt = deadline.Earliest(d.notifyAt, now.Add(d.cfg.NotifyAfter))
+	d.notifyAt = deadline.Earliest(d.notifyAt, now.Add(d.notifyAfter(r)))
 }
 
 // updateStatus derives the status of a member from its record.

@@ -96,6 +96,15 @@ func (d *Directory) Self() *protocol.Entry { return d.self.entry }
 // Synced reports whether this node has received the member list of a peer, or has stopped waiting for it.
 func (d *Directory) Synced() bool { return d.synced || !d.unpublished }
 
+// notifyAfter returns how long the report of a change can wait for others. Until a leave is reported, calls select the
+// sidecar that has left instead of waiting for its successor, and fail. So it waits only as long as the cost requires.
+func (d *Directory) notifyAfter(r *record) time.Duration {
+	if r.status == protocol.StatusLeft {
+		return min(d.cfg.NotifyAfter, time.Duration(d.living)*pausePerMember)
+	}
+	return d.cfg.NotifyAfter
+}
+
 // notifyDue reports all changes since the last report to applications. Members that went down or
 // left come first, so that a name is never up twice. If the changes cancel each other, the report is empty: the
 // caller can have read the roster between them.

@@ -85,6 +85,28 @@ func TestMembersThatGoDownTogetherAreReportedTogether(t *testing.T) {
 	}
 }
 
+func TestASmallClusterReportsALeaveSoon(t *testing.T) {
+	for members, want := range map[int]time.Duration{5: 5 * time.Millisecond, 200: Default().NotifyAfter} {
+		c := newChecker(t, members, nil)
+		left := entryOf(1, "m1", 1000)
+		left.Left = true
+		left.Version++
+		c.receive(protocol.Record{Entry: left})
+		isReport := func(o protocol.Output) bool {
+			_, is := o.(protocol.MembersChanged)
+			return is
+		}
+		c.run(want - time.Millisecond)
+		if slices.ContainsFunc(c.out.List, isReport) {
+			t.Errorf("%d members: the report comes before %v", members, want)
+		}
+		c.run(time.Millisecond)
+		if !slices.ContainsFunc(c.out.List, isReport) {
+			t.Errorf("%d members: no report after %v", members, want)
+		}
+	}
+}
+
 // The caller can have read the roster in between, and must learn that it is outdated.
 func TestAMemberThatComesAndLeavesBetweenTwoReportsCausesAnEmptyOne(t *testing.T) {
 	d := newDirectory(idOf(0), nil)
