@@ -126,6 +126,7 @@ func (l *look) giveUp(selected *instances.Instance) {
 		return
 	}
 	verdict, reason := later.was.Absence(later.at)
+	reason += "; a later abcast to this method has ended the wait"
 	c.plan.answered[i.Name] = true
 	l.report(c, c.notSent(l.Now, i, verdict, reason))
 }
