@@ -75,8 +75,8 @@ func (n *stopNotice) lapse(ctx context.Context) {
 	}
 }
 
-// forward passes signals on to the command until done is closed. If ctx ends without a signal, the command gets SIGTERM.
-// It gives the notice before it asks the command to stop.
+// forward passes signals on to the command until done is closed. If ctx ends without a signal, the command gets
+// SIGTERM. It gives the notice before it asks the command to stop.
 func forward(
 	ctx context.Context, signals <-chan os.Signal, send func(os.Signal) error, notice *stopNotice, done <-chan struct{},
 ) {
