@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -230,7 +231,7 @@ clients() {
 long() { :; }
 install_hello() {
 	PATH=$PWD/bin:$PATH
-	HOME=$USER_HOME go build -C "$REPOSITORY" -buildvcs=false -o "$PWD/bin/hello" ./examples/hello
+	HOME=$USER_HOME go build -C "$REPOSITORY" -buildvcs=false -o "$PWD/bin/hello" "$HELLO"
 }
 await_prompt() { until [ "$(tail -c 2 dev.out)" = "> " ]; do sleep 0.02; done; }
 await_links() { while starling members | grep -Eq ' alive .* no( |$)'; do sleep 0.1; done; }
@@ -275,6 +276,8 @@ func (p *document) run(t *testing.T) []string {
 	}
 	bash.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "GOGC=") }) // the Makefile sets it for tests
 	bash.Env = append(bash.Env, "HOME="+dir, "TMPDIR="+dir, "REPOSITORY="+repository, "USER_HOME="+os.Getenv("HOME"))
+	// The pages of a release describe its own example, which must work with the present library.
+	bash.Env = append(bash.Env, "HELLO="+filepath.Join(cmp.Or(*releaseTree, repository), "examples", "hello", "main.go"))
 	bash.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	bash.Cancel = func() error { return syscall.Kill(-bash.Process.Pid, syscall.SIGKILL) }
 	out := &transcript{timer: time.AfterFunc(stepTimeout, cancel)}

@@ -114,8 +114,12 @@ func TestTheExamplesOfTheLibrariesForPythonAndNodeWork(t *testing.T) {
 				env, command := current.commandFor(t, s.env(), filepath.Join(dir, "shop"+suffix))
 				s.backgroundProgram(t, env, command...)
 			}
-			current.start(t, "node-3", first.joining())
-			first.do(t, "await 3 --timeout 1m")
+			// The pages use `starling dev`. Without its methods, the third instance would count as starting.
+			third := current.start(t, "node-3", first.joining())
+			for _, method := range []string{"demo.echo", "demo.sleep"} {
+				third.background(t, "handle", method, "--", "cat")
+				first.do(t, "await 1 --serving "+method+" --timeout 1m")
+			}
 			first.do(t, "await 2 --serving shop.price --timeout 1m")
 			got := must(current.runProgram(t, first.env(), filepath.Join(dir, "report"+suffix)))(t)
 			if want := outputs["report"+suffix]; got != want {
