@@ -219,7 +219,8 @@ func snapshot(s *starlingv1.Snapshot) Snapshot {
 		Revision: s.GetRevision(), Size: int(s.GetSize()), Age: seconds(s.GetAgeSeconds()),
 		Incomplete: s.GetIncomplete(), Stale: seconds(s.GetStaleSeconds()), StaleSource: s.GetStaleSource(),
 		UnansweredSource: s.GetUnansweredSource(),
-		Discovery:        s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(), Version: uint64(s.GetRevision()),
+		Discovery:        s.GetDiscovery(), Expected: int(s.GetExpected()), Coverage: s.GetCoverage(),
+		Version: uint64(s.GetRevision()),
 	}
 }
 
