@@ -18,6 +18,8 @@ import (
 const (
 	replaceEvery = 100 * time.Millisecond
 	stepPause    = 500 * time.Millisecond // between two steps in the life of a pod
+	// A sidecar ignores new members if one peer introduces too many in ten seconds, and no played member repeats them.
+	joinEvery = 25 * time.Millisecond
 )
 
 var methods = []string{"bench.all", "bench.count", "bench.echo"}
@@ -108,7 +110,7 @@ func (c *crowd) join(count int, relay string) {
 		}
 		c.announce(m, func(e *protocol.Entry) { e.Handlers = methods })
 		c.api.set(m.pod, serving)
-		time.Sleep(replaceEvery / 20) // a few sidecars on one machine verify each entry
+		time.Sleep(joinEvery)
 	}
 }
 
