@@ -394,6 +394,9 @@ var variable = []struct {
 	{regexp.MustCompile(`\bby node-[0-9]+(, node-[0-9]+)*`), "by NODES"}, // whichever nodes reported first
 	// For a paused node, the first of several timers gives the reason.
 	{regexp.MustCompile(`a new connection to the node failed: timeout|the node did not acknowledge the request|the connection to the node was lost`), "SILENCE"},
+	// The kernel closes the sockets of a killed process one by one. A peer that reconnects before the listener is
+	// closed gets a reset, either while it connects or during the handshake.
+	{regexp.MustCompile(`a new connection to the node failed: (connection_refused|network_error|tls_failed)`), "KILLED"},
 	{regexp.MustCompile(`[ \t]+`), " "},
 	{regexp.MustCompile(`(?m) $`), ""},
 }
@@ -411,6 +414,17 @@ func TestATemporaryDirectoryCanHaveAnyNumber(t *testing.T) {
 	for digits := 1; digits <= 10; digits++ {
 		if output := "/tmp/starling-" + strings.Repeat("1", digits) + "/api.sock"; !agree("/tmp/starling-3609506754/api.sock", output) {
 			t.Errorf("%s is not accepted", output)
+		}
+	}
+}
+
+func TestAKilledNodeHasThreeTrueReasons(t *testing.T) {
+	const failed = "a new connection to the node failed: "
+	for why, want := range map[string]bool{
+		"network_error": true, "tls_failed": true, "timeout": false, "other_cluster": false, "…": false,
+	} {
+		if got := agree(failed+"connection_refused", failed+why); got != want {
+			t.Errorf("%s is accepted: %v", why, got)
 		}
 	}
 }
