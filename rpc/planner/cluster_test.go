@@ -211,6 +211,8 @@ func (w *cluster) happen(event, name string) {
 		})
 	case "down":
 		w.setStatus(w.process(name), protocol.StatusDown)
+	case "up":
+		w.setStatus(w.process(name), protocol.StatusAlive)
 	case "restart":
 		w.happen("announce", name)
 		w.happen("stop", name)

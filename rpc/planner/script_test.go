@@ -36,7 +36,7 @@ import (
 //	drain, undrain, terminate   as the commands do
 //	announce, announce-recovery the sidecar announces its return
 //	leaving, stop, restart      it refuses calls; it also leaves; it announces its return, and leaves
-//	down, forget                it is reported down; the overlay no longer knows it
+//	down, up, forget            it is reported down; it refutes that; the overlay no longer knows it
 //	list, withdraw              a complete list has the address, or drops it
 //	ready, unready, deleted     Kubernetes reports the pod
 //	east                        the member is in the zone east
