@@ -67,7 +67,8 @@ func TestTheUnitOfTheGuideStopsInOrderAndOwnsItsSocket(t *testing.T) {
 	t.Parallel()
 	unit, socket := guideUnit(t)
 	directory := strings.TrimPrefix(filepath.Dir(socket), "/run/")
-	for _, line := range []string{"Type=notify", "KillMode=mixed", "RuntimeDirectory=" + directory} {
+	needed := []string{"Type=notify", "KillMode=mixed", "SuccessExitStatus=143", "RuntimeDirectory=" + directory}
+	for _, line := range needed {
 		if !strings.Contains(unit, "\n"+line+"\n") {
 			t.Errorf("the unit lacks %s", line)
 		}
