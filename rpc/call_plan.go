@@ -73,7 +73,8 @@ func (s *Service) situationLocked(c *call) *planner.Situation {
 	}
 	return &planner.Situation{
 		Now: time.Now(), Table: s.plans.table, Stops: &s.stops, Starts: &s.starts,
-		IsStopping: s.instance.IsLeaving(), HasQueue: c.caller.HasQueue != nil && c.caller.HasQueue(),
+		IsStopping: s.instance.IsLeaving(), StopsSoon: s.instance.PlansReturn(),
+		HasQueue: c.caller.HasQueue != nil && c.caller.HasQueue(),
 	}
 }
 

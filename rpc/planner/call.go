@@ -18,6 +18,7 @@ type Situation struct {
 	Stops      *instances.Stops
 	Starts     *instances.Starts
 	IsStopping bool // the sidecar of this node
+	StopsSoon  bool // it has begun a restart, and IsStopping follows after the notice
 	HasQueue   bool // another rolling call waits for the end of this one
 }
 

@@ -64,6 +64,7 @@ func newDriver() *driver {
 func (d *driver) situation() *Situation {
 	return &Situation{
 		Now: d.now, Table: d.instances(), Stops: &d.stops, Starts: &d.starts, IsStopping: d.isStopping, HasQueue: d.hasQueue,
+		StopsSoon: d.processes[0].PlansReturn(),
 	}
 }
 

@@ -41,7 +41,7 @@ func (t *step) look(c *Call) *look {
 // whyWait returns why a call waits for an instance that it has selected, or an empty reason.
 func (l *look) whyWait(selected *instances.Instance, isListCurrent bool) api.WaitReason {
 	switch i := l.Table.Current(selected); {
-	case !l.mayWait, l.isPassedNow(selected):
+	case !l.mayWait, l.isPassedNow(selected), l.isLastChance(i):
 		return ""
 	case l.returning[i.Name] != nil:
 		return api.WaitRestart
@@ -56,6 +56,14 @@ func (l *look) whyWait(selected *instances.Instance, isListCurrent bool) api.Wai
 	default:
 		return ""
 	}
+}
+
+// isLastChance reports whether a sidecar that has announced its restart still accepts requests, and this one will stop
+// before it is back. A wait would then lose the request, unless a recovery makes up for it.
+func (l *look) isLastChance(i *instances.Instance) bool {
+	was := l.returning[i.Name]
+	stillAccepts := was != nil && was.Member == i.Member && i.IsLiving(l.Now) && !i.Member.Entry.Draining
+	return l.StopsSoon && stillAccepts && !l.call.IsFollowed
 }
 
 // needsCurrentList reports whether a newer list could spare a call its wait for an instance, or its failure.

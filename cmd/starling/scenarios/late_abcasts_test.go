@@ -156,3 +156,19 @@ func TestAnAbcastSucceedsAfterAScaleInThatStopsTheSidecarFirst(t *testing.T) {
 		}
 	})
 }
+
+func TestAnAbcastReachesSidecarsThatStopTogetherWithItsOwn(t *testing.T) {
+	withNotes(t, func(t *testing.T, w world, second, third *notes) {
+		w.Node(1).Client() // connects before the stop
+		w.Node(2).Terminate()
+		w.Node(3).Terminate()
+		w.Sleep(restart.Notice / 3)
+		w.Node(1).Terminate()
+		w.Sleep(restart.Notice / 2)
+		if r := confirmNote(t, w, "a")(); r.Err() != nil || r.Summary.Replied != 3 {
+			t.Errorf("%+v", r)
+		}
+		wantNotes(t, second, "a; missed 0")
+		wantNotes(t, third, "a; missed 0")
+	})
+}

@@ -111,6 +111,9 @@ func (l *Local) IsDraining() bool { return l.isDraining }
 // IsTerminating reports whether the instance was asked to stop.
 func (l *Local) IsTerminating() bool { return l.isTerminating }
 
+// PlansReturn reports whether PlanReturn was called.
+func (l *Local) PlansReturn() bool { return l.returnGroup != "" }
+
 // IsLeaving reports whether the sidecar stops.
 func (l *Local) IsLeaving() bool { return l.isLeaving }
 
@@ -179,7 +182,7 @@ func (l *Local) Refusal(isClosed, isOwnCall bool) (why, code string) {
 // Amend replaces no_handler by a refusal while the sidecar delays its stop only for the application. If that stops too,
 // the delay must not fail calls.
 func (l *Local) Amend(r *protocol.Result) {
-	if r.Outcome == protocol.NoHandler && l.returnGroup != "" && !l.isLeaving {
+	if r.Outcome == protocol.NoHandler && l.PlansReturn() && !l.isLeaving {
 		*r = protocol.Result{
 			Outcome: protocol.Rejected, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived,
 			Reason: whyDraining, Code: protocol.CodeLeaving,
