@@ -178,6 +178,7 @@ func (s *Service) newOrder(kind string, r interface {
 		Mode: protocol.ModeCall, Method: name, ContentType: contentType, Payload: data, Meta: protocol.TagList(r.GetMetadata()),
 	}}}
 	o.plan.Timeout = DefaultTimeout
+	o.plan.Size = len(data)
 	o.call.Direct = s.cfg.Permit.ConcernsNodes(name)
 	o.call.Select.Draining = true // the target decides, because a terminating one accepts calls
 	if t, ok := r.(interface{ GetTimeout() string }); ok {

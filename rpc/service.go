@@ -117,6 +117,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	for method, count := range cfg.Missed {
 		s.countMissedLocked(method, uint64(count)) // the previous process has reported them
 	}
+	s.plans.planner.WaitingMax = min(cfg.CallsMax, cfg.AppCallsMax) / 2
 	s.events.Max = cfg.Memory.Max()
 	s.courier, s.outbox = newCourier(s), outbox{svc: s, slowed: slowdowns{}}
 	s.Members = members.New(mesh, members.Config{

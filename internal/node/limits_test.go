@@ -17,6 +17,7 @@ import (
 	"github.com/starlingmesh/starling/rpc/backlog"
 	"github.com/starlingmesh/starling/rpc/buckets"
 	"github.com/starlingmesh/starling/rpc/flow"
+	"github.com/starlingmesh/starling/rpc/planner"
 )
 
 // limitsReference returns the text of docs/reference/limits.md. The numbers are those of a sidecar without a memory limit.
@@ -71,6 +72,12 @@ func limitsReference() string {
 		{"received messages that are not processed yet", size(links.Inbox), fmt.Sprintf("connection: %d KiB", links.Inbox/overlay.LinkShare>>10), "The node reads no further messages."},
 		{"messages that wait until a peer reads them", "-", "connection: " + size(links.Link.ControlQueue+links.Link.EchoQueue+links.Link.BulkQueue), "The connection is closed."},
 		{"connections to other nodes", count(links.Links), "address: " + count(links.Links/2), "Further ones are refused."},
+		{
+			"abcasts that [wait for an instance](calls.md#what-a-call-waits-for)",
+			count(planner.WaitingBytes/planner.WaitingBytesMin) + ", " + size(planner.WaitingBytes), "-",
+			"The oldest stops waiting, and reports the instance as failed or left out. " +
+				"The limit is at most half of `api.calls_max` and of `api.app_calls_max`.",
+		},
 		{
 			"calls of the gateway", count(gateway.CallsMax), "-",
 			"Further requests wait in a queue. The limit is at most three quarters of `api.calls_max`.",

@@ -16,6 +16,16 @@ import (
 // one is about to reach, instead of waiting for them any longer. That needs no end of a running round, so the rounds of
 // an abcast can overlap.
 
+// An abcast that waits keeps its place among the open calls of its application. Client libraries send no more to a
+// method while 4 MiB wait for confirmations, and count at least 16 KiB for each. Beyond that, a wait for one instance
+// would delay all others.
+const (
+	// WaitingBytes limits the payloads of the abcasts that wait.
+	WaitingBytes = 3 << 20
+	// WaitingBytesMin is what each of them counts at least.
+	WaitingBytesMin = 16 << 10
+)
+
 // passing notes that a later abcast was sent to all nodes while an instance had no sidecar, as far as this node knew.
 type passing struct {
 	at  time.Time
@@ -23,7 +33,11 @@ type passing struct {
 }
 
 // Concerns reports whether the driver must call Admit before it sends an abcast to a method.
-func (m *Machine) Concerns(c *Call) bool { return c.mayGetPlan || len(m.waiting[c.Method]) > 0 }
+func (m *Machine) Concerns(c *Call) bool { return c.mayGetPlan || m.hasWaiting(c.Method) }
+
+func (m *Machine) hasWaiting(method string) bool {
+	return slices.ContainsFunc(m.waiting, func(c *Call) bool { return c.Method == method })
+}
 
 // Admit gives an abcast a plan if it may have to wait. Otherwise earlier ones make way for it, and the driver sends it
 // to its targets after the outputs. An abcast can be delayed after Select, so this is decided only now.
@@ -33,31 +47,48 @@ func (m *Machine) Admit(s *Situation, c *Call, targets *protocol.Selector) []Out
 	}
 	c.plan = &plan{passed: map[*instances.Instance]passing{}}
 	c.absent = nil
-	if m.waiting == nil {
-		m.waiting = map[string][]*Call{}
-	}
-	m.waiting[c.Method] = append(m.waiting[c.Method], c)
-	return nil
+	m.waiting = append(m.waiting, c)
+	return m.step(s, c, (*step).makeRoom)
 }
 
 // endWaiting notes that an abcast will send no more to any instance.
 func (m *Machine) endWaiting(c *Call) {
-	if rest := slices.DeleteFunc(m.waiting[c.Method], func(other *Call) bool { return other == c }); len(rest) > 0 {
-		m.waiting[c.Method] = rest
-	} else {
-		delete(m.waiting, c.Method)
+	m.waiting = slices.DeleteFunc(m.waiting, func(other *Call) bool { return other == c })
+}
+
+// makeRoom ends the waits of the oldest abcasts if there are too many. The newest one waits at any size.
+func (t *step) makeRoom(newest *Call) {
+	for _, oldest := range slices.Clone(t.waiting) {
+		if oldest == newest || t.hasRoom() {
+			return
+		}
+		oldest.plan.isDisplaced = true
+		if oldest.plan.answered == nil && oldest.plan.stopped == "" {
+			t.selectInstances(oldest)
+		} else {
+			t.continueBatch(oldest)
+		}
+		t.endWaiting(oldest) // a canceled one can still have a running round
 	}
+}
+
+func (m *Machine) hasRoom() bool {
+	bytes := 0
+	for _, c := range m.waiting {
+		bytes += max(c.Size, WaitingBytesMin)
+	}
+	return bytes <= WaitingBytes && len(m.waiting) <= m.WaitingMax
 }
 
 // makeWay lets the abcasts before c give way to one of its rounds, the oldest one first.
 func (t *step) makeWay(c *Call, targets *protocol.Selector) {
-	if len(t.waiting[c.Method]) == 0 {
+	if !t.hasWaiting(c.Method) {
 		return
 	}
 	outer := t.isReached
 	t.isReached = t.reachOf(targets)
-	for _, earlier := range slices.Clone(t.waiting[c.Method]) {
-		if earlier.Ref < c.Ref && earlier.plan.stopped == "" {
+	for _, earlier := range slices.Clone(t.waiting) {
+		if earlier.Method == c.Method && earlier.Ref < c.Ref && earlier.plan.stopped == "" {
 			t.letPass(earlier)
 		}
 	}

@@ -15,7 +15,8 @@ import (
 // selectInstances selects the instances of a plan, and starts its first batch.
 func (t *step) selectInstances(c *Call) {
 	p, halfTime := c.plan, c.Started.Add(c.Timeout/2)
-	if t.Table.List.Starting && c.Selector.IDs == nil && t.Now.Before(halfTime) && t.isReached == nil {
+	mayWait := t.Now.Before(halfTime) && t.isReached == nil && !p.isDisplaced
+	if t.Table.List.Starting && c.Selector.IDs == nil && mayWait {
 		t.lookAgain(c, halfTime, (*step).selectInstances) // the first list is probably on its way
 		return
 	}

@@ -25,6 +25,7 @@ type Situation struct {
 // Request is what a caller has asked for.
 type Request struct {
 	Method     string
+	Size       int // of the payload, in bytes
 	Selector   instances.Selector
 	Timeout    time.Duration // of each batch
 	End        time.Time     // of the whole call; zero: none

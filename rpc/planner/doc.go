@@ -33,5 +33,5 @@
 //	batch.go    their selection, their batches and their end
 //	round.go    which instances are in the next round, and which get a result instead
 //	wait.go     whether a call waits for an instance, and why
-//	abcast.go   the order and the gaps of an abcast that waits
+//	abcast.go   the order, the gaps and the limit of abcasts that wait
 package planner

@@ -57,7 +57,7 @@ type running struct {
 func newDriver() *driver {
 	return &driver{
 		cluster: cluster{now: epoch}, roundTime: 10 * time.Millisecond, forgotten: map[peer.ID]bool{},
-		received: map[string][]uint64{},
+		received: map[string][]uint64{}, machine: Machine{WaitingMax: 100},
 	}
 }
 

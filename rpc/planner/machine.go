@@ -57,10 +57,13 @@ func (Finished) isOutput()    {}
 
 // Machine runs the plans of all calls of a node. The zero value has none. It is not safe for concurrent use.
 type Machine struct {
+	// WaitingMax limits the abcasts that wait for an instance, so that other calls can begin.
+	WaitingMax int
+
 	timers  deadline.Queue[*Call]
 	waits   instances.Waits
 	leftOut instances.LeftOutCache
-	waiting map[string][]*Call // the abcasts that wait for an instance, by method and in their order
+	waiting []*Call // the abcasts that wait for an instance, in their order
 }
 
 // plan is the progress of a call.
@@ -86,6 +89,7 @@ type plan struct {
 
 	passed      map[*instances.Instance]passing // of an abcast, by the selected instance
 	hasSentGaps bool
+	isDisplaced bool // it waits no longer, see makeRoom
 
 	waits    []wait // since lookedAt
 	lookedAt time.Time

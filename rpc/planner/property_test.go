@@ -21,11 +21,11 @@ var (
 	}
 	changes = []string{
 		"wait 5ms", "wait 60ms", "wait 700ms", "wait 3s", "wait 70s", "rounds 1ms", "rounds 400ms", "rounds 1m",
-		"source starting", "source stale", "source current", "stopping", "queue", "refuse", "cancel 1",
+		"source starting", "source stale", "source current", "stopping", "queue", "refuse", "cancel 1", "announce a",
 	}
 	abcasts = []string{
 		waits, waits, waits + " timeout=1s", waits + " applications", waits + " node=b", waits + " serving",
-		"plain", "node=b",
+		waits + " mib=2", waits + " mib=4", "plain", "node=b",
 	}
 	options = []string{
 		"require=serving", "require=serving", "require=all", "retry", "recover", "stream", "applications", "serving",

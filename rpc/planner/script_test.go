@@ -21,6 +21,7 @@ import (
 //	cancel NUMBER                  cancel a call
 //	wait TIME                      let time pass
 //	rounds TIME                    the time that each later round takes; the default is 10ms
+//	room NUMBER                    how many abcasts can wait
 //	source starting|stale|current  discovery runs its first query, a later one, or none
 //	reaches ADDRESS NAME           a listed address turns out to be one of a member
 //	stopping, queue, refuse        this sidecar stops; another rolling call waits; the overlay refuses rounds
@@ -64,6 +65,8 @@ func (d *driver) do(t *testing.T, words []string) {
 		d.pass(parsed(t, time.ParseDuration, rest[0]))
 	case "rounds":
 		d.roundTime = parsed(t, time.ParseDuration, rest[0])
+	case "room":
+		d.machine.WaitingMax = parsed(t, strconv.Atoi, rest[0])
 	case "source":
 		d.isStale = rest[0] == "stale"
 		d.list.Starting = rest[0] == "starting"
@@ -101,6 +104,8 @@ func (d *driver) request(t *testing.T, isAbcast bool, options []string) Request 
 			r.Selector.Require = instances.Require(value)
 		case "timeout":
 			r.Timeout = parsed(t, time.ParseDuration, value)
+		case "mib":
+			r.Size = parsed(t, strconv.Atoi, value) << 20
 		case "min":
 			r.MinReplies = parsed(t, strconv.Atoi, value)
 		case "confirm":

@@ -30,7 +30,7 @@ type look struct {
 func (t *step) look(c *Call) *look {
 	l := &look{step: t, call: c, returning: c.returning(t.Situation)}
 	l.isEnough = c.MinReplies > 0 && c.plan.replied >= c.MinReplies
-	l.wouldWait = !l.isEnough && c.Method != api.PingMethod // a ping is a diagnosis
+	l.wouldWait = !l.isEnough && !c.plan.isDisplaced && c.Method != api.PingMethod // a ping is a diagnosis
 	// Two sidecars that stop would wait for each other's return.
 	isWilling := l.wouldWait && (!c.awaitsReturns || !t.IsStopping)
 	l.mayWait = isWilling && c.plan.deadline.Sub(t.Now) > batchTimeMin

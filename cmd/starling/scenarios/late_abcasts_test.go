@@ -172,3 +172,32 @@ func TestAnAbcastReachesSidecarsThatStopTogetherWithItsOwn(t *testing.T) {
 		wantNotes(t, third, "a; missed 0")
 	})
 }
+
+func TestABurstOfAbcastsReachesPresentInstancesWhileOneIsAwaited(t *testing.T) {
+	for count, size := range map[int]int{600: 10, 12: 1 << 20} {
+		t.Run(fmt.Sprint(count), func(t *testing.T) {
+			withNotes(t, func(t *testing.T, w world, second, _ *notes) {
+				w.Node(3).Stop()
+				sender := w.Node(1).Client()
+				var burst sync.WaitGroup
+				defer burst.Wait()
+				for range count {
+					burst.Go(func() {
+						r, err := sender.Abcast(t.Context(), "note", client.Text(strings.Repeat("x", size)),
+							client.ConfirmHandler(), client.Require("serving"))
+						if err != nil || r.Err() != nil {
+							t.Errorf("%v, %+v", err, r)
+						}
+					})
+					w.Sleep(time.Millisecond)
+				}
+				w.Sleep(restart.Return / 4)
+				second.mu.Lock()
+				defer second.mu.Unlock()
+				if len(second.texts) != count {
+					t.Errorf("node-2 has run %d of %d abcasts", len(second.texts), count)
+				}
+			})
+		})
+	}
+}
