@@ -133,6 +133,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 			return int(r.GetSummary().GetReplied()), err
 		},
 	})
+	s.stops.Saved = s.Members.SavedNames()
 	s.Entries = buckets.New(mesh, buckets.Config{
 		Life: cfg.Life, Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags),
 		NoMajority: s.Members.NoMajority, MayBeOutvoted: s.Members.MayBeOutvoted, SidesJoin: s.Members.SidesJoin,

@@ -195,6 +195,8 @@ func (w *cluster) happen(event, name string) {
 	case "ahead":
 		w.join(name, -time.Minute, true)
 		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
+	case "saved":
+		w.stops.Saved = append(w.stops.Saved, name)
 	case "list":
 		w.record(name, func(*instances.Record) {})
 	case "withdraw":

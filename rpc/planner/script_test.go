@@ -29,6 +29,7 @@ import (
 // All other lines are an event and the names of instances:
 //
 //	members                     have run and served for an hour
+//	saved                       the caller's previous sidecar knew them
 //	join, return                a new sidecar joins, without or with the method
 //	unseen, seen                it joins, and only the overlay knows that; now the table has it too
 //	appear, ahead               it has started a second before that; its clock is a minute ahead

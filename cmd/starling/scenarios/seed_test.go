@@ -3,6 +3,7 @@ package scenarios
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -75,6 +76,25 @@ func TestARetiredSeedCausesNoLastingLookups(t *testing.T) {
 			w.Sleep(10 * time.Second)
 			if n := seed.lookups.Load(); n > 0 {
 				t.Errorf("%d lookups after %v", n, after)
+			}
+		})
+	}
+}
+
+func TestCallsNameTheMembersThatAreNotBackFromAJointRestart(t *testing.T) {
+	for _, end := range []func(*nodetest.Node){(*nodetest.Node).Stop, (*nodetest.Node).Kill} {
+		inCluster(t, (&namedSeed{}).options(), func(t *testing.T, w world) {
+			w.Sleep(time.Minute)
+			late := w.Node(6)
+			each(w.Nodes(), end)
+			each(w.Except(late), (*nodetest.Node).Start)
+			w.Sleep(restart.Return / 2)
+			if r := w.Node(1).Multicall(); r.Err() != nil || !slices.Equal(r.LeftOut, []string{"node-6"}) {
+				t.Errorf("during the restart: %+v", r)
+			}
+			w.Sleep(restart.Return)
+			if r := w.Node(1).Multicall(); r.Err() != nil || len(r.LeftOut) > 0 {
+				t.Errorf("after the restart: %+v", r)
 			}
 		})
 	}

@@ -35,14 +35,33 @@ func (t *Table) Returning(
 
 // Restarting returns the names of the instances that a call would select if their sidecars did not restart.
 func (t *Table) Restarting(now time.Time, stops *Stops, s *Selector, method string) (names []string) {
-	restarting := t.restarting(now, stops, s)
-	if restarting == nil || s.IDs != nil {
+	if s.IDs != nil {
 		return nil
+	}
+	names = t.notBackYet(now, stops.Saved)
+	restarting := t.restarting(now, stops, s)
+	if restarting == nil {
+		return names
 	}
 	matches := t.Matcher(now, s)
 	for _, was := range restarting {
 		if matches(was) && !t.byName[was.Name].isBack(now, was, method) {
 			names = append(names, was.Name)
+		}
+	}
+	return names
+}
+
+// notBackYet returns the saved members that have not joined since all sidecars have restarted. No member remembers
+// their announcements then. An older member would, and a complete list names the instances itself.
+func (t *Table) notBackYet(now time.Time, saved []string) (names []string) {
+	isOld := func(m *protocol.Member) bool { return now.Sub(time.UnixMilli(int64(m.Entry.Started))) >= restart.Return }
+	if len(saved) == 0 || t.List.HasEntries() || slices.ContainsFunc(t.Roster.Members, isOld) {
+		return nil
+	}
+	for _, name := range saved {
+		if t.byName[name] == nil {
+			names = append(names, name)
 		}
 	}
 	return names

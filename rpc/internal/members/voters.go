@@ -109,3 +109,9 @@ func (s *Service) SavedAddrs() (own []string, others [][]string) {
 	}
 	return own, others
 }
+
+// SavedNames returns the names of the other members in the members file.
+func (s *Service) SavedNames() []string {
+	saved := s.standingNow().saved
+	return slices.DeleteFunc(namesOf(saved.Voters), func(name string) bool { return name == saved.Self })
+}
