@@ -6,6 +6,7 @@ import (
 	"runtime/metrics"
 	"slices"
 
+	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
 )
@@ -82,6 +83,11 @@ func (d *Doctor) stats() Stats {
 	d.mu.Lock()
 	s.Restart = d.config.Restart
 	d.mu.Unlock()
+	for _, source := range d.Found().Sources {
+		if source.State == discovery.StateFailing {
+			s.FailingSources = append(s.FailingSources, source.Source)
+		}
+	}
 	_, findings := d.Check()
 	for _, f := range findings {
 		if !f.OK && (f.Nodes == nil || slices.Contains(f.Nodes, status.GetSelf().GetName())) {

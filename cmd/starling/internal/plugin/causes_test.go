@@ -73,3 +73,14 @@ func TestALostNodeIsOneFinding(t *testing.T) {
 	c.pods = c.pods[2:]
 	c.wantOutput("check", "forget --force")
 }
+
+func TestASourceThatFailsInAnotherPodFailsTheCheck(t *testing.T) {
+	c := &cluster{t: t, outputs: map[string]string{
+		"check": "{}",
+		"multicall": `{"data": {"verdicts": [
+			{"name": "cart-2", "payload": {"json": {"failing_sources": ["kubernetes"]}}}]}}`,
+	}}
+	c.add("cart-1", "a")
+	c.add("cart-2", "a")
+	c.wantOutput("check --pod cart-1", "cart-2: discovery: the source kubernetes fails", "check --pod cart-2")
+}

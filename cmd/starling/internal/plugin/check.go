@@ -132,8 +132,12 @@ func (n *namespace) checkInside(
 	stats := map[string]health.Stats{}
 	for _, v := range replies.Verdicts {
 		name := strings.TrimSuffix(v.Name, "."+n.name)
-		stats[name] = v.Payload.JSON
-		if problems := v.Payload.JSON.Problems; len(problems) > 0 && name != pod {
+		reply := v.Payload.JSON
+		for _, source := range reply.FailingSources { // pods can differ in their permissions and network policies
+			reply.Problems = append(reply.Problems, "discovery: the source "+source+" fails")
+		}
+		stats[name] = reply
+		if problems := reply.Problems; len(problems) > 0 && name != pod {
 			findings = append(findings, &finding{
 				What: othersPass, Saw: name + ": " + strings.Join(problems, "; "),
 				Fix: "kubectl starling check --pod " + quote(name) + n.flags(),
