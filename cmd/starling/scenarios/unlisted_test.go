@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -142,4 +143,49 @@ func TestANodeThatNeverGotAListFailsCallsWithRequire(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestALoneNodeReportsAListThatWasNeverFound(t *testing.T) {
+	const warning = "has never found a list"
+	for _, c := range []struct {
+		sources, more string
+		code          int
+		warns         bool
+	}{
+		{sources: "{kind: file, format: list, path: DIR/typo}", warns: true},
+		{sources: "{kind: file, format: list, path: DIR/typo}", more: "bootstrap: {expect: 2}", code: term.Partial},
+		{sources: "{kind: file, format: list, path: DIR/typo}, {kind: file, name: b, format: list, path: DIR/peers}"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			config := func(n *nodetest.Node) string {
+				n.WriteFile("peers", n.Address())
+				return "discovery: {sources: [" + strings.ReplaceAll(c.sources, "DIR", n.Dir()) + "]}\n" + c.more
+			}
+			w := world{nodetest.New(t, nodetest.Options{Nodes: 1, ConfigOf: config}), t}
+			w.Node(1).Start()
+			w.Sleep(2 * time.Minute)
+			said, code := w.run(w.Node(1), "multicall --require serving "+nodetest.EchoMethod)
+			if code != c.code || strings.Contains(oneLine(said), warning) != c.warns {
+				t.Errorf("%+v: exit code %d: %s", c, code, said)
+			}
+		})
+	}
+}
+
+func TestTheStatisticsNameASourceWhileItFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := func(n *nodetest.Node) string {
+			return "discovery: {sources: [{kind: file, format: list, path: " + n.Dir() + "/peers}]}"
+		}
+		w := world{nodetest.New(t, nodetest.Options{Nodes: 1, ConfigOf: config}), t}
+		n := w.Node(1)
+		n.Start()
+		for _, fails := range []bool{true, false} {
+			w.Sleep(2 * time.Minute)
+			if said := w.must(n, "multicall starling.stats -o json"); strings.Contains(said, "failing_sources") != fails {
+				t.Errorf("the source fails: %v, but got %s", fails, said)
+			}
+			n.WriteFile("peers", n.Address())
+		}
+	})
 }

@@ -99,7 +99,13 @@ func goalOf(r *starlingv1.MulticallRequest) goal {
 // the problem.
 func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot) error {
 	outcome, problem := api.Outcome(s, list, g.expect)
+	lacksList := g.require != "" && list.GetUnansweredSource() != ""
 	switch {
+	case outcome == api.OutcomeAll && lacksList && list.GetSize() <= 1:
+		// A misspelled name looks the same as the first instance on a platform that lists only healthy ones.
+		err := fmt.Errorf("this node is alone, and the discovery source %s has never found a list; run `starling check`",
+			list.GetUnansweredSource())
+		return term.Exit{Code: term.OK, Err: err}
 	case outcome == api.OutcomeAll, g.minReplies > 0 && s.GetReplied() >= g.expect:
 		return nil
 	case s.GetAsked() == 0:
@@ -109,7 +115,7 @@ func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot) error {
 	case s.GetReplied() < g.expect:
 		err := fmt.Errorf("%d of %d expected nodes replied; run `starling members --gone`", s.GetReplied(), g.expect)
 		return term.Exit{Code: term.Partial, Err: err}
-	case outcome == api.OutcomeUnknown && g.require != "" && list.GetUnansweredSource() != "":
+	case outcome == api.OutcomeUnknown && lacksList:
 		// Unlike one side of a partition, this node has never known which instances are required.
 		err := fmt.Errorf("the result is incomplete: the discovery source %s has never answered; run `starling check`",
 			list.GetUnansweredSource())
