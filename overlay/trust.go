@@ -55,7 +55,7 @@ func (o *Overlay) denies(c *credentials, who protocol.PeerInfo) bool {
 	if len(deny.names) == 0 {
 		return false
 	}
-	return slices.Contains(deny.names, c.name) || deny.hasIP(c.addr) || slices.ContainsFunc(o.addrsOf(who), deny.hasHost)
+	return slices.Contains(deny.names, c.name) || deny.hasIP(c.addr) || deny.hasAdvertised(o.addrsOf(who))
 }
 
 func (d *denyList) hasIP(ip netip.Addr) bool {
@@ -63,16 +63,22 @@ func (d *denyList) hasIP(ip netip.Addr) bool {
 	return slices.ContainsFunc(d.networks, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// hasHost reports whether the list has an address or its host. A host name is compared as text, and never resolved.
-func (d *denyList) hasHost(addr string) bool {
-	if slices.Contains(d.names, addr) { // with its port, as the member list shows it
-		return true
+// hasAdvertised reports whether the list names one of a node's addresses, or its networks contain all of them. A node
+// that only has a second address in a denied network, such as a container bridge, is not meant.
+func (d *denyList) hasAdvertised(addrs []string) bool {
+	inNetworks := 0
+	for _, addr := range addrs {
+		host, _, _ := net.SplitHostPort(addr) // an invalid address has no host
+		ip, _ := netip.ParseAddr(host)        // a host name is compared as text, and never resolved
+		isNamed := slices.Contains(d.names, addr) || (host != "" && slices.Contains(d.names, host))
+		if isNamed || slices.Contains(d.networks, netip.PrefixFrom(ip, ip.BitLen())) {
+			return true
+		}
+		if d.hasIP(ip) {
+			inNetworks++
+		}
 	}
-	host, _, _ := net.SplitHostPort(addr) // an invalid address has no host
-	if ip, err := netip.ParseAddr(host); err == nil {
-		return d.hasIP(ip)
-	}
-	return host != "" && slices.Contains(d.names, host)
+	return inNetworks > 0 && inNetworks == len(addrs)
 }
 
 // addrsOf returns the addresses of a peer in the member list or, if it is not there, those of its handshake.

@@ -132,3 +132,14 @@ func TestTheDenyListAlsoMatchesAnAdvertisedAddress(t *testing.T) {
 		})
 	}
 }
+
+func TestADeniedNetworkSparesANodeWithAnotherAddress(t *testing.T) {
+	for _, list := range [][]string{{"127.0.1.9"}, {"127.0.1.9/32"}, {"127.0.1.0/24", "127.0.2.0/24"}} {
+		a := newNode(t, "a")
+		b := newNode(t, "b", func(c *Config) { c.Advertise = []string{"127.0.2.9:1", "127.0.1.9:1"} })
+		a.Deny([]string{"127.0.1.0/24"})
+		up, _ := a.linkTo(b)
+		a.Deny(list)
+		awaitDown(a, up.Link)
+	}
+}

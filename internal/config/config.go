@@ -143,7 +143,8 @@ type Security struct {
 	// addresses in clusters that do not use them.
 	AllowedNetworks []string `yaml:"allowed_networks" eg:"[10.0.0.0/8]"`
 	// Nodes that this node does not connect to: names of nodes, IP addresses, or networks such as 10.1.2.0/24. An address
-	// matches a node that connects from it or advertises it. The node closes its connections to them and rejects new ones.
+	// matches a node that connects from it or advertises it. A network matches one that connects from it, or advertises no
+	// address outside the listed networks. The node closes its connections to them and rejects new ones.
 	// Changes need no restart. The list is not sent to other nodes, so set it on all of them. An attacker with the key can
 	// choose another name, so change the key as well.
 	Deny []string `yaml:"deny" eg:"[cart-7, 10.1.2.3]"`
