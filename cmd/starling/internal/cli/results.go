@@ -102,7 +102,7 @@ func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot) error {
 	lacksList := g.require != "" && list.GetUnansweredSource() != ""
 	switch {
 	case outcome == api.OutcomeAll && lacksList && list.GetSize() <= 1:
-		// A misspelled name looks the same as the first instance on a platform that lists only healthy ones.
+		// A misspelled path looks the same as a list that is only written once an instance is healthy.
 		err := fmt.Errorf("this node is alone, and the discovery source %s has never found a list; run `starling check`",
 			list.GetUnansweredSource())
 		return term.Exit{Code: term.OK, Err: err}
