@@ -52,7 +52,7 @@ func listOf(inventory *discovery.Inventory) *instances.List {
 	list.IsWhole = inventory.Answered && !inventory.Partial && inventory.Unanswered+inventory.Failing == ""
 	list.IsAnswered = inventory.Answered
 	list.AnyUnanswered = inventory.Unanswered
-	if inventory.At.IsZero() { // beside a list that exists, a second file can be optional
+	if inventory.At.IsZero() { // if another list exists, the missing file can be optional
 		list.AnyUnanswered = cmp.Or(inventory.Unanswered, inventory.NeverFound)
 	}
 	if !inventory.Answered { // one complete list is enough
