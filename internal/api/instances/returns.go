@@ -55,7 +55,9 @@ func (t *Table) Restarting(now time.Time, stops *Stops, s *Selector, method stri
 // notBackYet returns the saved members that have not joined since all sidecars have restarted. No member remembers
 // their announcements then. An older member would, and a complete list names the instances itself.
 func (t *Table) notBackYet(now time.Time, saved []string) (names []string) {
-	isOld := func(m *protocol.Member) bool { return now.Sub(time.UnixMilli(int64(m.Entry.Started))) >= restart.Return }
+	isOld := func(m *protocol.Member) bool {
+		return now.Sub(time.UnixMilli(int64(m.Entry.Started))) >= restart.Return
+	}
 	if len(saved) == 0 || t.List.HasEntries() || slices.ContainsFunc(t.Roster.Members, isOld) {
 		return nil
 	}
