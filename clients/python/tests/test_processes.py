@@ -227,8 +227,13 @@ def test_only_ctrl_c_interrupts_the_close_of_run(
             program.expect("ended")
             program.kill()
             return
-        program.process.send_signal(signal.SIGUSR1)
-        program.expect("still here")
+
+        def responds() -> bool:
+            # While SIGTERM is pending, another thread can get this signal, which does not wake the main one.
+            program.process.send_signal(signal.SIGUSR1)
+            return "still here" in program.output
+
+        until(responds)
         assert app.call("starling.ping", node="node-1", timeout=PATIENCE).ok
         assert "ended" not in program.output
         program.proceed()
