@@ -151,8 +151,7 @@ func (l *look) wasOvertaken(selected *instances.Instance) bool {
 func (l *look) giveUp(selected *instances.Instance) {
 	c, i := l.call, l.Table.Current(selected)
 	later := c.plan.passed[selected]
-	hadResult := later.was.IsTarget(later.at) || later.was.IsMissing(later.at) || c.Selector.IDs != nil
-	if c.plan.restarts[i.Name] && !hadResult {
+	if c.plan.restarts[i.Name] && c.wouldLeaveOut(later.at, later.was) {
 		c.leaveOut(i)
 		return
 	}
@@ -160,6 +159,11 @@ func (l *look) giveUp(selected *instances.Instance) {
 	reason += "; a later abcast to this method has ended the wait"
 	c.plan.answered[i.Name] = true
 	l.report(c, c.notSent(l.Now, i, verdict, reason))
+}
+
+// wouldLeaveOut reports whether a call that does not wait gives no result to an instance whose sidecar restarts.
+func (c *Call) wouldLeaveOut(now time.Time, i *instances.Instance) bool {
+	return !i.IsTarget(now) && !i.IsMissing(now) && c.Selector.IDs == nil
 }
 
 // startAbcastRound completes and sends a round of an abcast.

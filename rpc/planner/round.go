@@ -74,8 +74,12 @@ func (l *look) settle(selected *instances.Instance) {
 	c, p := l.call, l.call.plan
 	i := l.Table.Current(selected)
 	isReturning := l.returning[i.Name] != nil && i.IsLiving(l.Now)
+	isTooEarly := isReturning && !hasMethod(i, c.Method)
+	// An abcast whose wait is cut short acts as if it had not waited: it leaves the instance out, or sends to it. The
+	// application may already be back, because the table learns of its methods a moment after its sidecar.
+	isCutShort := isTooEarly && c.IsAbcast && !l.isOutOfTime
 	switch {
-	case l.hasLapsed(i):
+	case l.hasLapsed(i), isCutShort && c.wouldLeaveOut(p.began, selected):
 		c.leaveOut(i)
 		return
 	case !isReturning && l.hasJoined(selected) && c.Selector.IDs == nil && !l.matches(i):
@@ -86,7 +90,7 @@ func (l *look) settle(selected *instances.Instance) {
 	switch {
 	case isReturning && c.IsFollowed:
 		skip(protocol.Left, "its sidecar restarts")
-	case isReturning && !hasMethod(i, c.Method):
+	case isTooEarly && !isCutShort:
 		skip(protocol.NoHandler, "its sidecar has restarted, and its application has not reconnected")
 	case l.isOutOfTime && l.isStarting(selected): // a request would have no time for a certain result
 		skip(protocol.NoHandler, "its application has not begun to serve within the timeout")

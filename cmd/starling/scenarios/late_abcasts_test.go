@@ -125,6 +125,27 @@ func TestAPlainAbcastNeverOvertakesOneThatWaits(t *testing.T) {
 	})
 }
 
+func TestAPlainAbcastAtAnyMomentOfARestartFailsNoneThatWaits(t *testing.T) {
+	for after := time.Duration(0); after < restart.Reconnect; after += restart.Reconnect / 8 {
+		t.Run(after.String(), func(t *testing.T) {
+			withNotes(t, func(t *testing.T, w world, _, third *notes) {
+				w.Node(3).Stop()
+				w.Sleep(2 * time.Second) // the application then tries to connect only rarely
+				results := confirmNote(t, w, "first")
+				w.Node(3).Start()
+				w.Sleep(after)
+				w.must(w.Node(1), "abcast note second")
+				r := results()
+				w.Sleep(restart.Return)
+				hasRun := strings.Contains(third.String(), "first")
+				if r.Err() != nil || hasRun == slices.Contains(r.LeftOut, "node-3") {
+					t.Errorf("node-3 has got %q after %+v", third, r)
+				}
+			})
+		})
+	}
+}
+
 func TestAnInstanceThatAnAbcastGivesUpGetsItsGap(t *testing.T) {
 	withNotes(t, func(t *testing.T, w world, second, third *notes) {
 		w.Node(3).Stop()
@@ -136,8 +157,8 @@ func TestAnInstanceThatAnAbcastGivesUpGetsItsGap(t *testing.T) {
 		_, err := w.Node(1).Client().Abcast(t.Context(), "note", client.Text("b"),
 			client.To("node-3"), client.ConfirmHandler())
 		check(t, err)
-		if v := w.Verdicts(results())["node-3"]; v.Verdict != client.NoHandler || v.Stage != "not_sent" {
-			t.Errorf("node-3 has %+v", v)
+		if r := results(); r.Err() != nil || !slices.Equal(r.LeftOut, []string{"node-3"}) {
+			t.Errorf("%+v", r)
 		}
 		third.app.Resume()
 		w.Sleep(restart.Arrival)
