@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
   annotations:
     starlingmesh.github.io/needs: "2e8a61326afbac20"
     starlingmesh.github.io/current: "true"
@@ -195,8 +195,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
 spec:
   replicas: 3
   selector:
@@ -210,8 +210,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.11.0
-        helm.sh/chart: starling-0.11.0
+        app.kubernetes.io/version: 0.12.0
+        helm.sh/chart: starling-0.12.0
         starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
         team: cart
       annotations:
@@ -406,8 +406,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
     prometheus: main
 spec:
   # Alert rules for Prometheus. To use them without the chart, add this file to rule_files.
@@ -557,9 +557,9 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
+    app.kubernetes.io/version: 0.12.0
     grafana_dashboard: "1"
-    helm.sh/chart: starling-0.11.0
+    helm.sh/chart: starling-0.12.0
 data:
   starling.json: |
     {
@@ -998,8 +998,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
 spec:
   podSelector:
     matchLabels:
@@ -1032,8 +1032,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
     starlingmesh.github.io/config-of: a-name-that-is-much-longer-than-kubernetes-would-ever
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -1074,8 +1074,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
     prometheus: main
 spec:
   selector:
@@ -1098,8 +1098,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -1114,8 +1114,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1135,8 +1135,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
   annotations:
     a: b
 spec:
@@ -1158,8 +1158,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: starling-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: starling-0.12.0
     starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
   annotations:
     helm.sh/hook: test
