@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/flow"
+	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
+	"github.com/starlingmesh/starling/rpc/instances"
 	"github.com/starlingmesh/starling/rpc/planner"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

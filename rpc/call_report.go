@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/histogram"
 	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/backlog"
 	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/instances"
 	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/recovery"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // A node publishes each route as a group, so that every gateway knows it. The name of the group ends with a list of the

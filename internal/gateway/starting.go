@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // A gateway opens its port before it knows the routes, because a load balancer may have no other one. It must not

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/sock"
 	"github.com/starlingmesh/starling/internal/config"
@@ -16,6 +15,7 @@ import (
 	"github.com/starlingmesh/starling/internal/gateway"
 	"github.com/starlingmesh/starling/internal/recovery"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/api/instances"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // Discovery knows only addresses, and package instances also matches host names with members. This file passes that

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/chance"
 	"github.com/starlingmesh/starling/internal/base/life"
@@ -19,6 +18,7 @@ import (
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // listInstances returns a function that translates the inventory of discovery for package rpc, once for each change.

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/config"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // membersFile returns the path at which a node saves its members, or an empty string. It prefers places that outlast a

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/internal/forward"
 	"github.com/starlingmesh/starling/internal/recovery"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // A node keeps the methods that its applications serve in a file, see rpc.Config.Served. It writes each change, because

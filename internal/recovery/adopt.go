@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/rendezvous"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // A node that sees a holder gone adopts its hold: it adds the marks, and closes the hold when the state has them. Each

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/rendezvous"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // Some misses have no result. A caller finds them when an instance arrives, that is, begins to serve a method:

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // A node remembers which methods it has called, for the instances that it meets only later (arrivals.go).

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // A cluster has sites whose routes have repeat. Unlike in a world, each sidecar has its own member list and its own

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // If an instance has `repeat`, a caller keeps the requests that the instance has missed, and sends them

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // A cache fills from its application. So an instance that has missed a reload and a purge needs the reload first.

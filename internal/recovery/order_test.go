@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // withReload gives each member a route that is its own recovery.

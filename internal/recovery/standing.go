@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // Standing is what a mark waits for.

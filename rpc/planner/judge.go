@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // Result is the result of a node, or of one of its applications. Verdict has the values of the API.

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 const (

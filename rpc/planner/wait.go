@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // look is one pass over the open instances of a call.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay"
+	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -130,10 +130,10 @@ var calls = []mutation{
 		test("overlay/internal/link", "TestASmallResultDoesNotOvertakeALargerOneOfItsCall"), "",
 	},
 	{
-		"M1", "a call gets the left_out of another method", "internal/api/instances/leftout.go",
+		"M1", "a call gets the left_out of another method", "rpc/instances/leftout.go",
 		`s.Handler == o.Handler && `,
 		``,
-		test("internal/api/instances", "TestACallDoesNotGetTheLeftOutMembersOfAnotherSelector"), "",
+		test("rpc/instances", "TestACallDoesNotGetTheLeftOutMembersOfAnotherSelector"), "",
 	},
 	{
 		"M1", "nodes keep the trees of different floods", "overlay/internal/multicall/receiver/tree.go",

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/instances"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // census is the number of members by status. A node that was restarted counts once.

@@ -59,8 +59,8 @@ func manualTable() string {
 
 func TestTheManualHasTheTable(t *testing.T) {
 	const (
-		path  = "../../../docs/contributing/instances.md"
-		begin = "<!-- `make generate` writes this table from internal/api/instances/rules.go. -->\n\n"
+		path  = "../../docs/contributing/instances.md"
+		begin = "<!-- `make generate` writes this table from rpc/instances/rules.go. -->\n\n"
 	)
 	page, err := os.ReadFile(path)
 	if err != nil {
