@@ -338,6 +338,9 @@ func (b *outbox) noteLife() { b.alive.Store(new(time.Now())) }
 func (b *outbox) connect(s *session) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if s.ctx.Err() != nil { // disconnect may have run already
+		return
+	}
 	b.session = s
 	for _, l := range b.lanes {
 		b.updateLocked(l)

@@ -303,3 +303,33 @@ func TestAWriteWaitsForTheNextSidecarOnlyWhileThatIsUseful(t *testing.T) {
 		})
 	}
 }
+
+// The application makes calls while it has no sidecar. They select its own node by what it has registered.
+func TestWhatHasWaitedForTheSidecarReachesTheApplicationItself(t *testing.T) {
+	restarting(t, func(t *testing.T, c *nodetest.Cluster, app *nodetest.App) {
+		ctx := t.Context()
+		app.Serve("m", echo)
+		succeeds(t, app.JoinGroup(ctx, "g"))
+		_, err := app.Listen(ctx, "t")
+		succeeds(t, err)
+		for n := range 20 {
+			succeeds(t, app.Bucket("online").Hold(ctx, strconv.Itoa(n), client.Payload{}))
+		}
+		reaches := func(results *client.Results, err error) {
+			if err != nil || results.Summary.Replied != 1 {
+				t.Errorf("got %+v and %v, want the reply of node-1", results, err)
+			}
+		}
+
+		c.Node(1).Stop()
+		c.Sleep(time.Second)
+		var calls sync.WaitGroup
+		calls.Go(func() { reaches(app.Multicall(ctx, "m", client.Payload{})) })
+		calls.Go(func() { reaches(app.Multicall(ctx, "m", client.Payload{}, client.InGroup("g"))) })
+		calls.Go(func() { reaches(app.Abcast(ctx, "m", client.Payload{}, client.ConfirmHandler())) })
+		calls.Go(func() { reaches(app.Publish(ctx, "t", client.Payload{}, client.ConfirmNode())) })
+		c.Node(1).Start()
+
+		calls.Wait()
+	})
+}
