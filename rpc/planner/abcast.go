@@ -33,7 +33,7 @@ type passing struct {
 }
 
 // Concerns reports whether the driver must call Admit before it sends an abcast to a method.
-func (m *Machine) Concerns(c *Call) bool { return c.mayGetPlan || m.hasWaiting(c.Method) }
+func (m *Machine) Concerns(c *Call) bool { return c.awaits.joins || m.hasWaiting(c.Method) }
 
 func (m *Machine) hasWaiting(method string) bool {
 	return slices.ContainsFunc(m.waiting, func(c *Call) bool { return c.Method == method })
@@ -42,13 +42,16 @@ func (m *Machine) hasWaiting(method string) bool {
 // Admit gives an abcast a plan if it may have to wait. Otherwise earlier ones make way for it, and the driver sends it
 // to its targets after the outputs. An abcast can be delayed after Select, so this is decided only now.
 func (m *Machine) Admit(s *Situation, c *Call, targets *protocol.Selector) []Output {
-	if !c.mayGetPlan || s.IsStopping || !c.needsPlan(s) {
-		return m.step(s, c, func(t *step, c *Call) { t.makeWay(c, targets) })
+	t := m.step(s)
+	if !c.awaits.joins || s.IsStopping || !c.needsPlan(s) {
+		t.makeWay(c, targets)
+		return t.out
 	}
 	c.plan = &plan{passed: map[*instances.Instance]passing{}}
 	c.absent = nil
 	m.waiting = append(m.waiting, c)
-	return m.step(s, c, (*step).makeRoom)
+	t.makeRoom(c)
+	return t.out
 }
 
 // endWaiting notes that an abcast will send no more to any instance.
@@ -63,11 +66,7 @@ func (t *step) makeRoom(newest *Call) {
 			return
 		}
 		oldest.plan.isDisplaced = true
-		if oldest.plan.answered == nil && oldest.plan.stopped == "" {
-			t.selectInstances(oldest)
-		} else {
-			t.continueBatch(oldest)
-		}
+		t.advance(oldest)
 		t.endWaiting(oldest) // a canceled one can still have a running round
 	}
 }
@@ -114,10 +113,8 @@ func (t *step) reachOf(targets *protocol.Selector) func(*instances.Instance) boo
 // letPass ends the waits of an abcast for the members that a later one reaches.
 func (t *step) letPass(c *Call) {
 	p := c.plan
-	if p.answered == nil {
-		t.selectInstances(c)
-	} else if slices.ContainsFunc(p.open, t.isPassedNow) {
-		t.continueBatch(c)
+	if p.phase == selecting || slices.ContainsFunc(p.open, t.isPassedNow) {
+		t.advance(c)
 	}
 	for _, selected := range p.open {
 		if t.isReached(selected) {
@@ -183,7 +180,7 @@ func (t *step) startAbcastRound(c *Call, r *Round) {
 // whether there are any.
 func (t *step) sendGaps(c *Call) bool {
 	p := c.plan
-	if !c.IsAbcast || p.hasSentGaps || p.answered == nil {
+	if !c.IsAbcast || p.hasSentGaps || p.phase == selecting {
 		return false
 	}
 	p.hasSentGaps = true

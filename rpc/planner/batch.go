@@ -17,7 +17,7 @@ func (t *step) selectInstances(c *Call) {
 	p, halfTime := c.plan, c.Started.Add(c.Timeout/2)
 	mayWait := t.Now.Before(halfTime) && t.isReached == nil && !p.isDisplaced
 	if t.Table.List.Starting && c.Selector.IDs == nil && mayWait {
-		t.lookAgain(c, halfTime, (*step).selectInstances) // the first list is probably on its way
+		t.lookAgain(c, halfTime) // the first list is probably on its way
 		return
 	}
 	c.Waits.Add(api.WaitFirstList, "", t.Now.Sub(c.Started))
@@ -58,6 +58,7 @@ func (t *step) addReturning(c *Call) {
 // startBatch begins the next batch.
 func (t *step) startBatch(c *Call) {
 	p := c.plan
+	p.phase = calling
 	size := min(cmp.Or(p.size, len(p.later)), len(p.later))
 	if size < len(p.later) {
 		p.later = t.Table.MissingLast(t.Now, p.later, c.IsFollowed)
@@ -96,7 +97,8 @@ func (t *step) endBatch(c *Call) {
 	case !c.End.IsZero() && c.End.Sub(t.Now) < c.Rolling.Pause+p.longest:
 		t.stop(c, "the time until its deadline is too short for another batch")
 	default:
-		t.continueAt(c, t.Now.Add(c.Rolling.Pause), (*step).startBatch)
+		p.phase = pausing
+		t.wakeAt(c, t.Now.Add(c.Rolling.Pause))
 	}
 }
 
@@ -111,17 +113,17 @@ func (c *Call) HasLivingLater(s *Situation) bool {
 
 // stop gives the remaining instances their results, and ends the call.
 func (t *step) stop(c *Call, why string) {
-	p, kind := c.plan, "call"
+	p, what := c.plan, "call"
 	if c.Rolling != nil {
-		kind = "rolling call"
+		what = "rolling call"
 	}
 	for _, selected := range slices.Concat(p.open, p.later) {
 		if i := t.Table.Current(selected); !p.answered[i.Name] {
 			p.answered[i.Name] = true
-			t.report(c, c.notSent(t.Now, i, protocol.NotAttempted, "the "+kind+" has stopped: "+why))
+			t.report(c, c.notSent(t.Now, i, protocol.NotAttempted, "the "+what+" has stopped: "+why))
 		}
 	}
-	if c.Rolling != nil && p.answered != nil {
+	if c.Rolling != nil && p.phase != selecting {
 		t.listNewcomers(c)
 	}
 	if !t.sendGaps(c) {
@@ -150,7 +152,7 @@ func (t *step) listNewcomers(c *Call) {
 
 func (t *step) finish(c *Call, isRefused bool) {
 	t.endWaiting(c)
-	c.plan.isFinished = true
+	c.plan.phase = finished
 	t.timers.Set(&c.plan.timer, time.Time{})
 	t.add(Finished{c.Ref, isRefused})
 }

@@ -66,12 +66,10 @@ type Call struct {
 	Waits      api.Waits        // the driver adds those before the start
 	Incomplete string           // why the call may not know all instances, or empty
 
-	awaitsReturns bool              // it waits for sidecars that restart
-	awaitsStarts  bool              // it waits for listed applications that start
-	mayGetPlan    bool              // it is an abcast that waits like a multicall, see Admit
-	restarting    []string          // the names of such instances, until they have a result that counts
-	leftOut       instances.LeftOut // without restarting
-	plan          *plan             // nil if one call of the overlay has all results
+	awaits     policy
+	restarting []string          // the names of instances whose sidecars restart, until they have a result that counts
+	leftOut    instances.LeftOut // without restarting
+	plan       *plan             // nil if one call of the overlay has all results
 
 	// An abcast.
 	missing []*instances.Instance // get their results at the end, if it has no plan
@@ -97,7 +95,8 @@ func (c *Call) Select(s *Situation, start *protocol.StartCall) {
 	}
 	start.Select = sel.Selector
 	c.Table = s.Table
-	c.chooseWaits(s.Table)
+	c.awaits = policies[c.kind()] // a route's rule adds no wait, so this comes first
+	c.completeSelector(s.Table)
 	c.restarting = s.Table.Restarting(s.Now, s.Stops, sel, c.Method)
 	if !c.IsAbcast && c.needsPlan(s) {
 		c.plan = &plan{}
@@ -115,26 +114,18 @@ func (c *Call) Select(s *Situation, start *protocol.StartCall) {
 	}
 }
 
-// chooseWaits decides what the call waits for, and completes its selector. Only the caller's own options add a wait,
-// and not the rule of a route.
-func (c *Call) chooseWaits(table *instances.Table) {
+// completeSelector adds what follows from the other options, and the rule of a route.
+func (c *Call) completeSelector(table *instances.Table) {
 	sel := &c.Selector
-	choosesRule := sel.Require != "" && sel.Require != instances.RequireMembers
-	choosesServing := sel.Require == instances.RequireServing && !c.IsSample && !api.BuiltIn(c.Method)
 	sel.Predecessors = !c.IsSample
-	sel.AwaitsServing = !c.IsSample && (choosesRule || c.AsksToWait)
+	sel.AwaitsServing = c.asksForServing()
 	sel.Require = cmp.Or(sel.Require, table.DefaultRequire(c.Method))
-	c.mayGetPlan = c.IsHandled && choosesServing && !c.IsFollowed
-	if !c.IsAbcast || c.mayGetPlan {
-		c.awaitsReturns = c.IsFollowed || sel.AwaitsServing
-		c.awaitsStarts = choosesServing
-	}
 }
 
 // needsPlan reports whether one call of the overlay may not be enough.
 func (c *Call) needsPlan(s *Situation) bool {
 	return c.Rolling != nil || !c.isPlain(s) || c.returning(s) != nil ||
-		(c.awaitsStarts && s.Table.HasStarting(s.Now, s.Starts, &c.Selector, c.Timeout))
+		(c.awaits.starts && s.Table.HasStarting(s.Now, s.Starts, &c.Selector, c.Timeout))
 }
 
 func (c *Call) isPlain(s *Situation) bool {

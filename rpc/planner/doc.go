@@ -28,6 +28,7 @@
 // The scripts in testdata show each rule in this way.
 //
 //	call.go     a call, and the selection without a plan
+//	policy.go   which kinds of instances a call waits for
 //	judge.go    the state in a result, and whether a failure counts
 //	machine.go  the events and outputs of calls with a plan
 //	batch.go    their selection, their batches and their end

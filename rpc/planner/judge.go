@@ -48,7 +48,7 @@ func (c *Call) Judge(s *Situation, r *Result) Judgment {
 	// The call could not wait for an application that was drained or unlisted until a moment after the selection. So
 	// it judges by what it knew then.
 	switch {
-	case !c.awaitsStarts || !after.IsListed() || !s.Table.IsStarting(s.Now, s.Starts, after, c.Timeout):
+	case !c.awaits.starts || !after.IsListed() || !s.Table.IsStarting(s.Now, s.Starts, after, c.Timeout):
 	case before != nil && before.Member != nil && before.Member.Entry.ID == r.Node:
 		after = before
 	case !c.Table.Lists(after.Record):

@@ -66,12 +66,32 @@ type Machine struct {
 	waiting []*Call // the abcasts that wait for an instance, in their order
 }
 
-// plan is the progress of a call.
+// phase is what a call with a plan does at the moment.
+//
+//	selecting ──> calling ──> finished
+//	               │   ^
+//	               v   │
+//	              pausing
+//
+// A call that is stopped keeps its phase until its running rounds have ended, and is finished then.
+type phase uint8
+
+const (
+	selecting phase = iota // discovery has no first list yet, so no instance is selected
+	calling                // a batch has rounds that run, or instances that it waits for
+	pausing                // a rolling call is between two batches
+	finished               // the driver has received Finished
+)
+
+// plan is the progress of a call. Each selected instance is in later, in open, or settled. It moves only in this order,
+// unless the overlay refuses its round.
 type plan struct {
+	phase phase
+
 	selected []*instances.Instance // all of them
 	later    []*instances.Instance // their batch has not begun
 	open     []*instances.Instance // of the present batch, and in no round yet
-	answered map[string]bool       // the names that have a result or are in a round; nil before the selection
+	answered map[string]bool       // the names that have a result or are in a round
 	restarts map[string]bool       // the names whose sidecars have restarted during the call
 
 	size     int           // of a batch; 0: all instances
@@ -85,7 +105,6 @@ type plan struct {
 	failed          []string // at most Rolling.FailuresMax
 	hasResults      bool
 	stopped         string // why the call ends after its running rounds; empty: it goes on
-	isFinished      bool
 
 	passed      map[*instances.Instance]passing // of an abcast, by the selected instance
 	hasSentGaps bool
@@ -94,7 +113,6 @@ type plan struct {
 	waits    []wait // since lookedAt
 	lookedAt time.Time
 	timer    deadline.Timer[*Call]
-	next     func(*step, *Call) // when the timer is due
 }
 
 // step is the work of the machine for one event.
@@ -106,24 +124,35 @@ type step struct {
 	isReached func(selected *instances.Instance) bool // by a later abcast; nil unless earlier ones make way for it
 }
 
-func (m *Machine) step(s *Situation, c *Call, do func(*step, *Call)) []Output {
-	t := step{Machine: m, Situation: s}
-	do(&t, c)
-	return t.out
-}
+func (m *Machine) step(s *Situation) *step { return &step{Machine: m, Situation: s} }
 
 func (t *step) add(o Output) { t.out = append(t.out, o) }
 
-// continueAt sets the next step of a call, in place of any that was due.
-func (m *Machine) continueAt(c *Call, at time.Time, next func(*step, *Call)) {
-	c.plan.next = next
+// advance does what is due in the phase of a call.
+func (t *step) advance(c *Call) {
+	switch p := c.plan; {
+	case p.stopped != "":
+		if p.running == 0 {
+			t.stop(c, p.stopped)
+		}
+	case p.phase == selecting:
+		t.selectInstances(c)
+	case p.phase == calling:
+		t.continueBatch(c)
+	case p.phase == pausing:
+		t.startBatch(c)
+	}
+}
+
+// wakeAt sets when a call is due, in place of any earlier setting.
+func (m *Machine) wakeAt(c *Call, at time.Time) {
 	c.plan.timer.Owner = c
 	m.timers.Set(&c.plan.timer, at)
 }
 
-// lookAgain is continueAt for a call that waits, until some time at most.
-func (t *step) lookAgain(c *Call, until time.Time, next func(*step, *Call)) {
-	t.continueAt(c, deadline.Earliest(t.Now.Add(LookEvery), until), next)
+// lookAgain is wakeAt for a call that waits, until some time at most.
+func (t *step) lookAgain(c *Call, until time.Time) {
+	t.wakeAt(c, deadline.Earliest(t.Now.Add(LookEvery), until))
 }
 
 // Deadline returns when the next call is due, or zero.
@@ -138,14 +167,18 @@ func (m *Machine) Due(now time.Time) *Call {
 }
 
 // Wake continues a call that is due.
-func (m *Machine) Wake(s *Situation, c *Call) []Output { return m.step(s, c, c.plan.next) }
+func (m *Machine) Wake(s *Situation, c *Call) []Output {
+	t := m.step(s)
+	t.advance(c)
+	return t.out
+}
 
 // Start starts a call with a plan.
 func (m *Machine) Start(s *Situation, c *Call) []Output {
 	if c.Rolling == nil {
 		c.End = deadline.Earliest(c.End, c.Started.Add(c.Timeout))
 	}
-	return m.step(s, c, (*step).selectInstances)
+	return m.Wake(s, c)
 }
 
 // Started notes that the overlay has selected the targets of a call without a plan. Only then is it certain which
@@ -162,7 +195,9 @@ func (m *Machine) ListConfirmed(s *Situation, c *Call, isCurrent bool) []Output 
 	if c.plan.stopped != "" { // an earlier output of this step has led to Cancel
 		return nil
 	}
-	return m.step(s, c, func(t *step, c *Call) { t.look(c).decide(isCurrent) })
+	t := m.step(s)
+	t.look(c).decide(isCurrent)
+	return t.out
 }
 
 // RoundStarted gives a result to the targets of a round that the overlay no longer knows.
@@ -174,7 +209,7 @@ func (m *Machine) RoundStarted(s *Situation, c *Call, r *Round, known []*protoco
 	for _, member := range known {
 		isKnown[member.Entry.ID] = true
 	}
-	t := step{Machine: m, Situation: s}
+	t := m.step(s)
 	for _, i := range r.targets {
 		if !isKnown[i.Member.Entry.ID] {
 			t.report(c, c.notSent(s.Now, i, protocol.NotAttempted, "the node was no longer a member when the request was due"))
@@ -186,7 +221,7 @@ func (m *Machine) RoundStarted(s *Situation, c *Call, r *Round, known []*protoco
 // RoundDone continues a call after the last result of a round.
 func (m *Machine) RoundDone(s *Situation, c *Call) []Output {
 	c.plan.running--
-	return m.step(s, c, (*step).continueBatch)
+	return m.Wake(s, c)
 }
 
 // RoundRefused ends a call whose round the overlay has not started.
@@ -195,23 +230,25 @@ func (m *Machine) RoundRefused(s *Situation, c *Call, r *Round, why string) []Ou
 	p.running--
 	// If no instance has got the call, an error lets its caller use another node. Results would cause the recovery of
 	// all instances, and this node may be past its last write.
-	mayRepeat := c.awaitsReturns && p.rounds == 1 && !c.IsStream
+	mayRepeat := (c.awaits.restarts || c.Selector.AwaitsServing) && p.rounds == 1 && !c.IsStream
 	if c.Rolling == nil && p.running == 0 && len(r.targets) > 0 && (mayRepeat || !p.hasResults) {
-		return m.step(s, c, func(t *step, c *Call) { t.finish(c, true) })
+		t := m.step(s)
+		t.finish(c, true)
+		return t.out
 	}
 	for _, i := range r.targets {
 		delete(p.answered, i.Name)
 	}
 	p.open = slices.Concat(r.targets, p.open)
 	p.stopped = why
-	return m.step(s, c, (*step).continueBatch)
+	return m.Wake(s, c)
 }
 
 // Cancel ends a call after its running rounds, which the driver cancels, or else at the next Wake.
 func (m *Machine) Cancel(now time.Time, c *Call) {
 	c.plan.stopped = "the caller canceled it"
-	if c.plan.running == 0 && !c.plan.isFinished {
-		m.continueAt(c, now, (*step).continueBatch)
+	if c.plan.running == 0 && c.plan.phase != finished {
+		m.wakeAt(c, now)
 	}
 }
 

@@ -13,12 +13,6 @@ import (
 // continueBatch looks at the open instances of a call.
 func (t *step) continueBatch(c *Call) {
 	p := c.plan
-	if p.stopped != "" {
-		if p.running == 0 {
-			t.stop(c, p.stopped)
-		}
-		return
-	}
 	switch l := t.look(c); {
 	case !slices.ContainsFunc(p.open, l.needsCurrentList):
 		l.decide(true)
@@ -63,7 +57,7 @@ func (l *look) decide(isListCurrent bool) {
 	}
 	switch {
 	case len(p.open) > 0 && (p.running == 0 || c.IsAbcast):
-		l.lookAgain(c, p.deadline.Add(-batchTimeMin), (*step).continueBatch)
+		l.lookAgain(c, p.deadline.Add(-batchTimeMin))
 	case p.running == 0:
 		l.endBatch(c)
 	}

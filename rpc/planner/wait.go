@@ -30,9 +30,9 @@ type look struct {
 func (t *step) look(c *Call) *look {
 	l := &look{step: t, call: c, returning: c.returning(t.Situation)}
 	l.isEnough = c.MinReplies > 0 && c.plan.replied >= c.MinReplies
-	l.wouldWait = !l.isEnough && !c.plan.isDisplaced && c.Method != api.PingMethod // a ping is a diagnosis
+	l.wouldWait = c.awaits.joins && !l.isEnough && !c.plan.isDisplaced
 	// Two sidecars that stop would wait for each other's return.
-	isWilling := l.wouldWait && (!c.awaitsReturns || !t.IsStopping)
+	isWilling := l.wouldWait && (!c.awaits.restarts || !t.IsStopping)
 	l.mayWait = isWilling && c.plan.deadline.Sub(t.Now) > batchTimeMin
 	l.isOutOfTime = isWilling && !l.mayWait
 	return l
@@ -75,7 +75,7 @@ func (l *look) needsCurrentList(selected *instances.Instance) bool {
 
 // returning returns the instances whose sidecars restart, if the call waits for them.
 func (c *Call) returning(s *Situation) map[string]*instances.Instance {
-	if !c.awaitsReturns {
+	if !c.awaits.restarts {
 		return nil
 	}
 	return s.Table.Returning(s.Now, s.Stops, &c.Selector, c.Method, c.IsForAll)
@@ -88,7 +88,7 @@ func (l *look) hasJoined(selected *instances.Instance) bool {
 
 // isStarting reports whether the call expects the application of a listed instance to begin to serve.
 func (l *look) isStarting(selected *instances.Instance) bool {
-	return l.call.awaitsStarts && l.Table.IsStarting(l.Now, l.Starts, selected, l.call.Timeout)
+	return l.call.awaits.starts && l.Table.IsStarting(l.Now, l.Starts, selected, l.call.Timeout)
 }
 
 // hasLapsed reports whether a call has selected an instance only because its sidecar restarted, which has not returned.
