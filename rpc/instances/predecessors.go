@@ -65,12 +65,9 @@ func (t *Table) HasHeir(now time.Time, s *Selector) bool {
 // WasServed reports whether the sidecar that had a name before a process stopped while it served a method. Its
 // application may have served users ever since. The table need not have the process yet.
 func (t *Table) WasServed(name string, process peer.ID, method string) bool {
-	if i := t.byName[name]; i == nil || i.Member == nil || (i.Member.Unique && i.Member.Entry.ID == process) {
-		return false
-	}
 	var last *protocol.Entry
-	for _, m := range t.Roster.Members {
-		if e := m.Entry; e.Name == name && e.ID != process && (last == nil || e.Started > last.Started) {
+	for _, m := range t.Processes(name) {
+		if e := m.Entry; e.ID != process && (last == nil || e.Started > last.Started) {
 			last = e
 		}
 	}

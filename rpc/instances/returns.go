@@ -93,8 +93,8 @@ func (t *Table) restarting(now time.Time, stops *Stops, s *Selector) (list []*In
 // application goes on, so the announcement of m stands for it.
 func (t *Table) lastStop(m *protocol.Member) *protocol.Member {
 	last := m
-	for _, next := range t.Roster.Members {
-		if e := next.Entry; e.Name != m.Entry.Name || e.Started <= last.Entry.Started || len(e.Handlers) > 0 {
+	for _, next := range t.Processes(m.Entry.Name) {
+		if e := next.Entry; e.Started <= last.Entry.Started || len(e.Handlers) > 0 {
 			continue
 		}
 		i := Instance{Member: next}

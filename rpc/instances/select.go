@@ -58,6 +58,21 @@ func (t *Table) HasLabels() bool {
 // Select returns the instances that have a result in a call, sorted by name: the members that are targets, and the missing
 // instances.
 func (t *Table) Select(now time.Time, s *Selector) []*Instance {
+	selects := t.Selects(now, s)
+	var selected []*Instance
+	for _, i := range t.all {
+		if m := s.Processes[i.Name]; m != nil {
+			i = &Instance{Name: i.Name, Member: m, Record: i.Record, workload: i.workload, isProcess: true}
+		}
+		if selects(i) {
+			selected = append(selected, i)
+		}
+	}
+	return selected
+}
+
+// Selects returns a function that reports whether Select returns an instance of the table.
+func (t *Table) Selects(now time.Time, s *Selector) func(*Instance) bool {
 	byName := *s
 	byName.IDs = slices.Clone(s.IDs)
 	for n, id := range s.IDs {
@@ -66,18 +81,11 @@ func (t *Table) Select(now time.Time, s *Selector) []*Instance {
 		}
 	}
 	matches := t.Matcher(now, &byName)
-	var selected []*Instance
-	for _, i := range t.all {
-		if m := s.Processes[i.Name]; m != nil {
-			i = &Instance{Name: i.Name, Member: m, Record: i.Record, workload: i.workload, isProcess: true}
-		}
+	return func(i *Instance) bool {
 		// A caller that names a member gets a result for it, however long it has been gone.
 		isNamed := s.IDs != nil && i.Member != nil
-		if (isNamed || i.IsTarget(now) || s.Require.expects(now, i)) && matches(i) {
-			selected = append(selected, i)
-		}
+		return (isNamed || i.IsTarget(now) || s.Require.expects(now, i)) && matches(i)
 	}
-	return selected
 }
 
 // MembersOf returns a selector for the overlay that selects the same members.
@@ -122,19 +130,35 @@ func (t *Table) MissingLast(now time.Time, selected []*Instance, hasRecovery boo
 	return append(first, last...)
 }
 
-// Matcher returns a function that reports whether an instance of the table matches the selector.
-func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
-	// Tags, groups and methods of a pod are unknown until it has joined. The members of its workload stand for it.
-	hasMember, hasMatch, hasHandler := map[workload]bool{}, map[workload]bool{}, map[workload]bool{}
-	hasLiving := map[workload]bool{}
+// siblings describes the pods of a workload that are targets. They stand in for a pod whose tags, groups and methods
+// are unknown, because it has not joined.
+type siblings struct{ hasMember, hasLiving, hasMatch, hasHandler bool }
+
+func (t *Table) siblingsByWorkload(now time.Time, s *Selector) map[workload]siblings {
+	byWorkload := map[workload]siblings{}
 	published := protocol.Selector{Group: s.Group, Handler: s.Handler, Tags: s.Tags}
 	for _, i := range t.all {
-		if w := i.workload; i.isPod() && i.IsTarget(now) {
-			hasMember[w] = true
-			hasLiving[w] = hasLiving[w] || i.IsLiving(now)
-			hasMatch[w] = hasMatch[w] || published.Match(i.Member.Entry)
-			hasHandler[w] = hasHandler[w] || slices.Contains(i.Member.Entry.Handlers, s.Handler)
+		if i.isPod() && i.IsTarget(now) {
+			w := byWorkload[i.workload]
+			w.hasMember = true
+			w.hasLiving = w.hasLiving || i.IsLiving(now)
+			w.hasMatch = w.hasMatch || published.Match(i.Member.Entry)
+			w.hasHandler = w.hasHandler || slices.Contains(i.Member.Entry.Handlers, s.Handler)
+			byWorkload[i.workload] = w
 		}
+	}
+	return byWorkload
+}
+
+// Matcher returns a function that reports whether an instance of the table matches the selector. The function is not
+// safe for concurrent use.
+func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
+	var byWorkload map[workload]siblings // it takes a pass over the table, which few instances need
+	siblingsOf := func(i *Instance) siblings {
+		if byWorkload == nil && i.isPod() {
+			byWorkload = t.siblingsByWorkload(now, s)
+		}
+		return byWorkload[i.workload]
 	}
 	withoutHandler := s.Selector
 	withoutHandler.Handler = ""
@@ -145,22 +169,23 @@ func (t *Table) Matcher(now time.Time, s *Selector) func(*Instance) bool {
 			return false
 		case i.Member == nil:
 			otherZone := s.Zone != "" && i.Record.Zone != "" && i.Record.Zone != s.Zone
-			return s.IDs == nil && !otherZone && (hasMatch[i.workload] || !hasMember[i.workload])
+			return s.IDs == nil && !otherZone && (siblingsOf(i).hasMatch || !siblingsOf(i).hasMember)
 		case s.NotSelf && i.Member.Entry.ID == t.Roster.Self:
 			return false
-		case i.inherits(now, s):
+		case matches(i.Member.Entry), i.inherits(now, s):
 			return true
-		case s.WholeWorkloads && i.isPod() && hasHandler[i.workload]:
+		case s.WholeWorkloads && siblingsOf(i).hasHandler:
 			return matchesWithoutHandler(i.Member.Entry)
 		case !i.Member.TakesPart() && i.IsListed():
 			// Applications often disconnect before their sidecar ends, so its last methods prove nothing. Those of the
 			// other pods of its workload do, and so does the word of a gateway.
 			isGateway := slices.Contains(i.Member.Entry.Groups, GatewayGroup)
-			isOther := isGateway || (hasLiving[i.workload] && !hasHandler[i.workload])
-			standsIn := (i.isPod() && hasMatch[i.workload]) || (len(i.Member.Entry.Handlers) == 0 && !isOther)
-			return matches(i.Member.Entry) || (standsIn && matchesWithoutHandler(i.Member.Entry))
+			w := siblingsOf(i)
+			isOther := isGateway || (w.hasLiving && !w.hasHandler)
+			standsIn := w.hasMatch || (len(i.Member.Entry.Handlers) == 0 && !isOther)
+			return standsIn && matchesWithoutHandler(i.Member.Entry)
 		default:
-			return matches(i.Member.Entry)
+			return false
 		}
 	}
 }

@@ -48,6 +48,8 @@ type Table struct {
 	returns  []*protocol.Member   // see noteReturns
 	// servingOnly has the methods whose routes set RequireServing.
 	servingOnly map[string]bool
+	// namesakes has all processes of each name that has several.
+	namesakes map[string][]*protocol.Member
 
 	byHost     map[string]*Instance // the members that are matched by name, by Host.Name and by Record.Key
 	hostAddrs  map[string]bool      // the addresses that they advertise
@@ -61,6 +63,7 @@ func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
 		byName:      make(map[string]*Instance, max(len(roster.Members), len(list.Records))),
 		byKey:       make(map[string]*Instance, len(list.Records)),
 		servingOnly: map[string]bool{},
+		namesakes:   map[string][]*protocol.Member{},
 	}
 	for _, m := range roster.Members {
 		t.addMember(now, m)
@@ -89,7 +92,11 @@ func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
 // addMember adds a process. A name stands for one instance, because `executed` is a promise about the name.
 func (t *Table) addMember(now time.Time, m *protocol.Member) {
 	name := m.Entry.Name
-	if known := t.byName[name]; known == nil || isPreferred(now, m, known.Member) {
+	known := t.byName[name]
+	if known != nil {
+		t.namesakes[name] = append(t.Processes(name), m)
+	}
+	if known == nil || isPreferred(now, m, known.Member) {
 		t.byName[name] = &Instance{Name: name, Member: m}
 	}
 	for _, group := range m.Entry.Groups {
@@ -222,6 +229,17 @@ func isIPv6(addr string) bool {
 
 // Named returns the instance with a name, or nil.
 func (t *Table) Named(name string) *Instance { return t.byName[name] }
+
+// Processes returns all members with a name. The caller must not change the list.
+func (t *Table) Processes(name string) []*protocol.Member {
+	if several := t.namesakes[name]; several != nil {
+		return several
+	}
+	if i := t.byName[name]; i != nil && i.Member != nil {
+		return []*protocol.Member{i.Member}
+	}
+	return nil
+}
 
 // Current returns what this table knows about an instance of an earlier one. Its name changes if it joins with another one.
 func (t *Table) Current(old *Instance) *Instance {

@@ -136,11 +136,11 @@ func (l *look) wasOvertaken(selected *instances.Instance) bool {
 	if !isPassed || !i.IsLiving(l.Now) {
 		return false
 	}
-	return slices.ContainsFunc(l.Table.Roster.Members, func(m *protocol.Member) bool {
+	return slices.ContainsFunc(l.Table.Processes(i.Name), func(m *protocol.Member) bool {
 		// One that has come and gone between two looks counts too.
 		isNewer := later.was.Member == nil || m.Entry.Started > later.was.Member.Entry.Started
 		started := time.UnixMilli(int64(m.Entry.Started))
-		return m.Entry.Name == i.Name && (m == i.Member || isNewer) && (!started.After(later.at) || started.After(m.Since))
+		return (m == i.Member || isNewer) && (!started.After(later.at) || started.After(m.Since))
 	})
 }
 

@@ -47,8 +47,9 @@ func (t *step) addReturning(c *Call) {
 		return
 	}
 	matches := t.Table.Matcher(t.Now, &c.Selector)
+	selects := t.Table.Selects(t.Now, &c.Selector)
 	for _, name := range slices.Sorted(maps.Keys(returning)) {
-		if i := t.Table.Named(name); matches(returning[name]) && !slices.Contains(p.selected, i) {
+		if i := t.Table.Named(name); matches(returning[name]) && !selects(i) {
 			p.selected = append(p.selected, i)
 			p.restarts[name] = true
 		}

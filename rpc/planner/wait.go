@@ -22,9 +22,8 @@ type look struct {
 	isOutOfTime bool // only that keeps it from waiting
 	mayWait     bool
 
-	// Each of these needs a pass over the table, so they are nil until they are needed.
-	selection map[*instances.Instance]bool
-	matcher   func(*instances.Instance) bool
+	// Most looks need neither of these, so they are nil at first.
+	selects, matcher func(*instances.Instance) bool
 }
 
 func (t *step) look(c *Call) *look {
@@ -93,16 +92,15 @@ func (l *look) isStarting(selected *instances.Instance) bool {
 
 // hasLapsed reports whether a call has selected an instance only because its sidecar restarted, which has not returned.
 func (l *look) hasLapsed(i *instances.Instance) bool {
-	if !l.call.plan.restarts[i.Name] {
-		return false
+	return l.call.plan.restarts[i.Name] && !l.isSelected(i)
+}
+
+// isSelected reports whether the call would select an instance now.
+func (l *look) isSelected(i *instances.Instance) bool {
+	if l.selects == nil {
+		l.selects = l.Table.Selects(l.Now, &l.call.Selector)
 	}
-	if l.selection == nil {
-		l.selection = map[*instances.Instance]bool{}
-		for _, selected := range l.Table.Select(l.Now, &l.call.Selector) {
-			l.selection[selected] = true
-		}
-	}
-	return !l.selection[i]
+	return l.Table.Named(i.Name) == i && l.selects(i)
 }
 
 func (l *look) matches(i *instances.Instance) bool {
