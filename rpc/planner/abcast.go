@@ -13,8 +13,7 @@ import (
 // gap for one that it misses. Each round of an abcast with a plan is an abcast of its own, which names its targets.
 //
 // For the order, earlier abcasts make way before a later one is sent. They send a round to the instances that the later
-// one is about to reach, instead of waiting for them any longer. That needs no end of a running round, so the rounds of
-// an abcast can overlap.
+// one is about to reach, instead of waiting for them any longer.
 
 // An abcast that waits keeps its place among the open calls of its application. Client libraries send no more to a
 // method while 4 MiB wait for confirmations, and count at least 16 KiB for each. Beyond that, a wait for one instance

@@ -56,7 +56,7 @@ func (l *look) decide(isListCurrent bool) {
 		l.endWaiting(c)
 	}
 	switch {
-	case len(p.open) > 0 && (p.running == 0 || c.IsAbcast):
+	case len(p.open) > 0 && (p.running == 0 || c.MinReplies == 0): // a running round may bring enough replies
 		l.lookAgain(c, p.deadline.Add(-batchTimeMin))
 	case p.running == 0:
 		l.endBatch(c)
