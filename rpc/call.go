@@ -176,7 +176,7 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 	switch {
 	case s.closed:
 		return nil, api.ErrShuttingDown()
-	case o.plan.IsFollowed && s.endsFollowed:
+	case s.endsFollowed && s.isTooLateLocked(now, o):
 		return nil, s.overlayRefusalLocked(notStarted, protocol.WhyLeaving)
 	case denied != nil:
 		return nil, api.Errorf(api.NotAllowed, "%v", denied)

@@ -73,7 +73,7 @@ func (s *Service) situationLocked(c *call) *planner.Situation {
 	}
 	return &planner.Situation{
 		Now: time.Now(), Table: s.plans.table, Stops: &s.stops, Starts: &s.starts,
-		IsStopping: s.instance.IsLeaving(), StopsSoon: s.instance.PlansReturn(),
+		IsStopping: s.instance.IsLeaving(), StopsSoon: s.instance.PlansReturn(), IsClosing: s.endsFollowed,
 		HasQueue: c.caller.HasQueue != nil && c.caller.HasQueue(),
 	}
 }

@@ -233,8 +233,7 @@ func (s *Service) Repeat(ctx context.Context, r *protocol.Request, nodes []strin
 }
 
 // EndFollowed gives the reporter each open call that it follows, because the sidecar stops. Those that have not ended
-// when ctx does are reported as they are, and go on. Further such calls are refused, because no other node would learn
-// of their misses.
+// when ctx does are reported as they are, and go on. From now on, isTooLateLocked decides which calls start.
 func (s *Service) EndFollowed(ctx context.Context) {
 	const lookEvery = 5 * time.Millisecond
 	s.mu.Lock()

@@ -147,6 +147,21 @@ func (s *Service) expectsSuccessorLocked() bool {
 	return !s.instance.IsTerminating() && !s.Entries.HasRoles()
 }
 
+// isTooLateLocked reports whether the sidecar refuses a call after EndFollowed.
+func (s *Service) isTooLateLocked(now time.Time, o *order) bool {
+	roster := s.mesh.Roster()
+	self := roster.Get(roster.Self)
+	switch {
+	case o.plan.IsFollowed:
+		return true // no other node would learn of its misses
+	case o.plan.HasPlan() && self != nil && self.Status == protocol.StatusLeft:
+		return true // the overlay refuses all calls by now, but it would never see one without a round
+	default:
+		// The overlay is about to reject the copy for this instance, which the next sidecar can reach.
+		return s.instance.PlansReturn() && s.expectsSuccessorLocked() && o.plan.NeedsSuccessor(now)
+	}
+}
+
 // overlayRefusalLocked returns the error of a call or message that the overlay has refused.
 func (s *Service) overlayRefusalLocked(what, why string) *api.Error {
 	err := api.Errorf(api.CallRefused, "%s: %s", what, why)

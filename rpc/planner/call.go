@@ -19,6 +19,7 @@ type Situation struct {
 	Starts     *instances.Starts
 	IsStopping bool // the sidecar of this node
 	StopsSoon  bool // it has begun a restart, and IsStopping follows after the notice
+	IsClosing  bool // it has waited for its handlers, and is about to reject even its own calls
 	HasQueue   bool // another rolling call waits for the end of this one
 }
 
@@ -79,6 +80,18 @@ type Call struct {
 
 // HasPlan reports whether the call needs the Machine, after Select and Admit.
 func (c *Call) HasPlan() bool { return c.plan != nil }
+
+// NeedsSuccessor reports whether the call would wait for this node's next sidecar if another node made it.
+func (c *Call) NeedsSuccessor(now time.Time) bool {
+	if !c.awaits.restarts {
+		return false
+	}
+	self := c.Table.Roster.Get(c.Table.Roster.Self)
+	if self == nil || c.Selector.Processes[self.Entry.Name] != nil {
+		return false
+	}
+	return c.Table.Matcher(now, &c.Selector)(c.Table.Named(self.Entry.Name))
+}
 
 // Select decides whether the call needs a plan. If not, it sets the targets in start.
 func (c *Call) Select(s *Situation, start *protocol.StartCall) {

@@ -22,6 +22,8 @@ type Result struct {
 type Judgment struct {
 	State     instances.State // empty: unknown
 	IsExcused bool            // it is a failure that does not count
+
+	isLeftOut bool // it excuses the caller's own instance, which may serve although its sidecar stops
 }
 
 // Judge returns the state of the instance of a result, and whether its failure is excused. The call must have a Table.
@@ -62,7 +64,9 @@ func (c *Call) Judge(s *Situation, r *Result) Judgment {
 		Verdict: r.Verdict, Code: r.Code, Reason: r.Reason, Before: cmp.Or(before, after), After: after,
 		IsListWhole: s.Table.List.IsWhole, WasServed: s.Table.WasServed(r.Name, r.Node, c.Method),
 	})
-	return Judgment{State: state, IsExcused: !counts && !r.HasSucceeded}
+	isExcused := !counts && !r.HasSucceeded
+	isOwnStop := s.IsClosing && r.Node == s.Table.Roster.Self
+	return Judgment{State: state, IsExcused: isExcused, isLeftOut: isExcused && isOwnStop && c.Selector.IDs == nil}
 }
 
 // updated returns an instance with what the overlay has learned a moment before the table.
@@ -81,6 +85,9 @@ func updated(i *instances.Instance, table *instances.Table, r *Result) *instance
 func (c *Call) Count(r *Result, j Judgment) {
 	if !j.IsExcused { // or the refusal of a sidecar that leaves would hide its serving instance
 		c.restarting = slices.DeleteFunc(c.restarting, func(name string) bool { return name == r.Name })
+	}
+	if j.isLeftOut {
+		c.restarting = append(c.restarting, r.Name)
 	}
 	p := c.plan
 	if p == nil || r.IsExtra {

@@ -12,6 +12,7 @@
 //	│ ≤ T      waits for handlers        LeaderPatience, because the
 //	├ closes its gateway                 stop may wait for them
 //	│          waits for its own calls and the queue of the gateway, at least ResultsMin
+//	├ refuses its own calls if they must reach its instance, so that the next sidecar makes them
 //	│ ≤ Notify hands over its entries, and notifies members
 //	├ has left ───────────────────────── are disconnected ────────── ┬
 //	│ ≤ T      saves its files,          try to connect, at least    │
@@ -60,7 +61,8 @@ const (
 	// Reconnect is the time in which all applications find a new sidecar.
 	Reconnect = RetryMax + RetryMax/5
 	// Arrival is the time after the start of a sidecar in which an application that connects may have served the
-	// previous sidecar. A later one counts as a new process, which has missed nothing.
+	// previous sidecar. A later one counts as a new process, which has missed nothing. It is also the age at
+	// which a sidecar's note of the serving members expires.
 	Arrival = 10 * RetryMax
 	// ExpectedBack is the longest time in which a sidecar that has left, or a method that was withdrawn, is expected back.
 	ExpectedBack = 10 * time.Minute
