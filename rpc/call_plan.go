@@ -10,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/instances"
+	"github.com/starlingmesh/starling/rpc/internal/members"
 	"github.com/starlingmesh/starling/rpc/planner"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -118,11 +119,19 @@ func (s *Service) carryOutLocked(at *planner.Situation, outputs []planner.Output
 			if out.IsRefused {
 				s.finishLocked(c, c.refusal)
 			} else {
+				s.reviseIncomplete(at, c)
 				s.finishLocked(c, nil)
 			}
 		}
 	}
 	s.setPlanTimerLocked()
+}
+
+// reviseIncomplete lets a call succeed that began on the first sidecar of a joint restart, and has waited for the rest.
+func (s *Service) reviseIncomplete(at *planner.Situation, c *call) {
+	if c.snapshot.GetIncomplete() != "" && c.plan.HasCaughtUp(at) {
+		c.snapshot.Incomplete = s.incomplete(members.CountAlive(at.Table.Roster))
+	}
 }
 
 func (s *Service) setPlanTimerLocked() {

@@ -2,10 +2,12 @@ package rpc
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/instances"
@@ -23,10 +25,35 @@ func (s *Service) Instances() *instances.Table {
 	roster, list := s.mesh.Roster(), s.cfg.instanceList()
 	table := s.table.Load()
 	if table == nil || table.Roster != roster || table.List != list {
-		table = instances.Compare(time.Now(), roster, list)
+		var former []*protocol.Member
+		if recalled := s.former.Load(); recalled != nil {
+			former = *recalled
+		}
+		table = instances.Compare(time.Now(), roster, list, former...)
 		s.table.Store(table)
 	}
 	return table
+}
+
+// recallFormer lets the first calls expect the members that the previous sidecar knew.
+func (s *Service) recallFormer() {
+	var former []*protocol.Member
+	isFormer := map[string]bool{}
+	for _, f := range s.cfg.Former {
+		former = append(former, f.LeftAt(s.started))
+		isFormer[f.Name] = true
+	}
+	s.stops.Saved = slices.DeleteFunc(s.Members.SavedNames(), func(name string) bool { return isFormer[name] })
+	if former == nil {
+		return
+	}
+	s.former.Store(&former)
+	// The note is as large as the cluster, so the service drops it when no call can wait for its members any more.
+	s.cfg.Former = nil
+	s.after(restart.Arrival, func() {
+		s.former.Store(nil)
+		s.table.Store(nil)
+	})
 }
 
 // instanceList returns what discovery lists.

@@ -20,7 +20,7 @@ func (s *Service) members() *members.List { return s.Members.List() }
 
 // snapshot describes a member list.
 func (s *Service) snapshot(l *members.List) *starlingv1.Snapshot {
-	snap := &starlingv1.Snapshot{Incomplete: cmp.Or(s.cfg.unlisted(l.Alive), s.cfg.Life.State().MissingTargets(l.Alive))}
+	snap := &starlingv1.Snapshot{Incomplete: s.incomplete(l.Alive)}
 	if s.cfg.Expected != nil {
 		if n, known := s.cfg.Expected(); known {
 			snap.Expected = uint32(n)
@@ -32,6 +32,11 @@ func (s *Service) snapshot(l *members.List) *starlingv1.Snapshot {
 	setSize(snap, l.Roster.Revision, l.Alive)
 	snap.AgeSeconds = s.Members.Age().Seconds()
 	return snap
+}
+
+// incomplete returns why a node with this number of living members may not know all of them, or an empty string.
+func (s *Service) incomplete(alive int) string {
+	return cmp.Or(s.cfg.unlisted(alive), s.cfg.Life.State().MissingTargets(alive))
 }
 
 // unlisted returns why a node with this number of living members knows that it is not the whole cluster, although

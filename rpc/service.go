@@ -41,8 +41,9 @@ type Service struct {
 	cfg     Config
 	mesh    Mesh
 	started time.Time
-	table   atomic.Pointer[instances.Table] // see Instances
-	waiting sync.WaitGroup                  // calls of AwaitPeers in sessions, and answerTopics
+	table   atomic.Pointer[instances.Table]    // see Instances
+	former  atomic.Pointer[[]*protocol.Member] // see recallFormer
+	waiting sync.WaitGroup                     // calls of AwaitPeers in sessions, and answerTopics
 	// Entries is the replicated state. It has its own lock.
 	Entries *buckets.Service
 	// Members has the member list and the majority. Its lock may be taken while mu is held.
@@ -133,7 +134,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 			return int(r.GetSummary().GetReplied()), err
 		},
 	})
-	s.stops.Saved = s.Members.SavedNames()
+	s.recallFormer()
 	s.Entries = buckets.New(mesh, buckets.Config{
 		Life: cfg.Life, Permit: cfg.Permit, Memory: cfg.Memory, Groups: protocol.StateGroups(cfg.Tags),
 		NoMajority: s.Members.NoMajority, MayBeOutvoted: s.Members.MayBeOutvoted, SidesJoin: s.Members.SidesJoin,

@@ -129,6 +129,7 @@ func saverConfig(c config.Config, o *overlay.Config) buckets.SaverConfig {
 func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, missed map[string]uint32) rpc.Config {
 	c := n.cfg
 	log := n.log.Logger
+	served := n.readServed()
 	return rpc.Config{
 		Version: n.version,
 		Cluster: c.Cluster,
@@ -152,7 +153,8 @@ func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, miss
 		IsGateway:     c.Gateway.Listen != "",
 		MembersFile:   n.membersPath,
 		Missed:        missed,
-		Served:        n.readServed(),
+		Served:        served.Methods,
+		Former:        served.Members,
 
 		Expected:         countExpected(sources, n.voterList),
 		Listing:          func() rpc.Listing { return listingOf(sources, n.voterList(), n.searchedFor()) },

@@ -16,22 +16,29 @@ import (
 )
 
 // A node keeps the methods that its applications serve in a file, see rpc.Config.Served. It writes each change, because
-// a sidecar that is killed cannot save anything.
+// a sidecar that is killed cannot save anything. A sidecar that returns adds the serving members as it exits, see
+// rpc.Config.Former.
 
-// servedFile is the content of that file. It exists only while a method is served.
+// servedFile is the content of that file. It exists only if it names a method or a member.
 type servedFile struct {
 	Format  int      `json:"format"`
 	Methods []string `json:"methods"`
+
+	Members []instances.Former `json:"members,omitempty"`
+	LeftAt  time.Time          `json:"left_at,omitzero"`
 }
 
-const servedFormat = 1
+const (
+	servedFormat = 1
+	// noteBytesMax limits the saved members. Beyond it, none is saved, and the successor's calls do not wait for them.
+	noteBytesMax = missedBytesMax / 2
+)
 
-// readServed returns the methods that the previous process served last.
-func (n *Node) readServed() []string {
+// readServed returns what the previous process has saved. It omits the members unless that process has just left.
+func (n *Node) readServed() (saved servedFile) {
 	if n.servedPath == "" {
-		return nil
+		return saved
 	}
-	var saved servedFile
 	data, err := userfile.Read(n.servedPath, missedBytesMax)
 	if err == nil {
 		err = json.Unmarshal(data, &saved)
@@ -39,7 +46,10 @@ func (n *Node) readServed() []string {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		n.log.Warn("cannot read which methods the last process has served", "file", n.servedPath, "err", err)
 	}
-	return saved.Methods
+	if err != nil || time.Since(saved.LeftAt).Abs() > restart.Arrival { // the clock can have been set back
+		saved.Members = nil
+	}
+	return saved
 }
 
 // noteOwnChange wakes keepServed if a change concerns this node.
@@ -70,11 +80,11 @@ func (n *Node) keepServed(ctx context.Context) error {
 			due = nil
 			if methods := n.served(); !slices.Equal(methods, written) {
 				written = methods
-				n.writeServed(methods)
+				n.writeServed(methods, nil)
 			}
 		case <-ctx.Done():
 			if n.aborted.Err() == nil {
-				n.writeServed(n.served())
+				n.writeServed(n.served(), n.calls.Instances().Serving(time.Now()))
 			}
 			return nil
 		}
@@ -91,10 +101,16 @@ func (n *Node) served() []string {
 }
 
 // writeServed ignores errors, because the members file already warns of a directory that is not writable.
-func (n *Node) writeServed(methods []string) {
-	if len(methods) == 0 {
+func (n *Node) writeServed(methods []string, members []instances.Former) {
+	saved := servedFile{Format: servedFormat, Methods: methods}
+	// A file that is too large to read would lose the methods too.
+	if note, err := json.Marshal(members); err == nil && len(members) > 0 && len(note) <= noteBytesMax {
+		saved.Members = members
+		saved.LeftAt = time.Now()
+	}
+	if len(saved.Methods)+len(saved.Members) == 0 {
 		_ = os.Remove(n.servedPath)
 		return
 	}
-	_ = saveJSON(n.servedPath, servedFile{Format: servedFormat, Methods: methods})
+	_ = saveJSON(n.servedPath, saved)
 }

@@ -1,15 +1,65 @@
 package node
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 func TestServedMethodsAreSavedBeforeTheStateFolderExists(t *testing.T) {
 	n := &Node{servedPath: filepath.Join(t.TempDir(), "new", "served")}
-	n.writeServed([]string{"m"})
-	if got := n.readServed(); !slices.Equal(got, []string{"m"}) {
+	n.writeServed([]string{"m"}, nil)
+	if got := n.readServed().Methods; !slices.Equal(got, []string{"m"}) {
 		t.Errorf("got %v", got)
+	}
+}
+
+func TestTheNoteOfServingMembersExpiresAndTheMethodsDoNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &Node{servedPath: filepath.Join(t.TempDir(), "served")}
+		note := []instances.Former{{
+			ID: peer.ID{1}, Name: "b", Started: 1, Zone: "east", Tags: map[string]string{"k": "v"},
+			Methods: []string{"m"}, Groups: []string{"g"},
+		}}
+		n.writeServed([]string{"m"}, note)
+
+		time.Sleep(restart.Arrival)
+		if got := n.readServed().Members; !reflect.DeepEqual(got, note) {
+			t.Errorf("got %v, want %v", got, note)
+		}
+
+		time.Sleep(time.Second)
+		wantOnlyMethods(t, n)
+	})
+}
+
+func TestServedMethodsAreReadWithoutAUsableNote(t *testing.T) {
+	n := &Node{servedPath: filepath.Join(t.TempDir(), "served")}
+	n.writeServed([]string{"m"}, []instances.Former{{Name: strings.Repeat("x", missedBytesMax)}})
+	wantOnlyMethods(t, n)
+
+	// The first file is that of 0.11.0. The second one was written before the clock was set back.
+	for _, note := range []string{"", `,"members":[{"name":"b"}],"left_at":"2999-01-01T00:00:00Z"`} {
+		if err := os.WriteFile(n.servedPath, fmt.Appendf(nil, `{"format":1,"methods":["m"]%s}`, note), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		wantOnlyMethods(t, n)
+	}
+}
+
+func wantOnlyMethods(t *testing.T, n *Node) {
+	t.Helper()
+	if got := n.readServed(); len(got.Members) > 0 || !slices.Equal(got.Methods, []string{"m"}) {
+		t.Errorf("got the methods %v and %d members, want only the method m", got.Methods, len(got.Members))
 	}
 }

@@ -158,9 +158,9 @@ func (l *Local) Groups() (groups []string) {
 // ReturnsForRecovery reports whether an application with a recovery outlasts the sidecar of an entry.
 func ReturnsForRecovery(e *protocol.Entry) bool { return slices.Contains(e.Groups, ReturnsGroup) }
 
-func announcesReturn(e *protocol.Entry) bool {
-	return ReturnsForRecovery(e) || slices.Contains(e.Groups, RestartsGroup)
-}
+func announcesReturn(e *protocol.Entry) bool { return slices.ContainsFunc(e.Groups, isReturnGroup) }
+
+func isReturnGroup(group string) bool { return group == ReturnsGroup || group == RestartsGroup }
 
 func hasEnded(e *protocol.Entry) bool { return slices.Contains(e.Groups, EndedGroup) }
 

@@ -13,12 +13,12 @@ import (
 // then. Those of its predecessor stand in for them, or else a call would skip a running instance and report success.
 
 // notePredecessors gives each sidecar that has just started the last process that had its name.
-func (t *Table) notePredecessors(now time.Time) {
-	for _, m := range t.Roster.Members {
+func (t *Table) notePredecessors(now time.Time, members []*protocol.Member) {
+	for _, m := range members {
 		if m.Unique || m.Doubtful {
 			continue
 		}
-		i := t.byName[m.Entry.Name]
+		i := t.instanceOf(m)
 		if m.Entry.Started >= i.Member.Entry.Started || !i.Member.TakesPart() {
 			continue
 		}

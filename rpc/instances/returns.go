@@ -18,7 +18,7 @@ func (t *Table) Returning(
 	now time.Time, stops *Stops, s *Selector, method string, isForAll bool,
 ) (byName map[string]*Instance) {
 	for _, was := range t.restarting(now, stops, s) {
-		i := t.byName[was.Name]
+		i := t.Current(was)
 		lacksApplications := isForAll && now.Sub(i.Member.Since) < restart.Reconnect
 		e := was.Member.Entry
 		isAwaited := slices.Contains(e.Handlers, method) && (s.AwaitsServing || ReturnsForRecovery(e))
@@ -45,7 +45,7 @@ func (t *Table) Restarting(now time.Time, stops *Stops, s *Selector, method stri
 	}
 	matches := t.Matcher(now, s)
 	for _, was := range restarting {
-		if matches(was) && !t.byName[was.Name].isBack(now, was, method) {
+		if matches(was) && !t.Current(was).isBack(now, was, method) {
 			names = append(names, was.Name)
 		}
 	}
@@ -72,7 +72,7 @@ func (t *Table) notBackYet(now time.Time, saved []string) (names []string) {
 // restarting returns an instance for each sidecar whose announced return concerns a selector, with it as the member.
 func (t *Table) restarting(now time.Time, stops *Stops, s *Selector) (list []*Instance) {
 	for _, m := range t.returns {
-		i := t.byName[m.Entry.Name]
+		i := t.instanceOf(m)
 		last := m
 		if s.AwaitsServing {
 			last = t.lastStop(m)
@@ -106,8 +106,8 @@ func (t *Table) lastStop(m *protocol.Member) *protocol.Member {
 }
 
 // noteReturns lists the sidecars that have announced their return lately. A node cannot wait for its own successor.
-func (t *Table) noteReturns(now time.Time) {
-	for _, m := range t.Roster.Members {
+func (t *Table) noteReturns(now time.Time, members []*protocol.Member) {
+	for _, m := range members {
 		if announcesReturn(m.Entry) && m.Entry.ID != t.Roster.Self &&
 			isInTime(now.Add(-secondStop-restart.Reconnect), m) {
 			t.returns = append(t.returns, m)

@@ -11,7 +11,8 @@ import (
 // Stops remembers when this node learned that members stop and want to return. It has at most one entry for each
 // member. The zero value is empty, and its methods are safe for concurrent use.
 type Stops struct {
-	// Saved has the names of the other members that the previous sidecar knew. Set it before the first use.
+	// Saved has the names of the other members that the previous sidecar knew, except the former members, of which
+	// more is known. Set it before the first use.
 	Saved []string
 
 	mu sync.Mutex

@@ -46,6 +46,7 @@ type Table struct {
 	idle     []*Instance          // the listed ones whose members have no method
 	heirs    []*Instance          // those with a predecessor
 	returns  []*protocol.Member   // see noteReturns
+	former   []*protocol.Member   // see noteFormer
 	// servingOnly has the methods whose routes set RequireServing.
 	servingOnly map[string]bool
 	// namesakes has all processes of each name that has several.
@@ -56,8 +57,8 @@ type Table struct {
 	unresolved []*Instance          // the names without an address that calls leave out
 }
 
-// Compare returns the instances of a member list and a list from discovery.
-func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
+// Compare returns the instances of a member list and a list from discovery. Former.LeftAt makes the former members.
+func Compare(now time.Time, roster *protocol.Roster, list *List, former ...*protocol.Member) *Table {
 	t := &Table{
 		Roster: roster, List: list,
 		byName:      make(map[string]*Instance, max(len(roster.Members), len(list.Records))),
@@ -84,8 +85,11 @@ func Compare(now time.Time, roster *protocol.Roster, list *List) *Table {
 		}
 	}
 	t.noteDown()
-	t.notePredecessors(now)
-	t.noteReturns(now)
+	t.noteFormer(former)
+	for _, members := range [][]*protocol.Member{roster.Members, t.former} {
+		t.notePredecessors(now, members)
+		t.noteReturns(now, members)
+	}
 	return t
 }
 

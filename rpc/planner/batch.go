@@ -49,7 +49,7 @@ func (t *step) addReturning(c *Call) {
 	matches := t.Table.Matcher(t.Now, &c.Selector)
 	selects := t.Table.Selects(t.Now, &c.Selector)
 	for _, name := range slices.Sorted(maps.Keys(returning)) {
-		if i := t.Table.Named(name); matches(returning[name]) && !selects(i) {
+		if i := t.Table.Current(returning[name]); matches(returning[name]) && !selects(i) {
 			p.selected = append(p.selected, i)
 			p.restarts[name] = true
 		}

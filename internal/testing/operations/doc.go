@@ -13,7 +13,8 @@
 //
 // A fourth kind deploys applications that use the socket, and that start and exit slowly. Each of their
 // multicalls and confirmed abcasts with `require: serving` must run once on each instance that served throughout, and
-// succeed. The abcasts must keep their order.
+// succeed. The abcasts must keep their order. The same applications have slow handlers, and call while their own
+// sidecar or all sidecars restart.
 //
 // The rules in rules_test.go and service_rules_test.go know only the documentation. They use nothing of package
 // instances.

@@ -29,6 +29,8 @@ const (
 type team struct {
 	*world
 
+	work time.Duration // that each handler takes
+
 	mu      sync.Mutex // guards the rest
 	apps    map[*instance]*nodetest.App
 	calls   []*call
@@ -138,8 +140,10 @@ func TestCallersLearnOfAStopUnderRunBeforeTheSidecarRefusesThem(t *testing.T) {
 	})
 }
 
-func newTeam(t *testing.T, s *source, seed uint64) *team {
-	w := &team{world: newEmptyWorld(t, s, seed, nil), apps: map[*instance]*nodetest.App{}}
+func newTeam(t *testing.T, s *source, seed uint64) *team { return newSlowTeam(t, s, seed, 0) }
+
+func newSlowTeam(t *testing.T, s *source, seed uint64, work time.Duration) *team {
+	w := &team{world: newEmptyWorld(t, s, seed, nil), work: work, apps: map[*instance]*nodetest.App{}}
 	for range 4 {
 		w.start(w.create())
 	}
@@ -166,6 +170,14 @@ func (w *team) run(seed uint64) {
 
 // callDuring makes calls while each step happens once, to a random instance, and checks them.
 func (w *team) callDuring(seed uint64, steps []func(*instance)) {
+	w.recordDuring(seed, steps...)
+	w.check(w.calls)
+	w.check(w.abcasts)
+	w.checkOrder()
+}
+
+// recordDuring is callDuring without the checks.
+func (w *team) recordDuring(seed uint64, steps ...func(*instance)) {
 	var calling sync.WaitGroup
 	stop := make(chan struct{})
 	calling.Go(func() { w.callFromAll(stop, rand.New(rand.NewPCG(seed, 2))) })
@@ -175,9 +187,6 @@ func (w *team) callDuring(seed uint64, steps []func(*instance)) {
 	}
 	close(stop)
 	calling.Wait()
-	w.check(w.calls)
-	w.check(w.abcasts)
-	w.checkOrder()
 }
 
 // start starts a sidecar, and then its application.
@@ -191,9 +200,19 @@ func (w *team) start(i *instance) {
 
 func (w *team) connect(i *instance) {
 	w.Sleep(slowness)
-	app := i.Connect(client.Options{Handlers: 1}) // so that the order of its runs is that of the requests
+	options := client.Options{Handlers: 1} // so that the order of its runs is that of the requests
+	if w.work > 0 {
+		options.Handlers = 256 // no request waits for another
+	}
+	app := i.Connect(options)
 	app.Serve(method, func(ctx context.Context, r *client.Request) (client.Payload, error) {
 		i.noteRun(r.Payload.String())
+		if w.work > 0 {
+			select {
+			case <-time.After(w.work):
+			case <-ctx.Done():
+			}
+		}
 		return nodetest.Echo(ctx, r)
 	})
 	w.admit(i)
