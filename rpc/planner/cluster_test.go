@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -10,7 +11,9 @@ import (
 	"github.com/starlingmesh/starling/rpc/instances"
 )
 
-const method = "m"
+const method, group = "m", "g"
+
+var labels = map[string]string{"tier": "cache"}
 
 var epoch = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
@@ -22,6 +25,8 @@ type cluster struct {
 	stops     instances.Stops
 	starts    instances.Starts
 	table     *instances.Table // nil after a change
+	lagging   *instances.Table // the caller still has this one, although the overlay knows more
+	former    []*protocol.Member
 }
 
 // process is a sidecar with its application.
@@ -30,6 +35,9 @@ type process struct {
 
 	member     *protocol.Member
 	zone       string
+	groups     []string
+	work       time.Duration // of its handler; zero: driver.roundTime
+	hasWorkers bool          // it has two applications
 	serves     bool
 	fails      bool // its handler
 	portClosed bool // of its route
@@ -89,7 +97,7 @@ func (w *cluster) publish(p *process) {
 		e := *m.Entry
 		e.Zone = p.zone
 		e.Draining = p.LooksDrained()
-		e.Groups = p.Groups()
+		e.Groups = append(p.Groups(), p.groups...)
 		e.Tags = nil
 		for _, key := range p.Tags() {
 			e.Tags = append(e.Tags, protocol.Tag{Key: key, Value: "true"})
@@ -144,15 +152,15 @@ func (w *cluster) instances() *instances.Table {
 	if w.table == nil {
 		seen := w.roster()
 		seen.Members = slices.DeleteFunc(seen.Members, func(m *protocol.Member) bool { return w.byID(m.Entry.ID).isUnseen })
-		w.table = instances.Compare(w.now, seen, new(w.list))
+		w.table = instances.Compare(w.now, seen, new(w.list), w.former...)
 	}
-	return w.table
+	return cmp.Or(w.lagging, w.table)
 }
 
 // respond returns the result of a process that a request is sent to.
-func (p *process) respond() Result {
+func (p *process) respond(isOwnCall bool) Result {
 	r := protocol.Result{Outcome: protocol.Rejected}
-	r.Reason, r.Code = p.Refusal(false, false)
+	r.Reason, r.Code = p.Refusal(false, isOwnCall)
 	switch {
 	case p.member.Status == protocol.StatusLeft:
 		r = protocol.Result{Outcome: protocol.Left}
@@ -197,6 +205,23 @@ func (w *cluster) happen(event, name string) {
 		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
 	case "saved":
 		w.stops.Saved = append(w.stops.Saved, name)
+	case "noted":
+		f := instances.Former{ID: peer.ID{0, byte(len(w.former) + 1)}, Name: name, Methods: []string{method}}
+		if p := w.process(name); p != nil {
+			f.ID = p.member.Entry.ID
+		}
+		w.former = append(w.former, f.LeftAt(w.now))
+		w.table = nil
+	case "vanish":
+		for _, p := range w.processes {
+			p.isUnseen = p.isUnseen || p.member.Entry.Name == name
+		}
+		w.list.Records = slices.DeleteFunc(slices.Clone(w.list.Records), func(r instances.Record) bool {
+			return r.Key == name
+		})
+		w.table = nil
+	case "label":
+		w.record(name, func(r *instances.Record) { r.Labels = labels })
 	case "list":
 		w.record(name, func(*instances.Record) {})
 	case "withdraw":
@@ -251,6 +276,12 @@ func (p *process) happen(event string) {
 		p.fails = true
 	case "close-port":
 		p.portClosed = true
+	case "group":
+		p.groups = append(p.groups, group)
+	case "route-serving":
+		p.groups = append(p.groups, instances.ServingGroup+method)
+	case "workers":
+		p.hasWorkers = true
 	case "east":
 		p.zone = event
 	default:

@@ -7,9 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // driver does what package rpc and the overlay do, and writes down what happens.
@@ -22,6 +24,7 @@ type driver struct {
 	roundTime  time.Duration
 	isStale    bool // a query of the list is running
 	isStopping bool
+	isClosing  bool
 	hasQueue   bool
 	refuses    bool                // the overlay
 	forgotten  map[peer.ID]bool    // by the overlay
@@ -41,17 +44,46 @@ type story struct {
 	endedAt  time.Time
 	hasAsked bool // for a current list
 
-	wasRefused bool
+	wasRefused   bool
+	isSelected   bool
+	wasAlone     bool // its node knew no other member at the start
+	mostRounds   int  // that ran at once
+	mostRequests int  // that were open at once
 }
 
 // running is a call of the overlay.
 type running struct {
 	story   *story
-	round   *Round // nil: the call has no plan
-	targets []*protocol.Member
-	endAt   time.Time
+	round   *Round    // nil: the call has no plan
+	open    []request // sorted by their ends
+	needs   int       // replies, after which it abandons the other requests; 0 or less: all
+	idleEnd time.Time // when it ends if no request is open
 
 	isRefused bool
+}
+
+// request is the part of a call for one target.
+type request struct {
+	target  *protocol.Member
+	endAt   time.Time
+	verdict string // empty: the target responds
+}
+
+// due returns the time of the next result, or of the end.
+func (r *running) due() time.Time {
+	if len(r.open) == 0 {
+		return r.idleEnd
+	}
+	return r.open[0].endAt
+}
+
+// abandon ends the requests that still need time.
+func (r *running) abandon(now time.Time) {
+	for n, open := range r.open {
+		if open.endAt.After(now) {
+			r.open[n] = request{open.target, now, protocol.Abandoned.String()}
+		}
+	}
 }
 
 func newDriver() *driver {
@@ -64,7 +96,7 @@ func newDriver() *driver {
 func (d *driver) situation() *Situation {
 	return &Situation{
 		Now: d.now, Table: d.instances(), Stops: &d.stops, Starts: &d.starts, IsStopping: d.isStopping, HasQueue: d.hasQueue,
-		StopsSoon: d.processes[0].PlansReturn(),
+		StopsSoon: d.processes[0].PlansReturn(), IsClosing: d.isClosing,
 	}
 }
 
@@ -79,6 +111,11 @@ func (d *driver) start(r Request) *story {
 	d.calls = append(d.calls, c)
 	c.Ref = uint64(len(d.calls))
 	c.Started = d.now
+	c.wasAlone = len(d.processes) == 1
+	if d.isClosing && d.processes[0].PlansReturn() && c.NeedsSuccessor(d.now) {
+		d.finish(c, true)
+		return c
+	}
 	if c.IsAbcast && d.machine.Concerns(&c.Call) {
 		d.carryOut(d.machine.Admit(d.situation(), &c.Call, &start.Select))
 	}
@@ -86,45 +123,68 @@ func (d *driver) start(r Request) *story {
 		d.carryOut(d.machine.Start(d.situation(), &c.Call))
 		return c
 	}
-	targets := d.targetsOf(start.Select)
+	start.Budget = c.wholeBudget()
+	start.MinReplies = c.MinReplies
+	targets := d.send(c, nil, &start)
 	d.machine.Started(d.now, &c.Call, len(targets))
-	d.send(c, "without a plan:", &running{story: c, targets: targets, endAt: d.now.Add(d.roundTime)})
+	d.say(c, "without a plan: %s%s", namesOf(targets), d.describeStart(c, &start))
 	return c
 }
 
+func (c *story) wholeBudget() time.Duration { return c.Timeout - api.Margin(c.Timeout) }
+
 // targetsOf selects as the overlay does.
-func (d *driver) targetsOf(sel protocol.Selector) []*protocol.Member {
-	return slices.DeleteFunc(d.roster().Members, func(m *protocol.Member) bool {
-		return !sel.Match(m.Entry) || (sel.IDs == nil && !m.IsTarget(d.now)) || d.forgotten[m.Entry.ID]
+func (d *driver) targetsOf(start *protocol.StartCall) []*protocol.Member {
+	sel, roster := start.Select, d.roster()
+	return slices.DeleteFunc(roster.Members, func(m *protocol.Member) bool {
+		id := m.Entry.ID
+		isTarget := sel.IDs != nil || m.IsTarget(d.now) || (start.Known != nil && start.Known.Get(id) != nil)
+		return !sel.Match(m.Entry) || !isTarget || d.forgotten[id] || (sel.NotSelf && id == roster.Self)
 	})
 }
 
-func (d *driver) send(c *story, what string, r *running) {
-	var names []string
-	for _, m := range r.targets {
-		names = append(names, m.Entry.Name)
+// send starts a call of the overlay, and returns its targets.
+func (d *driver) send(c *story, round *Round, start *protocol.StartCall) []*protocol.Member {
+	r := &running{story: c, round: round, needs: start.MinReplies, idleEnd: d.now}
+	targets := d.targetsOf(start)
+	for _, m := range targets {
 		c.asked[m.Entry.Name]++
 		if c.IsAbcast && m.TakesPart() {
 			d.received[m.Entry.Name] = append(d.received[m.Entry.Name], c.Ref)
 		}
+		work := cmp.Or(d.byID(m.Entry.ID).work, d.roundTime)
+		open := request{target: m, endAt: d.now.Add(min(work, start.Budget))}
+		if work > start.Budget {
+			open.verdict = protocol.TimedOut.String()
+		}
+		r.open = append(r.open, open)
 	}
-	slices.Sort(names)
-	text := cmp.Or(strings.Join(names, " "), "no target")
-	switch round := r.round; {
-	case round == nil || !c.IsAbcast:
-	case round.Expected.IDs == nil:
-		text += "; a gap for all others"
-	case round.Absent != nil:
-		text += "; a gap for " + strings.Join(round.Absent, " ")
+	if len(targets) == 0 {
+		r.idleEnd = d.now.Add(min(d.roundTime, start.Budget))
 	}
-	d.say(c, "%s %s", what, text)
+	slices.SortStableFunc(r.open, func(a, b request) int { return a.endAt.Compare(b.endAt) })
 	d.running = append(d.running, r)
+	d.noteOverlap(c)
+	return targets
+}
+
+func (d *driver) noteOverlap(c *story) {
+	rounds, requests := 0, 0
+	for _, r := range d.running {
+		if r.story == c {
+			rounds++
+			requests += len(r.open)
+		}
+	}
+	c.mostRounds = max(c.mostRounds, rounds)
+	c.mostRequests = max(c.mostRequests, requests)
 }
 
 func (d *driver) carryOut(outputs []Output) {
 	for _, out := range outputs {
 		switch out := out.(type) {
 		case Selected:
+			d.calls[out.Ref-1].isSelected = true
 		case ConfirmList:
 			c := d.calls[out.Ref-1]
 			if !c.hasAsked {
@@ -134,7 +194,7 @@ func (d *driver) carryOut(outputs []Output) {
 			d.carryOut(d.machine.ListConfirmed(d.situation(), &c.Call, !d.isStale))
 		case Unasked:
 			v := out.Verdict
-			r := Result{Name: v.Name, Verdict: fmt.Sprintf("%v (%s)", v.Verdict, v.Reason), IsExtra: v.Extra}
+			r := Result{Name: v.Name, Verdict: d.describeUnasked(&v), IsExtra: v.Extra}
 			d.result(d.calls[v.Ref-1], &r, out.Judgment)
 		case *Round:
 			d.startRound(d.calls[out.Ref-1], out)
@@ -160,12 +220,32 @@ func (d *driver) sayWaits(c *story) {
 
 func (d *driver) startRound(c *story, r *Round) {
 	if d.refuses {
-		d.running = append(d.running, &running{story: c, round: r, endAt: d.now, isRefused: true})
+		d.running = append(d.running, &running{story: c, round: r, idleEnd: d.now, isRefused: true})
 		return
 	}
-	targets := d.targetsOf(r.Start.Select)
-	d.send(c, "round", &running{story: c, round: r, targets: targets, endAt: d.now.Add(min(d.roundTime, r.Start.Budget))})
+	targets := d.send(c, r, &r.Start)
+	d.say(c, "round %s%s", namesOf(targets), d.describeRound(c, r))
 	d.carryOut(d.machine.RoundStarted(d.situation(), &c.Call, r, targets))
+}
+
+func (d *driver) endRequest(r *running) {
+	open := r.open[0]
+	r.open = r.open[1:]
+	p := d.byID(open.target.Entry.ID)
+	result := p.respond(p == d.processes[0] && !d.isClosing)
+	if open.verdict != "" {
+		result = Result{Node: result.Node, Member: open.target, Name: result.Name, Verdict: open.verdict}
+	}
+	d.judge(r.story, result)
+	if p.hasWorkers && r.story.IsForAll {
+		d.judge(r.story, result)
+	}
+	if result.HasSucceeded {
+		r.needs--
+		if r.needs == 0 {
+			r.abandon(d.now)
+		}
+	}
 }
 
 func (d *driver) endRound(r *running) {
@@ -173,9 +253,6 @@ func (d *driver) endRound(r *running) {
 	if r.isRefused {
 		d.carryOut(d.machine.RoundRefused(d.situation(), &c.Call, r.round, "no room"))
 		return
-	}
-	for _, m := range r.targets {
-		d.judge(c, d.byID(m.Entry.ID).respond())
 	}
 	if r.round != nil {
 		d.carryOut(d.machine.RoundDone(d.situation(), &c.Call))
@@ -203,10 +280,13 @@ func (d *driver) result(c *story, r *Result, j Judgment) {
 		return
 	case r.HasSucceeded:
 		c.replied++
+		if c.Table != nil && j != (Judgment{State: instances.Serving}) {
+			d.say(c, "%s: replied; %s", r.Name, describeJudgment(j))
+		}
 	case j.IsExcused:
-		d.say(c, "%s: %s; %s, excused", r.Name, r.Verdict, j.State)
+		d.say(c, "%s: %s; %s", r.Name, r.Verdict, describeJudgment(j))
 	default:
-		d.say(c, "%s: %s; %s, counts", r.Name, r.Verdict, j.State)
+		d.say(c, "%s: %s; %s, counts", r.Name, r.Verdict, describeJudgment(j))
 		c.failed++
 	}
 	c.results[r.Name]++
@@ -215,23 +295,17 @@ func (d *driver) result(c *story, r *Result, j Judgment) {
 func (d *driver) finish(c *story, isRefused bool) {
 	c.endedAt = d.now
 	c.wasRefused = isRefused
-	text := fmt.Sprintf("%d replied, %d failed", c.replied, c.failed)
-	if names := c.LeftOut().Names; names != nil {
-		text += "; left out: " + strings.Join(names, " ")
-	}
-	if c.Incomplete != "" {
-		text += "; incomplete: " + c.Incomplete
-	}
 	if isRefused {
-		text = "refused"
+		d.say(c, "end: refused")
+		return
 	}
-	d.say(c, "end: %s", text)
+	d.say(c, "end: %d replied, %d failed%s", c.replied, c.failed, d.describeEnd(c))
 }
 
 func (d *driver) cancel(c *story) {
 	for _, r := range d.running {
 		if r.story == c {
-			r.endAt = d.now
+			r.abandon(d.now)
 		}
 	}
 	if c.HasPlan() {
@@ -245,15 +319,19 @@ func (d *driver) pass(duration time.Duration) {
 	for {
 		next := d.machine.Deadline()
 		for _, r := range d.running {
-			next = deadline.Earliest(next, r.endAt)
+			next = deadline.Earliest(next, r.due())
 		}
 		if next.IsZero() || next.After(end) {
 			d.now = end
 			return
 		}
 		d.now = deadline.Later(d.now, next)
-		if n := slices.IndexFunc(d.running, func(r *running) bool { return !r.endAt.After(d.now) }); n >= 0 {
+		if n := slices.IndexFunc(d.running, func(r *running) bool { return !r.due().After(d.now) }); n >= 0 {
 			r := d.running[n]
+			if len(r.open) > 0 {
+				d.endRequest(r)
+				continue
+			}
 			d.running = slices.Delete(d.running, n, n+1)
 			d.endRound(r)
 			continue

@@ -22,6 +22,7 @@ var (
 	changes = []string{
 		"wait 5ms", "wait 60ms", "wait 700ms", "wait 3s", "wait 70s", "rounds 1ms", "rounds 400ms", "rounds 1m",
 		"source starting", "source stale", "source current", "stopping", "queue", "refuse", "cancel 1", "announce a",
+		"noted d e", "takes 3s a",
 	}
 	abcasts = []string{
 		waits, waits, waits + " timeout=1s", waits + " applications", waits + " node=b", waits + " serving",
@@ -29,7 +30,8 @@ var (
 	}
 	options = []string{
 		"require=serving", "require=serving", "require=all", "retry", "recover", "stream", "applications", "serving",
-		"timeout=15ms", "timeout=1s", "min=2", "zone=east", "node=b", "id=b", "batch=1", "batch=50% pause=1s total=8s",
+		"timeout=15ms", "timeout=1s", "min=2", "zone=east", "node=b", "id=b", "batch=1", "batch=2",
+		"batch=50% pause=1s total=8s",
 	}
 )
 
@@ -92,6 +94,12 @@ func (c *story) check() string {
 	}
 	if c.endedAt.IsZero() || c.endedAt.After(end) {
 		return "it has not ended by its deadline"
+	}
+	if c.MinReplies > 0 && c.mostRounds > 1 {
+		return "its rounds overlap, although one may bring enough replies"
+	}
+	if c.plan.size > 0 && c.mostRequests > c.plan.size {
+		return "it has exceeded its batch"
 	}
 	for name, count := range c.results {
 		if count > 1 || c.asked[name] > 1 {

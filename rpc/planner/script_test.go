@@ -14,13 +14,19 @@ import (
 )
 
 // TestScripts runs the stories in testdata. Each begins with "story", and ends when its calls have. The first member
-// makes the calls, to the method m. The output has the time and the number of the call, and omits successful results.
-// Use -rewrite to update the outputs, and check the difference.
+// makes the calls, to the method m. The output has the time and the number of the call. It omits what is usual: the
+// replies of serving instances, a round's budget if it is the whole timeout, and the number of targets if each has a
+// result. Use -rewrite to update the outputs, and check the difference. transcript_test.go explains their words.
 //
 //	call OPTION…, abcast OPTION…   start one; request has the options. The default timeout is 5s
 //	cancel NUMBER                  cancel a call
 //	wait TIME                      let time pass
-//	rounds TIME                    the time that each later round takes; the default is 10ms
+//	rounds TIME                    the time that handlers take in later rounds; the default is 10ms
+//	takes TIME NAME                the time that one handler takes. Beyond the round's budget, it times out
+//	extra NUMBER NAME              a member that is not a target replies to a call
+//	later NUMBER                   print whether a call has batches that have not begun
+//	lag, catch-up                  only the overlay learns of the next events; now the table has them too
+//	closing                        this sidecar has waited for its handlers, and rejects its own calls
 //	room NUMBER                    how many abcasts can wait
 //	source starting|stale|current  discovery runs its first query, a later one, or none
 //	reaches ADDRESS NAME           a listed address turns out to be one of a member
@@ -30,6 +36,8 @@ import (
 //
 //	members                     have run and served for an hour
 //	saved                       the caller's previous sidecar knew them
+//	noted                       it has also noted that they serve
+//	vanish                      the table has neither their members nor their records
 //	join, return                a new sidecar joins, without or with the method
 //	unseen, seen                it joins, and only the overlay knows that; now the table has it too
 //	appear, ahead               it has started a second before that; its clock is a minute ahead
@@ -40,7 +48,10 @@ import (
 //	leaving, stop, restart      it refuses calls; it also leaves; it announces its return, and leaves
 //	down, up, forget            it is reported down; it refutes that; the overlay no longer knows it
 //	list, withdraw              a complete list has the address, or drops it
-//	ready, unready, deleted     Kubernetes reports the pod
+//	ready, unready, deleted     Kubernetes reports the pod. A name such as web-0 belongs to the workload web
+//	label, group                the instance matches the option of that name
+//	route-serving               its route has require: serving
+//	workers                     two applications serve the method
 //	east                        the member is in the zone east
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -66,6 +77,22 @@ func (d *driver) do(t *testing.T, words []string) {
 		d.pass(parsed(t, time.ParseDuration, rest[0]))
 	case "rounds":
 		d.roundTime = parsed(t, time.ParseDuration, rest[0])
+	case "takes":
+		d.process(rest[1]).work = parsed(t, time.ParseDuration, rest[0])
+	case "extra":
+		r := d.process(rest[1]).respond(false)
+		r.IsExtra = true
+		d.judge(d.calls[parsed(t, strconv.Atoi, rest[0])-1], r)
+	case "later":
+		c := d.calls[parsed(t, strconv.Atoi, rest[0])-1]
+		d.say(c, "later batches: %t; with a living instance: %t", c.HasLater(), c.HasLivingLater(d.situation()))
+	case "lag":
+		d.lagging = d.instances()
+	case "catch-up":
+		d.lagging = nil
+	case "closing":
+		d.isStopping = true
+		d.isClosing = true
 	case "room":
 		d.machine.WaitingMax = parsed(t, strconv.Atoi, rest[0])
 	case "source":
@@ -97,7 +124,8 @@ func (d *driver) request(t *testing.T, isAbcast bool, options []string) Request 
 	r.Selector.Draining = true
 	flags := map[string]*bool{
 		"retry": &r.AsksToWait, "recover": &r.IsFollowed, "stream": &r.IsStream, "applications": &r.IsForAll,
-		"sample": &r.IsSample, "plain": &r.IsOneWay,
+		"sample": &r.IsSample, "plain": &r.IsOneWay, "others": &r.Selector.NotSelf,
+		"whole": &r.Selector.WholeWorkloads,
 	}
 	for _, option := range options {
 		switch key, value, _ := strings.Cut(option, "="); key {
@@ -119,6 +147,12 @@ func (d *driver) request(t *testing.T, isAbcast bool, options []string) Request 
 			r.Hanging = map[string]bool{value: true}
 		case "serving":
 			r.Selector.Handler = method
+		case "workload":
+			r.Selector.Workload = value
+		case "label":
+			r.Selector.Labels = labels
+		case "group":
+			r.Selector.Group = group
 		case "zone":
 			r.Selector.Zone = value
 		case "node", "id":
