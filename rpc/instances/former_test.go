@@ -1,0 +1,89 @@
+package instances
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+var stoppedAt = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// addServing adds a member that serves the method m. The first one is the node itself.
+func addServing(r *protocol.Roster, name string, status protocol.Status, groups ...string) *protocol.Member {
+	n := len(r.Members) + 1
+	m := &protocol.Member{Status: status, Since: stoppedAt, Entry: &protocol.Entry{
+		ID: peer.ID{byte(n >> 8), byte(n)}, Name: name, Started: uint64(n), Handlers: []string{"m"}, Groups: groups,
+	}}
+	r.Members = append(r.Members, m)
+	r.Self = r.Members[0].Entry.ID
+	return m
+}
+
+func TestTheNoteHasEachInstanceThatGoesOnServingOnce(t *testing.T) {
+	r := &protocol.Roster{}
+	self := addServing(r, "self", protocol.StatusLeft, RestartsGroup)
+	addServing(r, "alive", protocol.StatusAlive)
+	addServing(r, "restarting", protocol.StatusLeft, ReturnsGroup)
+	addServing(r, "back", protocol.StatusLeft, RestartsGroup)
+	addServing(r, "back", protocol.StatusAlive)
+	addServing(r, "overdue", protocol.StatusLeft, RestartsGroup).Since = stoppedAt.Add(-restart.Return)
+	addServing(r, "ended", protocol.StatusLeft, RestartsGroup, EndedGroup)
+	addServing(r, "removed", protocol.StatusLeft)
+	addServing(r, "crashed", protocol.StatusDown)
+	addServing(r, "drained", protocol.StatusAlive).Entry.Draining = true
+	addServing(r, "gateway", protocol.StatusAlive).Entry.Handlers = nil
+	former := Former{Name: "former", Methods: []string{"m"}}
+	table := Compare(stoppedAt, r, &List{}, former.LeftAt(stoppedAt))
+
+	var names []string
+	for _, f := range table.Serving(stoppedAt) {
+		names = append(names, f.Name)
+	}
+	if want := []string{"alive", "back", "former", "restarting", "self"}; !slices.Equal(names, want) {
+		t.Errorf("the note has %v, want %v", names, want)
+	}
+	if table.Named(former.Name) != nil || table.Roster != r {
+		t.Error("a former member has become an instance or a member")
+	}
+
+	self.Entry.Groups = nil
+	if note := table.Serving(stoppedAt); note != nil {
+		t.Errorf("a sidecar that does not return has the note %v, want none", note)
+	}
+}
+
+// restartingTable has 1,000 members, of which 100 restart.
+func restartingTable() *Table {
+	r := &protocol.Roster{}
+	for n := range 900 {
+		addServing(r, fmt.Sprint("stays-", n), protocol.StatusAlive)
+	}
+	for n := range 100 {
+		addServing(r, fmt.Sprint("restarts-", n), protocol.StatusLeft, RestartsGroup)
+	}
+	return Compare(stoppedAt, r, &List{})
+}
+
+func TestAWaitingCallNeedsNoPassOverAllMembers(t *testing.T) {
+	table, s := restartingTable(), &Selector{AwaitsServing: true}
+	// From here on, a pass over either list panics.
+	clear(table.Roster.Members)
+	clear(table.all)
+
+	returning := table.Returning(stoppedAt, &Stops{}, s, "m", false)
+	if len(returning) != 100 || !table.Selects(stoppedAt, s)(table.Named("stays-1")) {
+		t.Errorf("%d instances return; want 100, and that the others are selected", len(returning))
+	}
+}
+
+func BenchmarkReturning(b *testing.B) {
+	table := restartingTable()
+	for b.Loop() {
+		table.Returning(stoppedAt, &Stops{}, &Selector{AwaitsServing: true}, "m", false)
+	}
+}
