@@ -47,6 +47,12 @@ func ParseAddr(s string) (string, error) {
 	return addr, nil
 }
 
+// IsAbsolute reports whether the host of an address ("host:port") ends with a dot, which [ParseAddr] removes.
+func IsAbsolute(addr string) bool {
+	host, _, err := net.SplitHostPort(addr)
+	return err == nil && strings.HasSuffix(host, ".")
+}
+
 func checkHost(name string) error {
 	if name == "" || len(name) > hostMax {
 		return errors.New("host name is empty or longer than 253 bytes")

@@ -145,3 +145,6 @@ func (r *registry) liveMembers(n int) [][]string {
 	}
 	return members
 }
+
+// IsReservedName reports whether a name is not available to a [Source], because it stands for the cache file.
+func IsReservedName(name string) bool { return name == cacheSource }

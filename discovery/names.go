@@ -19,13 +19,17 @@ const (
 	namesAtATime = 16
 )
 
-// Lookup returns the IP addresses of a host name.
+// Lookup returns the IP addresses of a host name. A name with a final dot is absolute.
 type Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 
 // Entry is an address in a list. Its host can be a name.
 type Entry struct {
 	Addr   string // "host:port"
 	Labels map[string]string
+
+	// Absolute means that the list had the name with a final dot, which Addr may lack. The name is then looked up with
+	// the dot, and without it only if that is not found.
+	Absolute bool
 }
 
 // Names resolves the host names in lists of addresses, and remembers the last addresses of each name. It is not safe for
@@ -139,9 +143,11 @@ func splitName(addr string) (host, port string, isName bool) {
 // resolve updates the addresses of all names in entries, and forgets other names. It returns the errors by name.
 func (n *Names) resolve(ctx context.Context, entries []Entry) map[string]error {
 	known := map[string][]netip.Addr{}
+	absolute := map[string]bool{}
 	for _, e := range entries {
 		if host, _, isName := splitName(e.Addr); isName {
 			known[host] = n.known[host]
+			absolute[host] = absolute[host] || e.Absolute || IsAbsolute(e.Addr)
 		}
 	}
 	n.known = known
@@ -154,7 +160,7 @@ func (n *Names) resolve(ctx context.Context, entries []Entry) map[string]error {
 	for host := range known {
 		group.Go(func() error {
 			name := cmp.Or(n.silent[host], &hostName{})
-			r := name.resolve(ctx, func() resolved { return n.resolveOne(ctx, host) })
+			r := name.resolve(ctx, func() resolved { return n.resolveOne(ctx, host, absolute[host]) })
 			mu.Lock()
 			defer mu.Unlock()
 			if r.err == nil {
@@ -174,14 +180,25 @@ func (n *Names) resolve(ctx context.Context, entries []Entry) map[string]error {
 	return failed
 }
 
-func (n *Names) resolveOne(ctx context.Context, host string) resolved {
+func (n *Names) resolveOne(ctx context.Context, host string, isAbsolute bool) resolved {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	began := time.Now()
+	ips, err := n.addresses(ctx, host, isAbsolute)
+	hasTimedOut := err != nil && ClassOf(err) == Timeout
+	return resolved{ips: ips, err: err, isSlow: hasTimedOut || time.Since(began) >= nameTimeout}
+}
+
+func (n *Names) addresses(ctx context.Context, host string, isAbsolute bool) ([]netip.Addr, error) {
+	if isAbsolute {
+		// After any other error, a search domain must not stand in, because it can have a wildcard record.
+		if ips, err := n.addresses(ctx, host+".", false); ClassOf(err) != NotFound {
+			return ips, err
+		}
+	}
 	ips, err := n.lookup(ctx, host)
 	if err == nil && len(ips) == 0 {
 		err = Classed(NotFound, "no such host")
 	}
-	hasTimedOut := err != nil && ClassOf(err) == Timeout
-	return resolved{ips: ips, err: err, isSlow: hasTimedOut || time.Since(began) >= nameTimeout}
+	return ips, err
 }

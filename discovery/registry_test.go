@@ -338,6 +338,40 @@ func TestASourceWithoutThisNodeIsReportedAfterAMinute(t *testing.T) {
 	}
 }
 
+func TestASampleEndsTheFindingThatThisNodeIsMissing(t *testing.T) {
+	for _, sample := range []string{"a self", "a b"} {
+		f := newFixture(t, Source{Name: "dns"})
+		f.complete(0, "")
+		f.r.observe(f.now, 0, Partial{Candidates: peers(sample), Sample: true})
+		f.pass(selfMissingAfter)
+		if f.r.snapshot(f.now).Sources[0].SelfMissing {
+			t.Errorf("after the sample %q, the source still seems to lack this node", sample)
+		}
+	}
+}
+
+func TestWhichFailuresMayHideNodes(t *testing.T) {
+	notFound := Classed(NotFound, "not found")
+	for name, c := range map[string]struct {
+		err               error
+		alone, withResult bool
+	}{
+		"no list":       {notFound, false, false},
+		"no token":      {Unasked(notFound), true, false},
+		"no response":   {Classed(Timeout, "silent"), true, true},
+		"program fails": {Unasked(errors.New("exit status 1")), true, true},
+	} {
+		f := newFixture(t, Source{Name: "failing"}, Source{Name: "other"})
+		f.r.fail(f.now, 0, c.err)
+		for _, want := range []bool{c.alone, c.withResult} {
+			if s := f.r.snapshot(f.now); s.MayHideNodes(s.Sources[0]) != want {
+				t.Errorf("%s, while the other source is %s: got %t, want %t", name, s.Sources[1].State, !want, want)
+			}
+			f.partial(1, "self")
+		}
+	}
+}
+
 func TestCandidatesAndContactsAreLimited(t *testing.T) {
 	f := newFixture(t, sourceWith(""))
 	f.r.cfg.CandidatesMax, f.r.cfg.ContactsMax = 3, 2

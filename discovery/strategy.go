@@ -15,7 +15,9 @@ import (
 // observation. Run is never called twice at the same time.
 //
 // While the source cannot be queried, Run reports Fail and never an empty result, so that known addresses are kept. If a
-// round has both a result and a failure, Observe comes first.
+// round has both a result and a failure, Observe comes first. A query that hangs is a failure, too. Once the cause is
+// gone, Run reports a result again, even if the list has not changed. Failures leave no connection or file open, and
+// their errors contain no secret. Package discoverytest checks this contract.
 type Strategy interface {
 	Run(ctx context.Context, sink Sink) error
 }
@@ -27,7 +29,7 @@ type Sink interface {
 	// keep them.
 	Observe(Observation)
 	// Fail reports that the source could not be queried. No address is withdrawn. Use [Classed] to set the class of the
-	// error if [ClassOf] cannot derive it.
+	// error if [ClassOf] cannot derive it, and [Unasked] if something other than the list was not found.
 	Fail(error)
 }
 

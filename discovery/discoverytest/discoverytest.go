@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -33,6 +34,30 @@ type Harness struct {
 	Mend      func()
 	// Close stops the goroutines of the harness. It is called before the search for goroutines that the strategy has left. Can be nil.
 	Close func()
+
+	// The remaining fields are optional. Each enables the tests of another part of the contract.
+
+	// Hang makes the source accept queries without responding, until the test calls mend. It calls asked when a query
+	// arrives. The strategy must report a failure, recover afterwards, and not wait for the query when it is canceled.
+	Hang func(asked func()) (mend func())
+	// SetTimeout sets the strategy's timeout for the tests with Hang, which otherwise wait for its usual one. It is never
+	// called while the strategy runs.
+	SetTimeout func(time.Duration)
+	// Disable lists faults that keep the strategy from asking, such as a missing token. It must report a failure that
+	// does not mean an empty list (see [discovery.Unasked]), and recover without Refresh.
+	Disable []Fault
+	// Impair lists faults during which a running strategy can still find nodes, such as the loss of a file that it has
+	// already read. It must report a failure, and recover without Refresh.
+	Impair []Fault
+	// Vacate lists situations that a real first node meets, such as a list that does not exist yet. The strategy must
+	// report a result, or an error for which [discovery.MeansEmpty] is true.
+	Vacate []Fault
+	// Withdraws means that the strategy withdraws the nodes that Set removes, even if the list had that value before.
+	Withdraws bool
+	// Open counts open connections and files, as [OpenFiles] does. Failures must not make the number grow.
+	Open func() int
+	// Secrets are texts that no error may contain.
+	Secrets []string
 }
 
 // waitMax is how long a test waits for an event. Only a fault makes it wait that long, also on a slow machine.
@@ -46,10 +71,25 @@ var (
 // Run runs all tests. It calls build for each test. build can use t.Cleanup.
 func Run(t *testing.T, build func(t *testing.T) Harness) {
 	t.Helper()
-	tests := []struct {
-		name string
-		test func(*testing.T, *observer)
-	}{
+	run(t, build, false)
+}
+
+// RunVirtual is like [Run], but uses the virtual time of [synctest], so that intervals and timeouts cost nothing.
+// Neither the strategy nor the harness may wait for a real network or another process.
+func RunVirtual(t *testing.T, build func(t *testing.T) Harness) {
+	t.Helper()
+	run(t, build, true)
+}
+
+// clause is the test of one part of the contract.
+type clause struct {
+	name string
+	test func(*testing.T, *observer)
+}
+
+func run(t *testing.T, build func(t *testing.T) Harness, isVirtual bool) {
+	t.Helper()
+	tests := []clause{
 		{"ItReportsAllNodesOfTheSource", testReports},
 		{"KeysAndAddressesAreValid", testIsValid},
 		{"KeysStayTheSameAfterARestart", testKeysStay},
@@ -58,22 +98,45 @@ func Run(t *testing.T, build func(t *testing.T) Harness) {
 		{"AFailureAtTheStartIsNotAnEmptyResult", testFailureAtStart},
 		{"RunReturnsAndLeavesNoGoroutine", testReturns},
 	}
-	for _, tt := range tests {
+	isBasic := false
+	for i, tt := range slices.Concat(tests, optionalClauses) {
+		if isBasic && i >= len(tests) { // a harness can be costly, so none is built only to be skipped
+			return
+		}
 		t.Run(tt.name, func(t *testing.T) {
-			o := &observer{t: t, Harness: build(t), changed: make(chan struct{}, 1)}
-			if o.Set == nil && len(o.Fixed) == 0 {
-				t.Fatal("the harness has neither Set nor Fixed")
+			check := func(t *testing.T) {
+				o := &observer{t: t, Harness: build(t), isVirtual: isVirtual, changed: make(chan struct{}, 1)}
+				isBasic = o.isBasic()
+				o.check(tt.test)
 			}
-			ignore := goleak.IgnoreCurrent() // goroutines of the harness
-			tt.test(t, o)
-			o.stop()
-			if o.Close != nil {
-				o.Close()
-			}
-			if err := goleak.Find(ignore); err != nil {
-				t.Errorf("the strategy has left a goroutine: %v", err)
+			if isVirtual {
+				synctest.Test(t, check)
+			} else {
+				check(t)
 			}
 		})
+	}
+}
+
+// check runs one test, and then looks for goroutines that the strategy has left.
+func (o *observer) check(test func(*testing.T, *observer)) {
+	if o.Set == nil && len(o.Fixed) == 0 {
+		o.t.Fatal("the harness has neither Set nor Fixed")
+	}
+	ignore := goleak.IgnoreCurrent() // goroutines of the harness
+	closeHarness := func() {}
+	if o.Close != nil {
+		closeHarness = sync.OnceFunc(o.Close)
+	}
+	if o.isVirtual || !o.isBasic() {
+		defer closeHarness() // what a skipped test leaves would block virtual time, and count in Open
+	}
+	defer o.stop()
+	test(o.t, o)
+	o.stop()
+	closeHarness()
+	if err := goleak.Find(ignore); err != nil {
+		o.t.Errorf("the strategy has left a goroutine: %v", err)
 	}
 }
 
@@ -136,7 +199,7 @@ func testKeepsResults(t *testing.T, o *observer) {
 
 // ways returns how many failures to test. Each takes two seconds, so there are only two in short mode.
 func (o *observer) ways() int {
-	if testing.Short() {
+	if testing.Short() && !o.isVirtual {
 		return min(o.BreakWays, 2)
 	}
 	return o.BreakWays
@@ -200,7 +263,8 @@ func testReturns(_ *testing.T, o *observer) {
 // observer runs the strategy of a harness and records its reports. It is the [discovery.Sink].
 type observer struct {
 	Harness
-	t *testing.T
+	t         *testing.T
+	isVirtual bool
 
 	changed  chan struct{} // capacity 1
 	cancel   context.CancelFunc
@@ -211,6 +275,7 @@ type observer struct {
 	complete bool                                    // there was a complete result
 	withdrew bool                                    // a result withdrew one of threeNodes
 	reported []struct{ is, was discovery.Candidate } // all results
+	reports  []error                                 // since the last reset; nil stands for a result
 	failure  string
 	stopped  bool // Run has returned
 }
@@ -237,6 +302,7 @@ func (o *observer) reset() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.nodes, o.failure, o.withdrew, o.complete = nil, "", false, false
+	o.reports = nil
 }
 
 func (o *observer) start() {
@@ -251,7 +317,7 @@ func (o *observer) start() {
 		o.mu.Lock()
 		o.stopped = true
 		if ctx.Err() == nil && err != nil {
-			o.failure = err.Error() // the Manager would restart the strategy
+			o.noteFailure(err) // the Manager would restart the strategy
 		}
 		o.mu.Unlock()
 		o.signal()
@@ -259,7 +325,9 @@ func (o *observer) start() {
 	}()
 }
 
-func (o *observer) stop() {
+func (o *observer) stop() { o.stopWithin(waitMax) }
+
+func (o *observer) stopWithin(limit time.Duration) {
 	if o.cancel == nil {
 		return
 	}
@@ -267,8 +335,8 @@ func (o *observer) stop() {
 	o.cancel = nil
 	select {
 	case <-o.returned:
-	case <-time.After(waitMax):
-		o.t.Fatalf("Run has not returned %v after the end of its context", waitMax)
+	case <-time.After(limit):
+		o.t.Fatalf("Run has not returned %v after the end of its context", limit)
 	}
 }
 
@@ -334,6 +402,7 @@ func (o *observer) Observe(observation discovery.Observation) {
 	if o.stopped {
 		o.t.Error("Observe was called after Run had returned")
 	}
+	o.reports = append(o.reports, nil)
 	var reported []discovery.Candidate
 	withdraws := true
 	switch r := observation.(type) {
@@ -373,6 +442,17 @@ func (o *observer) Fail(err error) {
 		o.t.Error("Fail was called without a text")
 		return
 	}
-	o.failure = err.Error()
+	o.noteFailure(err)
 	o.signal()
+}
+
+// noteFailure records an error of the strategy. The caller holds mu.
+func (o *observer) noteFailure(err error) {
+	o.failure = err.Error()
+	o.reports = append(o.reports, err)
+	for _, secret := range o.Secrets {
+		if strings.Contains(o.failure, strings.TrimSpace(secret)) {
+			o.t.Errorf("the error %q contains a secret", err)
+		}
+	}
 }

@@ -4,6 +4,7 @@ package keyring
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/base/disk"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
@@ -28,6 +30,9 @@ type Ring struct {
 	path    string          // empty: the keys come from current
 	current func() [][]byte // nil if there is a file
 
+	reloading sync.Mutex // guards file
+	file      disk.Reader[[][]byte]
+
 	mu   sync.Mutex // guards keys
 	keys [][]byte   // never empty; the list is replaced and never changed
 }
@@ -39,7 +44,10 @@ func Open(path string, current func() [][]byte) (*Ring, error) {
 	if path == "" && (current == nil || len(current()) == 0) {
 		return nil, ErrNoKey
 	}
-	_, err := r.Reload()
+	keys, err := r.read()
+	if err == nil {
+		r.keys = keys
+	}
 	return r, err
 }
 
@@ -51,8 +59,11 @@ func (r *Ring) Keys() [][]byte {
 }
 
 // Reload reads the keys again and reports whether they changed. After an error, the previous keys remain.
+// A file that does not respond within three seconds is an error.
 func (r *Ring) Reload() (changed bool, err error) {
-	keys, err := r.read()
+	r.reloading.Lock()
+	defer r.reloading.Unlock()
+	keys, err := r.file.Read(context.Background(), "keyring_file", disk.SlowAfter, r.read)
 	if err != nil {
 		return false, err
 	}

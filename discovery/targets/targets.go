@@ -97,14 +97,15 @@ type parser struct {
 }
 
 func (p *parser) add(line int, target string, labels map[string]string) error {
-	addr, err := discovery.ParseAddr(withPort(target, p.port))
+	target = withPort(target, p.port)
+	addr, err := discovery.ParseAddr(target)
 	if err != nil {
 		return userfile.Errorf(p.where, line, "%v", err)
 	}
 	if len(p.entries) == Max {
 		return userfile.Errorf(p.where, line, "more than %d targets; list only some nodes, and set complete: false", Max)
 	}
-	p.entries = append(p.entries, discovery.Entry{Addr: addr, Labels: labels})
+	p.entries = append(p.entries, discovery.Entry{Addr: addr, Labels: labels, Absolute: discovery.IsAbsolute(target)})
 	return nil
 }
 

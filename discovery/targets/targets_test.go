@@ -1,9 +1,13 @@
 package targets
 
 import (
+	"context"
+	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 
+	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/base/userfile/userfiletest"
 )
 
@@ -99,4 +103,34 @@ func FuzzParse(f *testing.F) {
 		_, _ = Parse(name, FormatOf(name), 7827, data)
 		_, _ = Parse(name, Auto, 7827, data)
 	})
+}
+
+func TestANameWithAFinalDotIsLookedUpAsAbsoluteFirst(t *testing.T) {
+	for _, c := range []struct {
+		list string
+		err  error // of the absolute lookup
+		want string
+	}{
+		{"db", nil, "db"},
+		{"DB.", nil, "db."},
+		{`["db.:7"]`, nil, "db."},
+		{"db.", discovery.Classed(discovery.NotFound, "no such host"), "db. db"},
+		{"db.", discovery.Classed(discovery.Unavailable, "SERVFAIL"), "db."},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var asked []string
+			names := discovery.NewNames(func(_ context.Context, host string) ([]netip.Addr, error) {
+				asked = append(asked, host)
+				if host == "db." && c.err != nil {
+					return nil, c.err
+				}
+				return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, nil
+			})
+			entries, _ := Parse("p", Auto, 7, []byte(c.list))
+			found, _ := names.Candidates(t.Context(), entries)
+			if strings.Join(asked, " ") != c.want || (len(found) > 0 && found[0].Host != "db") {
+				t.Errorf("%s, %v: looked up %q and found %v; want %q, and the host db", c.list, c.err, asked, found, c.want)
+			}
+		})
+	}
 }

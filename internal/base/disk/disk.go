@@ -13,6 +13,9 @@ import (
 // SlowAfter is the time from which an access to a file counts as slow.
 const SlowAfter = 3 * time.Second
 
+// FailAfter is the time after which a caller without a timeout of its own reports a slow file as a failure.
+const FailAfter = 3 * SlowAfter
+
 // slow has the accesses of the whole process that are slow now, as pointers to their paths. Each one blocks a
 // goroutine, which limits their number.
 var slow sync.Map
