@@ -142,7 +142,7 @@ func (a *Announce) Run(ctx context.Context, sink discovery.Sink) error {
 // loop handles packets, timers and requests until ctx ends.
 func (a *Announce) loop(ctx context.Context, conn network, sink discovery.Sink) {
 	r := &reporter{Announce: a, sink: sink, full: len(a.known) > 0}
-	r.health(&r.noInterface, conn.rescan())
+	r.health(&r.scanErr, conn.rescan())
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
 	announce := time.NewTimer(0)
@@ -157,12 +157,12 @@ func (a *Announce) loop(ctx context.Context, conn network, sink discovery.Sink) 
 			a.receive(time.Now(), d)
 		case <-announce.C:
 			if msg, ok := a.core.tick(time.Now()); ok {
-				r.health(&r.sendFailed, a.transmit(conn, msg))
+				r.health(&r.sendErr, a.transmit(conn, msg))
 			}
 			announce.Reset(time.Until(a.core.deadline()))
 		case <-tick.C:
-			r.health(&r.noInterface, conn.rescan())
-			a.reloadKeys(sink)
+			r.health(&r.scanErr, conn.rescan())
+			r.health(&r.keysErr, a.reloadKeys())
 		case <-a.refresh:
 			r.full = true
 		case <-report.C:
@@ -221,42 +221,50 @@ func (a *Announce) transmit(conn network, msg announcement) error {
 	return nil
 }
 
-func (a *Announce) reloadKeys(sink discovery.Sink) {
+func (a *Announce) reloadKeys() error {
 	changed, err := a.ring.Reload()
 	if err != nil {
 		a.count(unreadable)
-		sink.Fail(fmt.Errorf("announce: %w", err))
+		return fmt.Errorf("announce: %w", err)
 	}
 	if changed {
 		a.log.Info("announce: reloaded the keys", "keys", len(a.ring.Keys()))
 	}
+	return nil
 }
 
 // reporter reports the changes in core to the sink.
 type reporter struct {
 	*Announce
 
-	sink        discovery.Sink
-	due         bool // a report is scheduled
-	reported    bool // there was a report
-	full        bool // the next report contains all nodes
-	noInterface bool // there is no network interface
-	sendFailed  bool // the last announcement could not be sent
+	sink     discovery.Sink
+	due      bool  // a report is scheduled
+	reported bool  // there was a report
+	full     bool  // the next report contains all nodes
+	scanErr  error // why the network interfaces cannot be used
+	sendErr  error // why the last announcement could not be sent
+	keysErr  error // why the keys could not be read again; the previous ones stay in use
 }
 
-// health records whether the network can be used. Each failure is reported.
-func (r *reporter) health(bad *bool, err error) {
+// health records the outcome of a periodic step. It reports each failure. When a failure ends, it requests a full
+// report, because only a result makes the source healthy again.
+func (r *reporter) health(last *error, err error) {
 	if err != nil {
 		r.sink.Fail(err)
 	}
-	r.full = r.full || *bad && err == nil
-	*bad = err != nil
+	r.full = r.full || (*last != nil && err == nil)
+	*last = err
+}
+
+// hasNetwork reports whether announcements can be sent and received.
+func (r *reporter) hasNetwork() bool {
+	return r.scanErr == nil && r.sendErr == nil && !r.core.cutOff
 }
 
 // pending reports whether there is something to report.
 func (r *reporter) pending() bool {
 	n := &r.core.changes
-	working := !r.noInterface && !r.sendFailed && !r.core.cutOff
+	working := r.hasNetwork()
 	return working && (r.full || n.recovered || len(n.offers) > 0) || n.cutOff > 0 || len(n.withdrawn) > 0
 }
 
@@ -277,7 +285,7 @@ func (r *reporter) report() {
 		r.sink.Fail(discovery.Classed(discovery.Unavailable,
 			"announce: no longer receiving announcements from any of %d nodes; check that the network is up and forwards %s on UDP port %d", n.cutOff, r.cfg.Mode, r.cfg.Port))
 	}
-	if r.noInterface || r.sendFailed || r.core.cutOff {
+	if !r.hasNetwork() {
 		r.full = true
 		return // all nodes are reported again when the network works
 	}
@@ -292,5 +300,8 @@ func (r *reporter) report() {
 	}
 	if len(list) > 0 || len(n.withdrawn) == 0 {
 		r.sink.Observe(discovery.Partial{Candidates: list})
+	}
+	if r.keysErr != nil {
+		r.sink.Fail(r.keysErr) // the result has ended the failure
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -113,6 +114,13 @@ func (c *channel) set(broken error, mute bool) {
 	c.broken, c.mute = broken, mute
 }
 
+func (c *channel) openPorts() int {
+	synctest.Wait() // the other nodes open theirs in the background
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.ports)
+}
+
 // otherNodes runs nodes that send announcements to a channel.
 type otherNodes struct {
 	t     *testing.T
@@ -144,11 +152,33 @@ func (f *otherNodes) start(addr string) {
 }
 
 func TestContract(t *testing.T) {
-	discoverytest.Run(t, func(t *testing.T) discoverytest.Harness {
+	discoverytest.RunVirtual(t, func(t *testing.T) discoverytest.Harness {
 		f := &otherNodes{t: t, c: &channel{}, nodes: map[string]func(){}}
 		s := build(t, config(), "10.9.9.9:7000", 1)
 		s.open = f.c.open
+		var keysAreLost atomic.Bool
+		s.ring, _ = keyring.Open("", func() [][]byte {
+			if keysAreLost.Load() {
+				return nil
+			}
+			return [][]byte{testKey(1)}
+		})
+		loseKeys := func() func() {
+			keysAreLost.Store(true)
+			return func() { keysAreLost.Store(false) }
+		}
+		network := func(broken error) discoverytest.Fault {
+			return func() func() {
+				f.c.set(broken, true)
+				return func() { f.c.set(nil, false) }
+			}
+		}
+		noInterface := network(discovery.Classed(discovery.NotFound, "no interface"))
 		return discoverytest.Harness{
+			Disable:   []discoverytest.Fault{network(errors.New("network is down"))},
+			Impair:    []discoverytest.Fault{loseKeys, noInterface, network(nil)},
+			Vacate:    []discoverytest.Fault{noInterface, network(nil)},
+			Withdraws: true, Open: f.c.openPorts,
 			Strategy: s, Refresh: s.Refresh, Set: f.set, Close: func() { f.set() }, BreakWays: 1,
 			Break: func(int) { f.c.set(errors.New("network is down"), false) },
 			Mend:  func() { f.c.set(nil, false) },

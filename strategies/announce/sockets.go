@@ -52,7 +52,8 @@ type sockets struct {
 
 	ifaces []iface                      // only the loop uses it
 	chosen atomic.Pointer[map[int]bool] // indices of ifaces, for the readers
-	joined map[string]bool              // only the loop uses it; joined groups by interface and IP version
+
+	group4, group6 group // only the loop uses them
 }
 
 type iface struct {
@@ -61,7 +62,7 @@ type iface struct {
 }
 
 func openSockets(ctx context.Context, cfg Config) (network, error) {
-	s := &sockets{cfg: cfg, in: make(chan datagram, inbox), joined: map[string]bool{}}
+	s := &sockets{cfg: cfg, in: make(chan datagram, inbox)}
 	inner, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	s.stop, s.done = cancel, inner.Done()
 	err4, err6 := s.open4(ctx), s.open6(ctx)
@@ -101,6 +102,7 @@ func (s *sockets) open4(ctx context.Context) error {
 		return errors.Join(fmt.Errorf("announce: %w", err), p.Close())
 	}
 	s.v4 = p
+	s.group4 = group{socket: p, addr: &net.UDPAddr{IP: net.ParseIP(s.cfg.Group4)}}
 	return nil
 }
 
@@ -118,6 +120,7 @@ func (s *sockets) open6(ctx context.Context) error {
 		return errors.Join(fmt.Errorf("announce: %w", err), p.Close())
 	}
 	s.v6 = p
+	s.group6 = group{socket: p, addr: &net.UDPAddr{IP: net.ParseIP(s.cfg.Group6)}}
 	return nil
 }
 
@@ -182,15 +185,14 @@ func (s *sockets) pass(data []byte, from net.Addr) {
 	}
 }
 
-// rescan joins the multicast group on new interfaces. The kernel leaves it on interfaces that no longer exist.
+// rescan selects the interfaces to use now.
 func (s *sockets) rescan() error {
 	all, err := net.Interfaces()
 	if err != nil {
 		return fmt.Errorf("announce: list the network interfaces: %w", err)
 	}
 	s.ifaces = nil
-	chosen, joined := map[int]bool{}, map[string]bool{}
-	var failed []error
+	chosen := map[int]bool{}
 	for _, ifi := range all {
 		if !s.wants(ifi) {
 			continue
@@ -201,17 +203,14 @@ func (s *sockets) rescan() error {
 		if !i.has4 && !i.has6 {
 			continue
 		}
-		if err := s.join(i, joined); err != nil {
-			failed = append(failed, fmt.Errorf("%s: %w", ifi.Name, err))
-		}
 		chosen[ifi.Index] = true
 		s.ifaces = append(s.ifaces, i)
 	}
 	s.chosen.Store(&chosen)
-	s.joined = joined
+	if err := s.join(); err != nil {
+		return fmt.Errorf("announce: join the multicast group: %w", err)
+	}
 	switch {
-	case len(failed) > 0:
-		return fmt.Errorf("announce: join the multicast group: %w", errors.Join(failed...))
 	case len(s.ifaces) > 0:
 		return nil
 	case len(s.cfg.Interfaces) > 0:
@@ -251,28 +250,21 @@ func families(ifi net.Interface) (has4, has6 bool) {
 	return has4, has6
 }
 
-// join joins the multicast groups on an interface, unless that was done before.
-func (s *sockets) join(i iface, joined map[string]bool) error {
+// join makes the multicast groups follow the selected interfaces.
+func (s *sockets) join() error {
 	if s.cfg.Mode == broadcast {
 		return nil // there is no group to join
 	}
-	once := func(key string, join func() error) error {
-		if key = fmt.Sprintf("%d %s %s", i.Index, i.Name, key); !s.joined[key] {
-			if err := join(); err != nil {
-				return err
-			}
+	var with4, with6 []net.Interface
+	for _, i := range s.ifaces {
+		if i.has4 {
+			with4 = append(with4, i.Interface)
 		}
-		joined[key] = true
-		return nil
+		if i.has6 {
+			with6 = append(with6, i.Interface)
+		}
 	}
-	var err4, err6 error
-	if i.has4 {
-		err4 = once("4", func() error { return s.v4.JoinGroup(&i.Interface, &net.UDPAddr{IP: net.ParseIP(s.cfg.Group4)}) })
-	}
-	if i.has6 {
-		err6 = once("6", func() error { return s.v6.JoinGroup(&i.Interface, &net.UDPAddr{IP: net.ParseIP(s.cfg.Group6)}) })
-	}
-	return errors.Join(err4, err6)
+	return errors.Join(s.group4.follow(with4), s.group6.follow(with6))
 }
 
 func (s *sockets) send(packet []byte) error {

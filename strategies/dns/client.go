@@ -130,7 +130,7 @@ func (m *miekg) queryOnce(ctx context.Context, server, name string, k kind) (ans
 }
 
 func (m *miekg) exchange(ctx context.Context, server string, q *dns.Msg, transport string) (*dns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, m.timeout)
+	limited, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()
 	c := &dns.Client{Net: transport, Timeout: m.timeout}
 	switch transport {
@@ -144,7 +144,14 @@ func (m *miekg) exchange(ctx context.Context, server string, q *dns.Msg, transpo
 		}
 		c.TLSConfig = &stdtls.Config{ServerName: name, RootCAs: m.roots, MinVersion: stdtls.VersionTLS12}
 	}
-	reply, _, err := c.ExchangeContext(ctx, q, server)
+	conn, err := c.DialContext(limited, server)
+	if err != nil {
+		return nil, err
+	}
+	hangUp := func() { _ = conn.Close() } // nothing remains to be sent
+	defer hangUp()
+	defer context.AfterFunc(ctx, hangUp)() // the library honors a deadline, but ignores a cancellation
+	reply, _, err := c.ExchangeWithConnContext(limited, q, conn)
 	if err != nil && reply != nil && reply.Truncated {
 		return reply, nil // truncated within a record: queryOnce retries over TCP
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/base/disk"
 )
 
 const (
@@ -37,6 +38,7 @@ type DNS struct {
 	client client
 
 	// Only queryAll uses the rest.
+	reader   disk.Reader[resolver]
 	resolver resolver
 	samplers map[string]*sampler // by configured name
 	fullName map[string]string   // the name in a search domain that had records last, by configured name
@@ -76,7 +78,8 @@ func (d *DNS) Describe() discovery.Description {
 func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 	ctx, cancel := context.WithTimeout(ctx, roundMax)
 	defer cancel()
-	r, err := readResolv(d.cfg)
+	cfg := d.cfg // the read can outlast this round
+	r, err := d.reader.Read(ctx, d.cfg.ResolvConf, disk.FailAfter, func() (resolver, error) { return readResolv(cfg) })
 	if err != nil && len(d.resolver.servers) == 0 {
 		return discovery.Round{Err: err}
 	}

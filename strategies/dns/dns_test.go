@@ -82,7 +82,13 @@ func TestContractWithAddresses(t *testing.T) {
 			},
 			Break:     func(way int) { s.setMode(mode(1 + way)) },
 			BreakWays: int(modes) - 1,
-			Mend:      func() { s.setMode(well) },
+			Hang:      s.hang, SetTimeout: func(timeout time.Duration) { d.cfg.Timeout = timeout },
+			Withdraws: true, Open: discoverytest.OpenFiles,
+			Vacate: []discoverytest.Fault{func() func() {
+				s.edit(func() { clear(s.rrs) })
+				return func() {}
+			}},
+			Mend: func() { s.setMode(well) },
 		}
 	})
 }

@@ -28,6 +28,7 @@ type server struct {
 	udpMax  int  // number of records in a response over UDP, which is not marked as truncated; 0 means all
 	noSOA   bool // negative responses have no SOA record
 	asked   []string
+	dropped func() // is called for each query without a response; can be nil
 	rng     *rand.Rand
 }
 
@@ -93,6 +94,12 @@ func (s *server) setMode(m mode) {
 	s.mode = m
 }
 
+func (s *server) hang(asked func()) (mend func()) {
+	s.edit(func() { s.dropped = asked })
+	s.setMode(drops)
+	return func() { s.setMode(well) }
+}
+
 func (s *server) setTCPDown(down bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,6 +130,9 @@ func (s *server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	}
 	switch {
 	case s.mode == drops:
+		if s.dropped != nil {
+			s.dropped()
+		}
 		return
 	case s.mode == servfail, s.tcpDown && transport == "tcp":
 		m.Rcode = dns.RcodeServerFailure

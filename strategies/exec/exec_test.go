@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -53,17 +54,81 @@ func TestContract(t *testing.T) {
 				var valid string
 				set := func(addrs ...string) { valid = "cat <<'END'\n" + text(addrs) + "END\n"; write(valid) }
 				failing := []string{ // TestClassesOfErrors has a program that takes too long
-					valid + "echo no rights >&2; exit 3",
+					valid + "echo no rights for $TOKEN >&2; exit 3",
 					"echo '<html>'", "echo '[{'", "kill -9 $$", "echo unknown.example:1", "cat /dev/zero",
 				}
-				e := newExec(t, nil, "/bin/sh", script)
-				return discoverytest.Harness{
+				shell := filepath.Join(dir, "sh")
+				install := func() { os.Symlink("/bin/sh", shell) }
+				install()
+				e := newExec(t, func(c *Config) {
+					c.Refresh = 50 * time.Millisecond
+					c.Environment = map[string]string{"TOKEN": "sesame\n"}
+				}, shell, script)
+				h := discoverytest.Harness{
+					Withdraws: true, Secrets: []string{"sesame"},
 					Strategy: e, Refresh: e.Refresh, Set: set, BreakWays: len(failing),
 					Break: func(way int) { write(failing[way]) },
 					Mend:  func() { write(valid) },
 				}
+				if name == "JSON" { // the remaining clauses do not depend on the format
+					return h
+				}
+				h.Open = discoverytest.OpenFiles
+				h.Disable = []discoverytest.Fault{func() func() {
+					os.Remove(shell)
+					return install
+				}}
+				h.Vacate = []discoverytest.Fault{func() func() {
+					write("true")
+					return h.Mend
+				}}
+				h.SetTimeout = func(d time.Duration) { e.cfg.Timeout = d }
+				h.Hang = func(asked func()) func() {
+					write(`echo >"$0.asked"; exec sleep 3600`)
+					stop := onWrite(t, script+".asked", asked)
+					return func() {
+						h.Mend()
+						stop()
+					}
+				}
+				return h
 			})
 		})
+	}
+}
+
+// onWrite creates a named pipe, and calls f when a program first writes to it, or at the latest in stop.
+func onWrite(t *testing.T, path string, f func()) (stop func()) {
+	if err := syscall.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pipe, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		pipe.Read(make([]byte, 1))
+		f()
+	})
+	return func() {
+		pipe.WriteString("\n")
+		reader.Wait()
+		pipe.Close()
+	}
+}
+
+func TestNoFormOfASecretReachesAnError(t *testing.T) {
+	for _, secret := range []string{"Zq81kk-1\n", "Zq81kk-1\r\nZq81kk-2", "a  Zq81kk-1", "$Zq81kk-1", "${Zq81kk-1}"} {
+		for _, script := range []string{`echo "$T$1" >&2; exit 1`, `printf '!%s ' $T$1 | tr -d ' '`} {
+			variable := newExec(t, func(c *Config) { c.Environment = map[string]string{"T": secret} }, sh(script)...)
+			argument := newExec(t, nil, append(sh(script), "sh", secret)...)
+			for _, e := range []*Exec{variable, argument} {
+				if _, err := query(t, e); err == nil || strings.Contains(err.Error(), "q81kk") {
+					t.Errorf("%q, %s: got %v, want an error without the secret", secret, script, err)
+				}
+			}
+		}
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/targets"
+	"github.com/starlingmesh/starling/internal/base/disk"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
@@ -58,8 +59,10 @@ func (c Config) Source(discovery.Sidecar) (discovery.Source, error) {
 type File struct {
 	*discovery.Poll
 
-	cfg   Config
-	names *discovery.Names
+	cfg    Config
+	names  *discovery.Names
+	reader disk.Reader[[]discovery.Entry]
+	read   func() ([]discovery.Entry, error) // tests replace it
 }
 
 // New returns the strategy. lookup resolves host names in the file; if it is nil, the resolver of the operating system is used.
@@ -67,7 +70,7 @@ func New(cfg Config, lookup discovery.Lookup) (*File, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("file: %w", err)
 	}
-	f := &File{cfg: cfg, names: discovery.NewNames(lookup)}
+	f := &File{cfg: cfg, names: discovery.NewNames(lookup), read: cfg.read}
 	f.Poll = discovery.NewPoll(cfg.Refresh, cfg.Refresh, cfg.Refresh, f.query)
 	return f, nil
 }
@@ -81,7 +84,7 @@ func (f *File) Describe() discovery.Description {
 }
 
 func (f *File) query(ctx context.Context) discovery.Round {
-	entries, err := f.cfg.read()
+	entries, err := f.reader.Read(ctx, f.cfg.Path, disk.FailAfter, f.read)
 	if err != nil {
 		return discovery.Round{Err: err}
 	}

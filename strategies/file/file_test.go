@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,7 +56,7 @@ func newFile(t *testing.T, path string) *File {
 func TestContract(t *testing.T) {
 	for name, text := range render {
 		t.Run(name, func(t *testing.T) {
-			discoverytest.Run(t, func(t *testing.T) discoverytest.Harness {
+			discoverytest.RunVirtual(t, func(t *testing.T) discoverytest.Harness {
 				path := filepath.Join(t.TempDir(), name)
 				var addrs []string
 				set := func(list ...string) {
@@ -63,8 +64,13 @@ func TestContract(t *testing.T) {
 					write(t, path, strings.ReplaceAll(text(addrs), `\"`, `"`))
 				}
 				f := newFile(t, path)
+				notFound := func() func() {
+					os.Remove(path)
+					return func() { set(addrs...) }
+				}
 				return discoverytest.Harness{
-					Strategy: f, Refresh: f.Refresh, Set: set, BreakWays: 3,
+					Strategy: f, Refresh: f.Refresh, Set: set, BreakWays: 3, Withdraws: true,
+					Hang: hanging(f), Open: discoverytest.OpenFiles, Vacate: []discoverytest.Fault{notFound},
 					Break: func(way int) {
 						switch way {
 						case 0:
@@ -81,6 +87,25 @@ func TestContract(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// hanging returns a function that blocks the reads of f, like a network volume whose server is away.
+func hanging(f *File) func(asked func()) (mend func()) {
+	var block atomic.Pointer[func()]
+	f.read = func() ([]discovery.Entry, error) {
+		if wait := block.Load(); wait != nil {
+			(*wait)()
+		}
+		return f.cfg.read()
+	}
+	return func(asked func()) func() {
+		mended := make(chan struct{})
+		block.Store(new(func() {
+			asked()
+			<-mended
+		}))
+		return func() { close(mended) }
 	}
 }
 

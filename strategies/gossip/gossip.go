@@ -45,7 +45,8 @@ type Gossip struct {
 	dismiss context.CancelFunc
 	active  chan struct{} // has a value during takePart; capacity 1
 
-	tune func(*serf.Config) // tests change timers of the library with it
+	tune       func(*serf.Config) // tests change timers of the library with it
+	checkEvery time.Duration      // tests shorten it
 
 	lookUp func(ctx context.Context, entry string) ([]netip.AddrPort, error)
 
@@ -73,7 +74,7 @@ func New(cfg Config, self discovery.Sidecar, ring *keyring.Ring) (*Gossip, error
 		cfg: cfg, self: self, ring: ring, mark: mark, log: self.Log, library: newLibraryLog(self.Log),
 		refresh: make(chan struct{}, 1), active: make(chan struct{}, 1), tune: func(*serf.Config) {},
 		tracker: tracker{mark: mark, forgetAfter: cfg.ForgetAfter, known: map[string]known{}},
-		seeds:   make([][]netip.AddrPort, len(cfg.Join)), lookUp: lookUp,
+		seeds:   make([][]netip.AddrPort, len(cfg.Join)), lookUp: lookUp, checkEvery: checkEvery,
 	}
 	g.wanted, g.dismiss = context.WithCancel(context.Background())
 	if len(self.Addrs()) == 0 { // the node gets one before Run

@@ -5,16 +5,21 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"io"
+	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
 
+	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
 	"github.com/starlingmesh/starling/discovery/keyring"
 )
@@ -27,10 +32,37 @@ func TestContract(t *testing.T) {
 		g := w.build("10.9.9.9:7000", nil)
 		var current []string
 		set := func(addrs ...string) {
+			for _, addr := range current {
+				if !slices.Contains(addrs, addr) { // a node that is still alone would leave without a message
+					await(t, "that the node that will leave knows the hub", w.candidates(addr), contains(three[0]))
+				}
+			}
 			current = addrs
 			w.set(addrs...)
 		}
+		hang := func(asked func()) func() {
+			w.killAll()
+			stop := listenSilently(t, w.hub, asked)
+			return func() {
+				stop()
+				w.set(current...)
+			}
+		}
+		amongSilentSeeds := func() func() {
+			g.checkEvery = 20 * time.Millisecond
+			g.tune = withTimeout(time.Hour)
+			g.cfg.Advertise = "127.0.0.1:1"
+			g.lookUp = func(context.Context, string) ([]netip.AddrPort, error) {
+				return []netip.AddrPort{netip.MustParseAddrPort(g.cfg.Advertise), netip.MustParseAddrPort(w.hub)}, nil
+			}
+			return hang(func() {})
+		}
 		return discoverytest.Harness{
+			Hang: hang, Vacate: []discoverytest.Fault{amongSilentSeeds}, Withdraws: true, Open: discoverytest.OpenFiles,
+			SetTimeout: func(d time.Duration) {
+				g.checkEvery = d / 2
+				g.tune = withTimeout(d)
+			},
 			Strategy: g, Refresh: g.Refresh, Set: set, Close: w.killAll, BreakWays: 3,
 			Break: func(way int) {
 				w.killAll()
@@ -50,6 +82,72 @@ func TestContract(t *testing.T) {
 			},
 		}
 	})
+}
+
+func withTimeout(d time.Duration) func(*serf.Config) {
+	return func(c *serf.Config) {
+		fast(c)
+		c.MemberlistConfig.TCPTimeout = d
+	}
+}
+
+// listenSilently accepts connections and never responds.
+func listenSilently(t *testing.T, addr string, asked func()) (stop func()) {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			asked()
+			go func() {
+				defer conn.Close()
+				io.Copy(io.Discard, conn)
+			}()
+		}
+	}()
+	return func() { l.Close() }
+}
+
+func TestAConnectionThatIsResetBeforeItsLabelFreesItsPlace(t *testing.T) {
+	tr := &transport{ctx: t.Context(), open: map[*stream]struct{}{}}
+	near, far := net.Pipe()
+	far.Close()
+	if _, err := tr.track(near).Write([]byte("label")); err == nil || len(tr.open) > 0 {
+		t.Errorf("got the error %v and %d open connections, want an error and none", err, len(tr.open))
+	}
+}
+
+// The next attempt to join would also end the failure, so the test delays it for an hour.
+func TestTheReturnOfTheKeyringEndsItsFailure(t *testing.T) {
+	g := newCluster(t).build(three[0], func(c *Config) {
+		c.Join = nil
+		c.RejoinEvery = time.Hour
+	})
+	g.checkEvery = 10 * time.Millisecond
+	var isLost atomic.Bool
+	g.ring, _ = keyring.Open("", func() [][]byte {
+		if isLost.Load() {
+			return nil
+		}
+		return [][]byte{make([]byte, keyring.KeyLen)}
+	})
+	m, err := discovery.New([]discovery.Source{{Name: "gossip", Strategy: g}}, discovery.Default(), g.log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var running sync.WaitGroup
+	running.Go(func() { m.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+
+	for _, want := range []string{"ok", "failing", "ok"} {
+		isLost.Store(want == "failing")
+		await(t, "the state "+want, func() string { return string(m.Sources()[0].State) }, is(want))
+	}
 }
 
 // candidates returns the candidates of a member.

@@ -167,6 +167,15 @@ func (t *transport) track(conn net.Conn) *stream {
 	return s
 }
 
+// Write closes the connection after an error. The library forgets a connection to which it cannot write the label.
+func (s *stream) Write(p []byte) (int, error) {
+	n, err := s.Conn.Write(p)
+	if err != nil {
+		_ = s.Close() // the caller gets the first error
+	}
+	return n, err
+}
+
 // Close closes the connection.
 func (s *stream) Close() error {
 	s.t.mu.Lock()

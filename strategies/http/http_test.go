@@ -9,7 +9,9 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"math/big"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httptrace"
@@ -18,6 +20,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -101,7 +104,7 @@ func newHTTP(t *testing.T, url string, edit func(*Config)) *HTTP {
 func TestContract(t *testing.T) {
 	discoverytest.Run(t, func(t *testing.T) discoverytest.Harness {
 		w := newServer(t, plain)
-		h := newHTTP(t, w.URL+"/peers", nil)
+		h := newHTTP(t, w.URL+"/peers", func(c *Config) { c.Refresh = 50 * time.Millisecond })
 		var valid http.HandlerFunc
 		set := func(addrs ...string) { valid = targetsOf(addrs...); w.respond(valid) }
 		failing := []http.HandlerFunc{
@@ -114,11 +117,98 @@ func TestContract(t *testing.T) {
 			targetsOf("unknown.example:1"),
 		}
 		return discoverytest.Harness{
-			Strategy: h, Refresh: h.Refresh, Set: set, BreakWays: len(failing),
+			Strategy: h, Refresh: h.Refresh, Set: set, BreakWays: len(failing), Open: discoverytest.OpenFiles,
 			Break: func(way int) { w.respond(failing[way]) },
 			Mend:  func() { w.respond(valid) },
 		}
 	})
+}
+
+// stallingListener can leave connections without a response, even to the TLS handshake.
+type stallingListener struct {
+	net.Listener
+
+	asked atomic.Pointer[func()] // nil: the server gets the connections
+}
+
+func (l *stallingListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		asked := l.asked.Load()
+		if err != nil || asked == nil {
+			return conn, err
+		}
+		(*asked)()
+		go func() {
+			defer conn.Close()
+			io.Copy(io.Discard, conn)
+		}()
+	}
+}
+
+func (l *stallingListener) hang(asked func()) (mend func()) {
+	l.asked.Store(&asked)
+	return func() { l.asked.Store(nil) }
+}
+
+// The server has no ETag, and an earlier list returns with its earlier date, like a file from a backup.
+func TestContractWithASecuredFileServer(t *testing.T) {
+	discoverytest.Run(t, func(t *testing.T) discoverytest.Harness {
+		l := &stallingListener{}
+		w := newServer(t, func(s *httptest.Server) {
+			l.Listener = s.Listener
+			s.Listener = l
+			s.StartTLS()
+		})
+		ca := filepath.Join(t.TempDir(), "ca")
+		os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: w.Certificate().Raw}), 0o600)
+		token := filepath.Join(t.TempDir(), "token")
+		writeToken := func() { os.WriteFile(token, []byte("sesame\n"), 0o600) }
+		writeToken()
+		h := newHTTP(t, w.URL+"?key=sesame", func(c *Config) {
+			c.Refresh = 50 * time.Millisecond
+			c.CAFile = ca
+			c.TokenFile = token
+		})
+		return discoverytest.Harness{
+			Strategy: h, Withdraws: true, Open: discoverytest.OpenFiles, Secrets: []string{"sesame"},
+			Hang: l.hang, SetTimeout: func(d time.Duration) { h.cfg.Timeout = d },
+			Set: func(addrs ...string) {
+				w.respond(func(res http.ResponseWriter, req *http.Request) {
+					http.ServeContent(res, req, "list.json", time.Unix(int64(len(addrs)), 0), strings.NewReader(sd(addrs...)))
+				})
+			},
+			Disable: []discoverytest.Fault{func() func() {
+				os.Remove(token)
+				return writeToken
+			}},
+			Vacate: []discoverytest.Fault{func() func() {
+				w.respond(status(http.StatusNotFound))
+				return func() {}
+			}},
+		}
+	})
+}
+
+func TestASecretThatTheServerRepeatsReachesNoError(t *testing.T) {
+	w := newServer(t, plain)
+	h := newHTTP(t, w.URL+"?key=Sesame%21query", func(c *Config) { c.Headers = map[string]string{"X-Key": "$Sesame-key"} })
+	for _, echo := range []string{"Sesame!query", "Sesame%21query", "$Sesame-key"} {
+		w.respond(body("text/plain", echo))
+		if _, err := query(t, h); err == nil || strings.Contains(err.Error(), "esame") {
+			t.Errorf("got %v, want an error without the secret", err)
+		}
+	}
+}
+
+func TestOnlyTheUnknownHostOfTheURLMeansAnEmptyList(t *testing.T) {
+	h := newHTTP(t, "http://registry.example", nil)
+	for op, want := range map[string]bool{"dial": true, "proxyconnect": false} {
+		err := h.requestError(&net.OpError{Op: op, Err: &net.DNSError{IsNotFound: true}})
+		if discovery.MeansEmpty(err) != want {
+			t.Errorf("%s: MeansEmpty is %t, want %t", op, !want, want)
+		}
+	}
 }
 
 func query(t *testing.T, h *HTTP) (string, error) {
@@ -136,27 +226,24 @@ func query(t *testing.T, h *HTTP) (string, error) {
 
 func TestAnUnchangedListIsNotTransferredAgain(t *testing.T) {
 	w := newServer(t, plain)
-	for _, header := range [][2]string{{"ETag", "If-None-Match"}, {"Last-Modified", "If-Modified-Since"}} {
-		version := "Sat, 21 Nov 2026 10:00:00 GMT"
-		bodies := 0
-		w.respond(func(res http.ResponseWriter, req *http.Request) {
-			if req.Header.Get(header[1]) == version {
-				res.WriteHeader(http.StatusNotModified)
-				return
-			}
-			bodies++
-			res.Header().Set(header[0], version)
-			targetsOf("10.0.0.1:7000")(res, req)
-		})
-		h := newHTTP(t, w.URL, nil)
-		for range 3 {
-			if got, err := query(t, h); got != "10.0.0.1:7000" || err != nil {
-				t.Errorf("got %q, %v", got, err)
-			}
+	bodies := 0
+	w.respond(func(res http.ResponseWriter, req *http.Request) {
+		if req.Header.Get("If-None-Match") == `"1"` {
+			res.WriteHeader(http.StatusNotModified)
+			return
 		}
-		if bodies != 1 {
-			t.Errorf("%s: %d responses with a body, want 1", header[0], bodies)
+		bodies++
+		res.Header().Set("ETag", `"1"`)
+		targetsOf("10.0.0.1:7000")(res, req)
+	})
+	h := newHTTP(t, w.URL, nil)
+	for range 3 {
+		if got, err := query(t, h); got != "10.0.0.1:7000" || err != nil {
+			t.Errorf("got %q, %v", got, err)
 		}
+	}
+	if bodies != 1 {
+		t.Errorf("%d responses with a body, want 1", bodies)
 	}
 }
 

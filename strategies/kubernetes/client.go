@@ -121,7 +121,9 @@ func connect(c *Config) (*api, error) {
 	if err != nil {
 		return nil, discovery.Classed(discovery.Misconfigured, "read the credentials for the API server: %w", err)
 	}
-	a.http = &http.Client{Transport: wrapped}
+	a.http = &http.Client{Transport: loginTransport{
+		next: wrapped, hasPlugin: config.ExecProvider != nil, running: make(chan struct{}, max(1, len(c.Namespaces))),
+	}}
 	return a, nil
 }
 

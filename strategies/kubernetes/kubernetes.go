@@ -17,8 +17,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/base/disk"
 	"github.com/starlingmesh/starling/strategies/kubernetes/delegate"
 )
 
@@ -28,8 +30,10 @@ type Kubernetes struct {
 	relay   discovery.Relay // nil: this node always watches
 	log     *slog.Logger
 	refresh chan struct{} // capacity 1
+	timeout time.Duration // after which a request without a response is reported; tests change it
 
-	loggedRole string // the last missing Role that was logged; only Run uses it
+	files      disk.Reader[*api] // only Run uses it
+	loggedRole string            // the last missing Role that was logged; only Run uses it
 }
 
 // New returns the strategy. It reads no credentials before Run. If relay is nil, it watches the API server itself, whatever the
@@ -38,7 +42,7 @@ func New(cfg Config, relay discovery.Relay, log *slog.Logger) (*Kubernetes, erro
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("kubernetes: %w", err)
 	}
-	return &Kubernetes{cfg: cfg, relay: relay, log: log, refresh: make(chan struct{}, 1)}, nil
+	return &Kubernetes{cfg: cfg, relay: relay, log: log, refresh: make(chan struct{}, 1), timeout: requestTimeout}, nil
 }
 
 // Refresh reports all known pods again. It sends no request to the API server, because the pods are up to date while they are
@@ -68,7 +72,10 @@ func (k *Kubernetes) Describe() discovery.Description {
 
 // Run reports pods until ctx ends. It returns an error if the configuration or the credentials cannot be used.
 func (k *Kubernetes) Run(ctx context.Context, sink discovery.Sink) error {
-	a, err := connect(&k.cfg)
+	a, err := k.files.Read(ctx, "the credentials", requestTimeout, func() (*api, error) { return connect(&k.cfg) })
+	if ctx.Err() != nil {
+		return nil //nolint:nilerr // its end was requested
+	}
 	if err != nil {
 		return err
 	}
@@ -89,7 +96,7 @@ func (k *Kubernetes) Run(ctx context.Context, sink discovery.Sink) error {
 	defer wg.Wait()
 	defer cancel()
 	for i, ns := range namespaces {
-		w := &watcher{cfg: &k.cfg, client: client, namespace: ns, convert: convert}
+		w := &watcher{cfg: &k.cfg, client: client, namespace: ns, convert: convert, timeout: k.timeout}
 		run := w.run
 		if k.relay != nil && k.cfg.GroupBy != revision { // other nodes can have another revision
 			run = delegate.Watch{Relay: k.relay, Channel: k.channel(ns), Watchers: k.cfg.watchers(), Log: k.log, Run: w.run}.RunDelegated

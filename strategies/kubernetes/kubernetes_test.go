@@ -48,11 +48,28 @@ func contract(t *testing.T, resource string, set func(*server, []string)) {
 			always(http.StatusUnauthorized, metav1.StatusReasonUnauthorized),
 			always(http.StatusTooManyRequests, metav1.StatusReasonTooManyRequests),
 		}
-		return discoverytest.Harness{
+		h := discoverytest.Harness{
 			Strategy: k, Refresh: k.Refresh,
 			Set:       func(addrs ...string) { set(s, addrs) },
 			BreakWays: len(ways), Break: func(way int) { s.fail(ways[way]) }, Mend: func() { s.fail(nil) },
 		}
+		if resource == Pods { // the remaining clauses do not depend on the resource
+			return h
+		}
+		h.Withdraws = !testing.Short() // a withdrawal waits for missingFor
+		h.Secrets = []string{"sesame"}
+		h.Open = discoverytest.OpenFiles
+		h.SetTimeout = func(d time.Duration) { k.timeout = d }
+		h.Hang = s.hang
+		h.Disable = []discoverytest.Fault{func() func() { // the server is not an API server
+			s.fail(always(http.StatusNotFound, metav1.StatusReasonNotFound))
+			return h.Mend
+		}}
+		h.Vacate = []discoverytest.Fault{func() func() {
+			k.cfg.Port = "misspelled"
+			return func() {}
+		}}
+		return h
 	})
 }
 

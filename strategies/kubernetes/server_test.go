@@ -136,6 +136,20 @@ func (s *server) fail(how func(*http.Request) (int, metav1.StatusReason)) {
 	})
 }
 
+// hang ends the watches, and delays all responses until mend is called.
+func (s *server) hang(asked func()) (mend func()) {
+	mended := make(chan struct{})
+	s.fail(func(r *http.Request) (int, metav1.StatusReason) {
+		asked()
+		select {
+		case <-mended:
+		case <-r.Context().Done():
+		}
+		return 0, ""
+	})
+	return func() { close(mended) }
+}
+
 func always(code int, reason metav1.StatusReason) func(*http.Request) (int, metav1.StatusReason) {
 	return func(*http.Request) (int, metav1.StatusReason) { return code, reason }
 }

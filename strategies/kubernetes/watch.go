@@ -35,6 +35,8 @@ const (
 	shortWatchesMax = 2
 	// After failedWatchesMax errors in a row, all objects are read again.
 	failedWatchesMax = 2
+	// An error belongs to the same outage as the previous one if it follows within outageGap, which exceeds each backoff.
+	outageGap = 2 * requestTimeout
 )
 
 // watcher watches the objects of one namespace. It does not use the Reflector of client-go, which retries some errors without
@@ -44,6 +46,7 @@ type watcher struct {
 	client    *rest.RESTClient
 	namespace string
 	convert   *converter
+	timeout   time.Duration
 
 	version string           // resource version up to which objects is complete; empty: all objects must be read again
 	objects map[string][]pod // by a name that identifies the object
@@ -58,18 +61,37 @@ func (w *watcher) run(ctx context.Context, report func(delegate.Update)) {
 	ctx = klog.NewContext(ctx, klog.Logger{}) // errors are reported, and must not appear in the log of client-go, too
 	w.version, w.objects = "", nil
 	defer func() { w.objects = nil }()
+	fail := func(err error) {
+		report(w.update(fmt.Errorf("watch %s in namespace %s: %w", w.cfg.Resource, w.namespace, err)))
+	}
+	ctx = whenOverdue(ctx, w.timeout, fail)
 	var backoff discovery.Backoff
+	var failedAt time.Time
 	for {
+		began := time.Now()
+		resumes := w.version != ""
 		err := w.watch(ctx, report)
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return
-		case apierrors.IsResourceExpired(err), apierrors.IsGone(err):
-			w.version = "" // the API server no longer has the changes since this version
-		case err != nil:
-			report(w.update(fmt.Errorf("watch %s in namespace %s: %w", w.cfg.Resource, w.namespace, err)))
+		}
+		// The API server keeps changes only for a while. That is routine, unless the list was already in doubt.
+		isExpired := apierrors.IsResourceExpired(err) || apierrors.IsGone(err)
+		isRoutine := isExpired && time.Since(failedAt) >= outageGap
+		if err != nil {
+			failedAt = time.Now()
+			if !isRoutine {
+				fail(err)
+			}
+		} else if time.Since(began) >= requestTimeout {
+			backoff = discovery.Backoff{} // the list counts as current during the pause, which must therefore be short
 		}
 		w.countFailure(err)
+		if isExpired {
+			w.version = ""
+			if resumes || isRoutine { // neither holds twice in a row, so the next attempt is followed by a pause
+				continue
+			}
+		}
 		timer := time.NewTimer(backoff.Next())
 		select {
 		case <-ctx.Done():

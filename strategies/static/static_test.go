@@ -20,10 +20,17 @@ type resolver struct {
 	mu    sync.Mutex // guards the rest
 	ips   []netip.Addr
 	fails bool
+	asked func() // if it is set, lookups call it and then hang
 }
 
-func (r *resolver) lookup(context.Context, string) ([]netip.Addr, error) {
+func (r *resolver) lookup(ctx context.Context, _ string) ([]netip.Addr, error) {
 	r.mu.Lock()
+	if asked := r.asked; asked != nil {
+		r.mu.Unlock()
+		asked()
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	defer r.mu.Unlock()
 	if r.fails {
 		return nil, errors.New("server misbehaving")
@@ -46,6 +53,13 @@ func (r *resolver) setFailing(fails bool) {
 	r.fails = fails
 }
 
+func (r *resolver) hang(asked func()) (mend func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.asked = asked
+	return func() { r.hang(nil) }
+}
+
 func mustNew(t *testing.T, lookup discovery.Lookup, contacts ...string) *static.Static {
 	cfg := static.Default()
 	cfg.Contacts = contacts
@@ -58,18 +72,18 @@ func mustNew(t *testing.T, lookup discovery.Lookup, contacts ...string) *static.
 }
 
 func TestContractWithAddresses(t *testing.T) {
-	discoverytest.Run(t, func(t *testing.T) discoverytest.Harness {
+	discoverytest.RunVirtual(t, func(t *testing.T) discoverytest.Harness {
 		s := mustNew(t, nil, "10.0.0.1:7000", "[fd00::1]:7000")
 		return discoverytest.Harness{Strategy: s, Refresh: s.Refresh, Fixed: []string{"10.0.0.1:7000", "[fd00::1]:7000"}}
 	})
 }
 
 func TestContractWithNames(t *testing.T) {
-	discoverytest.Run(t, func(t *testing.T) discoverytest.Harness {
+	discoverytest.RunVirtual(t, func(t *testing.T) discoverytest.Harness {
 		r := &resolver{}
 		s := mustNew(t, r.lookup, "seed.example:7000")
 		return discoverytest.Harness{
-			Strategy: s, Refresh: s.Refresh, Set: r.set, BreakWays: 2,
+			Strategy: s, Refresh: s.Refresh, Set: r.set, BreakWays: 2, Hang: r.hang,
 			Break: func(way int) {
 				if way == 0 {
 					r.setFailing(true)
@@ -78,6 +92,26 @@ func TestContractWithNames(t *testing.T) {
 				}
 			},
 			Mend: func() { r.setFailing(false); r.set("10.1.2.1:1", "10.1.2.2:1", "10.1.2.3:1") },
+		}
+	})
+}
+
+func TestContractWithACompleteList(t *testing.T) {
+	discoverytest.RunVirtual(t, func(t *testing.T) discoverytest.Harness {
+		r := &resolver{}
+		cfg := static.Default()
+		cfg.Contacts = []string{"cart.example.:7000"}
+		cfg.Complete = true
+		s, err := static.New(cfg, r.lookup)
+		if err != nil {
+			t.Fatal(err)
+		}
+		notFound := func() func() {
+			r.set()
+			return func() {}
+		}
+		return discoverytest.Harness{
+			Strategy: s, Set: r.set, Withdraws: true, Hang: r.hang, Vacate: []discoverytest.Fault{notFound},
 		}
 	})
 }
