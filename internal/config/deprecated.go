@@ -158,7 +158,7 @@ func (s *strict) translateLeaveAfter(source *node, key string) {
 	}
 	word := *given
 	quiet := strict{env: s.env} // checkKeys reports a variable that is not set
-	quiet.fill(&word, reflect.TypeFor[string](), key)
+	quiet.fill(&word, reflect.TypeFor[string](), key, "")
 	duration := node{Kind: scalar, Tag: "!!str", Line: given.Line}
 	switch word.Value {
 	case "never":

@@ -72,7 +72,7 @@ func (s *strict) check(n *node, t reflect.Type, key string, tag reflect.StructTa
 	case t.Kind() == reflect.Slice:
 		s.checkList(n, t.Elem(), key)
 	case t.Kind() == reflect.Map:
-		s.checkMap(n, t.Elem(), key)
+		s.checkMap(n, t.Elem(), key, tag)
 	default:
 		panic("config: no rule for " + t.String())
 	}
@@ -81,7 +81,7 @@ func (s *strict) check(n *node, t reflect.Type, key string, tag reflect.StructTa
 // split replaces a value with variables by a list of its parts. It ignores empty ones, as after a final separator.
 func (s *strict) split(n *node, key, separator string) {
 	list := node{Kind: sequence, Tag: "!!seq", Line: n.Line}
-	if s.fill(n, reflect.TypeFor[string](), key) {
+	if s.fill(n, reflect.TypeFor[string](), key, "") {
 		for part := range strings.SplitSeq(n.Value, separator) {
 			if text := strings.TrimSpace(part); text != "" {
 				list.Content = append(list.Content, &node{Kind: scalar, Tag: "!!str", Value: text, Line: n.Line})
@@ -118,8 +118,8 @@ func (s *strict) checkList(n *node, item reflect.Type, key string) {
 	}
 }
 
-// checkMap checks a map whose keys the user chooses.
-func (s *strict) checkMap(n *node, item reflect.Type, key string) {
+// checkMap checks a map whose keys the user chooses. The tag applies to its values.
+func (s *strict) checkMap(n *node, item reflect.Type, key string, tag reflect.StructTag) {
 	if n.Kind != mapping {
 		s.reject(n, key, "must be a map, such as {name: value}")
 		return
@@ -137,7 +137,7 @@ func (s *strict) checkMap(n *node, item reflect.Type, key string) {
 			s.report(name, key, "an entry has no value; write {name: value}, with a space after the colon") // it can contain a secret
 		default:
 			name.Tag, seen[name.Value] = "!!str", name.Line // the decoder would drop the key null
-			s.check(value, item, full, "")
+			s.check(value, item, full, tag)
 			valid = append(valid, name, value)
 		}
 	}
@@ -218,7 +218,7 @@ func (s *strict) checkScalar(n *node, t reflect.Type, key string, tag reflect.St
 		s.reject(n, key, "must be %s", wanted(t))
 		return
 	}
-	if !s.fill(n, t, key) {
+	if !s.fill(n, t, key, tag) {
 		*n = node{Kind: scalar, Tag: "!!null", Line: n.Line}
 		return
 	}
@@ -267,7 +267,7 @@ var unreplaced = regexp.MustCompile(`\$\{.*|^\$[A-Za-z_][A-Za-z0-9_]*$|\{\{.*\}\
 func isCommand(key string) bool { return strings.Contains(key, ".command[") }
 
 // fill replaces ${NAME} in any value, and file:PATH in a secret. It returns false after an error.
-func (s *strict) fill(n *node, t reflect.Type, key string) bool {
+func (s *strict) fill(n *node, t reflect.Type, key string, tag reflect.StructTag) bool {
 	ok, written := true, n.Value
 	filled := variable.ReplaceAllStringFunc(n.Value, func(use string) string {
 		m := variable.FindStringSubmatch(use)
@@ -288,7 +288,7 @@ func (s *strict) fill(n *node, t reflect.Type, key string) bool {
 		n.SetString(filled)
 	}
 	if rest := unreplaced.FindString(n.Value); rest != "" && ok && !isCommand(key) {
-		if t == reflect.TypeFor[Secret]() && filled != written {
+		if tag.Get("secret") != "" || (t == reflect.TypeFor[Secret]() && filled != written) {
 			rest = "a placeholder" // it is a part of the secret
 		}
 		s.report(n, key, "%s was not replaced; write ${NAME} for a variable of the environment", rest)

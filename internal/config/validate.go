@@ -14,6 +14,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -68,6 +69,9 @@ func (d *Discovery) validate(v *validation) {
 		key := fmt.Sprintf("discovery.sources[%d]", i)
 		if first, taken := names[s.Label()]; taken {
 			v.add(key+".name", "%q is already the name of discovery.sources[%d]; set a different name", s.Label(), first)
+		}
+		if discovery.IsReservedName(s.Label()) {
+			v.add(key+".name", "%q is reserved for the addresses from discovery.cache_file; set a different name", s.Label())
 		}
 		names[s.Label()] = i
 		if err := s.Options.Validate(); err != nil {

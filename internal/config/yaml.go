@@ -31,7 +31,19 @@ func (s *Source) UnmarshalYAML(n *node) error {
 	if err := n.Decode((*shared)(s)); err != nil {
 		return err
 	}
-	return n.Decode(s.Options)
+	return withoutNulls(n).Decode(s.Options)
+}
+
+// withoutNulls returns a mapping without the keys that have no value. The decoder would clear the default of a map.
+func withoutNulls(n *node) *node {
+	rest := *n
+	rest.Content = nil
+	for i := 0; i < len(n.Content); i += 2 {
+		if n.Content[i+1].ShortTag() != "!!null" {
+			rest.Content = append(rest.Content, n.Content[i], n.Content[i+1])
+		}
+	}
+	return &rest
 }
 
 // writeYAML returns a value as YAML on one line, for documentation and error messages.
