@@ -43,7 +43,7 @@ type RefuseWhy uint8
 const (
 	RefuseFull       RefuseWhy = iota + 1 // the active view is full
 	RefuseAlready                         // the nodes dialed each other, and the other connection stays
-	RefuseCoolDown                        // the receiver has evicted the sender a short time ago
+	RefuseCoolDown                        // the sender was evicted a short time ago, or must join other members
 	RefuseLeaving                         // the receiver is leaving
 	RefuseNameInUse                       // another process has the sender's name
 	RefuseSuperseded                      // a newer process has the sender's name, or the sender has left

@@ -25,6 +25,7 @@ type contacts struct {
 	list     []contact
 	spread   int       // number of contacts to join even if the active view needs no more peers
 	startAt  time.Time // no dial before; zero: dials are possible now
+	returnAt time.Time // the end of the wait for the nodes that contacts have named; zero: no wait
 	budgetAt time.Time // the last dial, if the dials were sent contactGap apart
 	retry    bool      // the next dial is for a contact that was dialed before
 	known    bool      // discovery has returned contacts at least once
@@ -82,12 +83,16 @@ func (v *Views) dialContacts(now time.Time, out *protocol.Out) {
 			c.budgetAt = now
 		}
 		c.budgetAt, c.retry = c.budgetAt.Add(contactGap), !c.retry
-		c.spread = max(0, c.spread-1)
-		a := attempt{purpose: forContact, contact: e.key, isRetry: e.wait > 0}
-		e.wait = min(max(2*e.wait, v.cfg.ContactRetry), v.cfg.ContactRetryMax)
-		e.retryAt = now.Add(e.wait + v.upTo(e.wait/4))
-		v.dial(now, a, e.addrs, protocol.LinkOverlay, out)
+		v.dialContact(now, e, out)
 	}
+}
+
+func (v *Views) dialContact(now time.Time, e *contact, out *protocol.Out) {
+	v.contacts.spread = max(0, v.contacts.spread-1)
+	a := attempt{purpose: forContact, contact: e.key, isRetry: e.wait > 0}
+	e.wait = min(max(2*e.wait, v.cfg.ContactRetry), v.cfg.ContactRetryMax)
+	e.retryAt = now.Add(e.wait + v.upTo(e.wait/4))
+	v.dial(now, a, e.addrs, protocol.LinkOverlay, out)
 }
 
 // nextContact returns the first contact that can be dialed, or nil. New contacts and those that were

@@ -43,6 +43,11 @@ func (v *Views) startCoolDown(now time.Time, id peer.ID, base time.Duration, dow
 	v.cooling.Put(id, coolDown{until: now.Add(wait + v.upTo(wait/8)), wait: wait, down: down})
 }
 
+// expireCoolDowns deletes the cool-downs that are too old to lengthen the next one.
+func (v *Views) expireCoolDowns(now time.Time) {
+	v.cooling.DeleteFunc(func(_ peer.ID, c coolDown) bool { return now.Sub(c.until) >= v.cfg.CoolDownMax })
+}
+
 // firstCoolDown returns the node whose cool-down ends first.
 func (v *Views) firstCoolDown() peer.ID {
 	var first peer.ID

@@ -28,6 +28,8 @@
 //     are not new. Otherwise it names other nodes, because a thousand nodes that start together
 //     would evict each other. An evicted peer asks the joining node, so three contacts fill its
 //     view, and only a contact with new links sends forward joins.
+//   - In a large cluster, a contact that most nodes use names random members, and the joining node
+//     joins those; see seeds.go. That needs fewer handshakes than the paper's random walks.
 //   - A node that leaves introduces its peers to each other in pairs.
 //   - A forward join that ends at a full node splits an edge: that node accepts the joining node,
 //     evicts one peer, and names the joining node to this peer. The joining node gets two links,

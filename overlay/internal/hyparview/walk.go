@@ -41,7 +41,7 @@ func (v *Views) forwardJoin(now time.Time, from *link, msg protocol.ForwardJoin,
 	}
 	mayAsk := !v.leaving && v.mayAsk(now, &joiner)
 	// At the first hop, the link would close a triangle with the contact, which adds no new path to a large cluster.
-	closesTriangle := ttl == v.cfg.ARWL && len(v.members) > v.cfg.Passive
+	closesTriangle := ttl == v.cfg.ARWL && v.isLarge()
 	if mayAsk && v.freeRequests() > 0 && !closesTriangle {
 		v.dial(now, attempt{purpose: forNeighbor, peer: joiner}, joiner.Addrs, protocol.LinkOverlay, out)
 		return

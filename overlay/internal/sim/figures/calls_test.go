@@ -45,7 +45,7 @@ func calls(t *testing.T, n int) []row {
 	}
 	var rows []row
 	for _, size := range sizes {
-		c, _ := newCluster(t, size, nil)
+		c := newDeepCluster(t, size)
 		c.Run(15 * time.Second)
 		for _, r := range callsTo(c, float64(size)) {
 			r.nodes = size

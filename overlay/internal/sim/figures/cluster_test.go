@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/internal/sim"
-	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -32,6 +31,15 @@ func newCluster(t *testing.T, n int, change func(*sim.Config)) (*cluster, time.D
 	c.Run(5 * time.Second)
 	took := c.waitUntilSettled()
 	return c, 5*time.Second + took
+}
+
+// newDeepCluster starts n nodes in the way that gives the deepest overlay. Discovery returns only the seeds.
+func newDeepCluster(t *testing.T, n int) *cluster {
+	t.Helper()
+	c := &cluster{World: sim.New(sim.LAN(7)), t: t, rng: rand.New(rand.NewPCG(7, uint64(n)))}
+	c.Grow(sim.Deepest, n)
+	c.waitUntilSettled()
+	return c
 }
 
 // start starts a node, and repeats discovery for it every 10 s.
@@ -155,63 +163,4 @@ func streamOf(m protocol.Message) (stream uint8, isPayload bool) {
 	default:
 		return protocol.DirStream, false
 	}
-}
-
-// graph has the properties of the active views as a graph, as in table 1 of the HyParView paper.
-type graph struct{ path, longest, clustering, degree float64 }
-
-func (c *cluster) graph() graph {
-	running := c.Running()
-	index := map[peer.ID]int{}
-	for i, n := range running {
-		index[n.ID] = i
-	}
-	edges := make([]map[int]bool, len(running))
-	for i, n := range running {
-		edges[i] = map[int]bool{}
-		for _, id := range n.Core().Active() {
-			if j, ok := index[id]; ok {
-				edges[i][j] = true
-			}
-		}
-	}
-	var g graph
-	n, pairs := float64(len(running)), 0.0
-	for from := range running {
-		distances := distances(edges, from)
-		for _, d := range distances { // any order: sums
-			g.path += float64(d)
-			g.longest = max(g.longest, float64(d))
-		}
-		pairs += float64(len(distances) - 1)
-		linked, all := 0, 0
-		for a := range edges[from] { // any order: sums
-			for b := range edges[from] { // any order: sums
-				if a < b {
-					all++
-					if edges[a][b] {
-						linked++
-					}
-				}
-			}
-		}
-		g.degree += float64(len(edges[from])) / n
-		g.clustering += float64(linked) / float64(max(1, all)) / n
-	}
-	g.path /= pairs
-	return g
-}
-
-// distances returns the number of links to each node that can be reached.
-func distances(edges []map[int]bool, from int) map[int]int {
-	found := map[int]int{from: 0}
-	for queue := []int{from}; len(queue) > 0; queue = queue[1:] {
-		for to := range edges[queue[0]] { // any order: the distances are the same
-			if _, seen := found[to]; !seen {
-				found[to] = found[queue[0]] + 1
-				queue = append(queue, to)
-			}
-		}
-	}
-	return found
 }

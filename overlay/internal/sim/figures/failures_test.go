@@ -15,7 +15,7 @@ func crash(percent int) func(*testing.T, int) []row {
 	paper := map[int]string{50: "100", 80: "100", 90: "99.8", 95: "91"}[percent]
 	goal := map[int]float64{50: 99, 80: 99, 90: 98.8, 95: 90}[percent]
 	return func(t *testing.T, n int) []row {
-		c, _ := newCluster(t, n, nil)
+		c := newDeepCluster(t, n)
 		c.Run(20 * time.Second)
 		each(c.share(percent), c.Crash)
 		first := c.publish(50, 200*time.Millisecond, c.random)
@@ -33,7 +33,7 @@ func crash(percent int) func(*testing.T, int) []row {
 // crashes repeats an experiment of the Plumtree paper: nodes crash before each of 100 broadcasts. The paper has 10 s between
 // the broadcasts, this experiment 2 s.
 func crashes(t *testing.T, n int) []row {
-	c, _ := newCluster(t, n, nil)
+	c := newDeepCluster(t, n)
 	c.Run(50 * time.Second)
 	lowest, mean, hops := 100.0, 0.0, 0.0
 	for range 100 {

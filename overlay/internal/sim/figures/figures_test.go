@@ -94,18 +94,18 @@ func (c *cluster) waitUntilDown(victim *sim.Node) float64 {
 
 // tree measures the active views as in table 1 of the HyParView paper, and the broadcast tree as in the Plumtree paper.
 func tree(t *testing.T, n int) []row {
-	c, _ := newCluster(t, n, nil)
+	c := newDeepCluster(t, n)
 	c.Run(100 * time.Second) // 10 cycles of the papers
-	g := c.graph()
+	g := c.Graph().Shape()
 	sparse := math.Ceil(10_000/float64(n)) / 1000 // as in the paper: the clustering of a random graph falls with 1/n
 	rows := []row{
-		{what: "HyParView table 1: mean shortest path", paper: "6.385 at 10,000", goal: atMost(6.45), got: g.path},
-		{what: "HyParView table 1: longest shortest path", paper: "9.0 at 10,000", goal: atMost(9), got: g.longest},
+		{what: "HyParView table 1: mean shortest path", paper: "6.385 at 10,000", goal: atMost(6.45), got: g.Path},
+		{what: "HyParView table 1: longest shortest path", paper: "9.0 at 10,000", goal: atMost(9), got: g.Longest},
 		{
-			what: "HyParView table 1: clustering", paper: "0.00092 at 10,000", goal: atMost(sparse), got: g.clustering,
+			what: "HyParView table 1: clustering", paper: "0.00092 at 10,000", goal: atMost(sparse), got: g.Clustering,
 			why: "a few triangles decide: the goal allows about 33 in the whole graph",
 		},
-		{what: "HyParView table 1: mean degree", paper: "5 for nearly all", goal: atLeast(4.9), got: g.degree},
+		{what: "HyParView table 1: mean degree", paper: "5 for nearly all", goal: atLeast(4.9), got: g.Degree},
 	}
 	sender := c.random()
 	one := func() *sim.Node { return sender }
@@ -119,7 +119,10 @@ func tree(t *testing.T, n int) []row {
 		{what: "Plumtree, first broadcast: redundancy", paper: "3", goal: atMost(3.3), got: first.redundancy()},
 		{what: "Plumtree, one sender: redundancy", paper: "0", goal: atMost(0.02), got: single.redundancy()},
 		{what: "Plumtree, one sender: control messages per node", paper: "3", goal: atMost(3), got: single.control},
-		{what: "Plumtree, one sender: last hop", paper: "8-10 at 10,000", goal: atMost(math.Ceil(1.2 * g.longest)), got: single.hops},
+		{
+			what: "Plumtree, one sender: last hop", paper: "8-10 at 10,000",
+			goal: atMost(math.Ceil(1.2 * g.Longest)), got: single.hops,
+		},
 		{what: "Plumtree, one sender: reached, %", paper: "100", goal: atLeast(100), got: single.reached},
 		{what: "Plumtree, many senders: redundancy", goal: atMost(3.3), got: many.redundancy()},
 		{what: "Plumtree, many senders: last hop", paper: "17-18 at 10,000", goal: atMost(14), got: many.hops},

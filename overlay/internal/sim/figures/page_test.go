@@ -23,6 +23,10 @@ measures them again.
 Links have a latency of 0.2 to 0.8 ms and lose nothing, and applications reply within 0.5 ms. Each figure comes from one random
 seed. The papers used 10,000 nodes; the first column has our number.
 
+The figures of HyParView, Plumtree and calls use the start that gives the deepest overlay: all nodes at once, through
+three seeds. ` + "`TestTheOverlayIsAsShallowAsARandomGraph`" + ` compares ten ways to start a cluster. In each, the
+farthest node may be at most 1.15 times as many hops away as in a random graph.
+
 * **Broadcasts at once** are 50 broadcasts in the ten seconds after a crash. They count as received until two seconds after the
   last one, so repairs are included. The HyParView paper sends 1,000 broadcasts before any repair.
 * **Redundancy** is the number of unnecessary copies of a broadcast per node.
