@@ -20,6 +20,7 @@ func fitInto(b *memory.Budget, o *overlay.Config) {
 	calls.Room = b.Fits
 	lower(&calls.OpenBytes, 3) // as much as the queues of subscribers, because confirmed messages are in both
 	lower(&calls.KeptBytes, 4)
+	lower(&calls.FinishedBytes, 4)
 	lower(&casts.CacheBytes, 8)
 	lower(&casts.OrderTotal, 16)
 	o.Core.State.TotalBytes = min(o.Core.State.TotalBytes, max(int(b.Max()/8), protocol.MaxStateOwner))

@@ -29,7 +29,9 @@ func limitsReference() string {
 		"# Limits of a sidecar\n\n" +
 		"A sidecar limits everything that it keeps for other nodes and for applications, in total and for a single one of them. So no node and no\n" +
 		"application can use up its memory. Data counts when it has arrived, not when a node announces it. A large message counts in full once an eighth has arrived.\n\n" +
-		"If the process has a memory limit, for example in a container, the sidecar lowers the limits in MiB to shares of it.\n\n" +
+		"If the process has a memory limit, for example in a container, the sidecar lowers these limits to shares of it:\n" +
+		"requests of other nodes, finished calls, kept and fetched replies, recent and waiting messages of topics,\n" +
+		"the replicated state, and messages that are incomplete or not processed yet.\n\n" +
 		"| what | limit in total | limit for a single one | when it is reached |\n|---|---|---|---|\n")
 	for _, r := range [][4]string{
 		{"members, including those that are down", count(dir.EntriesMax) + ", " + size(dir.BytesMax), "peer: " + count(dir.NewMax/4) + " new ones within 10 s", "Members that are down or have left are deleted. If there are none, new members are ignored."},
@@ -41,6 +43,10 @@ func limitsReference() string {
 		},
 		{"requests of other nodes", size(calls.Receiver.OpenBytes), fmt.Sprintf("caller: %s, %s calls", size(calls.Receiver.OpenBytes/4*3), count(calls.Receiver.OpenMax)), "The call is not run. Its result is `overloaded`."},
 		{"replies that their callers may request again", size(calls.Receiver.KeptBytes), "caller: " + size(calls.Receiver.KeptBytes/2), "The oldest reply is discarded. If its caller did not receive it, the result is `result_lost`."},
+		{
+			"finished calls, while an older call of their caller is open", size(calls.Receiver.FinishedBytes), "-",
+			"The oldest is forgotten. It does not run again; if its result was lost, `executed` is `maybe`.",
+		},
 		{"results that a node forwards to callers", size(calls.Receiver.GatheredBytes), "call: " + size(calls.Receiver.GatheredBytes/4), "Further results are not forwarded. The caller requests them from their nodes."},
 		{
 			"replies of up to 8 KiB that a node forwards to callers", "half of the memory limit",

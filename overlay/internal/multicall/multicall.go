@@ -31,6 +31,7 @@ func Default() Config {
 		},
 		Receiver: receiver.Config{
 			OpenMax: 2048, OpenBytes: 256 << 20, CallsMax: 65536, CallersMax: 65536, KeptBytes: 64 << 20, GatheredBytes: 64 << 20,
+			FinishedBytes: 128 << 20,
 		},
 	}
 }
@@ -48,6 +49,7 @@ func (c *Config) Validate() error {
 		{"fetch_bytes", c.Caller.Requests.FetchBytes},
 		{"open_bytes", c.Receiver.OpenBytes},
 		{"calls_max", c.Receiver.CallsMax},
+		{"finished_bytes", c.Receiver.FinishedBytes},
 		{"callers_max", c.Receiver.CallersMax},
 		{"kept_bytes", c.Receiver.KeptBytes},
 		{"gathered_bytes", c.Receiver.GatheredBytes},

@@ -267,8 +267,6 @@ func TestCallsWithAnInvalidNumberDoNotRun(t *testing.T) {
 	s.want("CallAccepted>1 Call>2 Dispatch")
 	s.from(1, s.call(1, 3, oldest(3)))
 	s.want("CallDuplicate>1")
-	s.from(1, s.call(1, 5+70000, oldest(5)))
-	s.want("CallDuplicate>1")
 	s.from(1, s.call(1, 6, oldest(6))) // the caller has finished call 5
 	s.want("CancelDispatch CallAccepted>1 Call>2 Dispatch")
 	if s.calls.Stats().Receiver.Known != 1 {

@@ -79,11 +79,6 @@ var attacks = map[string]func(w *World, e *Hostile, v *Node){
 		m.Request.Payload = make([]byte, 5000) // but Size is 0
 		e.joined(v, m)
 	},
-	"call_sequence_too_high": func(_ *World, e *Hostile, v *Node) {
-		far := e.newCall(1<<39, time.Second)
-		far.Oldest = 1
-		e.joined(v, e.newCall(1, time.Second), far)
-	},
 	"call_from_too_many_callers": func(_ *World, e *Hostile, v *Node) {
 		var all []protocol.Message
 		for i := range 12 {

@@ -180,7 +180,7 @@ func (c *Calls) sendIndividually(now time.Time, k *call, out *protocol.Out) {
 }
 
 // numbersOf returns the sequence of an individual call. Requests that wait for no handler have their own, because they can be very frequent:
-// a target keeps all calls above the oldest open one, and ignores those that are far above it.
+// a target keeps the calls above the oldest open one, and before 0.12.0 it ignores those that are far above it.
 func (c *Calls) numbersOf(k *call, target peer.ID) *once.Sequence {
 	if mode := k.Request.Mode; mode == protocol.ModeCast || mode == protocol.ModeDeliver {
 		return c.messages.To(target)

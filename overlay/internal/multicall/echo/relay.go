@@ -98,13 +98,14 @@ func (r *Relay) Memory() int { return r.unsent.memory() + r.sent.memory() }
 // Open reports whether the node still owes its parent a result.
 func (r *Relay) Open() bool { return !r.closed }
 
+// Carries reports whether this node's own reply of some bytes travels with its result. The caller fetches a larger one.
+func (r *Relay) Carries(bytes int) bool {
+	return bytes <= InlineReply || r.round == OneHop && bytes <= InlineOneHop
+}
+
 // Finished adds the result of this node's own handler.
 func (r *Relay) Finished(result protocol.NodeResult) {
-	limit := InlineReply
-	if r.round == OneHop {
-		limit = InlineOneHop
-	}
-	if len(result.Result.Payload) > limit {
+	if !r.Carries(len(result.Result.Payload)) {
 		result.Result.Payload = nil
 	}
 	r.unsent.addResult(result)

@@ -82,8 +82,8 @@ func TestWindowIsLimitedAndForgetsNothing(t *testing.T) {
 			t.Fatalf("%d is forgotten", n)
 		}
 	}
-	if w.TooHigh(10*spansMax) || !w.TooHigh(100*spansMax) {
-		t.Error("a number that is too high is not recognized")
+	if w.Has(10 * spansMax) {
+		t.Error("the next number counts as seen")
 	}
 }
 
@@ -156,7 +156,7 @@ func TestANewSeriesHasAWindowOfItsOwn(t *testing.T) {
 		t.Errorf("the next number is %d after %d", s.last, renewed.last)
 	}
 	next := protocol.CallID{Caller: id.Caller, Seq: s.last}
-	if w := c.Window(now, next, s.Oldest(), now); w.Has(next.Seq) || w.TooHigh(next.Seq) {
+	if w := c.Window(now, next, s.Oldest(), now); w.Has(next.Seq) {
 		t.Error("the first number of a new series is not accepted")
 	}
 }

@@ -14,21 +14,14 @@ type Window struct {
 // span is the numbers from..to, both included.
 type span struct{ from, to uint64 }
 
-const (
-	// spansMax limits the memory of a window. If there are more spans, the floor rises.
-	spansMax = 2048
-	// aheadMax is how far a number may be above the floor.
-	aheadMax = 65536
-)
+// spansMax limits the memory of a window. If there are more spans, the floor rises.
+const spansMax = 2048
 
 // Has reports whether a number was seen.
 func (w *Window) Has(n uint64) bool {
 	_, ok := w.find(n)
 	return ok || n < w.floor
 }
-
-// TooHigh reports whether a number is further above the floor than the open calls of a caller can be.
-func (w *Window) TooHigh(n uint64) bool { return n > w.floor+aheadMax }
 
 // Add records that a number was seen.
 func (w *Window) Add(n uint64) {
@@ -71,8 +64,8 @@ func (w *Window) find(n uint64) (int, bool) {
 func (w *Window) Below(floor uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		for _, s := range w.seen {
-			for n := s.from; n <= s.to && n < floor; n++ {
-				if !yield(n) {
+			for n := s.from; n <= s.to; n++ {
+				if n >= floor || !yield(n) {
 					return
 				}
 			}

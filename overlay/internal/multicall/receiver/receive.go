@@ -117,6 +117,7 @@ func (r *Calls) Ask(now time.Time, on protocol.LinkID, from protocol.PeerInfo, m
 		answer(&result)
 		return
 	case c.state == finished:
+		r.finished.release(c)
 		result := r.own(c.result)
 		answer(&result)
 		return
@@ -147,6 +148,7 @@ func (r *Calls) Status(on protocol.LinkID, m protocol.StatusAsk, out *protocol.O
 		case running:
 			a.Stage = protocol.StageStarted
 		case finished:
+			r.finished.release(c)
 			own := r.own(c.result)
 			a.Stage, a.Result = protocol.StageFinished, &own
 		}
@@ -193,7 +195,8 @@ func (r *Calls) Cancel(now time.Time, m protocol.Cancel, out *protocol.Out) {
 		r.cancel(now, c, "canceled by the caller", out)
 		return
 	}
-	if w := r.callers.Window(now, m.ID, m.ID.Seq, now); w != nil && !w.TooHigh(m.ID.Seq) {
+	// The message does not name the oldest open call, so lower numbers must stay valid.
+	if w := r.callers.Window(now, m.ID, 0, now); w != nil {
 		w.Add(m.ID.Seq)
 	}
 }

@@ -24,6 +24,9 @@ type Config struct {
 	MayCarry func(parent protocol.LinkID, bytes int) bool
 	// CallsMax is the number of calls in the table, including finished ones.
 	CallsMax int
+	// FinishedBytes limits the records of finished calls. If it is too low, a caller that has lost a result with its
+	// link learns only that the handler may have run.
+	FinishedBytes int
 	// CallersMax is the number of callers whose calls the node remembers, three for each caller. If it is too low, the node
 	// does not run calls of callers that were silent for long.
 	CallersMax int
@@ -62,15 +65,16 @@ type Calls struct {
 	leaving bool
 	stats   Stats
 
-	calls   map[protocol.CallID]*call
-	order   list.List // of *call, in the order of their arrival
-	kept    list.List // of *call with a kept reply, the oldest first
-	spare   []*call   // forgotten calls, to be used again
-	callers *once.Callers
-	timers  deadline.Queue[*call]
-	pace    time.Duration // see payload.go
-	series  series
-	trees   map[peer.ID]*tree // by caller
+	calls    map[protocol.CallID]*call
+	order    list.List // of *call, in the order of their arrival
+	kept     list.List // of *call with a kept reply, the oldest first
+	spare    []*call   // forgotten calls, to be used again
+	finished finishedCalls
+	callers  *once.Callers
+	timers   deadline.Queue[*call]
+	pace     time.Duration // see payload.go
+	series   series
+	trees    map[peer.ID]*tree // by caller
 
 	pulled map[protocol.LinkID]int // bytes of the payloads that are requested over each link
 }
@@ -173,6 +177,7 @@ func (r *Calls) update(now time.Time, c *call, out *protocol.Out) {
 	}
 	if c.settled() && !c.forwarding() {
 		r.close(c)
+		r.finished.update(c)
 	} else {
 		r.countPulled(c)
 		at = deadline.Earliest(at, c.stopAt)

@@ -64,6 +64,8 @@ func (r *Calls) finish(now time.Time, c *call, result protocol.Result, out *prot
 		own := r.own(c.result)
 		out.Add(protocol.Send{Link: l, Msg: protocol.Answer{ID: c.ID, Node: r.self, Result: &own}})
 	}
+	isRelayed := c.forwarding() && c.relay.Carries(len(result.Payload))
+	c.isUnfetched = len(c.waiting) == 0 && !isRelayed
 	c.waiting = nil
 	if c.forwarding() {
 		c.relay.Finished(r.relayed(c))
@@ -93,6 +95,7 @@ func (r *Calls) cancel(now time.Time, c *call, why string, out *protocol.Out) {
 	if !c.settled() {
 		c.state = canceled
 	}
+	c.isUnfetched = false
 	c.waiting = nil
 	if c.relay != nil {
 		c.relay.Cancel(out)

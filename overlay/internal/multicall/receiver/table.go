@@ -38,6 +38,9 @@ type call struct {
 	timer     deadline.Timer[*call]
 	place     *list.Element // in the order of calls
 	kept      *list.Element // in the list of kept replies
+	finished  finishedPlace
+	// isUnfetched means that this node has not sent its whole result yet, so the caller will ask for it.
+	isUnfetched bool
 }
 
 // state is the state of the handler of a call on this node.
@@ -105,12 +108,8 @@ func (r *Calls) admit(now time.Time, on protocol.LinkID, from protocol.PeerInfo,
 		return nil, isOld
 	}
 	r.forgetBelow(caller, m.ID, m.Oldest, out)
-	switch {
-	case caller.Has(m.ID.Seq) || m.ID.Caller == r.self:
+	if caller.Has(m.ID.Seq) || m.ID.Caller == r.self {
 		ignore("call_duplicate")
-		return nil, isOld
-	case caller.TooHigh(m.ID.Seq):
-		ignore("call_sequence_too_high")
 		return nil, isOld
 	}
 	caller.Add(m.ID.Seq)
@@ -179,24 +178,24 @@ func (r *Calls) hold(c *call, n int) {
 	c.caller.Held += n
 }
 
-// makeRoom removes the oldest finished call if the table is full. It reports whether there is room for another one.
+// makeRoom removes finished calls while the table is full, or while they exceed their share of the memory. It reports
+// whether there is room for another call.
 func (r *Calls) makeRoom(out *protocol.Out) bool {
-	if len(r.calls) < r.cfg.CallsMax {
-		return true
-	}
-	for e := r.order.Front(); e != nil && r.stats.Open < len(r.calls); e = e.Next() {
-		if c, _ := e.Value.(*call); !c.open {
-			r.forget(c, out)
-			return true
+	for len(r.calls) >= r.cfg.CallsMax || r.finished.bytes > r.cfg.FinishedBytes {
+		c := r.finished.next()
+		if c == nil {
+			return false
 		}
+		r.forget(c, out)
 	}
-	return false
+	return true
 }
 
 // reopen counts a call as open. It then holds its request.
 func (r *Calls) reopen(c *call) {
 	if !c.open {
 		c.open = true
+		r.finished.remove(c)
 		c.caller.Open++
 		if c.sent {
 			c.caller.Sent++
@@ -224,7 +223,18 @@ func (r *Calls) close(c *call) {
 
 // forgetBelow removes the calls that their caller has finished. It will not ask for their results again.
 func (r *Calls) forgetBelow(caller *once.Caller, id protocol.CallID, oldest uint64, out *protocol.Out) {
+	left := len(r.calls)
 	for id.Seq = range caller.Below(oldest) {
+		if left == 0 {
+			// After a slow call, the window can hold millions of numbers, so the table is the shorter one to search.
+			for _, c := range r.all() {
+				if c.caller == caller && c.ID.Seq < oldest {
+					r.forget(c, out)
+				}
+			}
+			break
+		}
+		left--
 		if c := r.calls[id]; c != nil {
 			r.forget(c, out)
 		}
@@ -242,6 +252,7 @@ func (r *Calls) forget(c *call, out *protocol.Out) {
 	r.order.Remove(c.place)
 	r.stats.GatheredBytes -= c.gathered
 	r.close(c)
+	r.finished.remove(c)
 	r.drop(c)
 	if *c = (call{}); len(r.spare) < spareMax {
 		r.spare = append(r.spare, c)
@@ -273,6 +284,7 @@ func (r *Calls) keep(c *call) {
 	for r.stats.KeptBytes > r.cfg.KeptBytes && r.kept.Len() > 1 {
 		old := r.oldestKept(c)
 		r.drop(old)
+		r.finished.release(old)
 		if old.result.Executed != protocol.ExecutedYes {
 			old.result.Payload, old.result.Size = nil, 0
 			continue
