@@ -52,8 +52,8 @@ var topics = []mutation{
 	},
 	{
 		"T2", "a skipped broadcast is passed on as an old one", "overlay/internal/plumtree/last.go",
-		"send(k, m.seq, m.sentBy)",
-		"send(k, m.seq, time.Time{})",
+		"add(k, m.seq, m.sentBy)",
+		"add(k, m.seq, time.Time{})",
 		test("overlay/internal/plumtree", "TestLastNumbersOfAPeerHideNoBroadcastOnItsWay"), "",
 	},
 	{

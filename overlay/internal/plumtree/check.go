@@ -6,10 +6,11 @@ import "github.com/starlingmesh/starling/overlay/protocol"
 func (t *Tree) Check() {
 	mustHold(len(t.grafts) == 0 && len(t.misses) == 0, "all requests are sent at the end of a step")
 	mustHold(len(t.windows) == t.queue.Len() && len(t.windows) <= t.cfg.WindowsMax, "P7: the number of windows has a limit, and each one has a timer")
-	mustHold(len(t.marks.seqs) == len(t.marks.order) && len(t.marks.seqs) <= t.cfg.MarksMax, "P7: the number of marks has a limit")
+	mustHold(len(t.marks.seqs) == t.marks.order.Len(), "each mark has a place in the order")
+	mustHold(len(t.marks.seqs) <= t.cfg.MarksMax, "P7: the number of marks has a limit")
 	mustHold(len(t.cache.runs) <= t.cache.count && t.cache.count <= t.cfg.CacheCount, "P7: the number of cached broadcasts has a limit")
 	mustHold(t.cache.bytes >= 0 && t.cache.bytes <= t.cfg.CacheBytes, "P7: the size of the cache has a limit")
-	mustHold(len(t.routes) <= routesMax, "P7: the number of routes has a limit")
+	mustHold(len(t.routes) <= t.cfg.RoutesMax, "P7: the number of routes has a limit")
 	mustHold(t.missing >= 0 && t.missing <= t.cfg.MissingMax, "P7: the number of missing broadcasts has a limit")
 	mustHold(t.waitingBytes >= 0 && t.waitingBytes <= t.cfg.OrderTotal, "P7: the size of the waiting broadcasts has a limit")
 	for _, n := range t.neighbors {

@@ -65,6 +65,12 @@ type Config struct {
 	// MarksMax is the maximum number of sequence numbers that are kept of closed windows. Without one, an
 	// old copy would be delivered again.
 	MarksMax int
+	// LastsMax is the number of sequences whose last number a new or returned peer receives, at about 30 bytes each. If it
+	// is too low, a returned peer does not report its oldest losses.
+	LastsMax int
+	// RoutesMax limits the origins whose tree a node stores. At the limit it deletes all trees, and the next broadcasts
+	// build them again.
+	RoutesMax int
 	// JumpMax is the maximum distance between a received sequence number and the last known one. It must
 	// be larger than the number of broadcasts that an origin can send within WindowFor.
 	JumpMax uint64
@@ -97,7 +103,7 @@ func Default() Config {
 		GraftAfter: 50 * time.Millisecond, GraftAfterMax: 3 * time.Second, ExpectFor: 2 * time.Second, GraftBytes: 256 << 20, GraftBurst: 8 << 20,
 		SwapOne: 3, SwapMany: 7, ManyFor: 10 * time.Second, RecentFor: time.Second,
 		CacheFor: 30 * time.Second, CacheBytes: 16 << 20, CacheCount: 32_768, CacheKeep: 4 << 20, CacheBurstFor: 2 * time.Second, CacheAhead: 3 << 20,
-		WindowFor: 60 * time.Second, WindowsMax: 65_536, MarksMax: 65_536, JumpMax: 1 << 31,
+		WindowFor: 60 * time.Second, WindowsMax: 65_536, MarksMax: 65_536, LastsMax: 8192, RoutesMax: 8192, JumpMax: 1 << 31,
 		OrderCount: 32_768, OrderBytes: 8 << 20, OrderTotal: 16 << 20, GiveUpAfter: 5 * time.Second, MissingMax: 65_536,
 		LastAfter: []time.Duration{time.Second, 5 * time.Second}, NewFor: time.Second,
 		BodyMax: protocol.MaxPayload + 64<<10,
@@ -132,6 +138,8 @@ func (c *Config) Validate() error {
 		{"cache ahead", c.CacheAhead},
 		{"windows max", c.WindowsMax},
 		{"marks max", c.MarksMax},
+		{"routes max", c.RoutesMax},
+		{"lasts max", c.LastsMax},
 		{"order count", c.OrderCount},
 		{"order bytes", c.OrderBytes},
 		{"body max", c.BodyMax},

@@ -1,6 +1,7 @@
 package plumtree
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -40,8 +41,12 @@ func (t *Tree) repeatLast(now time.Time, out *protocol.Out) {
 	}
 }
 
-// lastMax is the maximum number of sequences of which a returned peer receives the last number. Each needs about 30 bytes.
-const lastMax = 8192
+// A node inherits at most Config.LastsMax numbers. Once a cluster has had more, nodes of different ages know different
+// old ones. If they passed these on, each join would flood them, and nodes would report losses from before their own
+// start. So all but the newest quarter are then archived: a new node stores them, and does not forward them.
+
+// repeatArchived replaces the number of repeats in an archived number. Releases before 0.12.0 take it for the last one.
+const repeatArchived = math.MaxUint8
 
 // Returned is called after NeighborUp if the peer is new or was cut off. It sends the last sequence number of every known origin, so that the peer
 // reports what it missed, also if the origin sends nothing more. From the number of repeats, the peer knows the minimum age of the last
@@ -78,10 +83,14 @@ func (t *Tree) reconnected(now time.Time, n *neighbor, out *protocol.Out) {
 	}
 }
 
-// sendLasts sends the last number of each sequence that had a broadcast since a time.
+// sendLasts sends the last number of each sequence that had a broadcast since a time, the newest one first.
 func (t *Tree) sendLasts(now time.Time, n *neighbor, from time.Time, out *protocol.Out) {
-	left := lastMax
-	send := func(k key, seq uint64, since time.Time) {
+	type dated struct {
+		protocol.Last
+		sentBy time.Time
+	}
+	var lasts []dated
+	add := func(k key, seq uint64, since time.Time) {
 		repeat := uint8(0)
 		for _, after := range t.cfg.LastAfter {
 			if now.Sub(since) >= after {
@@ -89,22 +98,60 @@ func (t *Tree) sendLasts(now time.Time, n *neighbor, from time.Time, out *protoc
 			}
 		}
 		exists := isValid(protocol.Range{Origin: k.origin, From: seq, To: seq}) // not the number before the first one of a series
-		if repeat > 0 && !since.Before(from) && exists && left > 0 && !isCompared(k.stream) && k.origin != n.peer {
-			left--
-			out.Add(protocol.Send{Link: n.link, Msg: protocol.Last{ID: protocol.MsgID{Origin: k.origin, Stream: k.stream, Seq: seq}, Repeat: repeat}})
+		if repeat > 0 && !since.Before(from) && exists && !isCompared(k.stream) && k.origin != n.peer {
+			id := protocol.MsgID{Origin: k.origin, Stream: k.stream, Seq: seq}
+			lasts = append(lasts, dated{protocol.Last{ID: id, Repeat: repeat}, since})
+		}
+	}
+	for k, m := range t.marks.all() {
+		if !from.IsZero() || len(lasts) == t.cfg.LastsMax {
+			break
+		}
+		if t.windows[k] == nil {
+			add(k, m.seq, m.sentBy)
 		}
 	}
 	for i := range t.streams {
-		send(key{origin: t.self, stream: uint8(i)}, t.streams[i].seq, t.streams[i].sentAt)
+		add(key{origin: t.self, stream: uint8(i)}, t.streams[i].seq, t.streams[i].sentAt)
 	}
 	for _, w := range t.sortedWindows(func(w *window) bool { return !isCompared(w.stream) }) {
-		send(w.key, max(w.done, w.lastSeq), w.heardAt)
+		add(w.key, max(w.done, w.lastSeq), w.heardAt)
 	}
-	for _, k := range slices.Backward(t.marks.order) {
-		if m := t.marks.seqs[k]; t.windows[k] == nil && from.IsZero() {
-			send(k, m.seq, m.sentBy)
+	slices.SortStableFunc(lasts, func(a, b dated) int { return b.sentBy.Compare(a.sentBy) })
+	t.hasArchive = t.hasArchive || len(lasts) >= t.cfg.LastsMax
+	for i, l := range lasts[:min(len(lasts), t.cfg.LastsMax)] {
+		if t.hasArchive && i >= t.cfg.LastsMax/4 && t.isLastRepeat(l.Last) {
+			if t.isOlderThanNode(now, l.Last) { // this node is new, and would only return what its peers have sent
+				return
+			}
+			l.Repeat = repeatArchived
 		}
+		out.Add(protocol.Send{Link: n.link, Msg: l.Last})
 	}
+}
+
+// isLastRepeat reports whether the origin will not repeat a number again.
+func (t *Tree) isLastRepeat(m protocol.Last) bool { return int(m.Repeat) >= len(t.cfg.LastAfter) }
+
+// inherit stores a number from before this node joined. The other peers get a recent one too, because this node may
+// connect two sides of a partition. Peers that know the number do not forward it.
+func (t *Tree) inherit(n *neighbor, k key, m protocol.Last, out *protocol.Out) {
+	if len(t.marks.seqs) >= t.cfg.MarksMax {
+		return
+	}
+	t.marks.inherit(k, m.ID.Seq)
+	if m.Repeat != repeatArchived {
+		t.flood(m, n.link, out)
+	}
+}
+
+// showsLoss reports whether an archived number proves that this node has missed broadcasts.
+func (t *Tree) showsLoss(k key, seq uint64) bool {
+	if w := t.windows[k]; w != nil {
+		return seq > w.done
+	}
+	old, known := t.marks.seqs[k]
+	return known && seq > old.seq
 }
 
 func (t *Tree) flood(m protocol.Last, except protocol.LinkID, out *protocol.Out) {
@@ -125,6 +172,7 @@ func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.O
 	if id.Origin == t.self {
 		return ""
 	}
+	t.hasArchive = t.hasArchive || m.Repeat == repeatArchived
 	t.compare(now, n, id, true, out)
 	k := keyOf(id.Origin, id.Stream, id.Seq)
 	if t.windows[k] == nil {
@@ -133,9 +181,18 @@ func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.O
 			return WhyOld
 		case known && id.Seq == old.seq: // all nodes on this side of a former partition have it
 			return ""
+		case !known && t.isOlderThanNode(now, m) && t.isLastRepeat(m):
+			t.inherit(n, k, m, out)
+			return ""
 		case !known && t.isOlderThanNode(now, m):
 			t.marks.set(k, mark{seq: id.Seq}, t.cfg.MarksMax)
 		}
+	}
+	if m.Repeat == repeatArchived {
+		if !t.showsLoss(k, id.Seq) {
+			return ""
+		}
+		m.Repeat = uint8(len(t.cfg.LastAfter)) // the nodes behind this one have the same loss
 	}
 	w, isNew := t.openWindow(now, k, id.Seq, out)
 	switch {

@@ -30,9 +30,6 @@ type pruned struct {
 	at   time.Time
 }
 
-// routesMax limits the routes. At the limit all are deleted, and the next broadcasts build the trees again.
-const routesMax = 8192
-
 // routeOf returns the route of a broadcast, and creates it if necessary. It returns nil in the stream of the directory.
 func (t *Tree) routeOf(id protocol.MsgID) *route {
 	if id.Stream == protocol.DirStream {
@@ -40,7 +37,7 @@ func (t *Tree) routeOf(id protocol.MsgID) *route {
 	}
 	r := t.routes[id.Origin]
 	if r == nil {
-		if len(t.routes) == routesMax {
+		if len(t.routes) == t.cfg.RoutesMax {
 			clear(t.routes)
 		}
 		r = &route{}

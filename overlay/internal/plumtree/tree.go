@@ -48,6 +48,7 @@ type Tree struct {
 
 	windows      map[key]*window
 	queue        deadline.Queue[*window] // all windows
+	hasArchive   bool                    // the cluster has had more sequences than a node inherits, see last.go
 	marks        marks
 	missing      int // number of spans of missing broadcasts in all windows
 	waitingBytes int // of all broadcasts that wait for a missing one

@@ -353,7 +353,7 @@ func (t *Tree) reschedule(w *window) {
 // closeWindow deletes an idle window. Its highest number is kept.
 func (t *Tree) closeWindow(w *window) {
 	mustHold(w.isIdle(), "a window is idle when it is closed")
-	t.marks.set(w.key, mark{seq: w.done, heard: w.heard}, t.cfg.MarksMax)
+	t.marks.set(w.key, mark{seq: w.done, heard: w.heard, sentBy: w.heardAt}, t.cfg.MarksMax)
 	delete(t.windows, w.key)
 	t.queue.Set(&w.timer, time.Time{})
 }
@@ -367,32 +367,4 @@ func (t *Tree) sortedWindows(which func(*window) bool) (list []*window) {
 	}
 	slices.SortFunc(list, func(a, b *window) int { return a.compare(b.key) })
 	return list
-}
-
-// marks has the highest number of each sequence whose window was closed. If there are too many, the oldest marks are
-// deleted.
-type marks struct {
-	seqs  map[key]mark
-	order []key // the oldest one first
-}
-
-// mark has done and heard of a closed window, or the last number that a new node has skipped.
-type mark struct {
-	seq    uint64
-	heard  bool
-	sentBy time.Time // the broadcast was sent at this time or earlier; zero: long ago
-}
-
-func (m *marks) set(k key, next mark, limit int) {
-	old, known := m.seqs[k]
-	if !known {
-		m.order = append(m.order, k)
-	}
-	if next.seq >= old.seq || next.heard && !old.heard {
-		m.seqs[k] = next
-	}
-	if len(m.order) > limit {
-		delete(m.seqs, m.order[0])
-		m.order = m.order[1:]
-	}
 }
