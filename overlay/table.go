@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/internal/link"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -193,7 +194,7 @@ func (h host) Unread(why string) {
 // Hold implements link.Host.
 func (h host) Hold(ctx context.Context, size int, stop func()) (release func(), err error) {
 	host, _, _ := net.SplitHostPort(h.link.Addr)
-	part, err := h.o.arrivals.Begin(ctx, host, size, stop)
+	part, err := h.o.arrivals.Begin(ctx, memory.Sender{Host: host, Link: uint64(h.link.ID)}, size, stop)
 	if err != nil {
 		return nil, fmt.Errorf("wait for memory: %w", err)
 	}

@@ -76,7 +76,8 @@ func (b *body) admit() {
 	case max(b.size, b.got) > limit:
 		_ = b.reject(api.Errorf(api.PayloadTooLarge, "the request has more than %d bytes; a payload can have at most %d (api.message_max)", limit, b.srv.messageMax))
 	case need > smallMessage && b.arrival == nil:
-		arrival, err := b.srv.arrivals.Begin(b.ctx, "", arrivalCost*need, func() { _ = b.conn.SetReadDeadline(past) })
+		stop := func() { _ = b.conn.SetReadDeadline(past) }
+		arrival, err := b.srv.arrivals.Begin(b.ctx, memory.Sender{}, arrivalCost*need, stop)
 		if err != nil {
 			_ = b.reject(err)
 			return

@@ -12,6 +12,9 @@ const (
 	ArrivalsMax = 192 << 20
 	// mediumArrival is the size up to which messages can use a reserve of a quarter of the limit.
 	mediumArrival = 256 << 10
+	// oldestArrival is what the connection with the oldest part may hold whatever the limits are: a frame of the largest
+	// size. Otherwise incomplete messages would wait for their own memory, or for each other's.
+	oldestArrival = 8 << 20
 	// arrivalTime is how long a message may take to arrive while others wait for its memory.
 	arrivalTime = 10 * time.Second
 )
@@ -30,10 +33,18 @@ type Arrivals struct {
 	freed chan struct{}  // closed when memory was released
 }
 
+// Sender is the origin of a message that arrives in parts. The zero Sender is a local application.
+type Sender struct {
+	// Host can use half of the memory.
+	Host string
+	// Link identifies the connection, and is not 0.
+	Link uint64
+}
+
 // Arrival is a message that is arriving.
 type Arrival struct {
 	of    *Arrivals
-	by    string
+	by    Sender
 	size  int
 	since time.Time
 	stop  func()
@@ -50,9 +61,9 @@ func NewArrivals(b *Budget) *Arrivals {
 	return a
 }
 
-// Begin waits until there is memory for a message that needs size bytes. A sender with a name can use half of the memory. stop ends its connection or request. Begin and End call it while
-// they hold a lock, so it must not wait or call them.
-func (a *Arrivals) Begin(ctx context.Context, sender string, size int, stop func()) (*Arrival, error) {
+// Begin waits until there is memory for a message that needs size bytes. stop ends its connection or request.
+// Begin and End call it while they hold a lock, so it must not wait or call them.
+func (a *Arrivals) Begin(ctx context.Context, sender Sender, size int, stop func()) (*Arrival, error) {
 	var look <-chan time.Time
 	for {
 		m, freed := a.begin(sender, size, stop)
@@ -74,7 +85,7 @@ func (a *Arrivals) Begin(ctx context.Context, sender string, size int, stop func
 	}
 }
 
-func (a *Arrivals) begin(sender string, size int, stop func()) (*Arrival, <-chan struct{}) {
+func (a *Arrivals) begin(sender Sender, size int, stop func()) (*Arrival, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	limit := a.max
@@ -82,18 +93,33 @@ func (a *Arrivals) begin(sender string, size int, stop func()) (*Arrival, <-chan
 		limit += a.max / 4
 	}
 	share := limit
-	if sender != "" {
+	if sender.Host != "" {
 		share /= 2
 	}
-	if a.used > 0 && a.used+size > limit || a.by[sender] > 0 && a.by[sender]+size > share {
+	own := a.by[sender.Host]
+	isFull := a.used > 0 && a.used+size > limit || own > 0 && own+size > share
+	if isFull && !a.continuesOldest(sender, size) {
 		return nil, a.freed
 	}
 	m := &Arrival{of: a, by: sender, size: size, since: time.Now(), stop: stop}
 	a.used += size
-	a.by[sender] += size
+	a.by[sender.Host] += size
 	a.budget.Add(size)
 	a.open = append(a.open, m)
 	return m, nil
+}
+
+// continuesOldest reports whether a part may exceed the limits, so that one message always makes progress.
+func (a *Arrivals) continuesOldest(sender Sender, size int) bool {
+	if sender.Link == 0 || a.open[0].by != sender {
+		return false
+	}
+	for _, m := range a.open {
+		if m.by == sender {
+			size += m.size
+		}
+	}
+	return size <= oldestArrival
 }
 
 // Complete is called when the message has arrived. Its connection is not ended any more, but the memory stays in use until End.
@@ -116,8 +142,9 @@ func (m *Arrival) End() {
 
 func (a *Arrivals) release(m *Arrival) {
 	a.used -= m.size
-	if a.by[m.by] -= m.size; a.by[m.by] == 0 {
-		delete(a.by, m.by)
+	a.by[m.by.Host] -= m.size
+	if a.by[m.by.Host] == 0 {
+		delete(a.by, m.by.Host)
 	}
 	a.budget.Give(m.size)
 	close(a.freed)

@@ -14,7 +14,7 @@ const mib = 1 << 20
 func begin(ctx context.Context, a *Arrivals, size int, stop func()) <-chan *Arrival {
 	out := make(chan *Arrival, 1)
 	go func() {
-		if m, err := a.Begin(ctx, "", size, stop); err == nil {
+		if m, err := a.Begin(ctx, Sender{}, size, stop); err == nil {
 			out <- m
 		}
 		close(out)
@@ -46,7 +46,7 @@ func TestLargeMessagesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		third := <-begin(t.Context(), a, 20*mib, nil) // more than the limit, but alone
-		if _, err := a.Begin(ctx, "", mib, nil); !errors.Is(err, context.Canceled) {
+		if _, err := a.Begin(ctx, Sender{}, mib, nil); !errors.Is(err, context.Canceled) {
 			t.Errorf("a message whose client is gone: %v", err)
 		}
 		third.End()
@@ -84,16 +84,16 @@ func TestOneSenderCanUseHalfOfTheMemory(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var open []*Arrival
 		for range 4 {
-			m, _ := a.Begin(ctx, "first", mib, nil)
+			m, _ := a.Begin(ctx, Sender{Host: "first"}, mib, nil)
 			open = append(open, m)
 		}
 		more := make(chan error)
 		go func() {
-			_, err := a.Begin(ctx, "first", 2*mib, nil)
+			_, err := a.Begin(ctx, Sender{Host: "first"}, 2*mib, nil)
 			more <- err
 		}()
 		synctest.Wait()
-		if _, err := a.Begin(t.Context(), "second", 5*mib, nil); err != nil {
+		if _, err := a.Begin(t.Context(), Sender{Host: "second"}, 5*mib, nil); err != nil {
 			t.Error(err)
 		}
 		cancel()
@@ -105,6 +105,28 @@ func TestOneSenderCanUseHalfOfTheMemory(t *testing.T) {
 		}
 		if len(a.by) != 1 {
 			t.Errorf("%d senders are remembered, want the one that uses memory", len(a.by))
+		}
+	})
+}
+
+// Several links receive a large message at the same time, part by part. The limit is smaller than one message.
+func TestMessagesDoNotWaitForEachOthersParts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const links, parts, part = 4, 65, 64 << 10
+		a := NewArrivals(New(12 * mib))
+		done := make(chan struct{})
+		for link := range uint64(links) {
+			go func() {
+				defer func() { done <- struct{}{} }()
+				for range parts {
+					m, _ := a.Begin(t.Context(), Sender{Host: "a", Link: link + 1}, part, func() { t.Error("a link broke") })
+					defer m.End()
+					<-time.After(time.Millisecond)
+				}
+			}()
+		}
+		for range links {
+			<-done
 		}
 	})
 }
