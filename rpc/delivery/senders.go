@@ -54,7 +54,6 @@ func (m *Machine) senderOf(id peer.ID) *sender {
 		roster := m.host.Roster()
 		if len(m.senders) >= len(roster.Members)+strangersMax {
 			m.forgetStrangers()
-			m.forgetDropped()
 		}
 		if len(m.senders) < len(roster.Members)+strangersMax || roster.Get(id) != nil {
 			m.senders[id] = s
@@ -197,6 +196,7 @@ func (m *Machine) countMembers() {
 	m.inCalls.SetMembers(m.living)
 	if m.now.Sub(c.tidied) >= roster.LongPause() {
 		c.tidied = m.now
+		m.forgetDropped()
 		m.forgetStrangers()
 	}
 }

@@ -12,7 +12,7 @@ var bounds = [...]float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5,
 // Histogram counts durations. The zero value is empty.
 type Histogram struct {
 	counts [len(bounds) + 1]uint64 // the last one counts what is above all bounds
-	sum    time.Duration
+	sum    float64                 // in nanoseconds; a Duration would overflow within months on a busy node
 }
 
 // Observe counts a duration.
@@ -21,7 +21,7 @@ func (h *Histogram) Observe(d time.Duration) { h.add(d, 1) }
 func (h *Histogram) add(d time.Duration, n int) {
 	i, _ := slices.BinarySearch(bounds[:], d.Seconds())
 	h.counts[i] += uint64(n)
-	h.sum += d * time.Duration(n)
+	h.sum += float64(d) * float64(n)
 }
 
 // Read returns the number and sum of all durations, and for each upper bound the number of durations up to it. The sum and the bounds
@@ -32,7 +32,7 @@ func (h *Histogram) Read() (count uint64, sum float64, upTo map[float64]uint64) 
 		count += h.counts[i]
 		upTo[bound] = count
 	}
-	return count + h.counts[len(bounds)], h.sum.Seconds(), upTo
+	return count + h.counts[len(bounds)], h.sum / float64(time.Second), upTo
 }
 
 // methodsMax limits the methods of a Table, because their names come from applications.
