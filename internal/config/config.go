@@ -31,7 +31,7 @@ import (
 type Config struct {
 	// Files from which the configuration was read.
 	Files Files `yaml:"-"`
-	// Warnings about deprecated keys in the file.
+	// Warnings about keys in the file that are deprecated, or that do not have the effect that they suggest.
 	Warnings []Problem `yaml:"-"`
 	// Mistakes that do not stop a node. The routes that have them are not in Forward.
 	Skipped Problems `yaml:"-"`
@@ -200,7 +200,8 @@ type API struct {
 	MessageMax Size `yaml:"message_max" range:"1KiB..4MiB"`
 	// Maximum number of calls that the applications of one user can have in progress on this node. The client libraries
 	// let extra calls wait within their timeout. Other clients get TOO_MANY_CALLS, and nothing is sent. If one user has
-	// all calls, the applications of others can have some in addition, together about a third.
+	// all calls, the applications of others can have some in addition, together about a third. A value above 2048 counts
+	// as 2048, because other nodes accept no more calls from one node.
 	CallsMax int `yaml:"calls_max" range:"1..100000"`
 	// Maximum number of calls that one application can have in progress. The client libraries let extra calls wait
 	// within their timeout. Other clients get TOO_MANY_CALLS, and nothing is sent.
@@ -289,7 +290,8 @@ type Tuning struct {
 	Peers int `yaml:"peers" range:"3..32"`
 	// Factor for the times after which a node that does not respond is reported as down. With 1, this takes about 6 seconds.
 	// Use a higher value if the latency of the network often exceeds a second, or if nodes often get no CPU time for
-	// seconds. The factor has no effect on a process that ended: its node is reported as down after about one second. Use the
+	// seconds. A process that has exited is usually reported as down after about one second, but the factor can delay
+	// that too. It also multiplies the 40 seconds within which a partition can make a new node `not counted`. Use the
 	// same value on all nodes.
 	DetectionFactor int `yaml:"detection_factor" range:"1..30"`
 	// How long this node tries to open a connection to another node. If that node has several addresses, they share this time.

@@ -65,10 +65,14 @@ var deprecated = map[string]successor{
 	"overlay.shuffle_passive":         {},
 }
 
-// LogWarnings logs the deprecated keys of the configuration.
+// LogWarnings logs the warnings about the configuration.
 func (c *Config) LogWarnings(log *slog.Logger) {
 	for _, w := range c.Warnings {
-		log.Warn("the configuration has a deprecated key", "file", w.File, "line", w.Line, "key", w.Key, "why", w.What)
+		message := "the configuration has a questionable value"
+		if strings.Contains(w.What, "deprecated") {
+			message = "the configuration has a deprecated key"
+		}
+		log.Warn(message, "file", w.File, "line", w.Line, "key", w.Key, "why", w.What)
 	}
 }
 

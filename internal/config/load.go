@@ -147,6 +147,7 @@ func parse(c Config, file string, text []byte) (_ Config, problems, empty Proble
 		s.problems = problemsOf(file, "", err)
 	}
 	s.applyMoves(root, &c)
+	s.warnOfCallsMax(root, &c.API)
 	c.Warnings = s.warnings[:min(len(s.warnings), ProblemsMax)]
 	c.addRoutes(file, "forward", routes)
 	problems = c.skipLogLevel(s.problems)
