@@ -16,7 +16,6 @@ import (
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // membersFile returns the path at which a node saves its members, or an empty string. It prefers places that outlast a
@@ -40,7 +39,7 @@ func withoutLeft(found discovery.Snapshot, roster *protocol.Roster) discovery.Sn
 	if !slices.ContainsFunc(found.Candidates, func(c discovery.Explained) bool { return c.Kept }) {
 		return found
 	}
-	holders := instances.HoldersOf(roster)
+	holders := protocol.HoldersOf(roster)
 	found.Candidates = slices.DeleteFunc(slices.Clone(found.Candidates), func(c discovery.Explained) bool {
 		reached, _ := peer.Parse(c.Node) // it is empty if no node has responded
 		m := cmp.Or(holders[c.Addrs[0]], roster.Get(reached))

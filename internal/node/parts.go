@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os/user"
 	"strconv"
-	"time"
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/api/permit"
@@ -80,12 +79,10 @@ func tuneCore(all *overlay.Config, c config.Config) {
 	o.Views.RequestTimeout = max(o.Views.RequestTimeout, c.Tuning.DialTimeout/2) // where connections are slow, responses are too
 	o.Views.Active, o.Views.Floor, o.Views.Passive = c.Tuning.Peers, c.Tuning.Peers-1, 6*c.Tuning.Peers
 	o.LimitDirect(c.Tuning.DirectMax)
-	dir := &o.Directory
-	for _, d := range []*time.Duration{
-		&dir.PingEvery, &dir.ProbeTimeout, &dir.ProbeEvery, &dir.RankEvery, &dir.SuspectMin, &dir.SuspectMax, &dir.DenyFor,
-	} {
-		*d *= time.Duration(c.Tuning.DetectionFactor)
-	}
+	o.Directory.SlowDown(c.Tuning.DetectionFactor)
+	// Flow control and the applications of other users need calls too.
+	o.Calls.Caller.OpenMax = max(o.Calls.Caller.OpenMax, 2*c.API.OpenCalls())
+	o.Calls.Receiver.OpenMax = o.Calls.Caller.OpenMax
 }
 
 // tags returns the tags from the configuration, one for each state group and, unless there are too many, the version of this program.
@@ -137,7 +134,7 @@ func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, miss
 		Tags:    tags(c, n.version),
 
 		MessageMax:     int(c.API.MessageMax),
-		CallsMax:       c.API.CallsMax,
+		CallsMax:       c.API.OpenCalls(),
 		AppCallsMax:    c.API.AppCallsMax,
 		CastsPerSecond: c.API.CastsPerSecond,
 		AppsMax:        c.API.ApplicationsMax,

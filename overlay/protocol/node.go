@@ -309,6 +309,13 @@ type Roster struct {
 	Pause time.Duration
 	// IsBehind means that the cluster is overloaded, so that this list and the replicated state can be seconds old.
 	IsBehind bool
+	// DetectionFactor is how many times longer than by default a failure takes to show in this list. 0 means 1.
+	DetectionFactor int
+}
+
+// Slowed returns a duration that waits for the failure detection, given its value for the default settings.
+func (r *Roster) Slowed(d time.Duration) time.Duration {
+	return d * time.Duration(max(1, r.DetectionFactor))
 }
 
 // Unreached is a member to which other nodes cannot connect.

@@ -108,7 +108,7 @@ func (m *hostMatcher) index() (advertised, named, labeled map[hostPort]*Instance
 		}
 		for _, addr := range member.Entry.Addrs {
 			at := splitHost(addr)
-			if other := advertised[at]; other == nil || compareClaims(member, other.Member) > 0 {
+			if other := advertised[at]; other == nil || protocol.CompareClaims(member, other.Member) > 0 {
 				advertised[at] = i
 			}
 			name := hostPort{foldHost(i.Name), at.port}

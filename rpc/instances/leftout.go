@@ -42,7 +42,7 @@ func (t *Table) noteDown() {
 		}
 	}
 	if len(t.down) > 0 {
-		holders := HoldersOf(t.Roster)
+		holders := protocol.HoldersOf(t.Roster)
 		t.down = slices.DeleteFunc(t.down, func(i *Instance) bool { return holders.HasReplaced(i.Member) })
 	}
 	if len(t.unresolved) > 0 {

@@ -122,7 +122,7 @@ func (t *Table) addRecords() {
 	if !t.List.HasEntries() {
 		return
 	}
-	holders := HoldersOf(t.Roster)
+	holders := protocol.HoldersOf(t.Roster)
 	byAddr := make(map[string]*Instance, max(len(holders), len(t.List.Records)))
 	families := map[bool]bool{}
 	for addr, m := range holders {
@@ -148,7 +148,7 @@ func (t *Table) addRecords() {
 }
 
 // explainUnlisted notes what the list shows about the members that have ended and that it has no record of.
-func (t *Table) explainUnlisted(holders Holders, byAddr map[string]*Instance) {
+func (t *Table) explainUnlisted(holders protocol.Holders, byAddr map[string]*Instance) {
 	// A list with all living members would have the others too, although this node may have started too late to see that.
 	hasAll := t.List.Failing == ""
 	for _, i := range t.byName {

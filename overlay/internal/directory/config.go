@@ -10,6 +10,9 @@ import (
 
 // Config has the parameters of a member list. Start with Default.
 type Config struct {
+	// DetectionFactor is the factor that SlowDown has applied, or 0. The roster passes it to the layers above.
+	DetectionFactor int
+
 	// Sign signs the statements of this node. The signature must depend only on the statement. If Sign is nil, nothing is
 	// signed.
 	Sign func(protocol.Statement)
@@ -113,6 +116,16 @@ func Default() Config {
 		SyncEvery: 500 * time.Millisecond, ChunkBytes: 256 << 10,
 		PurgeAfter: 24 * time.Hour, TombstoneFor: 7 * 24 * time.Hour, StoppedMax: 12 * time.Hour,
 		EntriesMax: 65_536, TombstonesMax: 65_536, TombstonesSent: 4096, BytesMax: 128 << 20, NewMax: 2048,
+	}
+}
+
+// SlowDown multiplies the times of the failure detection. Call it at most once.
+func (c *Config) SlowDown(factor int) {
+	c.DetectionFactor = factor
+	for _, d := range []*time.Duration{
+		&c.PingEvery, &c.ProbeTimeout, &c.ProbeEvery, &c.RankEvery, &c.SuspectMin, &c.SuspectMax, &c.DenyFor,
+	} {
+		*d *= time.Duration(factor)
 	}
 }
 

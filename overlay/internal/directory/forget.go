@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -13,13 +14,17 @@ func (d *Directory) Forget(now time.Time, ids []peer.ID, out *protocol.Out) {
 	if !d.enter(now, out) || d.leaving {
 		return
 	}
-	var forgotten []protocol.Record
+	var ended []*record
 	for _, id := range ids {
-		if r, ok := d.records.Get(id); ok && !r.isLiving() {
-			d.purge(now, r)
-			t, _ := d.tombstones.Get(id)
-			forgotten = append(forgotten, protocol.Record{Tombstone: t.Tombstone})
+		if r, ok := d.records.Get(id); ok && !r.isLiving() && !slices.Contains(ended, r) {
+			ended = append(ended, r)
 		}
+	}
+	var forgotten []protocol.Record
+	for _, r := range d.withReplaced(ended) {
+		d.purge(now, r)
+		t, _ := d.tombstones.Get(r.id())
+		forgotten = append(forgotten, protocol.Record{Tombstone: t.Tombstone})
 	}
 	for _, chunk := range d.chunks(forgotten) {
 		out.Add(protocol.PublishRecords{Records: chunk})
@@ -54,21 +59,51 @@ func (d *Directory) readmit(now time.Time, r *record) {
 	d.changed(now, r)
 }
 
-// isMissing reports whether a member is down and may be running on the other side of a partition.
-func (d *Directory) isMissing(r *record) bool {
-	return r.status == protocol.StatusDown && !r.isDoubtful() && !d.isSuperseded(r)
-}
-
-// isMinority reports whether at least half of the members are missing. Their records must not expire then. Otherwise the
-// smaller side of a long partition would become a majority.
+// isMinority reports whether at least half of the members are missing.
 func (d *Directory) isMinority() bool {
-	missing, counted := 0, 0
+	counted := 0
 	for _, r := range d.records.All() {
-		if d.isMissing(r) {
-			missing++
-		} else if r.isLiving() && !r.waits && !r.entry.Provisional {
+		if r.isLiving() && !r.waits && !r.entry.Provisional {
 			counted++
 		}
 	}
-	return missing >= counted
+	return len(d.Roster().Missing()) >= counted
+}
+
+// expirable removes the records that must not expire from a list. The smaller side of a partition keeps the missing
+// members, because it would become a majority without them.
+func (d *Directory) expirable(ended []*record) []*record {
+	if len(ended) == 0 || !d.isMinority() {
+		return ended
+	}
+	var missing peer.Set
+	for _, m := range d.Roster().Missing() {
+		missing.Add(m.Entry.ID)
+	}
+	return slices.DeleteFunc(ended, func(r *record) bool { return missing.Has(r.id()) })
+}
+
+// withReplaced adds the down members that would count as missing again without these records, which show that their
+// addresses were reused.
+func (d *Directory) withReplaced(ended []*record) []*record {
+	if len(ended) == 0 {
+		return nil
+	}
+	var goes peer.Set
+	for _, r := range ended {
+		goes.Add(r.id())
+	}
+	roster := d.Roster()
+	holders := protocol.HoldersOf(roster)
+	for _, m := range roster.Members {
+		successor := holders.SuccessorOf(m)
+		if successor == nil || m.Status != protocol.StatusDown || m.Superseded {
+			continue
+		}
+		if goes.Has(successor.Entry.ID) && !goes.Has(m.Entry.ID) {
+			r, _ := d.records.Get(m.Entry.ID)
+			ended = append(ended, r)
+		}
+	}
+	return ended
 }

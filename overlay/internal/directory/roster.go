@@ -38,6 +38,7 @@ func (d *Directory) Roster() *protocol.Roster {
 	d.roster = &protocol.Roster{
 		Self: d.self.id(), Revision: d.revision, Component: d.component, Members: d.listed.Values(),
 		Unreached: d.listUnreached(), Pause: time.Duration(max(0, d.living-len(d.downs))) * pausePerMember,
+		DetectionFactor: d.cfg.DetectionFactor,
 	}
 	d.roster.Pause = d.Level().ListPause(d.roster.Pause)
 	d.roster.IsBehind = d.Level().NeedsMoreEvidence()

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -177,9 +178,8 @@ func (d *Directory) purgeDue(now time.Time) {
 		return
 	}
 	d.purgeAt = now.Add(purgeEvery)
-	minority := d.isMinority()
-	for _, id := range d.records.Keys() {
-		r, _ := d.records.Get(id)
+	var due []*record
+	for _, r := range d.records.All() {
 		keep := d.cfg.PurgeAfter
 		if r.isDoubtful() {
 			keep = d.forgetAfter()
@@ -187,12 +187,15 @@ func (d *Directory) purgeDue(now time.Time) {
 			keep -= r.earlier
 		}
 		switch {
-		case r == d.self || r.isLiving(), minority && d.isMissing(r):
+		case r == d.self || r.isLiving():
 		case now.Sub(r.since) >= keep:
-			d.purge(now, r)
+			due = append(due, r)
 		case r.isDoubtful():
 			d.purgeAt = deadline.Earliest(d.purgeAt, r.since.Add(keep))
 		}
+	}
+	for _, r := range d.withReplaced(d.expirable(due)) {
+		d.purge(now, r)
 	}
 	for _, id := range d.tombstones.Keys() {
 		if t, _ := d.tombstones.Get(id); now.Sub(t.since) >= d.cfg.TombstoneFor {
@@ -216,17 +219,25 @@ func (d *Directory) hasRoom(now time.Time, r *record, rec *protocol.Record) bool
 	return true
 }
 
-// makeRoom purges the member that has been down or left for the longest time. It reports
-// whether there was one.
+// makeRoom purges the member that has been down or left for the longest time, if possible one that may expire.
+// It reports whether there was one.
 func (d *Directory) makeRoom(now time.Time) bool {
-	var oldest *record
-	for _, r := range d.records.All() {
-		if r != d.self && !r.isLiving() && (oldest == nil || r.statusAge(now) > oldest.statusAge(now)) {
-			oldest = r
-		}
+	ended := slices.DeleteFunc(d.records.Values(), func(r *record) bool { return r == d.self || r.isLiving() })
+	byAge := func(a, b *record) int { return cmp.Compare(a.statusAge(now), b.statusAge(now)) }
+	// A hostile member can invent many records. Those do not affect the majority, so they go without a census.
+	if i := slices.IndexFunc(ended, (*record).isDoubtful); i >= 0 {
+		d.purge(now, ended[i])
+		return true
 	}
-	if oldest != nil {
-		d.purge(now, oldest)
+	// If only missing members can go, one does. Otherwise the list could never take a living member again.
+	if expirable := d.expirable(slices.Clone(ended)); len(expirable) > 0 {
+		ended = expirable
 	}
-	return oldest != nil
+	if len(ended) == 0 {
+		return false
+	}
+	for _, r := range d.withReplaced([]*record{slices.MaxFunc(ended, byAge)}) {
+		d.purge(now, r)
+	}
+	return true
 }

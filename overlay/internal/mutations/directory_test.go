@@ -95,8 +95,8 @@ var directory = []mutation{
 	},
 	{
 		"D13", "the smaller side of a partition lets the other one expire", "overlay/internal/directory/tombstone.go",
-		`minority := d.isMinority()`,
-		`minority := false`,
+		`d.expirable(due)`,
+		`due`,
 		test("overlay/internal/directory", "TestRecordsDoNotExpireWithoutAMajority"), "",
 	},
 	{

@@ -56,7 +56,7 @@ func voterOf(m *protocol.Member) voter {
 func votersOf(roster *protocol.Roster) (voters []voter) {
 	_, missing := takeCensus(roster)
 	for _, m := range roster.Members {
-		if isAlive(m) && !isUnsettled(m, missing) {
+		if isAlive(m) && !isUnsettled(roster, m, missing) {
 			voters = append(voters, voterOf(m))
 		}
 	}

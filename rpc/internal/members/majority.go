@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // census is the number of members by status. A node that was restarted counts once.
@@ -22,6 +21,7 @@ type census struct {
 const ReconnectFor = 2 * time.Second
 
 // settleFor is the time after the return of a forgotten member at which all members that are not down know about it.
+// It grows with the detection factor.
 const settleFor = time.Minute
 
 const tooFewMembers = "this node does not reach more than half of the known members; " +
@@ -69,42 +69,34 @@ func (s *Service) countUnlisted() (n int) {
 	return n
 }
 
-// takeCensus counts the members of a roster. It ignores a process that has ended if a newer process has its name
-// or one of its addresses: it cannot return, so it must not count against the majority. The same holds for one that
-// never responded.
+// takeCensus counts the living members of a roster, and those of Roster.Ended.
 // missing has the members that Down counts, in the order of their IDs.
 func takeCensus(roster *protocol.Roster) (c census, missing []*protocol.Member) {
-	var ended []*protocol.Member
 	for _, m := range roster.Members {
 		switch {
 		case isAlive(m) && m.Status == protocol.StatusAlive:
 			c.Alive++
 		case isAlive(m):
 			c.Suspect++
-		case !m.Superseded && !m.Doubtful:
-			ended = append(ended, m)
 		}
 	}
-	if len(ended) == 0 {
-		return c, nil
-	}
-	holders := instances.HoldersOf(roster)
-	for _, m := range ended {
-		switch {
-		case holders.HasReplaced(m):
-		case m.Status == protocol.StatusDown:
+	for _, m := range roster.Ended() {
+		if m.Status == protocol.StatusDown {
 			c.Down++
 			missing = append(missing, m)
-		default:
+		} else {
 			c.Left++
 		}
+	}
+	if len(missing) == 0 {
+		return c, nil
 	}
 	for _, m := range roster.Members {
 		switch {
 		case !isAlive(m):
-		case isUnsettled(m, missing):
+		case isUnsettled(roster, m, missing):
 			c.Unsettled++
-		case m.Entry.Recalls > noVoters && len(missing) > 0:
+		case m.Entry.Recalls > noVoters:
 			c.Waiting++
 		}
 	}
@@ -112,7 +104,7 @@ func takeCensus(roster *protocol.Roster) (c census, missing []*protocol.Member) 
 }
 
 // isUnsettled reports whether one of the missing members may not count a living one.
-func isUnsettled(m *protocol.Member, missing []*protocol.Member) bool {
-	unaware := func(down *protocol.Member) bool { return down.Since.Sub(m.Readmitted) < settleFor }
+func isUnsettled(roster *protocol.Roster, m *protocol.Member, missing []*protocol.Member) bool {
+	unaware := func(down *protocol.Member) bool { return down.Since.Sub(m.Readmitted) < roster.Slowed(settleFor) }
 	return m.Entry.Provisional && len(missing) > 0 || !m.Readmitted.IsZero() && slices.ContainsFunc(missing, unaware)
 }

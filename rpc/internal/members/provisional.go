@@ -11,7 +11,8 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// splitShowsIn is the time after which the members on the other side of a partition are down.
+// splitShowsIn is the time after which the members on the other side of a partition are down. It grows with the
+// detection factor.
 const splitShowsIn = 40 * time.Second
 
 // Qualify marks this node as provisional while it may have joined the smaller side of a partition. The other side does not know such a node,
@@ -19,7 +20,7 @@ const splitShowsIn = 40 * time.Second
 func (s *Service) Qualify(ctx context.Context, d Discovery, log *slog.Logger) {
 	joined, provisional := time.Now(), false
 	var looked time.Time
-	for provisional || time.Since(joined) < splitShowsIn {
+	for provisional || time.Since(joined) < s.mesh.Roster().Slowed(splitShowsIn) {
 		select {
 		case <-ctx.Done():
 			return
@@ -62,7 +63,7 @@ func joinedMinority(roster *protocol.Roster, joined time.Time, d Discovery) bool
 	aware := 0
 	for _, m := range missing {
 		switch {
-		case m.Since.Sub(joined) >= splitShowsIn || m.Entry.Provisional:
+		case m.Since.Sub(joined) >= roster.Slowed(splitShowsIn) || m.Entry.Provisional:
 		case !isOlder(m) || !m.Heard.IsZero() || m.Believed:
 			aware++
 		case !d.Withdrawn(m.Entry.Addrs):

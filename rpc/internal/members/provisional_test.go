@@ -83,3 +83,23 @@ func TestANewNodeIsProvisionalIfMostOlderMembersMayNotKnowIt(t *testing.T) {
 		}
 	}
 }
+
+// With the factor 10, the members behind a partition are down only after a minute or more.
+func TestTheSmallerSideGetsNoMajorityIfFailuresShowLate(t *testing.T) {
+	split := time.Now()
+	for factor, want := range map[int]bool{1: false, 10: true} {
+		roster := rosterOf("a b:down c:down new", split)
+		roster.DetectionFactor = factor
+		for _, m := range roster.Missing() {
+			m.Since = split.Add(90 * time.Second)
+		}
+
+		if got := joinedMinority(roster, split, withdrawsAll(false)); got != want {
+			t.Errorf("factor %d: the new node is provisional: %t, want %t", factor, got, want)
+		}
+		roster.Members[0].Readmitted = split
+		if c, _ := takeCensus(roster); (c.Unsettled == 1) != want {
+			t.Errorf("factor %d: %d readmitted members are unsettled, want one: %t", factor, c.Unsettled, want)
+		}
+	}
+}
