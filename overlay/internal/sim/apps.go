@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -89,7 +90,7 @@ func (n *Node) ask(in protocol.StartCall, size int, unasked []string) *Call {
 	}
 	a.calls = append(a.calls, c)
 	a.world.Report.Calls++
-	mode := protocol.ModeCall
+	mode := cmp.Or(in.Request.Mode, protocol.ModeCall)
 	if size%2 == 1 {
 		mode = protocol.ModeDeliverHandler
 	}

@@ -158,6 +158,7 @@ func (c *broadcastChecks) unchanged(n *Node, o protocol.Deliver) bool {
 
 func (c *broadcastChecks) gap(n *Node, o protocol.Gap) {
 	c.world.Report.Gaps++
+	n.gapAt = c.world.now
 	key := streamKey{n.Index, o.Origin, o.Stream}
 	c.gaps[key] += o.Count
 	_, known := c.reached[key]

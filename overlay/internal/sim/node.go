@@ -58,6 +58,8 @@ type Node struct {
 	links    []linkRef // open connections, the oldest first
 	lastLink protocol.LinkID
 	dialing  []*conn // connections in the handshake that this node opens
+
+	gapAt time.Duration // when it last reported lost broadcasts
 }
 
 type linkRef struct {

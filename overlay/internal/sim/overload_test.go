@@ -108,13 +108,7 @@ func TestAnOutageDoesNotFeedItself(t *testing.T) {
 func TestAllMembersAreCalledSoonAfterAnOverload(t *testing.T) {
 	forSeeds(t, 3, func(t *testing.T, seed uint64) {
 		cfg := LAN(seed)
-		dir := &cfg.Core.Directory
-		for _, d := range []*time.Duration{
-			&dir.PingEvery, &dir.ProbeTimeout, &dir.ProbeEvery, &dir.RankEvery,
-			&dir.SuspectMin, &dir.SuspectMax, &dir.DenyFor,
-		} {
-			*d *= 10 // tuning.detection_factor
-		}
+		cfg.Core.Directory.SlowDown(10)
 		cfg.Core.DialTimeout, cfg.Core.Views.DialTimeout = 10*time.Second, 10*time.Second
 		cfg.Core.Views.RequestTimeout = 5 * time.Second
 		w := New(cfg)
