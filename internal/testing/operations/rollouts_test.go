@@ -211,6 +211,7 @@ func (w *team) connect(i *instance) {
 			select {
 			case <-time.After(w.work):
 			case <-ctx.Done():
+				return client.Payload{}, ctx.Err()
 			}
 		}
 		return nodetest.Echo(ctx, r)

@@ -1,0 +1,41 @@
+package rpc
+
+import (
+	"testing"
+
+	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// A call with a plan and no target has no round that the overlay could refuse.
+func TestASidecarThatHasLeftRefusesAMulticallWithoutTargets(t *testing.T) {
+	s := newTestService(t)
+	a := s.app("caller")
+	s.Leave()
+	s.EndFollowed(t.Context())
+	s.setMembers(newTestMember(1, "a", func(m *protocol.Member) { m.Status = protocol.StatusLeft }))
+
+	rolling := &starlingv1.MulticallRequest{Method: "m", Rolling: &starlingv1.Rolling{Batch: "1"}}
+	if got := s.refusal(a, multicall(1, rolling)); got != api.CallRefused {
+		t.Errorf("got %q, want %q", got, api.CallRefused)
+	}
+}
+
+func TestAStoppingSidecarRefusesCallsForItsInstanceOnlyIfASuccessorIsExpected(t *testing.T) {
+	serving := &starlingv1.MulticallRequest{Method: "m", Targets: &starlingv1.Selector{Require: "serving"}}
+	for _, returns := range []bool{false, true} {
+		s := newTestService(t)
+		a := s.app("caller", "m")
+		s.PlanReturn(func([]string) bool { return returns })
+		s.Leave()
+		s.start(a, multicall(1, serving))
+
+		s.EndFollowed(t.Context())
+		if !returns {
+			s.start(a, multicall(2, serving))
+		} else if got := s.refusal(a, multicall(2, serving)); got != api.CallRefused {
+			t.Errorf("got %q, want %q", got, api.CallRefused)
+		}
+	}
+}
