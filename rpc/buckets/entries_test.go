@@ -462,3 +462,19 @@ func TestAWatchGetsItsChangesWhenThereIsMemoryAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestARoleWaitsWhileTheApplicationsWriteTooFast(t *testing.T) {
+	withEntries(t, func(t *testing.T, s *Service) {
+		s.pace.Take(time.Now(), api.UserOf(t.Context()), 10*BytesPerSecond)
+
+		leads := false
+		err := s.Lead(t.Context(), &starlingv1.LeadRequest{Name: "billing"}, func(r *starlingv1.LeadResponse) error {
+			leads = r.GetLeading()
+			return api.ErrShuttingDown()
+		})
+
+		if !leads {
+			t.Errorf("the request ended with %v, want the role", err)
+		}
+	})
+}

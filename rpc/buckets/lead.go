@@ -21,6 +21,8 @@ const (
 	repeatEvery = time.Second
 	// majorityEvery is the time between two looks at the majority while a request waits for it.
 	majorityEvery = 250 * time.Millisecond
+	// applyEvery is the time between two attempts to write a turn while the applications write too fast.
+	applyEvery = repeatEvery / 20
 	// roleValid is the time after which a leader has lost its role if there is no response. Then this process hangs. Other nodes declare it
 	// down after four seconds at the earliest: three pings without a response, and a failed probe.
 	roleValid = 3 * time.Second
@@ -200,8 +202,7 @@ func (s *Service) takeTurns(
 	for {
 		pauses := s.cfg.Pauses()
 		rivals := s.takeTurn(r.GetName())
-		turn := protocol.WriteState{Key: key, Value: strconv.FormatUint(rivals.turn, 10)}
-		if err := wait(ctx, func(done func(*api.Error)) *api.Error { return s.submit(turn, h, time.Time{}, done) }); err != nil {
+		if err := s.writeTurn(ctx, h, key, rivals.turn); err != nil {
 			return err
 		}
 		err := s.reportLeader(ctx, r, pauses, rivals, send)
@@ -211,8 +212,23 @@ func (s *Service) takeTurns(
 	}
 }
 
+// writeTurn writes the entry of a candidate. If the applications write too fast, it pauses and returns errNewTurn.
+func (s *Service) writeTurn(ctx context.Context, h *Holder, key string, turn uint64) error {
+	entry := protocol.WriteState{Key: key, Value: strconv.FormatUint(turn, 10)}
+	err := wait(ctx, func(done func(*api.Error)) *api.Error { return s.submit(entry, h, time.Time{}, done) })
+	if refused, ok := errors.AsType[*api.Error](err); !ok || refused.Reason != api.WritesTooFast {
+		return err
+	}
+	select {
+	case <-time.After(applyEvery):
+		return errNewTurn
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // errNewTurn means that the application must apply again like a newcomer, because a later candidate may lead by now. It
-// has lost the role or the majority, or its node was paused.
+// has lost the role or the majority, its node was paused, or its entry could not be written yet.
 var errNewTurn = errors.New("the turn is over")
 
 // reportLeader returns nil when the node leaves, and the application does not lead.
