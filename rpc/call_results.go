@@ -28,6 +28,9 @@ func (s *Service) resultLocked(v *protocol.CallVerdict, judged *planner.Judgment
 		return
 	}
 	s.verdicts[v.Verdict] += uint64(c.messages() - 1)
+	if api.BuiltIn(c.call.Request.Method) {
+		s.builtIns[v.Verdict] += uint64(c.messages())
+	}
 	if c.inbox == nil {
 		s.observeResultLocked(c, v, s.targetNameLocked(c, v), v.Verdict.String(), v.Executed.String(), v.Reason)
 		if c.plan.IsFollowed {

@@ -34,6 +34,9 @@ func (c *courier) pass(p *delivery.Pass) {
 	default:
 		request.Method, request.Mode = method, protocol.ModeCast
 		d := &protocol.Dispatch{From: from, Request: *request}
+		if len(s.methods[method]) > 0 {
+			s.countManyLocked("abcasts_served", "", batch.Messages(request.Count))
+		}
 		if isForEach(request) && len(s.methods[method]) > 0 {
 			s.placeEachLocked(d)
 		} else {

@@ -30,6 +30,14 @@ func (s *Service) countManyLocked(name, label string, n int) {
 	s.counts[Counter{name, label}] += uint64(n)
 }
 
+// countFailedLocked counts the failures of a one-way request that an application has received. Other requests count
+// with their result. A lost reply is not a failure, because no caller wants it.
+func (s *Service) countFailedLocked(t *task, outcome protocol.Verdict, n int) {
+	if t.oneWay && n > 0 && outcome != protocol.Replied && outcome != protocol.ResultLost {
+		s.countManyLocked("one_way_failed", outcome.String(), n)
+	}
+}
+
 // Count adds one to a counter.
 func (s *Service) Count(name, label string) {
 	s.mu.Lock()
@@ -53,6 +61,9 @@ func (s *Service) Counters() []CounterValue {
 	for verdict, n := range s.verdicts {
 		if n > 0 {
 			list = append(list, CounterValue{Counter{"verdict", protocol.Verdict(verdict).String()}, n})
+		}
+		if own := n - s.builtIns[verdict]; own > 0 {
+			list = append(list, CounterValue{Counter{"app_verdict", protocol.Verdict(verdict).String()}, own})
 		}
 	}
 	s.mu.Unlock()

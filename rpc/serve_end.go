@@ -40,6 +40,11 @@ func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *api.Error) {
 	s.endTaskLocked(t)
 	s.handlerTimes.ObserveMany(t.method, result.Outcome.String(), time.Since(t.taken)/time.Duration(t.messages), t.messages)
 	if t.oneWay {
+		failed := int(min(r.GetFailed(), uint32(t.messages)))
+		if r.GetError() != nil {
+			failed = max(failed, 1)
+		}
+		s.countFailedLocked(t, protocol.AppError, failed)
 		return false, nil
 	}
 	if late {
@@ -124,6 +129,7 @@ func (a *App) Fail(id uint32, r protocol.Result) {
 	}
 	s.endTaskLocked(t)
 	s.handlerTimes.Observe(t.method, r.Outcome.String(), time.Since(t.taken))
+	s.countFailedLocked(t, r.Outcome, t.messages)
 	if t.oneWay && r.Executed == protocol.ExecutedNo {
 		s.countLocked("dropped", "cast_no_handler")
 	}

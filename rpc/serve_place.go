@@ -152,6 +152,7 @@ func (a *App) returnTasksLocked() {
 	}
 	for _, t := range running {
 		delete(s.tasks, t.call)
+		s.countFailedLocked(t, gone.Outcome, t.messages)
 		s.failTaskLocked(t, gone) // a one-way request counts as missed, because its handler may not have begun
 	}
 	for _, c := range a.confirms {

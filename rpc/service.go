@@ -94,6 +94,7 @@ type Service struct {
 	// For operators, see node_counters.go.
 	counts       map[Counter]uint64
 	verdicts     [math.MaxUint8 + 1]uint64 // the most frequent counter, by protocol.Verdict
+	builtIns     [math.MaxUint8 + 1]uint64 // the part of verdicts that belongs to built-in methods
 	overdue      Overdue
 	callTimes    histogram.Table
 	handlerTimes histogram.Table

@@ -64,6 +64,25 @@ tests:
               summary: The nodes of shop see different members, or less than half of them
               action: Compare `starling members` on a node of each side. `starling members --why` shows why a member is down.
 
+  - name: Built-in methods neither silence the alert for calls nor cause it
+    interval: 30s
+    input_series:
+      - {series: 'starling_rpc_verdict_total{job="shop", instance="a", verdict="replied"}', values: 0+900x40}
+      - {series: 'starling_rpc_verdict_total{job="shop", instance="a", verdict="overloaded"}', values: 0+10x40}
+      - {series: 'starling_rpc_verdict_total{job="shop", instance="a", verdict="timed_out"}', values: 0+300x40}
+      - {series: 'starling_rpc_app_verdict_total{job="shop", instance="a", verdict="replied"}', values: 0+90x40}
+      - {series: 'starling_rpc_app_verdict_total{job="shop", instance="a", verdict="overloaded"}', values: 0+10x40}
+      - {series: 'starling_rpc_app_verdict_total{job="shop", instance="a", verdict="timed_out"}', values: 0x40}
+    alert_rule_test:
+      - alertname: StarlingCallsFail
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: shop, severity: warning, verdict: overloaded}
+            exp_annotations:
+              runbook_url: https://github.com/starlingmesh/starling/blob/main/docs/troubleshooting.md#calls-fail
+              summary: 10% of the calls in shop end with overloaded
+              action: Run `starling errors overloaded`.
+
   - name: Calls fail, and messages are lost for the first time
     interval: 30s
     input_series:

@@ -16,6 +16,15 @@ func counted(name string) func(*sample, setter) {
 	}
 }
 
+// countedAlone is like counted, for a counter without a label.
+func countedAlone(name string) func(*sample, setter) {
+	return func(s *sample, set setter) {
+		var n float64
+		counted(name)(s, func(v float64, _ ...string) { n = v })
+		set(n)
+	}
+}
+
 var methodName = label{name: "method", means: "the name of the method. After the first 100 methods, it is `" + histogram.Other + "`"}
 
 func setHistograms(set func(histogram.Histogram, ...string), all map[histogram.Series]histogram.Histogram) {
@@ -55,10 +64,29 @@ func rpcMetrics() []metric {
 			read:   counted("verdict"),
 		},
 		{
+			name: "rpc_app_verdict_total", kind: counter,
+			help:   "Results of calls that local applications started, by verdict, without those of built-in methods.",
+			watch:  "Use it for the share of failures, because `starling top` and the web UI do not change it.",
+			labels: []label{{name: "verdict", values: verdicts()}},
+			read:   counted("app_verdict"),
+		},
+		{
 			name: "rpc_served_total", kind: counter, help: "Requests from other nodes and from this one that arrived for local applications, by outcome.",
 			watch:  "`overloaded` and `timed_out` grow if the handlers of the local applications are too slow.",
 			labels: []label{{name: "outcome", values: verdicts()}},
 			read:   counted("served"),
+		},
+		{
+			name: "rpc_abcasts_served_total", kind: counter,
+			help: "Abcasts that arrived for local handlers as broadcasts, which starling_rpc_served_total does not count.",
+			read: countedAlone("abcasts_served"),
+		},
+		{
+			name: "rpc_one_way_failed_total", kind: counter,
+			help:   "Casts and abcasts that failed in a local handler while no caller waited for it, by outcome.",
+			watch:  "The application's log shows the causes.",
+			labels: []label{{name: "outcome", values: verdicts()}},
+			read:   counted("one_way_failed"),
 		},
 		{
 			name: "rpc_refused_total", kind: counter, help: "Calls of local applications that failed before anything was sent, by error code, and rejected connections to the socket.",
@@ -76,11 +104,7 @@ func rpcMetrics() []metric {
 		},
 		{
 			name: "rpc_routed_total", kind: counter, help: "Messages of busy topics that this node sent only to nodes with subscribers.",
-			read: func(s *sample, set setter) {
-				var n float64
-				counted("routed")(s, func(v float64, _ ...string) { n = v })
-				set(n)
-			},
+			read: countedAlone("routed"),
 		},
 		{
 			name: "rpc_dropped_total", kind: counter, help: "Messages and replies that this node discarded, by reason.",

@@ -67,6 +67,16 @@ func (d *Doctor) stats() Stats {
 			if !slices.Contains(notErrors, c.Label) {
 				s.Errors += c.Value
 			}
+		case "abcasts_served":
+			s.Served += c.Value
+		case "one_way_failed":
+			if !slices.Contains(notErrors, c.Label) {
+				s.Errors += c.Value
+			}
+		case "dropped":
+			if c.Label == "cast_overloaded" || c.Label == "cast_expired" {
+				s.Errors += c.Value
+			}
 		}
 	}
 	times := d.Calls.Durations()

@@ -1259,7 +1259,9 @@ type Reply struct {
 	//
 	//	*Reply_Payload
 	//	*Reply_Error
-	Outcome       isReply_Outcome `protobuf_oneof:"outcome"`
+	Outcome isReply_Outcome `protobuf_oneof:"outcome"`
+	// For a batch of requests, the number of those whose handler failed.
+	Failed        uint32 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1324,6 +1326,13 @@ func (x *Reply) GetError() *AppError {
 		}
 	}
 	return nil
+}
+
+func (x *Reply) GetFailed() uint32 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
 }
 
 type isReply_Outcome interface {
@@ -2045,11 +2054,12 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\fown_metadata\x18\v \x01(\bR\vownMetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x83\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x01\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x120\n" +
 	"\apayload\x18\x02 \x01(\v2\x14.starling.v1.PayloadH\x00R\apayload\x12-\n" +
-	"\x05error\x18\x03 \x01(\v2\x15.starling.v1.AppErrorH\x00R\x05errorB\t\n" +
+	"\x05error\x18\x03 \x01(\v2\x15.starling.v1.AppErrorH\x00R\x05error\x12\x16\n" +
+	"\x06failed\x18\x04 \x01(\rR\x06failedB\t\n" +
 	"\aoutcome\"\xd9\x02\n" +
 	"\vPollRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\x12\x18\n" +

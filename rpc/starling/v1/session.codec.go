@@ -803,6 +803,9 @@ func (m *Reply) Encode(e *codec.Encoder) {
 	case *Reply_Error:
 		e.Message(3, v.Error)
 	}
+	if m.Failed != 0 {
+		e.Number(4, uint64(m.Failed))
+	}
 	if m.Id != 0 {
 		e.Number(1, uint64(m.Id))
 	}
@@ -838,6 +841,8 @@ func (m *Reply) Decode(d *codec.Decoder) {
 				m.Outcome = v
 			}
 			d.Message(v.Error)
+		case 4<<3 | 0:
+			m.Failed = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
