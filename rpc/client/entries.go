@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -34,7 +35,7 @@ type Bucket struct {
 }
 
 // Bucket returns the bucket with this name.
-func (c *Client) Bucket(name string) *Bucket { return &Bucket{c, valid(name)} }
+func (c *Client) Bucket(name string) *Bucket { return &Bucket{c, c.validName(name)} }
 
 // held identifies an entry of the client.
 type held struct{ bucket, key string }
@@ -43,7 +44,11 @@ type held struct{ bucket, key string }
 // application merges the values instead. For an entry that ends with this client, use Hold.
 func (b *Bucket) Put(ctx context.Context, key string, value Payload, opts ...CallOption) error {
 	o := collect(ctx, callTimeout, callTimeoutMax, opts)
-	o.put.Bucket, o.put.Key, o.put.Value, o.put.Keep, o.put.Policy = b.name, valid(key), toPayload(value), o.keep, cmp.Or(o.put.GetPolicy(), "lww")
+	o.put.Bucket = b.name
+	o.put.Key = b.client.validName(key)
+	o.put.Value = toPayload(value)
+	o.put.Keep = o.keep
+	o.put.Policy = cmp.Or(o.put.GetPolicy(), "lww")
 	done, err := b.client.write(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_PutEntry{PutEntry: &o.put}})
 	if err != nil {
 		return fmt.Errorf("put %s/%s: %w", b.name, key, err)
@@ -113,7 +118,8 @@ func (b *Bucket) OptionalHold(ctx context.Context, key string, value Payload) er
 // unless another call has replaced it.
 func (b *Bucket) addHeld(key string, value Payload) (r *starlingv1.HoldEntryRequest, undo func()) {
 	c := b.client
-	id := held{b.name, valid(key)}
+	id := held{b.name, c.validName(key)}
+	value.Data = bytes.Clone(value.Data) // the caller can reuse its buffer
 	r = &starlingv1.HoldEntryRequest{Bucket: id.bucket, Key: id.key, Value: toPayload(value)}
 	c.holding.Lock()
 	defer c.holding.Unlock()
@@ -146,7 +152,7 @@ func Keep(d time.Duration) CallOption { return func(o *callOptions) { o.keep = d
 // *Error, the number may have been added.
 func (b *Bucket) Add(ctx context.Context, key string, number int64, opts ...CallOption) (sum int64, err error) {
 	o := collect(ctx, callTimeout, callTimeoutMax, opts)
-	r := &starlingv1.AddToEntryRequest{Bucket: b.name, Key: valid(key), Add: number, Keep: o.keep}
+	r := &starlingv1.AddToEntryRequest{Bucket: b.name, Key: b.client.validName(key), Add: number, Keep: o.keep}
 	done, err := b.client.write(ctx, o, &starlingv1.StartCall{What: &starlingv1.StartCall_AddToEntry{AddToEntry: r}})
 	if err != nil {
 		return 0, fmt.Errorf("add to %s/%s: %w", b.name, key, err)
@@ -157,7 +163,8 @@ func (b *Bucket) Add(ctx context.Context, key string, number int64, opts ...Call
 
 // Delete deletes an entry that this client holds, or one that belongs to no node. An entry of another process stays.
 func (b *Bucket) Delete(ctx context.Context, key string) error {
-	c, id := b.client, held{b.name, valid(key)}
+	c := b.client
+	id := held{b.name, c.validName(key)}
 	c.holding.Lock()
 	delete(c.held, id)
 	c.holding.Unlock()
@@ -220,7 +227,7 @@ func (c *Client) holdAgain(s *session) {
 
 func (c *Client) logRefusal(id held, refusal error) {
 	if refusal != nil {
-		c.log.Error("the sidecar rejected a held entry", "bucket", id.bucket, "key", id.key, "err", refusal)
+		c.failures.add("the sidecar rejected a held entry", "bucket", id.bucket, "key", id.key, "err", refusal)
 	}
 }
 
@@ -346,7 +353,7 @@ func (b *Bucket) startMirror(ctx context.Context, isRequired bool) (*Mirror, <-c
 				failed <- err
 				return
 			}
-			b.client.log.Error("the sidecar rejected the watch of a bucket; trying again", "bucket", b.name, "err", err)
+			b.client.failures.add("the sidecar rejected the watch of a bucket; trying again", "bucket", b.name, "err", err)
 			m.setIncomplete(err.Error())
 			pause(ctx, time.Second)
 		}

@@ -163,3 +163,33 @@ func (c *Client) subsLocked(name string) []*subscription {
 	}
 	return nil
 }
+
+// logUnread logs how many messages still wait for the loops of a closed client.
+func (c *Client) logUnread() {
+	unread := 0
+	c.mu.Lock()
+	for _, t := range c.topics {
+		for _, sub := range t.subs {
+			unread += sub.unreadLocked()
+		}
+	}
+	c.mu.Unlock()
+	if unread > 0 {
+		c.loud().Warn("the client was closed before its subscriptions had processed all received messages",
+			"messages", unread)
+	}
+}
+
+func (sub *subscription) unreadLocked() int {
+	queued := sub.events.sum(func(d *delivery) int {
+		if d.session == nil || d.event.Gap > 0 {
+			return 0
+		}
+		return int(max(d.count, 1))
+	})
+	if sub.session == nil || !sub.session.isolates() {
+		return queued
+	}
+	// The credit also shows the rest of the batch that the loop works on. It includes the loop's present message.
+	return max(queued, int(sub.held-sub.processed.Load())-1)
+}

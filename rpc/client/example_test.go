@@ -288,3 +288,32 @@ func ExampleClient_Lead() {
 	server := &http.Server{Addr: "localhost:8080", ReadHeaderTimeout: time.Minute}
 	fmt.Println(server.ListenAndServe())
 }
+
+func ExampleMulticallJSON() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, client.Options{})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer c.Close()
+
+	if err := printStock(ctx, c, map[string]int{"apple": 12}); err != nil {
+		fmt.Println(err)
+	}
+}
+
+func printStock(ctx context.Context, c *client.Client, stock map[string]int) error {
+	count := func(_ context.Context, item string) (int, error) { return stock[item], nil }
+	if err := c.Handle(ctx, "stock", client.JSONHandler(count)); err != nil {
+		return err
+	}
+	replies, results, err := client.MulticallJSON[int](ctx, c, "stock", "apple", client.Require(client.RequireServing))
+	if err != nil {
+		return err
+	}
+	for _, reply := range replies {
+		fmt.Println(reply.Node, reply.Value)
+	}
+	return results.Err()
+}

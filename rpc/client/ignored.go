@@ -1,9 +1,8 @@
 package client
 
 import (
-	"cmp"
-	"log/slog"
 	"sync/atomic"
+	"unicode/utf8"
 )
 
 // optionSet is a set of the options that a caller relies on, so that a request must not ignore them silently.
@@ -62,6 +61,17 @@ func (c *Client) warnOfIgnored(o *callOptions, request string, used optionSet) {
 
 // warnOfMistake logs a mistake in the application's code, even if the application has not set Options.Log.
 func (c *Client) warnOfMistake(text string) {
-	log := cmp.Or(c.opts.Log, slog.Default()) //nolint:forbidigo // the default of the application
-	log.Warn(text)                            //nolint:sloglint // each text appears once in a process
+	c.loud().Warn(text) //nolint:sloglint // each text appears once in a process
+}
+
+// validName is valid for a key, bucket or role. It warns once, because different names can become the same.
+func (c *Client) validName(name string) string {
+	if utf8.ValidString(name) {
+		return name
+	}
+	c.warnOfInvalid.Do(func() {
+		c.loud().Warn("a key or name is not valid UTF-8, so it can overwrite another one; encode it, for example as hex",
+			"sent_as", valid(name))
+	})
+	return valid(name)
 }

@@ -18,7 +18,8 @@ var ErrRoleLost = errors.New("another application leads, or the sidecar does not
 // gives the role back and returns its error.
 //
 // If the client loses the role, the context of work ends, and Lead waits for the role again after work has returned. Another application can
-// lead by then, so work must end soon.
+// lead by then, so work must end soon. An error that work returns after its context has ended is logged, unless it
+// wraps the error of that context.
 //
 // If ctx ends, no other application leads until work has returned. That also holds for Close, within its 5 seconds, and
 // if the sidecar leaves the cluster, within its shutdown_timeout. If the sidecar crashes, the client has lost the role
@@ -30,13 +31,14 @@ var ErrRoleLost = errors.New("another application leads, or the sidecar does not
 // may lead before work has returned. So work must be able to run twice. If it must not, use a lock of etcd or a Lease of Kubernetes.
 func (c *Client) Lead(ctx context.Context, role string, work func(ctx context.Context) error, opts ...CallOption) error {
 	r := &collect(ctx, callTimeout, callTimeoutMax, opts).lead
-	r.Name, r.Resigns = valid(role), true
+	r.Name = c.validName(role)
+	r.Resigns = true
 	start := &starlingv1.StartCall{What: &starlingv1.StartCall_Lead{Lead: r}}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.closing, func() { cancel(ErrRoleLost) })()
 	for {
-		t := &term{work: c.counted(work), busy: make(chan struct{}, 1)}
+		t := &term{work: c.counted(role, work), busy: make(chan struct{}, 1)}
 		applying, giveBack := context.WithCancel(context.WithoutCancel(ctx))
 		stop := context.AfterFunc(ctx, func() {
 			t.busy <- struct{}{}
@@ -70,8 +72,8 @@ func (c *Client) Lead(ctx context.Context, role string, work func(ctx context.Co
 	}
 }
 
-// counted returns a function for whose end Close waits.
-func (c *Client) counted(work func(context.Context) error) func(context.Context) error {
+// counted returns the work of a term. Close waits for its end, and it logs an error that Lead will not return.
+func (c *Client) counted(role string, work func(context.Context) error) func(context.Context) (bool, error) {
 	count := func(change int) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -83,14 +85,19 @@ func (c *Client) counted(work func(context.Context) error) func(context.Context)
 			close(c.idle)
 		}
 	}
-	return func(ctx context.Context) error {
+	return func(ctx context.Context) (complete bool, err error) {
 		count(1)
 		defer count(-1)
 		if c.closing.Err() != nil { // Close may not have seen it
 			<-ctx.Done()
-			return nil
+			return false, nil
 		}
-		return work(context.WithValue(ctx, workKey{}, true))
+		err = work(context.WithValue(ctx, workKey{}, true))
+		complete = ctx.Err() == nil
+		if err != nil && !complete && !isCancellation(ctx, err) {
+			c.failures.add("the work of a role failed after it was canceled", "role", role, "err", err)
+		}
+		return complete, err
 	}
 }
 
@@ -115,7 +122,7 @@ func Majority() CallOption { return func(o *callOptions) { o.lead.Majority = tru
 
 // term is the time from getting a role to losing it or giving it back.
 type term struct {
-	work func(ctx context.Context) error
+	work func(ctx context.Context) (complete bool, err error)
 	busy chan struct{} // has a value while work runs; capacity 1
 
 	lose    func()        // cancels the work
@@ -144,8 +151,7 @@ func (t *term) begin(ctx context.Context, giveBack func()) {
 		defer close(running)
 		defer func() { <-t.busy }()
 		defer giveBack()
-		t.err = t.work(ctx)
-		t.complete = ctx.Err() == nil
+		t.complete, t.err = t.work(ctx)
 	}()
 }
 

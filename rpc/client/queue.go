@@ -41,3 +41,13 @@ func (q *queue[T]) len() int {
 	defer q.mu.Unlock()
 	return len(q.items)
 }
+
+// sum adds up a number of each item.
+func (q *queue[T]) sum(number func(T) int) (total int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, item := range q.items {
+		total += number(item)
+	}
+	return total
+}

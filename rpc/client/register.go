@@ -236,7 +236,7 @@ func (c *Client) keepRegistered() {
 		refused, err := c.registerWith(c.closed, s)
 		for p, why := range refused {
 			if known[p] == nil {
-				c.log.Error("the sidecar rejected a part of the registration",
+				c.loud().Error("the sidecar rejected a part of the registration",
 					"addr", c.Socket(), p.kind, p.name, "err", why)
 			}
 		}

@@ -34,10 +34,14 @@ type job struct {
 	ctx     requestContext
 	delayed bool // it may have waited for a batch
 
-	requests []Request    // of a batch, from the beginning of its first handler
-	begun    atomic.Int32 // index of the next one
-	ended    atomic.Int32 // number of handlers
+	requests []Request     // of a batch, from the beginning of its first handler
+	begun    atomic.Int32  // index of the next one
+	ended    atomic.Int32  // number of handlers
+	failed   atomic.Uint32 // number of handlers
 }
+
+// hasCaller reports whether a caller still waits for the result.
+func (j *job) hasCaller() bool { return !j.request.GetOneWay() && !j.ctx.hasEnded() }
 
 // handleRequest runs the handlers of a request in other goroutines.
 func (c *Client) handleRequest(s *session, r *starlingv1.Request) {
@@ -57,13 +61,13 @@ func (c *Client) handleRequest(s *session, r *starlingv1.Request) {
 	}
 }
 
-// queueJob gives a job to the workers of its session. If they have exited while it waited for its turn, it is dropped.
+// queueJob gives a job to the workers of its session. If that has ended while it waited for its turn, it is dropped.
 func (c *Client) queueJob(j *job) {
 	w := &j.session.workers
 	w.mu.Lock()
-	if w.ended {
+	if w.ended || (j.ordered && j.session.ctx.Err() != nil) {
 		w.mu.Unlock()
-		c.endJob(j.session, j, &starlingv1.Reply{Id: j.request.GetId()})
+		c.dropJob(j)
 		return
 	}
 	defer w.mu.Unlock()
@@ -164,24 +168,30 @@ func unpack(r *starlingv1.Request) []Request {
 func (c *Client) runBatch(s *session, j *job) {
 	var n int32
 	for i := int(j.begun.Add(1)); i <= len(j.requests); i = int(j.begun.Add(1)) {
-		if n++; s.ctx.Err() == nil {
-			_, _ = c.callHandler(&j.ctx, j.handler, &j.requests[i-1]) // no caller waits
+		n++
+		if s.ctx.Err() != nil {
+			s.dropped.Add(1)
+		} else if _, err := c.callHandler(j, &j.requests[i-1]); err != nil {
+			j.failed.Add(1)
 		}
 	}
 	if n > 0 && int(j.ended.Add(n)) == len(j.requests) {
 		s.workers.mu.Lock()
 		s.workers.batches--
 		s.workers.mu.Unlock()
-		c.endJob(s, j, &starlingv1.Reply{Id: j.request.GetId()})
+		c.endJob(s, j, &starlingv1.Reply{Id: j.request.GetId(), Failed: j.failed.Load()})
 	}
 }
 
 func (c *Client) runRequest(s *session, j *job) {
 	if j.delayed && j.ctx.hasEnded() {
-		c.endJob(s, j, &starlingv1.Reply{Id: j.request.GetId()})
+		c.dropJob(j)
 		return
 	}
-	out, err := c.callHandler(&j.ctx, j.handler, request(j.request))
+	out, err := c.callHandler(j, request(j.request))
+	if j.request.GetOneWay() {
+		out = Payload{} // an unused value must not fail because of its size
+	}
 	reply := c.reply(j.request.GetId(), out, err)
 	if out.Data == nil && err == nil && j.ctx.hasEnded() {
 		reply.Outcome = nil // the handler gave up when the context ended
@@ -189,10 +199,34 @@ func (c *Client) runRequest(s *session, j *job) {
 	c.endJob(s, j, reply)
 }
 
+// dropJob ends a job whose handler has not run.
+func (c *Client) dropJob(j *job) {
+	if j.request.GetOneWay() {
+		j.session.dropped.Add(int64(batch.Messages(j.request.GetCount())))
+	}
+	c.endJob(j.session, j, &starlingv1.Reply{Id: j.request.GetId()})
+}
+
+func (c *Client) whyDropped(j *job) string {
+	switch {
+	case c.closed.Err() != nil:
+		return "the client was closed before Drain had finished"
+	case j.session.ctx.Err() != nil:
+		return "the connection to the sidecar was lost"
+	default:
+		return "they had waited until their deadline"
+	}
+}
+
 func (c *Client) endJob(s *session, j *job, reply *starlingv1.Reply) {
 	s.mu.Lock()
 	delete(s.requests, reply.GetId())
+	isLast := len(s.requests) == 0
 	s.mu.Unlock()
+	if isLast && s.dropped.Load() > 0 {
+		c.loud().Warn("received messages were dropped before their handlers had begun",
+			"messages", s.dropped.Swap(0), "why", c.whyDropped(j))
+	}
 	// The connection closes a moment after the session has ended. A reply in between would hide dropped messages.
 	if s.ctx.Err() == nil {
 		_ = s.send(&starlingv1.ClientFrame{Frame: &starlingv1.ClientFrame_Reply{Reply: reply}}) // it may end meanwhile

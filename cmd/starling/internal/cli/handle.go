@@ -27,6 +27,7 @@ Ctrl-C. The command reads the payload from standard input and writes the reply t
 
 If the command exits with a code N other than 0, the caller gets the error "exit_N" with the last
 output on standard error as the message. The command is killed when the deadline of the call expires.
+If no caller waits, as with a plain abcast, the error is printed here instead.
 
 Environment variables of the command: STARLING_METHOD, STARLING_CALLER (the node that called),
 STARLING_MISSED (the number of earlier casts that did not arrive), and STARLING_META_<KEY> for each
@@ -103,19 +104,27 @@ func runCommand(args []string, contentType string) client.Handler {
 		var stdout, stderr bytes.Buffer
 		p.Stdout, p.Stderr = &stdout, &stderr
 		err := p.Run()
-		var exited *exec.ExitError
-		switch {
-		case err == nil:
-			return client.Payload{Data: stdout.Bytes(), ContentType: contentType}, nil
-		case errors.As(err, &exited):
-			text := bytes.TrimSpace(stderr.Bytes())
-			return client.Payload{}, &client.AppError{
-				Code: fmt.Sprintf("exit_%d", exited.ExitCode()), Message: string(text[max(0, len(text)-stderrMax):]),
-			}
-		default:
-			return client.Payload{}, &client.AppError{Code: "not_started", Message: err.Error()}
+		if err != nil {
+			return client.Payload{}, commandError(ctx, err, bytes.TrimSpace(stderr.Bytes()))
 		}
+		return client.Payload{Data: stdout.Bytes(), ContentType: contentType}, nil
 	}
+}
+
+// commandError returns the error for the caller of a command. If the end of ctx has stopped the command, it also wraps
+// that error, so that the client library logs no failure.
+func commandError(ctx context.Context, err error, stderr []byte) error {
+	exited, hasRun := errors.AsType[*exec.ExitError](err)
+	if !hasRun {
+		return errors.Join(&client.AppError{Code: "not_started", Message: err.Error()}, ctx.Err())
+	}
+	failure := &client.AppError{
+		Code: fmt.Sprintf("exit_%d", exited.ExitCode()), Message: string(stderr[max(0, len(stderr)-stderrMax):]),
+	}
+	if exited.Exited() {
+		return failure
+	}
+	return errors.Join(failure, ctx.Err())
 }
 
 // variableName converts a metadata key to a part of the name of an environment variable.

@@ -29,7 +29,7 @@ func Top() *cobra.Command {
   rtt       round-trip time from the local node to this one
   calls     requests and broadcasts that applications of the node started
   failed    results of these calls that were not a reply, and calls that were refused
-  served    requests that arrived for applications of the node
+  served    requests that arrived for applications of the node, including casts and abcasts
   errors    such requests that an application did not reply to, or replied to with an error
   handler   mean duration of the handlers
   open      requests that handlers work on or that wait for them

@@ -1,0 +1,176 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// loggingApp is an application that keeps its warnings and errors.
+type loggingApp struct {
+	*nodetest.App
+
+	mu  sync.Mutex
+	log strings.Builder
+}
+
+func (a *loggingApp) Write(line []byte) (int, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.log.Write(line)
+}
+
+func (a *loggingApp) wantLogged(t *testing.T, text string, times int) {
+	t.Helper()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if strings.Count(a.log.String(), text) != times {
+		t.Errorf("want %q %d times in the log:\n%s", text, times, &a.log)
+	}
+}
+
+func withLog(t *testing.T, test func(t *testing.T, c *nodetest.Cluster, app *loggingApp)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.Start(t, nodetest.Options{Nodes: 2})
+		app := &loggingApp{}
+		log := slog.New(slog.NewTextHandler(app, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		app.App = c.Node(1).Connect(client.Options{Log: log})
+		test(t, c, app)
+	})
+}
+
+func TestFailuresOfOneWayHandlersAreLoggedAtALimitedRateAndAllCounted(t *testing.T) {
+	withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+		ctx := t.Context()
+		app.Serve("fail", func(context.Context, *client.Request) (client.Payload, error) {
+			return client.Payload{}, errors.New("disk is full")
+		})
+		app.Serve("panic", func(context.Context, *client.Request) (client.Payload, error) { panic("cache is nil") })
+		app.Serve("large", func(context.Context, *client.Request) (client.Payload, error) {
+			return client.Bytes(make([]byte, 5<<20)), nil
+		})
+
+		for range 100 {
+			_, err := app.Abcast(ctx, "fail", client.Payload{}, client.NoWait())
+			succeeds(t, err)
+		}
+		c.Sleep(time.Second)
+		succeeds(t, app.Cast(ctx, "node-1", "panic", client.Payload{}))
+		succeeds(t, app.Cast(ctx, "node-1", "large", client.Payload{}))
+		c.Sleep(10 * time.Second)
+
+		app.wantLogged(t, "disk is full", 10)
+		app.wantLogged(t, "omitted=90", 1)
+		app.wantLogged(t, "cache is nil", 1)
+		const replied = `starling_rpc_app_verdict_total{verdict="replied"}`
+		before, exists := c.Node(1).Metrics()[replied]
+		stats, _, err := client.MulticallJSON[health.Stats](ctx, app.Client, health.StatsMethod, nil)
+		succeeds(t, err)
+		if got := stats[0].Value; got.Served != 102 || got.Errors != 101 {
+			t.Errorf("top has %d requests and %d errors, want 102 and 101", got.Served, got.Errors)
+		}
+		if after := c.Node(1).Metrics()[replied]; !exists || after != before {
+			t.Errorf("a built-in method changed %s from %v to %v", replied, before, after)
+		}
+	})
+}
+
+func TestAfterTheCallerGaveUpOnlyARealFailureIsLogged(t *testing.T) {
+	withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+		app.Serve("m", func(ctx context.Context, r *client.Request) (client.Payload, error) {
+			<-ctx.Done()
+			if r.Payload.String() == "fail" {
+				return client.Payload{}, errors.New("rollback failed")
+			}
+			return client.Payload{}, fmt.Errorf("query: %w", ctx.Err())
+		})
+
+		for _, text := range []string{"fail", "stop"} {
+			_, err := app.Call(t.Context(), "node-1", "m", client.Text(text))
+			succeeds(t, err)
+		}
+		c.Sleep(time.Second)
+
+		app.wantLogged(t, "rollback failed", 1)
+		app.wantLogged(t, "query", 0)
+	})
+}
+
+func TestCloseLogsTheMessagesThatItDrops(t *testing.T) {
+	withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+		ctx := t.Context()
+		succeeds(t, app.HandleOrdered(ctx, "m", func(ctx context.Context, _ *client.Request) (client.Payload, error) {
+			<-ctx.Done()
+			<-time.After(time.Second)
+			return client.Payload{}, ctx.Err()
+		}))
+		_, err := app.Listen(ctx, "t")
+		succeeds(t, err)
+		for range 5 {
+			succeeds(t, app.Cast(ctx, "node-1", "m", client.Payload{}))
+			_, err := app.Publish(ctx, "t", client.Payload{})
+			succeeds(t, err)
+		}
+		c.Sleep(100 * time.Millisecond)
+
+		succeeds(t, app.Close())
+
+		app.wantLogged(t, `begun" messages=4`, 1)
+		app.wantLogged(t, `messages" messages=5`, 1)
+		app.wantLogged(t, "\n", 2)
+	})
+}
+
+func TestAConfirmationNeedsOneLoopThatHasProcessedTheMessage(t *testing.T) {
+	for loops, want := range map[string]bool{
+		"break": true, "panic": false, "unread": false, "break unread": true, "panic break": true,
+	} {
+		withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			for loop := range strings.FieldsSeq(loops) {
+				events, err := app.Listen(ctx, "t")
+				succeeds(t, err)
+				if loop == "unread" {
+					continue
+				}
+				c.Go(func() {
+					defer func() { _ = recover() }()
+					for range events {
+						if loop == "break" {
+							break
+						}
+						panic(loop)
+					}
+				})
+			}
+
+			results, err := app.Publish(t.Context(), "t", client.Payload{}, client.ConfirmHandler(), client.To("node-1"))
+
+			succeeds(t, err)
+			if (results.Err() == nil) != want {
+				t.Errorf("%s: got %v, want a confirmation: %t", loops, results.Err(), want)
+			}
+		})
+	}
+}
+
+func TestKeysThatAreNotUTF8CauseOneWarning(t *testing.T) {
+	withLog(t, func(t *testing.T, _ *nodetest.Cluster, app *loggingApp) {
+		succeeds(t, app.Bucket("b").Put(t.Context(), "\xff", client.Payload{}))
+		succeeds(t, app.Bucket("b").Put(t.Context(), "\xfe", client.Payload{}))
+
+		app.wantLogged(t, "not valid UTF-8", 1)
+	})
+}
