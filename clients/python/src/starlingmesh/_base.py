@@ -1,20 +1,24 @@
 """What App and aio.App have in common: what the application serves, and its start."""
 
+import logging
 import os
 import sys
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from typing import Literal, TypeVar
 
 from ._engine import NOT_RUNNING, Engine
 from ._exchange import NO_RESPONSE
 from ._following import FILL_MAX, Mirror
+from ._options import Tags, check_types, names_options, tag_texts
 from ._registry import Item, Registry
 from ._types import Error, Event, Node, Request
 from ._wait import Waiting
 
 T = TypeVar("T")
+
+log = logging.getLogger("starlingmesh")
 
 ATTEMPT_MAX = 2
 """How many seconds a start waits for a sidecar that is not required. Celery kills a worker that needs four."""
@@ -24,25 +28,28 @@ PATIENCE_MAX = 3600
 
 
 class Base(ABC):
+    @names_options
     def __init__(
         self,
         name: str = "",
         *,
-        socket: str = "",
+        socket: str | os.PathLike[str] = "",
         groups: Iterable[str] = (),
         handlers: int = 64,
-        tags: Mapping[str, str] | None = None,
+        tags: Tags | None = None,
     ) -> None:
         """Create an app. It connects to the sidecar when it starts.
 
         name      for logs and the status of the sidecar; the default is the name of the program
         socket    the path of the sidecar's socket; the default is STARLING_SOCKET, and then the usual places
-        groups    the application joins these groups, so that callers can select their members
+        groups    the application joins these groups, so that callers can select their members; a str is one group
         handlers  how many handlers run at the same time; further requests wait in the sidecar
         tags      the node publishes them, for example {"http": "10.0.0.7:8080"}; other nodes see them in Member.tags
         """
         name = name or os.path.basename(sys.argv[0]) or "python"
-        self._engine = self._new_engine(Registry(name, socket, handlers, groups, tags or {}))
+        path = os.fspath(socket) if isinstance(socket, os.PathLike) else socket
+        groups = [groups] if groups and isinstance(groups, str) else groups
+        self._engine = self._new_engine(Registry(name, path, handlers, groups, tag_texts(tags)))
         self._created()
 
     @property
@@ -66,6 +73,11 @@ class Base(ABC):
         On a running App, the decorator waits until this is in effect, and raises an Error if the sidecar refuses it.
         With aio.App, await registered() for that.
         """
+        if callable(method):
+            name = getattr(method, "__name__", "method")
+            log.warning('@app.handle without the name of a method serves nothing; write @app.handle("%s")', name)
+        else:
+            check_types({"method": method, "group": group})
 
         def decorate(function: Callable[[Request], T]) -> Callable[[Request], T]:
             self._add(Item(method=method, group=group, function=function, ordered=ordered))
@@ -77,7 +89,7 @@ class Base(ABC):
         self,
         topic: str,
         *,
-        on_gap: Callable[[], object],
+        on_gap: Callable[[], object] | None,
         when_slow: Literal["wait", "skip"] | None = None,
         patience: float | None = None,
     ) -> Callable[[Callable[[Event], T]], Callable[[Event], T]]:
@@ -85,7 +97,7 @@ class Base(ABC):
 
         on_gap is called without arguments when messages may have been missed, for example after a reconnection. An
         application that builds state from the messages, such as a cache, must discard the state there. Later events
-        wait until on_gap returns.
+        wait until on_gap returns. With None, gaps are only logged.
 
         when_slow selects what happens if the function is slower than the publishers of the topic. With "wait", they are
         slowed down. With "skip", on_gap is called in place of the messages that do not fit into the queue. The default
@@ -125,6 +137,7 @@ class Base(ABC):
     def _add(self, item: Item) -> None:
         self._engine.add(item)
 
+    @names_options
     def _start(self, timeout: float, required: bool) -> Waiting[None]:
         old = self._engine
         old.check()
@@ -146,6 +159,7 @@ class Base(ABC):
         if engine.link:
             yield from engine.until(lambda: all(mirror._begun or mirror._error for mirror in inherited), deadline)
 
+    @names_options
     def _registered(self, names: tuple[str, ...], timeout: float) -> Waiting[None]:
         engine, registry, deadline = self._engine, self._engine.registry, time.monotonic() + timeout
         engine.check()

@@ -9,11 +9,12 @@ import math
 import os
 import random
 import time
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
+from ._options import Tags, check_types, names_options, tag_texts
 from ._packing import pack_pairs
 from ._read import if_usable, read_member, read_result, read_results
 from ._schema import message
@@ -72,9 +73,9 @@ class Targets(TypedDict, total=False):
     group: str  # an application on the node joined the group
     serving: str  # an application on the node serves the method
     zone: str
-    tags: Mapping[str, str]
+    tags: Tags
     workload: str  # the pods of a Deployment, StatefulSet or DaemonSet, such as "cart" or "statefulset/db"
-    labels: Mapping[str, str]  # of the pod
+    labels: Tags  # of the pod
     sample: int  # this many of the matching nodes, at random
     exclude_self: bool  # not the local node
 
@@ -144,6 +145,7 @@ def delays(first: float = 0.02, most: float = 1) -> Iterator[float]:
         first = min(2 * first, most)
 
 
+@names_options
 def call(
     method: str,
     value: object = None,
@@ -173,6 +175,7 @@ def call(
             return outcome
 
 
+@names_options
 def multicall(
     method: str,
     value: object = None,
@@ -248,6 +251,7 @@ def _merge(results: Results, newer: Results, expect: int, min_replies: int) -> R
     )
 
 
+@names_options
 def multicall_stream(
     method: str,
     value: object = None,
@@ -261,6 +265,7 @@ def multicall_stream(
     **targets: Any,
 ) -> Ask:
     """Return the Ask itself, because its responses are not awaited together."""
+    check_types({"timeout": timeout})  # it is used later
     request = _request("MulticallRequest", method, value, metadata)
     request.targets.CopyFrom(_selector(**targets))
     request.min_replies = min_replies
@@ -349,17 +354,19 @@ def destination(ask: Ask) -> str:
 
 def _copy(option: Any) -> Any:
     """The caller can change a list or a mapping between two messages."""
-    if isinstance(option, (str, int, float, tuple)) or option is None:
+    if isinstance(option, (str, int, float, tuple)) or not isinstance(option, Iterable):
         return option
     return dict(option) if isinstance(option, Mapping) else list(option)
 
 
+@names_options
 def cast(method: str, value: object = None, metadata: Mapping[str, str] | None = None, **target: str) -> Ask:
     request = _request("CastRequest", method, value, metadata)
     _set_target(request, **target)
     return Ask("cast", request, 5)
 
 
+@names_options
 def abcast(
     method: str,
     topic: str,
@@ -371,14 +378,18 @@ def abcast(
     **targets: Any,
 ) -> Ask:
     _check_expect(expect)
+    check_types({"timeout": timeout})  # it is used later
     request = _request("AbcastRequest", method, value, metadata)
     request.expect = expect
     request.topic, request.confirm = topic, confirm
     if targets:
         request.targets.CopyFrom(_selector(**targets))
+        if request.targets.applications not in ("", "one", "all"):  # the sidecar refuses it only in a multicall
+            _warn_of_applications(request.targets.applications)
     return Ask("abcast", request, timeout)
 
 
+@names_options
 def members(include_gone: bool = False, **targets: Any) -> Plan[Members]:
     request = message("ListMembersRequest")(select=_selector(**targets), include_gone=include_gone)
     done = yield Ask("list_members", request, 5)
@@ -387,6 +398,7 @@ def members(include_gone: bool = False, **targets: Any) -> Plan[Members]:
     return found
 
 
+@names_options
 def owner(key: str, group: str = "", method: str = "") -> Plan[Member]:
     done = yield Ask("get_owner", message("GetOwnerRequest")(key={"key": key, "group": group}, method=method), 5)
     return if_usable(read_member(done.get_owner.member), done.get_owner.incomplete)
@@ -403,6 +415,7 @@ def owns(key: str, group: str = "", method: str = "") -> Plan[bool]:
         raise
 
 
+@names_options
 def wait_for_peers(count: int = 0, timeout: float = 30, stable_for: float = 0, **targets: Any) -> Plan[bool]:
     request = message("AwaitPeersRequest")(
         count=count, select=_selector(**targets), stable_for=duration(stable_for) if stable_for else ""
@@ -463,6 +476,11 @@ def _warn_of_empty_list(pid: int) -> None:
     log.warning("an empty list in the option nodes selects all nodes; skip the call if it is meant for none")
 
 
+@lru_cache(maxsize=16)
+def _warn_of_applications(value: str) -> None:
+    log.warning('applications=%r is ignored; it must be "one" or "all"', value)
+
+
 def _set_target(request: Any, node: str = "", key: str = "", group: str = "") -> None:
     if bool(node) == bool(key):
         raise TypeError("set either node or key")
@@ -477,12 +495,12 @@ def _selector(
     group: str = "",
     serving: str = "",
     zone: str = "",
-    tags: Mapping[str, str] | None = None,
+    tags: Tags | None = None,
     sample: int = 0,
     exclude_self: bool = False,
     applications: str = "",
     workload: str = "",
-    labels: Mapping[str, str] | None = None,
+    labels: Tags | None = None,
     require: str = "",
 ) -> Any:
     if isinstance(nodes, str):
@@ -492,12 +510,12 @@ def _selector(
         group=group,
         handler=serving,
         zone=zone,
-        tags=tags or {},
+        tags=tag_texts(tags),
         sample=sample,
         exclude_self=exclude_self,
         applications=applications,
         workload=workload,
-        labels=labels or {},
+        labels=tag_texts(labels),
         require=require,
     )
     if nodes is not None and not selector.nodes:

@@ -6,17 +6,20 @@ import threading
 import time
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Container, Iterator
+from collections import deque
+from collections.abc import Callable, Container
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, Protocol
 
 from ._calls import Ask, Route, delays
 from ._connection import Connection
+from ._failures import Failures
 from ._frames import Call
+from ._options import names_options
 from ._outbox import PASSED, Mark, Outbox, Queued, Ticket
 from ._registry import Item, Registration, Registry
-from ._session import EARLY, Canceled
+from ._session import BUSY, EARLY, Canceled
 from ._socket import connect
 from ._topics import Delivery, Topics
 from ._turns import Turns
@@ -42,6 +45,13 @@ outlive that work."""
 
 READS_MAX = 256
 """How often catch_up() reads. It returns even if the sidecar sends without a pause."""
+
+HOLD_AGAIN_AFTER = 0.1
+"""After how many seconds a held entry is written again if the sidecar was busy."""
+
+
+class _NotServed(AppError):
+    """The application has removed a function while its request or event was on the way. That is not a failure."""
 
 
 class Follower(Protocol):
@@ -83,7 +93,9 @@ class Engine(ABC):
         self.outbox = Outbox(self._push_later)
         self.routes: dict[str, Route] = {}  # the last one of each topic or method
         self._push_at = 0.0  # when the timer of push_within() is due
+        self._unwritten: deque[tuple[str, str]] = deque()  # the held entries that this connection still lacks
         self._topics = Topics()
+        self._failures = Failures(lambda seconds: self.call_later(seconds, self._flush_failures))
         self._turns = Turns(registry.is_ordered)
         self._bells: dict[Bell, None] = {}  # of those that wait in until()
         self._pauses = delays()
@@ -101,6 +113,7 @@ class Engine(ABC):
             deadline = time.monotonic() + timeout
             if required:
                 yield from self.wait_for_link(deadline)
+                yield from self.until(lambda: not self._unwritten, deadline)
             else:
                 yield from self.until(lambda: self.link or self.why is not CONNECTING, deadline)
                 with self.lock:
@@ -121,6 +134,7 @@ class Engine(ABC):
                 self.registration.begin()
                 self.flush(link)
 
+    @names_options
     def close(self, timeout: float) -> Waiting[None]:
         self.check()
         deadline = time.monotonic() + timeout
@@ -147,6 +161,7 @@ class Engine(ABC):
             if self.has_work:
                 self.stop(NOT_RUNNING)
             self._log_dropped_events()
+            self._failures.flush()
             self.outbox.log_failures()
 
     def wind_down(self, deadline: float) -> Waiting[None]:
@@ -206,6 +221,7 @@ class Engine(ABC):
             self.outbox.end(why)
             self._topics.close()
             self._log_dropped_events()
+            self._failures.flush()
             for follower in list(self.following):
                 follower._end(why)
                 self.stopped.add(follower)
@@ -479,22 +495,39 @@ class Engine(ABC):
                 log.warning("connected to the sidecar again" if self.node.name else "connected to the sidecar")
             self._awaited = False
             self.node, self.registration.strict, self._restoring = link.session.node, False, True
-            self._hold_again(link, iter(list(self.held)))
+            self._unwritten = deque(self.held)
+            self._hold_again(link)
         self.news = True
 
-    def _hold_again(self, link: Connection, keys: Iterator[tuple[str, str]], response: Any = None) -> None:
+    def _hold_again(self, link: Connection) -> None:
         """Write the next entry again. Each waits for the one before it, because the sidecar limits the write rate."""
+        with self.lock:
+            while self._unwritten and link is self.opened:
+                if request := self.held.get(self._unwritten[0]):
+                    try:
+                        link.session.start(Call(Ask("hold_entry", request, 0), 0, partial(self._held, link)))
+                    except Error as error:  # it is much too large, or the sidecar is too old
+                        log.error(REFUSED_ENTRY, error)
+                    else:
+                        return self.flush(link)
+                self._unwritten.popleft()
+            self._admit_calls(link)
+            self.changed()
+
+    def _held(self, link: Connection, response: Any) -> None:
         if link.session.ended:
             return
+        if isinstance(response, Error) and response.code in BUSY:
+            self.call_later(HOLD_AGAIN_AFTER, partial(self._hold_again, link))
+            return self._admit_calls(link)  # the writes of another application must not delay them
         if isinstance(response, Error):
             log.error(REFUSED_ENTRY, response)
-        for key in keys:
-            if request := self.held.get(key):
-                call = Call(Ask("hold_entry", request, 0), 0, partial(self._hold_again, link, keys))
-                try:
-                    return link.session.start(call)
-                except Error as error:  # it is much too large, or the sidecar is too old
-                    log.error(REFUSED_ENTRY, error)
+        self._unwritten.popleft()
+        self._hold_again(link)
+
+    def _admit_calls(self, link: Connection) -> None:
+        if self.link or link is not self.opened:
+            return
         self.link, self._pauses = link, delays()
         for follower in list(self.following):
             follower._resume(link)
@@ -591,18 +624,44 @@ class Engine(ABC):
             WORK.set((self.busy, item))  # the thread or task runs only handlers
             if (served := self.registry.methods.get(item.method)) and served.function:
                 return served.function(item)
-            raise AppError("no_handler", f"the application does not serve {item.method}")
-        if (served := self.registry.topics.get(item.topic)) and served.function and served.on_gap:
-            return served.on_gap() if item.gap else served.function(item)
-        raise AppError(*NOT_SUBSCRIBED.args)
+            raise _NotServed("no_handler", f"the application does not serve {item.method}")
+        if not (served := self.registry.topics.get(item.topic)) or not served.function:
+            raise _NotServed(*NOT_SUBSCRIBED.args)
+        if not item.gap:
+            return served.function(item)
+        if served.on_gap:
+            return served.on_gap()
+        if self._may_log(item.topic):
+            log.warning("messages of %s may have been missed, and its subscription has no on_gap", item.topic)
+        return None
+
+    def _failed(self, item: Request | Event, error: BaseException) -> BaseException:
+        """Log an exception of the application, except an AppError that its caller receives, and return it."""
+        if isinstance(item, Request):
+            name, has_caller = item.method, not item.one_way and not item.canceled
+        else:
+            name, has_caller = item.topic, bool(item.id and self.opened)
+        if not isinstance(error, AppError if has_caller else _NotServed) and self._may_log(name):
+            function = "on_gap function" if isinstance(item, Event) and item.gap else "function"
+            log.error("the %s for %s failed", function, name, exc_info=error)
+        return error
+
+    def _may_log(self, name: str) -> bool:
+        self.check()  # the function may have forked
+        with self.lock:
+            return not self.running or self._failures.admit(time.monotonic(), name)
+
+    def _flush_failures(self) -> None:
+        with self.lock:
+            self._failures.flush()
 
     def _respond(self, link: Connection, request: Request, outcome: object) -> None:
         """Send what a handler has returned or raised."""
         if outcome is not None and not isinstance(outcome, BaseException):
             try:
-                outcome = Payload.of(outcome)
+                outcome = None if request.one_way else Payload.of(outcome)
             except Exception as error:
-                outcome = failure(request, error)
+                outcome = self._failed(request, error)
         self.check()  # the function may have forked
         with self.lock:
             link.session.reply(request, outcome)
@@ -675,15 +734,6 @@ def is_in_work() -> bool:
     """
     running, work = WORK.get()
     return work in running
-
-
-def failure(item: Request | Event, error: BaseException) -> BaseException:
-    """Log an exception of the application, unless it is meant for the caller, and return it."""
-    if not isinstance(error, AppError):
-        name = item.method if isinstance(item, Request) else item.topic
-        function = "on_gap function" if isinstance(item, Event) and item.gap else "function"
-        log.error("the %s for %s failed", function, name, exc_info=error)
-    return error
 
 
 _engines: "weakref.WeakSet[Engine]" = weakref.WeakSet()

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from ._connection import Connection
-from ._engine import EXIT_TIMEOUT, Engine, engines, failure
+from ._engine import EXIT_TIMEOUT, Engine, engines
 from ._green import NativeLock
 from ._registry import Registry
 from ._types import Error, Event, Request
@@ -304,7 +304,7 @@ class LoopEngine(Engine):
                 outcome[0] = error
                 raise
             except BaseException as error:
-                outcome[0] = failure(event, error)
+                outcome[0] = self._failed(event, error)
             if count % EVENTS_AT_ONCE == 0:
                 await asyncio.sleep(0)
 
@@ -317,7 +317,7 @@ class LoopEngine(Engine):
             self._respond(link, request, None if request.gave_up else error)
             raise
         except BaseException as error:
-            outcome = failure(request, error)
+            outcome = self._failed(request, error)
         self._respond(link, request, outcome)
 
 

@@ -23,7 +23,7 @@ from functools import cache, partial
 from typing import Any
 
 from ._connection import Connection
-from ._engine import EXIT_TIMEOUT, Engine, engines, failure
+from ._engine import EXIT_TIMEOUT, Engine, engines
 from ._green import new_poll
 from ._registry import Registry
 from ._types import Event, Request
@@ -288,7 +288,7 @@ class ThreadEngine(Engine):
                 outcome.close()
                 raise TypeError("starlingmesh.App cannot run a coroutine; use starlingmesh.aio.App")
         except BaseException as error:  # also SystemExit
-            return failure(item, error)
+            return self._failed(item, error)
         return outcome
 
 

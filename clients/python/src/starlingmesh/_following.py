@@ -15,6 +15,7 @@ from ._connection import Connection
 from ._engine import FORKED, NOT_RUNNING, REFUSED_ENTRY, WORK, Engine
 from ._exchange import NO_RESPONSE
 from ._frames import Call
+from ._options import check_types, names_options
 from ._schema import message
 from ._session import BUSY
 from ._state import Held, read_entry
@@ -277,6 +278,7 @@ class Mirror(Following, Mapping[str, list[Entry]]):
         self._interrupted()
 
     def _begin(self, timeout: float) -> Waiting[None]:
+        check_types({"timeout": timeout})
         return super()._begin(timeout) if self._required else self._begin_empty(min(timeout, FILL_MAX))
 
     def _begin_empty(self, timeout: float) -> Waiting[None]:
@@ -395,6 +397,7 @@ class Role(Following):
     A role that is lost is given back only at the end of the block, so that the sidecar does not hand it on earlier.
     """
 
+    @names_options
     def __init__(self, engine: Engine, name: str, majority: bool, lost: threading.Event | asyncio.Event) -> None:
         super().__init__(engine, "lead", message("LeadRequest")(name=name, majority=majority, resigns=True))
         self._lost = lost
@@ -403,7 +406,15 @@ class Role(Following):
         self._valid_until = math.inf  # without another response by then, the sidecar hangs
 
     def close(self) -> None:
-        """Give the role back."""
+        """Give the role back. If another thread or task is in the block, it has lost the role."""
+        engine = self._engine
+        engine.check()
+        with engine.lock:
+            if self in engine.leaders and engine.leaders[self] != engine._worker():
+                self._interrupted()
+        self._give_back()
+
+    def _give_back(self) -> None:
         super().close()
         with self._engine.lock:
             self._engine.end_work(self)
@@ -412,7 +423,7 @@ class Role(Following):
     def _exit(self) -> None:
         """End the block."""
         WORK.set(self._outer_work)
-        self.close()
+        self._give_back()
 
     def _apply(self, engine: Engine) -> Waiting[None]:
         """Wait for the role, also after an earlier block."""

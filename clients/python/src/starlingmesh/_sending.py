@@ -8,6 +8,7 @@ from typing import Any
 from . import _calls, _exchange
 from ._calls import Route
 from ._engine import Engine
+from ._options import names_options
 from ._outbox import CONFIRM_MIN, PASSED, QUEUED_BYTES, WINDOW_BYTES, Mark, Queued, Ticket
 from ._read import read_results
 from ._types import BYTES, Error, Results, encode_value
@@ -92,6 +93,7 @@ def send(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
     return _send(engine, route, data)
 
 
+@names_options
 def flush(engine: Engine, timeout: float | None) -> Waiting[None]:
     """Wait for all earlier messages, and raise the error of those with no_wait."""
     engine.check()

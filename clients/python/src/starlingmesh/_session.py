@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from ._calls import INSTANCE_OPTIONS, duration, selects_instances
 from ._frames import Batch, Call, Frame, encode, encode_start, finish
+from ._options import names_options
 from ._packing import unpack
 from ._schema import SessionRequest, SessionResponse
 from ._turns import Keys, Turns
@@ -115,8 +116,10 @@ class Session:
         self._handlers = 64
         self._running: set[Request] = set()
         self._unfinished: dict[int, int] = {}  # how many requests of each batch have no reply
+        self._failed: dict[int, int] = {}  # how many requests of each batch have failed
         self._last_id = 0
 
+    @names_options
     def open(self, application: str, handlers: int) -> None:
         request = SessionRequest()
         hello = request.frames.add().hello
@@ -125,6 +128,7 @@ class Session:
         self._handlers = handlers or self._handlers
         self.outbox.append(Frame(UPGRADE + encode(request).data))
 
+    @names_options
     def register(
         self, call: Call, methods: list[str], topics: list[str] | None, groups: list[str], tags: Mapping[str, str]
     ) -> None:
@@ -216,6 +220,8 @@ class Session:
             self.turns.end(request)
         if request.id in self._unfinished:
             self._unfinished[request.id] -= 1
+            if outcome is not None and isinstance(outcome, Exception):
+                self._failed[request.id] = self._failed.get(request.id, 0) + 1
             if self._unfinished[request.id]:
                 return
             del self._unfinished[request.id]
@@ -224,6 +230,8 @@ class Session:
         message = SessionRequest()
         reply = message.frames.add().reply
         reply.id = request.id
+        if self._failed:
+            reply.failed = self._failed.pop(request.id, 0)
         if outcome is not None or not request.canceled:
             self._fill(reply, outcome)
         self._put(message)

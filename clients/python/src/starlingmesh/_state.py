@@ -6,6 +6,7 @@ from typing import Any, Literal
 
 from ._calls import Ask, Plan, duration
 from ._engine import Engine
+from ._options import names_options
 from ._read import if_usable, payload
 from ._schema import message
 from ._types import Conflict, Conflicts, Entries, Entry, Error, Payload
@@ -19,6 +20,7 @@ TIMEOUT = 5
 class Held:
     """A value that was added to the entries that the engine writes at each connection."""
 
+    @names_options
     def __init__(self, engine: Engine, bucket: str, key: str, value: object) -> None:
         self._engine = engine
         self._id = (bucket, key)
@@ -42,6 +44,7 @@ class Held:
                 self._engine.held[self._id] = self._before
 
 
+@names_options
 def put(bucket: str, key: str, value: object, policy: str, replaces: Entry | None, keep: float) -> Plan[None]:
     entry = message("PutEntryRequest")(bucket=bucket, key=key, value=_content(value), policy=policy, keep=_expiry(keep))
     entry.context = replaces.context if replaces else ""
@@ -58,6 +61,7 @@ def hold(engine: Engine, bucket: str, key: str, value: object) -> Plan[None]:
         raise
 
 
+@names_options
 def add(bucket: str, key: str, number: int, keep: float) -> Plan[int]:
     request = message("AddToEntryRequest")(bucket=bucket, key=key, add=number, keep=_expiry(keep))
     done = yield Ask("add_to_entry", request, TIMEOUT)
@@ -73,12 +77,14 @@ def _expiry(keep: float) -> str:
     return duration(keep) if keep and keep != math.inf else ""
 
 
+@names_options
 def delete(engine: Engine, bucket: str, key: str) -> Plan[None]:
     with engine.lock:
         engine.held.pop((bucket, key), None)
     yield from _repeated("delete_entry", message("DeleteEntryRequest")(bucket=bucket, key=key))
 
 
+@names_options
 def entries(bucket: str, prefix: str) -> Plan[Entries]:
     done = yield from _repeated("list_entries", message("ListEntriesRequest")(bucket=bucket, prefix=prefix))
     found = Entries(read_entry(e) for e in done.list_entries.entries)
@@ -86,6 +92,7 @@ def entries(bucket: str, prefix: str) -> Plan[Entries]:
     return if_usable(found, found.incomplete)
 
 
+@names_options
 def conflicts(bucket: str) -> Plan[Conflicts]:
     done = yield from _repeated("list_conflicts", message("ListConflictsRequest")(bucket=bucket))
     found = Conflicts(

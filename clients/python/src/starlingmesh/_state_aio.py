@@ -116,10 +116,12 @@ class Role(_following.Role):
     _engine: LoopEngine
     _task: "asyncio.Task[Any] | None" = None  # runs the block
     _canceled = False
+    _requests_at_entry = _requests_at_loss = 0  # to cancel the task
 
     def __init__(self, app: Base, name: str, majority: bool) -> None:
         super().__init__(app._engine, name, majority, asyncio.Event())
         self._app = app
+        self._loss = f"this application has lost the role {name}"  # the message of its cancellation
 
     @property
     def lost(self) -> asyncio.Event:
@@ -134,11 +136,12 @@ class Role(_following.Role):
             raise Error("WRONG_LOOP", "a role can be used only in the event loop in which the app was started")
         await carry_out(self._apply(engine))
         self._task, self._canceled = asyncio.current_task(), False
+        self._requests_at_entry = _cancel_requests(self._task)
         if self._lost.is_set():
             self._lose()
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> bool:
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None = None, *_: object) -> bool:
         self._task = None
         self._exit()
         if not self._canceled:
@@ -146,7 +149,19 @@ class Role(_following.Role):
         others = 0  # who else has canceled the task
         if sys.version_info >= (3, 11) and (task := asyncio.current_task()):
             others = task.uncancel()
-        return kind is asyncio.CancelledError and not others
+        if kind is not asyncio.CancelledError or others > self._requests_at_loss:
+            return False
+        # Before Python 3.13, a TaskGroup that fails leaves its request in the count. Only the error shows whether a
+        # request before the loss is still in effect.
+        return others <= self._requests_at_entry or self._is_only_loss(error)
+
+    def _is_only_loss(self, error: BaseException | None) -> bool:
+        """Return whether a cancellation is that of this role, and has not interrupted the cleanup after another one."""
+        while error and not isinstance(error, (TimeoutError, asyncio.TimeoutError)):  # a timeout ends its cancellation
+            if isinstance(error, asyncio.CancelledError) and error.args != (self._loss,):
+                return False
+            error = error.__context__
+        return True
 
     def _wind_down(self, caller: object) -> None:
         if not self._task or self._task is not caller:  # otherwise the cancellation would interrupt close()
@@ -164,8 +179,16 @@ class Role(_following.Role):
         task, engine = self._task, self._engine
         if not task or self._canceled:
             return
-        is_ending = engine.loop_ends or (sys.version_info >= (3, 11) and task.cancelling())
+        is_ending = engine.loop_ends or _cancel_requests(task) > self._requests_at_entry
         if is_ending and engine.closing and engine.running:  # a second cancellation would interrupt its cleanup
             return
         self._canceled = True
-        task.cancel()
+        self._requests_at_loss = _cancel_requests(task)
+        is_pending = getattr(task, "_must_cancel", False)  # the message would replace that of the other request
+        task.cancel(None if is_pending else self._loss)
+
+
+def _cancel_requests(task: "asyncio.Task[Any] | None") -> int:
+    if sys.version_info >= (3, 11) and task:
+        return task.cancelling()
+    return 0

@@ -97,7 +97,7 @@ class Payload:
         if kind.startswith("text/"):
             return _json.decode_text(self.data)
         if kind == "application/json" or kind.endswith("+json"):
-            return json.loads(self.data)
+            return json.loads(self.data) if self.data else None
         return self.data if self.data or kind else None
 
 

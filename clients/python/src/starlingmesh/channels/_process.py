@@ -284,7 +284,9 @@ class Process:
                 self.boxes.put_credited(channel, bodies, expiry)
             case ["send", channel, body, expiry, capacity, sender, number]:
                 if not self._accepts(channel):
-                    raise AppError("closing")
+                    if event.id:
+                        raise AppError("closing")
+                    return
                 put = self.boxes.put if "!" in channel else self._workers.accept
                 if not put(channel, (time.monotonic() + expiry, body), capacity):
                     if event.id:

@@ -29,7 +29,7 @@ class Calls(Application):
         verdicts: list[dict[str, Any]] = []
         size = max(size, 1)
         for i in range(0, len(members), size):
-            failed = {v["node_id"] for v in verdicts if v["verdict"] != "replied"}
+            failed = {v["node_id"] for v in verdicts if v["verdict"] != "replied" and not v.get("excused")}
             late = rolling.total_timeout and time.monotonic() > began + seconds(rolling.total_timeout)
             if late or len(failed) >= (rolling.max_failures or 1):
                 for m in members[i:]:
@@ -111,7 +111,7 @@ class Calls(Application):
 
     async def _do_await_peers(self, r: Any, _: int) -> dict[str, Any]:
         deadline = time.monotonic() + seconds(r.timeout)
-        wanted = r.count or len(self.node.select(r.select))
+        wanted = r.count or len(self.node.members())
         while len(members := self.node.select(r.select, "alive")) < wanted and time.monotonic() < deadline:
             with suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(self.node.wait_for_change(), deadline - time.monotonic())

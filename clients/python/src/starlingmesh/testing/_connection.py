@@ -81,7 +81,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
             self.send(event={"id": 0 if timeout is None else number, **event})
         else:
             request = {"id": number, "method": r.method, "caller": caller.name, "caller_id": caller.id, **content}
-            self.enqueue({"one_way": timeout is None, "remaining_seconds": timeout or 5, **request})
+            self.enqueue({"one_way": timeout is None, "remaining_seconds": timeout or _limits.TIMEOUT_MAX, **request})
         if timeout is None:
             return "delivered", "maybe", {}
         self._replies[number] = future = asyncio.get_running_loop().create_future()
@@ -139,6 +139,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
             return self.send(registered={"id": r.id, **_failure(error)})
         self.methods, self.groups, self.tags = list(r.methods), list(r.groups), dict(r.tags)
         self.node.missed = dict.fromkeys(self.methods, 0) | self.node.missed
+        self.node.has_served |= bool(self.methods)
         self._return_unserved()
         if not r.keep_topics:
             self.topics = set(r.topics)
@@ -207,7 +208,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
 def _not_imitated(request: Any) -> dict[str, object]:
     """Return the values of the options that need discovery, or the delays of a real cluster."""
     selector = getattr(request, "targets", None) or getattr(request, "select", None)
-    options: dict[str, object] = {name: getattr(selector, name, None) for name in ("workload", "labels", "require")}
+    options: dict[str, object] = {name: getattr(selector, name, None) for name in ("workload", "labels")}
     return options | {"stable_for": getattr(request, "stable_for", None)}
 
 

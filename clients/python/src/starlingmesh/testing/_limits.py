@@ -46,6 +46,12 @@ def check_call(kind: str, r: Any) -> None:
         _check_pairs("metadata", r.metadata, METADATA_MAX)
         if any(key.startswith("starling.") for key in r.metadata):
             raise Error("BAD_REQUEST", "metadata: names that begin with starling. are reserved")
+    if hasattr(r, "targets"):
+        _check_choice("targets.require", r.targets.require, "members", "serving", "all")
+        if kind == "abcast":
+            _check_choice("confirm", r.confirm, "none", "node", "handler")
+        else:
+            _check_choice("targets.applications", r.targets.applications, "one", "all")
     most = AWAIT_MAX if kind == "await_peers" else TIMEOUT_MAX
     if getattr(r, "timeout", "") and seconds(r.timeout) > most:
         raise Error("BAD_REQUEST", f"timeout is {r.timeout}; the maximum is {most}s")
@@ -59,6 +65,11 @@ def check_call(kind: str, r: Any) -> None:
         _check_key("starling.leader", r.name)
     if hasattr(r, "value"):
         _check_value(r.value)
+
+
+def _check_choice(field: str, value: str, *choices: str) -> None:
+    if value and value not in choices:
+        raise Error("BAD_REQUEST", f"{field} is {value[:40]!r}; it must be one of {', '.join(choices)}")
 
 
 def _check_key(bucket: str, key: str) -> None:

@@ -62,6 +62,8 @@ class Node:
         self.numbers = itertools.count(1)  # of requests and events; a request can move to another app
         self.missed: dict[str, int] = {}  # lost casts, for each method that an app has served
         self.running = False
+        self.has_served = False  # an app has registered a method with this run of the node
+        self._inherited: set[str] = set()  # the methods that the last run served when it stopped
         self.warned: set[str] = set()  # the options that the log has named
         self._published: set[str] = set()  # the topics that this run of the node has sent to
         self._lost_casts: Counter[tuple[str, str]] = Counter()  # by name and method; the next cast reports them
@@ -78,7 +80,8 @@ class Node:
         self.running = True
 
     def stop(self) -> None:
-        self.running = False
+        self.running = self.has_served = False
+        self._inherited = {method for app in self.apps for method in app.methods}
         self.writes.clear()
         if self._server:
             self._server.close()
@@ -259,11 +262,14 @@ class Node:
             failed = [r for r in results if r[0] not in ("replied", "delivered")]
             missing = "no_handler", "no", {"reason": f"no application on this node {served}"}
             verdict, executed, outcome = [*failed, *results, missing][0]
+        is_judged = verdict == "no_handler" and not topic and hasattr(request, "targets")
+        starts = bool(is_judged and node and not node.has_served and request.method not in node._inherited)
         return {
             "name": member.name,
             "node_id": member.node_id,
             "verdict": verdict,
-            "state": "serving",
+            "state": "starting" if starts else "serving",
+            "excused": starts and request.targets.require == "serving",
             "executed": executed,
             "attempts": 1,
             "application": chosen.name if chosen else "",

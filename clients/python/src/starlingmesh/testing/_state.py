@@ -80,6 +80,8 @@ class StateCalls(Application):
             await self.node.wait_for_change()
 
     async def _do_lead(self, r: Any, number: int) -> dict[str, Any]:
+        while r.name in self.roles:  # another thread or task of the app has applied
+            await self.node.wait_for_change()
         self.roles[r.name] = time.monotonic()
         self.node.serving_changed()
         before = None
