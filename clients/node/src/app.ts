@@ -19,6 +19,7 @@ import {
   type SubscribeOptions,
   selector,
   type Targets,
+  tagTexts,
   target,
   toMember,
   toResult,
@@ -34,6 +35,7 @@ import type { Part } from './registry.js';
 import { merge, notExecuted, retryNodes, unanswered } from './retry.js';
 import { type Handler, Server, Subscription } from './server.js';
 import type { Call } from './session.js';
+import { warnOfMap, warnOfSurrogates, warnOfUnknown } from './slips.js';
 import { awaitMirrors, Bucket, type Conflict, conflicts, outdateMirrors } from './state.js';
 import {
   type Event,
@@ -102,8 +104,11 @@ export class App {
     const isInWork = () => this.#roles.inside || this.#server.inside;
     this.#connection = new Connection(options.socket ?? '', name, options.handlers ?? 64, this.#server, isInWork);
     const { changes } = this.#connection;
-    for (const group of options.groups ?? []) void changes.add({ name: `the group ${group}`, groups: [group] });
-    if (Object.keys(options.tags ?? {}).length) void changes.add({ name: 'the tags', tags: { ...options.tags } });
+    warnOfUnknown(this.#server.log, 'App', options);
+    warnOfMap(this.#server.log, 'tags', options.tags);
+    const groups = options.groups && typeof options.groups === 'string' ? [options.groups] : options.groups;
+    for (const group of groups ?? []) void changes.add({ name: `the group ${group}`, groups: [group] });
+    if (Object.keys(options.tags ?? {}).length) void changes.add({ name: 'the tags', tags: tagTexts(options.tags) });
   }
 
   /** The local node. Its name is empty until the app has started. */
@@ -115,7 +120,8 @@ export class App {
    * Serves a method with a function, which can be async.
    *
    * The function receives a Request. It returns a string, bytes, or a value that JSON can encode. To return an error, it
-   * throws an AppError. If a group is given, the application joins it.
+   * throws an AppError. If a group is given, the application joins it. An async function must not return or throw data
+   * that changes later, because other code runs before it is encoded.
    *
    * Handlers run concurrently. With { ordered: true }, the function gets the one-way messages of each sending node one
    * after the other, in the order of their arrival. Those are casts, and abcasts without { confirm: 'handler' }. Messages
@@ -131,6 +137,7 @@ export class App {
     options: { group?: string; ordered?: boolean } & RegistrationOptions = {},
   ): Promise<void> {
     const { methods, turns } = this.#server;
+    warnOfUnknown(this.#server.log, 'handle', options);
     checkTimeout(options.timeout);
     if (methods.has(method)) throw new Error(`the method ${method} already has a handler`);
     methods.set(method, handler);
@@ -159,7 +166,7 @@ export class App {
       throw new TypeError('subscribe needs onGap: a function that is called when messages may have been missed');
     }
     checkTimeout(options.timeout);
-    const { whenSlow, patience } = options;
+    const { whenSlow, patience } = warnOfUnknown(this.#server.log, 'subscribe', options);
     if (whenSlow !== undefined && whenSlow !== 'wait' && whenSlow !== 'skip') {
       throw new TypeError(`whenSlow must be 'wait' or 'skip'; it is ${String(whenSlow)}`);
     }
@@ -192,6 +199,7 @@ export class App {
    */
   unsubscribe(topic: string, options: RegistrationOptions = {}): Promise<void> {
     checkTimeout(options.timeout);
+    warnOfUnknown(this.#server.log, 'unsubscribe', options);
     const part = this.#topics.get(topic);
     part?.dropped?.();
     return this.#inEffect(part ? this.#connection.changes.remove(part) : Promise.resolve(), options);
@@ -220,7 +228,8 @@ export class App {
    *
    * If the first attempt does not connect, each subscription begins with a gap.
    */
-  async start({ timeout = 30_000, signal, required = true }: StartOptions = {}): Promise<void> {
+  async start(options: StartOptions = {}): Promise<void> {
+    const { timeout = 30_000, signal, required = true } = warnOfUnknown(this.#server.log, 'start', options);
     checkTimeout(timeout);
     if (this.#closing) await this.#closing;
     const connection = this.#connection;
@@ -236,7 +245,8 @@ export class App {
    * Inside the work of a role, it returns before the app disconnects, because the app still waits for that work. A
    * handler that awaits it waits for itself until the timeout, so call it there without `await`.
    */
-  async close({ timeout = 5000 } = {}): Promise<void> {
+  async close(options: { timeout?: number | undefined } = {}): Promise<void> {
+    const { timeout = 5000 } = warnOfUnknown(this.#server.log, 'close', options);
     checkTimeout(timeout);
     if (!this.#connection.running) return this.#connection.close();
     if (!this.#closing) {
@@ -263,7 +273,8 @@ export class App {
    *
    * If the process was told to stop, and a handler still runs one second after the app was closed, the process exits.
    */
-  async run({ signal, timeout = Infinity }: { timeout?: number } & Cancelable = {}): Promise<void> {
+  async run(options: { timeout?: number } & Cancelable = {}): Promise<void> {
+    const { signal, timeout = Infinity } = warnOfUnknown(this.#server.log, 'run', options);
     if (signal?.aborted) return;
     const stop = new AbortController();
     let exiting = false;
@@ -410,7 +421,8 @@ export class App {
   }
 
   /** Yields the change "up" for each member, and then every change, until the app is closed. */
-  async *watch({ signal }: Cancelable = {}): AsyncGenerator<MemberChange, void, undefined> {
+  async *watch(options: Cancelable = {}): AsyncGenerator<MemberChange, void, undefined> {
+    const { signal } = warnOfUnknown(this.#server.log, 'watch', options);
     const roster = new Roster();
     for await (const response of this.#connection.follow({ case: 'watchMembers', value: {} }, signal)) {
       yield* roster.update(response as MembersUpdate);
@@ -457,6 +469,7 @@ export class App {
 
   /** Returns a set of entries that all nodes share, for example who is online. */
   bucket<T = any>(name: string): Bucket<T> {
+    warnOfSurrogates(this.#server.log, name);
     this.#server.tracksHandlers = true;
     return new Bucket(this.#connection, name);
   }
@@ -477,7 +490,8 @@ export class App {
    *
    * If the application loses the role, the signal aborts, and lead() applies like a newcomer after work has ended.
    * Another application can lead by then, so work must end soon. This also happens when the sidecar stops, or does not
-   * respond for three seconds. Another node takes over a second later at the earliest.
+   * respond for three seconds. Another node takes over a second later at the earliest. An error that work throws
+   * after the signal has aborted is logged, unless it is that abort.
    *
    * close() also aborts the signal. The application keeps the role until work has ended, at most for the timeout of
    * close(). Then lead() is rejected.
@@ -491,7 +505,8 @@ export class App {
   }
 
   /** Returns the status of the local node. */
-  async status({ signal }: Cancelable = {}): Promise<Status> {
+  async status(options: Cancelable = {}): Promise<Status> {
+    const { signal } = warnOfUnknown(this.#server.log, 'status', options);
     const s = await this.#connection.ask('getStatus', {}, undefined, signal);
     const { alive, suspect, down, left, majority, ready, draining, version, phase } = s;
     const [uptime, stable] = [s.uptimeSeconds * 1000, s.stableSeconds * 1000];

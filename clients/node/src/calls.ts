@@ -6,6 +6,7 @@ import type { AbcastResponse, MulticallResponse } from './gen/starling/v1/calls_
 import type { MembersUpdate } from './gen/starling/v1/session_pb.js';
 import type { Member as MemberMessage, NodeVerdict, Snapshot as SnapshotMessage } from './gen/starling/v1/types_pb.js';
 import { fromPayload, toPayload } from './session.js';
+import { warnOfMap, warnOnce } from './slips.js';
 import {
   AppError,
   BYTES,
@@ -225,6 +226,14 @@ export function checked<T extends object>(method: keyof typeof OPTIONS, options:
   if (retry && retry !== 'if_not_executed') {
     throw new TypeError(`retry: '${retry}' is not supported; use retry: 'if_not_executed'`);
   }
+  const { tags, labels, metadata, applications } = (options ?? {}) as AbcastOptions;
+  warnOfMap(settings.log, 'tags', tags);
+  warnOfMap(settings.log, 'labels', labels);
+  warnOfMap(settings.log, 'metadata', metadata);
+  if (method === 'abcast' && applications && applications !== 'one' && applications !== 'all') {
+    // The sidecar refuses it only in a multicall.
+    warnOnce(settings.log, `applications: '${applications}' is ignored; it must be 'one' or 'all'`);
+  }
   return options ?? ({} as T);
 }
 
@@ -233,11 +242,23 @@ export function duration(milliseconds: number): string {
   return `${Math.max(1, Math.round(milliseconds))}ms`;
 }
 
-/** Returns the message for a value. It has a copy of bytes, because the caller can change them before they are sent. */
-export function encoded(value: unknown) {
+/** Returns the payload for a value. It has a copy of bytes, because their owner can change them before they are sent. */
+export function ownPayload(value: unknown): Payload {
   const payload = Payload.of(value);
   const shared = payload === value || payload.contentType === BYTES;
-  return fromPayload(shared ? new Payload(Buffer.from(payload.data), payload.contentType) : payload);
+  return shared ? new Payload(Buffer.from(payload.data), payload.contentType) : payload;
+}
+
+/** Returns the message for a value. */
+export function encoded(value: unknown) {
+  return fromPayload(ownPayload(value));
+}
+
+/** Returns a copy of tags or labels, with numbers as text. */
+export function tagTexts(tags: Record<string, string> | undefined): Record<string, string> {
+  const texts = { ...tags };
+  for (const key in texts) if (typeof texts[key] === 'number') texts[key] = String(texts[key]);
+  return texts;
 }
 
 /** Returns the fields that all requests with data have. */
@@ -265,7 +286,7 @@ export function selector(options: Targets & Require & Pick<StreamOptions, 'appli
   const { nodes = [], group, serving: handler, zone, sample, excludeSelf, applications, workload } = options;
   if (!Array.isArray(nodes)) throw new TypeError(`nodes must be an array; use { nodes: ['${nodes}'] }`);
   if (options.nodes?.length === 0) warnOfEmptyList();
-  const copies = { nodes: [...nodes], tags: { ...options.tags }, labels: { ...options.labels } };
+  const copies = { nodes: [...nodes], tags: tagTexts(options.tags), labels: tagTexts(options.labels) };
   return { ...copies, group, handler, zone, sample, excludeSelf, applications, workload, require: options.require };
 }
 

@@ -73,6 +73,10 @@ export class Connection implements Line {
     return this.#stop !== undefined;
   }
 
+  get failures(): Server['failures'] {
+    return this.server.failures;
+  }
+
   get log(): Server['log'] {
     return this.server.log;
   }
@@ -121,6 +125,7 @@ export class Connection implements Line {
     this.#outbox.fail(notRunning);
     this.#progress.happen();
     await this.#ended;
+    this.failures.flush();
     if (stop) this.closed.happen();
   }
 
@@ -252,6 +257,10 @@ export class Connection implements Line {
         this.session = undefined;
         this.changes.use(undefined);
         const message = `the connection to the sidecar was lost during the call: ${(error as Error).message}`;
+        if (session.unstarted) {
+          const cause = stop.aborted ? 'the app was closed' : 'the connection to the sidecar was lost';
+          this.log.warn(`starling: ${cause} before the handlers had begun ${session.unstarted} received messages`);
+        }
         session.end(failure('CONNECTION_LOST', message, 'maybe'));
         if (session.isStalled) this.#outbox.stall(); // the frame can have arrived together with the end
         this.#outbox.release(!session.isFinal);

@@ -3,9 +3,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { type Cancelable, checked } from './calls.js';
 import { type Connection, isInterruption } from './connection.js';
+import { isCancellation } from './failures.js';
 import type { CallUpdate } from './gen/starling/v1/session_pb.js';
 import type { LeadResponse } from './gen/starling/v1/state_pb.js';
-import { StarlingError } from './types.js';
+import { warnOfSurrogates } from './slips.js';
+import { isError, StarlingError } from './types.js';
 import { after, nothing, Occasion, type Outcome, onAbort, type Stop, sleep } from './waiting.js';
 
 export interface LeadOptions extends Cancelable {
@@ -72,6 +74,7 @@ export async function lead<T>(
   options: LeadOptions,
 ): Promise<T> {
   const { majority, signal } = checked('lead', options);
+  warnOfSurrogates(connection.log, name);
   const closing = roles.closing.signal;
   while (!closing.aborted) {
     signal?.throwIfAborted();
@@ -90,6 +93,11 @@ export async function lead<T>(
         const value = await roles.run(work, ended);
         result = () => value;
       } catch (error) {
+        // The calls of the work end together with the role.
+        const isDisconnected = isError(error, 'CONNECTION_LOST') || isError(error, 'NOT_RUNNING');
+        if (ended.aborted && !isDisconnected && !isCancellation(error, ended)) {
+          connection.failures.add(`canceled work of the role ${name}`, error);
+        }
         result = () => {
           throw error;
         };

@@ -199,7 +199,7 @@ export class Sender implements Owner {
     while (!condition()) {
       const left = (deadline ?? Math.max(began, this.outbox.aliveAt) + PATIENCE) - performance.now();
       if (left > 0) {
-        await within(this.#progress.next, left, signal);
+        await within(this.#progress, left, signal);
         continue;
       }
       const { session, why } = this.line;

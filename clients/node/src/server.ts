@@ -2,8 +2,9 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { inspect } from 'node:util';
+import { ownPayload } from './calls.js';
 import type { Credit } from './credit.js';
+import { Failures, isCancellation } from './failures.js';
 import type { Message } from './message.js';
 import { onExit } from './process.js';
 import type { Receiver } from './session.js';
@@ -53,6 +54,7 @@ export class Subscription<T = any> {
 
 export class Server implements Receiver {
   readonly methods = new Map<string, Handler>();
+  readonly failures: Failures;
   readonly turns = new Turns();
   readonly subscriptions = new Map<string, Subscription>();
   /** Makes `inside` exact. Only writes need that, and before Node 24 it slows down all promises while a handler runs. */
@@ -65,7 +67,9 @@ export class Server implements Receiver {
   #size = 0; // of all waiting messages
   #stopWatchingExit: Stop = nothing;
 
-  constructor(readonly log: Logger) {}
+  constructor(readonly log: Logger) {
+    this.failures = new Failures(log);
+  }
 
   /** Whether a function of the application is running. */
   get busy(): boolean {
@@ -87,17 +91,21 @@ export class Server implements Receiver {
   }
 
   request(request: Request, reply: (outcome: Outcome) => void): void {
-    const { method, signal } = request;
+    const { method, oneWay } = request;
     const handler = this.methods.get(method);
-    const handle = async () => {
+    const handle = () => {
       if (!handler) throw new AppError('no_handler', `the application does not serve ${method}`);
       if (this.tracksHandlers) this.#tracked.add(request);
-      const value = await (this.tracksHandlers ? this.#current.run(request, handler, request) : handler(request));
+      const value = this.tracksHandlers ? this.#current.run(request, handler, request) : handler(request);
       // A value that JSON cannot encode is an error of the handler, and is logged as one.
-      return value === undefined ? undefined : Payload.of(value);
+      if (typeof (value as PromiseLike<unknown>)?.then === 'function') {
+        return Promise.resolve(value).then(later => (oneWay || later === undefined ? undefined : Payload.of(later)));
+      }
+      // The next request can change the value before the reply is sent.
+      return oneWay || value === undefined ? undefined : ownPayload(value);
     };
     this.#handlers++;
-    void this.#run(`function for ${method}`, handle, signal).then(outcome => {
+    void this.#run(`function for ${method}`, handle, request).then(outcome => {
       reply(outcome);
       if (this.#tracked.delete(request) && !this.#tracked.size) this.#current.disable();
       if (!--this.#handlers) this.#returned.happen();
@@ -184,7 +192,7 @@ export class Server implements Receiver {
           const result = received(item.event());
           if (typeof result === 'object') await result;
         } catch (error) {
-          outcome = this.#failed(name, error);
+          outcome = this.#failed(name, error, item.awaited);
         }
         if (performance.now() - began < TURN) continue;
         item.credit(i + 1); // so that a slow subscription does not seem to hang within a batch
@@ -208,20 +216,33 @@ export class Server implements Receiver {
   };
 
   /** Calls a function of the application. */
-  async #run(name: string, call: () => unknown, signal?: AbortSignal): Promise<Outcome> {
+  async #run(name: string, call: () => unknown, request?: Request): Promise<Outcome> {
     try {
       const value = await call();
       return () => value;
     } catch (error) {
-      return signal?.aborted && (error as Error)?.name === 'AbortError' ? nothing : this.#failed(name, error);
+      if (request && isCancellation(error, request.signal)) return nothing;
+      return this.#failed(name, error, request !== undefined && !request.oneWay && !request.signal.aborted);
     }
   }
 
-  #failed(name: string, error: unknown): Outcome {
-    if (!(error instanceof AppError)) this.log.error(`starling: the ${name} failed: ${inspect(error)}`);
+  /** Logs an error, except an AppError that its caller receives. */
+  #failed(name: string, error: unknown, hasCaller: boolean): Outcome {
+    const isReply = hasCaller && error instanceof AppError;
+    if (!isReply) this.failures.add(name, error);
+    const sent = isReply ? withOwnDetails(error) : error;
     return () => {
-      throw error;
+      throw sent;
     };
+  }
+}
+
+/** Returns an error whose details no longer change, or the reason why they cannot be encoded. */
+function withOwnDetails(error: AppError): unknown {
+  try {
+    return error.details === undefined ? error : new AppError(error.code, error.message, ownPayload(error.details));
+  } catch (unfit) {
+    return unfit;
   }
 }
 

@@ -121,6 +121,8 @@ export class Session {
   isFinal = false;
   /** The same, but only for those that it has refused early. See Outbox.stall(). */
   isStalled = false;
+  /** How many received one-way requests wait for a handler. */
+  unstarted = 0;
   #chunks: Buffer[] = [];
   #size = 0; // of all chunks
   #needed = 0; // no message is complete before this size
@@ -368,11 +370,14 @@ export class Session {
     let { missed } = r;
     let unstarted = count || 1;
     let unfinished = unstarted;
+    let failed = 0;
+    if (oneWay) this.unstarted += unstarted;
     const reply = (outcome: Outcome) => {
+      if (parts && isFailure(outcome)) failed++;
       this.#free++;
       if (!--unfinished) {
         this.#requests.delete(id);
-        this.#send({ case: 'reply', value: parts ? { id } : this.#reply(id, outcome) });
+        this.#send({ case: 'reply', value: parts ? { id, failed } : this.#reply(id, outcome) });
       }
       this.#turns.end(keys);
       this.#turns.resume();
@@ -381,6 +386,7 @@ export class Session {
     const start = () => {
       const payload = parts ? new Payload(parts.next(), whole.contentType) : whole;
       const more = { caller, callerId, oneWay, missed, signal, metadata: parts ? { ...r.metadata } : r.metadata };
+      if (oneWay) this.unstarted--;
       missed = 0; // only the first request of a batch reports them
       if (signal.aborted && !parts) queueMicrotask(() => reply(() => undefined));
       else this.receiver.request(new Request(method, payload, more), reply);
@@ -466,6 +472,15 @@ export function failure(code: string, message: string, executed?: Executed): Out
   return () => {
     throw new StarlingError(code, message, executed);
   };
+}
+
+function isFailure(outcome: Outcome): boolean {
+  try {
+    outcome();
+    return false;
+  } catch {
+    return true;
+  }
 }
 
 /** Returns a text for anything that a handler can throw. */

@@ -5,9 +5,10 @@ import type { Connection } from './connection.js';
 import type { CallUpdate } from './gen/starling/v1/session_pb.js';
 import type { Entry as EntryMessage, WatchEntriesResponse } from './gen/starling/v1/state_pb.js';
 import { toPayload } from './session.js';
-import { ifUsable, type List, type Payload, StarlingError, toList } from './types.js';
+import { warnOfSurrogates, warnOfUnknown } from './slips.js';
+import { ifUsable, type List, type Logger, type Payload, StarlingError, toList } from './types.js';
 import { changed } from './values.js';
-import { nothing, Occasion, within } from './waiting.js';
+import { nothing, Occasion, onAbort, within } from './waiting.js';
 
 /** A small value that a node shares with all others. */
 export class Entry<T = any> {
@@ -97,6 +98,7 @@ export class Bucket<T = any> {
    */
   async put(key: string, value?: T, options: PutOptions = {}): Promise<void> {
     const { policy = 'lww', replaces, keep } = checked('put', options);
+    warnOfSurrogates(this.connection.log, key);
     const content = { value: encoded(value), context: replaces?.context ?? '' };
     const entry = { bucket: this.name, key, policy, keep: keep ? duration(keep) : '', ...content };
     await this.#shown(await this.connection.ask('putEntry', entry));
@@ -110,6 +112,8 @@ export class Bucket<T = any> {
    */
   async hold(key: string, value?: T, options: HoldOptions = {}): Promise<void> {
     const required = options?.required ?? true; // JavaScript code can pass anything here
+    warnOfUnknown(this.connection.log, 'hold', options);
+    warnOfSurrogates(this.connection.log, key);
     const { connection } = this;
     const { held } = connection;
     const id = `${this.name}/${key}`;
@@ -145,6 +149,7 @@ export class Bucket<T = any> {
   add(key: string, number?: number, options?: AddOptions): Promise<number>;
   async add(key: string, number: number | bigint = 1, options: AddOptions = {}): Promise<number | bigint> {
     const { keep } = checked('add', options);
+    warnOfSurrogates(this.connection.log, key);
     const add = BigInt(number);
     if (BigInt.asIntN(64, add) !== add) throw new RangeError(`cannot add ${number}; it must be below 2^63`);
     const remedy = 'a number from 2^53 can be rounded; pass a BigInt to add()';
@@ -163,6 +168,7 @@ export class Bucket<T = any> {
 
   /** Deletes an entry that this app holds, or one that belongs to no node. An entry of another process stays. */
   async delete(key: string): Promise<void> {
+    warnOfSurrogates(this.connection.log, key);
     const { held } = this.connection;
     const id = `${this.name}/${key}`;
     held.delete(id);
@@ -184,7 +190,7 @@ export class Bucket<T = any> {
   async mirror(options: MirrorOptions = {}): Promise<Mirror<T>> {
     const { signal, required = true } = checked('mirror', options);
     const { connection } = this;
-    const copy = new Copy<T>(this.name, required);
+    const copy = new Copy<T>(this.name, required, connection.log);
     const filled = new Promise<void>((resolve, reject) => copy.follow(connection, resolve, signal).catch(reject));
     if (required) return filled.then(() => copy);
     // The oldest empty copy sets the end. Otherwise the waits of several mirrors would add up.
@@ -275,6 +281,7 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
   #missing = new Set<string>(); // keys that a complete list, which arrives in parts, does not have yet
   #watches = new Set<Set<string>>(); // the changed keys of each loop
   #changed = new Occasion();
+  readonly #log: Logger;
   #complete = false;
   #ended = false;
   #sequence = 0n; // of the last write of the node that the copy has
@@ -284,8 +291,10 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
   constructor(
     readonly bucket: string,
     required: boolean,
+    log: Logger,
   ) {
     super();
+    this.#log = log;
     this.#required = required;
     this.#request = { bucket, resume: false };
   }
@@ -322,7 +331,7 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
   async #follow(connection: Connection, complete: () => void, signal?: AbortSignal): Promise<void> {
     const { bucket } = this;
     const request = this.#request;
-    if (!this.#required && !connection.running) await within(connection.started.next, Infinity, signal);
+    if (!this.#required && !connection.running) await within(connection.started, Infinity, signal);
     while (!signal?.aborted) {
       this.#ended = false;
       try {
@@ -335,14 +344,14 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
         if (!this.#complete && this.#required) throw error;
         if (connection.running && !signal?.aborted) {
           connection.log.error(`starling: the mirror of ${bucket} is not current, trying again: ${error}`);
-          await within(connection.closed.next, 1000, signal).catch(nothing);
+          await within(connection.closed, 1000, signal).catch(nothing);
           if (!signal?.aborted) continue;
         }
       }
       if (!this.#complete && this.#required) throw new StarlingError('NOT_RUNNING', 'the app was closed');
       this.#ended = true;
       this.#changed.happen();
-      if (!connection.running) await within(connection.started.next, Infinity, signal).catch(nothing);
+      if (!connection.running) await within(connection.started, Infinity, signal).catch(nothing);
     }
     signal.throwIfAborted();
   }
@@ -351,9 +360,11 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
     return this.get(key)?.[0]?.value;
   }
 
-  async *changes({ signal }: Cancelable = {}): AsyncGenerator<string, void, undefined> {
+  async *changes(options: Cancelable = {}): AsyncGenerator<string, void, undefined> {
+    const { signal } = warnOfUnknown(this.#log, 'changes', options);
     const changed = new Set(this.keys());
     this.#watches.add(changed);
+    const stopListening = onAbort(signal, () => this.#watches.delete(changed)); // the loop may never continue
     try {
       while (!this.#ended) {
         for (const key of [...changed].sort()) {
@@ -361,9 +372,10 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
           changed.delete(key); // before the application reads the entries
           yield key;
         }
-        if (!changed.size && !this.#ended) await within(this.#changed.next, Infinity, signal);
+        if (!changed.size && !this.#ended) await within(this.#changed, Infinity, signal);
       }
     } finally {
+      stopListening();
       this.#watches.delete(changed);
     }
   }

@@ -136,7 +136,7 @@ export class Payload {
     const data = bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     const kind = kindOf(this.contentType);
     if (kind.startsWith('text/')) return decodeText(data);
-    if (kind === 'application/json' || kind.endsWith('+json')) return parse(data.toString());
+    if (kind === 'application/json' || kind.endsWith('+json')) return data.length ? parse(data.toString()) : undefined;
     return data.length || kind ? Buffer.from(data) : undefined; // a copy, because data is a part of something larger
   }
 }

@@ -1,6 +1,7 @@
 /** The settings of this process for values that JSON cannot represent exactly. */
 
 import { shareValue } from './copies.js';
+import { warnOfUnknown } from './slips.js';
 
 export interface ValueOptions {
   /** Throw an error instead of changing a value, for example NaN to null. The default is to log a warning. */
@@ -26,7 +27,8 @@ function meansBigInts(largeIntegers: string): boolean {
 }
 
 /** Sets how all apps of this process encode and decode values. Options that are not given stay as they are. */
-export function configureValues({ strict, largeIntegers }: ValueOptions): void {
+export function configureValues(options: ValueOptions): void {
+  const { strict, largeIntegers } = warnOfUnknown(settings.log, 'configureValues', options);
   if (largeIntegers !== undefined) settings.bigInts = meansBigInts(largeIntegers);
   settings.strict = strict ?? settings.strict;
 }

@@ -52,11 +52,19 @@ function notify(this: AbortSignal): void {
   for (const then of listeners.get(this) ?? []) then();
 }
 
-/** Waits for a promise, at most until a timeout. Returns whether it was in time. A signal rejects it early. */
-export function within(promise: Promise<unknown> | undefined, timeout: number, signal?: AbortSignal): Promise<boolean> {
+/**
+ * Waits for a promise or an occasion, at most until a timeout. Returns whether it was in time. A signal rejects it early.
+ * A promise keeps the memory of each wait until it settles, and an occasion does not.
+ */
+export function within(
+  awaited: Promise<unknown> | Occasion | undefined,
+  timeout: number,
+  signal?: AbortSignal,
+): Promise<boolean> {
   const stops: Stop[] = [];
   return new Promise<boolean>((resolve, reject) => {
-    promise?.then(() => resolve(true), reject);
+    if (awaited instanceof Occasion) stops.push(awaited.listen(() => resolve(true)));
+    else awaited?.then(() => resolve(true), reject);
     signal?.throwIfAborted();
     stops.push(
       after(timeout, () => resolve(false)),
@@ -84,6 +92,7 @@ export function backoff(first = 20, most = 1000): () => number {
 export class Occasion {
   #next: Promise<void> | undefined;
   #resolve = nothing;
+  #listeners: Set<() => void> | undefined;
 
   /** Resolves the next time that it happens. */
   get next(): Promise<void> {
@@ -93,9 +102,17 @@ export class Occasion {
     return this.#next;
   }
 
+  /** Calls a function each time that it happens. */
+  listen(then: () => void): Stop {
+    this.#listeners ??= new Set();
+    this.#listeners.add(then);
+    return () => this.#listeners?.delete(then);
+  }
+
   happen(): void {
     this.#next = undefined;
     this.#resolve();
+    if (this.#listeners) for (const then of this.#listeners) then();
   }
 }
 

@@ -27,10 +27,25 @@ test('an option that is not imitated logs one warning', async t => {
   await using mesh = await Mesh.start({ nodes: 1 });
   await using app = new App('test', { socket: mesh.sockets['node-1'] as string });
   await app.start();
-  for (let i = 0; i < 2; i++) await app.multicall('starling.ping', undefined, { require: 'serving', zone: 'a' });
+  for (let i = 0; i < 2; i++) await app.multicall('starling.ping', undefined, { require: 'serving', workload: 'a' });
   await app.subscribe('t', onGap, { onGap, patience: 30_000 });
   assert.deepEqual(
     warn.mock.calls.map(call => call.arguments[0].match(/option (\w+)/)[1]),
-    ['require', 'patience'],
+    ['workload', 'patience'],
   );
+});
+
+test('require: serving excuses only a node that has never had an application', async () => {
+  await using mesh = await Mesh.start({ nodes: 2 });
+  await using app = new App('test', { socket: mesh.sockets['node-2'] as string });
+  await app.handle('m', () => 1);
+  await app.start();
+  assert.equal((await app.multicall('m')).outcome, 'some');
+  (await app.multicall('m', undefined, { require: 'serving', rolling: { batch: 1 } })).check();
+
+  const other = new App('other', { socket: mesh.sockets['node-1'] as string });
+  await other.handle('m', () => 1);
+  await other.start();
+  await other.close();
+  assert.equal((await app.multicall('m', undefined, { require: 'serving' })).outcome, 'some');
 });

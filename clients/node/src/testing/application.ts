@@ -44,6 +44,7 @@ export class Application implements Client {
   tags: Record<string, string> = {};
   roles = new Map<string, number>(); // when the app has applied for them
   name = '';
+  readonly #applying = new Set<string>(); // the roles for which another call of the app must wait
   #received = Buffer.alloc(0);
   #lastId = 0;
   #slots = 0; // how many further requests the app handles at the same time
@@ -141,6 +142,7 @@ export class Application implements Client {
   /** Replaces the methods of the app, and gives up the waiting requests for others. */
   #serve(methods: string[]): void {
     this.methods = methods;
+    this.node.hasServed ||= methods.length > 0;
     for (const method of methods) if (!this.node.missed.has(method)) this.node.missed.set(method, 0);
     for (const request of this.#waiting) {
       if (methods.includes(request.method)) continue;
@@ -151,7 +153,7 @@ export class Application implements Client {
 
   #closed(): void {
     this.node.apps.delete(this);
-    for (const [id, { app }] of this.node.entries) if (app === this) this.node.entries.delete(id);
+    this.node.entries = this.node.entries.filter(({ app }) => app !== this);
     for (const reply of this.#requests.values()) reply('gone');
     this.#serve([]);
     for (const call of this.#calls.values()) call.abort();
@@ -292,14 +294,15 @@ export class Application implements Client {
         return { case: 'getStatus', value: this.#status() };
       case 'awaitPeers': {
         const { select } = what.value;
-        const count = what.value.count || node.select(select).length;
+        const count = what.value.count || node.members().length;
         const alive = () => node.select(select, 'alive').length;
         while (alive() < count && !call.signal.aborted) await node.change(call.signal);
         return { case: 'awaitPeers', value: { satisfied: alive() >= count, alive: alive(), wanted: count } };
       }
       case 'holdEntry':
         node.policy(what.value.bucket, 'owned');
-        node.entries.set(`${what.value.bucket}/${what.value.key}`, { ...what.value, app: this });
+        this.#release(what.value);
+        node.entries.push({ ...what.value, app: this });
         node.servingChanged();
         return { case: 'holdEntry', value: {} };
       case 'putEntry':
@@ -311,7 +314,7 @@ export class Application implements Client {
         const present = node.shared.present(id);
         if (present[0]) {
           node.write(id, { policy: present[0].policy, value: undefined, replaces: present, expires: Infinity });
-        } else if (node.entries.get(id)?.app === this) node.entries.delete(id);
+        } else this.#release(what.value);
         node.servingChanged();
         return { case: 'deleteEntry', value: {} };
       }
@@ -352,6 +355,12 @@ export class Application implements Client {
     return Promise.all(targets.flatMap(m => this.node.serving(m, r)).map(run));
   }
 
+  #release({ bucket, key }: { bucket: string; key: string }): void {
+    this.node.entries = this.node.entries.filter(
+      held => held.app !== this || held.bucket !== bucket || held.key !== key,
+    );
+  }
+
   #status() {
     const members = this.node.members();
     const alive = members.filter(m => m.status === 'alive');
@@ -377,6 +386,9 @@ export class Application implements Client {
   }
 
   async #lead(id: number, { name, majority }: LeadRequest, signal: AbortSignal): Promise<void> {
+    while (this.#applying.has(name) && !signal.aborted) await this.node.change(signal);
+    if (signal.aborted) return;
+    this.#applying.add(name);
     for (let before: boolean | undefined; !signal.aborted; await this.node.change(signal)) {
       const applies = !majority || this.node.hasMajority();
       // A leader that has lost its role applies like a newcomer.
@@ -391,7 +403,9 @@ export class Application implements Client {
       }
       before = leading;
     }
-    this.#withdraw(name);
+    this.#applying.delete(name);
+    this.roles.delete(name);
+    this.node.servingChanged();
   }
 
   #withdraw(role: string): void {
@@ -427,7 +441,7 @@ function notImitated(request: object): Record<string, unknown> {
     stableFor,
   } = request as { targets?: Selector; select?: Selector; stableFor?: string };
   const labels = Object.keys(select?.labels ?? {}).length;
-  return { workload: select?.workload, labels, require: select?.require, stableFor };
+  return { workload: select?.workload, labels, stableFor };
 }
 
 function toFailure(error: unknown) {

@@ -43,6 +43,11 @@ export function checkCall({ case: kind, value: request }: StartCall['what']): vo
       refuse('metadata: names that begin with starling. are reserved');
     }
   }
+  if (kind === 'abcast' || kind === 'multicall' || kind === 'multicallStream') {
+    checkChoice('targets.require', request.targets?.require, ['members', 'serving', 'all']);
+    if (kind === 'abcast') checkChoice('confirm', request.confirm, ['none', 'node', 'handler']);
+    else checkChoice('targets.applications', request.targets?.applications, ['one', 'all']);
+  }
   if ('timeout' in request) {
     const most = 'metadata' in request ? 600_000 : 3_600_000;
     if (Number.parseInt(request.timeout, 10) > most) refuse(`timeout must be at most ${most} ms`);
@@ -56,6 +61,10 @@ export function checkCall({ case: kind, value: request }: StartCall['what']): vo
     checkKey(request.bucket, 'any');
   }
   if (kind === 'lead') checkKey('starling.leader', request.name);
+}
+
+function checkChoice(field: string, value: string | undefined, choices: string[]): void {
+  if (value && !choices.includes(value)) refuse(`${field} is "${value}"; it must be one of ${choices.join(', ')}`);
 }
 
 function checkKey(bucket: string, key: string): void {

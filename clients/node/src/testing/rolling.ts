@@ -26,7 +26,7 @@ export async function roll(
     each(verdict);
   };
   const stopped = () => {
-    const failed = new Set(verdicts.filter(v => v.verdict !== 'replied').map(v => v.nodeId));
+    const failed = new Set(verdicts.filter(v => v.verdict !== 'replied' && !v.excused).map(v => v.nodeId));
     return signal.aborted || failed.size >= (maxFailures || 1);
   };
   for (let i = 0; i < targets.length; i += size) {

@@ -45,7 +45,7 @@ export type Message = AbcastRequest | CallRequest | CastRequest | MulticallReque
 /** A sidecar that serves its apps on a socket. It calls the apps of other nodes directly. */
 export class Sidecar {
   readonly apps = new Set<Client>();
-  readonly entries = new Map<string, Held>(); // by bucket and key
+  entries: Held[] = []; // the latest is last
   readonly shared = new Shared(); // entries that belong to no node
   /** For each method that was ever served or cast to, the lost one-way requests that no request has reported yet. */
   readonly missed = new Map<string, number>();
@@ -54,6 +54,9 @@ export class Sidecar {
   id = '';
   zone = '';
   running = false;
+  /** An app has registered a method with this run of the node. */
+  hasServed = false;
+  #inherited: string[] = []; // the methods that the last run served when it stopped
   #server: Server | undefined;
   #known = new Map<string, Member>(); // all members that the node has seen, by name
   readonly #published = new Set<string>(); // the topics that this run of the node has sent to
@@ -79,6 +82,8 @@ export class Sidecar {
 
   stop(): void {
     this.running = false;
+    this.hasServed = false;
+    this.#inherited = [...this.apps].flatMap(app => app.methods);
     this.shared.writes.clear();
     this.#server?.close();
     for (const app of this.apps) app.close();
@@ -178,8 +183,8 @@ export class Sidecar {
     if (name === 'starling.leader') return this.#candidates();
     const found = new Map(this.shared.show(name).map(change => [change.key, change]));
     for (const node of this.reachable(this)) {
-      for (const { bucket, key, value } of node.entries.values()) {
-        if (bucket !== name) continue;
+      const latest = new Map(node.entries.filter(held => held.bucket === name).map(held => [held.key, held.value]));
+      for (const [key, value] of latest) {
         const change = found.get(key) ?? create(KeyChangeSchema, { key });
         found.set(key, change);
         change.entries.push(create(EntrySchema, { key, node: node.name, nodeId: node.id, ...(value && { value }) }));
@@ -297,6 +302,12 @@ export class Sidecar {
       const reason = `no application on this node ${topic ? `subscribes to ${topic}` : `serves ${method}`}`;
       const failed = verdicts.find(v => v.verdict !== 'replied' && v.verdict !== 'delivered');
       verdict = failed ?? verdicts[0] ?? { verdict: 'no_handler', executed: 'no', reason };
+    }
+    if (!('target' in message)) {
+      const lacksMethod = verdict.verdict === 'no_handler' && !topic;
+      const starts = lacksMethod && node !== undefined && !node.hasServed && !node.#inherited.includes(method);
+      verdict.state = starts ? 'starting' : 'serving';
+      verdict.excused = starts && message.targets?.require === 'serving';
     }
     return { name, nodeId, attempts: 1, application: chosen?.name ?? '', ...verdict };
   }
