@@ -35,6 +35,9 @@ func (d *driver) do(ctx context.Context, c *command) (object, error) {
 		d.release()
 		return nil, nil
 	case "close":
+		if c.Abrupt {
+			return nil, d.client.Close()
+		}
 		return nil, d.close(ctx)
 	case "members", "watch", "owner", "wait_for_peers", "status":
 		return d.membership(ctx, c)

@@ -39,6 +39,7 @@ type command struct {
 	MinReplies  int `json:"min_replies"`
 	Expect      int
 	Ordered     bool
+	Abrupt      bool
 	Confirm     string
 	Count       int
 	Call        int
@@ -160,6 +161,7 @@ func (d *driver) start(ctx context.Context, c *command) (object, error) {
 	if err != nil {
 		return nil, err
 	}
+	clear(c.Tags) // the library must have taken them
 	d.client = connection
 	for _, s := range d.served {
 		if err := d.serve(ctx, s); err != nil {
@@ -172,7 +174,7 @@ func (d *driver) start(ctx context.Context, c *command) (object, error) {
 // serve registers a handler or a subscription.
 func (d *driver) serve(ctx context.Context, c *command) error {
 	if c.Topic != "" {
-		return d.subscribe(context.WithoutCancel(ctx), c.Topic)
+		return d.subscribe(context.WithoutCancel(ctx), c)
 	}
 	handle := d.client.Handle
 	if c.Ordered {
@@ -191,19 +193,20 @@ func (d *driver) close(ctx context.Context) error {
 	return errors.Join(err, d.client.Close())
 }
 
-func (d *driver) subscribe(ctx context.Context, topic string) error {
+func (d *driver) subscribe(ctx context.Context, c *command) error {
 	ctx, cancel := context.WithCancel(ctx)
 	d.mu.Lock()
-	d.subscriptions[topic] = cancel
+	d.subscriptions[c.Topic] = cancel
 	d.mu.Unlock()
-	events, err := d.client.Listen(ctx, topic)
+	events, err := d.client.Listen(ctx, c.Topic)
 	if err == nil {
-		go d.showEvents(topic, events)
+		go d.showEvents(c, events)
 	}
 	return err
 }
 
-func (d *driver) showEvents(topic string, events iter.Seq2[client.Event, error]) {
+func (d *driver) showEvents(c *command, events iter.Seq2[client.Event, error]) {
+	topic := c.Topic
 	for e, err := range events {
 		switch {
 		case err != nil:
@@ -212,6 +215,7 @@ func (d *driver) showEvents(topic string, events iter.Seq2[client.Event, error])
 			d.show(object{"saw": "gap", "topic": topic})
 		default:
 			d.show(object{"saw": "event", "topic": topic, "value": fromPayload(e.Payload), "origin": e.Origin})
+			d.awaitGate(c)
 		}
 	}
 }

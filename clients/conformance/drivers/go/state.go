@@ -12,10 +12,12 @@ func (d *driver) state(ctx context.Context, c *command) (object, error) {
 	bucket := d.client.Bucket(c.Bucket)
 	switch c.Do {
 	case "hold":
+		value := c.Value.payload()
+		defer clear(value.Data) // the library must have taken it
 		if c.isOptional() {
-			return nil, bucket.OptionalHold(ctx, c.Key, c.Value.payload())
+			return nil, bucket.OptionalHold(ctx, c.Key, value)
 		}
-		return nil, bucket.Hold(ctx, c.Key, c.Value.payload())
+		return nil, bucket.Hold(ctx, c.Key, value)
 	case "put":
 		return nil, put(ctx, bucket, c)
 	case "add":
@@ -58,7 +60,10 @@ func (d *driver) state(ctx context.Context, c *command) (object, error) {
 			<-ctx.Done()
 			d.show(object{"saw": "role lost", "role": c.Role})
 			d.awaitGate(c)
-			return nil
+			if c.Error != nil {
+				return c.Error
+			}
+			return ctx.Err()
 		})
 	}
 }

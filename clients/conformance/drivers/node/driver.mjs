@@ -15,21 +15,31 @@ const released = new Promise(resolve => (release = resolve));
 /** The commands. Those with a value receive it as their second argument. */
 const commands = {
   handle({ method, group, ordered, ...behavior }) {
-    return serve(() => app.handle(method, request => handle(request, behavior), { group, ordered }));
+    const handler = request => (behavior.reuse ? reuse(request.value) : handle(request, behavior));
+    return serve(() => app.handle(method, handler, { group, ordered }));
   },
-  subscribe({ topic }) {
-    const received = event => show({ saw: 'event', topic, value: encode(event.value), origin: event.origin });
-    return serve(() => app.subscribe(topic, received, { onGap: () => show({ saw: 'gap', topic }) }));
+  subscribe({ topic, gate, error }) {
+    const received = async event => {
+      show({ saw: 'event', topic, value: encode(event.value), origin: event.origin });
+      if (gate) await released;
+      fail(error);
+    };
+    const onGap = () => {
+      show({ saw: 'gap', topic });
+      fail(error);
+    };
+    return serve(() => app.subscribe(topic, received, { onGap }));
   },
   unsubscribe: ({ topic }) => app.unsubscribe(topic),
   async start({ handlers, tags, required }) {
-    const logger = { warn: text => show({ saw: 'log', text }), error: console.error };
-    app = new App('conformance', { handlers, tags, logger });
+    const log = text => show({ saw: 'log', text });
+    app = new App('conformance', { handlers, tags, logger: { warn: log, error: log } });
+    for (const key in tags) delete tags[key]; // the library must have taken them
     for (const register of served) register();
     await app.start({ required });
     return { node: app.node.name };
   },
-  close: ({ timeout }) => app?.close({ timeout }),
+  close: ({ timeout, abrupt }) => app?.close({ timeout: abrupt ? 0 : timeout }),
   release,
   call: async ({ method, ...options }, value) => result(await app.call(method, value, options)),
   multicall: async ({ method, ...options }, value) => results(await app.multicall(method, value, options)),
@@ -57,7 +67,7 @@ const commands = {
     const { node, alive, majority } = await app.status();
     return { node: node.name, alive, majority };
   },
-  hold: ({ bucket, key, required }, value) => app.bucket(bucket).hold(key, value, { required }),
+  hold: ({ bucket, key, required }, value) => app.bucket(bucket).hold(key, reuse(value), { required }),
   async put({ bucket, key, policy, merge, keep }, value) {
     const [replaces] = merge ? await app.bucket(bucket).entries() : [];
     await app.bucket(bucket).put(key, value, { policy, replaces, keep });
@@ -78,12 +88,14 @@ const commands = {
     })();
     return { incomplete: Boolean(copy.incomplete) };
   },
-  async lead({ role, gate, signal }) {
+  async lead({ role, gate, error, signal }) {
     const work = async lost => {
       show({ saw: 'leading', role });
       await once(lost, 'abort');
       show({ saw: 'role lost', role });
       if (gate) await released;
+      fail(error);
+      lost.throwIfAborted();
     };
     await app.lead(role, work, { signal });
   },
@@ -123,8 +135,18 @@ async function handle(request, { reply, error, wait, delay, gate }) {
     show({ saw: 'canceled', method });
     throw canceled;
   }
-  if (error) throw new AppError(error.code, error.message);
+  fail(error);
   return reply ? decode(reply) : value;
+}
+
+function fail(error) {
+  if (error) throw new AppError(error.code, error.message);
+}
+
+/** Returns a value, and overwrites its bytes as soon as the library must have taken them. */
+function reuse(value) {
+  if (Buffer.isBuffer(value)) queueMicrotask(() => value.fill(0));
+  return value;
 }
 
 function show(message) {

@@ -80,14 +80,21 @@ class Driver:
         handler = (handle_async if ASYNCIO else handle)(method, behavior)
         self.serve(lambda app: app.handle(method, group=group, ordered=ordered)(handler))
 
-    async def subscribe(self, topic: str) -> None:
-        def received(event: starlingmesh.Event) -> None:
+    async def subscribe(self, topic: str, gate: bool = False, **behavior: Any) -> None:
+        def received(event: starlingmesh.Event) -> object:
             show(saw="event", topic=topic, value=encode(event.value), origin=event.origin)
+            fail(behavior)
+            return gate and (asyncio.to_thread(GATE.wait) if ASYNCIO else GATE.wait())
 
-        self.serve(lambda app: app.subscribe(topic, on_gap=lambda: show(saw="gap", topic=topic))(received))
+        def on_gap() -> None:
+            show(saw="gap", topic=topic)
+            fail(behavior)
+
+        self.serve(lambda app: app.subscribe(topic, on_gap=on_gap)(received))
 
     async def start(self, required: bool = True, **options: Any) -> Any:
         self.real = (aio.App if ASYNCIO else starlingmesh.App)("conformance", **options)
+        options.get("tags", {}).clear()  # the library must have taken them
         self.app: Any = self.real if ASYNCIO else Threads(self.real)
         for serve in self.served:
             serve(self.real)
@@ -97,8 +104,8 @@ class Driver:
     async def unsubscribe(self, topic: str) -> None:
         self.real.unsubscribe(topic)
 
-    async def close(self, **options: float) -> None:
-        await self.app.close(**options)
+    async def close(self, abrupt: bool = False, **options: float) -> None:
+        await self.app.close(**({"timeout": 0} if abrupt else options))
 
     async def release(self) -> None:
         GATE.set()
@@ -155,7 +162,10 @@ class Driver:
         return await (function(*args) if ASYNCIO else asyncio.to_thread(function, *args))
 
     async def hold(self, bucket: str, key: str, value: object, **options: bool) -> None:
+        value = bytearray(value) if isinstance(value, bytes) else value
         await self.run_it(partial(self.real.bucket(bucket).hold, **options), key, value)
+        if isinstance(value, bytearray):
+            value.clear()  # the library must have taken it
 
     async def put(self, bucket: str, key: str, value: object, merge: bool = False, **options: Any) -> None:
         if merge:
@@ -218,7 +228,7 @@ def show(**message: Any) -> None:
 
 
 def saw_log(record: logging.LogRecord) -> bool:
-    show(saw="log", text=record.getMessage())
+    show(saw="log", text=logging.Formatter().format(record))
     return True
 
 
@@ -257,9 +267,15 @@ def handle_async(method: str, behavior: dict[str, Any]) -> Any:
     return handler
 
 
-def outcome(request: starlingmesh.Request, behavior: dict[str, Any]) -> object:
+def fail(behavior: dict[str, Any]) -> None:
     if "error" in behavior:
         raise starlingmesh.AppError(**behavior["error"])
+
+
+def outcome(request: starlingmesh.Request, behavior: dict[str, Any]) -> object:
+    if request.one_way and request.canceled:
+        show(saw="canceled", method=request.method)
+    fail(behavior)
     return decode(behavior["reply"]) if "reply" in behavior else request.value
 
 
