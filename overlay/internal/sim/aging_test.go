@@ -35,7 +35,13 @@ func TestAClusterAgesWithoutHarm(t *testing.T) {
 
 		earlier, later := tableSizes{}, tableSizes{}
 		for i := range replacements {
+			w.Report = NewReport()
 			replaceOne(t, w)
+			// Each peer sends its last numbers to the new node, which must not send them all back.
+			lasts, most := w.Report.Messages["last"], (nodes+1)*w.cfg.Core.Broadcast.LastsMax
+			if lasts > most && i >= replacements/2 {
+				t.Fatalf("seed %d: a join causes %d messages about last numbers, want at most %d", seed, lasts, most)
+			}
 			workBesideASlowCall(t, w, 40)
 			for _, n := range w.Running() {
 				if n.gapAt > n.started+10*time.Second {
