@@ -71,6 +71,9 @@ func (p *pool) open(ctx context.Context, e *endpoint) (*conn, error) {
 
 // connect opens a connection. It returns the error of the first address.
 func (e *endpoint) connect(ctx context.Context, dial Dialer) (_ net.Conn, first error) {
+	if e.lacksAddress() {
+		return nil, errNoAddress
+	}
 	for _, address := range e.addresses {
 		c, err := dial(ctx, e.network, address)
 		if err == nil && e.serverName == "" {

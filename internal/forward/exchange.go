@@ -68,13 +68,13 @@ func notConnected(e *endpoint, err error) protocol.Result {
 	}
 	return protocol.Result{
 		Outcome: protocol.NoHandler, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived, Code: code,
-		Reason: fmt.Sprintf("%s at %s: %v", protocol.WordsNoConnection, e.addresses[0], err),
+		Reason: fmt.Sprintf("%s at %s: %v", protocol.WordsNoConnection, e.address, err),
 	}
 }
 
 // exchange sends a request to the application once, and gives its result to the caller.
 func (s *server) exchange(w *worker, r *starlingv1.Request) {
-	e := s.endpoint.Load()
+	e := s.currentEndpoint()
 	if e.IsStandIn {
 		s.release(w)
 		s.app.Fail(r.GetId(), standInResult)
@@ -97,7 +97,7 @@ func (s *server) exchange(w *worker, r *starlingv1.Request) {
 	c, err := s.connect(w, e)
 	if err != nil {
 		if s.release(w) {
-			notSent(protocol.TimedOut, "the application did not accept a connection at "+e.addresses[0]+" in time")
+			notSent(protocol.TimedOut, "the application did not accept a connection at "+e.address+" in time")
 		} else {
 			s.app.Fail(r.GetId(), notConnected(e, err))
 		}
@@ -124,7 +124,8 @@ func (s *server) exchange(w *worker, r *starlingv1.Request) {
 	canceled := s.release(w)
 	switch {
 	case sent == 0:
-		notSent(protocol.NoHandler, "the connection to the application at "+e.addresses[0]+" was closed before the request was sent")
+		notSent(protocol.NoHandler,
+			"the connection to the application at "+e.address+" was closed before the request was sent")
 	case a.Status == 0 || a.accepted && a.err != nil:
 		s.app.Fail(r.GetId(), s.failure(a, canceled))
 	default:

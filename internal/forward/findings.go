@@ -31,7 +31,7 @@ func (f *Forwarder) Findings(apps []*starlingv1.Application) (findings []*starli
 			})
 			continue
 		}
-		key := strings.Join([]string{e.addresses[0], e.serverName, e.CAFile, e.PinnedFile}, "\x00")
+		key := strings.Join([]string{e.address, e.serverName, e.CAFile, e.PinnedFile}, "\x00")
 		alike[key] = append(alike[key], e)
 	}
 	probed := make([]*starlingv1.Finding, len(alike))
@@ -75,7 +75,7 @@ func (f *Forwarder) endpoints() (list []*endpoint) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, method := range slices.Sorted(maps.Keys(f.servers)) {
-		list = append(list, f.servers[method].endpoint.Load())
+		list = append(list, f.servers[method].currentEndpoint())
 	}
 	return list
 }
@@ -107,7 +107,7 @@ func (f *Forwarder) probe(routes []*endpoint) *starlingv1.Finding {
 	for _, e := range routes {
 		methods = append(methods, e.Method)
 	}
-	address := routes[0].addresses[0]
+	address := routes[0].address
 	found := &starlingv1.Finding{What: "the application accepts connections for " + strings.Join(methods, ", ")}
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()

@@ -216,7 +216,9 @@ func (r *Route) site() string {
 type endpoint struct {
 	Route
 	network    string
-	addresses  []string // tried in this order
+	addresses  []string // tried in this order; empty while the machine has no address for the host
+	address    string   // the first of them, or else the host, for messages
+	usesSelf   bool     // the URL or the health URL has the host self
 	target     string   // path and query of the URL
 	headers    []header
 	serverName string    // empty without TLS
@@ -241,11 +243,13 @@ func newEndpoint(r Route) (*endpoint, error) {
 			e.addresses = append(e.addresses, net.JoinHostPort(ip, cmp.Or(u.Port(), defaultPorts[u.Scheme])))
 		}
 	}
-	if len(e.addresses) == 0 {
-		return nil, fmt.Errorf("this machine has no address for the host %s", u.Hostname())
+	e.address = u.Host
+	if len(e.addresses) > 0 {
+		e.address = e.addresses[0]
 	}
 	if r.Socket == "" && u.Hostname() == ownHost {
-		u.Host = e.addresses[0]
+		e.usesSelf = true
+		u.Host = e.address
 	}
 	e.headers = headersOf(r, cmp.Or(r.site(), u.Host))
 	if u.Scheme == "https" {
@@ -258,6 +262,7 @@ func newEndpoint(r Route) (*endpoint, error) {
 		if err != nil {
 			return nil, err
 		}
+		e.usesSelf = e.usesSelf || e.health.usesSelf
 	}
 	if len(r.Verbs) == 0 {
 		e.Verbs = []string{http.MethodPost}

@@ -18,6 +18,7 @@ import (
 type server struct {
 	app      *rpc.App
 	endpoint atomic.Pointer[endpoint]
+	lookedAt atomic.Pointer[time.Time] // when currentEndpoint last read the addresses of the machine
 	pool     pool
 	memory   *memory.Budget
 	bodyMax  int
