@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"connectrpc.com/connect"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -166,14 +167,14 @@ func received(ctx context.Context, header http.Header, m any) {
 }
 
 // addTraceContext adds the W3C trace context of the HTTP or gRPC request to the metadata of a call, unless the request has its own. It
-// omits a header that does not fit, because tracing must not make a call fail.
+// omits a header that does not fit or is not UTF-8, because tracing must not make a call fail.
 func addTraceContext(metadata *map[string]string, header http.Header) {
 	if (*metadata)["traceparent"] != "" {
 		return
 	}
 	for _, field := range [][2]string{{"traceparent", header.Get("traceparent")}, {"tracestate", traceState(header)}} {
 		name, value := field[0], field[1]
-		if value == "" || len(value) > protocol.MaxValue || len(*metadata) >= rpc.MetadataMax {
+		if value == "" || !utf8.ValidString(value) || len(value) > protocol.MaxValue || len(*metadata) >= rpc.MetadataMax {
 			return
 		}
 		if *metadata == nil {

@@ -113,3 +113,13 @@ func TestHealthCanBeListedAndWatchedForEveryService(t *testing.T) {
 		}
 	}
 }
+
+func TestATraceHeaderThatIsNotUTF8IsOmitted(t *testing.T) {
+	for parent, want := range map[string]int{"00-1": 1, "caf\xe9": 0} {
+		var metadata map[string]string
+		addTraceContext(&metadata, http.Header{"Traceparent": {parent}, "Tracestate": {"shop=caf\xe9"}})
+		if len(metadata) != want {
+			t.Errorf("got %q, want %d entries", metadata, want)
+		}
+	}
+}
