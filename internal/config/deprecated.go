@@ -101,7 +101,7 @@ func (s *strict) checkDeprecated(name, value *node, key, path string) bool {
 		section := *value // checkKeys removes the keys
 		s.checkKeys(&section, nil, key, path)
 	case !ok && !yamlfile.IsNull(value):
-		s.report(name, key, "unknown key")
+		s.report(name, key, "unknown key%s", adviseOnKey(name.Value, nil))
 	case !ok:
 	case next.same:
 		field, _ := fieldAt(new(Config), next.key)

@@ -59,6 +59,7 @@ func (c *Config) readRoute(file, key string, item *node) (Route, validation) {
 	var route Route
 	s := strict{file: file, env: os.LookupEnv, readFile: c.Files.read}
 	s.check(item, reflect.TypeFor[Route](), key, "")
+	c.Warnings = append(c.Warnings, s.warnings[:min(len(s.warnings), ProblemsMax-len(c.Warnings))]...)
 	err := item.Decode(&route)
 	if err != nil && len(s.problems) == 0 {
 		s.problems = problemsOf(file, key, err)

@@ -171,8 +171,7 @@ func (s *strict) checkKeys(n *node, fields map[string]reflect.StructField, key, 
 			continue
 		}
 		if !ok {
-			valid := slices.Sorted(maps.Keys(fields))
-			s.report(name, full, "unknown key%s (valid keys: %s)", suggest(name.Value, valid), strings.Join(valid, ", "))
+			s.report(name, full, "unknown key%s", adviseOnKey(name.Value, fields))
 			continue
 		}
 		s.check(value, f.Type, full, f.Tag)
@@ -294,6 +293,7 @@ func (s *strict) fill(n *node, t reflect.Type, key string, tag reflect.StructTag
 		s.report(n, key, "%s was not replaced; write ${NAME} for a variable of the environment", rest)
 		return false
 	}
+	s.warnOfSyntax(n, t, key, tag)
 	path, isFile := strings.CutPrefix(n.Value, "file:")
 	if !ok || !isFile || t != reflect.TypeFor[Secret]() {
 		return ok
