@@ -99,7 +99,7 @@ api:
   socket: /run/starling/api.sock
   # Permissions of the socket file, in octal. Every user who can open the socket can use it, unless
   # allowed_uids or allowed_gids is set. If the sidecar creates the directory, the same users can
-  # enter it.
+  # enter it. 0000 acts like 0600.
   mode: "0666"
 
 # HTTP server for health probes (/livez, /readyz, /startupz) and Prometheus metrics (/metrics).

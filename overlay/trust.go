@@ -140,11 +140,27 @@ func (o *Overlay) checkLinks(ctx context.Context, changed bool) {
 		case c.chain == nil: // it has ended
 		case o.denies(&c, l.Peer):
 			o.expel(l, errDenied)
-		case changed || time.Now().After(keys.Expiry(c.chain)):
+		case changed:
 			checks.Go(func() error { o.checkLink(ctx, l); return nil })
+		case time.Now().After(keys.Expiry(c.chain)):
+			checks.Go(func() error { o.checkExpired(ctx, l, c); return nil })
 		}
 	}
 	_ = checks.Wait() // there are no errors
+}
+
+// checkExpired checks a peer that has shown a certificate which has expired. If its chain is valid without that one, as
+// with an old cross-signature, the node forgets the certificate and needs no handshake.
+func (o *Overlay) checkExpired(ctx context.Context, l *link.Link, c credentials) {
+	leaf := c.chain[0]
+	c.chain = slices.DeleteFunc(slices.Clone(c.chain), func(cert *x509.Certificate) bool {
+		return cert != leaf && time.Now().After(cert.NotAfter)
+	})
+	if o.keys.Check(c.chain, c.server) != nil {
+		o.checkLink(ctx, l)
+		return
+	}
+	o.table.renew(l.Peer.ID, c)
 }
 
 // checkLink opens a short connection to a peer, in which both nodes show their current certificates. So the links stay open while the

@@ -143,3 +143,20 @@ func TestADeniedNetworkSparesANodeWithAnotherAddress(t *testing.T) {
 		awaitDown(a, up.Link)
 	}
 }
+
+func TestAnExpiredCertificateOutsideOfTheChainCausesNoHandshake(t *testing.T) {
+	a, b := newNode(t, "a"), newNode(t, "b")
+	up, _ := a.linkTo(b)
+	shown := a.table.credentials(up.Link)
+	leaf := *shown.chain[0] // a handshake would replace this copy
+	spare := leaf
+	spare.NotAfter = time.Now().Add(-time.Hour)
+	shown.chain = []*x509.Certificate{&leaf, &spare}
+	a.table.renew(b.me.ID, shown)
+
+	a.checkLinks(t.Context(), false)
+
+	if chain := a.table.credentials(up.Link).chain; len(chain) != 1 || chain[0] != &leaf {
+		t.Errorf("want only the leaf of the first handshake, got %d other certificates", len(chain))
+	}
+}

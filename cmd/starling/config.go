@@ -31,6 +31,7 @@ func newConfigValidate() *cobra.Command {
 		Short: "Check a configuration file for errors",
 		Long: `Lists up to 50 errors in a configuration file with their lines and keys. It also reads the secrets,
 certificates, key rings, routes and address lists that the file names. FILE "-" reads standard input.
+The certificate must not have expired. With identity: per_node, it must match name, if that is set.
 A missing or invalid file is only a warning if the sidecar can start without it. The exit code is 2 if there is an error.`,
 		Example: "  starling config validate starling.yaml\n  starling config validate -c starling.yaml",
 	}
@@ -100,7 +101,7 @@ func onConfigFile(c *cobra.Command, run func(file string, cfg config.Config, err
 	}
 }
 
-// printWarnings prints the deprecated keys of a configuration.
+// printWarnings prints the warnings about a configuration.
 func printWarnings(w io.Writer, cfg config.Config) {
 	for _, p := range cfg.Warnings {
 		fmt.Fprintf(w, "warning: %s\n", p)

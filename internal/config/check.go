@@ -20,7 +20,11 @@ type fileChecker interface{ CheckFiles() error }
 func (c *Config) CheckFiles(file string, known Problems) Problems {
 	v, s, g := validation{file: file, problems: known}, c.Security, c.Gateway
 	if v.pemFiles("security.", "certificate_file", s.CertificateFile, "key_file", s.KeyFile, "authority_file", s.AuthorityFile) {
-		if _, err := s.certificates(); err != nil {
+		source, err := s.certificates()
+		if err == nil {
+			err = keys.CheckOwn(source, c.Name) // the host name can be that of another machine, such as a CI runner
+		}
+		if err != nil {
 			v.add("security", "%v", err)
 		}
 	}
@@ -74,10 +78,10 @@ func (c *Config) CheckCertificates() error {
 	s, g := c.Security, c.Gateway
 	for _, file := range []string{s.CertificateFile, s.KeyFile, s.AuthorityFile, g.CertificateFile, g.KeyFile} {
 		if file != "" {
-			c.Files.add(file)
+			_, _ = c.Files.read(file, userfile.PEMMax) // CheckFiles reports the error
 		}
 	}
-	withoutSources := Config{Security: s, Gateway: g}
+	withoutSources := Config{Name: c.Name, Security: s, Gateway: g}
 	if problems := withoutSources.CheckFiles("configuration", nil); len(problems) > 0 {
 		return problems
 	}

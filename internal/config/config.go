@@ -181,7 +181,7 @@ type API struct {
 	// system for socket paths.
 	Socket string `yaml:"socket"`
 	// Permissions of the socket file, in octal. Every user who can open the socket can use it, unless allowed_uids or
-	// allowed_gids is set. If the sidecar creates the directory, the same users can enter it.
+	// allowed_gids is set. If the sidecar creates the directory, the same users can enter it. 0000 acts like 0600.
 	Mode string `yaml:"mode" eg:"0660"`
 	// Group that owns the socket file, by name or number. Defaults to the group of the sidecar's process.
 	Group string `yaml:"group" eg:"apps"`

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"os"
 	"time"
 
@@ -14,6 +15,9 @@ type Files []fileState
 type fileState struct {
 	path string
 	info os.FileInfo // from before it was read; nil if it was missing
+
+	hasFailed bool // the file exists, but could not be read
+	limit     int  // of that read, in bytes
 }
 
 // read reads a file and adds it to the list; "-" is standard input.
@@ -21,19 +25,18 @@ func (f *Files) read(path string, limit int) ([]byte, error) {
 	if path == "-" {
 		return userfile.ReadFrom("standard input", os.Stdin, limit)
 	}
-	f.add(path)
-	return userfile.Read(path, limit)
-}
-
-func (f *Files) add(path string) {
-	info, _ := disk.Stat(path) // the reader of the file gets the error
-	*f = append(*f, fileState{path, info})
+	info, _ := disk.Stat(path) // the read returns the error
+	data, err := userfile.Read(path, limit)
+	_, hasFailed := errors.AsType[*os.PathError](err)
+	*f = append(*f, fileState{path: path, info: info, hasFailed: hasFailed && info != nil, limit: limit})
+	return data, err
 }
 
 // settled is the age at which a changed file counts as completely written.
 const settled = time.Second
 
-// Changed reports whether a file has changed since it was read. A file that is just being written does not count yet.
+// Changed reports whether a file has changed since it was read, or has become readable. A file that is just being
+// written does not count yet.
 func (f Files) Changed(now time.Time) bool {
 	changed := false
 	for _, file := range f {
@@ -43,14 +46,16 @@ func (f Files) Changed(now time.Time) bool {
 				return false
 			}
 		}
-		changed = changed || !same(info, file.info)
+		changed = changed || !disk.IsUnchanged(info, file.info) || file.hasRecovered()
 	}
 	return changed
 }
 
-func same(a, b os.FileInfo) bool {
-	if a == nil || b == nil {
-		return a == b
+// hasRecovered tries a failed read again, because neither a new owner nor a repaired disk changes the file's time.
+func (f fileState) hasRecovered() bool {
+	if !f.hasFailed {
+		return false
 	}
-	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
+	_, err := userfile.Read(f.path, f.limit)
+	return err == nil
 }

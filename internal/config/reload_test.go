@@ -44,3 +44,15 @@ func TestAVariableCanHoldAListOfAddresses(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAppliedChangesAreInForce(t *testing.T) {
+	running := mustParse(t, "zone: old\nforward: [{method: a, url: 'http://localhost/old'}]")
+	next, _, _ := parse(Default(), "f", []byte("zone: new\nsecurity: {deny: [x]}\n"+
+		"forward: [{method: a, uri: typo}, {method: b, url: 'http://localhost/new'}]"))
+
+	got := InForce(running, next, next.RoutesAfter(running.Routes()))
+
+	if got.Zone != "old" || len(got.Security.Deny) != 1 || len(got.Forward) != 2 {
+		t.Errorf("want the old zone, the new deny list and both routes, got:\n%s", got.Redacted())
+	}
+}

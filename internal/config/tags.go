@@ -85,28 +85,3 @@ func suggest(typed string, names []string) string {
 	}
 	return ""
 }
-
-// NeedRestart returns the top-level keys with changes that take effect only after a restart.
-func NeedRestart(running, next Config) []string {
-	running.Files, running.Log.Level, running.Security.Deny = next.Files, next.Log.Level, next.Security.Deny
-	running.Discovery.Sources = reloadedSources(running.Discovery.Sources, next.Discovery.Sources)
-	running.Skipped = next.Skipped
-	running.Faulty = next.Faulty
-	running.Recover = next.Recover
-	running.Repeat = next.Repeat
-	running.Warnings, running.Forward, running.ForwardFile = next.Warnings, next.Forward, next.ForwardFile
-	running.Gateway.Token, running.Gateway.AcceptToken, running.Gateway.Methods = next.Gateway.Token, next.Gateway.AcceptToken, next.Gateway.Methods
-	running.Gateway.TrustedNetworks = next.Gateway.TrustedNetworks
-	running.Gateway.DefaultMethod = next.Gateway.DefaultMethod
-	if running.Security.Key != "" && next.Security.Key != "" {
-		running.Security.Key, running.Security.AcceptKey = next.Security.Key, next.Security.AcceptKey
-	}
-	var keys []string
-	before, after := reflect.ValueOf(running), reflect.ValueOf(next)
-	for i := range before.NumField() {
-		if !reflect.DeepEqual(before.Field(i).Interface(), after.Field(i).Interface()) {
-			keys = append(keys, before.Type().Field(i).Tag.Get("yaml"))
-		}
-	}
-	return keys
-}

@@ -18,6 +18,7 @@ type Certificate struct {
 	certFile, keyFile string
 	log               *slog.Logger
 	loaded            disk.Reread[*tls.Certificate]
+	warned            string // the error that was logged last; only reload uses it
 }
 
 // LoadCertificate reads the PEM files of a certificate and its key.
@@ -43,8 +44,12 @@ func (c *Certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 func (c *Certificate) reload(last *tls.Certificate) *tls.Certificate {
 	pair, err := c.load()
 	if err != nil {
-		c.log.Warn("the gateway continues with its previous certificate", "err", err)
+		if err.Error() != c.warned {
+			c.log.Warn("the gateway continues with its previous certificate", "err", err)
+		}
+		c.warned = err.Error()
 		return last
 	}
+	c.warned = ""
 	return pair
 }

@@ -62,7 +62,9 @@ func (a *admin) debugFiles() []debugSource {
 		}},
 		{Name: "log.txt", Description: "last log lines", Read: func(context.Context) ([]byte, error) { return a.log.Recent.Lines(), nil }},
 		{Name: "config.yaml", Description: "configuration with all defaults, without secrets", Read: func(context.Context) ([]byte, error) {
-			return []byte(a.cfg.Redacted()), nil
+			cfg := *a.inForce.Load()
+			cfg.Log.Level = strings.ToLower(a.log.level.Level().String()) // the admin API can change it too
+			return []byte(cfg.Redacted()), nil
 		}},
 	}
 }

@@ -45,8 +45,8 @@ func saveJSON(path string, content any) error {
 	return atomicfile.Replace(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(content) })
 }
 
-// takeMissed reads the file, and removes it so that no number is reported twice.
-func (n *Node) takeMissed() map[string]uint32 {
+// readMissed reads the file. It stays until the node runs, because the start can still fail.
+func (n *Node) readMissed() map[string]uint32 {
 	if n.missedPath == "" {
 		return nil
 	}
@@ -56,12 +56,23 @@ func (n *Node) takeMissed() map[string]uint32 {
 		return nil
 	}
 	if err == nil {
-		err = errors.Join(json.Unmarshal(data, &saved), os.Remove(n.missedPath))
+		n.hasMissed = true
+		err = json.Unmarshal(data, &saved)
 	}
 	if err != nil {
 		n.log.Warn("cannot read how many casts the last process has lost", "file", n.missedPath, "err", err)
 	}
 	return saved.Missed
+}
+
+// removeMissed removes the file, so that no number is reported twice.
+func (n *Node) removeMissed() {
+	if !n.hasMissed {
+		return
+	}
+	if err := os.Remove(n.missedPath); err != nil {
+		n.log.Warn("the next process will report the same lost casts again", "file", n.missedPath, "err", err)
+	}
 }
 
 // saveMissed is called after the last application was disconnected.

@@ -61,7 +61,8 @@ type Options struct {
 // A Node is one member of a cluster. Its parts are listed in the order of the data: discovery finds addresses, the overlay connects to them
 // and knows the members, rpc calls the members, and the sockets serve applications and operators.
 type Node struct {
-	cfg     config.Config
+	cfg     config.Config                 // of the start
+	inForce atomic.Pointer[config.Config] // cfg with the changes that reloads have applied
 	load    func() (config.Config, error)
 	log     Logger
 	version string
@@ -89,6 +90,7 @@ type Node struct {
 	membersPath string // empty if the node has no place for files
 	missedPath  string // see saveMissed
 	servedPath  string // see keepServed
+	hasMissed   bool   // readMissed has read its file
 
 	selfChanged chan struct{} // has a value when the entry of this node has changed; capacity 1
 
@@ -112,6 +114,7 @@ func New(ctx context.Context, o Options) (*Node, error) {
 		reloads: make(chan struct{}, 1), leaving: make(chan struct{}), selfChanged: make(chan struct{}, 1),
 	}
 	n.aborted, n.abort = context.WithCancelCause(context.WithoutCancel(ctx))
+	n.inForce.Store(&n.cfg)
 	n.log.queue.catchPanics(panics.Handler(n.abort))
 	if err := n.wire(ctx, o); err != nil {
 		n.Close()
@@ -123,7 +126,8 @@ func New(ctx context.Context, o Options) (*Node, error) {
 // wire creates the parts. Each step uses those before it. parts.go has their configurations.
 func (n *Node) wire(ctx context.Context, o Options) (err error) {
 	n.cfg.LogWarnings(n.log.Logger)
-	if err := n.wireOverlay(ctx, o); err != nil {
+	links, err := n.wireOverlay(ctx, o)
+	if err != nil {
 		return err
 	}
 	sources, err := n.wireDiscovery(o)
@@ -133,7 +137,6 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 	if err := n.wireCalls(ctx, o, sources); err != nil {
 		return err
 	}
-	n.doctor = health.NewDoctor(n.doctorParts())
 	if err := n.wireHTTP(ctx, o); err != nil {
 		return err
 	}
@@ -141,25 +144,27 @@ func (n *Node) wire(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	n.probes, err = newProbes(ctx, n)
-	return err
+	if err != nil {
+		return err
+	}
+	// The saver can rename files, so it follows all steps that can fail.
+	n.saver = buckets.NewSaver(saverConfig(n.cfg, &links), n.mesh, n.log.Logger)
+	n.doctor = health.NewDoctor(n.doctorParts())
+	return nil
 }
 
-// wireOverlay creates the connections to other nodes, and gives them the saved entries.
-func (n *Node) wireOverlay(ctx context.Context, o Options) (err error) {
+// wireOverlay creates the connections to other nodes, and returns their configuration.
+func (n *Node) wireOverlay(ctx context.Context, o Options) (c overlay.Config, err error) {
 	n.keys, err = sharedKeys(n.cfg)
 	if err != nil {
-		return fmt.Errorf("security: %w", err)
+		return c, fmt.Errorf("security: %w", err)
 	}
-	c, err := n.overlayConfig(ctx, o)
+	c, err = n.overlayConfig(ctx, o)
 	if err != nil {
-		return err
+		return c, err
 	}
 	n.mesh, err = overlay.New(c, n.log.Logger)
-	if err != nil {
-		return err
-	}
-	n.saver = buckets.NewSaver(saverConfig(n.cfg, &c), n.mesh, n.log.Logger)
-	return nil
+	return c, err
 }
 
 // wireDiscovery creates the sources, and the part that merges their addresses.
@@ -189,7 +194,7 @@ func (n *Node) wireCalls(ctx context.Context, o Options, sources []discovery.Sou
 	n.missedPath = besideMembers(n.membersPath, "missed")
 	n.servedPath = besideMembers(n.membersPath, "served")
 	n.recoverer = newRecoverer(n, o.Memory, besideMembers(n.membersPath, "recoveries"))
-	n.calls, err = rpc.New(n.mesh, n.rpcConfig(o.Memory, sources, n.takeMissed()))
+	n.calls, err = rpc.New(n.mesh, n.rpcConfig(o.Memory, sources, n.readMissed()))
 	return err
 }
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -58,7 +59,7 @@ func (n *Node) overlayConfig(ctx context.Context, options Options) (overlay.Conf
 		o.Keys = n.keys
 	default:
 		if o.Keys, err = keys.FromFiles(keys.Files{
-			Cert: s.CertificateFile, Key: s.KeyFile, CA: s.AuthorityFile, Identity: keys.Identity(s.Identity),
+			Cert: s.CertificateFile, Key: s.KeyFile, CA: s.AuthorityFile, Identity: keys.Identity(s.Identity), Name: name,
 		}, n.log.Logger); err != nil {
 			return o, fmt.Errorf("security: %w", err)
 		}
@@ -199,7 +200,7 @@ func socketConfig(a config.API) (local.Socket, error) {
 	if err != nil {
 		return s, fmt.Errorf("api.mode: %w", err)
 	}
-	s.Mode = fs.FileMode(mode)
+	s.Mode = cmp.Or(fs.FileMode(mode), 0o600) // package local would take 0 for its default, which admits all users
 	if a.Group == "" {
 		return s, nil
 	}

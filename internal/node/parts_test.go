@@ -52,3 +52,9 @@ func TestEveryPartAcceptsWhatTheConfigurationAllows(t *testing.T) {
 		n.Close()
 	}
 }
+
+func TestASocketWithoutPermissionsAdmitsOnlyItsOwner(t *testing.T) {
+	if s, err := socketConfig(config.API{Mode: "0000"}); err != nil || s.Mode != 0o600 {
+		t.Errorf("got the mode %o and %v, want 600", s.Mode, err)
+	}
+}

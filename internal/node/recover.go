@@ -39,6 +39,8 @@ const (
 // recoverer drives package recovery: it gives it the calls, the members and the marks of other nodes, makes its writes
 // and calls, and logs. It also logs the failed calls of applications.
 type recoverer struct {
+	restored sync.Once // for restore
+
 	node         *Node
 	memory       *memory.Budget // nil: no limit
 	path         string         // see save
@@ -149,7 +151,7 @@ func (r *recoverer) publish(change func()) {
 // run recovers instances until ctx ends.
 func (r *recoverer) run(ctx context.Context) error {
 	defer r.running.Wait()
-	r.restore()
+	r.restored.Do(r.restore)
 	var look <-chan time.Time // nil while the machine is idle
 	news := r.news            // nil during the pause after a step
 	for {

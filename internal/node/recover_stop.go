@@ -58,6 +58,7 @@ const (
 
 // save writes the file if it is needed. It is called after the last call has ended.
 func (r *recoverer) save() {
+	r.restored.Do(r.restore) // a node that stops at once can get here first, and run would then remove the file
 	r.mu.Lock()
 	r.machine.Stop(time.Now()) // a node that ends because of an error has not left
 	saved := r.machine.Save(r.isHandedOver.Load(), r.node.life.State().Has(life.Members))

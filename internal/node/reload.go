@@ -63,6 +63,7 @@ func (n *Node) reload() config.Files {
 	n.mesh.Deny(cfg.Security.Deny)
 	n.configureHTTP(cfg)
 	n.reloadSources(cfg.Discovery.Sources)
+	n.inForce.Store(new(config.InForce(*n.inForce.Load(), cfg, n.plain.routes)))
 	files := n.judgeConfig(cfg)
 	if changed := config.NeedRestart(n.cfg, cfg); len(changed) > 0 {
 		n.log.Warn("configuration reloaded, but some changes need a restart", "keys", changed)

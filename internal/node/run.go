@@ -22,6 +22,7 @@ func (n *Node) Run(ctx context.Context) error {
 	left := make(chan struct{})
 	work, stop := context.WithCancel(panics.WithHandler(n.aborted, caught)) // the parts must run until the node has left
 	defer stop()
+	n.removeMissed()
 	n.configureHTTP(n.cfg)
 	parts, work := errgroup.WithContext(beat.With(work, n.mesh.Beat()))
 	lists := namedDiscovery{n.finder, n}

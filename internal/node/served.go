@@ -83,7 +83,7 @@ func (n *Node) keepServed(ctx context.Context) error {
 				n.writeServed(methods, nil)
 			}
 		case <-ctx.Done():
-			if n.aborted.Err() == nil {
+			if n.aborted.Err() == nil && !n.NameInUse() { // a failed start keeps the file of the previous process
 				n.writeServed(n.served(), n.calls.Instances().Serving(time.Now()))
 			}
 			return nil

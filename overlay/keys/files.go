@@ -35,6 +35,7 @@ type Files struct {
 	Key      string // private key
 	CA       string // certificate authorities
 	Identity Identity
+	Name     string // name of the node, which a renewed certificate must allow; empty: any
 }
 
 // certs is a Source that reads certificates from files. Each handshake checks whether the files have changed, at most
@@ -54,67 +55,58 @@ type certSet struct {
 	roots *x509.CertPool
 
 	lacksUsage error // see CheckUsages
+	refused    error // see CheckRenewal
 
 	signedBy string   // fingerprint of the authority that has signed this node's certificate
 	accepted []string // fingerprints of all authorities
 }
 
 // FromFiles returns a Source that reads certificate files, and reads them again when they change. If new files are
-// invalid, it logs a warning and keeps using the previous ones.
+// invalid or fail CheckOwn, it logs a warning and keeps using the previous ones.
 func FromFiles(files Files, log *slog.Logger) (Source, error) {
 	if files.Identity != PerNode && files.Identity != Shared {
 		return nil, fmt.Errorf("certificate files: identity %q is invalid; use %s or %s", files.Identity, PerNode, Shared)
 	}
 	c := &certs{files: files, log: log}
-	seen, err := c.stat()
-	if err != nil {
-		return nil, fmt.Errorf("certificate files: %w", err)
-	}
+	c.seen = c.stat()
 	set, err := c.load()
 	if err != nil {
 		return nil, fmt.Errorf("certificate files: %w", err)
 	}
-	c.seen = seen
 	c.now.Set(set)
 	return c, nil
 }
 
 func (c *certs) current() certSet { return c.now.Get(certReload, c.reload) }
 
+// reload tries refused files again even if they look unchanged, because their permissions or the clock can change.
 func (c *certs) reload(last certSet) certSet {
-	seen, err := c.stat()
-	if err == nil && slices.EqualFunc(seen[:], c.seen[:], sameFile) {
-		return last
-	}
-	var set certSet
-	if err == nil {
-		set, err = c.load()
-	}
-	if err != nil {
-		if c.seen != seen {
-			c.log.Warn("changed certificate files cannot be used; the previous certificate stays in use", "err", err)
-		}
-		c.seen = seen
+	seen := c.stat()
+	hasChanged := !slices.EqualFunc(seen[:], c.seen[:], disk.IsUnchanged)
+	if !hasChanged && last.refused == nil {
 		return last
 	}
 	c.seen = seen
+	set, err := c.load()
+	if err == nil {
+		err = checkOwn(c, set.own.Leaf, c.files.Name, set.ends())
+	}
+	if err != nil {
+		if hasChanged {
+			c.log.Warn("changed certificate files cannot be used; the previous certificate stays in use", "err", err)
+		}
+		last.refused = err
+		return last
+	}
 	c.log.Info("certificate files reloaded", "cert", c.files.Cert)
 	return set
 }
 
-// sameFile reports whether a file is unchanged. It returns false if the file was missing.
-func sameFile(a, b os.FileInfo) bool {
-	return a != nil && b != nil && os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
-}
-
-func (c *certs) stat() (seen [3]os.FileInfo, err error) {
+func (c *certs) stat() (seen [3]os.FileInfo) {
 	for i, name := range []string{c.files.Cert, c.files.Key, c.files.CA} {
-		seen[i], err = disk.Stat(name)
-		if err != nil {
-			return [3]os.FileInfo{}, fmt.Errorf("check the certificate files: %w", err)
-		}
+		seen[i], _ = disk.Stat(name) // load reports the error
 	}
-	return seen, nil
+	return seen
 }
 
 func (c *certs) load() (certSet, error) {
@@ -191,22 +183,30 @@ func Ends(s Source) time.Time {
 	return time.Time{}
 }
 
-func (c *certs) Ends() time.Time {
-	set := c.current()
-	return ends(set.own, set.roots)
+func (c *certs) Ends() time.Time { return c.current().ends() }
+
+// AuthorityEnds returns when the authorities above the certificate of a source expire, or the zero time if the source
+// knows none.
+func AuthorityEnds(s Source) time.Time {
+	if c, ok := s.(*certs); ok {
+		return c.current().authorityEnds()
+	}
+	return time.Time{}
 }
 
-// ends returns when the last valid chain from a certificate to an authority expires. A chain expires with its first
-// certificate.
-func ends(own *tls.Certificate, roots *x509.CertPool) time.Time {
-	chains, err := chainsOf(own, roots)
-	if err != nil { // the authorities of the peers can differ
-		return own.Leaf.NotAfter
+// ends returns when the certificate expires, or the last valid chain above it.
+func (s certSet) ends() time.Time {
+	if above := s.authorityEnds(); !above.IsZero() && above.Before(s.own.Leaf.NotAfter) {
+		return above
 	}
-	var last time.Time
+	return s.own.Leaf.NotAfter
+}
+
+func (s certSet) authorityEnds() (last time.Time) {
+	chains, _ := chainsOf(s.own, s.roots) // there can be none, because the authorities of the peers can differ
 	for _, chain := range chains {
-		if first := Expiry(chain); first.After(last) {
-			last = first
+		if above := chain[1:]; len(above) > 0 && Expiry(above).After(last) {
+			last = Expiry(above)
 		}
 	}
 	return last

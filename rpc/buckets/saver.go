@@ -54,6 +54,9 @@ type Saver struct {
 
 	readCommon, readGroups int // bytes of the entries that were read, see Config.Bytes
 
+	unused    []UnusedFile              // set by NewSaver, never changed
+	undeleted disk.Reread[[]UnusedFile] // those of them that still exist
+
 	saving  sync.Mutex // held while the file is written; guards digest, savedAt and merged
 	digest  uint64     // of the entries in the file
 	savedAt time.Time
@@ -67,8 +70,6 @@ type Saver struct {
 type SaverStatus struct {
 	Folder string // empty: nothing is saved
 	Error  string // why the last file could not be written; empty: it was written
-	Unused string // the path of a file that was not read
-	Why    string // it was not read
 }
 
 // NewSaver passes the entries in the file to mesh, and returns a Saver that does nothing until Run or Save is called.
@@ -77,6 +78,7 @@ func NewSaver(cfg SaverConfig, mesh SaverMesh, log *slog.Logger) *Saver {
 	s.urgent = make(chan struct{}, 1)
 	if cfg.Folder != "" {
 		s.removeParts()
+		s.findUnused()
 		s.read(s.path(), time.Now())
 		for _, group := range cfg.Groups {
 			if path := s.groupPath(group); s.read(path, time.Now()) {
@@ -115,12 +117,9 @@ func (s *Saver) read(path string, now time.Time) bool {
 			return true
 		}
 	}
-	s.status.Unused, s.status.Why = s.unusedPath(), err.Error()
-	if os.Rename(path, s.status.Unused) != nil {
-		s.status.Unused = path
-	}
+	path = s.setAside(path, err)
 	s.log.Warn("did not read the saved settings and counters; if all nodes were stopped, restore them with starling state restore",
-		"path", s.status.Unused, "why", err)
+		"path", path, "why", err)
 	return false
 }
 
@@ -152,17 +151,6 @@ func (s *Saver) merge(at time.Time, entries []protocol.SharedEntry) error {
 }
 
 func isOfUser(e protocol.SharedEntry) bool { return !protocol.IsOwnKey(e.Key) }
-
-// unusedPath returns a path that does not exist. Earlier unused files must stay until an operator has looked at them.
-func (s *Saver) unusedPath() string {
-	path := s.path() + ".unused"
-	for i := 2; ; i++ {
-		if _, err := os.Lstat(path); err != nil {
-			return path
-		}
-		path = fmt.Sprintf("%s.unused-%d", s.path(), i)
-	}
-}
 
 // removeParts removes the incomplete files of processes that were killed. Another sidecar can use the same folder, and write one now.
 func (s *Saver) removeParts() {

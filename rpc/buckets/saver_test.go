@@ -64,7 +64,7 @@ func TestEntriesSurviveWhenAllNodesStop(t *testing.T) {
 
 		time.Sleep(2 * 24 * time.Hour)
 		a, b = start(filepath.Join(folder, "a"), "shop", 3), start(filepath.Join(folder, "b"), "shop", 4)
-		if a.Len() != 3 || a.saver.Status().Unused != "" {
+		if a.Len() != 3 || len(a.saver.Unused()) > 0 {
 			t.Fatalf("%d entries after the start: %+v", a.Len(), a.saver.Status())
 		}
 		for _, e := range b.All() {
@@ -108,11 +108,11 @@ func TestAFileThatIsNotReadStaysUnderAnotherName(t *testing.T) {
 					now = now.Add(test.wait)
 				}
 				m.saver.read(m.saver.path(), now)
-				st := m.saver.Status()
-				if m.Len() > 0 || st.Unused != path+".unused" || !strings.Contains(st.Why, test.why) {
+				st := m.saver.Unused()[0]
+				if m.Len() > 0 || st.Path != path+".unused" || !strings.Contains(st.Why, test.why) {
 					t.Errorf("%d entries, %+v", m.Len(), st)
 				}
-				if _, err := os.Stat(st.Unused); err != nil {
+				if _, err := os.Stat(st.Path); err != nil {
 					t.Error(err)
 				}
 			})
@@ -131,7 +131,7 @@ func TestAnUnusedFileIsNeverReplaced(t *testing.T) {
 	typo.put("flags/dark", "off")
 	typo.saver.Save(t.Context())
 	last := start(folder, "shop", 5)
-	if got := last.saver.Status().Unused; got != filepath.Join(folder, "entries.unused-2") {
+	if got := last.saver.unused[1].Path; got != filepath.Join(folder, "entries.unused-2") {
 		t.Errorf("the second unused file is %q", got)
 	}
 	if saved, err := ReadFile(filepath.Join(folder, "entries.unused")); err != nil || saved.Cluster != "shop" || len(saved.Entries) != 1 {
@@ -212,7 +212,7 @@ func TestAFileThatDoesNotFitIntoTheMemoryIsKept(t *testing.T) {
 		m := &mesh{SharedStore: overlaytest.NewSharedStore(small, peer.ID{2})}
 		m.saver = NewSaver(SaverConfig{Folder: folder, Cluster: "c", Groups: []string{"shop"}, Bytes: small.MergedBytes(), ReadFor: time.Hour}, m, slog.New(slog.DiscardHandler))
 		m.saver.Save(t.Context())
-		if kept, err := ReadFile(m.saver.Status().Unused); err != nil || len(kept.Entries) != 1 {
+		if kept, err := ReadFile(m.saver.unused[0].Path); err != nil || len(kept.Entries) != 1 {
 			t.Errorf("%s is lost: %v", key, err)
 		}
 	}

@@ -52,6 +52,14 @@ func Stat(path string) (fs.FileInfo, error) {
 	return os.Stat(path)
 }
 
+// IsUnchanged reports whether two results of Stat describe the same version of a file. nil stands for a missing file.
+func IsUnchanged(a, b fs.FileInfo) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
+}
+
 // rereadWait is how long a reader waits for new content before it goes on with the old one.
 const rereadWait = 500 * time.Millisecond
 

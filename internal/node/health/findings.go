@@ -10,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -42,7 +43,7 @@ var Checks = [][2]string{
 	{CheckInstances, "discovery lists instances that are not members"},
 	{CheckFiles, "a file does not respond"},
 	{CheckRecovery, "instances have missed calls of this node, and their recovery is pending"},
-	{CheckCertificate, "the node's certificate expires soon, or has expired"},
+	{CheckCertificate, "the node's certificate expires soon or has expired, or its replacement is unusable"},
 	{CheckClock, "clocks of nodes differ by a minute or more"},
 	{CheckReach, "members to which others cannot connect"},
 	{CheckAddress, "members that advertise the same address"},
@@ -78,6 +79,8 @@ type Facts struct {
 	Config Config
 
 	CertificateFrom, CertificateEnds time.Time // when it is valid; zero if it does not expire
+	AuthorityEnds                    time.Time // zero if the authority is not known
+	RefusedRenewal                   error     // why the changed certificate files are not in use
 	LacksUsage                       error     // the certificate is only for servers, or only for clients
 	Clocks                           []Clock
 	Nodes                            []Node
@@ -94,6 +97,7 @@ type Facts struct {
 	Conflicts                        int    // keys of the replicated state that were changed on both sides of the last partition
 	PartitionEnded                   time.Time
 	Saved                            Saved
+	Unused                           []buckets.UnusedFile
 	Groups                           []Group
 	Deleted                          []protocol.SharedDeleted // the buckets with deleted or expired keys
 	Slowdowns                        []rpc.Slowdown
@@ -169,9 +173,9 @@ func (f Facts) check(nodes nodeFindings) (Status, []Finding) {
 	}
 	findings = append(findings, f.Config.finding())
 	return status, slices.Concat( // their notes have a Fix
-		findings, f.overload(), f.instances(), f.partition(), f.conflicts(), f.Saved.read(), f.deleted(), f.slowdowns(),
+		findings, f.overload(), f.instances(), f.partition(), f.conflicts(), f.unused(), f.deleted(), f.slowdowns(),
 		f.slowFiles(), f.recoveries(), []Finding{nodes.versions}, f.strangers(), f.truncated(), f.lostAddress(),
-		f.usages(),
+		f.usages(), f.renewal(),
 	)
 }
 
@@ -219,7 +223,8 @@ func joined(s State, status Status) (findings []Finding) {
 }
 
 const (
-	// renewBefore is the remaining time at which the check of a certificate fails.
+	// renewBefore is the remaining time at which the check of an authority fails. That of a certificate fails in
+	// the last third of its lifetime, but not earlier than this.
 	renewBefore = 30 * 24 * time.Hour
 	// shortLived is the maximum lifetime of certificates that are renewed automatically. For them, the check fails in the last
 	// tenth of their lifetime.
@@ -230,14 +235,19 @@ func (f Facts) certificate() []Finding {
 	if f.CertificateEnds.IsZero() {
 		return nil
 	}
-	within := renewBefore
-	if life := f.CertificateEnds.Sub(f.CertificateFrom); life <= shortLived {
+	life := f.CertificateEnds.Sub(f.CertificateFrom)
+	within := min(renewBefore, life/3)
+	if life <= shortLived {
 		within = life / 10
 	}
 	left := f.CertificateEnds.Sub(f.Now)
 	c := Finding{
 		Name: CheckCertificate, OK: left > within, What: "the certificate is valid", Saw: fmt.Sprintf("expires in %s, on %s", span(left), f.CertificateEnds.Format(time.DateOnly)),
 		Fix: "renew the files in security.certificate_file and security.authority_file; the sidecar reloads them without a restart",
+	}
+	if above := f.AuthorityEnds.Sub(f.Now); life > shortLived && !f.AuthorityEnds.IsZero() && above <= renewBefore {
+		c.OK = false
+		c.Saw += "; its authority expires on " + f.AuthorityEnds.Format(time.DateOnly)
 	}
 	if left <= 0 {
 		c.Saw = "expired on " + f.CertificateEnds.Format(time.RFC3339)
@@ -247,6 +257,17 @@ func (f Facts) certificate() []Finding {
 		c.Fix = "correct the clock of this machine, which shows " + f.Now.Format(time.RFC3339)
 	}
 	return []Finding{c}
+}
+
+// renewal returns a finding if the node has refused its changed certificate files.
+func (f Facts) renewal() []Finding {
+	if f.RefusedRenewal == nil {
+		return nil
+	}
+	return []Finding{{
+		Name: CheckCertificate, What: "the certificate files are in use", Saw: f.RefusedRenewal.Error(),
+		Fix: "correct the files; until then, the sidecar uses its previous certificate and authorities",
+	}}
 }
 
 // usages returns a note if the certificate lacks a usage. It is not a failure, because the node can still be a member.

@@ -35,6 +35,13 @@ func TestFindings(t *testing.T) {
 		{"a certificate that has expired", certificate(-300*day, -time.Hour), "expired on 2027-05-01T11"},
 		{"a certificate of an hour, just renewed", certificate(-time.Minute, 59*time.Minute), ""},
 		{"a certificate of an hour that was not renewed", certificate(-57*time.Minute, 3*time.Minute), "expires in 3 minutes"},
+		{"a fresh certificate of 8 days", certificate(0, 8*day), ""},
+		{"a certificate of 30 days before its last third", certificate(-19*day, 11*day), ""},
+		{"a certificate of 30 days in its last third", certificate(-21*day, 9*day), "expires in 9 days"},
+		{"a fresh certificate whose authority ends soon", func(f *Facts) {
+			certificate(0, 20*day)(f)
+			f.AuthorityEnds = now.Add(29 * day)
+		}, "its authority expires on 2027-05-30"},
 		{"a certificate from the future", certificate(day, 100*day), "not valid before"},
 		{"clocks that differ a little", clocks(time.Second, -40*time.Second), ""},
 		{"this clock is wrong", clocks(3*time.Hour, 3*time.Hour, 3*time.Hour), "this machine is 3 hours behind"},

@@ -140,9 +140,8 @@ func (f Facts) groups() (findings []Finding) {
 
 // Saved is the file with the settings and counters of the replicated state.
 type Saved struct {
-	Folder      string // state.folder; empty: nothing is saved
-	Error       string // why the file cannot be written
-	Unused, Why string // a file that was not read when the sidecar started
+	Folder string // state.folder; empty: nothing is saved
+	Error  string // why the file cannot be written
 }
 
 // written returns a finding only if entries are saved. troubles are the problems of other files. The entries are
@@ -162,13 +161,15 @@ func (s Saved) written(troubles []string) []Finding {
 	return []Finding{c}
 }
 
-// read returns a note if there is an unused file.
-func (s Saved) read() []Finding {
-	if s.Unused == "" {
-		return nil
+// unused returns a note for each state file that a sidecar has not read.
+func (f Facts) unused() (notes []Finding) {
+	for _, file := range f.Unused {
+		notes = append(notes, Finding{
+			Name: CheckSaved, OK: true, What: "saved settings and counters were read",
+			Saw: file.Path + " was not read: " + file.Why,
+			Fix: "if all nodes were stopped and settings are missing now, run `starling state restore " + file.Path +
+				"` on one node; delete the file when you no longer need it",
+		})
 	}
-	return []Finding{{
-		Name: CheckSaved, OK: true, What: "saved settings and counters were read", Saw: fmt.Sprintf("%s was not read: %s", s.Unused, s.Why),
-		Fix: fmt.Sprintf("if all nodes were stopped and settings are missing now, run `starling state restore %s` on one node; otherwise ignore this", s.Unused),
-	}}
+	return notes
 }

@@ -65,6 +65,7 @@ func (d *Doctor) addRecent(f *Facts) {
 	f.PartitionEnded, f.Conflicts = partition.Until, conflicts
 	f.Deleted = d.Calls.Entries.Deleted()
 	f.Saved = Saved(d.Saver.Status())
+	f.Unused = d.Saver.Unused()
 	if f.Saved.Folder != "" { // only Saved.written needs it, and it takes time in a large cluster
 		f.MajorityRisk = d.Calls.Members.Risk()
 	}

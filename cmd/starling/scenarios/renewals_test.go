@@ -1,0 +1,75 @@
+package scenarios
+
+import (
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/internal/node/nodetest"
+)
+
+func TestAnUnusableCertificateDoesNotReplaceAGoodOne(t *testing.T) {
+	ca := newAuthority(t)
+	inCluster(t, nodetest.Options{Nodes: 2, ConfigOf: ca.configOf}, func(t *testing.T, w world) {
+		n := w.Node(1)
+		for why, change := range map[string]func(*x509.Certificate){
+			`issued for "other"`: func(c *x509.Certificate) { c.DNSNames = []string{"other"} },
+			"expired on":         func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) },
+		} {
+			ca.issue(n.Dir(), n.Name, change)
+			w.awaitOutput(n, 5*time.Second, "check", 6, why, "previous certificate")
+
+			w.Node(2).Restart()
+			w.awaitComplete(time.Minute)
+
+			cfg, err := config.Load(filepath.Join(n.Dir(), "config.yaml"))
+			check(t, err)
+			wantWords(t, "validate", cfg.CheckFiles("f", nil).Error(), why)
+		}
+	})
+}
+
+func TestAFailedStartKeepsEachFile(t *testing.T) {
+	var more string
+	configOf := func(n *nodetest.Node) string { return fmt.Sprintf("state: {folder: %q}\n", n.Dir()) + more }
+	inCluster(t, nodetest.Options{Nodes: 1, ConfigOf: configOf}, func(t *testing.T, w world) {
+		n := w.Node(1)
+		stored := func() map[string]string {
+			files := map[string]string{}
+			paths, _ := filepath.Glob(filepath.Join(n.Dir(), "*"))
+			for _, path := range paths {
+				data, _ := os.ReadFile(path)
+				files[filepath.Base(path)] = string(data)
+			}
+			delete(files, "config.yaml")
+			return files
+		}
+		w.must(n, "state put flags mode on")
+		n.Stop()
+		n.WriteFile("api.sock.missed", `{"format": 1, "missed": {"m": 3}}`)
+		before := stored()
+
+		more = "cluster: renamed\napi: {group: no-such-group}"
+		if n.TryStart() == nil || !maps.Equal(stored(), before) {
+			t.Fatalf("want a failed start that keeps the files %q, got %q", before, stored())
+		}
+
+		// A start that succeeds sets the entries aside. Later processes report them until they are deleted.
+		more = "cluster: renamed"
+		n.Start()
+		n.WriteFile("entries.unused-2", "")
+		n.Restart()
+		w.awaitOutput(n, 5*time.Second, "check", 6, "entries.unused was not read", "entries.unused-2 was not read")
+		check(t, os.Remove(filepath.Join(n.Dir(), "entries.unused-2")))
+		w.Sleep(2 * time.Second)
+		if out, _ := w.run(n, "check"); strings.Contains(out, "unused-2") {
+			t.Errorf("check names a deleted file:\n%s", out)
+		}
+	})
+}
