@@ -16,7 +16,7 @@ import (
 func (v *Views) isLarge() bool { return len(v.members) > v.cfg.Passive }
 
 // refersToMembers reports whether this node sends a joining node to other members instead of evicting a peer for it.
-// A seed recognizes itself by its peers, because nearly all of them have joined here.
+// A seed recognizes itself by its peers, because all of them have joined here.
 func (v *Views) refersToMembers(joiner peer.ID) bool {
 	joined := 0
 	for _, l := range v.active.All() {
@@ -25,7 +25,7 @@ func (v *Views) refersToMembers(joiner peer.ID) bool {
 		}
 	}
 	hasReturned := v.cooling.Has(joiner)
-	return v.isLarge() && v.active.Len() >= v.cfg.Active && joined >= v.cfg.Floor && !hasReturned
+	return v.isLarge() && joined >= v.cfg.Active && !hasReturned
 }
 
 // refer refuses a Join, and names random members. The cool-down records that the node was here.
