@@ -1,8 +1,8 @@
 # Each line with "##" is the help text of its target. `make` alone prints them.
 .DEFAULT_GOAL := help
 
-# With -trimpath, a build does not depend on its directory, so all clones share one build cache. They also share the tools in CACHE.
-export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell go env GOFLAGS 2>/dev/null))
+# demo and test set no compiler flags, so that `go install` and `go test` reuse what they have compiled.
+# All clones share the tools in CACHE.
 CACHE        := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/starling
 LINT_VERSION := v2.15.0
 LINT         := $(CACHE)/golangci-lint-$(LINT_VERSION)/golangci-lint
@@ -12,12 +12,10 @@ GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM         := $(CACHE)/gotestsum-$(GOTESTSUM_VERSION)/gotestsum
 
 # Every target that runs Go tests uses GOTEST. `make lint` does what go vet does. Example: make test TESTFLAGS=-count=1
+# -short=false adds the long parts, which a plain `go test` omits. A target can omit them again with -short.
 # .ci/run sets JUNIT, the prefix of the report files of all languages.
 GOTEST = $(if $(JUNIT),$(GOTESTSUM) --hide-summary skipped --junitfile "$$(mktemp $(JUNIT).XXXXXX.go.xml)" --,go test) \
-	-vet=off -timeout 60m $(TESTFLAGS)
-# Random tests repeat the same cases, so that a failure belongs to the change. `make soak` tries new ones.
-export RAPID_SEED    ?= 1
-export NODETEST_SEED ?= 1
+	-short=false -vet=off -timeout 60m $(TESTFLAGS)
 # Container images often set this. Tests start Python hundreds of times, and each start would compile the library again.
 unexport PYTHONDONTWRITEBYTECODE
 # any joins the names of tests to a pattern for -run.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/testing/freeport"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
@@ -130,7 +131,7 @@ func parsePage(text string) *document {
 			i = end
 		}
 	}
-	if testing.Short() {
+	if testing.Short() && os.Getenv("UPDATE_DOCS") == "" {
 		p.dropLongPart()
 	}
 	return p

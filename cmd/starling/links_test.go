@@ -138,9 +138,9 @@ func TestPrintedLinksKeepWorking(t *testing.T) {
 			t.Errorf("a release prints %s: %s", target, why)
 		}
 	}
-	grep := exec.CommandContext(t.Context(), "git", "grep", "-ohE", `docs/[a-z/-]+\.md(#[a-z0-9-]+)?`, "--",
-		"charts/starling", "cmd/starling", "clients/*/src/*", "rpc", "internal/config/comments.go",
-		":!*.md", ":!*_test.go")
+	grep := exec.CommandContext(t.Context(), "grep", "-rIohE", "--exclude=*.md", "--exclude=*_test.go",
+		`docs/[a-z/-]+\.md(#[a-z0-9-]+)?`,
+		"charts/starling", "cmd/starling", "clients/node/src", "clients/python/src", "rpc", "internal/config/comments.go")
 	grep.Dir = "../.."
 	found, err := grep.Output()
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"pgregory.net/rapid"
 
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 // purgeInTurn lets each site purge once.

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 // Lists on the wire have this order.

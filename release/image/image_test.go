@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 var two = []program{{arch: "amd64", text: []byte("for amd64")}, {arch: "arm64", text: []byte("for arm64")}}

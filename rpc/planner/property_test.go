@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 const waits = "confirm=handler require=serving"

@@ -18,6 +18,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 func mustNew(t *testing.T, cfg Config) *DNS {

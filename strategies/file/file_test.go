@@ -14,6 +14,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 func write(t *testing.T, path, text string) {

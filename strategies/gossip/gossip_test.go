@@ -22,6 +22,7 @@ import (
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
 	"github.com/starlingmesh/starling/discovery/keyring"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 var three = []string{"10.1.2.1:7000", "10.1.2.2:7000", "10.1.2.3:7000"}

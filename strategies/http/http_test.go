@@ -27,6 +27,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 // server is a web server whose responses the test sets.

@@ -18,6 +18,7 @@ import (
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
 	"github.com/starlingmesh/starling/internal/testing/poll"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 func TestContractWithEndpointSlices(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/node/nodetest"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	"github.com/starlingmesh/starling/internal/testing/race"
 	"github.com/starlingmesh/starling/rpc/client"
 )

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 // The queue is compared with a list of deadlines that is searched each time.

@@ -13,6 +13,7 @@ import (
 	yaml "gopkg.in/yaml.v3"
 
 	"github.com/starlingmesh/starling/internal/commands/inject/injecttest"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 )
 
 // injected returns the result for manifests with the default pod definition.

@@ -10,7 +10,7 @@
 // the nodes do meanwhile.
 //
 // Node IDs, the choices of the protocols and jitter follow from a seed, which a failed test prints. The environment
-// variable NODETEST_SEED sets it; without it, each cluster gets a new one. The order of goroutines remains random, so
+// variable NODETEST_SEED sets it; with 0, each cluster gets a new one. The order of goroutines remains random, so
 // a seed makes a failure more likely to repeat, but not certain.
 //
 // Virtual time stands still while a goroutine waits for a real socket or a mutex. If a test hangs, look in the stacks that

@@ -1,26 +1,26 @@
 package nodetest
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"os"
 	"strconv"
 	"testing"
 )
 
-// seedVariable is set by the Makefile, so that a failure in CI belongs to the change.
 const seedVariable = "NODETEST_SEED"
 
-// Seed returns the seed from the environment, or else a new one. It is never 0. The log of the test shows how to repeat
-// it.
+// Seed returns the seed from the environment. The default is 1, so that a failure belongs to the change. For 0, it
+// returns a new seed, which is never 0. The log of the test shows how to repeat it.
 func Seed(t *testing.T) uint64 {
 	t.Helper()
-	seed := 1 + rand.Uint64N(1e9)
-	if text := os.Getenv(seedVariable); text != "" {
-		var err error
-		seed, err = strconv.ParseUint(text, 10, 64)
-		if err != nil || seed == 0 {
-			t.Fatalf("%s is %q, want a number above 0", seedVariable, text)
-		}
+	text := cmp.Or(os.Getenv(seedVariable), "1")
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatalf("%s is %q, want a number", seedVariable, text)
+	}
+	if seed == 0 {
+		seed = 1 + rand.Uint64N(1e9)
 	}
 	t.Logf("repeat with %s=%d", seedVariable, seed)
 	return seed

@@ -205,6 +205,9 @@ func within(t *testing.T, wait time.Duration, condition func() error) {
 }
 
 func TestAHistoryWithoutTheReleaseIsReported(t *testing.T) {
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip("there is no git")
+	}
 	dir := t.TempDir()
 	check(t, shell(dir, "git init -q"))
 	if err := checkHistory(dir, "0123abcd"); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {

@@ -1,5 +1,5 @@
-// Package loadtest has the tests that need many processes or much CPU time. With -short, they are skipped. `make verify` runs
-// them while no other tests run.
+// Package loadtest has the tests that need many processes or much CPU time. They need -short=false.
+// `make verify` runs them while no other tests run.
 package loadtest
 
 import (
@@ -15,13 +15,14 @@ import (
 
 	"github.com/starlingmesh/starling/internal/commands/localcluster"
 	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if testing.Short() {
-		fmt.Println("skipped with -short: these tests start 64 processes")
+		fmt.Println("skipped without -short=false: these tests start 64 processes")
 		return
 	}
 	clustertest.Main(m)

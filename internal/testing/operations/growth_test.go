@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	"github.com/starlingmesh/starling/internal/testing/race"
 )
 

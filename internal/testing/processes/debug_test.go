@@ -19,6 +19,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/commands/localcluster"
 	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/rpc/client"
 )

@@ -22,14 +22,13 @@ func TestMessagesAndPagesNameKeysThatExist(t *testing.T) {
 		t.Fatalf("%s has no key api.socket: does this test still read its form?", reference)
 	}
 	key := regexp.MustCompile(`(?:^|[\s(\x60"])((?:api|discovery|security|bootstrap|tuning|overlay|detection|limits)\.[a-z_]+)\b`)
-	files, err := command(t, "git", "ls-files", "*.md", ":!charts", ":!docs/reference/chart.md").Output() // the chart has values of its own
-	if err != nil {
-		t.Fatal(err)
-	}
 	texts := map[string]string{"a string literal": listMessages(sources(t))}
-	for file := range strings.FieldsSeq(string(files)) {
-		texts[file] = read(t, file)
-	}
+	walkWithout(t, isForeign, func(file string, text []byte) {
+		isOfChart := strings.HasPrefix(file, "charts/") || file == "docs/reference/chart.md" // it has values of its own
+		if strings.HasSuffix(file, ".md") && !isOfChart {
+			texts[file] = string(text)
+		}
+	})
 	for file, text := range texts {
 		for _, m := range key.FindAllStringSubmatch(text, -1) {
 			if !known[m[1]] && !strings.HasSuffix(m[1], ".md") && !strings.HasSuffix(m[1], ".sock") {

@@ -82,6 +82,12 @@ var fset = token.NewFileSet()
 // walk reads every text file of the product's module: no binaries, no other modules, nothing hidden but .ci.
 func walk(t *testing.T, visit func(name string, text []byte)) {
 	t.Helper()
+	walkWithout(t, skipped, visit)
+}
+
+// walkWithout reads every text file outside of the directories that skipped selects.
+func walkWithout(t *testing.T, skipped func(dir string) bool, visit func(name string, text []byte)) {
+	t.Helper()
 	err := fs.WalkDir(repository, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -109,11 +115,13 @@ func walk(t *testing.T, visit func(name string, text []byte)) {
 	}
 }
 
-func skipped(dir string) bool {
+// isForeign reports whether tools have written a directory.
+func isForeign(dir string) bool {
 	name := path.Base(dir)
-	if name == "bin" || name == "node_modules" || (strings.HasPrefix(name, ".") && name != ".ci") {
-		return true
-	}
+	return name == "bin" || name == "node_modules" || (strings.HasPrefix(name, ".") && name != ".ci")
+}
+
+func skipped(dir string) bool {
 	_, err := fs.Stat(repository, path.Join(dir, "go.mod"))
-	return err == nil
+	return err == nil || isForeign(dir)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
-	"github.com/starlingmesh/starling/overlay/internal/quick"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/internal/overload"
-	"github.com/starlingmesh/starling/overlay/internal/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

@@ -180,7 +180,7 @@ func (m *mutation) build(bin string) error {
 func (m *mutation) run(bin string, seed uint64) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
 	defer cancel()
-	args := []string{"-test.run=^" + m.by.test + "$", "-test.timeout=" + testTimeout.String()}
+	args := []string{"-test.run=^" + m.by.test + "$", "-test.short=false", "-test.timeout=" + testTimeout.String()}
 	switch {
 	case seed > 0:
 		args = append(args, fmt.Sprintf("-seed=%d", seed))

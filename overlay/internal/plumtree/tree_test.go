@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/overlay/internal/quick"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 

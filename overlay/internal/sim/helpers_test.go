@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/race"
-	"github.com/starlingmesh/starling/overlay/internal/quick"
 )
 
 // For TestSwarm, which is in another package because it uses package faults.
