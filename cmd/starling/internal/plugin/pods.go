@@ -55,12 +55,13 @@ func (r *release) autoInjects(pod *corev1.Pod) bool {
 }
 
 func sidecarOf(pod *corev1.PodSpec) *corev1.Container {
-	containers := slices.Concat(pod.InitContainers, pod.Containers)
-	i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == sidecarName })
-	if i < 0 || configSourceOf(pod) == "" {
-		return nil
+	for _, list := range [][]corev1.Container{pod.InitContainers, pod.Containers} {
+		i := slices.IndexFunc(list, func(c corev1.Container) bool { return c.Name == sidecarName })
+		if i >= 0 && configSourceOf(pod) != "" {
+			return &list[i]
+		}
 	}
-	return &containers[i]
+	return nil
 }
 
 // carried is the source of a configuration that is in an annotation of the pod. No ConfigMap can have this name.
@@ -170,7 +171,7 @@ func (r *release) checkPods(
 	type group struct{ why, repair string }
 	failed := map[string]map[group][]string{hasSidecar: {}, hasImage: {}, hasConfig: {}, isReady: {}}
 	for _, pod := range pods {
-		check, why := r.compare(&corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec})
+		check, why := r.compare(fix.asSubmitted(ctx, pod))
 		g := group{why: why}
 		switch {
 		case dead[pod]:

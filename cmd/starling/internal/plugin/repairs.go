@@ -35,6 +35,11 @@ func (r *repairs) replace(ctx context.Context, pod *corev1.Pod) string {
 		return fmt.Sprintf("%s | kubectl replace --force -f -%s   # FILE has the manifest of %s/%s",
 			r.inject("-f FILE"), flags, owner.Kind, owner.Name)
 	}
+	return r.update(w, r.specOf(ctx, w), pod)
+}
+
+// specOf reads a workload once.
+func (r *repairs) specOf(ctx context.Context, w workload) *workloadSpec {
 	if r.known == nil {
 		r.known = map[workload]*workloadSpec{}
 	}
@@ -45,7 +50,7 @@ func (r *repairs) replace(ctx context.Context, pod *corev1.Pod) string {
 		}
 		r.known[w] = &object.Spec
 	}
-	return r.update(w, r.known[w], pod)
+	return r.known[w]
 }
 
 type workloadSpec struct {
