@@ -28,8 +28,9 @@ type document struct {
 
 	mistake error // the first one in the structure; the edits are then useless
 
-	edits []edit
-	strip int // where a "-" must be inserted if text is added at the end; 0: nowhere
+	edits  []edit
+	filled map[*yaml.Node]bool // the empty flow collections to which an edit adds an entry
+	strip  int                 // where a "-" must be inserted if text is added at the end; 0: nowhere
 
 	// shared: a map or list that needs a change is also used elsewhere, by an alias or a merge key.
 	shared, expanded bool
@@ -44,16 +45,7 @@ type edit struct {
 
 // parse reads one document.
 func parse(text string) (*document, error) {
-	d := &document{lines: []int{0}, eol: "\n", json: isJSON(text)}
-	data := []byte(text)
-	if d.json {
-		data = bytes.ReplaceAll(data, []byte("\t"), []byte(" ")) // YAML does not allow tabs everywhere, JSON does
-	}
-	root, err := yamlfile.Parse("", data, yamlfile.ManifestItemsMax)
-	if err != nil {
-		return nil, err
-	}
-	d.root, d.text = root, []rune(text)
+	d := &document{text: []rune(text), filled: map[*yaml.Node]bool{}, lines: []int{0}, eol: "\n", json: isJSON(text)}
 	if strings.Contains(text, "\r\n") {
 		d.eol = "\r\n"
 	}
@@ -64,7 +56,17 @@ func parse(text string) (*document, error) {
 			d.lines = append(d.lines, i+1)
 		}
 	}
-	return d, nil
+	d.root = d.parseJSON(text)
+	if d.root != nil {
+		return d, nil
+	}
+	data := []byte(text)
+	if d.json {
+		data = bytes.ReplaceAll(data, []byte("\t"), []byte(" ")) // YAML does not allow tabs everywhere, JSON does
+	}
+	var err error
+	d.root, err = yamlfile.Parse("", data, yamlfile.ManifestItemsMax)
+	return d, err
 }
 
 // String returns the text with all changes.
@@ -96,10 +98,7 @@ func (d *document) value(n *yaml.Node) int {
 			break
 		}
 		end = d.propertyEnd(at)
-		at = d.skipSpace(end)
-		for at < len(d.text) && d.text[at] == '#' {
-			at = d.skipSpace(d.lineEnd(at))
-		}
+		at = d.skipComments(end)
 	}
 	if isEmpty(n) {
 		return end
@@ -129,6 +128,15 @@ func isSpace(r rune) bool { return strings.ContainsRune(" \t\r\n\u0085\u2028\u20
 func (d *document) skipSpace(at int) int {
 	for at < len(d.text) && isSpace(d.text[at]) {
 		at++
+	}
+	return at
+}
+
+// skipComments is like skipSpace, and also skips comments.
+func (d *document) skipComments(at int) int {
+	at = d.skipSpace(at)
+	for at < len(d.text) && d.text[at] == '#' {
+		at = d.skipSpace(d.lineEnd(at))
 	}
 	return at
 }
@@ -279,6 +287,32 @@ func (d *document) removeLines(in *yaml.Node, i int) {
 	d.edits = append(d.edits, edit{from: from, to: to})
 }
 
+// removeItem removes the item with the index i from the list under a key of m.
+func (d *document) removeItem(m *yaml.Node, key string, i int) {
+	list := d.get(m, key)
+	item := list.Content[i]
+	d.own(item)
+	switch {
+	case d.shared: // the document is changed again without aliases
+	case isFlow(list) && i > 0:
+		d.edits = append(d.edits, edit{from: d.end(list.Content[i-1], 0), to: d.end(item, 0)})
+	case isFlow(list):
+		to := d.end(item, 0)
+		if next := d.skipComments(to); d.text[next] == ',' {
+			to = next + 1
+		}
+		d.edits = append(d.edits, edit{from: d.at(item), to: to})
+	case len(list.Content) == 1:
+		d.removeLines(m, at(m, key))
+	default:
+		line := item.Line - 1
+		for line > 1 && d.text[d.skipSpace(d.lines[line])] != '-' { // the dash can have a line of its own
+			line--
+		}
+		d.edits = append(d.edits, edit{from: d.lineEnd(d.lines[line] - 1), to: d.lineEnd(d.end(item, d.column(list)))})
+	}
+}
+
 // insertFlow adds an entry to a flow collection, at its end or at its beginning.
 func (d *document) insertFlow(in *yaml.Node, text string, first bool) {
 	if d.lacksBraces(in) {
@@ -286,7 +320,10 @@ func (d *document) insertFlow(in *yaml.Node, text string, first bool) {
 	}
 	at := d.value(in) + 1
 	switch {
+	case d.filled[in]:
+		text = ", " + text
 	case len(in.Content) == 0:
+		d.filled[in] = true
 	case first:
 		text += ", "
 	default:
@@ -319,17 +356,22 @@ func (d *document) block(v *yaml.Node, indent int) string {
 }
 
 // flow returns a value in one line, as JSON if the document is JSON.
-func (d *document) flow(v *yaml.Node) string { return encode(d.inFlow(v)) }
+func (d *document) flow(v *yaml.Node) string {
+	if d.json {
+		return toJSON(v)
+	}
+	return encode(inFlow(v))
+}
 
-func (d *document) inFlow(v *yaml.Node) *yaml.Node {
+func inFlow(v *yaml.Node) *yaml.Node {
 	c := &yaml.Node{Kind: v.Kind, Tag: v.Tag, Value: v.Value, Style: v.Style &^ (yaml.LiteralStyle | yaml.FoldedStyle)}
 	if v.Kind != yaml.ScalarNode {
 		c.Style = yaml.FlowStyle
-	} else if strings.Contains(v.Value, "\n") || d.json && v.ShortTag() == "!!str" {
+	} else if strings.Contains(v.Value, "\n") {
 		c.Style = yaml.DoubleQuotedStyle
 	}
 	for _, child := range v.Content {
-		c.Content = append(c.Content, d.inFlow(child))
+		c.Content = append(c.Content, inFlow(child))
 	}
 	return c
 }

@@ -144,6 +144,7 @@ type Change struct {
 	Object     string   // kind and name
 	Containers []string // that can use the sidecar; none: the object was copied unchanged
 	Notes      []string // what its author should know
+	IsFirst    bool     // the object has received a sidecar, and had none before
 }
 
 // withoutBareCR replaces the line end CR, at which kubectl does not split documents.

@@ -1,8 +1,10 @@
 package inject
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"reflect"
 	"regexp"
 	"runtime"
@@ -29,6 +31,31 @@ func injected(t *testing.T, manifests string, only ...string) (string, []Change)
 		t.Fatalf("%v\n%s", err, manifests)
 	}
 	return out.String(), changes
+}
+
+// injectedAtRandom returns the result for manifests with random options.
+func injectedAtRandom(t *testing.T, random *rand.Rand, manifests string) string {
+	t.Helper()
+	definition := defaultPod
+	for _, option := range [][2]string{
+		{"  initContainers:", "  containers:"}, {nameToken, "other"}, {"ghcr.io", "mirror.example"},
+		{"starling-token", "starling-tls"}, {"  lifecycle:\n    preStop:\n      sleep: {seconds: 2}\n", ""},
+		{"\nspec:", "\n  annotations: {" + annotationPrefix + "config: a, " + annotationPrefix + "definition: b}\nspec:"},
+	} {
+		if random.IntN(2) == 0 {
+			definition = strings.ReplaceAll(definition, option[0], option[1])
+		}
+	}
+	p, err := Parse([]byte(definition))
+	if err != nil {
+		t.Fatal(err)
+	}
+	only := [][]string{nil, {"cart-0", "cart-1", "cart-2", "other"}}[random.IntN(2)]
+	var out strings.Builder
+	if _, err := p.Inject(strings.NewReader(manifests), &out, only); err != nil {
+		t.Fatalf("%v\n%s", err, manifests)
+	}
+	return out.String()
 }
 
 // values returns the documents of a stream.
@@ -104,6 +131,23 @@ func TestOnlyTheSidecarIsAdded(t *testing.T) {
 		}
 		if count := strings.Count(after, "/livez"); count != len(changes) {
 			t.Fatalf("seed %d: %d sidecars for %d pods\n%s", seed, count, len(changes), after)
+		}
+
+		if seed >= manifests/5 { // the rest takes twice as long
+			continue
+		}
+		random := rand.New(rand.NewPCG(seed, 1))
+		for range 2 {
+			last := after
+			after = injectedAtRandom(t, random, last)
+			isSame := reflect.DeepEqual(without(was), without(values(t, after)))
+			// A map in braces is written again, without its comments, if it loses a stale annotation.
+			isRewritten := strings.Contains(last, "/definition") && !strings.Contains(after, "/definition")
+			hasComments := isRewritten || slices.Equal(comment.FindAllString(last, -1), comment.FindAllString(after, -1))
+			hasSockets := strings.Count(after, "STARLING_SOCKET") == strings.Count(last, "STARLING_SOCKET")
+			if !isSame || !hasComments || !hasSockets || strings.Count(after, "/livez") != len(changes) {
+				t.Fatalf("seed %d: other options must only replace the sidecar\n%s\n=== after\n%s", seed, last, after)
+			}
 		}
 	}
 }
@@ -189,5 +233,33 @@ func TestTheAnnotationsOfAnotherPodDefinitionAreRemoved(t *testing.T) {
 		if !reflect.DeepEqual(got, want) || !hasComments || isJSON(text) != isJSON(out.String()) {
 			t.Errorf("the annotations are %v after\n%s", got, text)
 		}
+	}
+}
+
+func TestEachJSONStringKeepsItsValue(t *testing.T) {
+	for _, text := range []string{
+		`a\/b`, `\ud83d\ude00`, `\ud83d`, `\u0000\u001b\"\\`, "😀 \u007f \u0085 \u2028 \uffff", strings.Repeat("k", 2000),
+	} {
+		// Because of the stale annotation, the whole map is written again.
+		before := strings.ReplaceAll(`{"kind": "Pod", "metadata": {"annotations": {"@": "@", "`+annotationPrefix+
+			`config": "old"}}, "spec": {"terminationGracePeriodSeconds": 0,
+			"containers": [{"name": "a", "args": ["@"]}]}}`, "@", text)
+		after, _ := injected(t, before)
+		var was, is any
+		err := errors.Join(json.Unmarshal([]byte(before), &was), json.Unmarshal([]byte(after), &is))
+		if err != nil || !reflect.DeepEqual(without(was), without(is)) {
+			t.Errorf("%q has changed (%v):\n%s", text, err, after)
+		}
+	}
+}
+
+func TestASecondInjectionNamesTheContainersThatKeepTheSocket(t *testing.T) {
+	after, first := injected(t, "kind: Pod\nspec: {containers: [{name: a}, {name: b}]}")
+	again, second := injected(t, after, "a")
+	if again != after || !strings.Contains(strings.Join(second[0].Notes, ""), "container b keeps the socket") {
+		t.Errorf("want no change and a note about b, got %v:\n%s", second, again)
+	}
+	if !first[0].IsFirst || second[0].IsFirst {
+		t.Errorf("only the first injection adds a sidecar, got %v and %v", first, second)
 	}
 }

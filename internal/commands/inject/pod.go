@@ -55,6 +55,9 @@ func (p *Pod) pod(d *document, pod, claims *yaml.Node, only []string, change *Ch
 	if len(change.Containers) == 0 {
 		return fmt.Errorf("the pod has no container named %s", strings.Join(only, " or "))
 	}
+	change.IsFirst = !slices.ContainsFunc(containersOf(spec), p.isSidecar)
+	p.noteKeptSockets(spec, change)
+	p.removeOtherKind(d, spec)
 	change.Notes = append(change.Notes, p.sideEffects(spec)...)
 	d.addItems(spec, "containers", "name", p.fitted(pod, &p.Spec.Containers, change), false)
 	d.addItems(spec, "initContainers", "name", p.fitted(pod, &p.Spec.InitContainers, change), true) // before others, which may use it
@@ -71,6 +74,34 @@ func (p *Pod) pod(d *document, pod, claims *yaml.Node, only []string, change *Ch
 	d.addKeys(metadata, "labels", &p.Metadata.Labels)
 	d.setKeys(metadata, "annotations", &p.Metadata.Annotations, p.staleAnnotations())
 	return nil
+}
+
+// containersOf returns a new list with all containers of a pod.
+func containersOf(spec *yaml.Node) []*yaml.Node {
+	return slices.Concat(items(find(spec, "initContainers")), items(find(spec, "containers")))
+}
+
+// noteKeptSockets names the containers that are not selected, but have the socket. Their author may have added it.
+func (p *Pod) noteKeptSockets(spec *yaml.Node, change *Change) {
+	isSocket := func(m *yaml.Node) bool { return itemOf(&p.Application.VolumeMounts, "name", word(m, "name")) != nil }
+	for _, c := range slices.DeleteFunc(containersOf(spec), p.isSidecar) {
+		name := word(c, "name")
+		if slices.ContainsFunc(items(find(c, "volumeMounts")), isSocket) && !slices.Contains(change.Containers, name) {
+			change.Containers = append(change.Containers, name)
+			change.Notes = append(change.Notes, "container "+name+" keeps the socket: to end its access, remove its mount")
+		}
+	}
+}
+
+// removeOtherKind removes a native sidecar if the new one is an ordinary container, and the reverse.
+func (p *Pod) removeOtherKind(d *document, spec *yaml.Node) {
+	for key, ours := range map[string]*yaml.Node{
+		"initContainers": &p.Spec.InitContainers, "containers": &p.Spec.Containers,
+	} {
+		if i := slices.IndexFunc(items(find(spec, key)), p.isSidecar); i >= 0 && len(ours.Content) == 0 {
+			d.removeItem(spec, key, i)
+		}
+	}
 }
 
 // staleAnnotations returns the annotations that other pod definitions have, and this one does not. They would describe
@@ -121,7 +152,7 @@ func (p *Pod) isSidecar(c *yaml.Node) bool {
 
 // clash returns an error if the pod has a container, a volume or a port that the sidecar needs for itself.
 func (p *Pod) clash(spec *yaml.Node) error {
-	containers := slices.Concat(items(find(spec, "initContainers")), items(find(spec, "containers")))
+	containers := containersOf(spec)
 	if slices.ContainsFunc(containers, p.isSidecar) {
 		return nil
 	}

@@ -69,8 +69,7 @@ func (p *Pod) fitResources(pod, sidecar *yaml.Node) (notes []string) {
 
 // isGuaranteed reports whether the containers of the application give a pod the QoS class Guaranteed.
 func (p *Pod) isGuaranteed(spec *yaml.Node) bool {
-	containers := slices.Concat(items(find(spec, "initContainers")), items(find(spec, "containers")))
-	for _, c := range slices.DeleteFunc(containers, p.isSidecar) {
+	for _, c := range slices.DeleteFunc(containersOf(spec), p.isSidecar) {
 		for _, r := range computeResources {
 			limit := word(c, "resources", "limits", r.name)
 			request := cmp.Or(word(c, "resources", "requests", r.name), limit)

@@ -99,7 +99,7 @@ func (m *maker) template(labels object, kind string) object {
 func (m *maker) podMetadata(labels object) object {
 	switch m.IntN(5) {
 	case 0:
-		return object{{"annotations", nil}, {"labels", labels}}
+		return object{{"annotations", pick[any](m, nil, object{})}, {"labels", labels}}
 	case 1:
 		return object{{"labels", labels}, {"annotations", object{{"prometheus.io/scrape", "true"}, {"owner", "Ünal #1: \"cart\""}}}}
 	case 2:
