@@ -203,7 +203,8 @@ kubernetes: ## install the chart, inject sidecars and make a rolling restart on 
 	@for test in $(ON_KUBERNETES); do grep -q "^func $$test(" e2e/kube/cluster/*_test.go || { echo "there is no test $$test"; exit 1; }; done
 	cd e2e/kube && STARLING_E2E_IMAGE=native $(GOTEST) -count=1 -v ./cluster -run '$(call any,$(ON_KUBERNETES))'
 ON_KUBERNETES := TestAnInstallationWithDefaultsWorks TestServicesJoinByLabelAndByInject TestARollingRestartUnderLoadLosesNothing \
-	TestAPurgeOfTheRecipeReachesEachPodAlsoAfterAnOutage TestAnUpgradeWithCertificatesJoinsTheNamespaces
+	TestAPurgeOfTheRecipeReachesEachPodAlsoAfterAnOutage TestAnUpgradeWithCertificatesJoinsTheNamespaces \
+	TestATrialCanBeUndoneBeforeTheTemplatesAreUsed
 
 e2e: ## test with real networks, name servers and a Kubernetes cluster (45 minutes; as root; installs what is missing)
 	failed=0; \

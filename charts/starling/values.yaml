@@ -16,8 +16,9 @@ namespaces: []
 global:
   # Registry that replaces the one in image.repository, for example a mirror.
   imageRegistry: ""
-  # Secrets for pulling images, in addition to image.pullSecrets: names, or maps with the key name.
-  # @schema {"items": {"type": ["string", "object"]}}
+  # Secrets for pulling images, in addition to image.pullSecrets: names, or maps with the key name. A string can list names,
+  # separated by commas.
+  # @schema {"type": ["array", "string", "null"], "items": {"type": ["string", "object"]}}
   imagePullSecrets: []
 
 # Labels of all resources.

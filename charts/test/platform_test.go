@@ -152,3 +152,15 @@ func TestTheExamplesForArgoCDAndFluxRender(t *testing.T) {
 		t.Errorf("%d examples, want one for Argo CD and one for Flux", rendered)
 	}
 }
+
+// Other charts of the same release decide the form of a global value.
+func TestGlobalPullSecretsCanBeBlankOrAString(t *testing.T) {
+	for value, want := range map[string]int{"null": 0, "''": 0, "a": 1, "'a, b'": 2} {
+		files, _ := newWorld(t, "global: {imagePullSecrets: "+value+"}").mustRender(t)
+		for name, p := range podsOf(objects(t, files)) {
+			if got := p.Spec.ImagePullSecrets; len(got) != want {
+				t.Errorf("%s: %s has the pull secrets %v, want %d", value, name, got, want)
+			}
+		}
+	}
+}

@@ -58,7 +58,7 @@ contains a dot or a colon.
   env:
     {{- if not $given.GOMEMLIMIT }}
     - name: GOMEMLIMIT
-      valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+      valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
     {{- end }}
     {{- $several := include "starling.several" . }}
     {{- if $several }}

@@ -51,7 +51,11 @@ automountServiceAccountToken: false
 {{- if .Values.serviceAccount }}
 serviceAccountName: {{ include "starling.serviceAccountName" . | quote }}
 {{- end }}
-{{- with concat .Values.global.imagePullSecrets .Values.image.pullSecrets }}
+{{- $global := default list .Values.global.imagePullSecrets }}
+{{- if kindIs "string" $global }}
+{{- $global = nospace $global | splitList "," | compact }}
+{{- end }}
+{{- with concat $global .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
   - {{ if kindIs "string" . }}name: {{ . | quote }}{{ else }}{{ toJson . }}{{ end }}

@@ -104,7 +104,7 @@ spec:
           [
             JSONPatch{op: "add", path: "/spec/initContainers/0", value: {
               "args": dyn(["agent", "--wait-for-name", "1m"]),
-              "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}, {"name": dyn("STARLING_LATEST_CONFIG"), "value": dyn("/etc/starling/newest.yaml:/etc/starling/latest.yaml:/etc/starling/shared.yaml")}]),
+              "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "divisor": dyn("1"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}, {"name": dyn("STARLING_LATEST_CONFIG"), "value": dyn("/etc/starling/newest.yaml:/etc/starling/latest.yaml:/etc/starling/shared.yaml")}]),
               "image": dyn("mirror.example.com/starlingmesh/starling:0.12.0"),
               "imagePullPolicy": dyn("IfNotPresent"),
               "lifecycle": dyn({"preStop": dyn({"exec": dyn({"command": dyn(["/starling", "drain", "--terminating"])})})}),
@@ -138,7 +138,7 @@ spec:
       applyConfiguration:
         expression: |-
           Object{
-            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"395fa7ba0d677847"}},
+            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"6a6b7e35800ecdee"}},
             spec: Object.spec{
               initContainers: object.spec.initContainers.filter(c, c.name != "starling").map(c, Object.spec.initContainers{
                 name: c.name,
@@ -188,7 +188,7 @@ metadata:
     helm.sh/chart: starling-0.12.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "093afdaeec660390"
+    starlingmesh.github.io/needs: "1735d536c33776cf"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -250,7 +250,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "395fa7ba0d677847"
+        starlingmesh.github.io/definition: "6a6b7e35800ecdee"
     spec:
       initContainers:
         - name: starling
@@ -259,7 +259,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -376,7 +376,7 @@ metadata:
     helm.sh/chart: starling-0.12.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "093afdaeec660390"
+    starlingmesh.github.io/needs: "1735d536c33776cf"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -438,7 +438,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "395fa7ba0d677847"
+        starlingmesh.github.io/definition: "6a6b7e35800ecdee"
     spec:
       initContainers:
         - name: starling
@@ -447,7 +447,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -557,7 +557,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-6106b9506a"
+  name: "cart-starling-config-cb6f4f8921"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -689,7 +689,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-6106b9506a"
+  name: "cart-starling-config-cb6f4f8921"
   namespace: "checkout"
   labels:
     app.kubernetes.io/instance: cart
@@ -976,7 +976,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "d050d71d40a4ee14"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "395fa7ba0d677847"
+    starlingmesh.github.io/definition: "6a6b7e35800ecdee"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -989,7 +989,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_POD
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_NAMESPACE

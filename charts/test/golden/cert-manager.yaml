@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/version: 0.12.0
     helm.sh/chart: starling-0.12.0
   annotations:
-    starlingmesh.github.io/needs: "50380e7f83a2631c"
+    starlingmesh.github.io/needs: "aea7ee437f4b440f"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -97,7 +97,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "c9c578600cd59b83"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: shared\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "0ce7b68aea01b02d"
+        starlingmesh.github.io/definition: "983e8fdad15ef594"
     spec:
       initContainers:
         - name: starling
@@ -106,7 +106,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -257,7 +257,7 @@ spec:
             identity: shared
             key_file: /etc/starling-tls/tls.key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 0ce7b68aea01b02d
+        starlingmesh.github.io/definition: 983e8fdad15ef594
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -268,7 +268,7 @@ spec:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -391,7 +391,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-e9620e8a60"
+  name: "cart-starling-config-06d69b8944"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -588,7 +588,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c9c578600cd59b83"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: shared\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "0ce7b68aea01b02d"
+    starlingmesh.github.io/definition: "983e8fdad15ef594"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -599,7 +599,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_LOG_LEVEL

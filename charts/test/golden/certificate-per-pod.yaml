@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.12.0
     helm.sh/chart: starling-0.12.0
   annotations:
-    starlingmesh.github.io/needs: "50380e7f83a2631c"
+    starlingmesh.github.io/needs: "aea7ee437f4b440f"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -72,7 +72,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "70d3e37f161c65ba"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: per_node\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "a168bd81d910e1ab"
+        starlingmesh.github.io/definition: "93fbca3034271f7e"
     spec:
       initContainers:
         - name: starling
@@ -81,7 +81,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -239,7 +239,7 @@ spec:
             identity: per_node
             key_file: /etc/starling-tls/tls.key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: a168bd81d910e1ab
+        starlingmesh.github.io/definition: 93fbca3034271f7e
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -250,7 +250,7 @@ spec:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -380,7 +380,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-8e179176b6"
+  name: "cart-starling-config-137e6a0723"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -577,7 +577,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "70d3e37f161c65ba"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: per_node\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "a168bd81d910e1ab"
+    starlingmesh.github.io/definition: "93fbca3034271f7e"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -588,7 +588,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_LOG_LEVEL

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.12.0
     helm.sh/chart: starling-0.12.0
   annotations:
-    starlingmesh.github.io/needs: "96d491aecfc453a3"
+    starlingmesh.github.io/needs: "64b53e9f654cba9d"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -64,7 +64,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "5f6c1f3e042abb93"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "7cd7e2de56997dc6"
+        starlingmesh.github.io/definition: "cf3e9c7fe7181a8f"
     spec:
       initContainers:
         - name: starling
@@ -73,7 +73,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -217,7 +217,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 7cd7e2de56997dc6
+        starlingmesh.github.io/definition: cf3e9c7fe7181a8f
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -228,7 +228,7 @@ spec:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -348,7 +348,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-0c50956c01"
+  name: "cart-starling-config-f429f3c1bf"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -498,7 +498,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "5f6c1f3e042abb93"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "7cd7e2de56997dc6"
+    starlingmesh.github.io/definition: "cf3e9c7fe7181a8f"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -509,7 +509,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_LOG_LEVEL

@@ -76,7 +76,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "d4cf57d7aa2d9306"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\nbootstrap:\n  expect: 3\ncluster: shop-production\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - a-name-that-is-much-longer-than-kubernetes-would-ever\nfaults:\n  allowed: true\nhttp:\n  listen: :17828\nlisten: :17827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "94d7586b2d2d292c"
+        starlingmesh.github.io/definition: "aa18e6e8fa696867"
     spec:
       initContainers:
         - name: starling
@@ -85,7 +85,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -243,7 +243,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 94d7586b2d2d292c
+        starlingmesh.github.io/definition: aa18e6e8fa696867
     spec:
       automountServiceAccountToken: false
       imagePullSecrets:
@@ -277,7 +277,7 @@ spec:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -1169,7 +1169,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "d4cf57d7aa2d9306"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\nbootstrap:\n  expect: 3\ncluster: shop-production\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - a-name-that-is-much-longer-than-kubernetes-would-ever\nfaults:\n  allowed: true\nhttp:\n  listen: :17828\nlisten: :17827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "94d7586b2d2d292c"
+    starlingmesh.github.io/definition: "aa18e6e8fa696867"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -1203,7 +1203,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_LOG_LEVEL

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.12.0
     helm.sh/chart: starling-0.12.0
   annotations:
-    starlingmesh.github.io/needs: "9203b6734ba3f7e3"
+    starlingmesh.github.io/needs: "b766aefce8cc9136"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -72,7 +72,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "c417de3307177765"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - '*'\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "43e0f3791c86800d"
+        starlingmesh.github.io/definition: "3bd2939b51d0c638"
     spec:
       initContainers:
         - name: starling
@@ -81,7 +81,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -240,7 +240,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 43e0f3791c86800d
+        starlingmesh.github.io/definition: 3bd2939b51d0c638
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -251,7 +251,7 @@ spec:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -420,7 +420,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-0da4d3b2f2"
+  name: "cart-starling-config-0e6508e6ed"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -615,7 +615,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c417de3307177765"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - '*'\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "43e0f3791c86800d"
+    starlingmesh.github.io/definition: "3bd2939b51d0c638"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -626,7 +626,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_POD
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_NAMESPACE

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.12.0
     helm.sh/chart: starling-0.12.0
   annotations:
-    starlingmesh.github.io/needs: "0422bd73b7fb9c6b"
+    starlingmesh.github.io/needs: "5a7b33d696f0f80d"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -74,7 +74,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "c72925b47a3d07cb"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "43e0f3791c86800d"
+        starlingmesh.github.io/definition: "3bd2939b51d0c638"
     spec:
       initContainers:
         - name: starling
@@ -83,7 +83,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -199,7 +199,7 @@ metadata:
     app.kubernetes.io/version: 0.12.0
     helm.sh/chart: starling-0.12.0
   annotations:
-    starlingmesh.github.io/needs: "0422bd73b7fb9c6b"
+    starlingmesh.github.io/needs: "5a7b33d696f0f80d"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -261,7 +261,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "c72925b47a3d07cb"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "43e0f3791c86800d"
+        starlingmesh.github.io/definition: "3bd2939b51d0c638"
     spec:
       initContainers:
         - name: starling
@@ -270,7 +270,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -430,7 +430,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 43e0f3791c86800d
+        starlingmesh.github.io/definition: 3bd2939b51d0c638
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -441,7 +441,7 @@ spec:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -643,7 +643,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-7f28e2aced"
+  name: "cart-starling-config-b061682607"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -772,7 +772,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-7f28e2aced"
+  name: "cart-starling-config-b061682607"
   namespace: "checkout"
   labels:
     app.kubernetes.io/instance: cart
@@ -1070,7 +1070,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c72925b47a3d07cb"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "43e0f3791c86800d"
+    starlingmesh.github.io/definition: "3bd2939b51d0c638"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -1081,7 +1081,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_POD
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_NAMESPACE

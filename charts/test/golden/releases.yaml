@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.12.0
     helm.sh/chart: starling-0.12.0
   annotations:
-    starlingmesh.github.io/needs: "d2ac8210865c01b7"
+    starlingmesh.github.io/needs: "acad0e12bac13943"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -66,7 +66,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "daf427cab3dccb30"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\n    - _starling._tcp.cart-starling.checkout.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "2e4970e050189531"
+        starlingmesh.github.io/definition: "86b1d9e1e9c46c59"
     spec:
       initContainers:
         - name: starling
@@ -75,7 +75,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -224,7 +224,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 2e4970e050189531
+        starlingmesh.github.io/definition: 86b1d9e1e9c46c59
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -235,7 +235,7 @@ spec:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_NAMESPACE
@@ -395,7 +395,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-d19078c7cb"
+  name: "cart-starling-config-3d81c6eb53"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -548,7 +548,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "daf427cab3dccb30"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\n    - _starling._tcp.cart-starling.checkout.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "2e4970e050189531"
+    starlingmesh.github.io/definition: "86b1d9e1e9c46c59"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -559,7 +559,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_POD
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_NAMESPACE

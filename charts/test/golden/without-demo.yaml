@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.12.0
     helm.sh/chart: starling-0.12.0
   annotations:
-    starlingmesh.github.io/needs: "9203b6734ba3f7e3"
+    starlingmesh.github.io/needs: "b766aefce8cc9136"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -68,7 +68,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "40e7ef6299965193"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "e784b33ea6d21a6d"
+        starlingmesh.github.io/definition: "21be16c742fd5af8"
     spec:
       initContainers:
         - name: starling
@@ -77,7 +77,7 @@ data:
           args: [agent, --wait-for-name, 1m]
           env:
             - name: GOMEMLIMIT
-              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+              valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
             - name: STARLING_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: STARLING_LOG_LEVEL
@@ -183,7 +183,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-089b3d2ce7"
+  name: "cart-starling-config-f8d4ff9809"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -376,7 +376,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "40e7ef6299965193"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "e784b33ea6d21a6d"
+    starlingmesh.github.io/definition: "21be16c742fd5af8"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -387,7 +387,7 @@ spec:
       args: [agent, --wait-for-name, 1m]
       env:
         - name: GOMEMLIMIT
-          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory}}
+          valueFrom: {resourceFieldRef: {containerName: starling, resource: limits.memory, divisor: "1"}}
         - name: STARLING_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: STARLING_LOG_LEVEL

@@ -28,6 +28,8 @@ const (
 	clusterLabel = "starlingmesh.github.io/cluster"
 	// sidecarName is the name of the sidecar's container.
 	sidecarName = "starling"
+	// fieldManager is the owner of the fields that the plugin changes. Helm names it in a conflict.
+	fieldManager = "kubectl-starling"
 	// requestTime is the default of --request-timeout.
 	requestTime = 30 * time.Second
 )

@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/yaml"
 	"k8s.io/client-go/rest"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
@@ -86,6 +85,10 @@ pods. Without arguments, it reads manifests, prints them with the sidecar, and c
 				return fmt.Errorf("change %s: %w", w, err)
 			}
 			cli.ReportChanges(c.ErrOrStderr(), changes, "")
+			if len(changes) > 0 && changes[0].IsFirst {
+				fmt.Fprintf(c.ErrOrStderr(), "starling: until the next rollout, `kubectl rollout undo %s%s` removes the "+
+					"sidecar; Helm does not remove it\n", w, n.flags())
+			}
 		}
 		if *wait > 0 {
 			return n.awaitRollouts(c.Context(), workloads, time.Now().Add(*wait))
@@ -127,13 +130,14 @@ func (n *namespace) injectInto(ctx context.Context, w workload, p *inject.Pod, o
 			Template json.RawMessage `json:"template"`
 		} `json:"spec"`
 	}
-	if err := yaml.Unmarshal(text.Bytes(), &after); err != nil {
+	if err := json.Unmarshal(text.Bytes(), &after); err != nil {
 		return nil, err
 	}
 	// The test fails if another client has changed the specification. Changes of the status do not count.
 	patch := fmt.Appendf(nil, `[{"op": "test", "path": "/metadata/generation", "value": %d},
 		{"op": "replace", "path": "/spec/template", "value": %s}]`, after.Metadata.Generation, after.Spec.Template)
-	return changes, n.send(ctx, w.in(n.client.Patch(types.JSONPatchType)).Body(patch), &struct{}{})
+	request := w.in(n.client.Patch(types.JSONPatchType)).Param("fieldManager", fieldManager).Body(patch)
+	return changes, n.send(ctx, request, &struct{}{})
 }
 
 // A rollout has the fields of a workload that show how far its pods are replaced.
