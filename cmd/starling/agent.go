@@ -43,7 +43,7 @@ The sidecar needs a configuration file. "starling config init" writes one.`,
 		hangups := catch(syscall.SIGHUP)
 		defer signal.Stop(hangups)
 		for end := time.Now().Add(*nameWait); ; {
-			n, err := prepareUnlessStopped(c, *file)
+			n, err := prepareUnlessStopped(c, *file, func(*config.Config) {})
 			if n == nil {
 				return err
 			}
@@ -126,14 +126,14 @@ func prepare(c *cobra.Command, file string, adjust func(*config.Config)) (*sidec
 
 // prepareUnlessStopped is prepare, which a file can block. It returns neither a node nor an error if a signal has asked
 // the process to stop, and prepare has not returned a moment later.
-func prepareUnlessStopped(c *cobra.Command, file string) (*sidecar, error) {
+func prepareUnlessStopped(c *cobra.Command, file string, adjust func(*config.Config)) (*sidecar, error) {
 	type result struct {
 		node *sidecar
 		err  error
 	}
 	prepared := make(chan result, 1)
 	go func() {
-		n, err := prepare(c, file, func(*config.Config) {})
+		n, err := prepare(c, file, adjust)
 		prepared <- result{n, err}
 	}()
 	select {

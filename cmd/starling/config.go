@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -95,7 +96,7 @@ func onConfigFile(c *cobra.Command, run func(file string, cfg config.Config, err
 		if len(args) == 1 {
 			file = args[0]
 		}
-		cfg, err := loadConfig(file)
+		cfg, err := awaitConfig(c.Context(), file)
 		printWarnings(c.ErrOrStderr(), cfg)
 		return run(file, cfg, err)
 	}
@@ -106,6 +107,11 @@ func printWarnings(w io.Writer, cfg config.Config) {
 	for _, p := range cfg.Warnings {
 		fmt.Fprintf(w, "warning: %s\n", p)
 	}
+}
+
+// awaitConfig is like loadConfig, but returns when ctx ends, because the file can be standard input or a pipe.
+func awaitConfig(ctx context.Context, file string) (config.Config, error) {
+	return term.AwaitInput(ctx, func() (config.Config, error) { return loadConfig(file) })
 }
 
 // loadConfig reads a configuration file. If the file has mistakes, the exit code is that of a wrong command line.

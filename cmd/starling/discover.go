@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -39,7 +40,7 @@ configuration.`,
 	timeout := c.Flags().Duration("timeout", 10*time.Second, "how long to wait for all sources together")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		cfg, blocks, err := chosenSources(*file, args)
+		cfg, blocks, err := chosenSources(c.Context(), *file, args)
 		if err != nil {
 			return err
 		}
@@ -50,13 +51,14 @@ configuration.`,
 		}
 		ctx, cancel := context.WithTimeout(c.Context(), *timeout)
 		defer cancel()
-		return querySources(ctx, c.OutOrStdout(), *output, sources)
+		err = querySources(ctx, c.OutOrStdout(), *output, sources)
+		return cmp.Or(c.Context().Err(), err)
 	}
 	return c
 }
 
 // chosenSources returns the sources to query: all in the configuration, one of them, or one that is written on the command line.
-func chosenSources(file string, args []string) (config.Config, []config.Source, error) {
+func chosenSources(ctx context.Context, file string, args []string) (config.Config, []config.Source, error) {
 	if len(args) == 1 && strings.Contains(args[0], ":") {
 		c, err := config.Parse("SOURCE", []byte("discovery: {sources: ["+args[0]+"]}"))
 		if err != nil {
@@ -64,7 +66,7 @@ func chosenSources(file string, args []string) (config.Config, []config.Source, 
 		}
 		return c, c.Discovery.Sources, nil
 	}
-	c, err := loadConfig(file)
+	c, err := awaitConfig(ctx, file)
 	if err != nil {
 		return c, nil, err
 	}
@@ -152,7 +154,7 @@ const checkTimeout = 5 * time.Second
 
 // checkSources queries each source of a configuration once, and checks its permissions. `starling check` shows the results.
 func checkSources(ctx context.Context, file string) ([]*starlingv1.Finding, error) {
-	cfg, err := loadConfig(file)
+	cfg, err := awaitConfig(ctx, file)
 	if err != nil {
 		return nil, err
 	}

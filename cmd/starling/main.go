@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -51,11 +52,18 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	root.SetArgs(args)
 	root.SetIn(stdin)
+	stdout = term.Checked(stdout)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	cmd, err := term.Prepare(root, args)
 	if err == nil {
 		cmd, err = root.ExecuteContextC(ctx)
+	}
+	if ran {
+		ctx = cmd.Context() // SIGHUP ends it too
+	}
+	if ctx.Err() == nil {
+		err = withLostOutput(err, term.WriteError(stdout))
 	}
 	var end term.Exit
 	switch {
@@ -78,4 +86,16 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		term.Fprintf(stderr, "starling: %v\n", err)
 		return term.Error
 	}
+}
+
+// withLostOutput adds the error of standard output to that of a command. A command that has failed keeps its exit code.
+func withLostOutput(err, lost error) error {
+	if lost == nil || errors.Is(err, lost) {
+		return err
+	}
+	end, hasCode := errors.AsType[term.Exit](err)
+	if !hasCode {
+		end.Err = err
+	}
+	return term.Exit{Code: cmp.Or(end.Code, term.Error), Err: errors.Join(end.Err, lost)}
 }

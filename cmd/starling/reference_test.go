@@ -63,6 +63,7 @@ func cliReference() string {
 		fmt.Fprintf(&b, "| %d | %s |\n", code.Code, strings.ReplaceAll(code.Means, `"`, "`"))
 	}
 	b.WriteString("\n`starling run` returns the exit code of its command instead.\n" +
+		"A command also fails if it cannot write its result, as on a full disk. Its action may still have taken effect.\n" +
 		"\n## Flags of most commands\n\n`starling help COMMAND` shows whether a command has them.\n\n| flag | default | description |\n|---|---|---|\n")
 	var common []string
 	for _, name := range []string{"admin-socket", "socket", "output"} {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -42,13 +44,13 @@ or else in $XDG_RUNTIME_DIR/starling, or else in a temporary directory.`,
 		defer signal.Stop(signals)
 		var fallback fallbackSocket
 		defer fallback.remove()
-		n, err := prepare(c, *file, fallback.apply)
-		if err != nil {
-			return err
+		n, err := prepareUnlessStopped(c, *file, fallback.apply)
+		if n == nil {
+			return cmp.Or(err, c.Context().Err())
 		}
 		n.warnOfMainProcessFeatures()
 		p := exec.Command(args[0], args[1:]...) //nolint:noctx // it is ended by signals
-		p.Stdin, p.Stdout, p.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
+		p.Stdin, p.Stdout, p.Stderr = c.InOrStdin(), term.Unchecked(c.OutOrStdout()), c.ErrOrStderr()
 		p.Env = append(os.Environ(), client.EnvSocket+"="+n.Socket())
 		p.SysProcAttr = cli.EndsWithUs()
 		return runTogether(c.Context(), n, p, signals)

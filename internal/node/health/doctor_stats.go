@@ -55,6 +55,7 @@ func (d *Doctor) stats() Stats {
 	for _, id := range d.Mesh.Stats().Core.Active {
 		s.Peers = append(s.Peers, id.Short())
 	}
+	s.Draining = status.GetDraining()
 	s.Key, s.Accepts = d.Mesh.Authorities()
 	for _, c := range d.Calls.Counters() {
 		switch c.Name {

@@ -22,6 +22,8 @@ type Stats struct {
 	Restart  []string `json:"restart,omitempty"`  // the keys of the configuration whose changes need a restart
 	Peers    []string `json:"peers,omitempty"`    // the first digits of the IDs of the nodes that this one is connected to
 
+	Draining bool `json:"draining,omitempty"` // the node rejects new calls
+
 	// FailingSources names the discovery sources that fail. They are not in Problems, because the node can be healthy.
 	FailingSources []string `json:"failing_sources,omitempty"`
 

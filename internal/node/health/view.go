@@ -120,6 +120,10 @@ func (n *NodeSample) read(r *starlingv1.NodeVerdict) (s Stats, ok bool) {
 	default:
 		n.Replied, n.RoundTrip = true, r.GetElapsedSeconds()
 		n.Version, n.Open, n.Memory, n.Peers = s.Version, s.Open, s.Memory, s.Peers
+		if s.Draining && n.Status == "alive" {
+			n.Status = "draining"
+			n.fail(Notice, "rejects new calls")
+		}
 		for _, p := range s.Problems {
 			n.fail(Warning, p)
 		}

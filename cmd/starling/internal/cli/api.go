@@ -59,7 +59,7 @@ func limitAndExplain(send connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
 		if m, ok := r.Any().(*starlingv1.MulticallRequest); ok && m.GetRolling() != nil { // its timeout applies to each batch
 			response, err := send(ctx, r)
-			return response, explain(err)
+			return response, explain(ctx, err)
 		}
 		limit := responseTime
 		if with, ok := r.Any().(interface{ GetTimeout() string }); ok {
@@ -69,10 +69,7 @@ func limitAndExplain(send connect.UnaryFunc) connect.UnaryFunc {
 		ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the sidecar did not respond within %v", limit))
 		defer cancel()
 		response, err := send(ctx, r)
-		if err != nil && ctx.Err() != nil {
-			return nil, context.Cause(ctx)
-		}
-		return response, explain(err)
+		return response, explain(ctx, err)
 	}
 }
 
@@ -82,7 +79,11 @@ type CodeError string
 func (c CodeError) Error() string { return string(c) }
 
 // explain removes the terms of the protocol from an error of the API, and adds the exit code of the command.
-func explain(err error) error {
+// If the end of ctx has failed the request, explain returns its cause.
+func explain(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
 	var failed *connect.Error
 	if !errors.As(err, &failed) {
 		return err

@@ -102,7 +102,7 @@ func Multicall() *cobra.Command {
 	term.GroupFlags(c, multicallFlags)
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
-		warnOfEmptyNodes(c)
+		warnOfEmptySelectors(c)
 		again = newRepetition(c, args)
 		return run(c, args)
 	}
@@ -157,7 +157,7 @@ func streamResults(
 ) error {
 	stream, err := sidecar.MulticallStream(c.Context(), r)
 	if err != nil {
-		return explain(err)
+		return explain(c.Context(), err)
 	}
 	defer func() { _ = stream.Close() }() // the response is complete, or an error is returned
 	end := &starlingv1.MulticallEnd{Summary: &starlingv1.Summary{}}
@@ -187,7 +187,7 @@ func streamResults(
 		}
 	}
 	if err := stream.Err(); err != nil {
-		return explain(err)
+		return explain(c.Context(), err)
 	}
 	return goalOf(r).exitCode(end.GetSummary(), end.GetSnapshot())
 }
@@ -255,10 +255,12 @@ func targetFlags(c *cobra.Command) func(args []string) (target, error) {
 		case key.GetKey() != "" && len(args) > 2:
 			return t, term.Usagef("too many arguments: --key replaces NODE, so the arguments are METHOD [PAYLOAD]")
 		case key.GetKey() != "":
+			warnOfEmptySelectors(c)
 			t.key = key
 		case len(args) < 2:
 			return t, term.Usagef("missing argument: the arguments are NODE METHOD [PAYLOAD]")
 		default:
+			warnIfSet(c, "group", "without --key")
 			t.node, args = args[0], args[1:]
 		}
 		t.method = args[0]
@@ -297,6 +299,7 @@ func Cast() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		warnOfDroppedHeaders(c, sidecar, r.GetMethod())
 		_, err = sidecar.Cast(c.Context(), r)
 		return err
 	}
@@ -340,7 +343,7 @@ func Abcast() *cobra.Command {
 	expect := expectFlag(c)
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		warnOfEmptyNodes(c)
+		warnOfEmptySelectors(c)
 		r.Expect = expect()
 		if err := checkAbcastFlags(r); err != nil {
 			return err
@@ -350,6 +353,8 @@ func Abcast() *cobra.Command {
 				return term.Usagef("missing argument: specify METHOD, or --topic")
 			}
 			r.Method, args = args[0], args[1:]
+		} else if len(args) > 1 {
+			warn(c, "the second argument is ignored: --topic replaces METHOD, so the first argument is the payload")
 		}
 		var err error
 		if r.Payload, err = payload(args); err != nil {
@@ -368,6 +373,7 @@ func Abcast() *cobra.Command {
 				return err
 			}
 		}
+		warnOfDroppedHeaders(c, sidecar, r.GetMethod())
 		response, err := sidecar.Abcast(c.Context(), r)
 		warnIfUnserved(c, sidecar, r, response)
 		switch {

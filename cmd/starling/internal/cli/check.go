@@ -53,7 +53,7 @@ func Check(version string, checkSources func(ctx context.Context, file string) (
 				}
 				findings = append(findings, more...)
 			}
-			return findings, nil
+			return findings, c.Context().Err() // an interrupted query is not a finding
 		}
 		end := time.Now().Add(*wait)
 		findings, err := check()

@@ -169,7 +169,9 @@ func TestTheContentTypeFollowsFromThePayload(t *testing.T) {
 		"hello": text, "1e3": text, "42": text, "true": text, `"quoted"`: text, "{not JSON": text, "": text,
 		`{"sku": 7}`: object, " [1, 2]\n": object, "@" + binary: "",
 	} {
-		p, err := PayloadFlag(&cobra.Command{})([]string{arg})
+		c := &cobra.Command{}
+		c.SetContext(t.Context())
+		p, err := PayloadFlag(c)([]string{arg})
 		if err != nil || p.GetContentType() != want {
 			t.Errorf("%q has the content type %q, %v; want %q", arg, p.GetContentType(), err, want)
 		}
@@ -217,6 +219,12 @@ func TestTextOfOthersCannotControlTheTerminal(t *testing.T) {
 }
 
 func TestAnInterruptedCallIsNotASuccess(t *testing.T) {
+	for _, flags := range []string{"", "--stream", "--batch 1", "--batch 1 -o json"} {
+		t.Run(flags, func(t *testing.T) { interruptCall(t, strings.Fields(flags)) })
+	}
+}
+
+func interruptCall(t *testing.T, flags []string) {
 	socket := newSidecar(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	app, err := client.Dial(ctx, client.Options{Socket: socket})
@@ -231,7 +239,8 @@ func TestAnInterruptedCallIsNotASuccess(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := run(ctx, "multicall", "m", "--timeout", "1m", "--socket", socket); !errors.Is(err, context.Canceled) {
+	line := append([]string{"multicall", "m", "--timeout", "1m", "--socket", socket}, flags...)
+	if _, err := run(ctx, line...); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want context.Canceled", err)
 	}
 }

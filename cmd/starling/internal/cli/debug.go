@@ -53,13 +53,13 @@ command lists what is missing. The command needs access to the admin socket.`,
 		if err == nil {
 			files, err = askForFiles(c.Context(), path, *cpu)
 		}
-		if c.Context().Err() != nil {
-			return c.Context().Err()
-		}
 		if err != nil {
-			text, unread := readConfig(*config)
+			text, unread := term.AwaitInput(c.Context(), func() (string, error) { return readConfig(*config) })
 			files = append(files, newDebugFile("log.txt, metrics.txt and the other files of the sidecar", "", nil, err),
 				newDebugFile("config.yaml", "configuration file "+*config+", without secrets", []byte(text), unread))
+		}
+		if c.Context().Err() != nil {
+			return c.Context().Err()
 		}
 		pid, of := processAt(path), "the sidecar's process"
 		if pid == 0 {

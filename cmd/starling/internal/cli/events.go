@@ -90,7 +90,7 @@ func (p *eventPrinter) printed() (more bool) {
 
 func (p *eventPrinter) text(format string, args ...any) (more bool) {
 	term.Fprintf(p.w, "%s  %s\n", time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
-	return p.printed()
+	return p.printed() && term.WriteError(p.w) == nil
 }
 
 // changes prints the members and their changes. If the sidecar stops, it waits for it and prints all members again.

@@ -1,6 +1,10 @@
 package cli
 
 import (
+	"encoding/csv"
+	"fmt"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
@@ -33,11 +37,27 @@ func selectorFlags(c *cobra.Command, s *starlingv1.Selector) {
 	completeFlag(c, "serving", methodNames)
 }
 
-// warnOfEmptyNodes is for a command with selectorFlags. In a script, an empty variable usually means no node.
-func warnOfEmptyNodes(c *cobra.Command) {
+// warnOfEmptySelectors is for a command that selects nodes. In a script, an empty variable usually means no node.
+func warnOfEmptySelectors(c *cobra.Command) {
 	if nodes, _ := c.Flags().GetStringSlice("node"); c.Flags().Changed("node") && len(nodes) == 0 {
-		term.Fprintf(c.ErrOrStderr(), "starling: warning: an empty list in --node selects all nodes\n")
+		warn(c, "an empty list in --node selects all nodes")
 	}
+	for _, name := range []string{"zone", "group", "serving", "workload"} {
+		if value, _ := c.Flags().GetString(name); value == "" {
+			warnIfSet(c, name, "because it is empty, so it excludes no node")
+		}
+	}
+}
+
+// warnIfSet reports a flag that has no effect.
+func warnIfSet(c *cobra.Command, name, why string) {
+	if c.Flags().Changed(name) {
+		warn(c, "--"+name+" is ignored "+why)
+	}
+}
+
+func warn(c *cobra.Command, text string) {
+	term.Fprintf(c.ErrOrStderr(), "starling: warning: %s\n", text)
 }
 
 func requireFlag(c *cobra.Command, s *starlingv1.Selector) {
@@ -47,6 +67,44 @@ func requireFlag(c *cobra.Command, s *starlingv1.Selector) {
 
 // pairsFlag adds a repeatable flag for pairs of a key and a value.
 func pairsFlag(c *cobra.Command, pairs *map[string]string, name, usage string) {
-	c.Flags().StringToStringVar(pairs, name, nil, usage)
-	c.Flags().Lookup(name).DefValue = "" // without this, the help prints "(default [])"
+	c.Flags().Var((*pairsValue)(pairs), name, usage)
 }
+
+// pairsValue replaces the type of package pflag, which removes the last quote from a pair such as etag="7".
+type pairsValue map[string]string
+
+func (p *pairsValue) Set(text string) error {
+	pairs, err := splitPairs(text)
+	if err != nil {
+		return err
+	}
+	if *p == nil {
+		*p = pairsValue{}
+	}
+	for _, pair := range pairs {
+		key, value, ok := strings.Cut(pair, "=")
+		if !ok {
+			return fmt.Errorf("%s must be formatted as key=value", pair)
+		}
+		(*p)[key] = value
+	}
+	return nil
+}
+
+// splitPairs reads a single pair as it is, and several pairs as a line of CSV, in which quotes enclose a whole pair.
+func splitPairs(text string) ([]string, error) {
+	isQuoted := strings.HasPrefix(text, `"`)
+	switch {
+	case strings.Count(text, "=") > 1 && (isQuoted || strings.Contains(text, ",")):
+		return csv.NewReader(strings.NewReader(text)).Read()
+	case isQuoted:
+		return []string{strings.Trim(text, `"`)}, nil
+	default:
+		return []string{text}, nil
+	}
+}
+
+// String returns the default for the help.
+func (*pairsValue) String() string { return "" }
+
+func (*pairsValue) Type() string { return "stringToString" }

@@ -47,7 +47,7 @@ func Follow[M any](
 		}
 		endWait(nil)
 		if ctx.Err() != nil || !hasStopped(err, received) {
-			return unlessEnded(ctx, explain(err))
+			return unlessEnded(ctx, explain(ctx, err))
 		}
 		stopped()
 	}

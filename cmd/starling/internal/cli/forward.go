@@ -29,7 +29,12 @@ func httpFlags(c *cobra.Command, metadata *map[string]string) {
 			if !ok || name == "" {
 				return term.Usagef("invalid value for --header: write \"Name: value\"")
 			}
-			all[forward.HeaderKey+strings.ToLower(name)] = strings.TrimSpace(value)
+			key := forward.HeaderKey + strings.ToLower(name)
+			value = strings.TrimSpace(value)
+			if all[key] != "" && value != "" {
+				all[key] += ", "
+			}
+			all[key] += value
 		}
 		maps.DeleteFunc(all, func(_, value string) bool { return value == "" })
 		maps.Copy(all, *metadata)
@@ -41,7 +46,7 @@ func httpFlags(c *cobra.Command, metadata *map[string]string) {
 // warnOfDroppedHeaders names each --header that no route of the method passes.
 func warnOfDroppedHeaders(c *cobra.Command, sidecar API, method string) {
 	headers, _ := c.Flags().GetStringArray("header") // httpFlags has added it
-	if len(headers) == 0 {
+	if len(headers) == 0 || method == "" {           // a topic has no routes
 		return
 	}
 	serving := &starlingv1.ListMembersRequest{Select: &starlingv1.Selector{Handler: method}}
@@ -53,7 +58,11 @@ func warnOfDroppedHeaders(c *cobra.Command, sidecar API, method string) {
 	offer := forward.OfferOf(groups, method)
 	for _, header := range headers {
 		name, _, _ := strings.Cut(header, ":")
-		if key := strings.ToLower(name); offer.Forwarded && !offer.Passes(key) && !forward.IsIncidental(key) {
+		switch key := strings.ToLower(name); {
+		case offer.Passes(key):
+		case key == "content-type":
+			warn(c, "the header Content-Type is ignored; set the type of the payload with --content-type")
+		case offer.Forwarded && !forward.IsIncidental(key):
 			term.Fprintf(c.ErrOrStderr(), "warning: the routes drop the header %s, or replace it; see pass_headers\n", name)
 		}
 	}

@@ -28,6 +28,10 @@ Ctrl-C. The command reads the payload from standard input and writes the reply t
 If the command exits with a code N other than 0, the caller gets the error "exit_N" with the last
 output on standard error as the message. The command is killed when the deadline of the call expires.
 If no caller waits, as with a plain abcast, the error is printed here instead.
+A command that a signal has killed causes the error "exit_-1", whose message names the signal.
+
+A command that exits with 0 has succeeded, even if it leaves a background process. That process delays
+the reply by a second and then loses its output pipe, so redirect its output: "server >log 2>&1 &".
 
 Environment variables of the command: STARLING_METHOD, STARLING_CALLER (the node that called),
 STARLING_MISSED (the number of earlier casts that did not arrive), and STARLING_META_<KEY> for each
@@ -104,7 +108,7 @@ func runCommand(args []string, contentType string) client.Handler {
 		var stdout, stderr bytes.Buffer
 		p.Stdout, p.Stderr = &stdout, &stderr
 		err := p.Run()
-		if err != nil {
+		if err != nil && !errors.Is(err, exec.ErrWaitDelay) { // a background process may keep the pipes open
 			return client.Payload{}, commandError(ctx, err, bytes.TrimSpace(stderr.Bytes()))
 		}
 		return client.Payload{Data: stdout.Bytes(), ContentType: contentType}, nil
@@ -124,6 +128,7 @@ func commandError(ctx context.Context, err error, stderr []byte) error {
 	if exited.Exited() {
 		return failure
 	}
+	failure.Message = strings.TrimSuffix(ExitOf(exited).Error()+"; "+failure.Message, "; ")
 	return errors.Join(failure, ctx.Err())
 }
 

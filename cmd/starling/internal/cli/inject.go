@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,7 +46,7 @@ of your release with --pod:
 		if *pod != "" && c.Flags().Changed("release") {
 			return term.Usagef("--pod and --release cannot be used together")
 		}
-		p, err := podOf(*release, *pod)
+		p, err := term.AwaitInput(c.Context(), func() (inject.Pod, error) { return podOf(*release, *pod) })
 		if err != nil {
 			return err
 		}
@@ -55,17 +54,12 @@ of your release with --pod:
 		if err := p.SetKubeVersion(*kube); err != nil {
 			return term.Usagef("--kube-version: %v", err)
 		}
-		in := c.InOrStdin()
-		if *file != "-" {
-			f, err := os.Open(*file)
-			if err != nil {
-				return fmt.Errorf("read the manifests: %w", err)
-			}
-			defer func() { _ = f.Close() }() // it was only read
-			in = f
+		manifests, err := ReadInput(c, *file, userfile.ManifestsMax)
+		if err != nil {
+			return fmt.Errorf("read the manifests: %w", err)
 		}
 		var out bytes.Buffer // all or nothing: half a manifest must not be applied
-		changes, err := p.Inject(in, &out, *only)
+		changes, err := p.Inject(bytes.NewReader(manifests), &out, *only)
 		if err != nil {
 			return err
 		}

@@ -139,7 +139,7 @@ func warnOfRisk(ctx context.Context, socket string, w io.Writer) {
 // process returns the command with the input and output of c.
 func process(c *cobra.Command, args []string) *exec.Cmd {
 	p := exec.Command(args[0], args[1:]...) //nolint:noctx // it is ended by signals
-	p.Stdin, p.Stdout, p.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
+	p.Stdin, p.Stdout, p.Stderr = c.InOrStdin(), term.Unchecked(c.OutOrStdout()), c.ErrOrStderr()
 	if f, ok := p.Stdin.(*os.File); ok && term.IsTerminal(f) {
 		p.Stdin = nil // the kernel suspends a process group in the background that reads from a terminal
 	}

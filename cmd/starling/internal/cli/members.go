@@ -40,7 +40,7 @@ to the admin socket.`,
 	admin := c.Flags().String("admin-socket", "", "with --why: "+adminSocketHelp)
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		warnOfEmptyNodes(c)
+		warnOfEmptySelectors(c)
 		if *about != "" {
 			return explainMember(c, *admin, *about, *output)
 		}

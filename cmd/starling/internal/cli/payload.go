@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -30,10 +31,8 @@ func PayloadFlag(c *cobra.Command) func(args []string) (*starlingv1.Payload, err
 			return &starlingv1.Payload{ContentType: *contentType}, nil
 		}
 		data, err := []byte(args[0]), error(nil)
-		if name, isFile := strings.CutPrefix(args[0], "@"); isFile && name == "-" {
-			data, err = userfile.ReadFrom("standard input", c.InOrStdin(), userfile.PayloadMax)
-		} else if isFile {
-			data, err = userfile.Read(name, userfile.PayloadMax)
+		if name, isFile := strings.CutPrefix(args[0], "@"); isFile {
+			data, err = ReadInput(c, name, userfile.PayloadMax)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read the payload: %w", err)
@@ -49,6 +48,16 @@ func PayloadFlag(c *cobra.Command) func(args []string) (*starlingv1.Payload, err
 		}
 		return p, nil
 	}
+}
+
+// ReadInput reads at most limit bytes from a file, or from standard input if the name is "-". A signal ends the wait.
+func ReadInput(c *cobra.Command, file string, limit int) ([]byte, error) {
+	return term.AwaitInput(c.Context(), func() ([]byte, error) {
+		if file == "-" {
+			return userfile.ReadFrom("standard input", c.InOrStdin(), limit)
+		}
+		return userfile.Read(file, limit)
+	})
 }
 
 // withoutMark converts text that has a byte order mark to UTF-8 without the mark. Binary data can begin with the same bytes, and stays as it is.

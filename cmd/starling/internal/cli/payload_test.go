@@ -32,6 +32,7 @@ func TestOnlyTextWithAByteOrderMarkIsConverted(t *testing.T) {
 		}
 		c := &cobra.Command{}
 		payload := PayloadFlag(c)
+		c.SetContext(t.Context())
 		c.SetIn(strings.NewReader(tt.in))
 		c.Flags().Set("content-type", tt.flag)
 		if p, err := payload([]string{"@-"}); err != nil || !bytes.Equal(p.GetData(), []byte(tt.want)) || p.GetContentType() != tt.wantType {
@@ -41,7 +42,9 @@ func TestOnlyTextWithAByteOrderMarkIsConverted(t *testing.T) {
 }
 
 func TestAnEndlessPayloadIsRefused(t *testing.T) {
-	if _, err := PayloadFlag(&cobra.Command{})([]string{"@/dev/zero"}); err == nil || !strings.Contains(err.Error(), "longer than") {
+	c := &cobra.Command{}
+	c.SetContext(t.Context())
+	if _, err := PayloadFlag(c)([]string{"@/dev/zero"}); err == nil || !strings.Contains(err.Error(), "longer than") {
 		t.Errorf("got %v", err)
 	}
 }

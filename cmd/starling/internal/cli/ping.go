@@ -24,7 +24,7 @@ func Ping() *cobra.Command {
 	r := &starlingv1.MulticallRequest{Method: pingMethod}
 	connect := socketFlag(c)
 	term.DurationFlag(c, &r.Timeout, "timeout", "2s", "how long to wait for the replies to one round of pings")
-	count := c.Flags().Int("count", 1, "`number` of rounds")
+	count := c.Flags().Int("count", 1, "`number` of rounds; the last round decides the exit code")
 	every := c.Flags().Duration("every", time.Second, "interval between two rounds")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, nodes []string) error {
@@ -41,7 +41,7 @@ func Ping() *cobra.Command {
 				return err
 			}
 			code := printResponse(c.OutOrStdout(), *output, response, goal{})
-			if round >= *count {
+			if round >= *count || term.WriteError(c.OutOrStdout()) != nil {
 				return code
 			}
 			fmt.Fprintln(c.OutOrStdout())

@@ -149,6 +149,12 @@ func statePut() *cobra.Command {
 			return err
 		}
 		if *hold {
+			const why = "with --hold, which keeps an owned entry until this command exits"
+			warnIfSet(c, "keep", why)
+			warnIfSet(c, "context", why)
+			if r.GetPolicy() != "owned" {
+				warnIfSet(c, "policy", why)
+			}
 			open := func(sidecar API) (*connect.ServerStreamForClient[starlingv1.HoldEntryResponse], error) {
 				return sidecar.HoldEntry(ctx, &starlingv1.HoldEntryRequest{Bucket: r.GetBucket(), Key: r.GetKey(), Value: r.GetValue()})
 			}
@@ -276,42 +282,4 @@ func stateDelete() *cobra.Command {
 		return nil
 	}
 	return c
-}
-
-func stateWatch() *cobra.Command {
-	c := &cobra.Command{Use: "watch BUCKET [PREFIX]", Short: "Print the entries of a bucket, and then each change", Args: cobra.RangeArgs(1, 2)}
-	socket, output := SocketFlag(c), term.OutputFlag(c)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		r := &starlingv1.WatchEntriesRequest{Bucket: args[0]}
-		if len(args) > 1 {
-			r.Prefix = args[1]
-		}
-		open := func(sidecar API) (*connect.ServerStreamForClient[starlingv1.WatchEntriesResponse], error) {
-			return sidecar.WatchEntries(c.Context(), r)
-		}
-		ctx, stderr := c.Context(), c.ErrOrStderr()
-		return Follow(ctx, *socket, stderr, open, func(m *starlingv1.WatchEntriesResponse) (bool, error) {
-			if *output == "json" {
-				return true, WriteJSON(c.OutOrStdout(), m, true)
-			}
-			printChanges(c.OutOrStdout(), m)
-			return true, nil
-		}, func() {})
-	}
-	return c
-}
-
-func printChanges(w io.Writer, r *starlingv1.WatchEntriesResponse) {
-	for _, ch := range r.GetChanges() {
-		if len(ch.GetEntries()) == 0 {
-			fmt.Fprintf(w, "%s was deleted\n", term.Visible(ch.GetKey()))
-		}
-		for _, e := range ch.GetEntries() {
-			where := "" // a counter has no node, and the writer of a setting may have left the cluster
-			if e.GetNode() != "" {
-				where = " on " + e.GetNode()
-			}
-			fmt.Fprintf(w, "%s is %s%s\n", term.Visible(e.GetKey()), term.Visible(string(e.GetValue().GetData())), where)
-		}
-	}
 }

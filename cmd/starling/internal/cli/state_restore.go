@@ -26,11 +26,15 @@ A sidecar reads this file by itself when it starts, unless the file is older tha
 have deleted entries that are in the file. Use this command if all nodes were stopped for a longer time, or to return to
 a backup. Run it on one node only.
 
-Keys that exist are not changed, and entries that have expired are not restored. Of several values that were not merged, only the newest is restored.`
+Keys that exist are not changed, and entries that have expired are not restored. Of several values that were not merged, only the newest is restored.
+
+If "starling state list" reports an incomplete result, the node cannot tell which keys exist on the others. The command
+then stops with exit code 3, because it could overwrite newer settings and add to counters twice.`
 	c.Example = "  starling state restore /var/lib/starling/state/entries.unused"
 	socket := SocketFlag(c)
+	force := c.Flags().Bool("force", false, "restore even if this node may lack entries of other nodes")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		saved, err := buckets.ReadFile(args[0])
+		saved, err := term.AwaitInput(c.Context(), func() (buckets.Saved, error) { return buckets.ReadFile(args[0]) })
 		if err != nil {
 			return fmt.Errorf("read %s: %w", args[0], err)
 		}
@@ -38,7 +42,7 @@ Keys that exist are not changed, and entries that have expired are not restored.
 		if err != nil {
 			return err
 		}
-		restored, all, err := restore(c.Context(), sidecar, saved.Entries)
+		restored, all, err := restore(c.Context(), sidecar, saved.Entries, *force)
 		term.Fprintf(c.OutOrStdout(), "restored %d of %d keys, saved on %s\n", restored, all, saved.At.Format(time.RFC3339))
 		return err
 	}
@@ -47,7 +51,9 @@ Keys that exist are not changed, and entries that have expired are not restored.
 
 // restore writes the entries whose keys do not exist. It returns the number of written keys, and of all keys. A bucket whose entries have another
 // policy now, or that belongs to another state group, does not prevent that the others are restored.
-func restore(ctx context.Context, sidecar API, entries []protocol.SharedEntry) (restored, all int, err error) {
+func restore(
+	ctx context.Context, sidecar API, entries []protocol.SharedEntry, force bool,
+) (restored, all int, err error) {
 	old, names := buckets.NewStore(), map[string]bool{}
 	for i := range entries {
 		bucket, _, _ := strings.Cut(entries[i].Key, "/")
@@ -72,6 +78,11 @@ func restore(ctx context.Context, sidecar API, entries []protocol.SharedEntry) (
 			}
 			if err != nil {
 				return restored, all, err
+			}
+			if why := present.GetIncomplete(); why != "" && !force {
+				err := fmt.Errorf("the entries of this node are incomplete, so a restore could overwrite newer ones: %s; "+
+					"run `starling check`, or add --force", why)
+				return restored, all, term.Exit{Code: term.Partial, Err: err}
 			}
 			if now := present.GetPolicy(); now != "" && now != string(policy) {
 				refused = append(refused, fmt.Errorf("bucket %s was not restored: its entries have the policy %s now, and had %s; delete them, and restore again", bucket, now, policy))

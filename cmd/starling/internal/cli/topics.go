@@ -34,6 +34,7 @@ func Topics() *cobra.Command {
 	c.Flags().Uint32Var(&r.Limit, "limit", 50, "maximum `number` of topics, up to 1000")
 	local := c.Flags().Bool("local", false, "select the local node")
 	return Ask(c, func(ctx context.Context, sidecar API, args []string) (*starlingv1.ListTopicsResponse, error) {
+		warnOfEmptySelectors(c)
 		if len(args) > 0 {
 			r.Prefix = args[0]
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/client-go/tools/remotecommand"
 
+	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 )
@@ -95,11 +96,7 @@ func (p *plugin) remoteLine(c *cobra.Command, args []string) (line []string, std
 
 // readInput reads a file of this machine before the command begins, so that an error cannot send a part of it.
 func readInput(c *cobra.Command, file string) (io.Reader, error) {
-	if file == "-" {
-		data, err := userfile.ReadFrom("standard input", c.InOrStdin(), userfile.ManifestsMax)
-		return bytes.NewReader(data), err
-	}
-	data, err := userfile.Read(file, userfile.ManifestsMax)
+	data, err := cli.ReadInput(c, file, userfile.ManifestsMax)
 	return bytes.NewReader(data), err
 }
 

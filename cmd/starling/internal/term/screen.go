@@ -30,7 +30,7 @@ type Raw struct {
 func OpenRaw(in io.Reader, out io.Writer) (*Raw, error) {
 	r := &Raw{}
 	r.In, _ = in.(*os.File)
-	r.Out, _ = out.(*os.File)
+	r.Out, _ = Unchecked(out).(*os.File)
 	if r.In == nil || !terminal.IsTerminal(int(r.In.Fd())) || !IsTerminal(out) || os.Getenv("TERM") == "dumb" {
 		return nil, nil
 	}

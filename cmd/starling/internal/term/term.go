@@ -101,7 +101,7 @@ func writeJSON(w io.Writer, indent, kind string, data any) error {
 
 // IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
+	f, ok := Unchecked(w).(*os.File)
 	return ok && terminal.IsTerminal(int(f.Fd()))
 }
 
