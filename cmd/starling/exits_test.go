@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/creack/pty"
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/plugin"
@@ -35,7 +36,6 @@ var sampleArguments = map[string][]string{
 	"drain":           {"--undo"},
 	"handle":          {"m true"},
 	"inject":          {"", "-f $FILE"},
-	"lead":            {"role true"},
 	"multicall": {
 		"starling.ping", "starling.ping @$FILE", "starling.ping --stream", "starling.ping --batch 1",
 		"starling.ping --batch 1 -o json",
@@ -50,10 +50,11 @@ var sampleArguments = map[string][]string{
 	"top":           {"--interval 100ms"},
 }
 
-// eachSample calls try with command lines for all commands that start no sidecar. file replaces $FILE.
+// eachSample calls try with command lines for all commands, except those that need Kubernetes or supervise other
+// processes. file replaces $FILE.
 func eachSample(file string, try func(c *cobra.Command, line []string)) {
 	eachCommand(func(c *cobra.Command, words []string) {
-		others := []string{plugin.Name, "agent", "run", "dev", "demo"}
+		others := []string{plugin.Name, "agent", "run", "lead", "dev", "demo"}
 		if c.HasSubCommands() || c.Hidden || slices.Contains(others, words[0]) {
 			return
 		}
@@ -79,8 +80,8 @@ func (f *failingFile) Write([]byte) (int, error) {
 	return 0, f.err
 }
 
-// startSidecar starts a node with the name a, and returns its configuration file.
-func startSidecar(t *testing.T) string {
+// configureSidecar writes the configuration of a node with the name a, and points the commands to its socket.
+func configureSidecar(t *testing.T) string {
 	t.Helper()
 	dir := socketdir.New(t)
 	file, socket := filepath.Join(dir, "config.yaml"), filepath.Join(dir, "api.sock")
@@ -88,18 +89,18 @@ func startSidecar(t *testing.T) string {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	agent := exec.CommandContext(t.Context(), "starling", "agent", "-c", file)
-	if err := agent.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = agent.Wait() })
 	t.Setenv("STARLING_SOCKET", socket)
 	t.Setenv("STARLING_ADMIN_SOCKET", "")
 	return file
 }
 
 func TestEachCommandFailsIfItsResultIsLost(t *testing.T) {
-	file := startSidecar(t)
+	file := configureSidecar(t)
+	agent := exec.CommandContext(t.Context(), "starling", "agent", "-c", file)
+	if err := agent.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = agent.Wait() })
 	for _, line := range []string{"await 1 --timeout 2m", "state put flags mode on", "members --zone="} {
 		closedPipe, fullLog := &failingFile{err: syscall.EPIPE}, &failingFile{err: syscall.ENOSPC}
 		if code := run(t.Context(), strings.Fields(line), nil, closedPipe, fullLog); code != term.OK {
@@ -127,6 +128,24 @@ func TestEachCommandFailsIfItsResultIsLost(t *testing.T) {
 	})
 	if printing < 35 {
 		t.Errorf("only %d commands have printed a result, want at least 35", printing)
+	}
+}
+
+func TestChildrenKeepTheTerminal(t *testing.T) {
+	terminal, tty, err := pty.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer terminal.Close()
+	defer tty.Close()
+
+	var stderr strings.Builder
+	c := exec.CommandContext(t.Context(), "starling", "run", "-c", configureSidecar(t), "--",
+		"starling", "lead", "role", "--", "test", "-t", "1")
+	c.Stdout = tty
+	c.Stderr = &stderr
+	if err := c.Run(); err != nil {
+		t.Errorf("%v; want a terminal as the output of the child:\n%s", err, &stderr)
 	}
 }
 
@@ -181,7 +200,7 @@ func TestASignalEndsEachCommandThatWaits(t *testing.T) {
 			code := run(ctx, line, silentInput(stall), io.Discard, &stderr)
 
 			want := term.Interrupted
-			if ctx.Err() == nil || slices.Contains([]string{"events", "lead", "subscribe", "watch"}, c.Name()) {
+			if ctx.Err() == nil || slices.Contains([]string{"events", "subscribe", "watch"}, c.Name()) {
 				want = term.OK // it has not waited, or a signal is its normal end
 			}
 			if code != want {

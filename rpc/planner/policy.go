@@ -24,7 +24,7 @@ const (
 	ping                         // a diagnosis must not wait
 )
 
-// policies is the table "What a call waits for" in docs/reference/calls.md.
+// policies is the table "What a call waits for" in the reference on calls.
 var policies = [...]policy{
 	servingMulticall: {restarts: true, starts: true, joins: true},
 	servingAbcast:    {restarts: true, starts: true, joins: true},

@@ -46,8 +46,9 @@ func TestVirtualTimeAdvancesUnderLoadAndRandomFaults(t *testing.T) {
 
 // load calls, publishes and writes until ctx ends. Errors are expected.
 func load(ctx context.Context, app *nodetest.App) {
+	random := rand.New(rand.NewPCG(1, 2))
 	for ; ctx.Err() == nil; time.Sleep(500 * time.Millisecond) {
-		payload := client.Bytes(make([]byte, 1<<rand.N(18)))
+		payload := client.Bytes(make([]byte, 1<<random.IntN(18)))
 		app.Multicall(ctx, nodetest.EchoMethod, payload, client.Timeout(time.Second))
 		app.Publish(ctx, "news", payload)
 		app.Bucket("counts").Add(ctx, "rounds", 1)

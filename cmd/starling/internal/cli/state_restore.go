@@ -26,7 +26,8 @@ A sidecar reads this file by itself when it starts, unless the file is older tha
 have deleted entries that are in the file. Use this command if all nodes were stopped for a longer time, or to return to
 a backup. Run it on one node only.
 
-Keys that exist are not changed, and entries that have expired are not restored. Of several values that were not merged, only the newest is restored.
+Keys that exist are not changed, and entries that have expired are not restored.
+Of several values that were not merged, only the newest is restored.
 
 If "starling state list" reports an incomplete result, the node cannot tell which keys exist on the others. The command
 then stops with exit code 3, because it could overwrite newer settings and add to counters twice.`
@@ -43,6 +44,9 @@ then stops with exit code 3, because it could overwrite newer settings and add t
 			return err
 		}
 		restored, all, err := restore(c.Context(), sidecar, saved.Entries, *force)
+		if _, hasStopped := errors.AsType[term.Exit](err); hasStopped && restored == 0 {
+			return err
+		}
 		term.Fprintf(c.OutOrStdout(), "restored %d of %d keys, saved on %s\n", restored, all, saved.At.Format(time.RFC3339))
 		return err
 	}
