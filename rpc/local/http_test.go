@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -266,7 +267,7 @@ func largeRequest() string {
 
 func TestLargeMessagesWaitForMemoryOnAllTransports(t *testing.T) {
 	s := newSidecar(t)
-	others, err := s.srv.arrivals.Begin(t.Context(), "", 1<<30, func() {}) // uses more than the limit
+	others, err := s.srv.arrivals.Begin(t.Context(), memory.Sender{}, 1<<30, func() {}) // exceeds the limit
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
@@ -278,7 +279,7 @@ func TestARequestHasMemoryBeforeItsHandlerBegins(t *testing.T) {
 		srv.handle("test", func() (string, http.Handler) {
 			return "/test/", http.HandlerFunc(func(http.ResponseWriter, *http.Request) { begun = true })
 		})
-		others, err := srv.arrivals.Begin(t.Context(), "", 1<<30, func() {}) // uses more than the limit
+		others, err := srv.arrivals.Begin(t.Context(), memory.Sender{}, 1<<30, func() {}) // exceeds the limit
 		if err != nil {
 			t.Fatal(err)
 		}
