@@ -29,7 +29,7 @@ a backup. Run it on one node only.
 Keys that exist are not changed, and entries that have expired are not restored.
 Of several values that were not merged, only the newest is restored.
 
-If "starling state list" reports an incomplete result, the node cannot tell which keys exist on the others. The command
+If "starling state list" reports an incomplete result, the node cannot know which keys exist on the others. The command
 then stops with exit code 3, because it could overwrite newer settings and add to counters twice.`
 	c.Example = "  starling state restore /var/lib/starling/state/entries.unused"
 	socket := SocketFlag(c)
