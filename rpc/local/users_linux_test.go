@@ -150,8 +150,8 @@ func TestRulesHoldForEachTransport(t *testing.T) {
 	var mu sync.Mutex
 	denied := 0
 	s := newSidecar(t, func(c *rpc.Config, _ *Socket) {
-		root := []int{0}
-		c.Permit = permit.New([]permit.Rule{{Name: "pay.*", ServeUIDs: root, CallUIDs: root}}, func(*permit.Denied) {
+		own := []int{os.Getuid()}
+		c.Permit = permit.New([]permit.Rule{{Name: "pay.*", ServeUIDs: own, CallUIDs: own}}, func(*permit.Denied) {
 			mu.Lock()
 			defer mu.Unlock()
 			denied++
