@@ -89,6 +89,8 @@ func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {
 	b.shows("#headline", "No connection to the sidecar since")
 	nodes[0].Resume()
 	b.shows("#headline", "The cluster has")
+
+	b.wantNoHiddenLinks()
 }
 
 // press moves the focus with the Tab key to the element that matches the selector, and presses Enter.

@@ -16,7 +16,8 @@ export function updateGraph({ member, stats, unreached }) {
   const self = members.filter((m) => m.self);
   const peers = members.filter((m) => m.linked);
   const others = members.filter((m) => !m.self && !m.linked);
-  const places = new Map([...ring(self, 0), ...ring(peers, inner), ...ring(others, outer)]);
+  // The rings are a quarter turn apart, so that this node and a peer are not in line with an outer member.
+  const places = new Map([...ring(self, 0, 0), ...ring(peers, inner, -Math.PI / 2), ...ring(others, outer, 0)]);
   const lines = members.length > connected ? [] : between(stats, places);
   lines.push(...peers.map((m) => line(places.get(self[0]?.node_id), places.get(m.node_id), 'own')));
   for (const [from, to] of unreached ?? []) {
@@ -53,17 +54,19 @@ function visible(places) {
   return [-side, top, 2 * side, bottom - top].map(round);
 }
 
-// ring places members on a circle, with a gap after each zone.
-function ring(members, radius) {
+// ring places members on a circle, to both sides of the angle `middle`, with a gap after each zone.
+function ring(members, radius, middle) {
   const gap = members.length / 60;
   let place = 0;
   const at = members.map((m, i) => {
     place += i > 0 && m.zone !== members[i - 1].zone ? 1 + gap : 1;
     return place;
   });
-  const all = place + (members.length && members[0].zone !== members.at(-1).zone ? gap : 0);
+  // A link between opposite members would hide behind the links of the center, so the number of places is odd.
+  const spare = members.length % 2 === 0 ? 1 : 0;
+  const all = place + spare + (members.length && members[0].zone !== members.at(-1).zone ? gap : 0);
   return members.map((m, i) => {
-    const angle = (2 * Math.PI * (at[i] - 1)) / all - Math.PI / 2;
+    const angle = middle + (2 * Math.PI * (at[i] - (place + 1) / 2)) / all;
     return [m.node_id, { x: radius * Math.cos(angle), y: radius * Math.sin(angle) }];
   });
 }
