@@ -21,6 +21,7 @@ const (
 	outagesFile   = "docs/figures/outages.json"
 	scaleFile     = "docs/figures/scale.json"
 	largeFile     = "docs/figures/large.json"
+	pathsFile     = "docs/figures/paths.json"
 	scalePlotFile = "docs/figures/scale.svg"
 	plotFile      = "docs/figures/benchmarks.svg"
 	guidePage     = "docs/benchmarks.md"
@@ -92,6 +93,7 @@ type document struct {
 	Outages *outageRun // nil if there is none
 	Scale   *scaleRun  // nil if there is none
 	Large   *scaleRun  // played members and embedded nodes; nil if there is none
+	Paths   *scaleRun  // direct calls and the tree; nil if there is none
 }
 
 // Operations returns the operations of the benchmark of outages.
@@ -117,7 +119,8 @@ func publishAgain(root string) error {
 	if err := readJSON(root, resultsFile, &p.page); err != nil {
 		return err
 	}
-	for file, run := range map[string]any{outagesFile: &p.Outages, scaleFile: &p.Scale, largeFile: &p.Large} {
+	runs := map[string]any{outagesFile: &p.Outages, scaleFile: &p.Scale, largeFile: &p.Large, pathsFile: &p.Paths}
+	for file, run := range runs {
 		if err := readJSON(root, file, run); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
@@ -267,7 +270,7 @@ func (p page) Comparison(unit string) string {
 func ratioCell(ours, other *Series) string {
 	cell := "**" + figure(ours.median()/other.median()) + "**"
 	if rounds := ours.to(other); rounds.isWide() {
-		cell += fmt.Sprintf(" (uncertain: %s–%s)", figure(rounds.low), figure(rounds.high))
+		cell += fmt.Sprintf(" (uncertain; single rounds: %s–%s)", figure(rounds.low), figure(rounds.high))
 	}
 	return cell
 }

@@ -124,7 +124,7 @@ func run(ctx context.Context, args []string) error {
 		return publishAgain(root)
 	}
 	began := time.Now()
-	setting := Setting{Machine: machine(), Load: loadAverage()}
+	setting := settingAtStart(ctx, o.report)
 	say("%s; load average %s", setting.Machine, setting.Load)
 	b, err := newBuilder(o.trees)
 	if err != nil {

@@ -114,7 +114,7 @@ func runOutages(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	run := &outageRun{Setting: Setting{Machine: machine(), Load: loadAverage()}, Seeds: o.seeds}
+	run := &outageRun{Setting: settingAtStart(ctx, o.report), Seeds: o.seeds}
 	say("%s; load average %s", run.Machine, run.Load)
 	files, versions, err := buildOutages(ctx, o.sidecar)
 	if err != nil {

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"math"
 	"os"
 	"runtime"
 	"strconv"
@@ -98,6 +100,34 @@ func machine() string {
 		words = append(words, "Linux "+strings.TrimSpace(string(release)))
 	}
 	return strings.Join(append(words, runtime.Version()), ", ")
+}
+
+// settingAtStart describes the machine before a benchmark starts anything. The load average remembers the previous
+// benchmark for minutes, so a run that is published first lets it fall.
+func settingAtStart(ctx context.Context, isPublished bool) Setting {
+	const update = 6 * time.Second // the kernel computes the load average every five seconds
+	load := loadAverage()
+	if isPublished {
+		load = settledLoad(load, func() string {
+			say("waiting for the load average to fall from %s", loadAverage())
+			pause(ctx, update)
+			return loadAverage()
+		})
+	}
+	return Setting{Machine: machine(), Load: load}
+}
+
+// settledLoad returns the first load average that is below 1, or that has not fallen because the machine is busy.
+func settledLoad(load string, next func() string) string {
+	previous := math.Inf(1)
+	for {
+		value, err := strconv.ParseFloat(load, 64)
+		if err != nil || value < 1 || value >= previous {
+			return load
+		}
+		previous = value
+		load = next()
+	}
 }
 
 // loadAverage returns the load average over one minute, to show what else used the machine.

@@ -24,7 +24,10 @@ func TestARatioComparesTheSameRound(t *testing.T) {
 
 func TestAPagePrintsTheQuotientAndWarnsOfAWideSpread(t *testing.T) {
 	ours := &Series{Values: []float64{2, 30, 400}}
-	for want, other := range map[string][]float64{"**0.3** (uncertain: 1.15–3)": {1, 100, 100}, "**2**": {1, 15, 200}} {
+	for want, other := range map[string][]float64{
+		"**0.3** (uncertain; single rounds: 1.15–3)": {1, 100, 100},
+		"**2**": {1, 15, 200},
+	} {
 		if got := ratioCell(ours, &Series{Values: other}); got != want {
 			t.Errorf("the cell is %s, want %s", got, want)
 		}
@@ -119,7 +122,7 @@ func copyOfPages(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{outagesFile, scaleFile, largeFile} {
+	for _, name := range []string{outagesFile, scaleFile, largeFile, pathsFile} {
 		if stored, err := os.ReadFile(filepath.Join(root, name)); err == nil {
 			if err := writeFile(dir, name, string(stored)); err != nil {
 				t.Fatal(err)
@@ -215,6 +218,19 @@ func TestThePublishedPagesAreWrittenFromTheTemplatesAndTheResults(t *testing.T) 
 	for _, name := range []string{guidePage, clusterPage, outagesPage, speedPage, plotFile, scalePlotFile, readmeFile} {
 		if read(t, dir, name) != read(t, root, name) {
 			t.Errorf(`%s is out of date; edit bench/*.tmpl and run: make bench BENCHFLAGS="-report -workloads none"`, name)
+		}
+	}
+}
+
+func TestThePublishedLoadIsNotThatOfThePreviousBenchmark(t *testing.T) {
+	for readings, want := range map[string]string{"47 9 0.8": "0.8", "0.2": "0.2", "9 4 5": "5", "unknown": "unknown"} {
+		rest := strings.Fields(readings)
+		got := settledLoad(rest[0], func() string {
+			rest = rest[1:]
+			return rest[0]
+		})
+		if got != want {
+			t.Errorf("the readings %s give the load %s, want %s", readings, got, want)
 		}
 	}
 }

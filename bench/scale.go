@@ -33,6 +33,8 @@ type scaleOptions struct {
 	played    []int
 	embedded  []int
 	tree      string
+	onlyLarge bool
+	onlyPaths bool
 	report    bool
 	keep      bool
 }
@@ -60,9 +62,12 @@ func parseScale(args []string) (o scaleOptions, err error) {
 		"systems to measure; tree (Starling with tuning.direct_max: 0) and erlang run only with the largest -n")
 	sizes := f.String("n", "10,100", "numbers of real nodes")
 	simulatedSizes := f.String("simulated", "100,1000", "numbers of simulated nodes; empty: no simulation")
-	played := f.String("played", "1000,2000", "numbers of played members around a few real sidecars; empty: none")
+	played := f.String("played", "1000,2000", "numbers of fake members around a few real sidecars; empty: none")
 	embeddedSizes := f.String("embedded", "10,100", "numbers of embedded nodes, which are compared with NATS; empty: none")
-	onlyLarge := f.Bool("large", false, "measure only -played and -embedded (8 minutes); -report keeps the other figures")
+	f.BoolVar(&o.onlyLarge, "large", false,
+		"measure only -played and -embedded (8 minutes); -report keeps the other figures")
+	f.BoolVar(&o.onlyPaths, "paths", false,
+		"compare only direct calls with the tree, on a slow network (3 minutes); -report keeps the other figures")
 	f.StringVar(&o.tree, "starling", root, "the source `directory` of the real sidecars")
 	f.BoolVar(&o.report, "report", false, "after a whole run, write the benchmark pages and the README's table")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directories with configurations and logs")
@@ -91,12 +96,12 @@ func parseScale(args []string) (o scaleOptions, err error) {
 	if f.NArg() > 0 || len(o.sizes)+len(o.simulated) == 0 {
 		return o, errors.New("want a number of nodes in -n or -simulated, and no other arguments")
 	}
-	if *onlyLarge {
+	if o.onlyLarge {
 		o.sizes = nil
 		o.simulated = nil
 	}
 	f.Visit(func(set *flag.Flag) {
-		if o.report && !slices.Contains([]string{"report", "keep", "large"}, set.Name) {
+		if o.report && !slices.Contains([]string{"report", "keep", "large", "paths"}, set.Name) {
 			err = fmt.Errorf("-report publishes a whole run of this source tree; remove -%s", set.Name)
 		}
 	})
@@ -116,8 +121,28 @@ func parseSizes(text string, most int) (sizes []int, err error) {
 	return slices.Compact(sizes), nil
 }
 
-// runScale runs the benchmark of sizes, whose two parts are stored apart. If a cluster fails, it prints the other
-// results, and does not publish that part.
+// A scalePart is stored in its own file, so that it can be measured and published alone.
+type scalePart struct {
+	file    string
+	measure func(*scaleRun, context.Context, *builder, scaleOptions)
+}
+
+func (o scaleOptions) parts() (parts []scalePart) {
+	isWhole := !o.onlyLarge && !o.onlyPaths
+	if isWhole {
+		parts = append(parts, scalePart{scaleFile, (*scaleRun).measureSizes})
+	}
+	if isWhole || o.onlyLarge {
+		parts = append(parts, scalePart{largeFile, (*scaleRun).measureLarge})
+	}
+	if (isWhole && slices.Contains(o.systems, onTree)) || o.onlyPaths {
+		parts = append(parts, scalePart{pathsFile, (*scaleRun).measurePaths})
+	}
+	return parts
+}
+
+// runScale runs the benchmark of sizes. If a cluster fails, it prints the other results, and does not publish that
+// part.
 func runScale(ctx context.Context, args []string) error {
 	o, err := parseScale(args)
 	if err != nil {
@@ -128,11 +153,10 @@ func runScale(ctx context.Context, args []string) error {
 		return err
 	}
 	began := time.Now()
-	for _, part := range []struct {
-		file    string
-		measure func(*scaleRun, context.Context, *builder, scaleOptions)
-	}{{scaleFile, (*scaleRun).measureSizes}, {largeFile, (*scaleRun).measureLarge}} {
-		run := &scaleRun{Setting: Setting{Machine: machine(), Load: loadAverage()}}
+	// The load is read once, because a later reading would show the clusters of the previous part.
+	setting := settingAtStart(ctx, o.report)
+	for _, part := range o.parts() {
+		run := &scaleRun{Setting: setting}
 		part.measure(run, ctx, b, o)
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -176,12 +200,12 @@ func (r *scaleRun) measureSizes(ctx context.Context, b *builder, o scaleOptions)
 	r.addRatio("multicall_busiest", nats)
 }
 
-// measureLarge measures sidecars among played members, and compares embedded nodes with NATS.
+// measureLarge measures sidecars among fake members, and compares embedded nodes with NATS.
 func (r *scaleRun) measureLarge(ctx context.Context, b *builder, o scaleOptions) {
 	for _, size := range o.played {
 		rows, err := measurePlayed(ctx, b, size, o)
 		if err != nil {
-			r.add(scaleRow{System: "a cluster of played members", Nodes: size}, err)
+			r.add(scaleRow{System: "a cluster of fake members", Nodes: size}, err)
 			continue
 		}
 		for _, row := range rows {

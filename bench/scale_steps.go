@@ -29,8 +29,9 @@ const (
 // abcasts. The nodes between them fail.
 type sizing struct {
 	*cluster
-	figures  map[string]float64
-	idleRate float64 // bytes per second of all nodes
+	figures   map[string]float64
+	idleRate  float64       // bytes per second of all nodes
+	roundTrip time.Duration // of the network; 0: plain loopback
 }
 
 // measureSize measures one system with one number of nodes.
@@ -70,7 +71,7 @@ func (s *sizing) takeSteps(ctx context.Context, steps []func() error, size int, 
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	l, err := newLab(network{counted: true})
+	l, err := newLab(network{counted: s.roundTrip == 0, roundTrip: s.roundTrip})
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ var quantities = []quantity{
 	{"multicall_bytes", "multicall: bytes per node", true},
 	{"multicall_busiest", "multicall: µs of CPU time in the busiest process", false},
 	{"multicall_busiest_ratio", "the same ÷ NATS", false},
+	{"multicall_caller", "multicall: µs of CPU time in the caller's sidecar", false},
 	{"tree_messages", "multicall on the tree: messages per node", false},
 	{"tree_bytes", "multicall on the tree: bytes per node", false},
 	{"tree_down_messages", "the same, one member down: messages", false},

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/xml"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -82,4 +83,38 @@ func TestARunOfTheLargePartKeepsTheOtherFigures(t *testing.T) {
 	if read(t, dir, readmeFile) != read(t, root, readmeFile) {
 		t.Error("the README has changed")
 	}
+}
+
+func TestThePathsAreMeasuredInAWholeRunOrAlone(t *testing.T) {
+	for options, want := range map[string][]string{
+		"-report":                 {scaleFile, largeFile, pathsFile},
+		"-report -paths":          {pathsFile},
+		"-report -large":          {largeFile},
+		"-report -large -paths":   {largeFile, pathsFile},
+		"-systems starling -n 50": {scaleFile, largeFile},
+	} {
+		o, err := parseScale(strings.Fields(options))
+		var got []string
+		for _, part := range o.parts() {
+			got = append(got, part.file)
+		}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s measures %v with the error %v, want %v", options, got, err, want)
+		}
+	}
+}
+
+func TestARunOfThePathsKeepsTheOtherFigures(t *testing.T) {
+	dir := copyOfPages(t)
+	run := &scaleRun{Rows: []scaleRow{
+		{System: starling.name, Nodes: pathsNodes, Figures: map[string]float64{"multicall": 1, "multicall_caller": 4}},
+		{System: onTree.name, Nodes: pathsNodes, Figures: map[string]float64{"multicall": 2, "multicall_caller": 3}},
+	}}
+
+	if err := publishRows(dir, pathsFile, run, "system"); err != nil {
+		t.Fatal(err)
+	}
+
+	wantText(t, read(t, dir, guidePage), "| multicall, ms | 1 | 2 |\n", "µs | 4 | 3 |\n")
+	wantText(t, read(t, dir, clusterPage), "caller's sidecar | Starling | 4 |\n", "| idle: bytes/s per node |")
 }
