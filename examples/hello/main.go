@@ -1,4 +1,4 @@
-// Hello serves the method hello. With an argument, it calls all instances, sends them a greeting, and exits.
+// Hello serves two methods. Given a name, it calls them on all nodes and exits.
 package main
 
 import (
@@ -10,26 +10,40 @@ import (
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
+// hello returns a number of this instance, such as how many users it has.
+func hello(context.Context, any) (int, error) { return 42, nil }
+
+func greet(_ context.Context, name string) (struct{}, error) {
+	fmt.Println("hello,", name)
+	return struct{}{}, nil
+}
+
 func main() {
 	ctx := context.Background()
 	c, err := client.Dial(ctx, client.Options{}) // connects to $STARLING_SOCKET
 	check(err)
-	check(c.Handle(ctx, "hello", func(_ context.Context, r *client.Request) (client.Payload, error) {
-		fmt.Print(r.Payload)
-		return client.Text("42"), nil // a number of this instance, such as its users
-	}))
+	check(c.Handle(ctx, "hello", client.JSONHandler(hello)))
+	check(c.Handle(ctx, "greet", client.JSONHandler(greet)))
 	if len(os.Args) < 2 {
 		select {} // serve until the process is stopped
 	}
-	serving := client.Require("serving") // an instance that starts or stops has no users
-	numbers, err := c.Multicall(ctx, "hello", client.Text(""), serving)
+
+	serving := client.Require(client.RequireServing)
+	replies, results, err := client.MulticallJSON[int](ctx, c, "hello", nil, serving)
 	check(err) // a failed node is a result, not an error
-	for _, v := range numbers.Verdicts {
-		fmt.Println(v.Name, v.Verdict, v.Payload)
+	for _, reply := range replies {
+		fmt.Println(reply.Node, "replied", reply.Value)
 	}
-	greeted, err := c.Abcast(ctx, "hello", client.Text("hello, "+os.Args[1]+"\n"), serving, client.ConfirmHandler())
+	for _, result := range results.Verdicts {
+		if !result.OK() {
+			fmt.Println(result.Name, result.Verdict)
+		}
+	}
+
+	name := client.Text(os.Args[1])
+	greeted, err := c.Abcast(ctx, "greet", name, serving, client.ConfirmHandler())
 	check(err)
-	check(cmp.Or(numbers.Err(), greeted.Err()))
+	check(cmp.Or(results.Err(), greeted.Err()))
 }
 
 func check(err error) {

@@ -54,3 +54,16 @@ func TestTheReadmeIsShort(t *testing.T) {
 		t.Errorf("README.md has %d words of prose, want at most 900", words)
 	}
 }
+
+func TestTheFirstProgramFitsOnAScreen(t *testing.T) {
+	const linesMax, columnsMax = 55, 88
+	program := strings.ReplaceAll(read(t, "examples/hello/main.go"), "\t", "    ")
+	if lines := strings.Count(program, "\n"); lines > linesMax {
+		t.Errorf("hello has %d lines, want at most %d", lines, linesMax)
+	}
+	for line := range strings.SplitSeq(program, "\n") {
+		if len(line) > columnsMax {
+			t.Errorf("this line of hello scrolls in the README, want at most %d columns:\n%s", columnsMax, line)
+		}
+	}
+}
