@@ -38,7 +38,7 @@ func ExampleClient_Multicall() {
 	// Output:
 	// node-1 42
 	// node-2 17
-	// failed: 2 of 3 replied; node-3: no_handler (no application on this node serves cache.size, or any other method)
+	// failed: 2 of 3 replied; node-3: no_handler (no application on this node serves cache.size; it has handlers for demo.echo, demo.sleep)
 }
 
 // Send a one-way message to a method on every node. Only a confirmation gives a result for each.
