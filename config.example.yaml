@@ -115,3 +115,15 @@ log:
   level: info
   # Format of log lines: text is easier to read, json is easier to process. Allowed: text, json.
   format: text
+
+# Settings of the overlay and its connections, which most clusters need not change.
+# tuning:
+  # Size of the HyParView active view: the number of members that this node stays connected to.
+  # Allowed: 3 to 32.
+  # peers: 5
+  # Maximum number of other nodes that this node connects to in advance, so that its calls and
+  # broadcasts take one hop. With more targets, peers forward them along a tree on the HyParView
+  # active view. That needs no extra connections, but each hop adds a round trip to a call. With 0,
+  # they always use the tree. Repairs, large replies and calls to a few nodes still connect directly.
+  # Values above 128 act like 128. Allowed: 0 to 100000.
+  # direct_max: 128

@@ -5,7 +5,7 @@ version: ${VERSION}
 maintainer: The Starling authors <starlingmesh@users.noreply.github.com>
 description: |
   Cluster membership and calls for every language
-  A sidecar for each process of an application. The sidecars find each other, know every member, and call every node
+  A sidecar for each instance of an application. The sidecars find each other, know every member, and call every node
   with one result per node.
 license: Apache-2.0
 section: net

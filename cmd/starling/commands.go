@@ -39,7 +39,7 @@ func emptyRoot(ran *bool) *cobra.Command {
 	return &cobra.Command{
 		Use:   "starling",
 		Short: "Cluster membership and calls to every node, as a sidecar",
-		Long: `Starling is a sidecar that runs next to each process of your application. The sidecars discover
+		Long: `Starling is a sidecar that runs next to each instance of your application. The sidecars discover
 each other and form a cluster. Each sidecar connects to a few others and knows every member.
 An application can call a method on every node and gets exactly one result per node.`,
 		Example: `  starling dev --nodes 5                 # start a cluster of five nodes on this machine

@@ -108,8 +108,8 @@ type Config struct {
 	// Fault injection: `starling fault` interrupts, delays or stalls connections for a limited time, to test how applications
 	// react.
 	Faults Faults `yaml:"faults"`
-	// Settings for experts. The defaults were measured with 200 sidecars, with 1,000 nodes in a simulation, and with one
-	// sidecar among 5,000 simulated members.
+	// Settings of the overlay and its connections, which most clusters need not change. The defaults were measured with
+	// 200 sidecars, with 1,000 nodes in a simulation, and with one sidecar among 5,000 simulated members.
 	Tuning Tuning `yaml:"tuning"`
 }
 
@@ -284,9 +284,11 @@ type Faults struct {
 
 // Tuning has settings for experts.
 type Tuning struct {
-	// Number of members that this node stays connected to. With lower values, the cluster can split when many nodes crash at
-	// once. Each additional connection costs one ping per second and one short message per broadcast. With the default, each
-	// node of a cluster of up to 6 nodes is connected to all others. Use the same value on all nodes.
+	// Size of the HyParView active view: the number of members that this node stays connected to. The passive view, from
+	// which it replaces a failed peer, holds up to six times as many. With lower values, the cluster can split when many
+	// nodes crash at once. Each additional connection costs one ping per second and one short message per broadcast.
+	// With the default, each node of a cluster of up to 6 nodes is connected to all others. Use the same value on all
+	// nodes.
 	Peers int `yaml:"peers" range:"3..32"`
 	// Factor for the times after which a node that does not respond is reported as down. With 1, this takes about 6 seconds.
 	// Use a higher value if the latency of the network often exceeds a second, or if nodes often get no CPU time for
@@ -305,8 +307,9 @@ type Tuning struct {
 	// Maximum number of open connections to other nodes. Each uses about 60 KiB of memory.
 	LinksMax int `yaml:"links_max" range:"8..100000"`
 	// Maximum number of other nodes that this node connects to in advance, so that its calls and broadcasts take one hop.
-	// With more targets, peers forward them along a tree, which is slower but needs no extra connections. With 0, they
-	// always do. Repairs, large replies and calls to a few nodes still connect directly. Values above 128 act like 128.
+	// With more targets, peers forward them along a tree on the HyParView active view. That needs no extra connections,
+	// but each hop adds a round trip to a call. With 0, they always use the tree. Repairs, large replies and calls to a
+	// few nodes still connect directly. Values above 128 act like 128.
 	DirectMax int `yaml:"direct_max" range:"0..100000"`
 	// How long sending data to a node can block before the connection is closed. With lower values, slow networks break
 	// connections; with higher values, a node that stopped reading is detected later.

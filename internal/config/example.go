@@ -14,13 +14,17 @@ const syntax = "Write durations as 500ms, 10s or 2m, and sizes as 64KiB or 4MiB.
 	"environment variable; ${NAME:-default} is replaced by the default if the variable is not set or empty. A secret can also be read " +
 	"from a file: file:/path. Unknown keys are errors."
 
-// common lists the keys in config.example.yaml: those that most clusters need.
+// common lists the keys in config.example.yaml: those that most clusters need, and those that shape the overlay.
 var common = []string{
 	"cluster", "name", "zone", "tags", "listen", "advertise",
 	"security", "security.key", "security.certificate_file", "security.key_file", "security.authority_file",
 	"discovery", "discovery.sources", "bootstrap", "bootstrap.expect",
 	"api", "api.socket", "api.mode", "http", "http.listen", "log", "log.level", "log.format",
+	"tuning", "tuning.peers", "tuning.direct_max",
 }
+
+// abridged lists the keys of which the example shows only the first sentence, so that it fits on three screens.
+var abridged = []string{"tuning", "tuning.peers"}
 
 // exampleKey stands for the pre-shared key in config.example.yaml.
 const exampleKey = "${STARLING_KEY}"
@@ -40,8 +44,15 @@ func Example(cluster, key string) string {
 		if k.Depth == 0 {
 			b.WriteString("\n")
 		}
+		if slices.Contains(abridged, k.Path) {
+			k.Doc = firstSentence(k.Doc)
+		}
 		comment(&b, k.Depth, describe(k))
 		switch {
+		case k.Path == "tuning": // a script can append its own section without duplicating the key
+			b.WriteString("# tuning:\n")
+		case strings.HasPrefix(k.Path, "tuning."):
+			fmt.Fprintf(&b, "  # %s: %s\n", k.Name, k.Default)
 		case k.Section:
 			fmt.Fprintf(&b, "%s:\n", k.Name)
 		case k.Path == "cluster" && cluster == "":
@@ -64,6 +75,11 @@ func Example(cluster, key string) string {
 	return b.String()
 }
 
+func firstSentence(text string) string {
+	first, _, _ := strings.Cut(text, ". ")
+	return strings.TrimSuffix(first, ".") + "."
+}
+
 // describe returns the description of a key with its valid values.
 func describe(k Key) string {
 	if allowed := k.Allowed(); allowed != "" {
@@ -81,8 +97,7 @@ func writeSources(b *strings.Builder) {
 		if err != nil {
 			panic(err)
 		}
-		first, _, _ := strings.Cut(k.Doc, ". ")
-		for _, line := range wrap(strings.TrimSuffix(first, ".")+".", pageWidth-8) {
+		for _, line := range wrap(firstSentence(k.Doc), pageWidth-8) {
 			fmt.Fprintf(b, "  #   # %s\n", line)
 		}
 		fmt.Fprintf(b, "  #   - kind: %s\n", kind.Name)

@@ -58,7 +58,9 @@ func rpcMetrics() []metric {
 			read:   counted("started"),
 		},
 		{
-			name: "rpc_verdict_total", kind: counter, help: "Results of calls that local applications started, by verdict. Each node that was called counts once.",
+			name: "rpc_verdict_total", kind: counter,
+			help: "Results of all calls that this node started, by verdict. Each node that was called counts once. " +
+				"This includes built-in methods, which `starling top`, `starling check` and the web UI call.",
 			watch:  "`starling errors VERDICT` explains a verdict and what to do about it.",
 			labels: []label{{name: "verdict", values: verdicts()}},
 			read:   counted("verdict"),
@@ -71,7 +73,9 @@ func rpcMetrics() []metric {
 			read:   counted("app_verdict"),
 		},
 		{
-			name: "rpc_served_total", kind: counter, help: "Requests from other nodes and from this one that arrived for local applications, by outcome.",
+			name: "rpc_served_total", kind: counter,
+			help: "Requests from other nodes and from this one that this node has answered, by outcome. " +
+				"This includes built-in methods, which the sidecar serves without an application.",
 			watch:  "`overloaded` and `timed_out` grow if the handlers of the local applications are too slow.",
 			labels: []label{{name: "outcome", values: verdicts()}},
 			read:   counted("served"),
