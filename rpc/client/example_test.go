@@ -13,6 +13,8 @@ import (
 )
 
 // Call a method on every node and print the result of each.
+//
+//nolint:lll // a line of the output cannot be wrapped
 func ExampleClient_Multicall() {
 	ctx := context.Background()
 	c, err := client.Dial(ctx, client.Options{Application: "cache-report"})
