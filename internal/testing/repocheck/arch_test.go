@@ -33,7 +33,10 @@ var layers = []layer{
 		[]string{"overlay/internal/hyparview", "overlay/internal/plumtree", "overlay/internal/directory", "overlay/internal/state/...", "overlay/internal/multicall/..."},
 		[]string{"overlay/peer", "overlay/protocol", "overlay/internal/overload"},
 	},
-	{"the comparison of members and instances is pure", []string{"rpc/instances"}, []string{"overlay/peer", "overlay/protocol"}},
+	{
+		"the comparison of members and instances is pure", []string{"rpc/instances"},
+		[]string{"overlay/peer", "overlay/protocol"},
+	},
 	{
 		"the recovery of instances is pure", []string{"internal/recovery"},
 		[]string{"overlay/peer", "overlay/protocol", "internal/api", "rpc/instances"},

@@ -30,6 +30,8 @@
 //     view, and only a contact with new links sends forward joins.
 //   - In a large cluster, a contact that most nodes use names random members, and the joining node
 //     joins those; see seeds.go. That needs fewer handshakes than the paper's random walks.
+//   - In a large cluster, the passive view replaces failed peers, but a place that stays free is
+//     offered to random members.
 //   - A node that leaves introduces its peers to each other in pairs.
 //   - A forward join that ends at a full node splits an edge: that node accepts the joining node,
 //     evicts one peer, and names the joining node to this peer. The joining node gets two links,
