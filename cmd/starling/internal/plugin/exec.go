@@ -2,10 +2,12 @@ package plugin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/signal"
@@ -38,7 +40,7 @@ func (n *namespace) exec(ctx context.Context, pod string, args []string, streams
 	if err != nil {
 		return err
 	}
-	older, err := remotecommand.NewSPDYExecutor(n.config, http.MethodPost, r.URL())
+	older, err := newSPDYExecutor(n.config, r.URL())
 	if err != nil {
 		return err
 	}
@@ -46,7 +48,13 @@ func (n *namespace) exec(ctx context.Context, pod string, args []string, streams
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	streams.Stdout = cancelingWriter{streams.Stdout, cancel}
 	err = executor.StreamWithContext(ctx, streams)
+	if errors.Is(err, context.Canceled) {
+		err = context.Cause(ctx)
+	}
 	if exited, ok := errors.AsType[exec.CodeExitError](err); ok {
 		return term.Exit{Code: exited.Code} // the command has printed the reason
 	}
@@ -60,21 +68,33 @@ func (n *namespace) exec(ctx context.Context, pod string, args []string, streams
 	return nil
 }
 
+// cancelingWriter ends a command whose output is lost. client-go would discard the rest, which can be endless.
+type cancelingWriter struct {
+	to     io.Writer
+	cancel context.CancelCauseFunc
+}
+
+func (w cancelingWriter) Write(data []byte) (int, error) {
+	n, err := w.to.Write(data)
+	if err != nil {
+		w.cancel(err)
+	}
+	return n, err
+}
+
 // refusesWebSockets reports whether a request failed before the command began, so that it can be repeated with SPDY.
 func refusesWebSockets(err error) bool {
 	return httpstream.IsUpgradeFailure(err) || httpstream.IsHTTPSProxyError(err)
 }
 
-// output returns what a command prints. It returns an error only if the command prints nothing.
+// output returns what a command prints. If the command exits with an error, output returns both.
 func (n *namespace) output(ctx context.Context, pod string, args ...string) ([]byte, error) {
 	var stdout, stderr bytes.Buffer
 	err := n.exec(ctx, pod, args, remotecommand.StreamOptions{Stdout: &stdout, Stderr: &stderr})
 	if exit, ok := errors.AsType[term.Exit](err); ok && exit.Err == nil {
-		if stdout.Len() > 0 {
-			return stdout.Bytes(), nil
-		}
-		exit.Err = fmt.Errorf("pod %s: %s", pod, strings.TrimSpace(stderr.String()))
-		return nil, exit
+		why := cmp.Or(strings.TrimSpace(stderr.String()), fmt.Sprint("exit code ", exit.Code))
+		exit.Err = fmt.Errorf("pod %s: %s", pod, why)
+		return stdout.Bytes(), exit
 	}
 	if err != nil {
 		return nil, err
@@ -85,7 +105,7 @@ func (n *namespace) output(ctx context.Context, pod string, args ...string) ([]b
 // query runs a command with JSON output, and decodes the field data of it.
 func (n *namespace) query(ctx context.Context, pod string, data any, args ...string) error {
 	text, err := n.output(ctx, pod, append(args, "--output=json")...)
-	if err != nil {
+	if err != nil && len(text) == 0 { // a failed check or call still has a result
 		return err
 	}
 	if err := json.Unmarshal(text, &struct{ Data any }{data}); err != nil {

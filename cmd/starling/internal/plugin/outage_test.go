@@ -26,12 +26,13 @@ import (
 )
 
 // A cluster is an API server with the release starling in the namespace shop. The name of a pod sets how exec
-// behaves: it is refused, dropped, hangs, or breaks after the command has begun.
+// behaves: it is refused, dropped, hangs, uses SPDY, is killed, never ends, or breaks after the command has begun.
 type cluster struct {
 	t     *testing.T
 	pods  []corev1.Pod
 	nodes map[string]string // the condition Ready by name; other nodes are forbidden
 	user  string            // in the kubeconfig
+	out   io.Writer         // replaces standard output
 
 	outputs map[string]string // replaces the output of commands
 	lists   map[string]string // JSON by resource; other resources are forbidden
@@ -123,6 +124,9 @@ func (c *cluster) exec(w http.ResponseWriter, r *http.Request, pod string) {
 		}
 		http.Error(w, "no WebSockets", http.StatusBadRequest)
 		return
+	case strings.HasPrefix(pod, "spdy"):
+		serveSPDY(w, r, pod == "spdy-cut" && command != "status")
+		return
 	case strings.HasPrefix(pod, "hangs"):
 		<-c.t.Context().Done()
 		return
@@ -137,7 +141,14 @@ func (c *cluster) exec(w http.ResponseWriter, r *http.Request, pod string) {
 		if strings.HasPrefix(pod, "breaks") && command != "status" {
 			status = `{"status": "Failure", "message": "connection lost"}`
 		}
+		if pod == "killed" && command != "status" {
+			status = `{"status": "Failure", "reason": "NonZeroExitCode",
+				"details": {"causes": [{"reason": "ExitCode", "message": "137"}]}}`
+		}
 		_ = websocket.Message.Send(conn, []byte("\x01"+output))
+		if pod == "endless" && command != "status" {
+			<-c.t.Context().Done()
+		}
 		_ = websocket.Message.Send(conn, []byte("\x03"+status))
 	}}.ServeHTTP(w, r)
 }
@@ -161,6 +172,9 @@ func (c *cluster) run(line string) string {
 	root.SetIn(io.MultiReader())
 	root.SetOut(struct{ io.Writer }{&out}) // without ReadFrom, which two streams cannot share
 	root.SetErr(struct{ io.Writer }{&out})
+	if c.out != nil {
+		root.SetOut(c.out)
+	}
 	_ = root.Execute() // it prints the error
 	return out.String()
 }
