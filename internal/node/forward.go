@@ -136,4 +136,5 @@ func (n *Node) finishGateway(ctx context.Context) {
 func (n *Node) addChecks(s *starlingv1.GetStatusResponse) {
 	n.doctor.AddTo(s)
 	s.Findings = append(s.Findings, n.plain.forwarder.Findings(s.GetApplications())...)
+	s.Findings = append(s.Findings, n.plain.certificate.Findings()...)
 }

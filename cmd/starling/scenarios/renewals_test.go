@@ -35,6 +35,27 @@ func TestAnUnusableCertificateDoesNotReplaceAGoodOne(t *testing.T) {
 	})
 }
 
+func TestAnExpiredCertificateDoesNotReplaceThatOfTheGateway(t *testing.T) {
+	ca := newAuthority(t)
+	configOf := func(n *nodetest.Node) string {
+		f := ca.issue(n.Dir(), n.Name)
+		return fmt.Sprintf("gateway: {listen: ':7829', token: a-token-of-some-length, certificate_file: %q, key_file: %q}",
+			f.Cert, f.Key)
+	}
+	inCluster(t, nodetest.Options{Nodes: 1, ConfigOf: configOf}, func(t *testing.T, w world) {
+		n := w.Node(1)
+
+		ca.issue(n.Dir(), n.Name, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) })
+		w.awaitOutput(n, 10*time.Second, "check", 6, "gateway.certificate_file has expired", "previous certificate")
+
+		ca.issue(n.Dir(), n.Name)
+		w.Sleep(10 * time.Second)
+		if out, _ := w.run(n, "check"); strings.Contains(out, "has expired") {
+			t.Errorf("check still fails after a renewal:\n%s", out)
+		}
+	})
+}
+
 func TestAFailedStartKeepsEachFile(t *testing.T) {
 	var more string
 	configOf := func(n *nodetest.Node) string { return fmt.Sprintf("state: {folder: %q}\n", n.Dir()) + more }
