@@ -133,24 +133,29 @@ func (p *eventPrinter) messages(ctx context.Context, socket, topic string, opts 
 		if err != nil {
 			return err
 		}
-		if p.json {
-			if err := WriteJSON(p.w, eventMessage(e), true); err != nil {
-				return err
-			}
-			if !p.printed() {
-				return nil
-			}
-			continue
+		more, err := p.message(e)
+		if err != nil {
+			_ = sidecar.Close() // leaving the loop first would confirm the lost message to its publisher
+			return err
 		}
-		text := api.PayloadText(e.Payload.Data, e.Payload.ContentType)
-		if e.Gap > 0 {
-			text = fmt.Sprintf("%d missed: %s", e.Gap, e.Reason)
-		}
-		if !p.text("%-20s %s", e.Origin, text) {
+		if !more {
 			return nil
 		}
 	}
 	return nil
+}
+
+func (p *eventPrinter) message(e client.Event) (more bool, err error) {
+	if p.json {
+		err := WriteJSON(p.w, eventMessage(e), true)
+		return p.printed(), err
+	}
+	text := api.PayloadText(e.Payload.Data, e.Payload.ContentType)
+	if e.Gap > 0 {
+		text = fmt.Sprintf("%d missed: %s", e.Gap, e.Reason)
+	}
+	more = p.text("%-20s %s", e.Origin, text)
+	return more, term.WriteError(p.w)
 }
 
 // eventMessage returns the message of the API for an event of the SDK.
