@@ -208,12 +208,16 @@ func (c *Call) notSent(now time.Time, i *instances.Instance, v protocol.Verdict,
 // LeftOut returns the instances that match the selector, and have no result that counts.
 func (c *Call) LeftOut() instances.LeftOut { return c.leftOut.With(c.restarting) }
 
-// HasCaughtUp reports whether a call that awaits restarts has a result for each instance that it would select now, and
-// has left out none. Then it does not matter that its node knew fewer members at the start.
+// HasCaughtUp reports whether a call that awaits restarts has a result for each instance that it would select or
+// name now, and has left out none. Then it does not matter that its node knew fewer members at the start.
 func (c *Call) HasCaughtUp(s *Situation) bool {
 	if c.plan == nil || !c.awaits.restarts || c.LeftOut().Count > 0 {
 		return false
 	}
-	isNew := func(i *instances.Instance) bool { return !c.plan.answered[i.Name] }
-	return !slices.ContainsFunc(s.Table.Select(s.Now, &c.Selector), isNew)
+	names := s.Table.Restarting(s.Now, s.Stops, &c.Selector, c.Method)
+	names = append(names, s.Table.LeftOutNames(s.Now, &c.Selector)...)
+	for _, i := range s.Table.Select(s.Now, &c.Selector) {
+		names = append(names, i.Name)
+	}
+	return !slices.ContainsFunc(names, func(name string) bool { return !c.plan.answered[name] })
 }
