@@ -17,7 +17,7 @@
 // round is a call of the overlay to the instances of the batch that are ready by then. It names its targets, and a name
 // is in only one round. So no instance gets the request twice, also if its sidecar restarts, and an instance that was
 // in no round has not executed it. The rounds of a batch overlap, so that a slow handler does not use up the time of a
-// late instance. Only a call with MinReplies runs one round at a time.
+// late instance. A multicall runs one round at a time only with MinReplies, or while too many rounds overlap.
 //
 // Example: web-2 is listed, and its sidecar joins a second after the call has begun.
 //

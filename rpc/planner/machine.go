@@ -15,6 +15,9 @@ const (
 	LookEvery = 50 * time.Millisecond
 	// batchTimeMin is the least time that must be left for a batch or a round to begin.
 	batchTimeMin = 20 * time.Millisecond
+	// overlapsMax limits the rounds that run beside another one of their call. Beyond it, the rounds of a multicall take
+	// turns. If it is too high, they exhaust the open calls of the overlay, which then refuses all others too.
+	overlapsMax = 512
 )
 
 // Output is a decision of the Machine about the call with a Ref.
@@ -64,6 +67,8 @@ type Machine struct {
 	waits   instances.Waits
 	leftOut instances.LeftOutCache
 	waiting []*Call // the abcasts that wait for an instance, in their order
+
+	overlaps int // see overlapsMax
 }
 
 // phase is what a call with a plan does at the moment.
@@ -220,14 +225,14 @@ func (m *Machine) RoundStarted(s *Situation, c *Call, r *Round, known []*protoco
 
 // RoundDone continues a call after the last result of a round.
 func (m *Machine) RoundDone(s *Situation, c *Call) []Output {
-	c.plan.running--
+	m.endRound(c.plan)
 	return m.Wake(s, c)
 }
 
 // RoundRefused ends a call whose round the overlay has not started.
 func (m *Machine) RoundRefused(s *Situation, c *Call, r *Round, why string) []Output {
 	p := c.plan
-	p.running--
+	m.endRound(p)
 	// If no instance has got the call, an error lets its caller use another node. Results would cause the recovery of
 	// all instances, and this node may be past its last write.
 	mayRepeat := (c.awaits.restarts || c.Selector.AwaitsServing) && p.rounds == 1 && !c.IsStream

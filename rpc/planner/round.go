@@ -13,6 +13,10 @@ import (
 // continueBatch looks at the open instances of a call.
 func (t *step) continueBatch(c *Call) {
 	p := c.plan
+	if p.running > 0 && t.overlaps >= overlapsMax && !c.IsAbcast {
+		t.wakeAt(c, t.Now.Add(LookEvery))
+		return
+	}
 	switch l := t.look(c); {
 	case !slices.ContainsFunc(p.open, l.needsCurrentList):
 		l.decide(true)
@@ -123,6 +127,9 @@ func (t *step) startRound(c *Call, targets []*instances.Instance) {
 func (t *step) newRound(c *Call, targets []*instances.Instance) *Round {
 	p := c.plan
 	p.rounds++
+	if p.running > 0 {
+		t.overlaps++
+	}
 	p.running++
 	r := &Round{Ref: c.Ref, targets: targets, Start: protocol.StartCall{
 		Select: protocol.Selector{IDs: make([]peer.ID, len(targets)), Draining: true},
@@ -132,6 +139,14 @@ func (t *step) newRound(c *Call, targets []*instances.Instance) *Round {
 		r.Start.Select.IDs[n] = i.Member.Entry.ID
 	}
 	return r
+}
+
+// endRound undoes the counts of newRound.
+func (m *Machine) endRound(p *plan) {
+	p.running--
+	if p.running > 0 {
+		m.overlaps--
+	}
 }
 
 // shortForm describes a round by the members that it lacks, see protocol.StartCall. It returns nil if only the list of
