@@ -82,9 +82,10 @@ func (m *Machine) loseCast(t *transfer, reason string) {
 	m.add(Unconfirmed{c.to.name, c.to.method, t.messages})
 }
 
-// forgetDropped forgets the lost casts to names that the member list no longer has.
+// forgetDropped forgets the lost casts to names that the member list no longer has, before the table fills. It does
+// that no sooner, because a member that was forgotten behind a partition can return.
 func (m *Machine) forgetDropped() {
-	if len(m.dropped) == 0 {
+	if len(m.dropped) < droppedMax/2 {
 		return
 	}
 	names := map[string]bool{}
