@@ -145,13 +145,16 @@ func (t *Tree) inherit(n *neighbor, k key, m protocol.Last, out *protocol.Out) {
 	}
 }
 
-// showsLoss reports whether an archived number proves that this node has missed broadcasts.
-func (t *Tree) showsLoss(k key, seq uint64) bool {
+// showsLoss reports whether an archived number proves that this node has missed broadcasts. Peers send their newest
+// numbers first, so an unknown sequence that follows a loss is from the same absence.
+func (t *Tree) showsLoss(k key, seq uint64, followsLoss bool) bool {
 	if w := t.windows[k]; w != nil {
 		return seq > w.done
 	}
-	old, known := t.marks.seqs[k]
-	return known && seq > old.seq
+	if old, known := t.marks.seqs[k]; known {
+		return seq > old.seq
+	}
+	return followsLoss
 }
 
 func (t *Tree) flood(m protocol.Last, except protocol.LinkID, out *protocol.Out) {
@@ -173,6 +176,8 @@ func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.O
 		return ""
 	}
 	t.hasArchive = t.hasArchive || m.Repeat == repeatArchived
+	followsLoss := n.showedLoss
+	n.showedLoss = false
 	t.compare(now, n, id, true, out)
 	k := keyOf(id.Origin, id.Stream, id.Seq)
 	if t.windows[k] == nil {
@@ -189,12 +194,13 @@ func (t *Tree) last(now time.Time, n *neighbor, m protocol.Last, out *protocol.O
 		}
 	}
 	if m.Repeat == repeatArchived {
-		if !t.showsLoss(k, id.Seq) {
+		if !t.showsLoss(k, id.Seq, followsLoss) {
 			return ""
 		}
 		m.Repeat = uint8(len(t.cfg.LastAfter)) // the nodes behind this one have the same loss
 	}
 	w, isNew := t.openWindow(now, k, id.Seq, out)
+	n.showedLoss = w != nil && id.Seq > w.done
 	switch {
 	case w == nil:
 		return WhyWindowsFull

@@ -21,7 +21,8 @@ type neighbor struct {
 	ownMeta  bool      // the link has protocol.VersionOwnMeta
 	gossipAt time.Time // when the peer last sent a broadcast
 
-	busyUntil time.Time // see Receiving
+	busyUntil  time.Time // see Receiving
+	showedLoss bool      // its previous Last named a broadcast that this node lacked
 
 	announce      []*cached // for the next IHave
 	announceBytes int       // their size
