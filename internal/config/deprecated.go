@@ -68,11 +68,12 @@ var deprecated = map[string]successor{
 // LogWarnings logs the warnings about the configuration.
 func (c *Config) LogWarnings(log *slog.Logger) {
 	for _, w := range c.Warnings {
-		message := "the configuration has a questionable value"
+		at := log.With("file", w.File, "line", w.Line, "key", w.Key, "why", w.What)
 		if strings.Contains(w.What, "deprecated") {
-			message = "the configuration has a deprecated key"
+			at.Warn("the configuration has a deprecated key")
+		} else {
+			at.Warn("the configuration has a questionable value")
 		}
-		log.Warn(message, "file", w.File, "line", w.Line, "key", w.Key, "why", w.What)
 	}
 }
 

@@ -57,7 +57,7 @@ func (f *Former) LeftAt(at time.Time) *protocol.Member {
 }
 
 // noteFormer keeps the former members that the member list lacks. A complete list decides itself which instances
-// exist, so beside one they only show what a new sidecar's application is about to register.
+// exist, so next to one they only show what a new sidecar's application is about to register.
 func (t *Table) noteFormer(former []*protocol.Member) {
 	for _, m := range former {
 		mayExist := !t.List.HasEntries() || len(t.Processes(m.Entry.Name)) > 0

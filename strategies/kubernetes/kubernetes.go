@@ -74,7 +74,7 @@ func (k *Kubernetes) Describe() discovery.Description {
 func (k *Kubernetes) Run(ctx context.Context, sink discovery.Sink) error {
 	a, err := k.files.Read(ctx, "the credentials", requestTimeout, func() (*api, error) { return connect(&k.cfg) })
 	if ctx.Err() != nil {
-		return nil //nolint:nilerr // its end was requested
+		return nil // its end was requested
 	}
 	if err != nil {
 		return err

@@ -46,6 +46,7 @@ func (v *Views) followReferral(now time.Time, seed peer.ID) {
 	v.startCoolDown(now, seed, v.cfg.RefusalWait, alive)
 	v.contacts.spread = min(v.contacts.spread+1, v.cfg.Spread)
 	if v.contacts.returnAt.IsZero() {
+		v.contacts.referrer = seed
 		v.contacts.returnAt = now.Add(v.level.Timeout(v.cfg.RequestTimeout))
 	}
 }
@@ -53,11 +54,11 @@ func (v *Views) followReferral(now time.Time, seed peer.ID) {
 // isReferred reports whether this node asks the nodes that its contacts have named, instead of more contacts.
 func (v *Views) isReferred() bool { return !v.contacts.returnAt.IsZero() }
 
-// endReferral joins a contact again if none of the named nodes has accepted.
+// endReferral joins the seed again if none of the named nodes has accepted.
 func (v *Views) endReferral(now time.Time, out *protocol.Out) {
 	c := &v.contacts
 	c.returnAt = time.Time{}
-	i := slices.IndexFunc(c.list, func(e contact) bool { return !e.node.IsZero() && !v.isJoining(e.key) })
+	i := slices.IndexFunc(c.list, func(e contact) bool { return e.node == c.referrer && !v.isJoining(e.key) })
 	if i >= 0 && v.active.Len() == 0 && v.freeRequests() > 0 {
 		v.dialContact(now, &c.list[i], out)
 	}

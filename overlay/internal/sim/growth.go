@@ -38,7 +38,7 @@ var Growths = []Growth{
 	{Name: "healed", Gap: inTurn, IsHealed: true},
 }
 
-// Grow starts a cluster of n nodes in an empty world, and lets its links come to rest. Meanwhile it checks each step,
+// Grow starts a cluster of n nodes in an empty world, and lets its links settle. Meanwhile it checks each step,
 // but omits the periodic checks of all nodes, which would take most of the time in a large cluster.
 func (w *World) Grow(g Growth, n int) {
 	views := w.cfg.Core.Views
