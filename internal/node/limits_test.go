@@ -85,6 +85,10 @@ func limitsReference() string {
 				"The limit is at most half of `api.calls_max` and of `api.app_calls_max`.",
 		},
 		{
+			"requests to returning instances while earlier ones of the same multicall run", "512", "-",
+			"The multicall first waits for its earlier requests.",
+		},
+		{
 			"calls of the gateway", count(gateway.CallsMax), "-",
 			"Further requests wait in a queue. The limit is at most three quarters of `api.calls_max`.",
 		},

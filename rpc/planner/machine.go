@@ -15,7 +15,7 @@ const (
 	LookEvery = 50 * time.Millisecond
 	// batchTimeMin is the least time that must be left for a batch or a round to begin.
 	batchTimeMin = 20 * time.Millisecond
-	// overlapsMax limits the rounds that run beside another one of their call. Beyond it, the rounds of a multicall take
+	// overlapsMax limits the rounds that overlap another one of their call. Beyond it, the rounds of a multicall take
 	// turns. If it is too high, they exhaust the open calls of the overlay, which then refuses all others too.
 	overlapsMax = 512
 )

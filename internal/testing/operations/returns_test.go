@@ -94,7 +94,7 @@ func TestCallsReachEachInstanceAfterAJointRestart(t *testing.T) {
 
 		var later []*call
 		for _, c := range slices.Concat(w.calls, w.abcasts) {
-			// Sidecars that stop together cannot wait for each other, so their last calls only have to show the truth.
+			// Sidecars that stop together cannot wait for each other, so their last calls only have to be true.
 			if c.ended.After(stopped) {
 				later = append(later, c)
 			} else if wrong := cmp.Or(w.executedIsTrue(c, nil), w.skipsAreNamed(c)); wrong != "" {
