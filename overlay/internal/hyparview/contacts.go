@@ -26,7 +26,7 @@ type contacts struct {
 	spread   int       // number of contacts to join even if the active view needs no more peers
 	startAt  time.Time // no dial before; zero: dials are possible now
 	returnAt time.Time // the end of the wait for the nodes that contacts have named; zero: no wait
-	referrer peer.ID   // the seed that began this wait
+	referrer peer.ID   // the seed that began this wait; zero after takePreviousNewcomer
 	budgetAt time.Time // the last dial, if the dials were sent contactGap apart
 	retry    bool      // the next dial is for a contact that was dialed before
 	known    bool      // discovery has returned contacts at least once

@@ -63,3 +63,19 @@ func (v *Views) endReferral(now time.Time, out *protocol.Out) {
 		v.dialContact(now, &c.list[i], out)
 	}
 }
+
+// takePreviousNewcomer returns, once after a referral, the member that started just before this node. Each Join gives
+// two links, so newcomers keep one free place, and would ask many random members before they found each other.
+func (v *Views) takePreviousNewcomer(now time.Time) (protocol.PeerInfo, bool) {
+	if v.contacts.referrer.IsZero() || v.isReferred() {
+		return protocol.PeerInfo{}, false
+	}
+	v.contacts.referrer = peer.ID{}
+	var previous protocol.PeerInfo
+	for _, e := range v.members {
+		if previous.Incarnation < e.Incarnation && e.Incarnation < v.self.Incarnation {
+			previous = e.Info()
+		}
+	}
+	return previous, v.mayAsk(now, &previous)
+}
