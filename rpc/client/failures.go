@@ -70,7 +70,13 @@ func isCancellation(ctx context.Context, err error) bool {
 	if ctx.Err() == nil {
 		return false
 	}
-	// The calls of that code end together with its context, and can return either error.
-	isDisconnected := errors.Is(err, ErrConnectionLost) || errors.Is(err, ErrClosed)
-	return isDisconnected || errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))
+	// The calls of that code end together with its context, and can return any of these errors.
+	isDisconnected := errors.Is(err, ErrConnectionLost) || errors.Is(err, ErrClosed) || isEarly(err)
+	return isDisconnected || isKilled(err) || errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))
+}
+
+// isKilled reports whether a signal has ended a command. That is how exec.CommandContext reports a cancellation.
+func isKilled(err error) bool {
+	var exit interface{ ExitCode() int }
+	return errors.As(err, &exit) && exit.ExitCode() == -1
 }

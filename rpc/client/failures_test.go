@@ -107,6 +107,56 @@ func TestAfterTheCallerGaveUpOnlyARealFailureIsLogged(t *testing.T) {
 	})
 }
 
+func TestAnAppErrorIsLoggedOnlyAfterTheDeadline(t *testing.T) {
+	withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+		app.Serve("m", func(ctx context.Context, r *client.Request) (client.Payload, error) {
+			<-ctx.Done()
+			<-time.After(time.Second)
+			return client.Payload{}, &client.AppError{Code: r.Payload.String()}
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+
+		_, _ = app.Call(ctx, "node-1", "m", client.Text("unwanted"))
+		_, _ = app.Call(t.Context(), "node-1", "m", client.Text("overdue"))
+		c.Sleep(2 * time.Second)
+
+		app.wantLogged(t, "unwanted", 0)
+		app.wantLogged(t, "overdue", 1)
+	})
+}
+
+// exitError imitates exec.ExitError.
+type exitError int
+
+func (e exitError) Error() string { return fmt.Sprint("exit status ", int(e)) }
+func (e exitError) ExitCode() int { return int(e) }
+
+func TestARestartLogsOnlyTheRealFailuresOfLeaders(t *testing.T) {
+	withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for role, err := range map[string]error{
+			"killed":  exitError(-1),
+			"refused": &client.Error{Code: "SHUTTING_DOWN"},
+			"broken":  exitError(1),
+		} {
+			c.Go(func() {
+				_ = app.Lead(ctx, role, func(ctx context.Context) error {
+					<-ctx.Done()
+					return err
+				})
+			})
+		}
+		c.Sleep(10 * time.Second)
+
+		c.Node(1).Restart()
+
+		app.wantLogged(t, "role=broken", 1)
+		app.wantLogged(t, "role=", 1)
+	})
+}
+
 func TestCloseLogsTheMessagesThatItDrops(t *testing.T) {
 	withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
 		ctx := t.Context()

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -42,6 +43,13 @@ type job struct {
 
 // hasCaller reports whether a caller still waits for the result.
 func (j *job) hasCaller() bool { return !j.request.GetOneWay() && !j.ctx.hasEnded() }
+
+// isAnswer reports whether an error is an AppError that answers a call in time. Its caller may no longer need it: after
+// a lookup's first reply, "not found" from the other nodes is no failure.
+func (j *job) isAnswer(err error) bool {
+	_, isAppError := errors.AsType[*AppError](err)
+	return isAppError && !j.request.GetOneWay() && time.Now().Before(j.ctx.deadline)
+}
 
 // handleRequest runs the handlers of a request in other goroutines.
 func (c *Client) handleRequest(s *session, r *starlingv1.Request) {

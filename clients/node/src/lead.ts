@@ -7,7 +7,7 @@ import { isCancellation } from './failures.js';
 import type { CallUpdate } from './gen/starling/v1/session_pb.js';
 import type { LeadResponse } from './gen/starling/v1/state_pb.js';
 import { warnOfSurrogates } from './slips.js';
-import { isError, StarlingError } from './types.js';
+import { StarlingError } from './types.js';
 import { after, nothing, Occasion, type Outcome, onAbort, type Stop, sleep } from './waiting.js';
 
 export interface LeadOptions extends Cancelable {
@@ -94,8 +94,7 @@ export async function lead<T>(
         result = () => value;
       } catch (error) {
         // The calls of the work end together with the role.
-        const isDisconnected = isError(error, 'CONNECTION_LOST') || isError(error, 'NOT_RUNNING');
-        if (ended.aborted && !isDisconnected && !isCancellation(error, ended)) {
+        if (ended.aborted && !isInterruption(error) && !isCancellation(error, ended)) {
           connection.failures.add(`canceled work of the role ${name}`, error);
         }
         result = () => {

@@ -90,7 +90,7 @@ export class Server implements Receiver {
     while (this.#handlers) await this.#returned.next;
   }
 
-  request(request: Request, reply: (outcome: Outcome) => void): void {
+  request(request: Request, reply: (outcome: Outcome) => void, deadline: number): void {
     const { method, oneWay } = request;
     const handler = this.methods.get(method);
     const handle = () => {
@@ -105,7 +105,7 @@ export class Server implements Receiver {
       return oneWay || value === undefined ? undefined : ownPayload(value);
     };
     this.#handlers++;
-    void this.#run(`function for ${method}`, handle, request).then(outcome => {
+    void this.#run(`function for ${method}`, handle, request, deadline).then(outcome => {
       reply(outcome);
       if (this.#tracked.delete(request) && !this.#tracked.size) this.#current.disable();
       if (!--this.#handlers) this.#returned.happen();
@@ -216,17 +216,18 @@ export class Server implements Receiver {
   };
 
   /** Calls a function of the application. */
-  async #run(name: string, call: () => unknown, request?: Request): Promise<Outcome> {
+  async #run(name: string, call: () => unknown, request?: Request, deadline = 0): Promise<Outcome> {
     try {
       const value = await call();
       return () => value;
     } catch (error) {
       if (request && isCancellation(error, request.signal)) return nothing;
-      return this.#failed(name, error, request !== undefined && !request.oneWay && !request.signal.aborted);
+      // After a lookup's first reply, "not found" from the canceled handlers is no failure.
+      return this.#failed(name, error, !request?.oneWay && performance.now() < deadline);
     }
   }
 
-  /** Logs an error, except an AppError that its caller receives. */
+  /** Logs an error, except an AppError that answers a call in time. */
   #failed(name: string, error: unknown, hasCaller: boolean): Outcome {
     const isReply = hasCaller && error instanceof AppError;
     if (!isReply) this.failures.add(name, error);

@@ -93,7 +93,7 @@ export interface Receiver {
   /** Without it, no handler is ordered. */
   readonly turns?: Turns;
   /** Serves a request. It must call reply exactly once after it has returned, also after the caller gave up. */
-  request(request: Request, reply: (outcome: Outcome) => void): void;
+  request(request: Request, reply: (outcome: Outcome) => void, deadline: number): void;
   /** Processes a message or a batch, or a gap if there is none. A gap without a topic applies to all topics. */
   event(topic: string, message: Message | undefined): void;
 }
@@ -362,6 +362,7 @@ export class Session {
     const canceled = new AbortController();
     const { signal } = canceled;
     const { id, method, count, caller, callerId, oneWay } = r;
+    const deadline = performance.now() + (r.remainingSeconds || Infinity) * 1000; // a Mesh sends none
     const whole = toPayload(r.payload);
     const { buffer, byteOffset, length } = whole.data;
     const parts = count ? new Unpacker(Buffer.from(buffer, byteOffset, length)) : undefined;
@@ -389,7 +390,7 @@ export class Session {
       if (oneWay) this.unstarted--;
       missed = 0; // only the first request of a batch reports them
       if (signal.aborted && !parts) queueMicrotask(() => reply(() => undefined));
-      else this.receiver.request(new Request(method, payload, more), reply);
+      else this.receiver.request(new Request(method, payload, more), reply, deadline);
       return --unstarted > 0;
     };
     this.#backlog.add({ keys, start });

@@ -30,7 +30,7 @@ function message(...sent: MessageInitShape<typeof ServerFrameSchema>['frame'][])
 /** A session that remembers what it sent and what the application received. */
 class Peer {
   sent: ClientFrame['frame'][] = [];
-  requests: [Request, (outcome: Outcome) => void][] = [];
+  requests: [Request, (outcome: Outcome) => void, number][] = [];
   events: [string, Message | undefined][] = [];
   session = new Session(
     {

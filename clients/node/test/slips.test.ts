@@ -1,11 +1,12 @@
 /** An ordinary slip works, or is named. */
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { App, AppError, Payload } from '../src/index.js';
+import { App, AppError, Payload, StarlingError } from '../src/index.js';
 import { Mesh } from '../src/testing/index.js';
 import { Log, onGap } from './helpers.js';
 
@@ -77,4 +78,37 @@ test('an aborted loop over changes keeps no memory', async () => {
   runInNewContext('gc')();
 
   assert.equal(signal.deref(), undefined);
+});
+
+test('a canceled leader ends in silence if the stopping sidecar refuses its write', async () => {
+  const logger = new Log();
+  const stop = new AbortController();
+  await using mesh = await Mesh.start({ nodes: 1 });
+  await using app = await start(mesh, { logger });
+  const work = async (lost: AbortSignal) => {
+    setImmediate(() => stop.abort());
+    await once(lost, 'abort');
+    throw new StarlingError('SHUTTING_DOWN', 'the sidecar is shutting down');
+  };
+
+  await assert.rejects(app.lead('writer', work, { signal: stop.signal }));
+
+  assert.equal(logger.text, '');
+});
+
+test('an AppError for a caller that no longer needs it is not logged', async () => {
+  const logger = new Log();
+  const stop = new AbortController();
+  await using mesh = await Mesh.start({ nodes: 1 });
+  await using app = await start(mesh, { logger });
+  await app.handle('find', async request => {
+    setImmediate(() => stop.abort());
+    await once(request.signal, 'abort');
+    throw new AppError('not_found', 'no such user');
+  });
+
+  await assert.rejects(app.call('find', 1, { node: 'node-1', signal: stop.signal }));
+  await app.close();
+
+  assert.equal(logger.text, '');
 });

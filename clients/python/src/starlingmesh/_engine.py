@@ -636,9 +636,10 @@ class Engine(ABC):
         return None
 
     def _failed(self, item: Request | Event, error: BaseException) -> BaseException:
-        """Log an exception of the application, except an AppError that its caller receives, and return it."""
+        """Log an exception of the application, except an AppError that answers a call in time, and return it."""
         if isinstance(item, Request):
-            name, has_caller = item.method, not item.one_way and not item.canceled
+            # After a lookup's first reply, "not found" from the canceled handlers is no failure.
+            name, has_caller = item.method, not item.one_way and time.monotonic() <= item._deadline
         else:
             name, has_caller = item.topic, bool(item.id and self.opened)
         if not isinstance(error, AppError if has_caller else _NotServed) and self._may_log(name):
