@@ -63,12 +63,15 @@ func startExamples() (stop func() error, err error) {
 	}, err
 }
 
+// otherMethods ends the reason of node-3. The examples of earlier releases also run here, and expect this default.
+var otherMethods = ", or any other method"
+
 // otherNodes has the results of node-2 and node-3. The README compares the reason with that of a real sidecar.
 func otherNodes(m *protocol.Member, r *protocol.Request) (protocol.CallVerdict, bool) {
 	if m.Entry.Name == "node-3" {
 		return protocol.CallVerdict{
 			Verdict: protocol.NoHandler, Executed: protocol.ExecutedNo, Stage: protocol.StageFinished,
-			Reason: "no application on this node serves " + r.Method + "; it has handlers for demo.echo, demo.sleep",
+			Reason: "no application on this node serves " + r.Method + otherMethods,
 		}, true
 	}
 	return overlaytest.Echo(m, &protocol.Request{Payload: []byte("17")})

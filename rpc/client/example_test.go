@@ -12,6 +12,9 @@ import (
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
+// These examples assume the test cluster of `starling dev`.
+func init() { otherMethods = "; it has handlers for demo.echo, demo.sleep" }
+
 // Call a method on every node and print the result of each.
 //
 //nolint:lll // a line of the output cannot be wrapped

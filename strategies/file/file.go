@@ -62,7 +62,12 @@ type File struct {
 	cfg    Config
 	names  *discovery.Names
 	reader disk.Reader[[]discovery.Entry]
-	read   func() ([]discovery.Entry, error) // tests replace it
+	list   lister
+}
+
+// lister reads the file. Tests replace it; a field with a function would make File incomparable.
+type lister interface {
+	read() ([]discovery.Entry, error)
 }
 
 // New returns the strategy. lookup resolves host names in the file; if it is nil, the resolver of the operating system is used.
@@ -70,7 +75,7 @@ func New(cfg Config, lookup discovery.Lookup) (*File, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("file: %w", err)
 	}
-	f := &File{cfg: cfg, names: discovery.NewNames(lookup), read: cfg.read}
+	f := &File{cfg: cfg, names: discovery.NewNames(lookup), list: cfg}
 	f.Poll = discovery.NewPoll(cfg.Refresh, cfg.Refresh, cfg.Refresh, f.query)
 	return f, nil
 }
@@ -84,7 +89,7 @@ func (f *File) Describe() discovery.Description {
 }
 
 func (f *File) query(ctx context.Context) discovery.Round {
-	entries, err := f.reader.Read(ctx, f.cfg.Path, disk.FailAfter, f.read)
+	entries, err := f.reader.Read(ctx, f.cfg.Path, disk.FailAfter, f.list.read)
 	if err != nil {
 		return discovery.Round{Err: err}
 	}

@@ -94,12 +94,12 @@ func TestContract(t *testing.T) {
 // hanging returns a function that blocks the reads of f, like a network volume whose server is away.
 func hanging(f *File) func(asked func()) (mend func()) {
 	var block atomic.Pointer[func()]
-	f.read = func() ([]discovery.Entry, error) {
+	f.list = readFunc(func() ([]discovery.Entry, error) {
 		if wait := block.Load(); wait != nil {
 			(*wait)()
 		}
 		return f.cfg.read()
-	}
+	})
 	return func(asked func()) func() {
 		mended := make(chan struct{})
 		block.Store(new(func() {
@@ -165,3 +165,7 @@ func TestThePathIsRequired(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+type readFunc func() ([]discovery.Entry, error)
+
+func (f readFunc) read() ([]discovery.Entry, error) { return f() }
