@@ -13,6 +13,8 @@ import (
 )
 
 // These examples assume the test cluster of `starling dev`.
+//
+//nolint:gochecknoinits // it must be in this file, which the checks of compatibility replace
 func init() { otherMethods = "; it has handlers for demo.echo, demo.sleep" }
 
 // Call a method on every node and print the result of each.
