@@ -51,7 +51,8 @@ func (c *Certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 
 func (c *Certificate) reload(last keyPair) keyPair {
 	pair, err := c.load()
-	if err == nil && hasExpired(pair) && !hasExpired(last.inUse) {
+	// A refusal outlasts the previous certificate, or the finding would end just when the handshakes begin to fail.
+	if err == nil && hasExpired(pair) && (last.refused != nil || !hasExpired(last.inUse)) {
 		err = errExpired
 	}
 	if err == nil {

@@ -38,7 +38,7 @@ func TestAnUnusableCertificateDoesNotReplaceAGoodOne(t *testing.T) {
 func TestAnExpiredCertificateDoesNotReplaceThatOfTheGateway(t *testing.T) {
 	ca := newAuthority(t)
 	configOf := func(n *nodetest.Node) string {
-		f := ca.issue(n.Dir(), n.Name)
+		f := ca.issue(n.Dir(), n.Name, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Minute) })
 		return fmt.Sprintf("gateway: {listen: ':7829', token: a-token-of-some-length, certificate_file: %q, key_file: %q}",
 			f.Cert, f.Key)
 	}
@@ -47,6 +47,9 @@ func TestAnExpiredCertificateDoesNotReplaceThatOfTheGateway(t *testing.T) {
 
 		ca.issue(n.Dir(), n.Name, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) })
 		w.awaitOutput(n, 10*time.Second, "check", 6, "gateway.certificate_file has expired", "previous certificate")
+
+		w.Sleep(time.Minute) // the previous one expires too
+		w.awaitOutput(n, 10*time.Second, "check", 6, "gateway.certificate_file has expired")
 
 		ca.issue(n.Dir(), n.Name)
 		w.Sleep(10 * time.Second)
