@@ -43,7 +43,8 @@ func (t *Tree) repeatLast(now time.Time, out *protocol.Out) {
 
 // A node inherits at most Config.LastsMax numbers. Once a cluster has had more, nodes of different ages know different
 // old ones. If they passed these on, each join would flood them, and nodes would report losses from before their own
-// start. So all but the newest quarter are then archived: a new node stores them, and does not forward them.
+// start. So all but the newest quarter are then archived: a new node stores them, and forwards them only to a peer
+// that has shown many losses.
 
 // repeatArchived replaces the number of repeats in an archived number. Releases before 0.12.0 take it for the last one.
 const repeatArchived = math.MaxUint8
@@ -142,7 +143,40 @@ func (t *Tree) inherit(n *neighbor, k key, m protocol.Last, out *protocol.Out) {
 	t.marks.inherit(k, m.ID.Seq)
 	if m.Repeat != repeatArchived {
 		t.flood(m, n.link, out)
+		return
 	}
+	for _, other := range t.neighbors {
+		if other != n && t.needsArchive(other) {
+			t.sendInherited(other, k, out)
+		}
+	}
+}
+
+// openArchive is called when a peer requests a broadcast. If this node has only inherited its number, the peer was
+// behind a partition. After many such requests, it gets all inherited numbers.
+func (t *Tree) openArchive(n *neighbor, requested key, seq uint64, out *protocol.Out) {
+	isInherited := func(k key, m mark) bool { return m.sentBy.IsZero() && t.windows[k] == nil }
+	if m := t.marks.seqs[requested]; t.needsArchive(n) || seq > m.seq || !isInherited(requested, m) {
+		return
+	}
+	n.oldLosses++
+	if !t.needsArchive(n) {
+		return
+	}
+	for k, m := range t.marks.all() {
+		if t.hasArchive && isInherited(k, m) {
+			t.sendInherited(n, k, out)
+		}
+	}
+}
+
+// needsArchive reports whether a peer has missed so many of the newest sequences that it may lack archived ones too.
+// For a peer with few losses, the archive would only cause gaps from before its own start.
+func (t *Tree) needsArchive(n *neighbor) bool { return n.oldLosses > t.cfg.LastsMax/8 }
+
+func (t *Tree) sendInherited(n *neighbor, k key, out *protocol.Out) {
+	id := protocol.MsgID{Origin: k.origin, Stream: k.stream, Seq: t.marks.seqs[k].seq}
+	out.Add(protocol.Send{Link: n.link, Msg: protocol.Last{ID: id, Repeat: uint8(len(t.cfg.LastAfter))}})
 }
 
 // showsLoss reports whether an archived number proves that this node has missed broadcasts. Peers send their newest

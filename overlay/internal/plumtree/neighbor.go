@@ -23,6 +23,7 @@ type neighbor struct {
 
 	busyUntil  time.Time // see Receiving
 	showedLoss bool      // its previous Last named a broadcast that this node lacked
+	oldLosses  int       // its requests for broadcasts from before this node joined, see openArchive
 
 	announce      []*cached // for the next IHave
 	announceBytes int       // their size

@@ -105,6 +105,7 @@ func (t *Tree) graft(now time.Time, n *neighbor, m protocol.Graft, out *protocol
 	for _, r := range m.Ranges {
 		t.receivedGraft(n, m.Stream, r.Origin)
 		k, rest := keyOf(r.Origin, m.Stream, r.From), span{r.From, r.To}
+		t.openArchive(n, k, r.From, out)
 		for _, e := range t.cache.within(k, rest) {
 			if left--; left < 0 {
 				break
