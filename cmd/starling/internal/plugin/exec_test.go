@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"compress/gzip"
 	"io"
 	"net/http"
 	"strings"
@@ -54,6 +55,20 @@ func TestDebugDoesNotReportHalfAnArchiveAsWritten(t *testing.T) {
 	c := &cluster{t: t}
 
 	c.wantOutput("debug --pod killed", "Error: pod killed: exit code 137")
+}
+
+func TestDebugChecksTheArchiveDespiteASuccess(t *testing.T) {
+	t.Chdir(t.TempDir())
+	var archive strings.Builder
+	if err := gzip.NewWriter(&archive).Close(); err != nil {
+		t.Fatal(err)
+	}
+	whole := &cluster{t: t, outputs: map[string]string{"debug": archive.String()}}
+	cut := &cluster{t: t, outputs: map[string]string{"debug": archive.String()[:archive.Len()-1]}}
+
+	whole.wantOutput("debug --pod whole", "wrote")
+	cut.wantOutput("debug --pod succeeds", "is incomplete")
+	cut.wantOutput("debug --pod closes", "is incomplete")
 }
 
 type fullDisk struct{}

@@ -149,6 +149,9 @@ func (c *cluster) exec(w http.ResponseWriter, r *http.Request, pod string) {
 		if pod == "endless" && command != "status" {
 			<-c.t.Context().Done()
 		}
+		if pod == "closes" && command != "status" {
+			return
+		}
 		_ = websocket.Message.Send(conn, []byte("\x03"+status))
 	}}.ServeHTTP(w, r)
 }

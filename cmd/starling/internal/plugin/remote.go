@@ -3,6 +3,7 @@ package plugin
 import (
 	"bytes"
 	"cmp"
+	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -151,6 +152,9 @@ sidecar. It contains no keys, passwords, tokens or payloads.`,
 		if err != nil {
 			return err
 		}
+		if !isWholeArchive(archive) {
+			return fmt.Errorf("the archive from the pod %s is incomplete; try again", pod)
+		}
 		if *output == "-" {
 			_, err = c.OutOrStdout().Write(archive)
 			return err
@@ -168,4 +172,15 @@ sidecar. It contains no keys, passwords, tokens or payloads.`,
 		return nil
 	}
 	return c
+}
+
+// isWholeArchive verifies the checksum at the end. A command's success does not prove that its output has arrived: an
+// API server that translates WebSockets also reports one when it loses its connection to the node.
+func isWholeArchive(archive []byte) bool {
+	content, err := gzip.NewReader(bytes.NewReader(archive))
+	if err != nil {
+		return false
+	}
+	_, err = io.Copy(io.Discard, content) //nolint:gosec // it keeps nothing
+	return err == nil
 }
