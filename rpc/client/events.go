@@ -24,8 +24,9 @@ type subscription struct {
 	whenSlow  string // empty selects the default of the sidecar
 	patience  time.Duration
 	events    queue[*delivery]
-	size      atomic.Int64 // bytes in events
-	processed atomic.Int64 // the part of held that the loop has processed
+	size      atomic.Int64  // bytes in events
+	processed atomic.Int64  // the part of held that the loop has processed
+	cutOff    atomic.Uint32 // the rest of the batch in which the loop has ended
 
 	// Client.mu guards the rest.
 	sent       bool      // a session has had it
@@ -164,10 +165,10 @@ func (c *Client) subsLocked(name string) []*subscription {
 	return nil
 }
 
-// logUnread logs how many messages still wait for the loops of a closed client.
+// logUnread logs how many messages the loops of a closed client have not processed.
 func (c *Client) logUnread() {
-	unread := 0
 	c.mu.Lock()
+	unread := c.abandoned
 	for _, t := range c.topics {
 		for _, sub := range t.subs {
 			unread += sub.unreadLocked()
@@ -187,6 +188,7 @@ func (sub *subscription) unreadLocked() int {
 		}
 		return int(max(d.count, 1))
 	})
+	queued += int(sub.cutOff.Load())
 	if sub.session == nil || !sub.session.isolates() {
 		return queued
 	}

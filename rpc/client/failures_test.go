@@ -100,9 +100,12 @@ func TestAfterTheCallerGaveUpOnlyARealFailureIsLogged(t *testing.T) {
 			_, err := app.Call(t.Context(), "node-1", "m", client.Text(text))
 			succeeds(t, err)
 		}
+		almost, cancel := context.WithTimeout(t.Context(), time.Second)
+		time.AfterFunc(990*time.Millisecond, cancel)
+		_, _ = app.Call(almost, "node-1", "m", client.Text("fail"))
 		c.Sleep(time.Second)
 
-		app.wantLogged(t, "rollback failed", 1)
+		app.wantLogged(t, "rollback failed", 2)
 		app.wantLogged(t, "query", 0)
 	})
 }
@@ -123,6 +126,26 @@ func TestAnAppErrorIsLoggedOnlyAfterTheDeadline(t *testing.T) {
 
 		app.wantLogged(t, "unwanted", 0)
 		app.wantLogged(t, "overdue", 1)
+	})
+}
+
+func TestTheLosersOfALookupLogNothing(t *testing.T) {
+	withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+		app.Serve("find", func(ctx context.Context, _ *client.Request) (client.Payload, error) {
+			<-ctx.Done()
+			return client.Payload{}, errors.New("no rows")
+		})
+		winner := c.Node(2).Connect(client.Options{})
+		winner.Serve("find", func(context.Context, *client.Request) (client.Payload, error) {
+			<-time.After(time.Second)
+			return client.Text("found"), nil
+		})
+
+		_, err := winner.Multicall(t.Context(), "find", client.Payload{}, client.MinReplies(1))
+		succeeds(t, err)
+		c.Sleep(10 * time.Second)
+
+		app.wantLogged(t, "\n", 0)
 	})
 }
 
@@ -180,6 +203,50 @@ func TestCloseLogsTheMessagesThatItDrops(t *testing.T) {
 		app.wantLogged(t, `messages" messages=5`, 1)
 		app.wantLogged(t, "\n", 2)
 	})
+}
+
+func TestCloseLogsWhatACanceledSubscriptionHasLeft(t *testing.T) {
+	for name, test := range map[string]struct {
+		reads, lines                int
+		cancels, breaks, subscribes bool
+	}{
+		"canceled":             {reads: 3, cancels: true, lines: 1},
+		"canceled, and breaks": {reads: 3, cancels: true, breaks: true, lines: 1},
+		"nothing left":         {reads: 50, cancels: true},
+		"has enough":           {reads: 3, breaks: true},
+		"program goes on":      {reads: 3, cancels: true, subscribes: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				events, err := app.Listen(ctx, "t")
+				succeeds(t, err)
+				for range 50 {
+					_, err := app.Publish(ctx, "t", client.Payload{}, client.NoWait())
+					succeeds(t, err)
+				}
+				c.Sleep(100 * time.Millisecond)
+
+				read := 0
+				events(func(client.Event, error) bool {
+					read++
+					if read == test.reads && test.cancels {
+						cancel()
+					}
+					return read < test.reads || !test.breaks
+				})
+				if test.subscribes {
+					_, err = app.Listen(t.Context(), "t")
+					succeeds(t, err)
+				}
+				succeeds(t, app.Close())
+
+				app.wantLogged(t, "messages=47", test.lines)
+				app.wantLogged(t, "\n", test.lines)
+			})
+		})
+	}
 }
 
 func TestAConfirmationNeedsOneLoopThatHasProcessedTheMessage(t *testing.T) {

@@ -44,11 +44,19 @@ type job struct {
 // hasCaller reports whether a caller still waits for the result.
 func (j *job) hasCaller() bool { return !j.request.GetOneWay() && !j.ctx.hasEnded() }
 
-// isAnswer reports whether an error is an AppError that answers a call in time. Its caller may no longer need it: after
-// a lookup's first reply, "not found" from the other nodes is no failure.
+// isAnswer reports whether an error answers a call in time. Its caller may no longer need it: after a lookup's first
+// reply, "not found" from the other nodes is no failure.
 func (j *job) isAnswer(err error) bool {
-	_, isAppError := errors.AsType[*AppError](err)
-	return isAppError && !j.request.GetOneWay() && time.Now().Before(j.ctx.deadline)
+	if j.request.GetOneWay() {
+		return false
+	}
+	left := time.Until(j.ctx.deadline)
+	if _, isAppError := errors.AsType[*AppError](err); isAppError {
+		return left > 0
+	}
+	// A timeout can arrive as a cancellation just before this process reaches the deadline.
+	margin := seconds(j.request.GetRemainingSeconds()) / 10
+	return left > margin && j.session.ctx.Err() == nil
 }
 
 // handleRequest runs the handlers of a request in other goroutines.
