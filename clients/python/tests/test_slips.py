@@ -15,6 +15,7 @@ def test_slips_with_an_obvious_meaning_work_in_silence(caplog: pytest.LogCapture
     with Mesh(1) as mesh, App(socket=Path(mesh.sockets["node-1"]), groups="users", tags={"shard": 7}) as app:
         app.handle("set")(lambda _: set())
         app.handle("empty")(lambda _: Payload(b"", "application/json"))
+        app.handle("plain", group=None)(ignore)  # type: ignore[arg-type]
         app.abcast("set")
         assert app.multicall("empty", group="users", tags={"shard": 7}).values == [None]
     assert not caplog.text

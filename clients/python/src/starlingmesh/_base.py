@@ -80,7 +80,7 @@ class Base(ABC):
             check_types({"method": method, "group": group})
 
         def decorate(function: Callable[[Request], T]) -> Callable[[Request], T]:
-            self._add(Item(method=method, group=group, function=function, ordered=ordered))
+            self._add(Item(method=method, group=group or "", function=function, ordered=ordered))
             return function
 
         return decorate

@@ -160,6 +160,34 @@ async def test_messages_of_a_normal_channel_outlive_the_process_that_has_them(
 
 
 @in_loop
+async def test_a_close_logs_the_messages_that_consumers_have_not_received(
+    alone: Starling, caplog: pytest.LogCaptureFixture
+) -> None:
+    layer = alone.layer(1)
+    idle, canceled, departed = [await layer.new_channel() for _ in range(3)]
+    receiving = asyncio.create_task(layer.receive(canceled))
+    await asyncio.sleep(0)
+    receiving.cancel()
+    await asyncio.wait([receiving])
+    await layer.group_add("room", departed)
+    for channel in (idle, canceled, departed):
+        await layer.send(channel, numbered(0))
+    await layer.group_discard("room", departed)
+    await layer.receive(idle)
+    await layer.close()
+    assert "was closed" not in caplog.text
+
+    busy = await layer.new_channel()
+    await layer.group_add("room", busy)
+    for number in range(3):
+        await layer.group_send("room", numbered(number))
+    await layer.group_discard("room", busy)
+    await layer.receive(busy)
+    await layer.close()
+    assert "closed before its consumers had received 2 messages" in caplog.text
+
+
+@in_loop
 async def test_a_process_that_only_sends_keeps_messages_until_another_one_can(starling: Starling) -> None:
     sender, keeper = starling.layer(1), starling.layer(2)
     await sender.send("jobs", numbered(0))

@@ -40,13 +40,14 @@ Letter = tuple[float, bytes | None]
 class Mailbox:
     """The messages of one channel."""
 
-    __slots__ = ("count", "gaps", "letters", "missed", "read_at", "size", "used_at", "waiters")
+    __slots__ = ("count", "departed", "gaps", "letters", "missed", "read_at", "size", "used_at", "waiters")
 
     def __init__(self, gaps: bool) -> None:
         self.letters: deque[Letter] = deque()
         self.count = self.size = 0  # without gaps
         self.gaps = gaps  # the reader wants them
         self.missed = False  # a gap precedes the letters
+        self.departed = False  # the reader has canceled its last receive(), or has left a group since
         self.waiters: list[asyncio.Future[None]] = []
         self.read_at, self.used_at = -math.inf, time.monotonic()
 
@@ -166,6 +167,8 @@ class Mailboxes:
 
         A future only wakes this task and carries no message, so that a cancellation loses nothing.
         """
+        if box := self._boxes.get(channel):
+            box.departed = False
         while True:
             with self._lock:
                 box = self._box(channel)
@@ -183,6 +186,7 @@ class Mailboxes:
             try:
                 await waiter
             except BaseException:
+                box.departed = True
                 with self._lock, suppress(ValueError):  # it was already woken
                     box.waiters.remove(waiter)
                 raise
@@ -196,6 +200,11 @@ class Mailboxes:
             if box := self._boxes.get(channel):
                 box.expire(time.monotonic())
             return box.count if box else 0
+
+    def unread(self) -> int:
+        """Count the messages of process-specific channels, except those that a disconnected consumer has left."""
+        with self._lock:
+            return sum(self.count(name) for name, box in list(self._boxes.items()) if "!" in name and not box.departed)
 
     def take(self, channel: str) -> Letter | None:
         """Remove the next message for another process."""
@@ -220,6 +229,8 @@ class Mailboxes:
 
     def leave(self, group: str, channel: str) -> None:
         with self._lock:
+            if box := self._boxes.get(channel):
+                box.departed = True
             members = self._groups.get(group, {})
             if members.pop(channel, None) and not members:
                 del self._groups[group]

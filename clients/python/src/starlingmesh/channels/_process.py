@@ -217,6 +217,8 @@ class Process:
         async with self._starting:
             await self._hand_over()
             await self.link.stop()
+            if unread := self.boxes.unread():
+                log.warning("the channel layer was closed before its consumers had received %d messages", unread)
             atexit.unregister(self._exit)
 
     def _exit(self) -> None:
