@@ -51,8 +51,8 @@ func (c *Certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 
 func (c *Certificate) reload(last keyPair) keyPair {
 	pair, err := c.load()
-	// A refusal outlasts the previous certificate, or the finding would end just when the handshakes begin to fail.
-	if err == nil && hasExpired(pair) && (last.refused != nil || !hasExpired(last.inUse)) {
+	// This also covers the certificate in use, so that check fails when the handshakes do.
+	if err == nil && hasExpired(pair) {
 		err = errExpired
 	}
 	if err == nil {
@@ -68,7 +68,7 @@ func hasExpired(pair *tls.Certificate) bool {
 	return pair.Leaf != nil && time.Now().After(pair.Leaf.NotAfter)
 }
 
-// Findings reports an expired replacement. The check of the configuration reports files that cannot be read. c is nil
+// Findings reports an expired certificate. The check of the configuration reports files that cannot be read. c is nil
 // without TLS.
 func (c *Certificate) Findings() []*starlingv1.Finding {
 	if c == nil || !errors.Is(c.loaded.Get(certificateFor, c.reload).refused, errExpired) {

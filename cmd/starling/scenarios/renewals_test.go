@@ -56,6 +56,13 @@ func TestAnExpiredCertificateDoesNotReplaceThatOfTheGateway(t *testing.T) {
 		if out, _ := w.run(n, "check"); strings.Contains(out, "has expired") {
 			t.Errorf("check still fails after a renewal:\n%s", out)
 		}
+
+		ca.issue(n.Dir(), n.Name, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Minute) })
+		w.Sleep(10 * time.Second)
+		w.run(n, "check") // makes the gateway read the files
+
+		w.Sleep(time.Minute) // nobody renews them
+		w.awaitOutput(n, 10*time.Second, "check", 6, "gateway.certificate_file has expired")
 	})
 }
 
