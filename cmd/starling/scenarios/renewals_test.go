@@ -61,7 +61,7 @@ func TestAnExpiredCertificateDoesNotReplaceThatOfTheGateway(t *testing.T) {
 		w.Sleep(10 * time.Second)
 		w.run(n, "check") // makes the gateway read the files
 
-		w.Sleep(time.Minute) // nobody renews them
+		w.Sleep(time.Minute) // the files are not renewed
 		w.awaitOutput(n, 10*time.Second, "check", 6, "gateway.certificate_file has expired")
 	})
 }

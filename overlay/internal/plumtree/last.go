@@ -170,7 +170,7 @@ func (t *Tree) openArchive(n *neighbor, requested key, seq uint64, out *protocol
 	}
 }
 
-// needsArchive reports whether a peer has missed so many of the newest sequences that it may lack archived ones too.
+// needsArchive reports whether a peer has missed enough of the newest sequences to lack archived ones too.
 // For a peer with few losses, the archive would only cause gaps from before its own start.
 func (t *Tree) needsArchive(n *neighbor) bool { return n.oldLosses > t.cfg.LastsMax/8 }
 
