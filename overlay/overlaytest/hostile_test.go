@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
+
+func TestMain(m *testing.M) { quick.RunWaiting(m) }
 
 // entry returns the entry of a process, signed by it.
 func (i *Identity) entry(name string, birth uint64, addrs ...string) *protocol.Entry {

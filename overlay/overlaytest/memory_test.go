@@ -11,6 +11,7 @@ import (
 // TestIncompleteMessagesNeedLimitedMemory opens connections, and sends on each one only a part of a large message. The node
 // reads them only while it has memory for them, and disconnects them when others need it.
 func TestIncompleteMessagesNeedLimitedMemory(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2)
 	c.memory = memory.New(64 << 20) // of which a quarter is for incomplete messages, and a reserve of a quarter of that
 	attacked := c.start("attacked", c.nodes[0].Addr().String())

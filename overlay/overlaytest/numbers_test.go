@@ -11,6 +11,7 @@ import (
 // TestForgedNumbersSilenceTheirOwnerOnlyForAMoment uses the next numbers of a node, which other nodes then ignore. The owner notices that, and
 // continues with other numbers.
 func TestForgedNumbersSilenceTheirOwnerOnlyForAMoment(t *testing.T) {
+	t.Parallel()
 	const far = 1 << 39
 	forged := func(owner *node, target peer.ID, seq, oldest uint64) protocol.Call {
 		return protocol.Call{

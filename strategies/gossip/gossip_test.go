@@ -22,8 +22,10 @@ import (
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
 	"github.com/starlingmesh/starling/discovery/keyring"
-	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/quick"
 )
+
+func TestMain(m *testing.M) { quick.RunWaiting(m) }
 
 var three = []string{"10.1.2.1:7000", "10.1.2.2:7000", "10.1.2.3:7000"}
 
@@ -212,6 +214,7 @@ func TestTheSnapshotIsUsedIfNoNodeInJoinResponds(t *testing.T) {
 }
 
 func TestLeaveAfterStopsTheGossipAndKeepsTheCandidates(t *testing.T) {
+	t.Parallel()
 	w := newCluster(t)
 	settle := func(c *Config) { c.LeaveAfter = time.Second }
 	hub := w.start(three[0], settle)

@@ -15,6 +15,7 @@ import (
 )
 
 func TestMembersFindASeedThatLeftAndReturned(t *testing.T) {
+	t.Parallel()
 	w := newCluster(t)
 	all := is(strings.Join(three, " "))
 	for _, addr := range three {
@@ -34,6 +35,7 @@ func TestMembersFindASeedThatLeftAndReturned(t *testing.T) {
 }
 
 func TestMembersFindASeedThatWasReplacedUnderItsName(t *testing.T) {
+	t.Parallel()
 	w := newCluster(t)
 	var hub atomic.Pointer[string]
 	hub.Store(new(w.hub))

@@ -83,6 +83,7 @@ func (h *group) start(t *testing.T, c Config, id string) (l *listener, stop func
 }
 
 func TestTwoOfTwelveNodesWatch(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	var addrs, want []string
 	for i := range 12 {

@@ -18,8 +18,10 @@ import (
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/discoverytest"
 	"github.com/starlingmesh/starling/internal/testing/poll"
-	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/quick"
 )
+
+func TestMain(m *testing.M) { quick.RunWaiting(m) }
 
 func TestContractWithEndpointSlices(t *testing.T) {
 	contract(t, EndpointSlices, func(s *server, addrs []string) {
@@ -234,6 +236,7 @@ func (l *listener) wantNoneLost() {
 }
 
 func TestAForbiddenWatchLogsTheMissingRoleOnceAndLosesNoPod(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.apply(sliceOf("cart-a", ip(1), ip(2)))
 	var logged strings.Builder
@@ -257,6 +260,7 @@ func TestAForbiddenWatchLogsTheMissingRoleOnceAndLosesNoPod(t *testing.T) {
 }
 
 func TestStatusGoneCausesANewListAndLosesNoPod(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.apply(sliceOf("cart-a", ip(1)), sliceOf("cart-b", ip(2)))
 	l := listen(t, mustNew(t, s.config(EndpointSlices), nil))
@@ -273,6 +277,7 @@ func TestStatusGoneCausesANewListAndLosesNoPod(t *testing.T) {
 }
 
 func TestChangesDuringAnOutageAreNotMissed(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.apply(sliceOf("cart-a", ip(1), ip(2)))
 	l := listen(t, mustNew(t, s.config(EndpointSlices), nil))
@@ -310,6 +315,7 @@ func TestAServerWithoutStreamedListsIsAskedForAList(t *testing.T) {
 }
 
 func TestAWatchContinuesAtTheLastBookmark(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.apply(sliceOf("cart-a", ip(1)))
 	l := listen(t, mustNew(t, s.config(EndpointSlices), nil))
@@ -339,6 +345,7 @@ func waitUntil(t *testing.T, what string, ok func() bool) {
 }
 
 func TestAForbiddenNamespaceDoesNotAffectTheOthers(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.apply(sliceOf("cart-a", ip(1)))
 	s.fail(func(r *http.Request) (int, metav1.StatusReason) {
@@ -358,6 +365,7 @@ func TestAForbiddenNamespaceDoesNotAffectTheOthers(t *testing.T) {
 }
 
 func TestAPodOfAStatefulSetKeepsItsDNSName(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.apply(podAt("cart-0", "10.5.0.1"))
 	c := s.config(Pods)
@@ -372,6 +380,7 @@ func TestAPodOfAStatefulSetKeepsItsDNSName(t *testing.T) {
 }
 
 func TestATerminatingPodIsReportedAndThenWithdrawn(t *testing.T) {
+	t.Parallel()
 	s := newServer(t)
 	s.apply(podAt("cart-0", "10.5.0.1"), podAt("cart-1", "10.5.0.2"))
 	l := listen(t, mustNew(t, s.config(Pods), nil))

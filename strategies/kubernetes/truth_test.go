@@ -14,6 +14,7 @@ import (
 
 // TestABrokenProxyIsAFailureUntilItWorksAgain covers the ways in which client-go ends a watch without an error.
 func TestABrokenProxyIsAFailureUntilItWorksAgain(t *testing.T) {
+	t.Parallel()
 	for want, broken := range map[string]http.HandlerFunc{
 		"no response from the API server at 127.0.0.1": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 		"each watch ends at once": func(w http.ResponseWriter, _ *http.Request) {

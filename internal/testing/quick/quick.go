@@ -39,6 +39,13 @@ func isOwnFlag(arg string) bool {
 	return strings.HasPrefix(name, "-") && !strings.Contains(name, ".")
 }
 
+// RunWaiting is the TestMain of a package whose parallel tests mostly wait for the real clock. By default, Go would run
+// only one of them for each core. An explicit -parallel still applies.
+func RunWaiting(m *testing.M) {
+	_ = flag.Set("test.parallel", "8") // package testing has defined it
+	m.Run()
+}
+
 // Share reduces the seeds: the quick run tries one of every Share seeds.
 const Share = 10
 
