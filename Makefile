@@ -27,9 +27,9 @@ any = $(subst $() ,|,$(1))
 help: ## print this list
 	@awk -F ':.*## ' '/^##@ /{ print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-17s  %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-##@ Every day. Times are for two cores; the first run also downloads and compiles the dependencies (3 minutes more).
+##@ Every day. Times are for two cores; the first run also downloads and compiles the dependencies (5 minutes more).
 
-demo: ## start five sidecars, kill one, pause one, and show the results of a call (20 seconds)
+demo: ## start five sidecars, kill one, pause one, and show the results of a call (10 seconds)
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && trap 'exit 130' INT TERM HUP && \
 	go build -buildvcs=false -o "$$dir/starling" ./cmd/starling && "$$dir/starling" demo
 
@@ -46,7 +46,7 @@ packages = $(filter-out $(1),$(patsubst github.com/starlingmesh/starling%,.%,$(s
 WAITING := ./strategies/... ./overlay/overlaytest
 
 # -short selects the quick part of every test. .ci/run names in ELSEWHERE the packages that another stage runs in full.
-test: ## run the quick tests of every package (2 minutes)
+test: ## run the quick tests of every package (5 minutes)
 	@$(GOTEST) -short -p 6 -ldflags='-s -w' $(WAITING) $(call packages,$(ELSEWHERE))
 
 check: ## before a commit: lint, check the generated files, and run the quick tests (a minute more than test)
@@ -94,13 +94,13 @@ release: ## write binaries, wheels, npm and Linux packages, image and chart to d
 
 ##@ Complete tests. CI runs a part of them with .ci/run.
 
-verify: ## run lint, test and all parts below, and install what they need (3 hours; as root)
+verify: ## run lint, test and all parts below, and install what they need (over 3 hours; as root)
 	.ci/run --all
 
 coverage: ## compare the statement coverage of test and verify for each package (15 minutes)
 	.ci/coverage
 
-test-busy: ## run the quick tests three times while other processes use all cores (15 minutes; TARGET=race, RUNS=10, LOOPS=2)
+test-busy: ## run the quick tests three times while other processes use all cores (over 15 minutes; TARGET=race, RUNS=10, LOOPS=2)
 	.ci/busy
 
 soak: ## run what is too long for verify, see CONTRIBUTING.md (hours; PART=name for one part)
@@ -135,7 +135,7 @@ vulnerabilities: ## search for known vulnerabilities in the code and its librari
 
 # No test of the next two targets starts a program or depends on the real clock. So Go's cache may skip them, and .ci/run may
 # give them almost no processor time.
-scenarios: ## run whole nodes in virtual time, at full size (2 minutes)
+scenarios: ## run whole nodes in virtual time, at full size (3 minutes)
 	$(GOTEST) ./cmd/starling/scenarios
 
 simulator: ## run in full the simulator (random clusters with faults, members that lie) and the injection into random manifests
@@ -152,7 +152,7 @@ race race-all: export RACE_FLAGS := $(patsubst %,-gcflags=crypto/%=-race=false,e
 # -cpu 1: the race detector of Go 1.26 can crash if two threads fire timers in virtual time at once (go.dev/issue/78156). It finds races by the order of events, also on one core.
 RACE = $(GOTEST) -count=1 -race $(RACE_FLAGS) -p 4 -parallel 4 -cpu 1
 
-race: ## run the quick tests of the packages that own goroutines, and some scenarios, with the race detector (2 minutes)
+race: ## run the quick tests of the packages that own goroutines, and some scenarios, with the race detector (3 minutes)
 	@failed=0; \
 	$(RACE) -short $(WAITING) $(filter-out ./cmd/starling ./clients/% ./internal/commands/% %/processes %/clustertest %/loadtest %/history,$(CONCURRENT)) || failed=1; \
 	$(RACE) -short ./cmd/starling/scenarios -run '$(call any,$(RACE_SCENARIOS))' && exit $$failed
@@ -165,13 +165,13 @@ RACE_SCENARIOS := TestACallerThatGivesUpStopsTheHandlers TestAllKindsOfMessagesK
 	TestALeavingNodeLosesNoAcknowledgedWrite
 
 # The race detector would find nothing in the state machines of the overlay, the simulator and repocheck, which have no goroutines.
-race-all: ## run everything that has goroutines in full with the race detector (40 minutes)
+race-all: ## run everything that has goroutines in full with the race detector (1 hour)
 	$(RACE) $(WAITING) ./overlay/internal/link $(call packages,./overlay/internal/% %/loadtest %/inject %/config %/repocheck)
 
 # The table in the changelog has the newest release first.
 RELEASES = $(shell sed -n 's/^| \([0-9.]*\) | `.*` |$$/\1/p' CHANGELOG.md)
 
-compat: ## check that programs, pages, files and sidecars of each release work with the working tree (40 minutes; RELEASES=0.2.0 for one; needs the git history, Python and Node)
+compat: ## check that programs, pages, files and sidecars of each release work with the working tree (over an hour; RELEASES=0.2.0 for one; needs the git history, Python and Node)
 compat: node-build clients/python/.venv/installed
 	@[ "$(RELEASES)" ] || { echo "CHANGELOG.md has no table of releases"; exit 1; }
 	failed=0; for release in $(RELEASES); do \
@@ -215,11 +215,11 @@ e2e: ## test with real networks, name servers and a Kubernetes cluster (45 minut
 servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cache, and print their paths (9 minutes, once)
 	@go run -C e2e/kube ./build/program
 
-release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (18 minutes; as root)
+release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (35 minutes; as root)
 release-test: node-tools
 	release/test
 
-recipes: ## test the client libraries for Python and Node, and run the pages that use them (1 minute)
+recipes: ## test the client libraries for Python and Node, and run the pages that use them (3 minutes)
 recipes: python node chat-test
 	$(GOTEST) -count=1 -v ./cmd/starling -run '$(call any,$(addprefix TestDocs/,$(RECIPES)))'
 RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
