@@ -224,7 +224,7 @@ recipes: python node chat-test
 	$(GOTEST) -count=1 -v ./cmd/starling -run '$(call any,$(addprefix TestDocs/,$(RECIPES)))'
 RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
 
-conformance: ## run the same scenarios with each client library and with plain HTTP (4 minutes; SDK=python for one; needs Python 3.10 and Node 20)
+conformance: ## run the same scenarios with each client library and with plain HTTP (10 minutes; SDK=python for one; needs Python 3.10 and Node 20)
 	$(GOTEST) -count=1 -parallel 8 ./clients/conformance -sdk $(or $(SDK),all)
 
 conformance-quick: ## the same only with Go, Python and Node, without asyncio, plain HTTP and the imitation sidecars
