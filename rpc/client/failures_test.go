@@ -174,6 +174,7 @@ func TestARestartLogsOnlyTheRealFailuresOfLeaders(t *testing.T) {
 		c.Sleep(10 * time.Second)
 
 		c.Node(1).Restart()
+		c.Sleep(time.Second) // the leaders end in other goroutines
 
 		app.wantLogged(t, "role=broken", 1)
 		app.wantLogged(t, "role=", 1)
