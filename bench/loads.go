@@ -184,6 +184,13 @@ func rareMessages(c *cluster, during time.Duration) (sample, error) {
 	return s, err
 }
 
+// separateMessages lets each message reach 100 nodes on two cores before the next one leaves. Messages that queue up
+// share their writes, so their CPU time would depend on the length of the queues.
+func separateMessages(c *cluster, during time.Duration) (sample, error) {
+	s, _, err := c.put(during, 100*time.Millisecond, typical)
+	return s, err
+}
+
 // steady publishes 10,000 messages per second. Its figure is the p99 of the time until all nodes have a message.
 func steady(c *cluster, during time.Duration) (sample, error) {
 	const rate = 10_000

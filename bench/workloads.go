@@ -151,6 +151,9 @@ var unpublished = []workload{
 	{name: "large", about: "a large cluster without applications",
 		systems: []*system{watched}, measure: largeCluster, sizes: []int{100}, once: true, cell: 10 * time.Second},
 
+	{name: "message-100", about: "a message reaches 100 nodes, ten per second",
+		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: separateMessages,
+		sizes: []int{100}, cell: time.Second},
 	{name: "sustained", about: "one topic, 32 bytes, for 10 s",
 		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(small), rounds: 2, cell: 10 * time.Second},
 	{name: "publish", about: "one topic, 32 bytes",
