@@ -24,7 +24,7 @@ func stateRestore() *cobra.Command {
 	c.Long = c.Short + `. FILE is a file that a sidecar has written to state.folder, or a copy of it.
 A sidecar reads this file by itself when it starts, unless the file is older than three days: then other nodes may
 have deleted entries that are in the file. Use this command if all nodes were stopped for a longer time, or to return to
-a backup. Run it on one node only.
+a backup. Start all nodes first, and run it on one node only.
 
 Keys that exist are not changed, and entries that have expired are not restored.
 Of several values that were not merged, only the newest is restored.
