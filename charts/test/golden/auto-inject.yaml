@@ -8,8 +8,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
 spec:
   failurePolicy: Fail
@@ -105,7 +105,7 @@ spec:
             JSONPatch{op: "add", path: "/spec/initContainers/0", value: {
               "args": dyn(["agent", "--wait-for-name", "1m"]),
               "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "divisor": dyn("1"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}, {"name": dyn("STARLING_LATEST_CONFIG"), "value": dyn("/etc/starling/newest.yaml:/etc/starling/latest.yaml:/etc/starling/shared.yaml")}]),
-              "image": dyn("mirror.example.com/starlingmesh/starling:0.12.0"),
+              "image": dyn("mirror.example.com/starlingmesh/starling:0.13.0"),
               "imagePullPolicy": dyn("IfNotPresent"),
               "lifecycle": dyn({"preStop": dyn({"exec": dyn({"command": dyn(["/starling", "drain", "--terminating"])})})}),
               "livenessProbe": dyn({"failureThreshold": dyn(3), "httpGet": dyn({"path": dyn("/livez"), "port": dyn(7828)}), "initialDelaySeconds": dyn(300), "periodSeconds": dyn(10), "timeoutSeconds": dyn(5)}),
@@ -164,8 +164,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
 spec:
   policyName: "shop.cart-starling"
@@ -184,8 +184,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
   annotations:
     starlingmesh.github.io/needs: "1735d536c33776cf"
@@ -254,7 +254,7 @@ data:
     spec:
       initContainers:
         - name: starling
-          image: "mirror.example.com/starlingmesh/starling:0.12.0"
+          image: "mirror.example.com/starlingmesh/starling:0.13.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -372,8 +372,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
   annotations:
     starlingmesh.github.io/needs: "1735d536c33776cf"
@@ -442,7 +442,7 @@ data:
     spec:
       initContainers:
         - name: starling
-          image: "mirror.example.com/starlingmesh/starling:0.12.0"
+          image: "mirror.example.com/starlingmesh/starling:0.13.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -563,8 +563,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -607,8 +607,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -651,8 +651,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -695,8 +695,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -739,8 +739,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -783,8 +783,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -826,8 +826,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -843,8 +843,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -863,8 +863,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -880,8 +880,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -903,8 +903,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -923,8 +923,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
 spec:
   clusterIP: None
@@ -945,8 +945,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     team: platform
 spec:
   clusterIP: None
@@ -967,8 +967,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: starling-0.12.0
+    app.kubernetes.io/version: 0.13.0
+    helm.sh/chart: starling-0.13.0
     starlingmesh.github.io/cluster: cart-starling
     team: platform
   annotations:
@@ -984,7 +984,7 @@ spec:
     - name: "mirror"
   initContainers:
     - name: starling
-      image: "mirror.example.com/starlingmesh/starling:0.12.0"
+      image: "mirror.example.com/starlingmesh/starling:0.13.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -1054,7 +1054,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "mirror.example.com/starlingmesh/starling:0.12.0"
+      image: "mirror.example.com/starlingmesh/starling:0.13.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:
