@@ -55,7 +55,7 @@ linters:
   settings:
     depguard:
       rules:
-        everywhere: # who may import whom among our own packages is internal/testing/repocheck/arch_test.go's table
+        everywhere: # who may import whom among our own packages is tests/repocheck/arch_test.go's table
           deny:
             - { pkg: 'io/ioutil', desc: "use io and os" }
             - { pkg: 'math/rand$', desc: "use math/rand/v2, given at birth" }
@@ -131,12 +131,12 @@ linters:
         linters: [gomoddirectives, gosec, noctx]
       - path: ^bench/ # it measures in real time
         text: time\.Sleep
-      - path: internal/commands/inject/injecttest/ # generates manifests for tests
+      - path: cmd/starling/inject/injecttest/ # generates manifests for tests
         linters: [forcetypeassert, modernize]
-      - path: internal/node/health/health\.go$ # a table in its package comment has equal columns
+      - path: node/health/health\.go$ # a table in its package comment has equal columns
         linters: [dupword]
       - path: _test\.go$
-        text: time\.Sleep # fine under synctest's clock; internal/testing/repocheck/arch_test.go refuses it elsewhere
+        text: time\.Sleep # fine under synctest's clock; tests/repocheck/arch_test.go refuses it elsewhere
 
 formatters:
   enable:

@@ -67,7 +67,7 @@ style: $(LINT) ## check that new Go lines have at most 120 columns (5 seconds)
 prose: $(VALE)
 	$(VALE) --output line $(TEXT)
 	$(VALE) --output line $$(git ls-files '*.go' ':!e2e/kube/servers') # comments; a change in e2e/kube/servers builds Kubernetes again
-	mkdir -p bin && go test -vet=off -count=1 ./internal/testing/repocheck -run TestMessagesAreListed -messages $(CURDIR)/bin/messages.txt
+	mkdir -p bin && go test -vet=off -count=1 ./tests/repocheck -run TestMessagesAreListed -messages $(CURDIR)/bin/messages.txt
 	grep -v '^\[' bin/messages.txt | $(VALE) --output line --ext .txt
 TEXT := README.md SECURITY.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md config.example.yaml docs charts/starling overlay/wire rpc/client/README.md rpc/starling/v1 spec
 
@@ -139,7 +139,7 @@ scenarios: ## run whole nodes in virtual time, at full size (3 minutes)
 	$(GOTEST) ./cmd/starling/scenarios
 
 simulator: ## run in full the simulator (random clusters with faults, members that lie) and the injection into random manifests
-	$(GOTEST) ./overlay/internal/sim ./internal/commands/inject
+	$(GOTEST) ./overlay/internal/sim ./cmd/starling/inject
 
 all: ## run the tests of every package in full, with the state explorer and the figures, but not the load tests (20 minutes)
 	$(GOTEST) $(call packages,%/loadtest)
@@ -154,7 +154,7 @@ RACE = $(GOTEST) -count=1 -race $(RACE_FLAGS) -p 4 -parallel 4 -cpu 1
 
 race: ## run the quick tests of the packages that own goroutines, and some scenarios, with the race detector (3 minutes)
 	@failed=0; \
-	$(RACE) -short $(WAITING) $(filter-out ./cmd/starling ./clients/% ./internal/commands/% %/processes %/clustertest %/loadtest %/history,$(CONCURRENT)) || failed=1; \
+	$(RACE) -short $(WAITING) $(filter-out ./cmd/starling ./clients/% %/inject %/localcluster %/processes %/clustertest %/loadtest %/history,$(CONCURRENT)) || failed=1; \
 	$(RACE) -short ./cmd/starling/scenarios -run '$(call any,$(RACE_SCENARIOS))' && exit $$failed
 # The packages that start goroutines. The target race omits those whose tests mostly run sidecar processes or whole clusters.
 CONCURRENT = $(filter $(shell git grep -lE --untracked '^\s*go |\.Go\b|AfterFunc' -- '*.go' ':!*_test.go' | sed 's|^|./|; s|/[^/]*$$||'),$(packages))
@@ -175,14 +175,14 @@ compat: ## check that programs, pages, files and sidecars of each release work w
 compat: node-build clients/python/.venv/installed
 	@[ "$(RELEASES)" ] || { echo "CHANGELOG.md has no table of releases"; exit 1; }
 	failed=0; for release in $(RELEASES); do \
-		$(GOTEST) -count=1 -parallel 8 $(COMPATFLAGS) ./internal/testing/compat -release $$release || failed=1; \
+		$(GOTEST) -count=1 -parallel 8 $(COMPATFLAGS) ./tests/compat -release $$release || failed=1; \
 	done; exit $$failed
 
 compat-last: ## the same for the last release, with only the quick conformance scenarios of its libraries (2 minutes)
 	$(MAKE) compat RELEASES=$(firstword $(RELEASES)) COMPATFLAGS=-short
 
 loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
-	$(GOTEST) -p 1 -count=1 -v ./internal/testing/loadtest
+	$(GOTEST) -p 1 -count=1 -v ./tests/loadtest
 
 spec: ## check the TLA+ models in spec/ and their mutations (12 minutes of CPU time; needs Java 17)
 	spec/run
@@ -233,8 +233,8 @@ conformance-quick: ## the same only with Go, Python and Node, without asyncio, p
 python: ## lint and test the Python library in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed
 	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy --cache-dir $(PYTHON_TOOLS)/mypy/library
-	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml .ci release internal/testing/compat
-	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir $(PYTHON_TOOLS)/mypy/scripts .ci/report.py release/package.py release/registries.py internal/testing/compat/testdata/surface.py
+	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml .ci release tests/compat
+	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir $(PYTHON_TOOLS)/mypy/scripts .ci/report.py release/package.py release/registries.py tests/compat/testdata/surface.py
 	go build -buildvcs=false -o bin/starling ./cmd/starling
 	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -k 'not with_redis' $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling"
-	"github.com/starlingmesh/starling/internal/api/rawsession"
 	"github.com/starlingmesh/starling/internal/base/memnet"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node"
+	"github.com/starlingmesh/starling/node"
+	"github.com/starlingmesh/starling/node/config"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

@@ -23,8 +23,8 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node"
+	"github.com/starlingmesh/starling/node"
+	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/strategies/static"

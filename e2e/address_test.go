@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // A village has one switch, and a host for each node. The nodes select their advertised addresses themselves.

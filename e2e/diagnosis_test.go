@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // options describes one node on each host. sources returns the discovery sources of a node.

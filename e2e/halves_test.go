@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // halfSize is the number of sidecars in each half.

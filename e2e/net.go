@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
 )
 
 // A network has one host for each node, and two switches that are connected by a trunk.

@@ -18,7 +18,7 @@ var copies = map[string]string{
 	"clients/node/package.json":       npmPackage,
 	"clients/python/pyproject.toml":   `\nversion = "`,
 	"examples/chat/package-lock.json": npmPackage,
-	"internal/node/version.go":        `const nextVersion = "`,
+	"node/version.go":                 `const nextVersion = "`,
 
 	"cmd/starling/testdata/script/inject.txtar": `ghcr.io/starlingmesh/starling:`,
 	"release/image/main.go":                     `ghcr.io/starlingmesh/starling:`,

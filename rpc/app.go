@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/backlog"
 	"github.com/starlingmesh/starling/rpc/buckets"
 	"github.com/starlingmesh/starling/rpc/flow"

@@ -1,9 +1,9 @@
 package rpc
 
 import (
-	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/codec"
+	"github.com/starlingmesh/starling/internal/base/codec"
 	"github.com/starlingmesh/starling/internal/base/memory"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/flow"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/flow"
 	"github.com/starlingmesh/starling/rpc/instances"

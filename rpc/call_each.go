@@ -3,8 +3,8 @@ package rpc
 import (
 	"slices"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 // addressAll makes an abcast to a method reach every application that serves it.

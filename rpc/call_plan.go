@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/instances"
 	"github.com/starlingmesh/starling/rpc/internal/members"

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/codec"
+	"github.com/starlingmesh/starling/internal/base/codec"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

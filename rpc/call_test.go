@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

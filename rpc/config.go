@@ -6,11 +6,11 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/base/panics"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api/permit"
 	"github.com/starlingmesh/starling/rpc/instances"
 	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
 	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/client"
 )

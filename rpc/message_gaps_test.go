@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/codec"
+	"github.com/starlingmesh/starling/internal/base/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/instances"

@@ -4,9 +4,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/flow"
 )

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/memory"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

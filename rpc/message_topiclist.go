@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/codec"
-	"github.com/starlingmesh/starling/internal/api/permit"
+	"github.com/starlingmesh/starling/internal/base/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/api/permit"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/api/permit"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -5,10 +5,10 @@ import (
 	"maps"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/batch"
 	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

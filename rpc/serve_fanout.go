@@ -3,7 +3,7 @@ package rpc
 import (
 	"slices"
 
-	"github.com/starlingmesh/starling/internal/api/codec"
+	"github.com/starlingmesh/starling/internal/base/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

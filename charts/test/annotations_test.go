@@ -10,7 +10,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/starlingmesh/starling/internal/commands/inject"
+	"github.com/starlingmesh/starling/cmd/starling/inject"
 )
 
 // addKeys adds the keys of all labels and annotations in a YAML value, also of pod templates and of pod.yaml.

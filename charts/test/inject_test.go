@@ -13,10 +13,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
-	"github.com/starlingmesh/starling/internal/commands/inject"
+	"github.com/starlingmesh/starling/cmd/starling/inject"
 )
 
-const podFile = "../../internal/commands/inject/pod.yaml"
+const podFile = "../../cmd/starling/inject/pod.yaml"
 
 // TestThePodThatInjectKnowsIsCurrent renders the template of the chart for a release with a placeholder as its name. It omits the
 // annotations with the configuration, which depend on the release, so the pod reads config.yaml in the release's

@@ -1,7 +1,7 @@
 package charttest
 
 import (
-	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/strategies"
 )
 

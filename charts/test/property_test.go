@@ -21,7 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/starlingmesh/starling/internal/commands/inject"
+	"github.com/starlingmesh/starling/cmd/starling/inject"
 	"github.com/starlingmesh/starling/strategies/kubernetes"
 )
 

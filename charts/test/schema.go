@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/node/config"
 )
 
 // object is a JSON object that will be encoded.

@@ -11,7 +11,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/starlingmesh/starling/internal/commands/inject"
+	"github.com/starlingmesh/starling/cmd/starling/inject"
 )
 
 // mountOnly was the whole recipe for a StatefulSet in 0.4.0.

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
-	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/node/config"
 )
 
 // configMaps are the ConfigMaps in the namespace, by name.

@@ -12,12 +12,12 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/internal/base/disk"
-	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/node/config"
 
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/node"
+	"github.com/starlingmesh/starling/node"
 )
 
 func newAgent() *cobra.Command {

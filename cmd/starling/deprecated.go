@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/node/config"
 )
 
 // deprecatedFlags lists the flags of earlier releases. They work with a warning, and the help does not show them.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node"
+	"github.com/starlingmesh/starling/node"
+	"github.com/starlingmesh/starling/node/config"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/strategies/kubernetes"
 )

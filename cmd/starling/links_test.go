@@ -140,7 +140,7 @@ func TestPrintedLinksKeepWorking(t *testing.T) {
 	}
 	grep := exec.CommandContext(t.Context(), "grep", "-rIohE", "--exclude=*.md", "--exclude=*_test.go",
 		`docs/[a-z/-]+\.md(#[a-z0-9-]+)?`,
-		"charts/starling", "cmd/starling", "clients/node/src", "clients/python/src", "rpc", "internal/config/comments.go")
+		"charts/starling", "cmd/starling", "clients/node/src", "clients/python/src", "rpc", "node/config/comments.go")
 	grep.Dir = "../.."
 	found, err := grep.Output()
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/strategies"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"

@@ -92,7 +92,7 @@ func TestNoCommandOfThePluginHasAFlagOfKubectl(t *testing.T) {
 func TestThePluginHasEachCommandThatAHintNames(t *testing.T) {
 	hint, hints := regexp.MustCompile("\"[^\"\n]*`starling [^\n]*"), 0
 	command := regexp.MustCompile("`starling ([a-z ]+)")
-	for _, dir := range []string{"../../internal/node", "../../internal/node/*", "../../internal/api", "../../rpc"} {
+	for _, dir := range []string{"../../node", "../../node/*", "../../rpc/api", "../../rpc"} {
 		files, _ := filepath.Glob(dir + "/*.go")
 		for _, file := range files {
 			text, err := os.ReadFile(file)

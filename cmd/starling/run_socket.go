@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/starlingmesh/starling/internal/config"
+	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

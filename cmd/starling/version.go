@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"runtime"
 
-	"github.com/starlingmesh/starling/internal/node"
+	"github.com/starlingmesh/starling/node"
 
 	"github.com/spf13/cobra"
 

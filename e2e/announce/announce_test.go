@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
 	"github.com/starlingmesh/starling/overlay/keys"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 func TestMain(m *testing.M) {

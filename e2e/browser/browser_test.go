@@ -15,7 +15,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // -screenshots writes pictures of the page, so that a person can judge it:

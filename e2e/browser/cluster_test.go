@@ -8,9 +8,9 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/starlingmesh/starling/internal/node/health"
-	"github.com/starlingmesh/starling/internal/node/page"
+	"github.com/starlingmesh/starling/node/health"
+	"github.com/starlingmesh/starling/node/page"
 	"github.com/starlingmesh/starling/rpc"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // The README's screenshot shows round trips, so take it on an idle machine:

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // crowdSize returns the number of nodes: 200, or the value of STARLING_DNS_CROWD.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 func TestMain(m *testing.M) {

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // buildExample builds examples/java in a copy that has the layout of the repository, and returns the jar.

@@ -10,7 +10,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // starling runs the program and returns its standard output and its standard error.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // The test measures the time from the status update of a kubelet until the pod is a contact. It includes two writes to etcd, the

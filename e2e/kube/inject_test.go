@@ -19,10 +19,10 @@ import (
 	kubeyaml "k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/yaml"
 
+	"github.com/starlingmesh/starling/cmd/starling/inject"
+	"github.com/starlingmesh/starling/cmd/starling/inject/injecttest"
 	"github.com/starlingmesh/starling/e2e/kube/build"
 	"github.com/starlingmesh/starling/e2e/kube/plane"
-	"github.com/starlingmesh/starling/internal/commands/inject"
-	"github.com/starlingmesh/starling/internal/commands/inject/injecttest"
 )
 
 // readAsKubectl returns the objects of a stream, as kubectl reads it.
@@ -86,7 +86,7 @@ func injected(t *testing.T, manifests string) string {
 	return out.String()
 }
 
-// internal/commands/inject checks that the text and its meaning stay as they are.
+// cmd/starling/inject checks that the text and its meaning stay as they are.
 func TestInjectedManifestsAreAccepted(t *testing.T) {
 	const count = 300
 	accepted := 0

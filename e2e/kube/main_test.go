@@ -14,7 +14,7 @@ import (
 	"github.com/starlingmesh/starling/e2e/kube/apart"
 	"github.com/starlingmesh/starling/e2e/kube/build"
 	"github.com/starlingmesh/starling/e2e/kube/plane"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // control is the control plane for all tests. Each test has its own namespace. Tests that wait run in parallel, after the others.

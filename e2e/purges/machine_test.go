@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
 	"github.com/starlingmesh/starling/internal/testing/poll"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 const (

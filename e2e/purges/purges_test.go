@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
 	"github.com/starlingmesh/starling/internal/testing/poll"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 func TestMain(m *testing.M) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/starlingmesh/starling/e2e/netns"
-	"github.com/starlingmesh/starling/internal/testing/clustertest"
+	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 // The ports of the guide.

@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api/permit"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

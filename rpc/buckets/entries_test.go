@@ -13,12 +13,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/api/permit"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 // namedMax is the maximum number of nodes that an error names.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 // UserBytes limits the entries of one user. Package quota leaves the rest of the node's limit to other users.

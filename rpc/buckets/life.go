@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 // What requests do while the node has not joined, see package life.

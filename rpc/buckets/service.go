@@ -9,13 +9,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/base/panics"
 	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/api/permit"
 )
 
 const (

@@ -3,7 +3,7 @@ package buckets
 import (
 	"context"
 
-	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/sock"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

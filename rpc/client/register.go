@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/codec"
+	"github.com/starlingmesh/starling/internal/base/codec"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

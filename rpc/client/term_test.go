@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/api/rawsession"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

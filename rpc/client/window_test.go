@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api/rawsession"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/internal/base/sock"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 // User is the user and the primary group of the process at the other end of a connection, as the kernel reported them when it connected.

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )

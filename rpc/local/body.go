@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/memory"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 const (

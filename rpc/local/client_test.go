@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/starlingmesh/starling/internal/api/rawsession"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/starlingmesh/starling/internal/api"
-	"github.com/starlingmesh/starling/internal/api/codec"
+	"github.com/starlingmesh/starling/internal/base/codec"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 // jsonCodec reads and writes messages as JSON. Its errors name the fields that exist.

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

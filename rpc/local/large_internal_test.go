@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/api/rawsession"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

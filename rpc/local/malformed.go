@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 // Package connect responds to the error of a codec itself, without an error code. To a client, that means that handlers

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"pgregory.net/rapid"
 
-	"github.com/starlingmesh/starling/internal/api/rawsession"
 	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/typepb"
 
-	"github.com/starlingmesh/starling/internal/api/rawsession"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

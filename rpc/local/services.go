@@ -12,8 +12,8 @@ import (
 	"connectrpc.com/grpcreflect"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/starlingmesh/starling/internal/api/rawsession"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/api/permit"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/api/permit"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

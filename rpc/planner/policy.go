@@ -1,7 +1,7 @@
 package planner
 
 import (
-	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/instances"
 )
 

@@ -36,7 +36,7 @@ spec:
       expression: >-
         !(object.spec.containers + object.spec.?initContainers.orValue([])).exists(c, c.?ports.orValue([]).exists(p,
         p.containerPort in [7827, 7828]))
-  # The resources of the sidecar, by the rules of internal/commands/inject/resources.go. An empty text stands for none.
+  # The resources of the sidecar, by the rules of cmd/starling/inject/resources.go. An empty text stands for none.
   variables:
     - name: guaranteed
       expression: >-

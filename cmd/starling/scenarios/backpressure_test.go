@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
 	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	"github.com/starlingmesh/starling/internal/testing/race"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

@@ -18,9 +18,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/extras/gateway"
 	"github.com/starlingmesh/starling/internal/base/memnet"
-	"github.com/starlingmesh/starling/internal/gateway"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

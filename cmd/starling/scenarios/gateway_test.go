@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 const passesAll = `forward:

@@ -12,8 +12,8 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/config"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/strategies/static"
 )
 

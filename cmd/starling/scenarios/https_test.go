@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // inClusterWithHTTPS starts one node whose application returns the header Host. Its certificate has the name gateway.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // Wake-ups decide how much CPU time an idle sidecar needs. In each second it has four of its own, whatever the number

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 func TestAwaitWaitsForANodeThatHasNotJoined(t *testing.T) {

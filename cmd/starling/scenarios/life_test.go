@@ -14,7 +14,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/life"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -16,8 +16,8 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/base/memnet"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/config"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // watchLag is the time after which all sidecars know a change of a pod.

@@ -3,7 +3,7 @@ package scenarios
 import (
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 func TestAnApplicationThatSurvivesSIGQUITCountsAgain(t *testing.T) {

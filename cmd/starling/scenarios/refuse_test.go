@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
 	"github.com/starlingmesh/starling/overlay/protocol"

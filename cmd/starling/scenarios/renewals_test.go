@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/config"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 func TestAnUnusableCertificateDoesNotReplaceAGoodOne(t *testing.T) {

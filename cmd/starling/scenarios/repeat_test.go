@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
-	"github.com/starlingmesh/starling/internal/recovery"
+	"github.com/starlingmesh/starling/extras/recovery"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

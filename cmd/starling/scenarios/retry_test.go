@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // The payload, the headers, the metadata and the query of a request can each have a secret.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/base/restart"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/config"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/strategies/static"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/memnet"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // A shop has the caches node-1 to node-3, and the gateways node-4 and node-5 without routes. A complete list has all.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/gateway"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/extras/gateway"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // wantWait checks whether a purge waits for an instance, and returns the response.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

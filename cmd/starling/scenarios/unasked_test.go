@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/examples/folder"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/config"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // The source is the strategy of the guide, which cannot ask while its directory is missing.

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/gateway"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/extras/gateway"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 func TestEachSenderOfWebhooksIsAdmittedOnlyWithItsSecret(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/node/nodetest"
+	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // The times of "What happens when a part fails" and "One name, one node" in docs/reference/membership.md.

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/extras/recovery"
 	"github.com/starlingmesh/starling/internal/base/restart"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/recovery"
+	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/rpc"
 )
 

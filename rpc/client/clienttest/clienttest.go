@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/config"
-	"github.com/starlingmesh/starling/internal/node"
+	"github.com/starlingmesh/starling/node"
+	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/closest"
 	"github.com/starlingmesh/starling/internal/base/rendezvous"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

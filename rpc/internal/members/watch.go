@@ -3,8 +3,8 @@ package members
 import (
 	"context"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

@@ -35,7 +35,7 @@ func TestGeneratedCodeIsCurrent(t *testing.T) {
 		}
 		generate(t, request, "google.golang.org/protobuf/cmd/protoc-gen-go", "paths=source_relative")
 		generate(t, request, "connectrpc.com/connect/cmd/protoc-gen-connect-go", "paths=source_relative,simple")
-		generate(t, request, "github.com/starlingmesh/starling/internal/api/codec/protoc-gen-go-codec", "")
+		generate(t, request, "github.com/starlingmesh/starling/internal/base/codec/protoc-gen-go-codec", "")
 		return // this process still has the old code
 	}
 	for _, f := range files {

@@ -3,7 +3,7 @@
 package starlingv1
 
 import (
-	codec "github.com/starlingmesh/starling/internal/api/codec"
+	codec "github.com/starlingmesh/starling/internal/base/codec"
 	structpb "google.golang.org/protobuf/types/known/structpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	slices "slices"

@@ -6,9 +6,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/extras/forward"
 	"github.com/starlingmesh/starling/internal/base/human"
-	"github.com/starlingmesh/starling/internal/forward"
+	"github.com/starlingmesh/starling/rpc/api"
 
 	"github.com/spf13/cobra"
 

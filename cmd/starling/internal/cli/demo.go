@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

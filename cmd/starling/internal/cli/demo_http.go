@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/internal/base/atomicfile"
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/commands/localcluster"
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

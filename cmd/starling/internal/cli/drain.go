@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/extras/forward"
 	"github.com/starlingmesh/starling/internal/base/human"
-	"github.com/starlingmesh/starling/internal/forward"
 
 	"github.com/spf13/cobra"
 

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 // Errors is `starling errors`.

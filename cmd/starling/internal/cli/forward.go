@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/forward"
+	"github.com/starlingmesh/starling/extras/forward"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

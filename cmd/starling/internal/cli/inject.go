@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/starlingmesh/starling/cmd/starling/inject"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/userfile"
-	"github.com/starlingmesh/starling/internal/commands/inject"
 )
 
 // Inject is `starling inject`.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

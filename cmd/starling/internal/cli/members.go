@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/starlingmesh/starling/internal/api"
 	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/rpc/api"
 
 	"github.com/spf13/cobra"
 

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/extras/forward"
 	"github.com/starlingmesh/starling/internal/base/human"
-	"github.com/starlingmesh/starling/internal/forward"
-	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )

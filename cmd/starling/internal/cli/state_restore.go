@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/api"
+	"github.com/starlingmesh/starling/rpc/api"
 
 	"github.com/spf13/cobra"
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/base/human"
-	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/node/health"
 
 	"github.com/spf13/cobra"
 

@@ -10,7 +10,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/human"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/node/health"
 )
 
 // topSummary describes the cluster in one line.

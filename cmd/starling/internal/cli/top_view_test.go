@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 

@@ -12,9 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
+	"github.com/starlingmesh/starling/cmd/starling/inject"
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/internal/commands/inject"
 )
 
 // A workload is a Deployment, a StatefulSet or a DaemonSet. These replace their pods when their template changes.

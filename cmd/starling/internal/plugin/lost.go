@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/node/health"
 )
 
 // Each sidecar reports each pod of a lost node, in several checks, and advises what cannot be done there. The plugin

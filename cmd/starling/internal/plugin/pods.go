@@ -11,7 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
-	"github.com/starlingmesh/starling/internal/node/health"
+	"github.com/starlingmesh/starling/node/health"
 )
 
 const (

@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/starlingmesh/starling/node/health"
+	"github.com/starlingmesh/starling/node/page"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// pageNode provides the facts for the page in the browser. It takes them from where the commands take them.
+type pageNode struct{ *Node }
+
+// Ask requests the statistics of all members, as `starling top` does.
+func (n pageNode) Ask(ctx context.Context) (*starlingv1.MulticallResponse, error) {
+	return n.calls.Multicall(ctx, &starlingv1.MulticallRequest{Method: health.StatsMethod, Timeout: "3s"})
+}
+
+// List returns the topics as `starling topics` does, and the buckets of the applications.
+func (n pageNode) List(ctx context.Context) *page.Lists {
+	topics, err := n.calls.ListAllTopics(ctx, &starlingv1.ListTopicsRequest{Timeout: "4s"})
+	if err != nil {
+		topics = &starlingv1.ListTopicsResponse{Incomplete: err.Error()}
+	}
+	l := &page.Lists{Topics: topics}
+	for _, b := range n.calls.Entries.Buckets() {
+		if !api.BuiltIn(b.Name) {
+			l.Buckets = append(l.Buckets, &starlingv1.Bucket{Name: b.Name, Policy: string(b.Policy), Entries: uint32(b.Entries), Bytes: uint64(b.Bytes)})
+		}
+	}
+	return l
+}
+
+// Look returns the state of the cluster.
+func (n pageNode) Look(ctx context.Context, replies *starlingv1.MulticallResponse) (*page.View, error) {
+	v := &page.View{Cluster: n.cfg.Cluster}
+	_, before := n.doctor.Check()
+	var err error
+	if v.Status, err = n.calls.GetStatus(ctx, &starlingv1.GetStatusRequest{}); err != nil {
+		return nil, err
+	}
+	_, after := n.doctor.Check() // the status has the findings from before, or these
+	// A node that restarted has a new entry, so that the old one is of no interest.
+	if v.Members, err = n.members(ctx, math.MaxInt, func(m *protocol.Member) bool { return !m.Superseded }); err != nil {
+		return nil, err
+	}
+	faults, err := (&admin{n.Node}).ListFaults(ctx, &starlingv1.ListFaultsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	v.Faults = faults.GetFaults()
+	for _, s := range n.finder.Sources() {
+		v.Sources = append(v.Sources, sourceEvidence(s))
+	}
+	for _, u := range n.mesh.Roster().Unreached {
+		for _, by := range u.By {
+			v.Unreached = append(v.Unreached, [2]string{by.String(), u.ID.String()})
+		}
+	}
+	list := make([]*starlingv1.Member, 0, len(v.Members))
+	for _, m := range v.Members {
+		list = append(list, m.GetMember())
+	}
+	pinged := asPing(replies, list, v.Status.GetDraining())
+	findings := append(health.Findings(v.Status, list, pinged, 0), health.SourceFindings(v.Sources)...)
+	v.Findings = health.Named(health.ForPeople(findings, 0), slices.Concat(before, after), pinged)
+	return v, nil
+}
+
+// asPing returns the replies in the form of a response to a ping. It leaves out those that have a finding of their own:
+// members that are down, instances that are no members, and this node if it drains.
+func asPing(
+	replies *starlingv1.MulticallResponse, members []*starlingv1.Member, draining bool,
+) *starlingv1.MulticallResponse {
+	asked := map[string]bool{}
+	for _, m := range members {
+		asked[m.GetNodeId()] = (m.GetStatus() == "alive" || m.GetStatus() == "suspect") && (!m.GetSelf() || !draining)
+	}
+	pinged := &starlingv1.MulticallResponse{Summary: &starlingv1.Summary{ElapsedSeconds: replies.GetSummary().GetElapsedSeconds()}}
+	for _, v := range replies.GetVerdicts() {
+		if !asked[v.GetNodeId()] {
+			continue
+		}
+		verdict := v.GetVerdict()
+		if verdict == "no_handler" { // the reply of a version without statistics
+			verdict = "replied"
+		}
+		if pinged.Summary.Asked++; verdict == "replied" {
+			pinged.Summary.Replied++
+		}
+		pinged.Verdicts = append(pinged.Verdicts, &starlingv1.NodeVerdict{Name: v.GetName(), Verdict: verdict, Reason: v.GetReason()})
+	}
+	return pinged
+}

@@ -1,0 +1,122 @@
+package page
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/starlingmesh/starling/node/health"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// A scene is a cluster of pods as the first of them sees it. Its findings come from the real checks.
+type scene struct {
+	facts   health.Facts
+	status  map[string]string   // of the members that are not alive
+	reports map[string][]string // the problems that other nodes reply
+}
+
+const sceneSize = 30
+
+func podName(i int) string { return fmt.Sprintf("cart-%02d", i) }
+
+// lose gives pods a status. Kubernetes reports those that are down as not ready.
+func (s *scene) lose(status string, from, to int) {
+	for i := from; i <= to; i++ {
+		s.status[podName(i)] = status
+		if status == "down" {
+			s.facts.Down = append(s.facts.Down, health.Down{Name: podName(i), Since: s.facts.Now})
+			s.facts.Missing = append(s.facts.Missing,
+				&starlingv1.MissingInstance{Name: podName(i), State: "starting", Reason: "its sidecar is down"})
+		}
+	}
+}
+
+func (s *scene) problems() []*problem {
+	status := &starlingv1.GetStatusResponse{Self: &starlingv1.Member{NodeId: podName(0)}}
+	v, pinged := &View{Status: status}, &starlingv1.MulticallResponse{}
+	for i := range sceneSize {
+		m := &starlingv1.Member{Name: podName(i), NodeId: podName(i), Status: s.status[podName(i)]}
+		switch m.GetStatus() {
+		case "":
+			m.Status = "alive"
+			status.Alive++
+		case "suspect":
+			status.Suspect++
+			pinged.Verdicts = append(pinged.Verdicts, &starlingv1.NodeVerdict{Name: m.GetName(), Verdict: "timed_out"})
+		}
+		v.Members = append(v.Members, &starlingv1.MemberEvidence{Member: m, Since: timestamppb.New(s.facts.Now)})
+	}
+	status.Links, status.Majority = min(status.GetAlive()-1, 5), status.GetAlive()+status.GetSuspect() > sceneSize/2
+	_, known := health.Check(s.facts)
+	for _, f := range known {
+		status.Findings = append(status.Findings, &starlingv1.Finding{Ok: f.OK, What: f.What, Saw: f.Saw, Fix: f.Fix})
+	}
+	v.Findings = health.Named(health.Findings(status, nil, pinged, 0), known, pinged)
+	nodes := map[string]*health.NodeSample{}
+	for name, reported := range s.reports {
+		nodes[name] = &health.NodeSample{Name: name, ID: name, Replied: true, Problems: reported}
+	}
+	return slices.DeleteFunc(problems(v, nodes, s.facts.Now), func(p *problem) bool { return p.OK && p.Fix == "" })
+}
+
+func TestOneEventIsOneProblem(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(s *scene)
+		want  []string // a part of each problem or note
+	}{
+		"nothing":         {func(*scene) {}, nil},
+		"a pod dies":      {func(s *scene) { s.lose("down", 1, 1) }, []string{"cart-01 is down"}},
+		"a machine dies":  {func(s *scene) { s.lose("down", 1, 12) }, []string{"a machine with several nodes"}},
+		"a pod hangs":     {func(s *scene) { s.lose("suspect", 1, 1) }, []string{"but not cart-01"}},
+		"this is cut off": {func(s *scene) { s.lose("down", 1, sceneSize-1) }, []string{"has no majority"}},
+		"a cut is injected": {func(s *scene) {
+			s.lose("down", 1, 2)
+			s.facts.Faults = []string{"cut cart-01,cart-02"}
+			s.reports["cart-05"] = []string{"faults: injected on purpose: cut cart-01"}
+		}, []string{"injected on purpose"}},
+		"the shared certificate expires": {func(s *scene) {
+			s.facts.CertificateEnds = s.facts.Now.Add(time.Hour)
+			for i := 1; i < sceneSize; i++ {
+				s.reports[podName(i)] = []string{fmt.Sprintf("certificate: expires in %d minutes", i)}
+			}
+		}, []string{"and 24 more"}},
+		"three events": {func(s *scene) {
+			s.lose("down", 1, 1)
+			s.lose("suspect", 2, 2)
+			s.reports["cart-03"] = []string{"cpu: throttled"}
+		}, []string{"cart-01 is down", "but not cart-02", "cart-03: cpu"}},
+	} {
+		s := &scene{status: map[string]string{}, reports: map[string][]string{}, facts: health.Facts{
+			Now: time.Now(), State: health.State{Up: time.Hour, Links: 5, Members: sceneSize, Expect: 1, WasReady: true},
+		}}
+		c.event(s)
+		got := s.problems()
+		text, err := json.MarshalIndent(got, "", "  ")
+		if err != nil {
+			t.Fatal(err)
+		}
+		matches := slices.EqualFunc(got, c.want, func(p *problem, want string) bool {
+			return strings.Contains(fmt.Sprint(*p), want)
+		})
+		if !matches || strings.Contains(string(text), "starting") {
+			t.Errorf("%s: want %q, and no pod that is called starting:\n%s", name, c.want, text)
+		}
+	}
+}
+
+func TestAListOfSeedsIsANoteBesideTheSourcesAndOtherRisksAreInTheBanner(t *testing.T) {
+	for risk, want := range map[string]bool{"discovery does not list all 3 members": false, "it cannot save": true} {
+		v := &View{Status: &starlingv1.GetStatusResponse{Majority: true, MajorityRisk: risk + "; correct it"}}
+		v.Findings = health.Named(health.Findings(v.Status, nil, nil, 0), nil, nil)
+		inBanner := slices.ContainsFunc(problems(v, nil, time.Now()), func(p *problem) bool { return p.Saw == risk })
+		if note := seedsNote(v.Findings); inBanner != want || inBanner != (note == "") {
+			t.Errorf("%s: in the banner %v, note %q", risk, inBanner, note)
+		}
+	}
+}

@@ -1,0 +1,207 @@
+package operations
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/node/nodetest"
+)
+
+// A task is a container with a sidecar and its application.
+type task struct {
+	*nodetest.Node
+
+	number    int // of its address
+	resolver  *resolver
+	started   time.Time
+	crashed   time.Time
+	isGone    bool // the container
+	isListed  bool
+	isForeign bool // it belongs to another cluster
+}
+
+// A service is a set of tasks on a platform. Only the goroutine of the test changes it.
+type service struct {
+	*nodetest.Cluster
+	*platform
+
+	t         *testing.T
+	random    *rand.Rand
+	resolvers []*resolver
+	began     time.Time
+	size      int
+
+	tasks    []*task
+	together map[[2]*task]time.Time // when a response first listed both
+	met      map[[2]*task]bool
+	isEmpty  bool // all responses so far
+}
+
+// runService checks the rules during some events, and after each of them.
+func runService(t *testing.T, p platform, size int, seed uint64, events ...event) {
+	t.Parallel()
+	s := &service{
+		platform: &p, size: size, random: rand.New(rand.NewPCG(seed, 3)),
+		together: map[[2]*task]time.Time{}, met: map[[2]*task]bool{}, isEmpty: true,
+	}
+	for n := range uint64(2) {
+		s.resolvers = append(s.resolvers, newResolver(t, &p, rand.New(rand.NewPCG(seed, 4+n))))
+	}
+	recipe := p.recipe(t)
+	synctest.Test(t, func(t *testing.T) {
+		s.t = t
+		s.began = time.Now()
+		configOf := func(n *nodetest.Node) string { return s.configure(recipe, n) }
+		s.Cluster = nodetest.New(t, nodetest.Options{Seed: seed, ConfigOf: configOf})
+		for _, e := range events {
+			s.log(e.name)
+			e.do(s)
+			s.wantWorking()
+			s.passUpTo(20 * time.Second)
+		}
+	})
+}
+
+func (s *service) log(what ...any) { s.t.Log(append([]any{time.Since(s.began)}, what...)...) }
+
+// configure does for a recipe what the platform does: it sets the variables and the name server.
+func (s *service) configure(recipe string, n *nodetest.Node) string {
+	t := s.tasks[slices.IndexFunc(s.tasks, func(t *task) bool { return t.Node == n })]
+	variables := map[string]string{
+		"STARLING_KEY": s.Key.Reveal(), "FLY_APP_NAME": "cart", "FLY_REGION": "ams", "FLY_MACHINE_ID": n.Name,
+		"FLY_PRIVATE_IP": s.address(t.number).String(),
+	}
+	recipe = os.Expand(recipe, func(name string) string { return variables[name] })
+	if t.isForeign {
+		recipe = strings.Replace(recipe, "cluster: cart", "cluster: other", 1)
+	}
+	return strings.Replace(recipe, "kind: dns\n", "kind: dns\n      nameservers: ['"+t.resolver.address+"']\n", 1)
+}
+
+func (s *service) where(is func(*task) bool) []*task {
+	return slices.DeleteFunc(slices.Clone(s.tasks), func(t *task) bool { return !is(t) })
+}
+
+func (s *service) running() []*task {
+	return s.where(func(t *task) bool { return t.Running() && !t.isForeign })
+}
+
+// publish gives the resolvers the time and the records, and notes their responses.
+func (s *service) publish() {
+	for _, r := range s.resolvers {
+		for _, given := range r.update(s.where(func(t *task) bool { return t.isListed })) {
+			s.noteResponse(given)
+		}
+	}
+}
+
+// pass lets some time pass, and checks the majority meanwhile.
+func (s *service) pass(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		s.publish()
+		s.Sleep(min(time.Until(end), time.Second))
+		s.wantOneMajority()
+	}
+	s.publish()
+}
+
+func (s *service) passUpTo(most time.Duration) {
+	s.pass(time.Duration(s.random.Int64N(int64(most))))
+}
+
+// create adds tasks in which nothing runs yet.
+func (s *service) create(count int) (tasks []*task) {
+	for range count {
+		t := &task{number: len(s.tasks) + 1, resolver: s.resolvers[len(s.tasks)%len(s.resolvers)]}
+		if s.reusesAddresses {
+			t.number = 1
+			for slices.ContainsFunc(s.tasks, func(other *task) bool { return other.number == t.number && !other.isGone }) {
+				t.number++
+			}
+		}
+		t.Node = s.AddAt(fmt.Sprint("task-", len(s.tasks)+1), s.address(t.number))
+		s.tasks = append(s.tasks, t)
+		tasks = append(tasks, t)
+	}
+	s.silenceGone()
+	return tasks
+}
+
+// silenceGone lets the addresses of removed containers drop all packets.
+func (s *service) silenceGone() {
+	for _, t := range s.tasks {
+		if t.isGone && !s.reusesAddresses {
+			s.Partition(t.Node)
+		}
+	}
+}
+
+// start starts tasks, and lists them as the platform does.
+func (s *service) start(tasks []*task) {
+	s.list(tasks, !s.checksHealth)
+	for _, t := range tasks {
+		s.log(t.Name, "starts at", t.Address())
+		t.started = time.Now()
+		t.Start()
+	}
+	s.pass(time.Second)
+	if s.checksHealth {
+		s.passUpTo(20 * time.Second)
+		s.list(tasks, true)
+	}
+}
+
+func (s *service) list(tasks []*task, isListed bool) {
+	for _, t := range tasks {
+		if t.isListed != isListed {
+			s.log(t.Name, "is listed:", isListed)
+		}
+		t.isListed = isListed
+	}
+	s.publish()
+}
+
+// remove ends containers, and leaves their records.
+func (s *service) remove(tasks []*task, end func(*nodetest.Node)) {
+	for _, t := range tasks {
+		s.log(t.Name, "ends")
+		end(t.Node)
+		t.isGone = true
+	}
+	s.pass(100 * time.Millisecond) // the last packets arrive
+	s.silenceGone()
+}
+
+// retire stops tasks in an orderly way. Their records go before or after that.
+func (s *service) retire(tasks ...*task) {
+	if s.random.IntN(2) == 0 {
+		s.list(tasks, false)
+		s.passUpTo(10 * time.Second)
+	}
+	s.remove(tasks, (*nodetest.Node).Stop)
+	s.passUpTo(3 * time.Second)
+	s.list(tasks, false)
+}
+
+// split cuts the smaller half of some tasks off, and returns both halves.
+func (s *service) split(tasks []*task) (small, large []*task) {
+	small = tasks[:(len(tasks)-1)/2]
+	large = tasks[len(small):]
+	for _, a := range small {
+		for _, b := range large {
+			s.Cut(a.Node, b.Node)
+		}
+	}
+	return small, large
+}
+
+func (s *service) heal() {
+	s.Heal()
+	s.silenceGone()
+}
