@@ -125,7 +125,7 @@ linters:
         linters: [gochecksumtype]
       - path: _test\.go$
         linters: [dupword, durationcheck, errcheck, forcetypeassert, funlen, gochecksumtype, gosec, noctx, unparam]
-      - path: ^e2e/ # made for tests: what it runs and writes is what they say; its modules lie beside the product's
+      - path: ^tests/e2e/ # made for tests: what it runs and writes is what they say; its modules lie beside the product's
         linters: [gomoddirectives, gosec, noctx]
       - path: ^bench/ # its modules are separate, and it stops its processes itself
         linters: [gomoddirectives, gosec, noctx]

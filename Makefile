@@ -59,14 +59,14 @@ lint: $(LINT) prose style
 	$(LINT) run --allow-serial-runners ./...
 
 style: $(LINT) ## check that new Go lines have at most 120 columns (5 seconds)
-	for module in . bench bench/apps/dskit charts/test e2e e2e/kube; do \
+	for module in . bench bench/apps/dskit charts/test tests/e2e tests/e2e/kube; do \
 		(cd $$module && $(LINT) run --allow-serial-runners -c $(CURDIR)/.golangci-new.yml ./...) || exit; \
 	done
 
 # Vale cannot read Go strings. A test writes them to bin/messages.txt, with file names as headings.
 prose: $(VALE)
 	$(VALE) --output line $(TEXT)
-	$(VALE) --output line $$(git ls-files '*.go' ':!e2e/kube/servers') # comments; a change in e2e/kube/servers builds Kubernetes again
+	$(VALE) --output line $$(git ls-files '*.go' ':!tests/e2e/kube/servers') # comments; a change in tests/e2e/kube/servers builds Kubernetes again
 	mkdir -p bin && go test -vet=off -count=1 ./tests/repocheck -run TestMessagesAreListed -messages $(CURDIR)/bin/messages.txt
 	grep -v '^\[' bin/messages.txt | $(VALE) --output line --ext .txt
 TEXT := README.md SECURITY.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md config.example.yaml docs charts/starling overlay/wire rpc/client/README.md rpc/starling/v1 spec
@@ -195,25 +195,25 @@ platforms: ## vet the Go libraries for Windows and macOS, and build the client w
 	go build -tags starling_nogrpc ./rpc/client
 
 vet-modules: $(LINT) ## vet the modules of the end-to-end tests; lint and test those of the benchmark
-	for module in e2e e2e/kube; do go vet -C $$module ./... || exit; done
+	for module in tests/e2e tests/e2e/kube; do go vet -C $$module ./... || exit; done
 	for module in bench bench/apps/dskit; do (cd $$module && $(LINT) run --allow-serial-runners ./...) || exit; done
 	cd bench && $(GOTEST) . ./outages
 
 kubernetes: ## install the chart, inject sidecars and make a rolling restart on a real Kubernetes cluster (as root; installs what is missing)
-	@for test in $(ON_KUBERNETES); do grep -q "^func $$test(" e2e/kube/cluster/*_test.go || { echo "there is no test $$test"; exit 1; }; done
-	cd e2e/kube && STARLING_E2E_IMAGE=native $(GOTEST) -count=1 -v ./cluster -run '$(call any,$(ON_KUBERNETES))'
+	@for test in $(ON_KUBERNETES); do grep -q "^func $$test(" tests/e2e/kube/cluster/*_test.go || { echo "there is no test $$test"; exit 1; }; done
+	cd tests/e2e/kube && STARLING_E2E_IMAGE=native $(GOTEST) -count=1 -v ./cluster -run '$(call any,$(ON_KUBERNETES))'
 ON_KUBERNETES := TestAnInstallationWithDefaultsWorks TestServicesJoinByLabelAndByInject TestARollingRestartUnderLoadLosesNothing \
 	TestAPurgeOfTheRecipeReachesEachPodAlsoAfterAnOutage TestAnUpgradeWithCertificatesJoinsTheNamespaces \
 	TestATrialCanBeUndoneBeforeTheTemplatesAreUsed
 
 e2e: ## test with real networks, name servers and a Kubernetes cluster (45 minutes; as root; installs what is missing)
 	failed=0; \
-	(cd e2e && $(GOTEST) -p 1 -parallel 8 -count=1 -v ./...) || failed=1; \
-	(cd e2e/kube && $(GOTEST) -p 1 -parallel 8 -count=1 -v . ./cluster) || failed=1; \
+	(cd tests/e2e && $(GOTEST) -p 1 -parallel 8 -count=1 -v ./...) || failed=1; \
+	(cd tests/e2e/kube && $(GOTEST) -p 1 -parallel 8 -count=1 -v . ./cluster) || failed=1; \
 	exit $$failed
 
 servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cache, and print their paths (9 minutes, once)
-	@go run -C e2e/kube ./build/program
+	@go run -C tests/e2e/kube ./build/program
 
 release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (35 minutes; as root)
 release-test: node-tools

@@ -311,7 +311,7 @@ class Publish(User):
             f"{shlex.join(registries.CRANE)} config --platform {platform} {address}/team/starling:{VERSION}"
         )
         self.assertEqual(json.loads(config)["config"]["Entrypoint"], ["/starling"])
-        helm = self.sh(f"command -v helm || go run -C {ROOT}/e2e/kube ./build/program helm").strip()
+        helm = self.sh(f"command -v helm || go run -C {ROOT}/tests/e2e/kube ./build/program helm").strip()
         chart = f"--plain-http oci://{address}/team/charts/starling --version {VERSION}"
         pods = self.sh(f"{helm} template a {chart} --kube-version 1.33.0 --set security.existingSecret=key")
         self.assertIn(f"ghcr.io/starlingmesh/starling:{VERSION}", pods)

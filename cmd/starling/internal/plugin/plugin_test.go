@@ -19,7 +19,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 )
 
-// These tests need no Kubernetes. Those in e2e/kube/cluster run each command against a real one.
+// These tests need no Kubernetes. Those in tests/e2e/kube/cluster run each command against a real one.
 
 func TestTheSidecarGetsTheCommandLineWithoutTheFlagsOfThePlugin(t *testing.T) {
 	t.Chdir(t.TempDir())
