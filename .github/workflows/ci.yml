@@ -57,7 +57,7 @@ jobs:
             ~/.cache/starling*
             ~/.npm
           # Only the tools, servers and releases. The build caches of all jobs would exceed the 10 GB of a repository.
-          key: ${{ matrix.stage }}-${{ hashFiles('**/go.sum', 'tests/e2e/kube/servers/**', 'Makefile', 'VERSION', 'clients/node/package-lock.json', 'clients/python/pyproject.toml') }}
+          key: ${{ matrix.stage }}-${{ hashFiles('**/go.sum', 'tests/e2e/kube/servers/**', 'Makefile', '**/*.mk', 'VERSION', 'clients/node/package-lock.json', 'clients/python/pyproject.toml') }}
       - name: Load the kernel modules for pods, and for Services between pods of one node
         if: matrix.stage == 'kubernetes'
         run: apt-get update -q && apt-get install -qy kmod && modprobe --all overlay br_netfilter

@@ -1,0 +1,25 @@
+# The benchmarks. The Makefile includes this file, so paths start at the root of the repository.
+
+##@ Benchmarks
+
+# BENCHFLAGS="-workloads typical -starling ..,../../other" compares two source trees in one workload. BENCHFLAGS=-help prints all options.
+bench: ## compare the speed with NATS, Redis and dskit (10 minutes; N=32 for another number of nodes; as root; needs redis-server, iproute2, Python and Node)
+	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
+
+# BENCHFLAGS="-systems starling -n 50 -simulated= -played= -embedded=" runs a part. BENCHFLAGS=-help prints all options.
+bench-scale: ## measure 10 and 100 nodes beside Serf, NATS and Erlang, and sidecars among 2,000 fake members (45 minutes; as root; needs iproute2 and erlang-base)
+	cd bench && go run . scale $(BENCHFLAGS)
+
+# BENCHFLAGS="-systems starling -operations partition-5 -seeds 1" runs a part. BENCHFLAGS=-help prints all options.
+bench-outages: ## compare how right caches stay in outages with Starling, a loop, NATS and JetStream (15 minutes; as root; installs what is missing)
+	@command -v ip >/dev/null || { apt-get update -q && apt-get install -qy --no-install-recommends iproute2; }
+	cd bench && go run . outages $(BENCHFLAGS)
+
+bench-socketio: ## compare the Socket.IO adapter with the Redis adapter (2 minutes; ROUNDS=9; needs Node 20 and redis-server)
+bench-socketio: node-build
+	PATH=$(CURDIR)/bin:$$PATH node clients/node/dist/bench/socket.io.js
+
+bench-channels: ## compare the layer for Django Channels with both layers of channels_redis (2 minutes; BENCHFLAGS=--help; needs redis-server)
+bench-channels: clients/python/.venv/installed
+	go build -buildvcs=false -o bin/starling ./cmd/starling
+	PATH=$(CURDIR)/bin:$$PATH clients/python/.venv/bin/python clients/python/bench/layers.py $(BENCHFLAGS)

@@ -1,0 +1,68 @@
+# The stages that test the client libraries. The Makefile includes this file, so paths start at the root of the repository.
+
+##@ Parts of make verify that test the client libraries
+
+recipes: ## test the client libraries for Python and Node, and run the pages that use them (3 minutes)
+recipes: python node chat-test
+	$(GOTEST) -count=1 -v ./cmd/starling -run '$(call any,$(addprefix TestDocs/,$(RECIPES)))'
+RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
+
+conformance: ## run the same scenarios with each client library and with plain HTTP (10 minutes; SDK=python for one; needs Python 3.10 and Node 20)
+	$(GOTEST) -count=1 -parallel 8 ./clients/conformance -sdk $(or $(SDK),all)
+
+conformance-quick: ## the same only with Go, Python and Node, without asyncio, plain HTTP and the imitation sidecars
+	$(GOTEST) -count=1 -parallel 8 ./clients/conformance -sdk all -run 'TestConformance/^(go|python|node)$$'
+
+python: ## lint and test the Python library in an environment of its own (1 minute; needs Python 3.10)
+python: clients/python/.venv/installed
+	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy --cache-dir $(PYTHON_TOOLS)/mypy/library
+	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml .ci release tests/compat
+	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir $(PYTHON_TOOLS)/mypy/scripts .ci/report.py release/package.py release/registries.py tests/compat/testdata/surface.py
+	go build -buildvcs=false -o bin/starling ./cmd/starling
+	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -k 'not with_redis' $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
+
+python-variants: ## test the Python library with the servers and Celery pools that CI has no time for (1 minute)
+python-variants: clients/python/.venv/installed
+	go build -buildvcs=false -o bin/starling ./cmd/starling
+	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -m variant $(if $(JUNIT),--junitxml=$(JUNIT).variants.xml)
+
+channels-redis: ## run the tests of the layer for Django Channels with channels_redis, to show that they are fair, and python-variants (1 minute; needs redis-server)
+channels-redis: python-variants
+	cd clients/python && .venv/bin/python -m pytest -q -n 2 -k with_redis $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
+
+# The libraries and tools are installed once for each Python and pyproject.toml. The environment of a clone adds only the package.
+PYTHON_TOOLS := $(CACHE)/python-$(firstword $(shell (python3 -VV; grep -v '^version' clients/python/pyproject.toml) 2>/dev/null | cksum))
+SITE_PACKAGES := -c 'import site; print(site.getsitepackages()[0])'
+
+$(PYTHON_TOOLS)/installed:
+	python3 -m venv $(@D)
+	$(@D)/bin/pip install --quiet './clients/python[dev]' hatchling editables
+	$(@D)/bin/pip uninstall --quiet --yes starlingmesh
+	touch $@
+
+clients/python/.venv/installed: clients/python/pyproject.toml $(PYTHON_TOOLS)/installed
+	python3 -m venv --clear --without-pip $(@D)
+	$(PYTHON_TOOLS)/bin/python $(SITE_PACKAGES) >"$$($(@D)/bin/python $(SITE_PACKAGES))/tools.pth"
+	$(@D)/bin/python -m pip install --quiet --no-deps --no-build-isolation --editable clients/python
+	touch $@
+
+node: ## lint and test the Node library, and install it in an empty directory (1 minute; needs Node 20 and redis-server)
+node: node-build
+	cd clients/node && npm run lint && PATH=$(CURDIR)/bin:$$PATH $(if $(JUNIT),$(NODE_REPORTS)) npm test
+NODE_REPORTS = NODE_OPTIONS='--test-reporter=spec --test-reporter-destination=stdout --test-reporter=junit --test-reporter-destination=$(JUNIT).node.xml'
+
+node-tools: ## test the Node package with TypeScript 5, Jest, NestJS, Next.js and bundlers, which it downloads (4 minutes)
+node-tools: node-build
+	cd clients/node && PATH=$(CURDIR)/bin:$$PATH npm run test:tools
+
+chat-test: ## lint the chat example, and drive it in a browser (15 seconds; needs Node 20 and chromium)
+chat-test: node-build examples/chat/node_modules/.package-lock.json
+	cd examples/chat && export PATH=$(CURDIR)/bin:$(CURDIR)/clients/node/node_modules/.bin:$$PATH && \
+	biome check --error-on-warnings && tsc && $(if $(JUNIT),$(subst .node.xml,.chat.xml,$(NODE_REPORTS))) npm test
+
+node-build: clients/node/node_modules/.package-lock.json
+	go build -buildvcs=false -o bin/starling ./cmd/starling
+	cd clients/node && npm run --silent build
+
+%/node_modules/.package-lock.json: %/package-lock.json
+	cd $* && npm ci --prefer-offline --ignore-scripts --no-fund --no-audit

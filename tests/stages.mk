@@ -1,0 +1,105 @@
+# The stages of `make verify` and .ci/run. The Makefile includes this file, so paths start at the root of the repository.
+
+##@ Checks of the code and of the tests
+
+style: $(LINT) ## check that new Go lines have at most 120 columns (5 seconds)
+	for module in . bench bench/apps/dskit charts/test tests/e2e tests/e2e/kube; do \
+		(cd $$module && $(LINT) run --allow-serial-runners -c $(CURDIR)/.golangci-new.yml ./...) || exit; \
+	done
+
+vulnerabilities: ## search for known vulnerabilities in the code and its libraries (1 minute; needs vuln.go.dev)
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
+
+coverage: ## compare the statement coverage of test and verify for each package (15 minutes)
+	.ci/coverage
+
+test-busy: ## run the quick tests three times while other processes use all cores (over 15 minutes; TARGET=race, RUNS=10, LOOPS=2)
+	.ci/busy
+
+##@ Parts of make verify. Times above 3 minutes are those beside another part; a part alone is faster.
+
+# No test of the next two targets starts a program or depends on the real clock. So Go's cache may skip them, and .ci/run may
+# give them almost no processor time.
+scenarios: ## run whole nodes in virtual time, at full size (3 minutes)
+	$(GOTEST) ./cmd/starling/scenarios
+
+simulator: ## run in full the simulator (random clusters with faults, members that lie) and the injection into random manifests
+	$(GOTEST) ./overlay/internal/sim ./cmd/starling/inject
+
+all: ## run the tests of every package in full, with the state explorer and the figures, but not the load tests (20 minutes)
+	$(GOTEST) $(call packages,%/loadtest)
+
+# By default, each process that was built with -race sleeps for a second before it exits, and maps new pages for each large buffer.
+race race-all: export GORACE := atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824
+# The arithmetic of handshakes and signatures shares no memory, and is not instrumented. That saves 45 % of the CPU time of
+# the tests of ./overlay. clustertest builds sidecars with the same flags.
+race race-all: export RACE_FLAGS := $(patsubst %,-gcflags=crypto/%=-race=false,ecdh $(addprefix internal/fips140/,edwards25519/... mlkem nistec/...))
+# -cpu 1: the race detector of Go 1.26 can crash if two threads fire timers in virtual time at once (go.dev/issue/78156). It finds races by the order of events, also on one core.
+RACE = $(GOTEST) -count=1 -race $(RACE_FLAGS) -p 4 -parallel 4 -cpu 1
+
+race: ## run the quick tests of the packages that own goroutines, and some scenarios, with the race detector (3 minutes)
+	@failed=0; \
+	$(RACE) -short $(WAITING) $(filter-out ./cmd/starling ./clients/% %/inject %/localcluster %/processes %/clustertest %/loadtest %/history,$(CONCURRENT)) || failed=1; \
+	$(RACE) -short ./cmd/starling/scenarios -run '$(call any,$(RACE_SCENARIOS))' && exit $$failed
+# The packages that start goroutines. The target race omits those whose tests mostly run sidecar processes or whole clusters.
+CONCURRENT = $(filter $(shell git grep -lE --untracked '^\s*go |\.Go\b|AfterFunc' -- '*.go' ':!*_test.go' | sed 's|^|./|; s|/[^/]*$$||'),$(packages))
+# One each for calls, messages, entries, roles, the gateway, a reload and a node that leaves.
+RACE_SCENARIOS := TestACallerThatGivesUpStopsTheHandlers TestAllKindsOfMessagesKeepTheirOrder \
+	TestSettingsAndCountersSurviveWhenAllNodesStop TestLeadersDoNotOverlapDuringAnOrderlyReplacement \
+	TestPurgesSurviveTheirCallerAndAnInstanceThatHangs TestAMistakeInARouteStopsNeitherATokenNorAStart \
+	TestALeavingNodeLosesNoAcknowledgedWrite
+
+# The race detector would find nothing in the state machines of the overlay, the simulator and repocheck, which have no goroutines.
+race-all: ## run everything that has goroutines in full with the race detector (1 hour)
+	$(RACE) $(WAITING) ./overlay/internal/link $(call packages,./overlay/internal/% %/loadtest %/inject %/config %/repocheck)
+
+# The table in the changelog has the newest release first.
+RELEASES = $(shell sed -n 's/^| \([0-9.]*\) | `.*` |$$/\1/p' CHANGELOG.md)
+
+compat: ## check that programs, pages, files and sidecars of each release work with the working tree (over an hour; RELEASES=0.2.0 for one; needs the git history, Python and Node)
+compat: node-build clients/python/.venv/installed
+	@[ "$(RELEASES)" ] || { echo "CHANGELOG.md has no table of releases"; exit 1; }
+	failed=0; for release in $(RELEASES); do \
+		$(GOTEST) -count=1 -parallel 8 $(COMPATFLAGS) ./tests/compat -release $$release || failed=1; \
+	done; exit $$failed
+
+compat-last: ## the same for the last release, with only the quick conformance scenarios of its libraries (2 minutes)
+	$(MAKE) compat RELEASES=$(firstword $(RELEASES)) COMPATFLAGS=-short
+
+loadtest: ## run the tests with 64 processes, which need the machine for themselves (3 minutes)
+	$(GOTEST) -p 1 -count=1 -v ./tests/loadtest
+
+spec: ## check the TLA+ models in spec/ and their mutations (12 minutes of CPU time; needs Java 17)
+	spec/run
+
+chart-test: ## render the Helm chart and validate it against the Kubernetes types (1 minute)
+	cd charts/test && go vet . && $(GOTEST) -count=1 .
+
+platforms: ## vet the Go libraries for Windows and macOS, and build the client without gRPC (8 minutes the first time)
+	for system in windows darwin; do GOOS=$$system go vet . ./rpc/client/clienttest || exit; done
+	go build -tags starling_nogrpc ./rpc/client
+
+vet-modules: $(LINT) ## vet the modules of the end-to-end tests; lint and test those of the benchmark
+	for module in tests/e2e tests/e2e/kube; do go vet -C $$module ./... || exit; done
+	for module in bench bench/apps/dskit; do (cd $$module && $(LINT) run --allow-serial-runners ./...) || exit; done
+	cd bench && $(GOTEST) . ./outages
+
+kubernetes: ## install the chart, inject sidecars and make a rolling restart on a real Kubernetes cluster (as root; installs what is missing)
+	@for test in $(ON_KUBERNETES); do grep -q "^func $$test(" tests/e2e/kube/cluster/*_test.go || { echo "there is no test $$test"; exit 1; }; done
+	cd tests/e2e/kube && STARLING_E2E_IMAGE=native $(GOTEST) -count=1 -v ./cluster -run '$(call any,$(ON_KUBERNETES))'
+ON_KUBERNETES := TestAnInstallationWithDefaultsWorks TestServicesJoinByLabelAndByInject TestARollingRestartUnderLoadLosesNothing \
+	TestAPurgeOfTheRecipeReachesEachPodAlsoAfterAnOutage TestAnUpgradeWithCertificatesJoinsTheNamespaces \
+	TestATrialCanBeUndoneBeforeTheTemplatesAreUsed
+
+e2e: ## test with real networks, name servers and a Kubernetes cluster (45 minutes; as root; installs what is missing)
+	failed=0; \
+	(cd tests/e2e && $(GOTEST) -p 1 -parallel 8 -count=1 -v ./...) || failed=1; \
+	(cd tests/e2e/kube && $(GOTEST) -p 1 -parallel 8 -count=1 -v . ./cluster) || failed=1; \
+	exit $$failed
+
+servers: ## build Kubernetes, CoreDNS, Helm and cert-manager for e2e into ~/.cache, and print their paths (9 minutes, once)
+	@go run -C tests/e2e/kube ./build/program
+
+release-test: ## build a release, install it in each documented way, and publish it to registries on loopback (35 minutes; as root)
+release-test: node-tools
+	release/test
