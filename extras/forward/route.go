@@ -3,6 +3,8 @@
 //
 // A caller chooses verb, path and headers in the metadata of its call, as far as the route allows. It never chooses the address. The
 // package follows no redirect, uses no proxy, and sends each request that it gets only once.
+//
+// This package is not public API, and can change in any release.
 package forward
 
 import (

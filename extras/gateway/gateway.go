@@ -4,6 +4,8 @@
 //
 // It checks the caller, translates the request, and returns all results. It offers nothing else of the API, and
 // sends no HTTP request itself: package forward does that on each target.
+//
+// This package is not public API, and can change in any release.
 package gateway
 
 import (

@@ -14,4 +14,6 @@
 // adopt.go). Many callers also use their holds to share the mark of an absent instance (crowd.go).
 //
 // The package is a pure state machine. It reads no clock and makes no call: package node does that with its outputs.
+//
+// This package is not public API, and can change in any release.
 package recovery

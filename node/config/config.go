@@ -13,6 +13,8 @@
 // The keys of a discovery source are the fields of the struct Config in the package of its strategy.
 //
 // The package opens no socket and starts nothing.
+//
+// This package is not public API, and can change in any release.
 package config
 
 //go:generate go test -run TestGeneratedFilesAreCurrent . -update

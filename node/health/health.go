@@ -29,6 +29,8 @@
 // The lines with AloneAfter allow the nodes of a new cluster to start one after the other, each waiting until the previous one is
 // ready. In the cases where a node never becomes ready alone, another node serves already, or an operator must correct the
 // configuration.
+//
+// This package is not public API, and can change in any release.
 package health
 
 import (

@@ -15,6 +15,8 @@
 //
 // Virtual time stands still while a goroutine waits for a real socket or a mutex. If a test hangs, look in the stacks that
 // `go test -timeout` prints for a goroutine of the bubble that is not marked "durable".
+//
+// This package is not public API, and can change in any release.
 package nodetest
 
 import (

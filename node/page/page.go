@@ -6,6 +6,8 @@
 //
 // A browser gets the whole state once and then, each second, what has changed (see state). Everything that other nodes and applications have
 // written is untrusted: the browser shows it as text only, and the Content-Security-Policy allows no code in it.
+//
+// This package is not public API, and can change in any release.
 package page
 
 import (

@@ -15,6 +15,8 @@
 // All targets get the same traceparent, which names the span of the call. Both nodes compute the ID of the span between them from that
 // span's ID and the ID of the target. The target must know that the sidecar of the caller exports this span. Therefore that sidecar also
 // adds its span to tracestate, which exists for such purposes (W3C Trace Context, section 3.3).
+//
+// This package is not public API, and can change in any release.
 package tracing
 
 import (

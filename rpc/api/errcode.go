@@ -1,6 +1,8 @@
 // Package api has what the server, the commands and the node share about the local API: the codes of errors and verdicts with their
 // explanations, the checks of fields that several requests have, the encodings, and the user of a request. It does not know the state
 // of a node, and opens no connection.
+//
+// This package is not public API, and can change in any release.
 package api
 
 import (

@@ -1,5 +1,7 @@
 // Package clustertest gives tests a cluster of real processes, and functions to observe it. It waits for events and
 // logs how long they took. It never sleeps.
+//
+// This package is not public API, and can change in any release.
 package clustertest
 
 import (

@@ -4,4 +4,6 @@
 //
 // The tests see both versions as a user does: binaries, exported names and published files. An addition never fails
 // them. One run checks the release in the flag -release. Without it, only the tests of the comparisons run.
+//
+// This package is not public API, and can change in any release.
 package compat

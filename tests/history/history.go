@@ -5,6 +5,8 @@
 // seed that has failed:
 //
 //	go test ./tests/history -run RandomFaults -from 7 -seeds 1 -count 20
+//
+// This package is not public API, and can change in any release.
 package history
 
 import (

@@ -1,5 +1,7 @@
 // Package loadtest has the tests that need many processes or much CPU time. They need -short=false.
 // `make verify` runs them while no other tests run.
+//
+// This package is not public API, and can change in any release.
 package loadtest
 
 import (

@@ -18,4 +18,6 @@
 //
 // The rules in rules_test.go and service_rules_test.go know only the documentation. They use nothing of package
 // instances.
+//
+// This package is not public API, and can change in any release.
 package operations

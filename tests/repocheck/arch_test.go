@@ -14,6 +14,27 @@ import (
 // The tests in this file check what ARCHITECTURE.md promises about all packages. In the tables, a name stands for one package, and
 // "name/..." for this package and all below it.
 
+// tree has the top-level directories as ARCHITECTURE.md draws them, from the top. Imports only point down, or stay in
+// their row. The directories that it does not name, such as examples, lie above all.
+var tree = [][]string{
+	{"tests/..."},
+	{"cmd/...", "."},
+	{"node/..."},
+	{"extras/..."},
+	{"rpc/..."},
+	{"overlay/...", "strategies/...", "discovery/..."},
+	{"internal/..."},
+}
+
+// pointsUp reports whether a package imports one from a higher row of the tree.
+func pointsUp(pkg, other string) bool {
+	row := func(pkg string) int {
+		return slices.IndexFunc(tree, func(patterns []string) bool { return has(patterns, pkg) })
+	}
+	runsNodesForUsers := pkg == "rpc/client/clienttest" && has([]string{"node/..."}, other)
+	return row(other) < row(pkg) && !runsNodesForUsers
+}
+
 // A layer limits what some packages import from this module. Packages of one pattern may import each other. The rule does not apply to tests.
 type layer struct {
 	why      string
@@ -137,6 +158,37 @@ func TestTheLayersRefuseWrongImports(t *testing.T) {
 	}
 }
 
+func TestNoImportMayPointUp(t *testing.T) {
+	fromTheTop := []string{
+		"examples/hello", "tests/history", "cmd/starling", "node/health", "extras/gateway", "rpc/buckets", "overlay",
+		"internal/testing/poll",
+	}
+	for i, upper := range fromTheTop {
+		for _, lower := range fromTheTop[i+1:] {
+			if refusal(lower, module+"/"+upper) == "" {
+				t.Errorf("%s may import %s", lower, upper)
+			}
+		}
+	}
+	if refusal("node", module) == "" {
+		t.Error("node may import the root package")
+	}
+}
+
+// The packages that left internal can be imported by users, who must learn that they can change.
+func TestPackagesThatAreNotPublicSaySo(t *testing.T) {
+	private := []string{
+		"node/...", "extras/...", "rpc/api/...", "tests/...", "cmd/starling/inject/...", "cmd/starling/localcluster",
+	}
+	for _, s := range sources(t) {
+		comment := s.ast.Doc.Text()
+		isPackageComment := strings.HasPrefix(comment, "Package ")
+		if isPackageComment && has(private, s.pkg) && !strings.Contains(comment, "not public API") {
+			t.Errorf("the package comment in %s does not say that it is not public API", s.path)
+		}
+	}
+}
+
 // find returns the first pattern that matches a package. If that pattern ends with /*, it returns the package.
 func find(patterns []string, pkg string) (string, bool) {
 	for _, p := range patterns {
@@ -157,6 +209,9 @@ func has(patterns []string, pkg string) bool {
 
 // ownRefusal returns the reason why a package may not import another one of this module, or an empty string.
 func ownRefusal(pkg, other string) string {
+	if pointsUp(pkg, other) {
+		return "imports only point down in the tree of ARCHITECTURE.md"
+	}
 	for _, r := range reserved {
 		if has([]string{r.pattern}, other) {
 			if !has(r.users, pkg) {
@@ -178,6 +233,9 @@ func ownRefusal(pkg, other string) string {
 
 // refusal returns the reason why a package may not have an import, or an empty string.
 func refusal(pkg, what string) string {
+	if what == module {
+		return ownRefusal(pkg, ".")
+	}
 	if other, ok := strings.CutPrefix(what, module+"/"); ok {
 		return ownRefusal(pkg, other)
 	}

@@ -1,5 +1,7 @@
 // Package inject adds the sidecar to Kubernetes manifests. It adds what the chart's templates add to a pod, and leaves the rest of
 // the text as it is. What it adds is rendered from the chart. It does not connect to a Kubernetes cluster.
+//
+// This package is not public API, and can change in any release.
 package inject
 
 import (

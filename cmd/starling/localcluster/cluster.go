@@ -1,6 +1,8 @@
 // Package localcluster runs a whole cluster on this machine. Each node consists of a sidecar process and an example application,
 // which connects to the Unix socket of the sidecar. All files are in a temporary directory. `starling demo` and `starling dev`
 // use this package. It uses only the public interfaces of the sidecars. When it ends, it leaves no processes and no files.
+//
+// This package is not public API, and can change in any release.
 package localcluster
 
 import (

@@ -1,4 +1,6 @@
 // Package observed checks what a test has read from nodes. Clusters in virtual time and real processes share it.
+//
+// This package is not public API, and can change in any release.
 package observed
 
 import (

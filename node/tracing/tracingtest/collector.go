@@ -1,4 +1,6 @@
 // Package tracingtest has a trace collector for tests. It keeps spans in memory, and shows a trace as text.
+//
+// This package is not public API, and can change in any release.
 package tracingtest
 
 import (

@@ -1,5 +1,7 @@
 // Package permit decides which users and nodes may call and serve methods and topics, and use the replicated state. It evaluates the rules of the configuration. It does
 // not know calls or connections.
+//
+// This package is not public API, and can change in any release.
 package permit
 
 import (

@@ -4,6 +4,8 @@
 //
 // The Go package uses it because it needs less CPU time than gRPC, which passes each message through three goroutines on each side.
 // For a sidecar that does nothing but call other nodes, this was a fifth of its CPU time.
+//
+// This package is not public API, and can change in any release.
 package rawsession
 
 import (

@@ -1,5 +1,7 @@
 // Package injecttest generates Kubernetes manifests for the tests of `starling inject`: valid objects of many kinds, written in the many
 // ways that YAML allows.
+//
+// This package is not public API, and can change in any release.
 package injecttest
 
 import (
