@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -33,6 +33,7 @@ const (
 // This package and the overlay both decide which processes get a call, so the test needs whole nodes. Sidecars start
 // unseen by the caller, where its forwarded calls can reach them.
 func TestNoProcessRunsACallThatReportsNoForItsName(t *testing.T) {
+	quick.SkipHeavy(t)
 	kinds := []absence{neverJoined, longDown, justDown, hasLeft}
 	for n, first := range kinds {
 		for _, second := range kinds[n:] {

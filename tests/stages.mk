@@ -31,6 +31,7 @@ all: ## run the tests of every package in full, with the state explorer and the 
 
 # By default, each process that was built with -race sleeps for a second before it exits, and maps new pages for each large buffer.
 race race-all: export GORACE := atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824
+race: export STARLING_TEST_HEAVY := 1
 # The arithmetic of handshakes and signatures shares no memory, and is not instrumented. That saves 45 % of the CPU time of
 # the tests of ./overlay. clustertest builds sidecars with the same flags.
 race race-all: export RACE_FLAGS := $(patsubst %,-gcflags=crypto/%=-race=false,ecdh $(addprefix internal/fips140/,edwards25519/... mlkem nistec/...))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/plugin"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
@@ -95,6 +96,7 @@ func configureSidecar(t *testing.T) string {
 }
 
 func TestEachCommandFailsIfItsResultIsLost(t *testing.T) {
+	quick.SkipHeavy(t)
 	file := configureSidecar(t)
 	agent := exec.CommandContext(t.Context(), "starling", "agent", "-c", file)
 	if err := agent.Start(); err != nil {
@@ -132,6 +134,7 @@ func TestEachCommandFailsIfItsResultIsLost(t *testing.T) {
 }
 
 func TestChildrenKeepTheTerminal(t *testing.T) {
+	quick.SkipHeavy(t)
 	terminal, tty, err := pty.Open()
 	if err != nil {
 		t.Fatal(err)
@@ -184,6 +187,7 @@ func listenSilently(t *testing.T, asked func()) {
 
 // The signal arrives as soon as a command waits for the sidecar, for standard input or for a named pipe.
 func TestASignalEndsEachCommandThatWaits(t *testing.T) {
+	quick.SkipHeavy(t)
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	eachSample(pipe, func(c *cobra.Command, line []string) {
 		t.Run(c.Name(), func(t *testing.T) {

@@ -6,11 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestARefusedClientLearnsTheLimit(t *testing.T) {
+	quick.SkipHeavy(t)
 	socket := filepath.Join(socketdir.New(t), "s")
 	var log strings.Builder
 	agent := exec.CommandContext(t.Context(), "sh", "-c", "ulimit -n 128 && exec starling agent -c -")

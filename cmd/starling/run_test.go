@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestRunNotifiesSystemd(t *testing.T) {
+	quick.SkipHeavy(t)
 	dir := socketdir.New(t)
 	path := filepath.Join(dir, "n")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -37,6 +39,7 @@ func TestRunNotifiesSystemd(t *testing.T) {
 }
 
 func TestRunWarnsOfWhatSystemdGivesOnlyToIt(t *testing.T) {
+	quick.SkipHeavy(t)
 	t.Parallel()
 	for variable, want := range map[string]string{"LISTEN_FDS=1": "socket activation", "WATCHDOG_USEC=1": "watchdog"} {
 		c := exec.CommandContext(t.Context(), "starling", "run", "-c", "-", "--", "true")
@@ -64,6 +67,7 @@ func guideUnit(t *testing.T) (unit, socket string) {
 }
 
 func TestTheUnitOfTheGuideStopsInOrderAndOwnsItsSocket(t *testing.T) {
+	quick.SkipHeavy(t)
 	t.Parallel()
 	unit, socket := guideUnit(t)
 	directory := strings.TrimPrefix(filepath.Dir(socket), "/run/")
@@ -95,6 +99,7 @@ func TestTheUnitOfTheGuideStopsInOrderAndOwnsItsSocket(t *testing.T) {
 }
 
 func TestRunWorksForAUserWhoCannotWriteToRun(t *testing.T) {
+	quick.SkipHeavy(t)
 	if exec.CommandContext(t.Context(), "unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", "/run").Run() != nil {
 		t.Skip("this user cannot make a mount namespace")
 	}

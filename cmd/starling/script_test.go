@@ -21,6 +21,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/testing/freeport"
 	"github.com/starlingmesh/starling/internal/testing/poll"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
@@ -30,6 +31,7 @@ func TestMain(m *testing.M) {
 
 // TestScripts are the command line as people use it: testdata/script/*.txtar.
 func TestScripts(t *testing.T) {
+	quick.SkipHeavy(t)
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		WorkdirRoot:         socketdir.New(t),

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -96,6 +96,7 @@ func (v virtual) check(t *testing.T, p Plan) History {
 }
 
 func TestPromisesHoldUnderRandomFaults(t *testing.T) {
+	quick.SkipHeavy(t)
 	kinds := append(slices.Clip(Faults), Overload)
 	if *only != "" {
 		kinds = nil
@@ -112,6 +113,7 @@ func TestPromisesHoldUnderRandomFaults(t *testing.T) {
 
 // In these runs, the majority is missing for a moment, while the leader needs seconds to stop.
 func TestAShortLossOfTheMajorityBringsNoSecondLeader(t *testing.T) {
+	quick.SkipHeavy(t)
 	for seed, p := range map[uint64]Plan{
 		32:  {Nodes: 4, Faults: []Fault{StopTwo, StopTwo}},
 		244: {Nodes: 3, Faults: []Fault{KillReplace}},
@@ -122,6 +124,7 @@ func TestAShortLossOfTheMajorityBringsNoSecondLeader(t *testing.T) {
 }
 
 func TestOrderlyStopsLoseNothingSilently(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		seed := nodetest.Seed(t)
 		faults := []Fault{Stop, Stop, StopReplace, StopTwo, Stop}
@@ -133,6 +136,7 @@ func TestOrderlyStopsLoseNothingSilently(t *testing.T) {
 }
 
 func TestLastingOverloadLosesNothing(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		seed := nodetest.Seed(t)
 		newVirtual(t, seed).check(t, Plan{Seed: seed, Nodes: 3, Faults: []Fault{Overload}})
@@ -141,6 +145,7 @@ func TestLastingOverloadLosesNothing(t *testing.T) {
 
 // With -short, there are fewer rollouts.
 func TestFiveNodesAreReplacedTwentyTimes(t *testing.T) {
+	quick.SkipHeavy(t)
 	const writerSize = 48 // for each process that has written a setting, see docs/reference/state.md
 	const noise = 768     // names get longer, and not each node has added to each counter; 5 more counts in each would be 1,280
 	rollouts := 20

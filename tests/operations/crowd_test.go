@@ -5,10 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/testing/quick"
 )
 
 // Package recovery checks this with a hundred callers, which would need minutes as whole nodes.
 func TestACallInAnOutageDoesNotWriteForEachAbsentInstance(t *testing.T) {
+	quick.SkipHeavy(t)
 	t.Parallel()
 	source := newSource(t, kindFile)
 	synctest.Test(t, func(t *testing.T) {

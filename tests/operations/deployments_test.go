@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 func TestServicesWorkOnEachPlatform(t *testing.T) {
+	quick.SkipHeavy(t)
 	for seed := *from; seed < *from+*seeds; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))
 		p := platforms[seed%uint64(len(platforms))]
@@ -28,6 +30,7 @@ func TestServicesWorkOnEachPlatform(t *testing.T) {
 
 // Few random runs would miss the event that is hard for a platform.
 func TestServicesWorkInTheHardEventsOfTheirPlatform(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, c := range []struct {
 		platform platform
 		size     int

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/race"
 )
 
@@ -58,6 +58,7 @@ func (f *farm) replaceAll() {
 }
 
 func TestDeploymentsDoNotMakeTheCallsOfThirtyNodesDearer(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCrowd(t, race.Size(30, 8), func(t *testing.T, f *farm) {
 		f.costOfACall() // the callers open their connections
 		_, before := f.costOfACall()
@@ -75,6 +76,7 @@ func TestDeploymentsDoNotMakeTheCallsOfThirtyNodesDearer(t *testing.T) {
 }
 
 func TestAHundredSlowCallersNeitherFailNorFlush(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCrowd(t, race.Size(100, 20), func(t *testing.T, f *farm) {
 		f.change(func() { f.takes = 700 * time.Millisecond })
 		writes, bytes := f.costOfACall()

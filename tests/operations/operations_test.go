@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -19,6 +20,7 @@ var (
 )
 
 func TestOutcomesAreTrueInOrdinaryOperation(t *testing.T) {
+	quick.SkipHeavy(t)
 	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic, kindGossip}
 	for seed := *from; seed < *from+*seeds; seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
@@ -34,6 +36,7 @@ func TestOutcomesAreTrueInOrdinaryOperation(t *testing.T) {
 
 // Few random runs would miss some operations.
 func TestOutcomesAreTrueInEachOperation(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, kind := range []string{kindKubernetes, kindDNS, kindStatic, kindGossip} {
 		t.Run(kind, func(t *testing.T) {
 			run(t, kind, *from, func(w *world) {

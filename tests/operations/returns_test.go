@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -29,6 +30,7 @@ func withTeams(t *testing.T, work time.Duration, test func(w *team, seed uint64)
 
 // The timeout leaves room for the restart and one handler, but not for two handlers in a row.
 func TestSlowHandlersDoNotFailAnInstanceThatReturns(t *testing.T) {
+	quick.SkipHeavy(t)
 	withTeams(t, 3*time.Second, func(w *team, _ uint64) {
 		caller, i := w.running[0], w.running[1]
 		i.Stop()
@@ -51,6 +53,7 @@ func servingCall(from *instance, body string) *call {
 
 // The handlers of its own calls keep the sidecar in each step of its stop, while the application makes more calls.
 func TestACallerWhoseSidecarRestartsReachesItsOwnInstance(t *testing.T) {
+	quick.SkipHeavy(t)
 	withTeams(t, 5*callGap, func(w *team, _ uint64) {
 		i := w.running[0]
 		var calling sync.WaitGroup
@@ -81,6 +84,7 @@ func (w *team) wantRunOrNamed(i *instance, body string) {
 }
 
 func TestCallsReachEachInstanceAfterAJointRestart(t *testing.T) {
+	quick.SkipHeavy(t)
 	withTeams(t, 0, func(w *team, seed uint64) {
 		var stopped time.Time
 		w.recordDuring(seed, func(*instance) {
@@ -125,6 +129,7 @@ func (w *team) skipsAreNamed(c *call) string {
 }
 
 func TestAMachineThatIsRetiredInAJointRestartDelaysOnlyTheFirstCalls(t *testing.T) {
+	quick.SkipHeavy(t)
 	s := newSource(t, kindStatic)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTeam(t, s, *from)

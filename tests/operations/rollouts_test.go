@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -38,6 +39,7 @@ type team struct {
 }
 
 func TestCallsThatRequireServingAreRightThroughDeployments(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, kind := range []string{kindKubernetes, kindDNS, kindStatic, kindGossip} {
 		for seed := *from; seed < *from+max(*seeds/10, 1); seed++ {
 			t.Run(fmt.Sprint(kind, "-", seed), func(t *testing.T) {
@@ -52,6 +54,7 @@ func TestCallsThatRequireServingAreRightThroughDeployments(t *testing.T) {
 
 // Compose lists a container as soon as it starts, and so does Kubernetes without a readiness probe.
 func TestCallsSucceedBesideAListedApplicationThatStarts(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, kind := range []string{kindKubernetes, kindDNS} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -91,6 +94,7 @@ func (w *team) restartListedApp(i *instance) {
 }
 
 func TestAStopUnderRunFailsNoCallWhileDNSStillListsTheInstance(t *testing.T) {
+	quick.SkipHeavy(t)
 	s := newSource(t, kindDNS)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTeam(t, s, *from)
@@ -114,6 +118,7 @@ func TestAStopUnderRunFailsNoCallWhileDNSStillListsTheInstance(t *testing.T) {
 }
 
 func TestCallersLearnOfAStopUnderRunBeforeTheSidecarRefusesThem(t *testing.T) {
+	quick.SkipHeavy(t)
 	s := newSource(t, kindDNS)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTeam(t, s, *from)

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/testing/quick"
 )
 
 // withPlainAbcasts runs a test with three instances. The next abcast is that of sender.
@@ -18,6 +20,7 @@ func withPlainAbcasts(t *testing.T, test func(f *farm, sender, receiver *instanc
 }
 
 func TestAPlainAbcastOutlastsARestartOfItsSender(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, begin := range map[string]func(f *farm, sender, receiver *instance){
 		"the sender is cut off": func(f *farm, sender, _ *instance) {
 			f.Partition(sender.Node)
@@ -47,6 +50,7 @@ func TestAPlainAbcastOutlastsARestartOfItsSender(t *testing.T) {
 }
 
 func TestARollingRestartAfterAPlainAbcastFlushesNothing(t *testing.T) {
+	quick.SkipHeavy(t)
 	withPlainAbcasts(t, func(f *farm, _, _ *instance) {
 		f.invalidate()
 		f.Sleep(10 * time.Second)

@@ -8,9 +8,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/testing/quick"
 )
 
 func TestCachesStayRight(t *testing.T) {
+	quick.SkipHeavy(t)
 	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic}
 	for seed := *from; seed < *from+*seeds; seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
@@ -27,6 +30,7 @@ func TestCachesStayRight(t *testing.T) {
 
 // Few random runs would miss some incidents.
 func TestCachesStayRightInEachIncident(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, hasKey := range []bool{false, true} {
 		t.Run(fmt.Sprint("repeat-", hasKey), func(t *testing.T) {
 			runShop(t, kindKubernetes, *from, hasKey, func(s *shop) {

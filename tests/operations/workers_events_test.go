@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 )
 
 func TestCachesOfWorkersStayRight(t *testing.T) {
+	quick.SkipHeavy(t)
 	ways := []string{byMulticall, byConfirmed, byPlain}
 	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic}
 	runs := *seeds

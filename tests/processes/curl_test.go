@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
@@ -87,6 +88,7 @@ func verdictsOf(t *testing.T, answer map[string]any) map[string]string {
 }
 
 func TestCurlAloneAsksAndServes(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := clustertest.Start(t, localcluster.Options{Nodes: 3})
 	status, answer := curl(t, w.Node(1), "Multicall", `{"method":"demo.echo","payload":{"text":"hi"}}`)
 	by := verdictsOf(t, answer)

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
-	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/tests/clustertest"
@@ -73,6 +73,7 @@ func uncompressed(t *testing.T, data []byte) []byte {
 // TestTheDebugArchiveHasNoSecrets sets every secret of the configuration to a text that it searches for in the archive. The sources fail, so
 // that their errors are in the log.
 func TestTheDebugArchiveHasNoSecrets(t *testing.T) {
+	quick.SkipHeavy(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "http://elsewhere.invalid/?"+r.URL.RawQuery, http.StatusFound)
 	}))

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 	"github.com/starlingmesh/starling/tests/clustertest"
 )
@@ -142,6 +143,7 @@ func (w *watchFor) Write(p []byte) (int, error) {
 
 // Ctrl-C comes while one node is killed and another one is paused. This is the most difficult time for the cleanup.
 func TestAnInterruptedDemoLeavesNothing(t *testing.T) {
+	quick.SkipHeavy(t)
 	tmp := tempDir(t)
 	c := exec.CommandContext(t.Context(), clustertest.Binary(), "demo")
 	paused, seen := context.WithCancel(t.Context())

@@ -8,10 +8,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 func TestATestClusterRunsInTheBackgroundUntilItIsStopped(t *testing.T) {
+	quick.SkipHeavy(t)
 	tmp := tempDir(t)
 	c := exec.CommandContext(t.Context(), clustertest.Binary(), "dev", "--nodes", "1", "-o", "json")
 	c.Env, c.Stderr = append(os.Environ(), "TMPDIR="+tmp), os.Stderr // its standard input is /dev/null

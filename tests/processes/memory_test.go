@@ -17,6 +17,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -117,6 +118,7 @@ func stillWorks(t *testing.T, w *clustertest.Cluster, limits *clustertest.Limits
 // The payloads are large but allowed, and are sent one after the other. The sidecars have the memory limit of the chart's
 // container.
 func TestLargePayloadsFitIntoTheContainerOfTheChart(t *testing.T) {
+	quick.SkipHeavy(t)
 	nodes := 8
 	if testing.Short() {
 		nodes = 3

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
@@ -22,6 +23,7 @@ func wantWords(t *testing.T, what, text string, words ...string) {
 }
 
 func TestMistakesOfConfigurationAreNamed(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := clustertest.Start(t, localcluster.Options{Nodes: 2})
 	b := w.Node(1)
 	long := filepath.Join(tempDir(t), strings.Repeat("long", 30))

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
@@ -42,6 +43,7 @@ func (l *lines) has(text string) bool {
 
 // Each node runs `starling lead` and holds an entry. When a sidecar is killed, its entry disappears, and another node leads.
 func TestEntriesAndRolesOfAKilledSidecarEnd(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := clustertest.Start(t, localcluster.Options{Nodes: 3})
 	out := &lines{}
 	start := func(args ...string) {
@@ -102,6 +104,7 @@ func TestEntriesAndRolesOfAKilledSidecarEnd(t *testing.T) {
 }
 
 func TestLeadWarnsIfTheMajorityIsNotSafe(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := clustertest.Start(t, localcluster.Options{Nodes: 2, NoApps: true, Change: func(name string, s *localcluster.Settings) {
 		if name == "node-1" {
 			s.Sources = "[]"
@@ -125,6 +128,7 @@ func TestLeadWarnsIfTheMajorityIsNotSafe(t *testing.T) {
 
 // With --majority, a command ends when its node sees only a minority of the members, and starts again later.
 func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := clustertest.Start(t, localcluster.Options{Nodes: 3, NoApps: true})
 	out, notices := &lines{}, &lines{}
 	c := exec.CommandContext(t.Context(), clustertest.Binary(), "lead", "--majority", "billing", "--socket", w.Node(1).Socket(), "--",
@@ -171,6 +175,7 @@ func TestWithoutAMajorityNoNodeLeads(t *testing.T) {
 
 // A shell does not pass signals on. Its children would continue the work while another node leads.
 func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, end := range map[string]func(w *clustertest.Cluster, lead, shell int) error{
 		"the sidecar is killed after Ctrl-Z": func(w *clustertest.Cluster, lead, _ int) error {
 			defer w.Node(1).Kill()
@@ -202,6 +207,7 @@ func TestTheChildrenOfACommandEndWithItsRole(t *testing.T) {
 
 // Many programs take a second SIGTERM as the order to exit without their cleanup.
 func TestACommandGetsOneSIGTERMIfLeadIsKilled(t *testing.T) {
+	quick.SkipHeavy(t)
 	if _, err := exec.LookPath("pgrep"); err != nil {
 		t.Skip("needs pgrep, from the package procps, which .ci/run installs")
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
@@ -87,6 +88,7 @@ func (c *console) screen() []string {
 }
 
 func TestTopUpdatesAndRestoresTheTerminal(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := clustertest.Start(t, localcluster.Options{Nodes: 3})
 	for _, end := range []string{"q", "\x03", "SIGTERM"} {
 		c := newConsole(t)

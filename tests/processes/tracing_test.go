@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/tracing/tracingtest"
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/tests/clustertest"
@@ -21,6 +22,7 @@ import (
 
 // TestATraceConnectsTheCallerWithTheHandlers: node-3 has no tracing. Its handler is a child of the call.
 func TestATraceConnectsTheCallerWithTheHandlers(t *testing.T) {
+	quick.SkipHeavy(t)
 	const (
 		overHTTP = "4bf92f3577b34da6a3ce929d0e0e4736"
 		withSDK  = "0af7651916cd43dd8448eb211c80319c"

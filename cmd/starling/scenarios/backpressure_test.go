@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/race"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -270,6 +270,7 @@ func TestCastsWaitForASlowHandlerButNotForANodeThatHangs(t *testing.T) {
 }
 
 func TestCastsToNodesThatHangDoNotDelayOtherCalls(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4}, func(t *testing.T, w world) {
 		app := w.Node(1).Client()
 		w.Node(3).Pause()

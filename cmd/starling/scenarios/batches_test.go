@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -73,6 +74,7 @@ func metadataOf(n int) map[string]string {
 }
 
 func TestEachMessageOfABurstKeepsItsMetadata(t *testing.T) {
+	quick.SkipHeavy(t)
 	const messages, publishers = 3000, 8
 	for name, opts := range map[string][]client.CallOption{"NoWait": {client.NoWait()}, "goroutines": nil} {
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/race"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -109,6 +110,7 @@ func (w world) wantNoFullLink() {
 }
 
 func TestSubscribersThatWaitLoseNothingInABurst(t *testing.T) {
+	quick.SkipHeavy(t)
 	const huge = 500 << 10
 	handled := []client.CallOption{client.ConfirmHandler(), client.Timeout(time.Minute)}
 	for name, b := range map[string]burst{
@@ -127,6 +129,7 @@ func TestSubscribersThatWaitLoseNothingInABurst(t *testing.T) {
 }
 
 func TestConfirmedMessagesOfSeveralNodesDoNotOverflowASubscriber(t *testing.T) {
+	quick.SkipHeavy(t)
 	options := []client.CallOption{client.ConfirmHandler(), client.Timeout(time.Minute)}
 	burst{publishers: 3, workers: 1, rooms: 40, each: 1, size: 500 << 10, options: options}.test(t)
 }
@@ -141,6 +144,7 @@ func TestWorkersHoldBackPublishersBeforeTheirSharedMemoryIsFull(t *testing.T) {
 
 // The limits of the client library apply to each application alone.
 func TestConfirmedMessagesOfSeveralApplicationsCloseNoLink(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
 		readers := w.countRooms(w.Node(2).Client(), race.Size(120, 12), 0)
 		var apps []*nodetest.App
@@ -161,6 +165,7 @@ func TestConfirmedMessagesOfSeveralApplicationsCloseNoLink(t *testing.T) {
 }
 
 func TestLargeConfirmedMessagesWithAShortTimeoutPassANodeThatHangs(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		const messages = 5 // more than a window
 		healthy := w.count(w.Node(2).Client(), "t", 0)
@@ -175,6 +180,7 @@ func TestLargeConfirmedMessagesWithAShortTimeoutPassANodeThatHangs(t *testing.T)
 }
 
 func TestABurstOfLargeCallsClosesNoLink(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, targets := range map[string]client.CallOption{"one": client.To("node-2"), "all": client.ExceptSelf()} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
@@ -200,6 +206,7 @@ func TestABurstOfLargeCallsClosesNoLink(t *testing.T) {
 
 // Its queue must not count as memory for which the others hold back their publishers.
 func TestAStoppedWorkerDoesNotSlowDownTheOthersOnItsNode(t *testing.T) {
+	quick.SkipHeavy(t)
 	b := burst{publishers: 1, workers: 4, rooms: race.Size(20, 2), each: race.Size(12, 1), size: 500 << 10}
 	measure := func(hasStopped bool) (took time.Duration) {
 		inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Budget: chartBudget}, func(t *testing.T, w world) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -86,6 +87,7 @@ func TestAHandlerThatEndsAtItsDeadlineHasTimedOut(t *testing.T) {
 }
 
 func TestACallerThatGivesUpStopsTheHandlers(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		ctx, giveUp := context.WithCancel(t.Context())
 		defer giveUp()
@@ -185,6 +187,7 @@ func TestMistakesOfCallersAreNamed(t *testing.T) {
 
 // Most nodes have no connection to the caller. The certificates prove their names.
 func TestARuleForNodesHoldsInAClusterThatForwardsCalls(t *testing.T) {
+	quick.SkipHeavy(t)
 	const denied, unaware = "node-9", "node-8"
 	authority := newAuthority(t)
 	inCluster(t, nodetest.Options{Nodes: 9, NoApps: true, Config: "tuning: {peers: 3}", ConfigOf: func(n *nodetest.Node) string {

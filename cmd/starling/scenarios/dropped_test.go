@@ -4,9 +4,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/testing/quick"
 )
 
 func TestACallWaitsForARestartUnlessTheListDroppedTheAddressWellBefore(t *testing.T) {
+	quick.SkipHeavy(t)
 	for ahead, waits := range map[time.Duration]bool{0: true, 1500 * time.Millisecond: true, 3 * time.Second: false} {
 		t.Run(ahead.String(), func(t *testing.T) {
 			inShop(t, noKeys, func(t *testing.T, s *shop) {

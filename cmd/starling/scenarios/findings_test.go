@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -111,6 +112,7 @@ func TestTheEvidenceAboutAKilledMemberIsTold(t *testing.T) {
 }
 
 func TestTopShowsTheLoadOfEachNode(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4}, func(t *testing.T, w world) {
 		w.Node(3).Pause()
 		w.Go(func() {
@@ -146,6 +148,7 @@ func TestTheHintsOfCheckReachTheSameSidecar(t *testing.T) {
 }
 
 func TestDrainWaitsForARouteOnlyIfTheInstanceTerminates(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 1, NoApps: true, Config: hasRoutes}, func(t *testing.T, w world) {
 		n := w.Node(1)
 		servers, _ := serveSites(w)

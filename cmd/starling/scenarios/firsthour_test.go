@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/keys"
 )
 
 func TestMembersShowsDirectConnections(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 10}, func(t *testing.T, w world) {
 		w.Await("no member is shown as unconnected", time.Minute, func() error {
 			w.Node(1).Multicall()
@@ -24,6 +26,7 @@ func TestMembersShowsDirectConnections(t *testing.T) {
 }
 
 func TestAWrongKeyFailsTheCheckOfTheKeys(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
 		w.Key = keys.New()
 		stranger := w.Add("stranger")
@@ -36,6 +39,7 @@ func TestAWrongKeyFailsTheCheckOfTheKeys(t *testing.T) {
 }
 
 func TestANodeWithoutAMajorityNamesTheCommandThatForgetsMembers(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(_ *testing.T, w world) {
 		w.Sleep(time.Minute)
 		w.Node(2).Kill()
@@ -45,6 +49,7 @@ func TestANodeWithoutAMajorityNamesTheCommandThatForgetsMembers(t *testing.T) {
 }
 
 func TestMembersCountsTheDownMembersThatItHides(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		wantWords(t, "the status", oneLine(w.must(w.Node(1), "status")), "cluster "+nodetest.ClusterName)
 		w.Node(3).Kill()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/starlingmesh/starling/extras/gateway"
 	"github.com/starlingmesh/starling/internal/base/memnet"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -91,6 +92,7 @@ func (w world) exchange(c net.Conn, line, headers, body string) (status int, tex
 }
 
 func TestForwardedCallsHaveTrueResults(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4, Config: hasRoutes + "api: {rules: [{name: clear, serve_uids: []}]}"}, func(t *testing.T, w world) {
 		servers, requests := serveSites(w)
 		wantWords(t, "check", oneLine(w.must(w.Node(4), "status -o json")), "accepts connections for clear, site")
@@ -197,6 +199,7 @@ func routesExceptOnNode1(n *nodetest.Node) string {
 }
 
 func TestTheGatewayCallsAllInstances(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4, ConfigOf: routesExceptOnNode1}, func(t *testing.T, w world) {
 		_, requests := serveSites(w)
 		const table = "Accept: text/plain\n"
@@ -259,6 +262,7 @@ func TestTheGatewayCallsAllInstances(t *testing.T) {
 }
 
 func TestClientsCannotOverloadTheGateway(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 1, Config: hasRoutes + hasGateway}, func(t *testing.T, w world) {
 		n, release, statuses := w.Node(1), make(chan struct{}), make(chan int, gateway.RequestsMax)
 		n.ServeHTTP(8080, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))

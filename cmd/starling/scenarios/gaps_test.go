@@ -6,11 +6,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // The three gaps stand for the lost session, the time without a connection, and what was on its way when that came up.
 func TestTheGapsForARestartOfTheOwnSidecarDoNotGrowWithThePublishers(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.Start(t, nodetest.Options{Nodes: 7, NoApps: true})
 		r := readTopic(c, c.Node(1), "prices")

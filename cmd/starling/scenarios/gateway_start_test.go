@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -14,6 +15,7 @@ import (
 // These tests send requests to a gateway that has just started, or while other nodes are away.
 
 func TestAGatewayThatStartsWaitsForTheRoutes(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, noKeys, func(t *testing.T, s *shop) {
 		s.stopTogether(s.Nodes()...)
 		each(s.gateways, (*nodetest.Node).Start)
@@ -26,6 +28,7 @@ func TestAGatewayThatStartsWaitsForTheRoutes(t *testing.T) {
 }
 
 func TestARequestThatFindsNoRouteInTimeIsRecovered(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, between := range map[string]func(s *shop){
 		"soon":          func(*shop) {},
 		"after minutes": func(s *shop) { s.Sleep(5 * time.Minute) },
@@ -54,6 +57,7 @@ func TestARequestThatFindsNoRouteInTimeIsRecovered(t *testing.T) {
 }
 
 func TestARequestThatFindsNoRouteFlushesOnlyWhatItWouldHavePurged(t *testing.T) {
+	quick.SkipHeavy(t)
 	const flush = "BAN /"
 	const reload = "POST /reload"
 	const both = reload + ", " + flush
@@ -89,6 +93,7 @@ func TestARequestThatFindsNoRouteFlushesOnlyWhatItWouldHavePurged(t *testing.T) 
 }
 
 func TestAPurgeGoesToTheKnownMembersWhileADeadMachineDelaysTheJoin(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, noKeys, func(t *testing.T, s *shop) {
 		dead := s.caches[2]
 		s.stopTogether(s.Nodes()...)
@@ -106,6 +111,7 @@ func TestAPurgeGoesToTheKnownMembersWhileADeadMachineDelaysTheJoin(t *testing.T)
 }
 
 func TestAMisspeltMethodFailsAtOnceAtAGatewayThatKnowsItsCluster(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, noKeys, func(t *testing.T, s *shop) {
 		wantForbidden := func() {
 			began := time.Now()
@@ -124,6 +130,7 @@ func TestAMisspeltMethodFailsAtOnceAtAGatewayThatKnowsItsCluster(t *testing.T) {
 }
 
 func TestAGatewayWithoutRoutesFailsNoPurgeWhileItIsAway(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, end := range map[string]func(*nodetest.Node){"stop": (*nodetest.Node).Stop, "crash": (*nodetest.Node).Kill} {
 		for _, hasServed := range []bool{false, true} {
 			inShop(t, noKeys, func(t *testing.T, s *shop) {
@@ -147,6 +154,7 @@ func TestAGatewayWithoutRoutesFailsNoPurgeWhileItIsAway(t *testing.T) {
 }
 
 func TestAPushDoesNotWaitForTheWaitOfTheOneBeforeIt(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, noKeys, func(t *testing.T, s *shop) {
 		push := func() {
 			s.send(s.gateways[0], "POST /all/reload?starling-batch=1&starling-async=true&starling-timeout=30s", "", "")
@@ -170,6 +178,7 @@ func TestAPushDoesNotWaitForTheWaitOfTheOneBeforeIt(t *testing.T) {
 }
 
 func TestAnInstanceThatTheListHasDroppedIsNeitherAwaitedNorPending(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, noKeys, func(t *testing.T, s *shop) {
 		removed := s.caches[2]
 		for _, n := range s.Nodes() {
@@ -192,6 +201,7 @@ func TestAnInstanceThatTheListHasDroppedIsNeitherAwaitedNorPending(t *testing.T)
 }
 
 func TestAGatewayThatCrashesWhileItIsCutOffHasSavedItsMarks(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, noKeys, func(t *testing.T, s *shop) {
 		gateway := s.gateways[0]
 		s.Partition(gateway)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
@@ -110,6 +111,7 @@ func TestPurgesSurviveTheirCallerAndAnInstanceThatHangs(t *testing.T) {
 }
 
 func TestARollingCallWaitsForHealth(t *testing.T) {
+	quick.SkipHeavy(t)
 	const route = `forward: [{method: reload, url: "http://localhost:8080/", health_url: "http://localhost:8080/health"}]`
 	for _, c := range []struct {
 		name     string
@@ -151,6 +153,7 @@ func TestARollingCallWaitsForHealth(t *testing.T) {
 }
 
 func TestAnInterruptedRollingCallReportsWhatHasRun(t *testing.T) {
+	quick.SkipHeavy(t)
 	for body, want := range map[string][]string{
 		"":            {"node-1 replied yes", "node-2 not_attempted no", "node-3 not_attempted no"},
 		"hang node-2": {"node-1 replied yes", "node-2 abandoned maybe", "node-3 not_attempted no"},
@@ -179,6 +182,7 @@ func TestAnInterruptedRollingCallReportsWhatHasRun(t *testing.T) {
 }
 
 func TestTheRollingCallOfAWebhookContinuesWithoutItsCaller(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, Config: hasRoutes + hasGateway}, func(t *testing.T, w world) {
 		_, requests := serveSites(w)
 		mac := hmac.New(sha256.New, []byte(token))
@@ -199,6 +203,7 @@ func TestTheRollingCallOfAWebhookContinuesWithoutItsCaller(t *testing.T) {
 }
 
 func TestAnAsynchronousRequestHasItsOutcomeInTheLog(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, Config: hasRoutes + hasGateway}, func(t *testing.T, w world) {
 		_, requests := serveSites(w)
 		const line = "POST /all/clear?starling-batch=1&starling-pause=20s&starling-async=true"

@@ -12,6 +12,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/strategies/static"
@@ -48,6 +49,7 @@ func (l hostList) options() nodetest.Options {
 }
 
 func TestCallsChecksAndTheMajorityMatchAHostByName(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, isWrong := range map[string]func(asker, host string) bool{
 		"own name": func(asker, host string) bool { return asker == host },
 		"moved":    func(_, host string) bool { return host == "node-3" },
@@ -107,6 +109,7 @@ func TestAReloadAppliesTheContactsOfACompleteList(t *testing.T) {
 }
 
 func TestARestartedSeedDialsItsSavedMembersInParallel(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, survivors := range []int{0, 1} {
 		o := nodetest.Options{Nodes: 10, ConfigOf: func(n *nodetest.Node) string {
 			seed := "10.0.0.1:7827"

@@ -4,12 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 // Wake-ups decide how much CPU time an idle sidecar needs. In each second it has four of its own, whatever the number
 // of its links, and one for the ping of every other peer. Pongs, probes and beacons add less than two.
 func TestAnIdleSidecarWakesOnlyOnItsBeatAndForItsPeers(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 10}, func(t *testing.T, w world) {
 		const seconds = 60
 		w.Sleep(time.Minute)

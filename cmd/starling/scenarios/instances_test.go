@@ -6,11 +6,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestEachInterfaceNamesAReadyPodWithoutASidecar(t *testing.T) {
+	quick.SkipHeavy(t)
 	onKubernetes(t, "cart-1 cart-2 pay-1", func(t *testing.T, k *kube) {
 		k.want("multicall clear", 0, "3 of 3 replied")
 		bare := k.deployBare("cart-3")
@@ -68,6 +70,7 @@ func TestAPodThatJoinsWithinTheTimeoutIsCalledOnce(t *testing.T) {
 }
 
 func TestAReadyPodHasAResultHoweverLongItIsDown(t *testing.T) {
+	quick.SkipHeavy(t)
 	onKubernetes(t, "cart-1 cart-2 cart-3", func(_ *testing.T, k *kube) {
 		k.Partition(k.Node(3))
 		k.Sleep(10 * time.Minute)
@@ -76,6 +79,7 @@ func TestAReadyPodHasAResultHoweverLongItIsDown(t *testing.T) {
 }
 
 func TestOnlyTheFirstCallWaitsForAMissingPod(t *testing.T) {
+	quick.SkipHeavy(t)
 	onKubernetes(t, "cart-1 cart-2", func(t *testing.T, k *kube) {
 		bare := k.deployBare("cart-0")
 		wantWait := func(options string, waits bool) {
@@ -103,6 +107,7 @@ func TestOnlyTheFirstCallWaitsForAMissingPod(t *testing.T) {
 }
 
 func TestAFormerMemberThatIsNotReadyIsExcused(t *testing.T) {
+	quick.SkipHeavy(t)
 	onKubernetes(t, "cart-1 cart-2 cart-0", func(t *testing.T, k *kube) {
 		k.Partition(k.Node(3))
 		k.report(k.pods["cart-0"], "starting")
@@ -142,6 +147,7 @@ func TestAPodWithoutTheRouteOfItsWorkloadFails(t *testing.T) {
 }
 
 func TestADeploymentIsNoFailure(t *testing.T) {
+	quick.SkipHeavy(t)
 	onKubernetes(t, "cart-1 cart-2", func(t *testing.T, k *kube) {
 		starting := k.create("cart-0")
 		k.Sleep(time.Second)
@@ -183,6 +189,7 @@ func TestADeploymentIsNoFailure(t *testing.T) {
 }
 
 func TestARollingCallHasOneResultForANodeThatRestarts(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, restarted := range []string{"cart-2", "cart-3"} { // after its batch, and before it
 		onKubernetes(t, "pay-1 cart-2 cart-3", func(t *testing.T, k *kube) {
 			done := make(chan string)
@@ -204,6 +211,7 @@ func listInFile(n *nodetest.Node, lines ...string) string {
 }
 
 func TestAMemberThatTheListLacksCausesAQuery(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, first := range map[string]string{"old list": "10.0.0.1:7827", "failing source": "\x00"} {
 		t.Run(name, func(t *testing.T) {
 			all := []string{"10.0.0.1:7827", "10.0.0.2:7827", "10.0.0.9:7827"}
@@ -226,6 +234,7 @@ func TestAMemberThatTheListLacksCausesAQuery(t *testing.T) {
 }
 
 func TestALostPodOfAWorkloadWithoutTheRouteFailsNoRequest(t *testing.T) {
+	quick.SkipHeavy(t)
 	onKubernetes(t, "cart-1 cart-2", func(_ *testing.T, k *kube) {
 		k.routes = func(string) string { return "[]" }
 		k.deploy("pay-1")

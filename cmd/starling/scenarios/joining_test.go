@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -40,6 +41,7 @@ func (w world) listen() net.Listener {
 }
 
 func TestANodeThatIsAloneSaysWhy(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		sources := map[string]string{} // node-1 finds the other nodes, but all nodes have different keys
 		w := world{nodetest.New(t, nodetest.Options{Nodes: 3, NoApps: true, ConfigOf: func(n *nodetest.Node) string {
@@ -104,6 +106,7 @@ func TestNodesFindEachOtherThroughAVirtualIPThatLeadsBackFirst(t *testing.T) {
 }
 
 func TestARestartedNodeIsNeitherDownNorAgainstTheMajority(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
 		for range 3 {
 			w.Node(2).Restart()
@@ -116,6 +119,7 @@ func TestARestartedNodeIsNeitherDownNorAgainstTheMajority(t *testing.T) {
 }
 
 func TestANodeThatStopsGracefullyHasLeftAndIsNotSuspected(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 5}, func(t *testing.T, w world) {
 		leaver := w.Node(4)
 		others := w.Watch(w.Except(leaver)...)
@@ -137,6 +141,7 @@ func TestANodeThatStopsGracefullyHasLeftAndIsNotSuspected(t *testing.T) {
 
 // A call that a node is handling must finish before the node stops.
 func TestAGracefulStopFailsNoAcceptedCall(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, Config: "shutdown_timeout: 10m"}, func(t *testing.T, w world) {
 		caller, leaver := w.Node(1), w.Node(2)
 		accepted := make(chan string, 1)
@@ -160,6 +165,7 @@ func TestAGracefulStopFailsNoAcceptedCall(t *testing.T) {
 }
 
 func TestARestartUnderTheSameNameCountsAtOnce(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 5}, func(t *testing.T, w world) {
 		again := w.Node(2)
 		before, others := again.ID(), w.Watch(w.Except(again)...)
@@ -177,6 +183,7 @@ func TestARestartUnderTheSameNameCountsAtOnce(t *testing.T) {
 }
 
 func TestASecondLivingProcessUnderOneNameIsRefusedInWords(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4}, func(t *testing.T, w world) {
 		first := w.Node(2)
 		others := w.Watch(w.Except(first)...)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -79,6 +80,7 @@ func wantNotes(t *testing.T, got *notes, want string) {
 }
 
 func TestAnInstanceRunsTheAbcastsOfItsRestartInOrderAndGetsNoGap(t *testing.T) {
+	quick.SkipHeavy(t)
 	withNotes(t, func(t *testing.T, w world, second, third *notes) {
 		w.Node(3).Terminate()
 		w.Sleep(restart.Notice / 2)
@@ -103,6 +105,7 @@ func TestAnInstanceRunsTheAbcastsOfItsRestartInOrderAndGetsNoGap(t *testing.T) {
 }
 
 func TestAPlainAbcastNeverOvertakesOneThatWaits(t *testing.T) {
+	quick.SkipHeavy(t)
 	withNotes(t, func(t *testing.T, w world, _, third *notes) {
 		w.Node(3).Stop()
 		w.Sleep(restart.Notice)
@@ -126,6 +129,7 @@ func TestAPlainAbcastNeverOvertakesOneThatWaits(t *testing.T) {
 }
 
 func TestAPlainAbcastAtAnyMomentOfARestartFailsNoneThatWaits(t *testing.T) {
+	quick.SkipHeavy(t)
 	for after := time.Duration(0); after < restart.Reconnect; after += restart.Reconnect / 8 {
 		t.Run(after.String(), func(t *testing.T) {
 			withNotes(t, func(t *testing.T, w world, _, third *notes) {
@@ -147,6 +151,7 @@ func TestAPlainAbcastAtAnyMomentOfARestartFailsNoneThatWaits(t *testing.T) {
 }
 
 func TestAnInstanceThatAnAbcastGivesUpGetsItsGap(t *testing.T) {
+	quick.SkipHeavy(t)
 	withNotes(t, func(t *testing.T, w world, second, third *notes) {
 		w.Node(3).Stop()
 		w.Sleep(restart.Notice)
@@ -195,6 +200,7 @@ func TestAnAbcastReachesSidecarsThatStopTogetherWithItsOwn(t *testing.T) {
 }
 
 func TestABurstOfAbcastsReachesPresentInstancesWhileOneIsAwaited(t *testing.T) {
+	quick.SkipHeavy(t)
 	for count, size := range map[int]int{600: 10, 12: 1 << 20} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
 			withNotes(t, func(t *testing.T, w world, second, _ *notes) {

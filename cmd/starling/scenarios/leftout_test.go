@@ -7,6 +7,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -57,6 +58,7 @@ func TestACompleteStaticListKeepsACrashedNodeInTheResults(t *testing.T) {
 }
 
 func TestANewSidecarIsSelectedByWhatItsPredecessorServed(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, c := range map[string]struct {
 		config string
 		end    func(*nodetest.Node)
@@ -100,6 +102,7 @@ func TestANewSidecarIsSelectedByWhatItsPredecessorServed(t *testing.T) {
 }
 
 func TestAWatchReportsOnlyTheOtherSideOfAPartitionAsDown(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 7}, func(_ *testing.T, w world) {
 		near := w.Nodes()[:4]
 		far := w.Nodes()[4:]

@@ -14,6 +14,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -57,6 +58,7 @@ func wantCode(t *testing.T, what string, err error, code string) {
 }
 
 func TestANodeJoinsWithinASecondAndStopsWithinTwo(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, inGroup, func(t *testing.T, w world) {
 		n := w.Node(3)
 		for range 5 {
@@ -131,6 +133,7 @@ func TestTheMemberListIsCompleteWhenAwaitHasReturned(t *testing.T) {
 }
 
 func TestRequestsToARestartedNodeWaitForTheOthers(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, request := range map[string]func(t *testing.T, w world, n *nodetest.Node, app *nodetest.App){
 		"multicall": func(t *testing.T, w world, _ *nodetest.Node, app *nodetest.App) {
 			r, err := app.Multicall(t.Context(), "starling.ping", client.Payload{})
@@ -252,6 +255,7 @@ func TestNewNodesThatCannotReachTheOldOneNeverLookComplete(t *testing.T) {
 }
 
 func TestAfterAMinuteANodeWithoutItsPeerIsOneSideOfAPartition(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, stop := range map[string]func(world){
 		"the machine is off": func(w world) { w.Partition(w.Node(1)) },
 		"the port is closed": func(w world) {
@@ -317,6 +321,7 @@ func TestThePhaseIsNotJoinedBeforeTheNodeHasJoined(t *testing.T) {
 }
 
 func TestOnlyAMajorityBeginsWithoutASilentAddress(t *testing.T) {
+	quick.SkipHeavy(t)
 	for running, want := range map[int]life.Phase{1: life.Isolated, 2: life.Joined} {
 		synctest.Test(t, func(t *testing.T) {
 			w := world{nodetest.New(t, nodetest.Options{Nodes: 3}), t}
@@ -348,6 +353,7 @@ func TestAMirrorSurvivesTheRestartOfANodeWithoutDiscovery(t *testing.T) {
 }
 
 func TestTheOthersFindARestartedNodeWithoutDiscovery(t *testing.T) {
+	quick.SkipHeavy(t)
 	const nextProbe = 1200 * time.Millisecond // the others probe the address only after the earlier process is down
 	seed := func(n *nodetest.Node) string { return map[string]string{"node-1": "discovery: {sources: []}"}[n.Name] }
 	for how, end := range map[string]func(*nodetest.Node){"stop": (*nodetest.Node).Stop, "kill": (*nodetest.Node).Kill} {
@@ -379,6 +385,7 @@ func TestTheOthersFindARestartedNodeWithoutDiscovery(t *testing.T) {
 }
 
 func TestASlowTransferIsWaitedFor(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 1}, func(t *testing.T, w world) {
 		const entries = 60
 		old := w.Node(1)
@@ -401,6 +408,7 @@ func TestASlowTransferIsWaitedFor(t *testing.T) {
 }
 
 func TestALeavingNodeLosesNoAcknowledgedWrite(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, inGroup, func(t *testing.T, w world) {
 		var acknowledged atomic.Int64
 		for _, n := range w.Except(w.Node(1)) { // they leave together
@@ -426,6 +434,7 @@ func TestALeavingNodeLosesNoAcknowledgedWrite(t *testing.T) {
 }
 
 func TestALeavingNodeHandsOverWhatOnlyItHas(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 1}, func(t *testing.T, w world) {
 		const entries = 40
 		old := w.Node(1)
@@ -444,6 +453,7 @@ func TestALeavingNodeHandsOverWhatOnlyItHas(t *testing.T) {
 }
 
 func TestALeavingNodeLogsWhatItCouldNotHandOver(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, inGroup, func(t *testing.T, w world) {
 		n := w.Node(3)
 		w.Partition(n)
@@ -454,6 +464,7 @@ func TestALeavingNodeLogsWhatItCouldNotHandOver(t *testing.T) {
 }
 
 func TestALeavingNodePromisesTheReturnOfEntriesOnlyIfTheyReturn(t *testing.T) {
+	quick.SkipHeavy(t)
 	options := nodetest.Options{Nodes: 2, NoApps: true, ConfigOf: func(n *nodetest.Node) string {
 		return fmt.Sprintf("state: {folder: %q}", stateFolder(n))
 	}}
@@ -504,6 +515,7 @@ func (l *leaders) apply(ctx context.Context, w world, n *nodetest.Node, stopping
 }
 
 func TestLeadersDoNotOverlapDuringAnOrderlyReplacement(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		var l leaders
 		first, end := context.WithCancel(t.Context())
@@ -528,6 +540,7 @@ func TestLeadersDoNotOverlapDuringAnOrderlyReplacement(t *testing.T) {
 }
 
 func TestANewcomerDoesNotDisplaceTheLeader(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		var l, apart leaders
 		first, end := context.WithCancel(t.Context())
@@ -553,6 +566,7 @@ func TestANewcomerDoesNotDisplaceTheLeader(t *testing.T) {
 // The peer can be lost at any step, also after it has sent the entries and before it has sent the members. The other node is
 // not reachable until then, so that it cannot take over earlier.
 func TestANewNodeJoinsAlthoughItLosesItsFirstPeer(t *testing.T) {
+	quick.SkipHeavy(t)
 	const delay = 20 * time.Millisecond
 	for after := time.Duration(0); after <= 5*delay; after += delay {
 		inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(_ *testing.T, w world) {

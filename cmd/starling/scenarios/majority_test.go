@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
@@ -49,6 +50,7 @@ func (w world) wantNoMajorityFor(d time.Duration, nodes ...*nodetest.Node) {
 }
 
 func TestRestartsGiveTheSmallerSideNoMajority(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, restart := range map[string]func(w world, small []*nodetest.Node){
 		"killed": func(_ world, small []*nodetest.Node) { restartTogether(small...) },
 		"stopped": func(_ world, small []*nodetest.Node) {
@@ -87,6 +89,7 @@ func TestRestartsGiveTheSmallerSideNoMajority(t *testing.T) {
 }
 
 func TestNewNodesGiveARestartedSeedNoMajority(t *testing.T) {
+	quick.SkipHeavy(t)
 	withSeeds(t, 3, 1, func(t *testing.T, w world) {
 		seed, large := w.Node(1), w.Nodes()[1:]
 		small := []*nodetest.Node{seed, w.Add("new-1"), w.Add("new-2"), w.Add("new-3")}
@@ -101,6 +104,7 @@ func TestNewNodesGiveARestartedSeedNoMajority(t *testing.T) {
 
 // Sources with health checks list only the nodes of their own side. Other sources may be on the other side.
 func TestARestartedMinorityDoesNotTrustDiscovery(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, answers := range []bool{true, false} {
 		inListedCluster(t, 5, func(_ *testing.T, w world) {
 			small := w.Nodes()[:2]
@@ -133,6 +137,7 @@ func TestASourceThatHasNeverAnsweredIsNoEvidence(t *testing.T) {
 }
 
 func TestAStaticListIsALowerBound(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := world{nodetest.New(t, nodetest.Options{Nodes: 5, NoApps: true}), t}
 		restartTogether(w.Nodes()[:2]...)
@@ -144,6 +149,7 @@ func TestAStaticListIsALowerBound(t *testing.T) {
 }
 
 func TestAPartitionJustAfterTheStartLeavesOneMajority(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 15, NoApps: true}, func(_ *testing.T, w world) {
 		small, large := w.Nodes()[:7], w.Nodes()[7:]
 		w.Sleep(3 * time.Second)
@@ -155,6 +161,7 @@ func TestAPartitionJustAfterTheStartLeavesOneMajority(t *testing.T) {
 }
 
 func TestMembersThatARestartedMajorityLeftBehindFormNoSecondOne(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, restarts := range []bool{false, true} {
 		withSeeds(t, 5, 5, func(_ *testing.T, w world) {
 			all := w.Nodes()
@@ -176,6 +183,7 @@ func TestMembersThatARestartedMajorityLeftBehindFormNoSecondOne(t *testing.T) {
 }
 
 func TestAClusterRegainsItsMajorityAfterRestarts(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, change := range map[string]func(w world) (running []*nodetest.Node){
 		"all crash, and most return": func(w world) []*nodetest.Node {
 			w.Node(4).Kill()
@@ -236,6 +244,7 @@ func TestAClusterRegainsItsMajorityAfterRestarts(t *testing.T) {
 }
 
 func TestAnOperatorForgetsTheMembersOfAnEarlierProcess(t *testing.T) {
+	quick.SkipHeavy(t)
 	withSeeds(t, 3, 3, func(t *testing.T, w world) {
 		last := w.Node(1)
 		w.Node(2).Kill()
@@ -271,6 +280,7 @@ func TestASingleNodeHasAMajorityAlsoWithABrokenFile(t *testing.T) {
 }
 
 func TestADamagedMembersFileIsNotCalledUnwritable(t *testing.T) {
+	quick.SkipHeavy(t)
 	withSeeds(t, 5, 5, func(t *testing.T, w world) {
 		for _, n := range w.Nodes() {
 			n.Kill()
@@ -297,6 +307,7 @@ func TestADamagedMembersFileIsNotCalledUnwritable(t *testing.T) {
 }
 
 func TestCheckWarnsIfDiscoveryDoesNotListAllMembers(t *testing.T) {
+	quick.SkipHeavy(t)
 	for seeds, want := range map[int]bool{1: true, 3: false} {
 		withSeeds(t, 3, seeds, func(t *testing.T, w world) {
 			if said, _ := w.run(w.Node(1), "check"); strings.Contains(said, "does not list all 3 members") != want {
@@ -307,6 +318,7 @@ func TestCheckWarnsIfDiscoveryDoesNotListAllMembers(t *testing.T) {
 }
 
 func TestAClusterWithRetiredSeedsHasAMajorityAfterAFullRestart(t *testing.T) {
+	quick.SkipHeavy(t)
 	withSeeds(t, 4, 3, func(_ *testing.T, w world) {
 		retired, rest := w.Nodes()[1:3], []*nodetest.Node{w.Node(1), w.Node(4)}
 		for _, n := range retired {
@@ -321,6 +333,7 @@ func TestAClusterWithRetiredSeedsHasAMajorityAfterAFullRestart(t *testing.T) {
 }
 
 func TestOnlyAClosedPortShowsThatASeedIsRetired(t *testing.T) {
+	quick.SkipHeavy(t)
 	for isSilent, want := range map[bool]bool{false: true, true: false} {
 		synctest.Test(t, func(t *testing.T) {
 			w := world{nodetest.New(t, nodetest.Options{Nodes: 5, NoApps: true, Config: seedsOf(3)}), t}
@@ -340,6 +353,7 @@ func TestOnlyAClosedPortShowsThatASeedIsRetired(t *testing.T) {
 }
 
 func TestMembersThatReturnWithTheirFilesUnderNewNamesCount(t *testing.T) {
+	quick.SkipHeavy(t)
 	for returning, want := range map[int]bool{3: true, 1: false} {
 		synctest.Test(t, func(t *testing.T) {
 			contacts := `"10.0.0.1:7827", "10.0.0.2:7827", "10.0.0.3:7827"`

@@ -5,10 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 func TestOperatorsSeeAnOverloadWhileItLasts(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4}, func(t *testing.T, w world) {
 		n := w.Node(1)
 		want := func(level float64) {

@@ -9,11 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestPublishersThatExceedALimitTogetherAreSlowedDownInOrder(t *testing.T) {
+	quick.SkipHeavy(t)
 	const publishers, each = 4, 300
 	for _, limit := range []string{"calls_max: 8", "casts_per_second: 100"} {
 		t.Run(limit, func(t *testing.T) {

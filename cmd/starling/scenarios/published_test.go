@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -39,6 +40,7 @@ func publishPort(t *testing.T, c *nodetest.Cluster, n *nodetest.Node) string {
 }
 
 func TestARestartedNodeSoonRecognizesTheMembersBehindPublishedPorts(t *testing.T) {
+	quick.SkipHeavy(t)
 	const size = 24
 	file := filepath.Join(t.TempDir(), "instances")
 	synctest.Test(t, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -14,6 +15,7 @@ import (
 // These tests stop a sidecar while it has work, and calls with a recovery are open.
 
 func TestWorkForWhichAStopWaitsCanStillPurge(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, command := range []string{"cast", "call node-1 job", "abcast --topic news --confirm handler"} {
 		withCaches(t, func(t *testing.T, c *caches) {
 			n := c.Node(1)
@@ -74,6 +76,7 @@ func TestASlowCallThatSucceedsWhileItsCallerStopsCausesNoRecovery(t *testing.T) 
 }
 
 func TestAStopWaitsOnlyOnceForACallThatHangs(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.hosts["node-1"].Pause()
 		c.Go(func() { c.run(c.Node(1), "multicall purge --timeout 1m") })
@@ -88,6 +91,7 @@ func TestAStopWaitsOnlyOnceForACallThatHangs(t *testing.T) {
 }
 
 func TestAHandlerThatOutlastsTheStopCausesNoRecovery(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		n := c.Node(1)
 		c.Delay(n, c.Node(3), 100*time.Millisecond)
@@ -106,6 +110,7 @@ func TestAHandlerThatOutlastsTheStopCausesNoRecovery(t *testing.T) {
 }
 
 func TestTwoSidecarsThatStopDoNotWaitForEachOther(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		stopping := c.Except(c.Node(3))
 		for _, n := range stopping {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/memnet"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -86,6 +87,7 @@ func (c *caches) want(verb string, counts ...string) {
 }
 
 func TestAnInstanceThatMissedPurgesGetsOneFlush(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, stepsOf := range map[string]func(c *caches, n *nodetest.Node) (begin, end func()){
 		"partition": func(c *caches, n *nodetest.Node) (_, _ func()) { return func() { c.Partition(n) }, c.Heal },
 		"pause":     func(_ *caches, n *nodetest.Node) (_, _ func()) { return n.Pause, n.Resume },
@@ -124,6 +126,7 @@ func TestAnInstanceThatMissedPurgesGetsOneFlush(t *testing.T) {
 }
 
 func TestAGatewayThatWasCutOffFlushesOneCacheAfterAnother(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.Partition(c.Node(1))
 		c.purge()
@@ -137,6 +140,7 @@ func TestAGatewayThatWasCutOffFlushesOneCacheAfterAnother(t *testing.T) {
 }
 
 func TestOnlyCallsForEveryInstanceAreRecovered(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.run(c.Node(1), "multicall purge --path /fail --batch 1")
 		c.run(c.Node(1), "multicall purge --path /fail")
@@ -154,6 +158,7 @@ func TestOnlyCallsForEveryInstanceAreRecovered(t *testing.T) {
 }
 
 func TestTheCallOfAnApplicationIsRecoveredAfterItHasDisconnected(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.Partition(c.Node(3))
 		app := c.Node(2).Connect(client.Options{Application: "shop"})
@@ -168,6 +173,7 @@ func TestTheCallOfAnApplicationIsRecoveredAfterItHasDisconnected(t *testing.T) {
 }
 
 func TestAMarkOutlivesItsCallerAndUsersSeeItNowhere(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.Node(3).Kill()
 		c.run(c.Node(2), "multicall purge")
@@ -186,6 +192,7 @@ func TestAMarkOutlivesItsCallerAndUsersSeeItNowhere(t *testing.T) {
 }
 
 func TestASidecarThatStopsAloneSavesItsMarks(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		gateway := c.Node(1)
 		c.Partition(gateway)
@@ -206,6 +213,7 @@ func TestASidecarThatStopsAloneSavesItsMarks(t *testing.T) {
 }
 
 func TestAPurgeWaitsForASidecarThatRestarts(t *testing.T) {
+	quick.SkipHeavy(t)
 	for before := time.Duration(0); before < 2*time.Second; before += 250 * time.Millisecond {
 		withCaches(t, func(t *testing.T, c *caches) {
 			c.Sleep(spread)
@@ -244,6 +252,7 @@ func TestOnlyAMethodWithARecoveryWaitsAndOnlyWhileItsApplicationRuns(t *testing.
 }
 
 func TestACallThatIsOpenWhenItsGatewayStopsMarksItsInstances(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.Partition(c.Node(3))
 		c.Go(func() { c.run(c.Node(1), "multicall purge --timeout 1m") })
@@ -257,6 +266,7 @@ func TestACallThatIsOpenWhenItsGatewayStopsMarksItsInstances(t *testing.T) {
 
 // A load balancer repeats a request that has got no response, but not one with the status 503.
 func TestAGatewayThatStopsClosesItsPortInsteadOfRefusingPurges(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, hasCache := range []bool{true, false} {
 		withCaches(t, func(t *testing.T, c *caches) {
 			n := c.Node(1)
@@ -292,6 +302,7 @@ func TestAGatewayThatStopsClosesItsPortInsteadOfRefusingPurges(t *testing.T) {
 }
 
 func TestAPurgeWhileAllCachesAreAwayIsRecovered(t *testing.T) {
+	quick.SkipHeavy(t)
 	config := func(n *nodetest.Node) string {
 		if n.Name == "node-1" {
 			return hasGateway
@@ -311,6 +322,7 @@ func TestAPurgeWhileAllCachesAreAwayIsRecovered(t *testing.T) {
 }
 
 func TestARollingCallThatMissesOnlyAbsentInstancesIsRecovered(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(_ *testing.T, c *caches) {
 		c.Node(2).Kill()
 		c.Sleep(crashIsDown)
@@ -336,6 +348,7 @@ func TestAnAbcastThatARouteHasMissedIsRecovered(t *testing.T) {
 }
 
 func TestACallThatTheRulesDenyCausesNoRecovery(t *testing.T) {
+	quick.SkipHeavy(t)
 	config := func(*nodetest.Node) string { return recoversPurges + "api: {rules: [{name: purge, call_uids: []}]}" }
 	withCachesOf(t, config, func(t *testing.T, c *caches) {
 		c.Node(3).Kill()
@@ -348,6 +361,7 @@ func TestACallThatTheRulesDenyCausesNoRecovery(t *testing.T) {
 }
 
 func TestARecoveryWorksIfOnlyTheCallerMayCallIt(t *testing.T) {
+	quick.SkipHeavy(t)
 	config := func(n *nodetest.Node) string {
 		if n.Name == "node-2" {
 			return recoversPurges
@@ -364,6 +378,7 @@ func TestARecoveryWorksIfOnlyTheCallerMayCallIt(t *testing.T) {
 }
 
 func TestEachWorkerThatServesAMethodWithAHandlerIsRecovered(t *testing.T) {
+	quick.SkipHeavy(t)
 	o := nodetest.Options{Nodes: 2, NoApps: true, Config: `recover: {"cache: delete": cache.clear}`}
 	inCluster(t, o, func(t *testing.T, w world) {
 		var cleared atomic.Int64
@@ -401,6 +416,7 @@ func TestEachWorkerThatServesAMethodWithAHandlerIsRecovered(t *testing.T) {
 
 // The workers of a node find its next sidecar one after another.
 func TestAWorkerThatReconnectsLateGetsTheCallOrARecovery(t *testing.T) {
+	quick.SkipHeavy(t)
 	for delay, want := range map[time.Duration]string{
 		time.Second:     "2 deleted, 0 cleared",
 		3 * time.Second: "1 deleted, 2 cleared",
@@ -440,6 +456,7 @@ func TestAWorkerThatReconnectsLateGetsTheCallOrARecovery(t *testing.T) {
 }
 
 func TestOnlyTheStrictHealthCheckFailsAtAGatewayThatIsCutOff(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		want := func(path string, want int) {
 			t.Helper()
@@ -463,6 +480,7 @@ func TestOnlyTheStrictHealthCheckFailsAtAGatewayThatIsCutOff(t *testing.T) {
 }
 
 func TestCheckShowsWhyARecoveryFails(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.hosts["node-3"].Kill()
 		c.purge()
@@ -472,6 +490,7 @@ func TestCheckShowsWhyARecoveryFails(t *testing.T) {
 }
 
 func TestCheckFailsUntilTheInstanceOfACrashedSidecarIsRecovered(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.Node(3).Kill()
 		c.purge()
@@ -484,6 +503,7 @@ func TestCheckFailsUntilTheInstanceOfACrashedSidecarIsRecovered(t *testing.T) {
 }
 
 func TestAForgottenMemberHasNoPendingRecovery(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.Node(3).Stop()
 		c.purge()
@@ -494,6 +514,7 @@ func TestAForgottenMemberHasNoPendingRecovery(t *testing.T) {
 }
 
 func TestARouteCanBeItsOwnRecovery(t *testing.T) {
+	quick.SkipHeavy(t)
 	const route = `forward: [{method: reload, url: "http://127.0.0.1:8080/", recover: reload, timeout: 1m}]`
 	inCluster(t, nodetest.Options{Nodes: 2, Config: route}, func(t *testing.T, w world) {
 		_, requests := serveSites(w)
@@ -516,6 +537,7 @@ func TestCheckFindsARecoveryThatIsNotServed(t *testing.T) {
 }
 
 func TestMulticallPrintsTheCommandThatRepeatsIt(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4, Config: hasRoutes}, func(t *testing.T, w world) {
 		servers, _ := serveSites(w)
 		servers[1].Kill()
@@ -539,6 +561,7 @@ func TestMulticallPrintsTheCommandThatRepeatsIt(t *testing.T) {
 }
 
 func TestANewInstanceIsRecoveredWithoutAWarning(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		c.purge()
 		c.Sleep(time.Second)

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/overlay/overlaytest"
@@ -52,6 +53,7 @@ func (w world) awaitRefusal(reason string, nodes ...*nodetest.Node) {
 // Discovery returns nodes that belong to another cluster or have another key. The nodes of both sides must reject the
 // connections.
 func TestAWrongKeyAndAWrongClusterAreRefusedBothWays(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := startAll(t, nodetest.Options{Nodes: 5, ConfigOf: func(n *nodetest.Node) string {
 			return map[string]string{"node-4": otherKey(), "node-5": "cluster: elsewhere"}[n.Name]
@@ -73,6 +75,7 @@ func TestAWrongKeyAndAWrongClusterAreRefusedBothWays(t *testing.T) {
 // All certificates have the same issuer. A node must be rejected because of its cluster, or because the certificate has another
 // name.
 func TestAnotherNodesNameIsRefused(t *testing.T) {
+	quick.SkipHeavy(t)
 	authority := newAuthority(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := startAll(t, nodetest.Options{Nodes: 4, ConfigOf: func(n *nodetest.Node) string {
@@ -162,6 +165,7 @@ func TestACertificateProtectsTheNameOfARunningNode(t *testing.T) {
 
 // Each invalid input on the port must be rejected with a reason. Calls between the members must continue to work.
 func TestNonsenseIsRefusedAndCounted(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		ours, err := keys.FromKeys(nodetest.ClusterName, w.Key)
 		check(t, err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -24,6 +25,7 @@ func withRelays() nodetest.Options {
 }
 
 func TestAListedInstanceThatIsDownDoesNotMakeCallsLarger(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, withRelays(), func(t *testing.T, w world) {
 		caller, victim := w.Node(1), w.Node(2)
 		sent := func() (bytes float64) {
@@ -52,6 +54,7 @@ func TestAListedInstanceThatIsDownDoesNotMakeCallsLarger(t *testing.T) {
 }
 
 func TestAListedInstanceThatReturnsUnnoticedRunsOnlyWhatItsResultAdmits(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, withRelays(), func(t *testing.T, w world) {
 		caller, victim := w.Node(1), w.Node(2)
 		victim.Kill()

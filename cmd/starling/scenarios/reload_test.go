@@ -5,10 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 func TestAMistakeInARouteStopsNeitherATokenNorAStart(t *testing.T) {
+	quick.SkipHeavy(t)
 	config := hasRoutes + hasGateway
 	options := nodetest.Options{Nodes: 1, ConfigOf: func(*nodetest.Node) string { return config }}
 	inCluster(t, options, func(t *testing.T, w world) {
@@ -29,6 +31,7 @@ func TestAMistakeInARouteStopsNeitherATokenNorAStart(t *testing.T) {
 }
 
 func TestCheckReportsAConfigurationThatIsRefusedOrWouldNotStart(t *testing.T) {
+	quick.SkipHeavy(t)
 	config := hasGateway
 	options := nodetest.Options{Nodes: 1, ConfigOf: func(*nodetest.Node) string { return config }}
 	inCluster(t, options, func(_ *testing.T, w world) {
@@ -53,6 +56,7 @@ func TestCheckReportsAConfigurationThatIsRefusedOrWouldNotStart(t *testing.T) {
 }
 
 func TestAMistakeInARouteLosesNoCall(t *testing.T) {
+	quick.SkipHeavy(t)
 	var mistake string
 	inShop(t, func(*nodetest.Node) string { return mistake }, func(t *testing.T, s *shop) {
 		mistake = ", timout: 5s"

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/keys"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -46,6 +47,7 @@ func callAll(t *testing.T, members ...*nodetest.Node) (stop func() int64) {
 
 // The keys of all nodes change, except those of the last one.
 func TestTheKeyIsChangedWithoutARestartOrALostCall(t *testing.T) {
+	quick.SkipHeavy(t)
 	older, newer := keys.New().Reveal(), keys.New().Reveal()
 	set := func(t *testing.T, n *nodetest.Node, key, accept string) {
 		t.Helper()
@@ -97,6 +99,7 @@ func TestTheKeyIsChangedWithoutARestartOrALostCall(t *testing.T) {
 }
 
 func TestADeniedMemberIsRemovedUntilTheListChanges(t *testing.T) {
+	quick.SkipHeavy(t)
 	key, deny := keys.New().Reveal(), ""
 	inCluster(t, nodetest.Options{Nodes: 4, ConfigOf: func(*nodetest.Node) string {
 		return fmt.Sprintf("security: {key: %s, deny: [%s]}", key, deny)
@@ -133,6 +136,7 @@ func TestADeniedMemberIsRemovedUntilTheListChanges(t *testing.T) {
 
 // The authority and the certificates of all nodes except the last one are replaced at once.
 func TestAMemberOfTheOldAuthorityIsRemoved(t *testing.T) {
+	quick.SkipHeavy(t)
 	older, newer := newAuthority(t), newAuthority(t)
 	inCluster(t, nodetest.Options{Nodes: 3, ConfigOf: older.configOf}, func(_ *testing.T, w world) {
 		removed, members := w.Node(3), w.Nodes()[:2]

@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 func TestAnUnusableCertificateDoesNotReplaceAGoodOne(t *testing.T) {
+	quick.SkipHeavy(t)
 	ca := newAuthority(t)
 	inCluster(t, nodetest.Options{Nodes: 2, ConfigOf: ca.configOf}, func(t *testing.T, w world) {
 		n := w.Node(1)
@@ -36,6 +38,7 @@ func TestAnUnusableCertificateDoesNotReplaceAGoodOne(t *testing.T) {
 }
 
 func TestAnExpiredCertificateDoesNotReplaceThatOfTheGateway(t *testing.T) {
+	quick.SkipHeavy(t)
 	ca := newAuthority(t)
 	configOf := func(n *nodetest.Node) string {
 		f := ca.issue(n.Dir(), n.Name, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Minute) })
@@ -67,6 +70,7 @@ func TestAnExpiredCertificateDoesNotReplaceThatOfTheGateway(t *testing.T) {
 }
 
 func TestAFailedStartKeepsEachFile(t *testing.T) {
+	quick.SkipHeavy(t)
 	var more string
 	configOf := func(n *nodetest.Node) string { return fmt.Sprintf("state: {folder: %q}\n", n.Dir()) + more }
 	inCluster(t, nodetest.Options{Nodes: 1, ConfigOf: configOf}, func(t *testing.T, w world) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/extras/recovery"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -58,6 +59,7 @@ var outages = map[string]func(s *shop, n *nodetest.Node) (end func()){
 }
 
 func TestMissedPurgesAreRepeatedWithoutAFlush(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, begin := range outages {
 		t.Run(name, func(t *testing.T) {
 			inShop(t, withRepeat, func(t *testing.T, s *shop) {
@@ -99,6 +101,7 @@ func wantInNoFile(t *testing.T, n *nodetest.Node, text string) {
 }
 
 func TestAGatewayThatWasCutOffRepeatsItsPurges(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
 		s.Partition(s.gateways[0])
 		s.purge(1)
@@ -110,6 +113,7 @@ func TestAGatewayThatWasCutOffRepeatsItsPurges(t *testing.T) {
 }
 
 func TestAFlushTakesThePlaceOfTheRequestsOfALostCaller(t *testing.T) {
+	quick.SkipHeavy(t)
 	losses := map[string]func(s *shop, n *nodetest.Node){
 		"stop":                  func(_ *shop, n *nodetest.Node) { n.Stop() },
 		"crash":                 func(_ *shop, n *nodetest.Node) { n.Kill() },
@@ -140,6 +144,7 @@ func TestAFlushTakesThePlaceOfTheRequestsOfALostCaller(t *testing.T) {
 }
 
 func TestOtherNodesAdoptAHoldIfTheInstanceDoesNot(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
 		s.caches[2].Stop()
 		s.purge(1)
@@ -151,6 +156,7 @@ func TestOtherNodesAdoptAHoldIfTheInstanceDoesNot(t *testing.T) {
 }
 
 func TestKeptRequestsAreAProblemAlsoSoonAfterARestart(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
 		s.purge(1)
 		s.caches[2].Stop()
@@ -164,6 +170,7 @@ func TestKeptRequestsAreAProblemAlsoSoonAfterARestart(t *testing.T) {
 }
 
 func TestAHoldSurvivesTheStopOfAllOtherNodes(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(t *testing.T, s *shop) {
 		s.caches[2].Stop()
 		s.purge(1)
@@ -183,6 +190,7 @@ func TestAHoldSurvivesTheStopOfAllOtherNodes(t *testing.T) {
 
 // The cache sees the hold before the partition, and takes its holder for lost.
 func TestAnEarlierFlushCoversNoLaterRequest(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
 		cache := s.caches[2]
 		s.hosts[cache].Kill()
@@ -202,6 +210,7 @@ func TestAnEarlierFlushCoversNoLaterRequest(t *testing.T) {
 }
 
 func TestEachLimitOfKeptRequestsEndsInAFlush(t *testing.T) {
+	quick.SkipHeavy(t)
 	for reason, exceed := range map[string]func(s *shop){
 		"too_large": func(s *shop) {
 			for n := range recovery.KeptBytesMax >> 19 {
@@ -235,6 +244,7 @@ func TestEachLimitOfKeptRequestsEndsInAFlush(t *testing.T) {
 }
 
 func TestSlowCachesAreNeitherFlushedNorReported(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(t *testing.T, s *shop) {
 		each(s.caches, func(n *nodetest.Node) { s.behave(n, 2*time.Second, 0) })
 		for n := range 20 {
@@ -250,6 +260,7 @@ func TestSlowCachesAreNeitherFlushedNorReported(t *testing.T) {
 }
 
 func TestOnlyTheOwnRouteOfAnInstanceAllowsARepetition(t *testing.T) {
+	quick.SkipHeavy(t)
 	route := func(n *nodetest.Node) string {
 		if n.Name == "node-2" {
 			return ""
@@ -266,6 +277,7 @@ func TestOnlyTheOwnRouteOfAnInstanceAllowsARepetition(t *testing.T) {
 }
 
 func TestAnInstanceThatReturnsWithoutTheKeyIsFlushed(t *testing.T) {
+	quick.SkipHeavy(t)
 	keys := ", repeat: true"
 	inShop(t, func(*nodetest.Node) string { return keys }, func(_ *testing.T, s *shop) {
 		s.caches[2].Stop()
@@ -279,6 +291,7 @@ func TestAnInstanceThatReturnsWithoutTheKeyIsFlushed(t *testing.T) {
 }
 
 func TestARollingCallIsNeverRepeated(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
 		s.caches[2].Kill()
 		s.purge("1?starling-batch=1")
@@ -289,6 +302,7 @@ func TestARollingCallIsNeverRepeated(t *testing.T) {
 }
 
 func TestARepetitionWaitsForAReload(t *testing.T) {
+	quick.SkipHeavy(t)
 	const all = "PURGE /1, POST /reload"
 	for status, want := range map[int]string{0: "POST /reload, PURGE /1", 500: "BAN /, POST /reload, BAN /"} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
@@ -309,6 +323,7 @@ func TestARepetitionWaitsForAReload(t *testing.T) {
 }
 
 func TestAReloadThatTimesOutInAStallCausesNoFlush(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
 		end := outages["stall"](s, s.caches[2])
 		s.send(s.gateways[1], "POST /all/reload", "", "")
@@ -344,6 +359,7 @@ func TestARepetitionHasTheWholeRequestOfAnApplication(t *testing.T) {
 }
 
 func TestACallerSharesAMissWithinASecondAlsoAfterAnOverload(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(t *testing.T, s *shop) {
 		gateway := s.gateways[0]
 		each(s.Except(gateway), (*nodetest.Node).Pause)
@@ -364,6 +380,7 @@ func TestACallerSharesAMissWithinASecondAlsoAfterAnOverload(t *testing.T) {
 
 // Client libraries before 0.10.0 retry by ID, and must not flush caches by that.
 func TestAMissedCallToANodeIDIsRepeatedToo(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
 		gateway := s.gateways[0]
 		s.Partition(s.Node(3))

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -52,6 +53,7 @@ func dialsForCalls(n *nodetest.Node) (dials float64) {
 }
 
 func TestManySmallRepliesPassARelayWithoutHarmingASlowLink(t *testing.T) {
+	quick.SkipHeavy(t)
 	const calls, budget = 64, 32 << 20
 	options := nodetest.Options{Nodes: 24, Config: "tuning: {direct_max: 0}", Budget: budget}
 	inCluster(t, options, func(t *testing.T, w world) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -56,6 +57,7 @@ func TestAnApplicationThatStopsJustAfterItsSidecarFailsNoCall(t *testing.T) {
 }
 
 func TestALateSuccessorCountsFromItsFirstResponse(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		w.Node(3).Stop()
 		w.Node(3).App().Kill()
@@ -84,6 +86,7 @@ func TestAStoppingSidecarRunsItsOwnCallsAndWaitsForNoOther(t *testing.T) {
 }
 
 func TestAnApplicationThatDoesNotReconnectStillCounts(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, stop := range []func(*nodetest.Node){(*nodetest.Node).Stop, (*nodetest.Node).Kill} {
 		inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 			stop(w.Node(3))
@@ -101,6 +104,7 @@ func TestAnApplicationThatDoesNotReconnectStillCounts(t *testing.T) {
 }
 
 func TestACallThatExcludesItsNodeDoesNotWaitForItsPredecessor(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		w.Node(1).Stop()
 		w.Node(1).App().Kill()
@@ -114,6 +118,7 @@ func TestACallThatExcludesItsNodeDoesNotWaitForItsPredecessor(t *testing.T) {
 }
 
 func TestACallToAProcessIDNeverRunsOnItsSuccessor(t *testing.T) {
+	quick.SkipHeavy(t)
 	o := nodetest.Options{
 		Nodes: 3, Config: "recover: {count: demo.echo}\nrepeat: [count]",
 		ConfigOf: func(n *nodetest.Node) string { return listInFile(n, shopList[:3]...) },
@@ -174,6 +179,7 @@ func TestAnAbcastNamesTheInstanceOfARestartingSidecar(t *testing.T) {
 }
 
 func TestACallThatRequiresServingWaitsThroughTwoQuickRestarts(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		third := w.Node(3)
 		third.Stop()

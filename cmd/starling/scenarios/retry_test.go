@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 // Calls begin in each phase of an orderly stop. A second stop comes before the application has reconnected.
 func TestARetryRunsOnceOnAnInstanceWhoseSidecarRestarts(t *testing.T) {
+	quick.SkipHeavy(t)
 	for restarts := range 3 {
 		t.Run(fmt.Sprint(restarts, " restarts"), func(t *testing.T) {
 			inCluster(t, nodetest.Options{Nodes: 2}, func(t *testing.T, w world) {

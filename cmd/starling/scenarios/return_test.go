@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -28,6 +29,7 @@ func TestAMessageForTheEarlierProcessOfANodeHasAGap(t *testing.T) {
 }
 
 func TestANameHasOneResultWhileTwoOfItsProcessesAreMembers(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		w.Node(2).Kill()
 		w.Node(3).Restart() // two nodes cannot report each other, so their earlier processes stay members for a moment
@@ -48,6 +50,7 @@ func TestANameHasOneResultWhileTwoOfItsProcessesAreMembers(t *testing.T) {
 }
 
 func TestACandidateThatWasPausedDoesNotDisplaceTheLeader(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		var terms [3]atomic.Int32
 		first, resign := context.WithCancel(t.Context())

@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestNodesThatApplyForAVacantRoleTogetherHaveOneLeader(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		for i, delay := range []time.Duration{0, 20 * time.Millisecond, 300 * time.Millisecond} {
 			w.Delay(w.Node(1), w.Node(2), delay)
@@ -81,6 +83,7 @@ func TestTheNextLeaderBeginsWhenTheWorkOfAClosedClientHasEnded(t *testing.T) {
 }
 
 func TestTheLeaderOfThreeNodesWorksThroughTheEndOfAPartition(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		var l slowLeaders
 		for _, n := range w.Nodes() {
@@ -97,6 +100,7 @@ func TestTheLeaderOfThreeNodesWorksThroughTheEndOfAPartition(t *testing.T) {
 }
 
 func TestTheSmallerSideDoesNotDisplaceTheLeaderAfterAPartition(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 5, NoApps: true}, func(t *testing.T, w world) {
 		var l slowLeaders
 		// The second one waits on the smaller side, with an earlier turn than the third.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -61,6 +62,7 @@ func outcomes(list []client.NodeVerdict) string {
 }
 
 func TestARollingCallRunsInBatchesAndStopsAfterFailures(t *testing.T) {
+	quick.SkipHeavy(t)
 	const ok, failed, skipped = "replied/yes ", "app_error/yes ", "not_attempted/no "
 	inCluster(t, nodetest.Options{Nodes: 5}, func(t *testing.T, w world) {
 		ran := serveReload(w)
@@ -113,6 +115,7 @@ func TestARollingCallRunsInBatchesAndStopsAfterFailures(t *testing.T) {
 }
 
 func TestARollingCallEndsWithItsCaller(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		ran := serveReload(w)
 		for _, pause := range []time.Duration{0, 5 * time.Second} {
@@ -151,6 +154,7 @@ func TestARollingCallReportsNodesThatChangeMeanwhile(t *testing.T) {
 }
 
 func TestTheCommandMakesRollingCalls(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		serveReload(w)
 		for command, want := range map[string]struct {

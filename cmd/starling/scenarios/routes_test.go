@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -49,6 +50,7 @@ func (w world) offer(
 }
 
 func TestNodesWithoutASubscriberReceiveNeitherBusyTopicsNorLargeMessages(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4, NoApps: true}, func(t *testing.T, w world) {
 		files, room := w.count(w.Node(2).Client(), "files", 0), w.count(w.Node(2).Client(), "room", 0)
 		w.Sleep(5 * time.Second)
@@ -78,6 +80,7 @@ func TestNodesWithoutASubscriberReceiveNeitherBusyTopicsNorLargeMessages(t *test
 }
 
 func TestLateSubscribersOfABusyTopicMissNothing(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4, NoApps: true}, func(t *testing.T, w world) {
 		w.Delay(w.Node(1), w.Node(3), 30*time.Millisecond)
 		accepted, stop := w.chat(func(n int) []client.CallOption {
@@ -110,6 +113,7 @@ func TestLateSubscribersOfABusyTopicMissNothing(t *testing.T) {
 }
 
 func TestAnOrderlyRestartOfABusyPublisherCausesNoGap(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(_ *testing.T, w world) {
 		r := w.count(w.Node(2).Client(), "t", 0)
 		w.publishAll("t", 0, 10, large)
@@ -136,6 +140,7 @@ func TestANewNodeJoinsTheRoutesOfOthers(t *testing.T) {
 }
 
 func TestTheGapOfAPublisherThatLeftBehindAPartitionPrecedesItsNextProcess(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4, NoApps: true}, func(_ *testing.T, w world) {
 		r := w.count(w.Node(2).Client(), "t", 0)
 		w.publishAll("t", 0, 1, 4)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/strategies/static"
@@ -47,6 +48,7 @@ func (s *namedSeed) options() nodetest.Options {
 }
 
 func TestMembersFindTheReplacementOfTheirOnlySeed(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, end := range []func(*nodetest.Node){(*nodetest.Node).Stop, (*nodetest.Node).Kill} {
 		seed := &namedSeed{}
 		inCluster(t, seed.options(), func(t *testing.T, w world) {
@@ -65,6 +67,7 @@ func TestMembersFindTheReplacementOfTheirOnlySeed(t *testing.T) {
 }
 
 func TestARetiredSeedCausesNoLastingLookups(t *testing.T) {
+	quick.SkipHeavy(t)
 	for after, seed := range map[time.Duration]*namedSeed{
 		spread:                        {others: []string{"10.0.0.2:7827"}},
 		spread + restart.ExpectedBack: {},
@@ -82,6 +85,7 @@ func TestARetiredSeedCausesNoLastingLookups(t *testing.T) {
 }
 
 func TestCallsNameTheMembersThatAreNotBackFromAJointRestart(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, end := range []func(*nodetest.Node){(*nodetest.Node).Stop, (*nodetest.Node).Kill} {
 		inCluster(t, (&namedSeed{}).options(), func(t *testing.T, w world) {
 			w.Sleep(time.Minute)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -42,6 +43,7 @@ func (w world) publishInLoop(topic string, from, to int) time.Duration {
 }
 
 func TestAMessageNeedsOneHopInASmallCluster(t *testing.T) {
+	quick.SkipHeavy(t)
 	const oneWay = 10 * time.Millisecond
 	inCluster(t, nodetest.Options{Nodes: 10, NoApps: true}, func(t *testing.T, w world) {
 		w.delayAll(oneWay)
@@ -76,6 +78,7 @@ func TestAMessageNeedsOneHopInASmallCluster(t *testing.T) {
 }
 
 func TestMessagesInQuickSuccessionShareBroadcasts(t *testing.T) {
+	quick.SkipHeavy(t)
 	const topics, messages = 60, 3000
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
 		received := make(chan client.Event, 2*messages)
@@ -123,6 +126,7 @@ func TestMessagesInQuickSuccessionShareBroadcasts(t *testing.T) {
 }
 
 func TestADialogOverTopicsIsNotSlowedDown(t *testing.T) {
+	quick.SkipHeavy(t)
 	const turns, roundTrip = 1000, 2 * nodetest.Latency
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
 		echo, err := w.Node(2).Client().Listen(w.Context(), "ping")
@@ -155,6 +159,7 @@ func TestADialogOverTopicsIsNotSlowedDown(t *testing.T) {
 
 // The mark for ExceptSelf makes some of these messages just too large to be gathered. They must wait for room.
 func TestMessagesNearTheSizeForGatheringKeepTheirRoute(t *testing.T) {
+	quick.SkipHeavy(t)
 	const messages = 3000
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		w.delayAll(40 * time.Millisecond)
@@ -173,6 +178,7 @@ func TestMessagesNearTheSizeForGatheringKeepTheirRoute(t *testing.T) {
 }
 
 func TestTheRoundTripDoesNotLimitATopicWithOneSubscriber(t *testing.T) {
+	quick.SkipHeavy(t)
 	const messages = 5000
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		w.delayAll(40 * time.Millisecond)

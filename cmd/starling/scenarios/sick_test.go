@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/extras/gateway"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
@@ -35,6 +36,7 @@ func (s *shop) wantPurges(want int) {
 }
 
 func TestCallsDoNotWaitAgainForACacheThatHangs(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(t *testing.T, s *shop) {
 		end := outages["stall"](s, s.caches[2])
 		// Neither a short timeout counts, nor the same request twice.
@@ -55,6 +57,7 @@ func TestCallsDoNotWaitAgainForACacheThatHangs(t *testing.T) {
 }
 
 func TestAnUnavailableCacheHasMissedOnlyAPurgeThatWorksElsewhere(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(t *testing.T, s *shop) {
 		purge := func(page string, status int, sick ...*nodetest.Node) (isFollowedUp bool) {
 			each(sick, func(n *nodetest.Node) { s.behave(n, 0, status) })
@@ -79,6 +82,7 @@ func (s *shop) withFewCalls() {
 }
 
 func TestAFullQueueLosesNoPurge(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(t *testing.T, s *shop) {
 		end := outages["stall"](s, s.caches[2])
 		for n := range gateway.RequestsMax {
@@ -106,6 +110,7 @@ func TestAFullQueueLosesNoPurge(t *testing.T) {
 }
 
 func TestAGatewayThatStopsFinishesItsQueueOrHasTheCachesFlushed(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, noKeys, func(t *testing.T, s *shop) {
 		const purges = 30
 		stopInBurst := func(delay time.Duration) {
@@ -130,6 +135,7 @@ func TestAGatewayThatStopsFinishesItsQueueOrHasTheCachesFlushed(t *testing.T) {
 }
 
 func TestAPurgeIsRepeatedIfALateReloadEndsWhileItIsOpen(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {
 		end := outages["closed port"](s, s.caches[0])
 		s.send(s.gateways[0], "POST /all/reload", "", "")
@@ -143,6 +149,7 @@ func TestAPurgeIsRepeatedIfALateReloadEndsWhileItIsOpen(t *testing.T) {
 }
 
 func TestCachesShareARepetitionAndDoNotWaitForASlowOne(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(t *testing.T, s *shop) {
 		const purges = 20
 		each(s.caches, func(n *nodetest.Node) { s.hosts[n].Kill() })

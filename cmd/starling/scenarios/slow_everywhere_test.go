@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc"
 )
 
 func TestRequestsThatAreSlowEverywhereFailNoQuickOne(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(t *testing.T, s *shop) {
 		each(s.caches, func(n *nodetest.Node) { s.behave(n, time.Minute, 0) })
 		for page := range 10 {

@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestCountersDoNotGrowWhileNodesAreReplaced(t *testing.T) {
+	quick.SkipHeavy(t)
 	const nodes, rounds, keys = 3, 6, 10
 	inCluster(t, nodetest.Options{Nodes: nodes, NoApps: true, Config: "state: {groups: [shop]}"}, func(t *testing.T, w world) {
 		added := 0

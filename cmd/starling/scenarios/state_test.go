@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -20,6 +21,7 @@ import (
 func stateFolder(n *nodetest.Node) string { return filepath.Join(n.Dir(), "state") }
 
 func TestOnlyTheNodesOfAStateGroupHaveItsBuckets(t *testing.T) {
+	quick.SkipHeavy(t)
 	groups := map[string]string{"node-1": "shop", "node-2": "shop"}
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true, ConfigOf: func(n *nodetest.Node) string {
 		return fmt.Sprintf("state: {folder: %q, groups: [%s]}", stateFolder(n), groups[n.Name])
@@ -120,6 +122,7 @@ func TestSettingsAndCountersSurviveWhenAllNodesStop(t *testing.T) {
 // Both sides of a partition write. Afterwards all nodes show the same entries, and report which keys both sides have changed. The
 // entries outlive their writers.
 func TestSharedEntriesOutliveTheirWritersAndShowConflicts(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3, NoApps: true}, func(t *testing.T, w world) {
 		alone, others := w.Node(1), w.Except(w.Node(1))
 		w.must(alone, "state put flags dark-mode on --policy lww")

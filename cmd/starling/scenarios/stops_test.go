@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -68,6 +69,7 @@ func (w world) castDuring(do func()) (accepted int64) {
 }
 
 func TestNoCastDisappearsWhileASidecarRestarts(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, restarted := range map[string]int{"of the receiver": 1, "of the sender": 2} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, nodetest.Options{Nodes: 2}, func(_ *testing.T, w world) {
@@ -86,6 +88,7 @@ func TestNoCastDisappearsWhileASidecarRestarts(t *testing.T) {
 }
 
 func TestNoCastDisappearsInAnOutage(t *testing.T) {
+	quick.SkipHeavy(t)
 	faults := map[string]func(w world, outage time.Duration){
 		"partition": func(w world, outage time.Duration) {
 			w.Partition(w.Node(1))
@@ -165,6 +168,7 @@ func TestACallWithARecoveryRunsWhileAHandlerDelaysTheStopOfItsCaller(t *testing.
 }
 
 func TestASidecarThatStopsLetsWaitingCastsRunAndReportsTheRest(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 2}, func(t *testing.T, w world) {
 		var j jobs
 		j.startWorker(w.Node(1), time.Second)
@@ -230,6 +234,7 @@ func TestCastsAreCountedWhileTheOnlyWorkerIsReplaced(t *testing.T) {
 }
 
 func TestASubscriberWithPatienceLosesNoSlowJobs(t *testing.T) {
+	quick.SkipHeavy(t)
 	for patience, isWaitedFor := range map[time.Duration]bool{0: false, 5 * time.Second: true} {
 		inCluster(t, nodetest.Options{Nodes: 2}, func(t *testing.T, w world) {
 			const count = 100

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestTopicsShowsTheSubscribersAndRatesOfAllNodes(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		want := func(command string, wantCode int, lines ...string) {
 			t.Helper()

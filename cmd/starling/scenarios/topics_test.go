@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -83,6 +84,7 @@ var waysToPublish = map[string][]client.CallOption{
 }
 
 func TestAllKindsOfMessagesKeepTheirOrder(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.Start(t, nodetest.Options{Nodes: 3, NoApps: true})
 		var readers [3]*reader
@@ -108,6 +110,7 @@ func TestAllKindsOfMessagesKeepTheirOrder(t *testing.T) {
 }
 
 func TestAMessageDuringAPartitionArrivesOrHasAGap(t *testing.T) {
+	quick.SkipHeavy(t)
 	for kind, opts := range waysToPublish {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -148,6 +151,7 @@ func TestAGapTakesThePlaceOfABodyThatIsLost(t *testing.T) {
 }
 
 func TestTheLastMessagesOfASenderThatEndsHaveAGap(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, end := range map[string]func(*nodetest.Node){"stopped": (*nodetest.Node).Stop, "killed": (*nodetest.Node).Kill} {
 		for _, apart := range []time.Duration{0, 20 * time.Second} {
 			t.Run(fmt.Sprint(name, " after ", apart), func(t *testing.T) {
@@ -190,6 +194,7 @@ func TestAnOrderlyRestartOfTheSenderCausesNoGap(t *testing.T) {
 
 // The new process first meets only a node that has missed the message, and gets it later.
 func TestARestartedReceiverDeliversNoMessageAgain(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.Start(t, nodetest.Options{Nodes: 3, NoApps: true})
 		r := readTopic(c, c.Node(2), "prices")
@@ -213,6 +218,7 @@ func TestARestartedReceiverDeliversNoMessageAgain(t *testing.T) {
 }
 
 func TestMessagesOfANodeThatStartedBehindAPartitionHaveAGap(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.Start(t, nodetest.Options{Nodes: 2, NoApps: true})
 		r := readTopic(c, c.Node(1), "prices")
@@ -282,6 +288,7 @@ func TestManySubscriptionsSurviveARestartOfTheSidecar(t *testing.T) {
 
 // The receiver fetches the messages of all processes at the same time.
 func TestMessagesKeepTheirOrderAcrossRestartsOfTheSender(t *testing.T) {
+	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.Start(t, nodetest.Options{Nodes: 4, NoApps: true})
 		r := readTopic(c, c.Node(1), "prices")

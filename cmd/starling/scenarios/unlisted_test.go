@@ -9,6 +9,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -16,6 +17,7 @@ import (
 // These tests have platforms that list an instance only when it is healthy.
 
 func TestANodeThatExpectsOthersIsNotTheClusterWhileTheListIsEmpty(t *testing.T) {
+	quick.SkipHeavy(t)
 	for expect, waits := range map[string]bool{"1": false, "2": true} {
 		synctest.Test(t, func(t *testing.T) {
 			config := func(n *nodetest.Node) string {
@@ -40,6 +42,7 @@ func TestANodeThatExpectsOthersIsNotTheClusterWhileTheListIsEmpty(t *testing.T) 
 }
 
 func TestOnlyATaskThatHasNeverServedAndIsNotListedIsExcused(t *testing.T) {
+	quick.SkipHeavy(t)
 	lacksIt := func(n *nodetest.Node) string { return listInFile(n, shopList[:2]...) }
 	for name, c := range map[string]struct {
 		config    func(*nodetest.Node) string
@@ -72,6 +75,7 @@ func TestOnlyATaskThatHasNeverServedAndIsNotListedIsExcused(t *testing.T) {
 }
 
 func TestATaskIsExcusedFromTheMomentAtWhichItJoins(t *testing.T) {
+	quick.SkipHeavy(t)
 	config := func(n *nodetest.Node) string { return listInFile(n, shopList[:2]...) }
 	inCluster(t, nodetest.Options{Nodes: 2, ConfigOf: config}, func(t *testing.T, w world) {
 		each(w.Nodes(), func(n *nodetest.Node) { n.App().Serve("clear", nodetest.Echo) })
@@ -86,6 +90,7 @@ func TestATaskIsExcusedFromTheMomentAtWhichItJoins(t *testing.T) {
 
 // No member remembers the earlier sidecars then.
 func TestAnApplicationThatOutlastsAllSidecarsIsNotExcusedAsStarting(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, c := range map[string]struct {
 		end       func(*nodetest.Node)
 		isDrained bool

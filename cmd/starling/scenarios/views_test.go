@@ -7,10 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
 func TestStatusShowsHowTheViewsReplaceAPeer(t *testing.T) {
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 8, NoApps: true}, func(t *testing.T, w world) {
 		self := w.Node(1)
 		// awaitViews waits until each of these nodes is in exactly one view, and returns the active view.

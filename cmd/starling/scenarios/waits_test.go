@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
 func TestACallSaysThatItHasWaitedForASidecarThatRestarts(t *testing.T) {
+	quick.SkipHeavy(t)
 	withCaches(t, func(t *testing.T, c *caches) {
 		restart := func() {
 			c.Node(2).Stop()
@@ -43,6 +45,7 @@ func TestACallSaysThatItHasWaitedForASidecarThatRestarts(t *testing.T) {
 }
 
 func TestAGatewaySaysWhatElseItHasWaitedFor(t *testing.T) {
+	quick.SkipHeavy(t)
 	inShop(t, noKeys, func(t *testing.T, s *shop) {
 		s.stopTogether(s.Nodes()...)
 		s.Partition(s.caches[2])
@@ -57,6 +60,7 @@ func TestAGatewaySaysWhatElseItHasWaitedFor(t *testing.T) {
 }
 
 func TestAFailedResultSaysWhatWillMakeUpForIt(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, c := range []struct {
 		route         func(*nodetest.Node) string
 		command, want string

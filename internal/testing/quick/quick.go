@@ -1,5 +1,6 @@
 // Package quick makes a plain `go test` quick and repeatable. In a package whose tests import it, -short is the
-// default, and property tests have a fixed seed. `go test -short=false` runs the long parts too.
+// default, and property tests have a fixed seed. `go test -short=false` runs the long parts too, and the
+// heavy tests, which call [SkipHeavy].
 //
 // The switch is Go's own flag, because libraries such as rapid and discoverytest read it, and because Go's test cache
 // never takes the result of a quick run for that of a full one.
@@ -55,4 +56,18 @@ func Seeds(all uint64) uint64 {
 		return max(1, all/Share)
 	}
 	return all
+}
+
+// HeavyVariable is the environment variable that adds the heavy tests, in their short form, to a quick run.
+const HeavyVariable = "STARLING_TEST_HEAVY"
+
+// SkipHeavy skips a test in a quick run. A test is heavy if it needs much CPU time, or if a timeout of the product can
+// fail it on a busy machine. It runs with -short=false, with [HeavyVariable], or if -run selects it.
+func SkipHeavy(t *testing.T) {
+	t.Helper()
+	isSelected := flag.Lookup("test.run").Value.String() != ""
+	isWanted := isSelected || os.Getenv(HeavyVariable) != ""
+	if testing.Short() && !isWanted {
+		t.Skipf("the test is heavy; set %s=1 or -short=false", HeavyVariable)
+	}
 }

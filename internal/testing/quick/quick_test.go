@@ -37,3 +37,24 @@ func TestOnlyAFlagSelectsTheLongParts(t *testing.T) {
 		}
 	}
 }
+
+func TestAHeavyTestRunsOnlyOnRequest(t *testing.T) {
+	if os.Getenv("PRINT_SETTINGS") != "" {
+		quick.SkipHeavy(t)
+		return
+	}
+	for _, tt := range []struct{ flags, variable, want string }{
+		{"", "", "SKIP"},
+		{"-test.short", "", "SKIP"},
+		{"-test.short", "1", "PASS"},
+		{"-test.short=false", "", "PASS"},
+		{"-test.run=Heavy", "", "PASS"},
+	} {
+		child := exec.CommandContext(t.Context(), os.Args[0], strings.Fields("-test.v "+tt.flags)...)
+		child.Env = append(os.Environ(), "PRINT_SETTINGS=1", quick.HeavyVariable+"="+tt.variable)
+		out, err := child.CombinedOutput()
+		if want := "--- " + tt.want + ": " + t.Name(); err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("%q with the variable %q: %v, want %q in:\n%s", tt.flags, tt.variable, err, want, out)
+		}
+	}
+}

@@ -273,6 +273,7 @@ func TestALinkIsReplacedByOneToAReturnedMemberOnly(t *testing.T) {
 }
 
 func TestAClusterMakesAtMostTenProbesPerSecond(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, size := range []int{1, 50} {
 		var members []*protocol.Member
 		for i := range size {

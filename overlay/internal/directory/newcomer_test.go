@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -63,6 +64,7 @@ func (c *cluster) invent(first, count int, silent bool) {
 
 // TestOnlyAFewInventedMembersAreCalled introduces hundreds of members that do not exist, again and again. Meanwhile, a node joins that exists.
 func TestOnlyAFewInventedMembersAreCalled(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, silent := range []bool{false, true} {
 		t.Run(fmt.Sprintf("silent address: %v", silent), func(t *testing.T) {
 			nodes := 16

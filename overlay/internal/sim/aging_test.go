@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -25,6 +26,7 @@ func agingConfig(seed uint64) Config {
 
 // The first node outlives 120 replacements of the four others. Each successor has a new name and the same address.
 func TestAClusterAgesWithoutHarm(t *testing.T) {
+	quick.SkipHeavy(t)
 	const nodes, replacements = 5, 120
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		w := New(agingConfig(seed))

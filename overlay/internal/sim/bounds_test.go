@@ -4,12 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // These tests check time limits. The time is simulated, so the results do not depend on the machine.
 
 func TestSixtyFourNodesAreOneClusterWithinTenSeconds(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		w := start(t, seed, 64, 3)
 		took := waitFor(t, w, 10*time.Second, w.Settled)
@@ -23,6 +25,7 @@ func TestSixtyFourNodesAreOneClusterWithinTenSeconds(t *testing.T) {
 }
 
 func TestAllNodesSeeACrashWithinOneAndAHalfSeconds(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 8, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 64)
 		victim := w.Nodes[seed%64]
@@ -32,6 +35,7 @@ func TestAllNodesSeeACrashWithinOneAndAHalfSeconds(t *testing.T) {
 }
 
 func TestAPausedNodeIsDownWithinSixSecondsAndAccusesNobodyWhenItReturns(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 8, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 64)
 		victim := w.Nodes[(7*seed)%64]
@@ -69,6 +73,7 @@ func countAccusations(m protocol.Message, by *Node) int {
 }
 
 func TestAnIsolatedCallerGetsUnreachableForAllNodesAtItsTimeout(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		for _, before := range []time.Duration{0, 10 * time.Millisecond, 2 * time.Second} {
 			w := startSettled(t, seed, 16)
@@ -86,6 +91,7 @@ func TestAnIsolatedCallerGetsUnreachableForAllNodesAtItsTimeout(t *testing.T) {
 }
 
 func TestACallToSixtyFourNodesGetsSixtyFourReplies(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 3, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 64)
 		slowest := time.Duration(0)
@@ -101,6 +107,7 @@ func TestACallToSixtyFourNodesGetsSixtyFourReplies(t *testing.T) {
 }
 
 func TestAPausedNodeDelaysOnlyItsOwnResult(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 64)
 		stopped, caller := w.Nodes[5], w.Nodes[(9+seed)%64]
@@ -116,6 +123,7 @@ func TestAPausedNodeDelaysOnlyItsOwnResult(t *testing.T) {
 // TestASlowNodeDoesNotDelayLargeRequestsToOthers: one node has 2 Mbit/s, and needs 0.8 s for the request. The others do not
 // wait for it. Each node gets the request once.
 func TestASlowNodeDoesNotDelayLargeRequestsToOthers(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 10, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 24)
 		slow, caller := w.Nodes[5], w.Nodes[6+seed%18]
@@ -140,6 +148,7 @@ func TestASlowNodeDoesNotDelayLargeRequestsToOthers(t *testing.T) {
 // TestANodeThatStopsDuringACallDelaysNoOther: the others have their results within a second, whatever the stopped node had
 // to forward or to return.
 func TestANodeThatStopsDuringACallDelaysNoOther(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, size := range []int{32, 200_000} {
 		forSeeds(t, 20, func(t *testing.T, seed uint64) {
 			w := startSettled(t, seed, 24)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -20,6 +21,7 @@ func connectWhileSlow(t *testing.T, lag time.Duration) *World {
 }
 
 func TestOneSlowMomentFailsNoLaterCall(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, lag := range []time.Duration{30 * time.Millisecond, 200 * time.Millisecond} {
 		w := connectWhileSlow(t, lag)
 		w.Lag(w.Nodes[0], 0)
@@ -34,6 +36,7 @@ func TestOneSlowMomentFailsNoLaterCall(t *testing.T) {
 
 // The simulator itself checks that no handler starts after its deadline.
 func TestALinkThatStaysSlowReturnsResultsInTime(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := connectWhileSlow(t, 200*time.Millisecond)
 	for timeout := 100 * time.Millisecond; timeout <= 3*time.Second; timeout += 100 * time.Millisecond {
 		call := w.Nodes[0].Ask(protocol.Selector{}, timeout, 32, 0)

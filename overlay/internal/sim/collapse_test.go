@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -67,6 +68,7 @@ func countFailed(calls []*Call) (failed int) {
 // The cores carry the cluster and its calls, but neither a connection from each caller to each late node, nor another
 // ping for each late one.
 func TestAnOverloadEndsWhenItsCauseEnds(t *testing.T) {
+	quick.SkipHeavy(t)
 	nodes := 100
 	if testing.Short() {
 		nodes = 70 // with fewer, each caller connects to all others in advance

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -60,6 +61,7 @@ func waitForEqual(t *testing.T, w *World, limit time.Duration) {
 }
 
 func TestAWriteInAGroupNeedsOneMessageForEachOfItsNodes(t *testing.T) {
+	quick.SkipHeavy(t)
 	w, group := startShop(t, 1, 10, 20)
 	group[0].Write(KeyIn(shop, "online"))
 	waitForEqual(t, w, 50*time.Millisecond)
@@ -83,6 +85,7 @@ func TestAnUnusedGroupSendsNothingAfterTheStart(t *testing.T) {
 }
 
 func TestAGroupHasEqualEntriesAfterAPartition(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		w, group := startShop(t, seed, 8, 6)
 		writeShop(group...)
@@ -100,6 +103,7 @@ func TestAGroupHasEqualEntriesAfterAPartition(t *testing.T) {
 }
 
 func TestUpdatesPassANodeThatHasFailed(t *testing.T) {
+	quick.SkipHeavy(t)
 	for name, c := range map[string]struct {
 		fail  func(*World, *Node)
 		limit time.Duration
@@ -122,6 +126,7 @@ func TestUpdatesPassANodeThatHasFailed(t *testing.T) {
 
 // Each round starts many new nodes at once, so that most of them have only new neighbors.
 func TestEntriesOfAGroupSurviveWhenAllItsNodesAreReplaced(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 10, func(t *testing.T, seed uint64) {
 		w, old := startShop(t, seed, 4, 1)
 		old[0].WriteSharedIn(shop, protocol.SharedAdd)
@@ -150,6 +155,7 @@ func TestEntriesOfAGroupSurviveWhenAllItsNodesAreReplaced(t *testing.T) {
 }
 
 func TestNodesOfAGroupReportThatTheyCannotReachEachOther(t *testing.T) {
+	quick.SkipHeavy(t)
 	w, group := startShop(t, 1, 8, 2)
 	silent := func(want ...peer.ID) func() string {
 		return func() string {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -12,6 +13,7 @@ import (
 // still names all nodes, or each half knows only itself ("remembered"). Then the nodes must remember the others. This must not
 // take longer after a longer partition.
 func TestHalvesThatWereCutApartAreOneWithinAMinute(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, tt := range []struct {
 		name       string
 		nodes      int
@@ -55,6 +57,7 @@ func TestHalvesThatWereCutApartAreOneWithinAMinute(t *testing.T) {
 // TestTheLastBroadcastBeforeTheEndOfAPartitionIsReportedAsMissing: the origin sends nothing after it, and the other half cannot receive
 // it any more.
 func TestTheLastBroadcastBeforeTheEndOfAPartitionIsReportedAsMissing(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 8)
 		discover(w.Nodes, w.Nodes)
@@ -104,6 +107,7 @@ func discover(nodes, others []*Node) {
 // reports cross when the sides meet. They come with the exchange of records, and after a short partition also as
 // repeated broadcasts.
 func TestNoMemberIsDownOnItsOwnSideWhenAPartitionEnds(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, tt := range []struct {
 		nodes, cutOff int
 		cut           time.Duration

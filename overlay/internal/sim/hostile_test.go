@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -343,6 +344,7 @@ func attackAll(t *testing.T, total *Report) {
 }
 
 func TestAHostilePeerIsIgnoredAndHarmsNobody(t *testing.T) {
+	quick.SkipHeavy(t)
 	total := NewReport()
 	attackAll(t, &total)
 }

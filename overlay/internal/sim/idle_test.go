@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 func TestAnIdleClusterIsQuiet(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := startSettled(t, 1, 20)
 	w.Run(40 * time.Second)
 	w.Report = NewReport()

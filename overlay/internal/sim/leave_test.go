@@ -4,11 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // The nodes are slow, so that many end before they have forwarded what they heard from others.
 func TestThreeNodesThatStayKnowThatAllOthersHaveLeft(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 20, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 30)
 		for _, n := range w.Nodes {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/race"
 	"github.com/starlingmesh/starling/overlay/internal/core"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -20,6 +21,7 @@ import (
 
 // TestALiarLiesInEveryField fails if the protocol has a message, or a field in it, that a liar does not change.
 func TestALiarLiesInEveryField(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := start(t, 1, 3, 1)
 	l := w.Nodes[0].startLying()
 	var names []string
@@ -195,6 +197,7 @@ var liarsFlag = flag.Uint64("liars", 400, "number of simulations of TestLiars; a
 
 // TestLiars simulates small clusters in which one member lies. With -seed, it runs only one simulation, and with -v it prints the events.
 func TestLiars(t *testing.T) {
+	quick.SkipHeavy(t)
 	if race.Enabled {
 		t.Skip("each simulation has only one goroutine, so the race detector finds nothing")
 	}

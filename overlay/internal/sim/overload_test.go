@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -34,6 +35,7 @@ func startOverloaded(seed uint64) *World {
 // TestAnOverloadedClusterSettlesByItself: the cores carry the formed cluster, but not its start and the work of false
 // suspicions together.
 func TestAnOverloadedClusterSettlesByItself(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 2, func(t *testing.T, seed uint64) {
 		w := startOverloaded(seed)
 		took := waitFor(t, w, 90*time.Second, func() string {
@@ -74,6 +76,7 @@ func TestAnOverloadedClusterStillNoticesADeadMember(t *testing.T) {
 
 // TestAnOutageDoesNotFeedItself: the cores carry the cluster and its calls, but not a second copy of each late message.
 func TestAnOutageDoesNotFeedItself(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 2, func(t *testing.T, seed uint64) {
 		w := startSettled(t, seed, 60)
 		callFor := func(seconds int) (calls []*Call) {
@@ -106,6 +109,7 @@ func TestAnOutageDoesNotFeedItself(t *testing.T) {
 // TestAllMembersAreCalledSoonAfterAnOverload: a strained node pauses its tests of new members, and calls few of them
 // meanwhile. With long timeouts, this pause is longer than the strain.
 func TestAllMembersAreCalledSoonAfterAnOverload(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 3, func(t *testing.T, seed uint64) {
 		cfg := LAN(seed)
 		cfg.Core.Directory.SlowDown(10)

@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // One node after another is replaced, while the first one calls all. The new ones know one seed, three, or all nodes.
 func TestAReplacementCostsFewDialsAndMessages(t *testing.T) {
+	quick.SkipHeavy(t)
 	const nodes, replacements, calls = 30, 8, 8
 	for _, contacts := range []int{1, 3, nodes} {
 		t.Run(fmt.Sprint(contacts, " contacts"), func(t *testing.T) {

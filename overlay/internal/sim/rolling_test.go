@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
@@ -15,6 +16,7 @@ var rollingNodes = flag.Int("rolling", 24, "nodes in TestARollingUpdateSendsChan
 
 // A rolling update replaces all nodes, eight in each second. docs/contributing/benchmarks.md has the figures.
 func TestARollingUpdateSendsChangesAndFewComparisons(t *testing.T) {
+	quick.SkipHeavy(t)
 	const replaceEvery, overlap = time.Second / 8, 2 * time.Second
 	n, cfg := *rollingNodes, LAN(1)
 	cfg.Signed = true

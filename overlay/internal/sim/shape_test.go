@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -15,6 +16,7 @@ var shapeNodes = flag.Int("shape", 100, "nodes in the tests of the overlay's sha
 
 // Calls and broadcasts follow the links, so their hops must not depend on how the cluster came about.
 func TestTheOverlayIsAsShallowAsARandomGraph(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, growth := range Growths {
 		t.Run(growth.Name, func(t *testing.T) {
 			var depths, dials []float64
@@ -93,6 +95,7 @@ again:
 
 // The seeds of a large cluster send a newcomer to other members. If those do not respond, the seeds must accept it.
 func TestANewcomerJoinsIfOnlyItsSeedsRespond(t *testing.T) {
+	quick.SkipHeavy(t)
 	for fault, cause := range map[string]func(w *World, newcomer, member *Node){
 		"firewall": (*World).Cut,
 		"paused":   func(w *World, _, member *Node) { w.Pause(member) },
@@ -131,6 +134,7 @@ func TestANewcomerJoinsIfOnlyItsSeedsRespond(t *testing.T) {
 
 // The cores carry the idle cluster, but fall behind while it doubles its size.
 func TestNewcomersJoinALargeClusterThatLacksCPUTime(t *testing.T) {
+	quick.SkipHeavy(t)
 	var depths []float64
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		growth := Growth{Seeds: 3, Gap: inTurn}

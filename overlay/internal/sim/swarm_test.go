@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/internal/sim"
 	"github.com/starlingmesh/starling/overlay/internal/sim/faults"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -297,6 +298,7 @@ func (s *swarm) mustHaveAll(t *testing.T) {
 }
 
 func TestSeedsWithRareEventsPass(t *testing.T) {
+	quick.SkipHeavy(t)
 	for event, seed := range map[string]uint64{
 		"a suspected process keeps its name from a newer one": 1798582642,
 		"a suspected process takes its name back":             1798583928,

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -129,6 +130,7 @@ func TestAForgottenMemberIsReadmittedThroughANodeWithoutItsTombstone(t *testing.
 }
 
 func TestADeadMemberThatAnAbsentNodeBringsBackIsSoonDownAgain(t *testing.T) {
+	quick.SkipHeavy(t)
 	for _, oldNodesLeave := range []bool{false, true} { // then no node may have the tombstone
 		forAgedClusters(t, func(c *agedCluster) {
 			absent, dead, old := c.Nodes[0], c.Nodes[1], slices.Clone(c.Nodes[2:])

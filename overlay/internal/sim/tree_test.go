@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
@@ -54,6 +55,7 @@ func costOfCalls(t *testing.T, w *World, count int) (messages, bytes float64) {
 }
 
 func TestARepeatedCallCostsTwoMessagesForEachNode(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 3, func(t *testing.T, seed uint64) {
 		w := startLean(t, seed, 40, 0)
 		for _, when := range []string{"healthy", "one down"} {
@@ -72,6 +74,7 @@ func TestARepeatedCallCostsTwoMessagesForEachNode(t *testing.T) {
 }
 
 func TestARelayThatHangsDelaysOtherResultsOnlyBriefly(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := startLean(t, 1, 40, 0)
 	for _, work := range []time.Duration{0, 50 * time.Millisecond, 300 * time.Millisecond} {
 		w.SetBehavior(Behavior{Work: work})
@@ -88,6 +91,7 @@ func TestARelayThatHangsDelaysOtherResultsOnlyBriefly(t *testing.T) {
 }
 
 func TestOneSilentLinkFailsNoCall(t *testing.T) {
+	quick.SkipHeavy(t)
 	for latency, timeouts := range map[time.Duration][]time.Duration{
 		0:                     {time.Second / 2, time.Second},
 		20 * time.Millisecond: {2 * time.Second},
@@ -117,6 +121,7 @@ func TestOneSilentLinkFailsNoCall(t *testing.T) {
 }
 
 func TestACallReachesItsSideOfAPartitionOnASlowNetwork(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 3, func(t *testing.T, seed uint64) {
 		w := startLean(t, seed, 30, 75*time.Millisecond)
 		var calls []*Call
@@ -139,6 +144,7 @@ func TestACallReachesItsSideOfAPartitionOnASlowNetwork(t *testing.T) {
 
 // Relays of slow handlers report seldom, so the worst moment to hang is that after their last report.
 func TestARelayThatHangsNearTheEndOfSlowHandlersDelaysOnlyBriefly(t *testing.T) {
+	quick.SkipHeavy(t)
 	w := startLean(t, 1, 20, 0)
 	for work := 600 * time.Millisecond; work < 850*time.Millisecond; work += 10 * time.Millisecond {
 		w.SetBehavior(Behavior{Work: work})
@@ -153,6 +159,7 @@ func TestARelayThatHangsNearTheEndOfSlowHandlersDelaysOnlyBriefly(t *testing.T) 
 }
 
 func TestManySmallRepliesReturnAlongTheTree(t *testing.T) {
+	quick.SkipHeavy(t)
 	forSeeds(t, 3, func(t *testing.T, seed uint64) {
 		w := startLean(t, seed, 60, 0)
 		w.SetBehavior(Behavior{ReplySize: 8000})
