@@ -56,6 +56,9 @@ func (c *Certificate) reload(last keyPair) keyPair {
 		err = errExpired
 	}
 	if err == nil {
+		err = userfile.CheckReplacement(time.Now(), last.inUse, pair)
+	}
+	if err == nil {
 		return keyPair{inUse: pair}
 	}
 	if last.refused == nil || last.refused.Error() != err.Error() {

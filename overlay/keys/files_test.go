@@ -2,12 +2,16 @@ package keys
 
 import (
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // The same authority can sign certificates for people and for other services.
@@ -73,5 +77,43 @@ func TestOnlyRestrictedUsagesCanBeMissing(t *testing.T) {
 		if got := fmt.Sprint(CheckUsages(source)); !strings.HasSuffix(got, test.want) {
 			t.Errorf("%v: got %s, want %s", test.usages, got, test.want)
 		}
+	}
+}
+
+func TestACertificateThatIsNotValidYetWaitsWhileThePreviousOneIsValid(t *testing.T) {
+	const hour = time.Hour
+	for name, test := range map[string]struct {
+		from, until time.Duration // of the first certificate; the second one is valid after three hours
+		takesOver   time.Duration
+	}{
+		"valid throughout":     {-hour, 9 * hour, 3 * hour},
+		"expires in the wait":  {-hour, 2 * hour, 2 * hour},
+		"not valid yet either": {5 * hour, 9 * hour, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ca, start := newAuthority(t), time.Now()
+				issue := func(from, until time.Duration) string {
+					return ca.issue("node-1", func(c *x509.Certificate) {
+						c.NotBefore = start.Add(from)
+						c.NotAfter = start.Add(until)
+					})
+				}
+				dir := issue(test.from, test.until)
+				source := fromFiles(t, dir, PerNode)
+				first := source.current().own
+
+				if err := errors.Join(os.Rename(dir, dir+".old"), os.Rename(issue(3*hour, 99*hour), dir)); err != nil {
+					t.Fatal(err)
+				}
+				for elapsed := hour / 2; elapsed < 4*hour; elapsed += hour {
+					time.Sleep(time.Until(start.Add(elapsed)))
+					isKept, want := source.current().own == first, elapsed < test.takesOver
+					if refused := CheckRenewal(source); isKept != want || (refused != nil) != want {
+						t.Errorf("after %v, the first certificate is in use: %t, want %t; refused: %v", elapsed, isKept, want, refused)
+					}
+				}
+			})
+		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"time"
 )
 
 const pemBegin = "-----BEGIN "
@@ -79,4 +80,34 @@ func ReadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	default:
 		return pair, fmt.Errorf("read %s with %s: %w", certFile, keyFile, err)
 	}
+}
+
+// CheckReplacement returns an error if a certificate that is valid now would be replaced by one that is not valid yet.
+// That happens if it was issued in advance, or if the issuer's clock is ahead.
+func CheckReplacement(now time.Time, inUse, next *tls.Certificate) error {
+	from, until := validity(inUse)
+	if now.Before(from) || now.After(until) {
+		return nil // peers reject the one in use as well, so keeping it would gain nothing
+	}
+	if begins, _ := validity(next); now.Before(begins) {
+		return fmt.Errorf("the new certificate is not valid before %s, and takes over then", begins.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// validity returns from when all certificates of a chain are valid, and when its leaf expires.
+func validity(pair *tls.Certificate) (from, until time.Time) {
+	for i, der := range pair.Certificate {
+		c, err := x509.ParseCertificate(der)
+		if err != nil {
+			continue // the handshake reports it
+		}
+		if i == 0 {
+			until = c.NotAfter
+		}
+		if c.NotBefore.After(from) {
+			from = c.NotBefore
+		}
+	}
+	return from, until
 }
