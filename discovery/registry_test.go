@@ -405,3 +405,11 @@ func TestAForgottenCandidateUsesNoMemory(t *testing.T) {
 			len(r.records), len(r.byAddr), len(r.members), len(r.memberAt), len(r.responders))
 	}
 }
+
+func TestSeveralErrorsOfASourceAreOneLine(t *testing.T) {
+	f := newFixture(t, sourceWith(RemoveTwoSignal))
+	f.r.fail(f.now, 0, errors.Join(errors.New("lookup a: no such host"), errors.New("lookup b: no such host")))
+	if got, want := f.r.sources[0].health.LastError, "lookup a: no such host; lookup b: no such host"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

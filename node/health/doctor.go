@@ -145,7 +145,7 @@ func (d *Doctor) AddTo(s *starlingv1.GetStatusResponse) {
 
 // Run logs each failed check once, and again when it passes. It returns when ctx ends.
 func (d *Doctor) Run(ctx context.Context) error {
-	logged := map[string]Finding{}
+	logged := failureLog{}
 	for next := time.After(logEvery); ; next = beat.Next(ctx, logEvery) { // the start gets a whole period
 		select {
 		case <-ctx.Done():
@@ -154,24 +154,7 @@ func (d *Doctor) Run(ctx context.Context) error {
 		}
 		d.renewClocks()
 		_, findings := d.Check()
-		seen := map[string]bool{}
-		for _, f := range findings {
-			if f.OK && f.What != whatListen { // that note explains why the node stays alone
-				continue
-			}
-			key := f.What + f.Fix // without Saw, which can contain a time
-			seen[key] = true
-			if _, known := logged[key]; !known {
-				logged[key] = f
-				d.Log.Warn("check failed", "check", f.What, "saw", f.Saw, "fix", f.Fix)
-			}
-		}
-		for key, f := range logged {
-			if !seen[key] {
-				delete(logged, key)
-				d.Log.Info("check passed again", "check", f.What, "before", f.Saw)
-			}
-		}
+		logged.update(d.Log, findings)
 	}
 }
 

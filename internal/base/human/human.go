@@ -41,6 +41,20 @@ func ShortList(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], " "), len(names)-most)
 }
 
+// OneLine joins the lines of a text with semicolons, such as those of [errors.Join].
+func OneLine(text string) string {
+	if !strings.ContainsAny(text, "\r\n") {
+		return text
+	}
+	var lines []string
+	for line := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		if trimmed := strings.TrimSpace(line); trimmed != "" {
+			lines = append(lines, trimmed)
+		}
+	}
+	return strings.Join(lines, "; ")
+}
+
 // Abridge returns at most limit bytes of a text, by replacing its middle with an ellipsis. It keeps more of the end,
 // where tracebacks and wrapped errors have their cause.
 func Abridge(text string, limit int) string {

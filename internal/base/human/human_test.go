@@ -19,3 +19,11 @@ func TestAnAbridgedTextKeepsBothEndsWithinItsLimit(t *testing.T) {
 		t.Errorf("a text that fits became %q", got)
 	}
 }
+
+func TestLinesAreJoinedWithSemicolons(t *testing.T) {
+	for text, want := range map[string]string{"": "", " a ": " a ", "a\nb": "a; b", "a\r\n \n  b\n": "a; b"} {
+		if got := OneLine(text); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -164,6 +165,7 @@ func PrintFindings(w io.Writer, format string, findings []*starlingv1.Finding, e
 	failed := false
 	for _, f := range findings {
 		failed = failed || !f.GetOk()
+		f.Saw = human.OneLine(f.GetSaw())
 	}
 	if format == "json" {
 		list := make([]json.RawMessage, len(findings))

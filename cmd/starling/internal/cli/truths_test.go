@@ -43,3 +43,11 @@ func TestTheTableClaimsAllExpectedMembersOnlyAfterAComparison(t *testing.T) {
 		}
 	}
 }
+
+func TestAFindingWithSeveralErrorsIsOneLine(t *testing.T) {
+	var out strings.Builder
+	_ = PrintFindings(&out, "table", []*starlingv1.Finding{{What: "check", Saw: "first\nsecond"}}, 0) // it has failed
+	if !strings.Contains(out.String(), "first; second") {
+		t.Errorf("want both errors on one line, got:\n%s", &out)
+	}
+}
