@@ -47,5 +47,8 @@ func Example() {
 	for _, result := range results.Verdicts {
 		fmt.Println(result.Name, result.Verdict, result.Payload)
 	}
+	if err := results.Err(); err != nil {
+		panic(err)
+	}
 	// Output: cart-0 replied hi
 }

@@ -31,6 +31,13 @@ func (r *recoverer) Repeats(method string) bool {
 	return self != nil && recovery.Repeats(self.Entry, method)
 }
 
+// Recoveries implements rpc.Reporter.
+func (r *recoverer) Recoveries(roster *protocol.Roster) map[string]string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machine.OwnRecoveries(time.Now(), roster)
+}
+
 // Hanging implements rpc.Reporter.
 func (r *recoverer) Hanging(method string) map[string]bool {
 	r.mu.Lock()

@@ -21,6 +21,7 @@ type App struct {
 	svc     *Service
 	name    string
 	uid     uint32
+	pid     uint32         // as the application reports it
 	own     bool           // it is a part of the sidecar
 	memory  *memory.Budget // of the user
 	entries *buckets.Holder
@@ -72,7 +73,7 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 	a := &App{
 		svc: s, name: truncate(hello.GetApplication(), protocol.MaxName), uid: uid, memory: s.cfg.Memory.User(uid), entries: s.Entries.NewHolder(uid),
 		inbox: newInbox(), updates: make(chan *starlingv1.ServerFrame, 1), calls: map[uint32]func(){},
-		confirms: map[uint32]*confirm{}, isolates: hello.GetIsolation(),
+		confirms: map[uint32]*confirm{}, isolates: hello.GetIsolation(), pid: hello.GetPid(),
 		requests: taskQueue{
 			credit:   min(int(cmp.Or(hello.GetRequests(), requestsDefault)), s.cfg.HandlersMax),
 			bytesMax: s.cfg.QueueBytes,

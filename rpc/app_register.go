@@ -16,6 +16,7 @@ import (
 // registration is what an application serves, and what the node publishes for it. Its lists are sorted.
 type registration struct {
 	methods, groups []string
+	declared        []string // the methods that are for all applications
 	tags            map[string]string
 }
 
@@ -55,6 +56,12 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 			}
 		}
 	}
+	methods := unique(r.GetMethods())
+	for _, method := range r.GetForAllApplications() {
+		if _, isServed := slices.BinarySearch(methods, method); !isServed {
+			return api.Errorf(api.BadRequest, "for_all_applications: %.40q is missing from methods; add it there too", method)
+		}
+	}
 	for _, topic := range r.GetTopics() {
 		if err := a.checkTopic(topic); err != nil && !r.GetKeepTopics() {
 			return err
@@ -75,7 +82,9 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 		return err
 	}
 	old := a.registered
-	a.serveLocked(registration{unique(r.GetMethods()), unique(r.GetGroups()), r.GetTags()})
+	a.serveLocked(registration{
+		methods: methods, groups: unique(r.GetGroups()), declared: unique(r.GetForAllApplications()), tags: r.GetTags(),
+	})
 	all := s.namesLocked(nil)
 	others := s.namesLocked(&a.uid)
 	for i, most := range [...]int{protocol.MaxHandlers, protocol.MaxGroups, protocol.MaxTags} {
@@ -96,6 +105,7 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 			a.catchUpLocked(method)
 		}
 	}
+	s.catchUpDeclaredLocked()
 	s.announceLocked()
 	a.returnUnservedLocked()
 	s.takeOverLocked(a, a.requests.credit)
@@ -118,6 +128,7 @@ func (a *App) Retire() {
 
 func (a *App) serveLocked(r registration) {
 	updateIndex(a.svc.methods, a, a.registered.methods, r.methods)
+	a.svc.declared.replace(a, a.registered.declared, r.declared)
 	a.registered = r
 }
 

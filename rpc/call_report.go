@@ -19,6 +19,8 @@ type Reporter interface {
 	Follows(method string) bool
 	// Repeats reports whether this node allows repetitions of a method.
 	Repeats(method string) bool
+	// Recoveries returns the recovery of each method that has one on this instance, whichever member configures it.
+	Recoveries(*protocol.Roster) map[string]string
 	// Hanging returns the names of the instances that a call need not wait for, because its request will be repeated.
 	Hanging(method string) map[string]bool
 	// Sent takes an abcast to a method with a recovery if its sender does not wait for the handlers. It has no results.

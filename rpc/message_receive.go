@@ -37,9 +37,11 @@ func (c *courier) pass(p *delivery.Pass) {
 		if len(s.methods[method]) > 0 {
 			s.countManyLocked("abcasts_served", "", batch.Messages(request.Count))
 		}
-		if isForEach(request) && len(s.methods[method]) > 0 {
+		isForAll := isForEach(request) && len(s.methods[method]) > 0
+		if isForAll || s.isDeclaredLocked(method) {
 			s.placeEachLocked(d)
 		} else {
+			s.noteEarlySingleLocked(method)
 			s.placeLocked(newTask(d))
 		}
 	}

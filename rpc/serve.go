@@ -81,21 +81,32 @@ func (s *Service) executeLocked(d *protocol.Dispatch) {
 			s.submitResultsLocked(d.ID, serveBuiltIn(r), batch.Messages(r.Count))
 			return
 		}
-		if attribute(r, applicationsKey) != "" && len(s.methods[r.Method]) > 0 {
-			s.dispatchAllLocked(d)
-			return
-		}
-		if isForEach(r) && len(s.methods[r.Method]) > 0 {
-			s.submitResultLocked(d.ID, joinVerdict(s.placeEachLocked(d)))
-			return
-		}
-		t := newTask(d)
-		if s.placeLocked(t) && t.oneWay { // the caller waits only until the request is in a queue
-			s.submitResultsLocked(d.ID, queued, t.messages)
-		}
+		s.serveLocked(d)
 	default:
 		const reason = "the target node's version does not support this kind of call"
 		s.submitResultLocked(d.ID, notExecuted(protocol.Rejected, reason))
+	}
+}
+
+// serveLocked passes a call or a cast to one application that serves its method, or to each.
+func (s *Service) serveLocked(d *protocol.Dispatch) {
+	r := &d.Request
+	isDeclared := s.isDeclaredLocked(r.Method)
+	switch {
+	case attribute(r, applicationsKey) != "" && len(s.methods[r.Method]) > 0:
+		s.dispatchAllLocked(d, &fanOut{})
+	case isForEach(r) && len(s.methods[r.Method]) > 0:
+		s.submitResultLocked(d.ID, joinVerdict(s.verdictsLocked(r.Method, s.placeEachLocked(d))))
+	case isDeclared && r.Mode == protocol.ModeCall:
+		s.dispatchAllLocked(d, &fanOut{isMerged: true})
+	case isDeclared:
+		s.submitResultsLocked(d.ID, mergeResults(s.placeEachLocked(d), s.cfg.MessageMax), batch.Messages(r.Count))
+	default:
+		s.noteEarlySingleLocked(r.Method)
+		t := newTask(d)
+		if s.placeLocked(t) && t.oneWay { // the caller waits only until the request is in a queue
+			s.submitResultsLocked(d.ID, t.withUnasked(queued), t.messages)
+		}
 	}
 }
 

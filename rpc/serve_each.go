@@ -12,19 +12,25 @@ const eachKey = api.BuiltInPrefix + "each"
 
 func isForEach(r *protocol.Request) bool { return attribute(r, eachKey) != "" }
 
-// placeEachLocked queues such an abcast for every application that serves its method, and returns their results.
-func (s *Service) placeEachLocked(d *protocol.Dispatch) (results []*starlingv1.NodeVerdict) {
+// placeEachLocked queues a one-way request for every application that serves its method, and returns their results.
+func (s *Service) placeEachLocked(d *protocol.Dispatch) (results []protocol.Result) {
 	s.noteEarlyLocked(d)
 	for _, a := range s.methods[d.Request.Method] {
 		result := queued
 		if !s.placeLocked(newTaskFor(a, d)) {
 			result = queueFull(a)
 		}
-		v := newVerdict(result.Outcome, &result)
-		v.Application = a.name
-		results = append(results, v)
+		results = append(results, result)
 	}
 	return results
+}
+
+// verdictsLocked labels the results of placeEachLocked with their applications.
+func (s *Service) verdictsLocked(method string, results []protocol.Result) (verdicts []*starlingv1.NodeVerdict) {
+	for i, a := range s.methods[method] {
+		verdicts = append(verdicts, a.newVerdict(&results[i]))
+	}
+	return verdicts
 }
 
 // newTaskFor returns a one-way task that no other application may take.
@@ -34,5 +40,6 @@ func newTaskFor(a *App, d *protocol.Dispatch) *task {
 	t := newTask(&oneWay)
 	t.only = a
 	t.isForAll = true
+	t.isDeclared = a.svc.isDeclaredLocked(t.method)
 	return t
 }

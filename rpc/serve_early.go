@@ -11,7 +11,7 @@ import (
 
 // After a restart of the sidecar, its applications connect one after another. A request for all of them succeeds on
 // those that are there, so only this node knows that a later one has missed it. That one gets the request if the method
-// may be repeated. Otherwise all get the recovery.
+// may be repeated, or if it is a recovery. Otherwise all get the recovery.
 
 // earlyBytesMax limits the requests that wait for late applications. Beyond it, the recovery takes their place.
 const earlyBytesMax = 1 << 20
@@ -21,22 +21,49 @@ type early struct {
 	kept   []protocol.Dispatch
 	bytes  int
 	isLost map[string]bool // the methods with a request that is not kept
+
+	// recoveries has the last request for each method that is a recovery. One run makes up for all earlier ones.
+	recoveries map[string]*protocol.Dispatch
+	// isSingle has the methods with a request that only one application got. A late one may declare that all need it.
+	isSingle map[string]bool
+	isOver   bool
+}
+
+// isEarlyLocked reports whether an application that connects now may have served the previous sidecar. If so, it
+// prepares Service.early.
+func (s *Service) isEarlyLocked() bool {
+	e := &s.early
+	if e.isOver || e.isLost != nil {
+		return !e.isOver
+	}
+	remaining := restart.Arrival - time.Since(s.started)
+	if remaining <= 0 || s.cfg.Reporter == nil {
+		e.isOver = true
+		return false
+	}
+	*e = early{isLost: map[string]bool{}, isSingle: map[string]bool{}, recoveries: map[string]*protocol.Dispatch{}}
+	s.after(remaining, func() { s.early = early{isOver: true} })
+	return true
+}
+
+// noteEarlySingleLocked takes a request for one application.
+func (s *Service) noteEarlySingleLocked(method string) {
+	if s.isEarlyLocked() && len(s.methods[method]) > 0 && len(s.early.isSingle) < missedMax {
+		s.early.isSingle[method] = true
+	}
 }
 
 // noteEarlyLocked takes a request for all applications.
 func (s *Service) noteEarlyLocked(d *protocol.Dispatch) {
-	remaining := restart.Arrival - time.Since(s.started)
-	method := d.Request.Method
-	if remaining <= 0 || s.cfg.Reporter == nil {
+	if !s.isEarlyLocked() {
 		return
 	}
 	e := &s.early
-	if e.isLost == nil {
-		e.isLost = map[string]bool{}
-		s.after(remaining, func() { s.early = early{} })
-	}
+	method := d.Request.Method
 	size := delivery.Size(&d.Request) + frameSize
 	switch {
+	case len(d.Request.Payload) == 0 && len(s.recoveredByLocked(method)) > 0:
+		e.recoveries[method] = &protocol.Dispatch{From: d.From, Request: protocol.Request{Method: method}}
 	case d.Request.Mode == protocol.ModeCall && e.bytes+size <= earlyBytesMax && s.cfg.Reporter.Repeats(method):
 		kept := *d
 		kept.Request.Payload = bytes.Clone(d.Request.Payload) // the original can be a part of a much larger buffer
@@ -50,6 +77,9 @@ func (s *Service) noteEarlyLocked(d *protocol.Dispatch) {
 // catchUpLocked is called when an application begins to serve a method.
 func (a *App) catchUpLocked(method string) {
 	s := a.svc
+	if d := s.early.recoveries[method]; d != nil {
+		s.placeLocked(newTaskFor(a, d))
+	}
 	if s.early.isLost[method] {
 		s.cfg.Reporter.Missed(method, true)
 		return
@@ -57,6 +87,21 @@ func (a *App) catchUpLocked(method string) {
 	for _, d := range s.early.kept {
 		if d.Request.Method == method {
 			s.placeLocked(newTaskFor(a, &d))
+		}
+	}
+}
+
+// catchUpDeclaredLocked is called after a registration. If it has declared a method of which only one application got a
+// request, all get the recovery.
+func (s *Service) catchUpDeclaredLocked() {
+	for _, method := range sortedKeys(s.early.isSingle) {
+		if !s.isDeclaredLocked(method) {
+			continue
+		}
+		delete(s.early.isSingle, method)
+		s.cfg.Reporter.Missed(method, true)
+		for _, recovered := range s.recoveredByLocked(method) {
+			s.cfg.Reporter.Missed(recovered, true)
 		}
 	}
 }

@@ -179,7 +179,7 @@ func (s *Service) endRequestLocked(t *task, r protocol.Result) {
 		s.joinLocked(t, r)
 		return
 	}
-	s.submitResultsLocked(t.call, r, t.messages)
+	s.submitResultsLocked(t.call, t.withUnasked(r), t.messages)
 }
 
 // cancelDispatchLocked ends a request whose caller no longer waits. If the application has received the request

@@ -11,16 +11,22 @@ import (
 // fanOut is a request that every application on this node that serves the method gets. The overlay expects one result from each node, so
 // the results of the applications are joined.
 type fanOut struct {
-	call    protocol.CallID
-	open    []*task // without a result
-	results []*starlingv1.NodeVerdict
-	size    int    // of the results; counted in Config.Memory
-	code    string // of a result with the verdict no_handler; the joined ones have no field for it
+	call protocol.CallID
+	open []*task // without a result
+	size int     // of the results; counted in Config.Memory
+
+	// A caller that has asked for all applications gets the result of each.
+	verdicts []*starlingv1.NodeVerdict
+	code     string // of a result with the verdict no_handler; the joined ones have no field for it
+
+	// Any other caller gets one that stands for all.
+	isMerged bool
+	results  []protocol.Result
 }
 
 // dispatchAllLocked passes a request to every application that serves the method.
-func (s *Service) dispatchAllLocked(d *protocol.Dispatch) {
-	f := &fanOut{call: d.ID}
+func (s *Service) dispatchAllLocked(d *protocol.Dispatch, f *fanOut) {
+	f.call = d.ID
 	s.fanOuts[d.ID] = f
 	s.noteEarlyLocked(d)
 	serving := s.methods[d.Request.Method]
@@ -42,25 +48,64 @@ func (s *Service) joinLocked(t *task, r protocol.Result) {
 		return
 	}
 	f.open = slices.Delete(slices.Clone(f.open), i, i+1) // the caller may iterate over the old list
-	v := newVerdict(r.Outcome, &r)
-	v.Application = t.app.name
-	if size := codec.Size(v); f.size+size > s.cfg.MessageMax || !s.cfg.Memory.Take(size) {
-		v.Payload, v.Error = nil, nil
-		v.Verdict, v.Reason = protocol.ResultLost.String(), "the replies of the applications on the node exceed "+sizeText(s.cfg.MessageMax)+" (api.message_max)"
+	if f.isMerged {
+		s.keepForMergeLocked(f, t.app, r)
 	} else {
-		f.size += size
-	}
-	f.results = append(f.results, v)
-	if r.Outcome == protocol.NoHandler {
-		f.code = r.Code
+		s.keepVerdictLocked(f, t.app, r)
 	}
 	if len(f.open) == 0 {
 		delete(s.fanOuts, f.call)
-		joined := joinVerdict(f.results)
-		joined.Code = f.code
-		s.submitResultLocked(f.call, joined)
+		s.submitResultLocked(f.call, f.result(s.cfg.MessageMax))
 		s.cfg.Memory.Give(f.size)
 	}
+}
+
+// keepVerdictLocked keeps a result that the caller gets as it is.
+func (s *Service) keepVerdictLocked(f *fanOut, a *App, r protocol.Result) {
+	v := a.newVerdict(&r)
+	if !s.reserveLocked(f, codec.Size(v)) {
+		v.Payload, v.Error = nil, nil
+		v.Verdict, v.Reason = protocol.ResultLost.String(), repliesTooLarge(s.cfg.MessageMax).Reason
+	}
+	f.verdicts = append(f.verdicts, v)
+	if r.Outcome == protocol.NoHandler {
+		f.code = r.Code
+	}
+}
+
+// keepForMergeLocked keeps a result for mergeResults.
+func (s *Service) keepForMergeLocked(f *fanOut, a *App, r protocol.Result) {
+	isLast := len(f.open)+len(f.results) == 0
+	if r.Outcome == protocol.NoHandler && a.hasUnregistered() && !isLast {
+		return // a moment later, it would not have been asked
+	}
+	if len(r.Payload) > 0 && !s.reserveLocked(f, len(r.Payload)) {
+		r = repliesTooLarge(s.cfg.MessageMax)
+	}
+	f.results = append(f.results, r)
+}
+
+// hasUnregistered reports whether an application that returns a request has given up its method in an orderly way. One
+// that has only lost its connection may still have its state.
+func (a *App) hasUnregistered() bool { return a.gone == nil && !a.own }
+
+// reserveLocked counts the memory for a further result, and reports whether there is room for it.
+func (s *Service) reserveLocked(f *fanOut, size int) bool {
+	if f.size+size > s.cfg.MessageMax || !s.cfg.Memory.Take(size) {
+		return false
+	}
+	f.size += size
+	return true
+}
+
+// result returns the one result of the node.
+func (f *fanOut) result(messageMax int) protocol.Result {
+	if f.isMerged {
+		return mergeResults(f.results, messageMax)
+	}
+	joined := joinVerdict(f.verdicts)
+	joined.Code = f.code
+	return joined
 }
 
 // cancelAllLocked ends a request whose caller no longer waits, or whose deadline has passed. The caller still gets the

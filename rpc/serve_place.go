@@ -33,6 +33,7 @@ func (s *Service) placeLocked(t *task) bool {
 	}
 	// The search begins elsewhere each time, so that applications that are equally ready take turns.
 	s.turn++
+	t.unasked = int32(len(serving) - 1)
 	best := serving[s.turn%len(serving)]
 	for i := range serving {
 		a := serving[(s.turn+i)%len(serving)]
@@ -175,6 +176,10 @@ func (a *App) returnUnservedLocked() {
 // placeAgainLocked passes a request that its application did not receive to another one. If every application was
 // asked, it ends the request.
 func (s *Service) placeAgainLocked(t *task) {
+	isSpared := t.isDeclared && t.app.hasUnregistered() && len(s.methods[t.method]) > 0
+	if isSpared { // the other applications have their own copies, so none has missed the message
+		return
+	}
 	if t.all == nil {
 		s.placeLocked(t)
 		return

@@ -29,6 +29,9 @@ type task struct {
 	all      *fanOut   // if set, every application that serves the method has such a task
 	isForAll bool      // it is a one-way request for all applications
 	only     *App      // if set, it is the copy of such a request for this application
+
+	isDeclared bool  // it is such a copy, and a handler has declared its method for all applications
+	unasked    int32 // the other applications that served the method when it was placed
 }
 
 func (t *task) isTaken() bool { return !t.taken.IsZero() }

@@ -62,9 +62,10 @@ type Service struct {
 	ownGroups    []string // see SetOwnGroups
 
 	// The applications, see app*.go.
-	apps    []*App // in the order in which they connected
-	appsOf  *quota.Users
-	methods map[string][]*App // the applications that serve a method
+	apps     []*App // in the order in which they connected
+	appsOf   *quota.Users
+	methods  map[string][]*App // the applications that serve a method
+	declared declarations
 
 	// The calls that they make, see call*.go.
 	lastRef  uint64
@@ -115,6 +116,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		callsOf: quota.New(cfg.CallsMax), appsOf: quota.New(cfg.AppsMax),
 		methods: map[string][]*App{}, tasks: map[protocol.CallID]*task{}, fanOuts: map[protocol.CallID]*fanOut{},
 		counts: map[Counter]uint64{}, rates: rates{}, missed: map[string]uint32{},
+		declared: declarations{by: map[string][]*App{}},
 	}
 	for method, count := range cfg.Missed {
 		s.countMissedLocked(method, uint64(count)) // the previous process has reported them

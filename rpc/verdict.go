@@ -1,6 +1,9 @@
 package rpc
 
 import (
+	"strconv"
+	"strings"
+
 	"github.com/starlingmesh/starling/internal/base/codec"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -31,6 +34,9 @@ func newVerdict(verdict protocol.Verdict, r *protocol.Result) *starlingv1.NodeVe
 	switch verdict {
 	case protocol.Replied:
 		nv.Payload, nv.Reason = payload, ""
+		if r.Code != "" {
+			nv.ApplicationsNotAsked, nv.Pid = parseUnasked(r.Code)
+		}
 	case protocol.AppError:
 		nv.Error = &starlingv1.AppError{Code: r.Code, Message: r.Reason}
 		if len(r.Payload) > 0 || r.ContentType != "" {
@@ -38,6 +44,34 @@ func newVerdict(verdict protocol.Verdict, r *protocol.Result) *starlingv1.NodeVe
 		}
 	}
 	return nv
+}
+
+// newVerdict translates the result of one of several applications.
+func (a *App) newVerdict(r *protocol.Result) *starlingv1.NodeVerdict {
+	v := newVerdict(r.Outcome, r)
+	v.Application = a.name
+	v.Pid = a.pid
+	return v
+}
+
+// withUnasked adds to a success how many applications were not asked, and the process of the one that was. They travel
+// as "2/4711" in the code, which a success does not need, and which released sidecars forward and ignore.
+func (t *task) withUnasked(r protocol.Result) protocol.Result {
+	if t.unasked > 0 && r.Outcome == protocol.Replied {
+		r.Code = strconv.Itoa(int(t.unasked)) + "/" + strconv.FormatUint(uint64(t.app.pid), 10)
+	}
+	return r
+}
+
+// parseUnasked reads the code of withUnasked. It returns zeros for any other code.
+func parseUnasked(code string) (unasked, pid uint32) {
+	first, second, _ := strings.Cut(code, "/")
+	count, countErr := strconv.ParseUint(first, 10, 32)
+	process, processErr := strconv.ParseUint(second, 10, 32)
+	if countErr != nil || processErr != nil {
+		return 0, 0
+	}
+	return uint32(count), uint32(process)
 }
 
 // joinedType is the content type of joined results. The payload is a MulticallResponse.

@@ -208,6 +208,18 @@ func (m *Machine) Covers(now time.Time, roster *protocol.Roster, method string) 
 	return slices.ContainsFunc(m.settings.of(roster, method), func(s setting) bool { return !isRetired(now, s.member) })
 }
 
+// OwnRecoveries returns the recovery of each method that has one on this node's instance.
+func (m *Machine) OwnRecoveries(now time.Time, roster *protocol.Roster) map[string]string {
+	m.settings.read(roster)
+	recoveries := map[string]string{}
+	for method, list := range m.settings.byMethod { // any order: they are independent
+		if recovery := recoveryOf(now, list, m.self.Name); recovery != "" {
+			recoveries[method] = recovery
+		}
+	}
+	return recoveries
+}
+
 // recoveryOf returns the recovery for an instance, or an empty string. Its own setting decides. If it has none, for
 // example because its sidecar is older, that of any other member does.
 func recoveryOf(now time.Time, list []setting, name string) string {

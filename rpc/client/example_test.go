@@ -66,10 +66,12 @@ func ExampleClient_Abcast() {
 	for _, v := range results.Verdicts {
 		fmt.Println(v.Name, v.Verdict)
 	}
+	fmt.Println("outcome:", results.Outcome)
 	// Output:
 	// node-1 delivered
 	// node-2 delivered
 	// node-3 no_handler
+	// outcome: some
 }
 
 // Share an entry with all nodes, and read the entries of all nodes.

@@ -335,3 +335,19 @@ func TestAnAbcastForAllApplicationsWarnsOrFailsWithAnOlderSidecar(t *testing.T) 
 		t.Error("a confirmed abcast succeeds")
 	}
 }
+
+func TestAHandlerForAllApplicationsNeedsASidecarThatKnowsTheDeclaration(t *testing.T) {
+	c := dialFake(t, func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
+		if slices.Contains(f.GetRegister().GetMethods(), "declared") {
+			t.Error("the old sidecar was asked to serve the method")
+		}
+		return nil
+	})
+	err := c.HandleWith(t.Context(), "declared", client.HandlerOptions{AllApplications: true}, echo)
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "SIDECAR_TOO_OLD" {
+		t.Errorf("the error is %v, want SIDECAR_TOO_OLD", err)
+	}
+	if err := c.Handle(t.Context(), "plain", echo); err != nil {
+		t.Errorf("another handler is refused too: %v", err)
+	}
+}

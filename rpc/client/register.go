@@ -20,10 +20,11 @@ type part struct{ kind, name string }
 
 // The kinds of parts.
 const (
-	methodPart = "method"
-	topicPart  = "topic"
-	groupPart  = "group"
-	tagsPart   = "tags"
+	methodPart   = "method"
+	declaredPart = "method_for_all_applications"
+	topicPart    = "topic"
+	groupPart    = "group"
+	tagsPart     = "tags"
 )
 
 // parts returns what the application serves. While it drains, it keeps only its subscriptions. They are parts only for a sidecar
@@ -40,8 +41,8 @@ func (c *Client) parts(s *session) []part {
 	if c.draining {
 		return all
 	}
-	for name := range c.handlers {
-		all = append(all, part{methodPart, name})
+	for name, h := range c.handlers {
+		all = append(all, h.part(name))
 	}
 	for name := range c.groups {
 		all = append(all, part{groupPart, name})
@@ -58,6 +59,9 @@ func (c *Client) registration(s *session, parts []part) *starlingv1.ClientFrame 
 		switch p.kind {
 		case methodPart:
 			r.Methods = append(r.Methods, p.name)
+		case declaredPart:
+			r.Methods = append(r.Methods, p.name)
+			r.ForAllApplications = append(r.ForAllApplications, p.name)
 		case topicPart:
 			r.Topics = append(r.Topics, p.name)
 		case groupPart:
@@ -183,6 +187,9 @@ func (c *Client) try(ctx context.Context, s *session, added []part, refused map[
 
 func (c *Client) sendRegistration(ctx context.Context, s *session, parts []part) error {
 	frame := c.registration(s, parts)
+	if len(frame.GetRegister().GetForAllApplications()) > 0 && s.welcome.GetRevision() < 9 {
+		return tooOld(s.welcome, "handlers for all applications") // it would report one application as a success
+	}
 	if size := codec.Size(frame); size > overheadMax { // the sidecar could end the session
 		return newError("BAD_REQUEST", fmt.Sprintf("the names have %d bytes; each can have 254", size))
 	}

@@ -84,6 +84,9 @@ type NodeVerdict struct {
 	Excused bool   // the call did not succeed here, but that does not affect its outcome; see Require
 
 	FollowUp string // what will make up for a missed call: "repetition", "recovery", or nothing
+
+	ApplicationsNotAsked int // in a success: how many other applications of the node serve the method
+	PID                  int // the application's process, with AllApplications or ApplicationsNotAsked; otherwise 0
 }
 
 // OK reports whether the call succeeded on the node: the handler replied, or the message was
@@ -207,6 +210,7 @@ func nodeVerdict(v *starlingv1.NodeVerdict) NodeVerdict {
 		Stage: Stage(v.GetStage()), Elapsed: seconds(v.GetElapsedSeconds()), Attempts: int(v.GetAttempts()),
 		Reason: v.GetReason(), Payload: payload(v.GetPayload()), Extra: v.GetExtra(), Application: v.GetApplication(),
 		State: v.GetState(), Excused: v.GetExcused(), FollowUp: v.GetFollowUp(),
+		ApplicationsNotAsked: int(v.GetApplicationsNotAsked()), PID: int(v.GetPid()),
 	}
 	if e := v.GetError(); e != nil {
 		out.Err = &AppError{Code: e.GetCode(), Message: e.GetMessage(), Details: payload(e.GetDetails())}

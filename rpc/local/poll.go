@@ -138,6 +138,7 @@ func (l *leases) end(token string) (*starlingv1.PollResponse, error) {
 // find returns the lease of a Poll, or a new one. It does not expire before polled was called.
 func (l *leases) find(ctx context.Context, r *starlingv1.PollRequest) (*lease, *api.Error) {
 	register := &starlingv1.Register{Methods: r.GetMethods(), Topics: r.GetTopics(), Groups: r.GetGroups(), Tags: r.GetTags()}
+	register.ForAllApplications = r.GetForAllApplications()
 	if r.GetLease() == "" {
 		return l.create(ctx, r, register)
 	}
@@ -153,7 +154,7 @@ func (l *leases) find(ctx context.Context, r *starlingv1.PollRequest) (*lease, *
 	switch {
 	case released:
 		err = api.Errorf(api.LeaseUnknown, "the lease was given back; poll without a lease to get a new one")
-	case len(r.GetMethods())+len(r.GetTopics())+len(r.GetGroups())+len(r.GetTags()) > 0:
+	case len(r.GetMethods())+len(r.GetTopics())+len(r.GetGroups())+len(r.GetTags())+len(r.GetForAllApplications()) > 0:
 		err = le.app.Register(register)
 	}
 	if err != nil {

@@ -1384,9 +1384,12 @@ type PollRequest struct {
 	WhenSlow string `protobuf:"bytes,9,opt,name=when_slow,json=whenSlow,proto3" json:"when_slow,omitempty"`
 	// The longest time between two polls while events wait, as in Subscribe.patience. Only the first poll
 	// sets it.
-	Patience      string `protobuf:"bytes,10,opt,name=patience,proto3" json:"patience,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Patience string `protobuf:"bytes,10,opt,name=patience,proto3" json:"patience,omitempty"`
+	// The entries of `methods` whose requests every application of the node must get. A sidecar before 0.13.0
+	// rejects this field in JSON, and otherwise ignores it.
+	ForAllApplications []string `protobuf:"bytes,11,rep,name=for_all_applications,json=forAllApplications,proto3" json:"for_all_applications,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *PollRequest) Reset() {
@@ -1487,6 +1490,13 @@ func (x *PollRequest) GetPatience() string {
 		return x.Patience
 	}
 	return ""
+}
+
+func (x *PollRequest) GetForAllApplications() []string {
+	if x != nil {
+		return x.ForAllApplications
+	}
+	return nil
 }
 
 // PollResponse has a request, an event, or neither if none arrived in time.
@@ -2060,7 +2070,7 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\apayload\x18\x02 \x01(\v2\x14.starling.v1.PayloadH\x00R\apayload\x12-\n" +
 	"\x05error\x18\x03 \x01(\v2\x15.starling.v1.AppErrorH\x00R\x05error\x12\x16\n" +
 	"\x06failed\x18\x04 \x01(\rR\x06failedB\t\n" +
-	"\aoutcome\"\xd9\x02\n" +
+	"\aoutcome\"\x8b\x03\n" +
 	"\vPollRequest\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\tR\x05lease\x12\x18\n" +
 	"\amethods\x18\x02 \x03(\tR\amethods\x12\x16\n" +
@@ -2072,7 +2082,8 @@ const file_starling_v1_calls_proto_rawDesc = "" +
 	"\arelease\x18\b \x01(\bR\arelease\x12\x1b\n" +
 	"\twhen_slow\x18\t \x01(\tR\bwhenSlow\x12\x1a\n" +
 	"\bpatience\x18\n" +
-	" \x01(\tR\bpatience\x1a7\n" +
+	" \x01(\tR\bpatience\x120\n" +
+	"\x14for_all_applications\x18\v \x03(\tR\x12forAllApplications\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x01\n" +

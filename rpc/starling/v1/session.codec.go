@@ -383,6 +383,9 @@ func (m *Hello) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Pid != 0 {
+		e.Number(8, uint64(m.Pid))
+	}
 	if m.OwnMetadata {
 		e.Bool(7)
 	}
@@ -424,6 +427,8 @@ func (m *Hello) Decode(d *codec.Decoder) {
 			m.Isolation = d.Bool()
 		case 7<<3 | 0:
 			m.OwnMetadata = d.Bool()
+		case 8<<3 | 0:
+			m.Pid = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -436,6 +441,9 @@ func (m *Register) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	for _, v := range slices.Backward(m.ForAllApplications) {
+		e.Text(7, v)
+	}
 	if m.KeepTopics {
 		e.Bool(6)
 	}
@@ -470,6 +478,8 @@ func (m *Register) Decode(d *codec.Decoder) {
 			d.Map(&m.Tags)
 		case 6<<3 | 0:
 			m.KeepTopics = d.Bool()
+		case 7<<3 | 2:
+			m.ForAllApplications = append(m.ForAllApplications, d.Text())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}
@@ -2459,6 +2469,12 @@ func (m *NodeVerdict) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.ApplicationsNotAsked != 0 {
+		e.Number(17, uint64(m.ApplicationsNotAsked))
+	}
+	if m.Pid != 0 {
+		e.Number(16, uint64(m.Pid))
+	}
 	if m.FollowUp != "" {
 		e.Text(15, m.FollowUp)
 	}
@@ -2546,6 +2562,10 @@ func (m *NodeVerdict) Decode(d *codec.Decoder) {
 			m.Excused = d.Bool()
 		case 15<<3 | 2:
 			m.FollowUp = d.Text()
+		case 16<<3 | 0:
+			m.Pid = uint32(d.Number())
+		case 17<<3 | 0:
+			m.ApplicationsNotAsked = uint32(d.Number())
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -648,7 +648,9 @@ type Hello struct {
 	// addition to its content.
 	Isolation bool `protobuf:"varint,6,opt,name=isolation,proto3" json:"isolation,omitempty"`
 	// With batches: the application also accepts those with Event.own_metadata.
-	OwnMetadata   bool `protobuf:"varint,7,opt,name=own_metadata,json=ownMetadata,proto3" json:"own_metadata,omitempty"`
+	OwnMetadata bool `protobuf:"varint,7,opt,name=own_metadata,json=ownMetadata,proto3" json:"own_metadata,omitempty"`
+	// The ID of the application's process, for NodeVerdict.pid.
+	Pid           uint32 `protobuf:"varint,8,opt,name=pid,proto3" json:"pid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -732,6 +734,13 @@ func (x *Hello) GetOwnMetadata() bool {
 	return false
 }
 
+func (x *Hello) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
 // Welcome describes the sidecar to the application.
 type Welcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -747,7 +756,7 @@ type Welcome struct {
 	CallsMax uint32 `protobuf:"varint,5,opt,name=calls_max,json=callsMax,proto3" json:"calls_max,omitempty"`
 	// The revision of the API. It increases when requests get new fields. An older sidecar ignores
 	// these fields, so a client library must not send them if this number is too low. The release 0.1.0
-	// sends 0, 0.2.0 sends 3, 0.3.0 sends 5, 0.4.0 sends 7, and 0.8.0 sends 8.
+	// sends 0, 0.2.0 sends 3, 0.3.0 sends 5, 0.4.0 sends 7, 0.8.0 sends 8, and 0.13.0 sends 9.
 	Revision uint32 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The maximum size of the packed payloads of a batch, in bytes. With 0, the application must
 	// send no batches.
@@ -873,9 +882,12 @@ type Register struct {
 	// the application that connected first.
 	Tags map[string]string `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Keep the topics of the session, and ignore the field topics. It needs a sidecar of 0.3.0 or later.
-	KeepTopics    bool `protobuf:"varint,6,opt,name=keep_topics,json=keepTopics,proto3" json:"keep_topics,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepTopics bool `protobuf:"varint,6,opt,name=keep_topics,json=keepTopics,proto3" json:"keep_topics,omitempty"`
+	// The entries of `methods` whose requests every application of the node must get, whatever the caller
+	// selects. It needs revision 9.
+	ForAllApplications []string `protobuf:"bytes,7,rep,name=for_all_applications,json=forAllApplications,proto3" json:"for_all_applications,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Register) Reset() {
@@ -948,6 +960,13 @@ func (x *Register) GetKeepTopics() bool {
 		return x.KeepTopics
 	}
 	return false
+}
+
+func (x *Register) GetForAllApplications() []string {
+	if x != nil {
+		return x.ForAllApplications
+	}
+	return nil
 }
 
 // Subscribe adds and removes topics of the session. Its cost does not depend on the number of other
@@ -2435,7 +2454,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\astalled\x18\f \x01(\v2\x14.starling.v1.StalledH\x00R\astalledB\a\n" +
 	"\x05frame\"\t\n" +
 	"\aWaiting\"\t\n" +
-	"\aStalled\"\xe2\x01\n" +
+	"\aStalled\"\xf4\x01\n" +
 	"\x05Hello\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\rR\brequests\x12\x1f\n" +
@@ -2445,7 +2464,8 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"messageMax\x12\x18\n" +
 	"\abatches\x18\x05 \x01(\bR\abatches\x12\x1c\n" +
 	"\tisolation\x18\x06 \x01(\bR\tisolation\x12!\n" +
-	"\fown_metadata\x18\a \x01(\bR\vownMetadata\"\x8b\x02\n" +
+	"\fown_metadata\x18\a \x01(\bR\vownMetadata\x12\x10\n" +
+	"\x03pid\x18\b \x01(\rR\x03pid\"\x8b\x02\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2457,7 +2477,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\vbatch_bytes\x18\a \x01(\rR\n" +
 	"batchBytes\x12!\n" +
 	"\fcredit_bytes\x18\b \x01(\rR\vcreditBytes\x12\x1b\n" +
-	"\twhen_slow\x18\t \x01(\tR\bwhenSlow\"\xf3\x01\n" +
+	"\twhen_slow\x18\t \x01(\tR\bwhenSlow\"\xa5\x02\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\amethods\x18\x02 \x03(\tR\amethods\x12\x16\n" +
@@ -2465,7 +2485,8 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\x06groups\x18\x04 \x03(\tR\x06groups\x123\n" +
 	"\x04tags\x18\x05 \x03(\v2\x1f.starling.v1.Register.TagsEntryR\x04tags\x12\x1f\n" +
 	"\vkeep_topics\x18\x06 \x01(\bR\n" +
-	"keepTopics\x1a7\n" +
+	"keepTopics\x120\n" +
+	"\x14for_all_applications\x18\a \x03(\tR\x12forAllApplications\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaa\x01\n" +

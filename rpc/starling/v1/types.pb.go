@@ -171,7 +171,7 @@ type Selector struct {
 	// Do not select the local node.
 	ExcludeSelf bool `protobuf:"varint,7,opt,name=exclude_self,json=excludeSelf,proto3" json:"exclude_self,omitempty"`
 	// Which applications of a node serve a multicall, or an abcast to a method. With `one`, the default,
-	// one application handles it, even if several processes serve the method. With `all`, each of them
+	// one application handles it, unless its handler declares otherwise. With `all`, each application
 	// handles it, and has a result of its own. Topics and other requests ignore this field.
 	Applications string `protobuf:"bytes,8,opt,name=applications,proto3" json:"applications,omitempty"`
 	// Select the pods of this Deployment, StatefulSet or DaemonSet, as [KIND/]NAME[.NAMESPACE], such as
@@ -469,9 +469,15 @@ type NodeVerdict struct {
 	// What will make up for the call if the instance has not run it: `repetition` (the caller keeps the
 	// request, and the recovery is the fallback), `recovery`, or empty for nothing. Sidecars before 0.7.0
 	// leave it empty.
-	FollowUp      string `protobuf:"bytes,15,opt,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FollowUp string `protobuf:"bytes,15,opt,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`
+	// The process ID that the application's library reports, if the call asked for all applications or
+	// applications_not_asked is set. Otherwise 0.
+	Pid uint32 `protobuf:"varint,16,opt,name=pid,proto3" json:"pid,omitempty"`
+	// In a success, how many other applications of the node serve the method and were not asked. Sidecars
+	// before 0.13.0 report 0.
+	ApplicationsNotAsked uint32 `protobuf:"varint,17,opt,name=applications_not_asked,json=applicationsNotAsked,proto3" json:"applications_not_asked,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *NodeVerdict) Reset() {
@@ -607,6 +613,20 @@ func (x *NodeVerdict) GetFollowUp() string {
 		return x.FollowUp
 	}
 	return ""
+}
+
+func (x *NodeVerdict) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
+func (x *NodeVerdict) GetApplicationsNotAsked() uint32 {
+	if x != nil {
+		return x.ApplicationsNotAsked
+	}
+	return 0
 }
 
 // Snapshot describes the member list of the local node at the start of a call. Its fields help to explain
@@ -1234,7 +1254,7 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\bAppError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
-	"\adetails\x18\x03 \x01(\v2\x14.starling.v1.PayloadR\adetails\"\xc5\x03\n" +
+	"\adetails\x18\x03 \x01(\v2\x14.starling.v1.PayloadR\adetails\"\x8d\x04\n" +
 	"\vNodeVerdict\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -1251,7 +1271,9 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\vapplication\x18\f \x01(\tR\vapplication\x12\x14\n" +
 	"\x05state\x18\r \x01(\tR\x05state\x12\x18\n" +
 	"\aexcused\x18\x0e \x01(\bR\aexcused\x12\x1b\n" +
-	"\tfollow_up\x18\x0f \x01(\tR\bfollowUp\"\xc6\x02\n" +
+	"\tfollow_up\x18\x0f \x01(\tR\bfollowUp\x12\x10\n" +
+	"\x03pid\x18\x10 \x01(\rR\x03pid\x124\n" +
+	"\x16applications_not_asked\x18\x11 \x01(\rR\x14applicationsNotAsked\"\xc6\x02\n" +
 	"\bSnapshot\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\rR\brevision\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\rR\x04size\x12\x1f\n" +

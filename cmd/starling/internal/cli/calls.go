@@ -161,13 +161,13 @@ func streamResults(
 	}
 	defer func() { _ = stream.Close() }() // the response is complete, or an error is returned
 	end := &starlingv1.MulticallEnd{Summary: &starlingv1.Summary{}}
-	var followedUp []*starlingv1.NodeVerdict
+	var explained []*starlingv1.NodeVerdict
 	for isFirst := true; stream.Receive(); isFirst = false {
 		end = cmp.Or(stream.Msg().GetEnd(), end)
 		v := stream.Msg().GetVerdict()
 		seen(v)
-		if v.GetFollowUp() != "" {
-			followedUp = append(followedUp, v)
+		if v.GetFollowUp() != "" || v.GetApplicationsNotAsked() > 0 {
+			explained = append(explained, v)
 		}
 		if format == "json" {
 			if err := WriteJSON(c.OutOrStdout(), stream.Msg(), true); err != nil {
@@ -181,9 +181,9 @@ func streamResults(
 		} else if v != nil {
 			term.Fprintf(c.OutOrStdout(), "%-9s %-20s %-13s %-6s %s\n", human.Duration(v.GetElapsedSeconds()), v.GetName(), v.GetVerdict(), v.GetExecuted(), api.DescribeResult(v))
 		} else if r.GetRolling() != nil {
-			printSummary(c.OutOrStdout(), end.GetSummary(), end.GetSnapshot(), followedUp)
+			printSummary(c.OutOrStdout(), end.GetSummary(), end.GetSnapshot(), explained)
 		} else { // each line is a result
-			printExplanation(c.ErrOrStderr(), end.GetSummary(), followedUp)
+			printExplanation(c.ErrOrStderr(), end.GetSummary(), explained)
 		}
 	}
 	if err := stream.Err(); err != nil {

@@ -48,11 +48,16 @@ With --ordered, messages that were already received still start in that time.`,
 	group := c.Flags().String("group", "", "join this `group` while the handler is registered")
 	ordered := c.Flags().Bool("ordered", false,
 		"run the one-way messages (casts and abcasts) of each sending node one after the other")
+	applications := c.Flags().String("applications", "one",
+		"which applications of this node get each request, if several serve the method: one or all")
 	grace := c.Flags().Duration("grace", 5*time.Second, "time for running commands to finish after Ctrl-C or SIGTERM")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		ctx := c.Context()
 		if *concurrency < 1 {
 			return term.Usagef("invalid value %d for --concurrency: must be at least 1", *concurrency)
+		}
+		if *applications != "one" && *applications != "all" {
+			return term.Usagef("invalid value %q for --applications: must be one or all", *applications)
 		}
 		if _, err := exec.LookPath(args[1]); err != nil {
 			return fmt.Errorf("cannot serve %s: %w", args[0], err)
@@ -70,11 +75,8 @@ With --ordered, messages that were already received still start in that time.`,
 				return err
 			}
 		}
-		handle := sidecar.Handle
-		if *ordered {
-			handle = sidecar.HandleOrdered
-		}
-		if err := handle(ctx, args[0], runCommand(args[1:], *contentType)); err != nil {
+		options := client.HandlerOptions{Ordered: *ordered, AllApplications: *applications == "all"}
+		if err := sidecar.HandleWith(ctx, args[0], options, runCommand(args[1:], *contentType)); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.ErrOrStderr(), "serving %s on %s; press Ctrl-C to stop\n", args[0], sidecar.Node().Name)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/base/human"
@@ -65,6 +66,24 @@ func printSummary(w io.Writer, s *starlingv1.Summary, list *starlingv1.Snapshot,
 func printExplanation(w io.Writer, s *starlingv1.Summary, results []*starlingv1.NodeVerdict) {
 	for _, line := range api.DescribeCourse(s, results) {
 		term.Fprintf(w, "%s\n", line)
+	}
+	printUnasked(w, results)
+}
+
+// printUnasked prints a line if other applications serve the method too. That is right for a job, so it is no warning.
+func printUnasked(w io.Writer, results []*starlingv1.NodeVerdict) {
+	var unasked uint32
+	var nodes []string
+	for _, v := range results {
+		if v.GetApplicationsNotAsked() > 0 {
+			unasked += v.GetApplicationsNotAsked()
+			nodes = append(nodes, v.GetName())
+		}
+	}
+	if unasked > 0 {
+		slices.Sort(nodes)
+		term.Fprintf(w, "not asked: %s on %s; --applications all asks every worker\n",
+			human.Count(unasked, "other worker", "other workers"), human.ShortList(nodes))
 	}
 }
 

@@ -1,0 +1,157 @@
+package scenarios
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/testing/quick"
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// A cacheWorker serves delete and clear, and counts their requests.
+type cacheWorker struct{ deleted, cleared atomic.Int64 }
+
+func (c *cacheWorker) String() string {
+	return fmt.Sprintf("%d deleted, %d cleared", c.deleted.Load(), c.cleared.Load())
+}
+
+// startWorker connects a worker to node-2. The options are those of delete.
+func startWorker(w world, o client.HandlerOptions) *cacheWorker {
+	counting := func(count *atomic.Int64) client.Handler {
+		return func(context.Context, *client.Request) (client.Payload, error) {
+			return client.JSON(count.Add(1))
+		}
+	}
+	c := &cacheWorker{}
+	app := w.Node(2).Connect(client.Options{})
+	app.Serve("clear", counting(&c.cleared))
+	check(w.t, app.HandleWith(w.t.Context(), "delete", o, counting(&c.deleted)))
+	return c
+}
+
+func wantWorkers(t *testing.T, want string, workers ...*cacheWorker) {
+	t.Helper()
+	for n, c := range workers {
+		if c.String() != want {
+			t.Errorf("worker %d has %v, want %s", n+1, c, want)
+		}
+	}
+}
+
+var forAllWorkers = client.HandlerOptions{AllApplications: true}
+
+// callerRecovers has two nodes, of which only the caller configures the recovery.
+var callerRecovers = nodetest.Options{Nodes: 2, NoApps: true, ConfigOf: func(n *nodetest.Node) string {
+	if n.Name == "node-1" {
+		return `recover: {delete: clear}`
+	}
+	return ""
+}}
+
+func TestEachKindOfRequestReachesAllWorkersIfOneDeclaresIt(t *testing.T) {
+	inCluster(t, callerRecovers, func(t *testing.T, w world) {
+		workers := []*cacheWorker{startWorker(w, forAllWorkers), startWorker(w, client.HandlerOptions{})}
+		w.Sleep(restart.Arrival + time.Minute)
+		atStart := workers[0].cleared.Load()
+
+		wantWords(t, "the call", w.must(w.Node(1), "call node-2 delete"), "[1,1]")
+		wantWords(t, "the multicall", w.must(w.Node(1), "multicall delete --node node-2"), "[2,2]", "1 of 1 replied")
+		wantWords(t, "the multicall for all", w.must(w.Node(1), "multicall delete --node node-2 --applications all"),
+			"2 of 2 replied")
+		w.must(w.Node(1), "cast node-2 delete")
+		w.must(w.Node(1), "abcast delete")
+		w.must(w.Node(1), "abcast delete --node node-2 --confirm node")
+		w.must(w.Node(1), "abcast delete --node node-2 --confirm handler")
+		w.Sleep(spread)
+		wantWorkers(t, fmt.Sprintf("7 deleted, %d cleared", atStart), workers...)
+
+		w.Partition(w.Node(2))
+		w.run(w.Node(1), "multicall delete --node node-2 --timeout 1s")
+		w.Sleep(severalAreDown)
+		w.Heal()
+		w.Sleep(time.Minute)
+		wantWorkers(t, fmt.Sprintf("7 deleted, %d cleared", atStart+1), workers...)
+	})
+}
+
+// A purge is missed while the sidecar is down. Its recovery runs when the first worker is back.
+func TestALateWorkerGetsTheRecoveryAfterACrash(t *testing.T) {
+	quick.SkipHeavy(t)
+	for _, c := range []struct {
+		options client.HandlerOptions
+		flags   string
+		delay   time.Duration
+		want    string
+	}{
+		{forAllWorkers, "", 5 * time.Second, "0 deleted, 1 cleared"},
+		{client.HandlerOptions{}, " --applications all", 5 * time.Second, "0 deleted, 1 cleared"},
+		{client.HandlerOptions{}, "", 5 * time.Second, "0 deleted, 0 cleared"},
+		{forAllWorkers, "", restart.Arrival + time.Second, "0 deleted, 0 cleared"}, // it is a new process
+	} {
+		inCluster(t, callerRecovers, func(t *testing.T, w world) {
+			punctual := startWorker(w, c.options)
+			w.Sleep(time.Minute)
+			w.Node(2).Kill()
+			w.run(w.Node(1), "multicall delete --node node-2 --timeout 1s"+c.flags)
+			w.Node(2).Start()
+			w.Sleep(c.delay)
+			wantWorkers(t, "0 deleted, 1 cleared", punctual)
+
+			late := startWorker(w, c.options)
+			w.Sleep(time.Minute)
+
+			wantWorkers(t, "0 deleted, 1 cleared", punctual)
+			wantWorkers(t, c.want, late)
+		})
+	}
+}
+
+// During a deployment, the first worker that finds a new sidecar can be an old one, which declares nothing.
+func TestALateWorkerThatBringsTheDeclarationIsRecovered(t *testing.T) {
+	inCluster(t, callerRecovers, func(t *testing.T, w world) {
+		old := startWorker(w, client.HandlerOptions{})
+		w.Sleep(time.Minute)
+		w.Node(2).Stop()
+		w.Node(2).Start()
+		w.Sleep(3 * time.Second)
+		w.must(w.Node(1), "multicall delete --node node-2")
+
+		late := startWorker(w, forAllWorkers)
+		w.Sleep(time.Minute)
+
+		wantWorkers(t, "1 deleted, 1 cleared", old)
+		wantWorkers(t, "0 deleted, 1 cleared", late)
+	})
+}
+
+func TestAResultShowsTheWorkersThatWereNotAsked(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true}, func(t *testing.T, w world) {
+		for range 3 {
+			startWorker(w, client.HandlerOptions{})
+		}
+		w.Sleep(spread)
+
+		v, err := w.Node(1).Client().Call(t.Context(), "node-2", "delete", client.Payload{})
+		check(t, err)
+		if v.ApplicationsNotAsked != 2 || v.PID != os.Getpid() {
+			t.Errorf("the result is %+v, want 2 applications that were not asked, and this process", v)
+		}
+
+		const line = "not asked: 2 other workers on node-2"
+		for _, command := range []string{"multicall", "multicall --stream", "abcast --confirm node"} {
+			wantWords(t, command, w.must(w.Node(1), command+" delete --node node-2"), line)
+		}
+		_, end, _ := strings.Cut(w.must(w.Node(1), "multicall delete --node node-2"), line)
+		wantWords(t, "the summary below the line", end, "1 of 1 replied")
+		if said := w.must(w.Node(1), "multicall delete --node node-2 --applications all"); strings.Contains(said, "asked") {
+			t.Errorf("all workers were asked, but the command says %q", said)
+		}
+	})
+}
