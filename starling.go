@@ -48,7 +48,7 @@ type Config struct {
 	Zone string
 	// Tags describe this node. Calls can select nodes by tag. If there are any, they replace all tags of File.
 	Tags map[string]string
-	// Contacts are the addresses (host:port) of some nodes of the cluster.
+	// Contacts are the addresses (host:port) of some nodes of the cluster. The port defaults to 7827.
 	Contacts []string
 	// Sources find further addresses. Each is the configuration of a strategy, for example dns.Default() with its Names set.
 	Sources []discovery.Options

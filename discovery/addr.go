@@ -47,6 +47,18 @@ func ParseAddr(s string) (string, error) {
 	return addr, nil
 }
 
+// WithPort adds the port to an address without one: 10.0.0.1, fd00::1, [fd00::1] or a host name. It returns any other
+// text unchanged, for [ParseAddr] to judge.
+func WithPort(s string, port int) string {
+	bare := strings.TrimSuffix(strings.TrimPrefix(s, "["), "]")
+	_, err := netip.ParseAddr(bare)
+	isName := s != "" && !strings.ContainsAny(s, ":[]")
+	if err == nil || isName {
+		return net.JoinHostPort(bare, strconv.Itoa(port))
+	}
+	return s
+}
+
 // IsAbsolute reports whether the host of an address ("host:port") ends with a dot, which [ParseAddr] removes.
 func IsAbsolute(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)

@@ -3,12 +3,9 @@
 package targets
 
 import (
-	"net"
-	"net/netip"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"gopkg.in/yaml.v3"
@@ -97,7 +94,7 @@ type parser struct {
 }
 
 func (p *parser) add(line int, target string, labels map[string]string) error {
-	target = withPort(target, p.port)
+	target = discovery.WithPort(target, p.port)
 	addr, err := discovery.ParseAddr(target)
 	if err != nil {
 		return userfile.Errorf(p.where, line, "%v", err)
@@ -200,13 +197,4 @@ func (p *parser) labels(n *yaml.Node) (map[string]string, error) {
 		labels[name] = value
 	}
 	return labels, nil
-}
-
-// withPort adds the port to an address without one: 10.0.0.1, fd00::1, [fd00::1] or a host name.
-func withPort(s string, port int) string {
-	bare := strings.TrimSuffix(strings.TrimPrefix(s, "["), "]")
-	if _, err := netip.ParseAddr(bare); err == nil || s != "" && !strings.ContainsAny(s, ":[]") {
-		return net.JoinHostPort(bare, strconv.Itoa(port))
-	}
-	return s
 }

@@ -7,6 +7,7 @@ package static
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 type Config struct {
 	// Addresses (host:port) of some nodes of the cluster. Not all nodes are needed: three that are usually running are enough,
 	// because each node knows all members. You can also write ${NAME} for a variable with comma-separated addresses.
+	// The port defaults to 7827.
 	Contacts []string `yaml:"contacts" split:"," eg:"[cart-0.example:7827, cart-1.example:7827]"`
 	// Interval at which host names in the list are resolved again. With higher values, this node notices later that a contact
 	// has a new address; lower values cause more DNS queries.
@@ -39,8 +41,10 @@ func (c Config) Validate() error {
 	var v discovery.Validation
 	v.Check(len(c.Contacts) >= 1 && len(c.Contacts) <= contactsMax, "contacts: must have 1 to %d entries, not %d", contactsMax, len(c.Contacts))
 	for i, a := range c.Contacts {
-		_, err := discovery.ParseAddr(a)
+		_, err := discovery.ParseAddr(discovery.WithPort(a, discovery.DefaultPort))
 		v.Check(err == nil, "contacts[%d]: %w", i, err)
+		_, notNumber := strconv.Atoi(a)
+		v.Check(notNumber != nil, "contacts[%d]: %s is only a port; write host:port, such as 127.0.0.1:%[2]s", i, a)
 	}
 	v.Check(c.Keep >= c.Refresh, "keep: %v is less than refresh (%v)", c.Keep, c.Refresh)
 	return v.Err()
@@ -109,7 +113,7 @@ func (s *Static) query(ctx context.Context) discovery.Round {
 	cfg := s.cfg.Load()
 	entries := make([]discovery.Entry, len(cfg.Contacts))
 	for i, a := range cfg.Contacts {
-		entries[i].Addr = a
+		entries[i].Addr = discovery.WithPort(a, discovery.DefaultPort)
 	}
 	if cfg.Complete {
 		return s.names.Round(ctx, entries, true)

@@ -180,10 +180,11 @@ func TestErrorsInTheConfigurationNameTheKey(t *testing.T) {
 		want string
 	}{
 		"none": {func(c *static.Config) { c.Contacts = nil }, "contacts: must have 1 to 1024 entries, not 0"},
-		"no port": {
-			func(c *static.Config) { c.Contacts = []string{"a:1", "b"} },
-			`contacts[1]: address "b": must be host:port, such as 10.0.0.1:7827, [fd00::1]:7827 or db-0.example:7827`,
+		"two ports": {
+			func(c *static.Config) { c.Contacts = []string{"a:1", "b:1:2"} },
+			`contacts[1]: address "b:1:2": must be host:port, such as 10.0.0.1:7827, [fd00::1]:7827 or db-0.example:7827`,
 		},
+		"only a port": {func(c *static.Config) { c.Contacts = []string{"7001"} }, "7001 is only a port"},
 		"port 0": {
 			func(c *static.Config) { c.Contacts = []string{"a:0"} },
 			`contacts[0]: address "a:0": port must be between 1 and 65535, not "0"`,
@@ -208,5 +209,19 @@ func TestErrorsInTheConfigurationNameTheKey(t *testing.T) {
 				t.Error("New returned no error")
 			}
 		})
+	}
+}
+
+func TestAContactWithoutAPortGetsTheDefault(t *testing.T) {
+	for contact, want := range map[string]string{
+		"10.0.0.1": "10.0.0.1:7827", "fd00::1": "[fd00::1]:7827", "[fd00::1]": "[fd00::1]:7827",
+		"cart-0.example": "cart-0.example:7827", "cart-0.example:1": "cart-0.example:1",
+	} {
+		cfg := static.Default()
+		cfg.Contacts = []string{contact}
+		got := discovery.WithPort(contact, discovery.DefaultPort)
+		if err := cfg.Validate(); err != nil || got != want {
+			t.Errorf("%s: got %s (%v), want %s", contact, got, err, want)
+		}
 	}
 }
