@@ -1,6 +1,7 @@
 package config
 
 import (
+	"net"
 	"net/netip"
 	"strings"
 
@@ -19,9 +20,15 @@ func (c *Config) Advertised() (addrs []string, subnet netip.Prefix, err error) {
 }
 
 func (v *validation) advertise(value string) {
-	if !strings.Contains(value, "/") {
-		v.address("advertise", value, false)
-	} else if _, err := netip.ParsePrefix(value); err != nil {
+	_, _, notAddress := net.SplitHostPort(value)
+	_, notSubnet := netip.ParsePrefix(value)
+	switch {
+	case value == "", notSubnet == nil:
+	case strings.Contains(value, "/"):
 		v.add("advertise", "must be host:port, or a subnet without a port such as 10.0.0.0/8, not %q", value)
+	case notAddress != nil:
+		v.add("advertise", "must be host:port, not %q; to select an interface, write its subnet, such as 10.0.0.0/8", value)
+	default:
+		v.address("advertise", value, false)
 	}
 }

@@ -49,7 +49,7 @@ type Config struct {
 	Name string `yaml:"name" eg:"cart-0"`
 	// Zone in which this node runs, for example an availability zone. Calls can select nodes by zone.
 	Zone string `yaml:"zone" eg:"eu-1a"`
-	// Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags.
+	// Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags. Changes need no restart.
 	Tags map[string]string `yaml:"tags" eg:"{role: cart}"`
 
 	// Address (host:port) on which this node accepts TCP connections from other nodes. Without a host, it listens on all

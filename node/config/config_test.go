@@ -205,6 +205,7 @@ func TestValidateReportsMissingAndConflictingKeys(t *testing.T) {
 		{"insecure on all addresses", "cluster: a\nsecurity: {insecure: true}\n", "only if listen is a loopback address"},
 		{"long socket", "cluster: a\n" + key + "api: {socket: /" + strings.Repeat("x", 120) + "}\n", "121 bytes long; a unix socket allows at most 107"},
 		{"invisible character", "cluster: a\n" + key + "name: \"node-1\\u200b\"\n", `name: "node-1\u200b" contains spaces or invisible characters`},
+		{"an interface", "cluster: a\n" + key + "advertise: eth0\n", "to select an interface, write its subnet"},
 		{"no port", "cluster: a\n" + key + "listen: localhost\n", `listen: must be host:port, not "localhost"`},
 		{"two of a kind", "cluster: a\n" + key + "discovery: {sources: [{kind: static, contacts: ['a:1']}, {kind: static, contacts: ['b:1']}]}\n", "set a different name"},
 		{"a rule that another one hides", "cluster: a\n" + key + "api: {rules: [{name: '*', serve_uids: [1]}, {name: pay, serve_uids: [2]}]}\n", "api.rules[1].serve_uids: has no effect, because api.rules[0] (*)"},

@@ -13,11 +13,14 @@ func TestTheSyntaxOfOtherToolsGetsAWarning(t *testing.T) {
 		"advertise: $IP:7001": "${IP}",
 		"tracing: {endpoint: 'http://$(HOST):4318'}":            "${HOST}",
 		"api: {socket: 'unix:///run/a'}":                        "only the path",
+		"api: {socket: '127.0.0.1:7830'}":                       "no TCP port",
+		"admin: {socket: 'tcp://[::1]:7830'}":                   "no TCP port",
 		"security: {accept_key: 'file:~/key'}":                  "${HOME}",
 		"forward: [{method: a, url: 'http://a/', socket: ~/a}]": "${HOME}",
 
 		"tracing: {endpoint: 'http://$USER:1@a/?$(B)'}": "",
 		"gateway: {token: '~/$(SECRET)'}":               "",
+		"api: {socket: '/run/a:1'}":                     "",
 		"advertise: unix:7001":                          "",
 		"discovery: {sources: [{kind: exec, command: [sh, -c, '$(a) $B:1'], environment: {A: $(B)}}]}": "",
 	} {

@@ -39,7 +39,7 @@ handler_gone or "maybe", and what to do about it. Without CODE, it lists all of 
 			}
 		}
 		for _, r := range resultWords {
-			if r.word == word {
+			if r.word == strings.NewReplacer("-", "_", " ", "_").Replace(word) { // a table prints "left out"
 				fmt.Fprintf(c.OutOrStdout(), "%s: %s\n\nMeaning: %s\nRemedy:  %s\n", r.column, r.word, r.means, r.do)
 				return nil
 			}
@@ -54,7 +54,7 @@ handler_gone or "maybe", and what to do about it. Without CODE, it lists all of 
 	return c
 }
 
-// resultWords explains the columns EXECUTED and STAGE of a result.
+// resultWords explains the columns EXECUTED and STAGE of a result, and the marks that do not affect the outcome.
 var resultWords = []struct{ column, word, means, do string }{
 	{"executed", "yes", "The handler ran.", "See the verdict for how it ended. A retry runs it again."},
 	{"executed", "no", "The handler did not run, and will not run later.", "Retry if you want. That is safe."},
@@ -67,6 +67,16 @@ var resultWords = []struct{ column, word, means, do string }{
 	{"stage", "received", "The node acknowledged the request.", seeVerdict},
 	{"stage", "started", "The application received the request.", seeVerdict},
 	{"stage", "finished", "The node returned its result.", seeVerdict},
+	{
+		"result", "excused", "The call failed on an instance that starts or stops, which does not affect the outcome.",
+		"Nothing, if only serving instances matter. To make such a call fail, omit `require: serving`.",
+	},
+	{
+		"summary", "left_out",
+		"The call skipped an instance, which does not affect the outcome. It has been down for over a minute, " +
+			"its sidecar restarts, or its host name has no address.",
+		"Run `starling check` for the cause. To make such a call fail, use a complete list or `expect`.",
+	},
 }
 
 const seeVerdict = "See the verdict. The column EXECUTED shows whether a retry is safe."
