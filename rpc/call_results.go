@@ -81,7 +81,7 @@ func (s *Service) addVerdictLocked(
 	s.observeResultLocked(c, v, nv.GetName(), nv.GetVerdict(), nv.GetExecuted(), reason)
 	s.keepResultLocked(c, nv)
 	if !nv.GetExtra() {
-		c.tally(nv)
+		api.Tally(c.summary, nv)
 	}
 	if c.plan.HasPlan() && !nv.GetExtra() {
 		nv.ElapsedSeconds = time.Since(c.plan.Started).Seconds()
@@ -190,24 +190,6 @@ func (s *Service) holdLocked(c *call, nv *starlingv1.NodeVerdict) (held int) {
 	nv.Verdict, nv.Executed = protocol.ResultLost.String(), protocol.ExecutedYes.String()
 	nv.Reason = "the handler replied, but " + cause
 	return 0
-}
-
-// tally adds the result of a target to the summary.
-func (c *call) tally(nv *starlingv1.NodeVerdict) {
-	c.summary.Asked++
-	if api.Succeeded(nv) {
-		c.summary.Replied++
-	} else if nv.GetExcused() {
-		c.summary.Excused++
-	}
-	switch nv.GetExecuted() {
-	case protocol.ExecutedYes.String():
-		c.summary.ExecutedYes++
-	case protocol.ExecutedNo.String():
-		c.summary.ExecutedNo++
-	default:
-		c.summary.ExecutedMaybe++
-	}
 }
 
 // repliers remembers how the successful results of living members are labeled. That changes only with the table of

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -118,6 +119,24 @@ const (
 	OutcomeNone    = "none"
 	OutcomeUnknown = "unknown"
 )
+
+// Tally adds the result of a target to a summary.
+func Tally(s *starlingv1.Summary, nv *starlingv1.NodeVerdict) {
+	s.Asked++
+	if Succeeded(nv) {
+		s.Replied++
+	} else if nv.GetExcused() {
+		s.Excused++
+	}
+	switch nv.GetExecuted() {
+	case protocol.ExecutedYes.String():
+		s.ExecutedYes++
+	case protocol.ExecutedNo.String():
+		s.ExecutedNo++
+	default:
+		s.ExecutedMaybe++
+	}
+}
 
 // SetOutcome sets the outcome and the problem of a call whose results are counted.
 func SetOutcome(s *starlingv1.Summary, list *starlingv1.Snapshot) {

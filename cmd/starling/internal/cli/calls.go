@@ -29,7 +29,9 @@ down for more than a minute, a sidecar that restarts, or a listed host name that
 With --batch, the nodes are called in batches, in the order of their names, and --timeout applies to each
 batch. After a failure, the remaining nodes get the verdict not_attempted.
 
-After a partial failure, it prints the command that repeats the call where it was not executed.
+After a partial failure, it prints the command that repeats the call where it was not executed. With
+--retry if-not-executed, it repeats the call there itself, until the timeout, and prints the last result
+of each node. That never runs a handler twice.
 
 The exit code is 0 if all required instances replied, 4 if none did, and 3 if only some did or instances
 may be missing. With --min-replies, it is 0 if that number and --expect are met.`
@@ -39,7 +41,9 @@ var multicallFlags = []term.FlagGroup{
 		"node", "serving", "group", "zone", "tag", "workload", "label", "sample", "except-self", "applications",
 	}},
 	{Title: "Describe the request", Names: []string{"content-type", "metadata", "verb", "path", "header"}},
-	{Title: "Decide when the call ends and succeeds", Names: []string{"timeout", "min-replies", "expect", "require"}},
+	{Title: "Decide when the call ends and succeeds", Names: []string{
+		"timeout", "min-replies", "expect", "require", "retry",
+	}},
 	{Title: "Call in batches", Names: []string{"batch", "pause", "max-failures"}},
 	{Title: "Print the results", Names: []string{"output", "stream"}},
 }
@@ -71,7 +75,7 @@ func Multicall() *cobra.Command {
 	c.Flags().StringVar(&r.Targets.Applications, "applications", "one", "which applications of a node get the call, if several serve the method: one or all")
 	expect := expectFlag(c)
 	stream := c.Flags().Bool("stream", false, "print each result as soon as it arrives")
-	rolling := rollingFlags(c)
+	rolling, retry := rollingFlags(c), retryFlag(c)
 	output := term.OutputFlag(c)
 	var again *repetition
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -85,6 +89,10 @@ func Multicall() *cobra.Command {
 		if r.Rolling, err = rolling(); err != nil {
 			return err
 		}
+		retries, err := retry()
+		if err != nil {
+			return err
+		}
 		sidecar, err := connect()
 		if err == nil && r.GetRolling() != nil {
 			err = checkRevision(c.Context(), sidecar, rollingRevision, "--batch")
@@ -96,6 +104,9 @@ func Multicall() *cobra.Command {
 			return err
 		}
 		warnOfDroppedHeaders(c, sidecar, r.GetMethod())
+		if retries {
+			sidecar.RpcServiceClient = retrier{sidecar.RpcServiceClient, sidecar.Socket}
+		}
 		return runMulticall(c, *output, *stream, sidecar, r, again)
 	}
 	httpFlags(c, &r.Metadata)

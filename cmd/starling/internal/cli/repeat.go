@@ -20,6 +20,7 @@ import (
 // repeatedFlags are the flags of `starling multicall` that describe the request, and not its targets or their number.
 var repeatedFlags = []string{
 	"socket", "content-type", "verb", "applications", "require", "timeout", "batch", "pause", "max-failures", "stream",
+	"retry",
 }
 
 // privateFlags describe the request too. Like a payload, they can have a secret from a variable, and the output often

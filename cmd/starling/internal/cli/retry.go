@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
+)
+
+// This file has `starling multicall --retry`, which follows the rules of [client.RetryIfNotExecuted]. It works on the
+// messages of the API, because the command prints those, and the client library's results lack some of their fields.
+
+// firstRetryAfter is the pause before the first retry. Later pauses double, up to restart.RetryMax.
+const firstRetryAfter = restart.RetryMax / 50
+
+// retryFlag adds --retry. The result reports whether it is set.
+func retryFlag(c *cobra.Command) func() (bool, error) {
+	f := c.Flags()
+	when := f.String("retry", "", "`if-not-executed`: until the timeout, call the nodes again whose handler did not run")
+	return func() (bool, error) {
+		isStream, _ := f.GetBool("stream")
+		switch {
+		case *when == "":
+			return false, nil
+		case strings.ReplaceAll(*when, "_", "-") != "if-not-executed": // the libraries spell it with underscores
+			return false, term.Usagef("invalid value %q for --retry: use if-not-executed", *when)
+		case isStream || f.Changed("batch"):
+			return false, term.Usagef("--retry cannot be combined with --stream or --batch")
+		default:
+			return true, nil
+		}
+	}
+}
+
+// A retrier is a client whose Multicall asks the nodes again whose handler did not run, and merges the results.
+type retrier struct {
+	starlingv1connect.RpcServiceClient
+
+	socket string
+}
+
+// Multicall makes all attempts within the timeout of the request.
+func (s retrier) Multicall(ctx context.Context, r *starlingv1.MulticallRequest) (*starlingv1.MulticallResponse, error) {
+	began := time.Now()
+	timeout, _ := time.ParseDuration(r.GetTimeout()) // the sidecar checks it
+	r = proto.CloneOf(r)
+	r.AwaitRestarts = true // between two sidecars, an instance has no failure to retry
+	merged, err := s.RpcServiceClient.Multicall(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	for pause := firstRetryAfter; ; pause = min(2*pause, restart.RetryMax) {
+		open := notExecuted(merged)
+		hasEnough := r.GetMinReplies() > 0 && merged.GetSummary().GetReplied() >= r.GetMinReplies()
+		// An attempt without time for its reply would only turn executed from no into maybe.
+		hasTime := timeout-time.Since(began) >= pause+firstRetryAfter
+		if len(open) == 0 || hasEnough || !hasTime {
+			return merged, nil
+		}
+		select {
+		case <-ctx.Done():
+			return merged, nil
+		case <-time.After(pause):
+		}
+		if _, err := client.FindSocket(ctx, s.socket); err != nil {
+			continue // the local sidecar may be restarting
+		}
+		left := timeout - time.Since(began)
+		if left <= 0 {
+			return merged, nil
+		}
+		newer, err := s.RpcServiceClient.Multicall(ctx, retryRequest(r, merged.GetSummary(), open, left))
+		if code, isRefused := errors.AsType[CodeError](err); isRefused && code != CodeError(api.ShuttingDown) {
+			return merged, nil // nothing was sent, and the results so far are worth more than the error
+		}
+		if err != nil {
+			newer = unanswered(open, err)
+		}
+		mergeResults(merged, newer, r.GetExpect())
+		merged.Summary.ElapsedSeconds = time.Since(began).Seconds()
+	}
+}
+
+// notExecuted returns the failed results of the members on which no process has run the handler, or will run it.
+func notExecuted(r *starlingv1.MulticallResponse) []*starlingv1.NodeVerdict {
+	mayRun := map[string]bool{}
+	for _, v := range slices.Concat(r.GetVerdicts(), r.GetExtra()) {
+		if v.GetExecuted() != string(client.No) || v.GetFollowUp() == "repetition" {
+			mayRun[v.GetName()] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(r.GetVerdicts()), func(v *starlingv1.NodeVerdict) bool {
+		isMember := v.GetNodeId() != "" // the sidecar has already waited for any other instance
+		needsCall := !v.GetExcused() && !mayRun[v.GetName()]
+		return !isMember || !needsCall
+	})
+}
+
+// retryRequest selects the nodes of some results again: by name, unless the first request selected them by ID.
+func retryRequest(
+	first *starlingv1.MulticallRequest, sum *starlingv1.Summary, open []*starlingv1.NodeVerdict, left time.Duration,
+) *starlingv1.MulticallRequest {
+	selected := first.GetTargets().GetNodes()
+	var nodes []string
+	for _, v := range open {
+		if len(selected) == 0 || slices.Contains(selected, v.GetName()) {
+			nodes = append(nodes, v.GetName())
+		} else {
+			nodes = append(nodes, v.GetNodeId())
+		}
+	}
+	r := proto.CloneOf(first)
+	r.Targets = &starlingv1.Selector{
+		Nodes:        slices.Compact(nodes),
+		Applications: first.GetTargets().GetApplications(),
+		Require:      first.GetTargets().GetRequire(),
+	}
+	r.MinReplies -= min(sum.GetReplied(), r.GetMinReplies())
+	r.Timeout = left.String()
+	return r
+}
+
+// unanswered returns the results of a retry that may have been sent, and whose response did not arrive.
+func unanswered(open []*starlingv1.NodeVerdict, err error) *starlingv1.MulticallResponse {
+	r := &starlingv1.MulticallResponse{}
+	for _, v := range open {
+		v = proto.CloneOf(v)
+		v.Verdict = string(client.Unreachable)
+		v.Executed = string(client.Maybe)
+		v.Stage = string(client.Sent)
+		v.Reason = "a retry got no response: " + err.Error()
+		r.Verdicts = append(r.Verdicts, v)
+	}
+	return r
+}
+
+// mergeResults replaces the results of the nodes that were asked again, and counts all results anew.
+func mergeResults(r, newer *starlingv1.MulticallResponse, expect uint32) {
+	wasAsked := map[string]bool{}
+	for _, v := range newer.GetVerdicts() {
+		wasAsked[v.GetName()] = true
+	}
+	r.Verdicts = slices.DeleteFunc(r.Verdicts, func(v *starlingv1.NodeVerdict) bool { return wasAsked[v.GetName()] })
+	r.Verdicts = append(r.Verdicts, newer.GetVerdicts()...)
+	r.Extra = append(r.Extra, newer.GetExtra()...)
+	slices.SortStableFunc(r.Verdicts, func(a, b *starlingv1.NodeVerdict) int {
+		return strings.Compare(a.GetName(), b.GetName())
+	})
+
+	first := r.GetSummary()
+	sum := &starlingv1.Summary{Waits: first.GetWaits(), LeftOut: first.GetLeftOut(), LeftOutCount: first.GetLeftOutCount()}
+	for _, v := range r.GetVerdicts() {
+		api.Tally(sum, v)
+	}
+	sum.Outcome, sum.Problem = api.Outcome(sum, r.GetSnapshot(), expect)
+	r.Summary = sum
+}
