@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -59,6 +60,7 @@ func (w world) wantAll(r *tally, from int64, end int) {
 
 // The subscriber has a backlog all the time, in its client library and in its sidecar.
 func TestASlowSubscriberSlowsDownItsPublisherAgainAfterAFailure(t *testing.T) { // T5
+	quick.SkipHeavy(t)
 	for name, fail := range map[string]func(world, *nodetest.App){
 		"the application was stopped": func(w world, app *nodetest.App) {
 			app.Pause()
@@ -90,6 +92,7 @@ func TestASlowSubscriberSlowsDownItsPublisherAgainAfterAFailure(t *testing.T) { 
 // The next process of the node does not know the route, and the publisher learns of that process only after it has
 // joined.
 func TestASubscriberOfABusyTopicMissesNothingOnceItsRestartedSidecarHasJoined(t *testing.T) { // T5
+	quick.SkipHeavy(t)
 	inCluster(t, nodetest.Options{Nodes: 4, NoApps: true}, func(t *testing.T, w world) {
 		r := w.tally(w.Node(2).Connect(client.Options{}), 0)
 		_, stop := w.chat(nil)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/internal/sim"
 	"github.com/starlingmesh/starling/overlay/internal/sim/faults"
 )
@@ -27,6 +28,7 @@ func eachSeed(t *testing.T, count uint64, run func(t *testing.T, seed uint64)) {
 }
 
 func TestNoSuccessorRunsACallThatReportsNoForItsName(t *testing.T) { // M3
+	quick.SkipHeavy(t)
 	eachSeed(t, *seedsFlag, func(t *testing.T, seed uint64) {
 		s := faults.NewSuccessors(seed)
 		if failure := s.Run(nil).Failed(); failure != "" {
@@ -37,6 +39,7 @@ func TestNoSuccessorRunsACallThatReportsNoForItsName(t *testing.T) { // M3
 
 // Older callers, relays and successors leave only the guess, which holds for a minute if no clock is set back.
 func TestYoungSuccessorsKeepThePromiseAmongOlderNodes(t *testing.T) { // M3
+	quick.SkipHeavy(t)
 	eachSeed(t, *seedsFlag/4, func(t *testing.T, seed uint64) {
 		s := faults.NewSuccessors(seed)
 		s.OlderEvery = 2 + int(seed%2)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/delivery/deliverytest"
 )
@@ -127,6 +128,7 @@ func (w *topicWorld) workWithFaults(each func(int, *deliverytest.Node, time.Time
 }
 
 func TestTopicsKeepTheirOrderWithRandomFaults(t *testing.T) { // T1, T2, T6
+	quick.SkipHeavy(t)
 	forSeeds(t, 20, func(t *testing.T, seed uint64) {
 		w := startTopics(t, seed, 5, ring)
 		w.workWithFaults(w.publishInRing(0.05))
@@ -136,6 +138,7 @@ func TestTopicsKeepTheirOrderWithRandomFaults(t *testing.T) { // T1, T2, T6
 
 // Each node floods a topic that all process slowly, and each handler waits for a message to another such topic.
 func TestLastingOverloadLosesNothingAndEnds(t *testing.T) { // T5, T6
+	quick.SkipHeavy(t)
 	forSeeds(t, 2, func(t *testing.T, seed uint64) {
 		w := startTopics(t, seed, 3, func(int) []*deliverytest.Subscription {
 			return []*deliverytest.Subscription{{Topic: "jobs", IsSlow: true, RepliesTo: "done"}, {Topic: "done", IsSlow: true}}
@@ -200,6 +203,7 @@ func (w *topicWorld) publishBursts(i int, app *deliverytest.Node, now time.Time)
 }
 
 func TestGatheredMessagesSurviveABrokenLink(t *testing.T) { // T1, T4
+	quick.SkipHeavy(t)
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		w := startTopics(t, seed, 8, crowded)
 		w.work(2*time.Second, w.publishBursts)
@@ -213,6 +217,7 @@ func TestGatheredMessagesSurviveABrokenLink(t *testing.T) { // T1, T4
 }
 
 func TestGatheredMessagesKeepTheirOrderWithRandomFaults(t *testing.T) { // T1, T2, T6
+	quick.SkipHeavy(t)
 	forSeeds(t, 5, func(t *testing.T, seed uint64) {
 		w := startTopics(t, seed, 8, crowded)
 		w.workWithFaults(w.publishBursts)
