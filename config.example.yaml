@@ -18,7 +18,8 @@ cluster: shop-production
 # Zone in which this node runs, for example an availability zone. Calls can select nodes by zone.
 # zone: eu-1a
 
-# Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags.
+# Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags. Changes
+# need no restart.
 # tags: {role: cart}
 
 # Address (host:port) on which this node accepts TCP connections from other nodes. Without a host, it

@@ -26,7 +26,7 @@ func (n *Node) Reload() {
 // followConfig reloads the configuration after Reload, and when one of its files has changed, until ctx ends.
 func (n *Node) followConfig(ctx context.Context) error {
 	defer n.plain.forwarder.Wait() // here, because no reload may add a route meanwhile
-	for files := n.judgeConfig(n.cfg); ; {
+	for files := n.judgeConfig(n.cfg, nil); ; {
 		select {
 		case <-n.reloads:
 		case now := <-beat.Next(ctx, filesEvery):
@@ -63,8 +63,15 @@ func (n *Node) reload() config.Files {
 	n.mesh.Deny(cfg.Security.Deny)
 	n.configureHTTP(cfg)
 	n.reloadSources(cfg.Discovery.Sources)
-	n.inForce.Store(new(config.InForce(*n.inForce.Load(), cfg, n.plain.routes)))
-	files := n.judgeConfig(cfg)
+	before := n.inForce.Load()
+	inForce := config.InForce(*before, cfg, n.plain.routes)
+	unfitTags := n.calls.SetOwnTags(tags(inForce, n.version)) // inForce has the state groups of the start
+	if unfitTags != nil {
+		n.log.Error("the new tags do not fit, so the node keeps the previous ones; remove some", "err", unfitTags)
+		inForce.Tags = before.Tags
+	}
+	n.inForce.Store(&inForce)
+	files := n.judgeConfig(cfg, unfitTags)
 	if changed := config.NeedRestart(n.cfg, cfg); len(changed) > 0 {
 		n.log.Warn("configuration reloaded, but some changes need a restart", "keys", changed)
 		return files
@@ -85,8 +92,8 @@ func (n *Node) reloadSources(blocks []config.Source) {
 
 // judgeConfig passes the mistakes of a configuration that was accepted to the checks. It returns the files on which
 // they depend.
-func (n *Node) judgeConfig(cfg config.Config) config.Files {
-	result := health.Config{Restart: config.NeedRestart(n.cfg, cfg)}
+func (n *Node) judgeConfig(cfg config.Config, unfitTags error) config.Files {
+	result := health.Config{Restart: config.NeedRestart(n.cfg, cfg), UnfitTags: unfitTags}
 	result.NextStart = cfg.CheckCertificates()
 	if result.NextStart == nil && len(result.Restart) > 0 {
 		_, badSource := QuerySources(cfg, cfg.Discovery.Sources, slog.New(slog.DiscardHandler))

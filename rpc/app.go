@@ -123,6 +123,9 @@ func (a *App) detachLocked(why *api.Error) {
 	s.appsOf.Give(a.uid)
 	old, topics := a.registered, a.topics.len()
 	a.serveLocked(registration{})
+	if !a.own {
+		s.noteDisconnectLocked(old.methods)
+	}
 	a.setTopicsLocked(nil)
 	for _, cancel := range a.calls {
 		cancel()

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -100,6 +101,7 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 	}
 	for _, method := range a.registered.methods {
 		s.instance.Serve()
+		delete(s.disconnects, method)
 		s.countMissedLocked(method, 0) // from now on, messages to all nodes are meant for this one, too
 		if _, wasServed := slices.BinarySearch(old.methods, method); !wasServed {
 			a.catchUpLocked(method)
@@ -185,6 +187,25 @@ func (s *Service) SetOwnGroups(groups []string) {
 	}
 }
 
+// SetOwnTags replaces the tags of the configuration, which are sorted by key. If they do not fit beside those of the
+// applications, it keeps the old ones and returns an error.
+func (s *Service) SetOwnTags(tags []protocol.Tag) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old := s.ownTags
+	if slices.Equal(old, tags) {
+		return nil
+	}
+	s.ownTags = tags
+	if _, all := s.profileLocked(nil); len(all) > protocol.MaxTags {
+		s.ownTags = old
+		return fmt.Errorf("with the tags of its applications, this node would have %d; the maximum is %d",
+			len(all), protocol.MaxTags)
+	}
+	s.announceLocked()
+	return nil
+}
+
 // namesLocked returns how many methods, groups and tags this node has, or would have without the applications of a
 // user.
 func (s *Service) namesLocked(without *uint32) [3]int {
@@ -222,7 +243,7 @@ func (s *Service) profileLocked(without *uint32) (groups []string, tags []protoc
 	if s.cfg.IsGateway && !s.instance.HasServed() && len(joined) < protocol.MaxGroups {
 		joined[instances.GatewayGroup] = true
 	}
-	maps.Copy(values, protocol.TagMap(s.cfg.Tags))
+	maps.Copy(values, protocol.TagMap(s.ownTags))
 	for _, key := range s.instance.Tags() {
 		if len(values) < protocol.MaxTags {
 			values[key] = "true"

@@ -20,7 +20,7 @@ import (
 type Config struct {
 	Version string         // of the sidecar, for people
 	Zone    string         // published to other nodes
-	Tags    []protocol.Tag // published to other nodes, sorted by key
+	Tags    []protocol.Tag // published to other nodes until SetOwnTags, sorted by key
 
 	ExpectsOthers bool // bootstrap.expect is above 1
 	IsGateway     bool // the node has a gateway, see instances.GatewayGroup

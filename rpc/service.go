@@ -57,15 +57,17 @@ type Service struct {
 	mu           sync.Mutex
 	instance     instances.Local // its start and stop, as callers see them
 	closed       bool
-	stalled      bool     // see WatchStop
-	endsFollowed bool     // see EndFollowed
-	ownGroups    []string // see SetOwnGroups
+	stalled      bool           // see WatchStop
+	endsFollowed bool           // see EndFollowed
+	ownGroups    []string       // see SetOwnGroups
+	ownTags      []protocol.Tag // see SetOwnTags
 
 	// The applications, see app*.go.
-	apps     []*App // in the order in which they connected
-	appsOf   *quota.Users
-	methods  map[string][]*App // the applications that serve a method
-	declared declarations
+	apps        []*App // in the order in which they connected
+	appsOf      *quota.Users
+	methods     map[string][]*App // the applications that serve a method
+	declared    declarations
+	disconnects map[string]time.Time // see Disconnects
 
 	// The calls that they make, see call*.go.
 	lastRef  uint64
@@ -122,6 +124,8 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		s.countMissedLocked(method, uint64(count)) // the previous process has reported them
 	}
 	s.plans.planner.WaitingMax = min(cfg.CallsMax, cfg.AppCallsMax) / 2
+	s.ownTags = cfg.Tags
+	s.disconnects = map[string]time.Time{}
 	s.events.Max = cfg.Memory.Max()
 	s.courier, s.outbox = newCourier(s), outbox{svc: s, slowed: slowdowns{}}
 	s.Members = members.New(mesh, members.Config{

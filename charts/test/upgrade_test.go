@@ -1,6 +1,7 @@
 package charttest
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -139,6 +140,9 @@ func TestAPodKeepsItsConfigurationAndFollowsDeny(t *testing.T) {
 				t.Helper()
 				after := live.restart(t, pod)
 				keys := config.NeedRestart(before, after)
+				if !maps.Equal(before.Tags, after.Tags) { // they need no restart, but can name a variable that the pod lacks
+					keys = append(keys, "tags")
+				}
 				if len(keys) > 0 || !slices.Equal(after.Security.Deny, []string{"bad"}) {
 					t.Errorf("%v have changed, and deny is %v", keys, after.Security.Deny)
 				}

@@ -57,7 +57,7 @@ var comments = map[string]string{
 	"config.Config.ShutdownTimeout":      "How long this node waits for its leaders to stop when it shuts down, and then again for running calls and the hand-over of its entries. After this time it leaves the cluster anyway.",
 	"config.Config.Skipped":              "Mistakes that do not stop a node. The routes that have them are not in Forward.",
 	"config.Config.State":                "Small entries that all nodes share, such as settings and counters.",
-	"config.Config.Tags":                 "Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags.",
+	"config.Config.Tags":                 "Key-value pairs that describe this node. Calls can select nodes by tag. At most 64 tags. Changes need no restart.",
 	"config.Config.Tracing":              "Exports each call as OpenTelemetry spans. Off unless endpoint is set.",
 	"config.Config.Tuning":               "Settings of the overlay and its connections, which most clusters need not change. The defaults were measured with 200 sidecars, with 1,000 nodes in a simulation, and with one sidecar among 5,000 simulated members.",
 	"config.Config.Warnings":             "Warnings about keys in the file that are deprecated, or that do not have the effect that they suggest.",
@@ -207,7 +207,7 @@ var comments = map[string]string{
 	"permit.Rule.ServeUIDs":              "User IDs whose applications may serve these methods, subscribe to these topics and read these buckets. With an empty list, no application may.",
 	"static":                             "Uses a fixed list of addresses. Host names in the list are resolved regularly. A reload applies changes to the contacts of a complete list.",
 	"static.Config.Complete":             "Whether contacts lists all nodes, including this one. If true, a call has a result for each of them, however long it has been down and even if its name does not resolve. A change to contacts then applies as soon as the file is saved, and keep has no effect. If false, calls leave out a node that has been down for a minute.",
-	"static.Config.Contacts":             "Addresses (host:port) of some nodes of the cluster. Not all nodes are needed: three that are usually running are enough, because each node knows all members. You can also write ${NAME} for a variable with comma-separated addresses.",
+	"static.Config.Contacts":             "Addresses (host:port) of some nodes of the cluster. Not all nodes are needed: three that are usually running are enough, because each node knows all members. You can also write ${NAME} for a variable with comma-separated addresses. The port defaults to 7827.",
 	"static.Config.Keep":                 "How long this node keeps an address after its host name no longer resolves to it. Must not be less than refresh.",
 	"static.Config.Refresh":              "Interval at which host names in the list are resolved again. With higher values, this node notices later that a contact has a new address; lower values cause more DNS queries.",
 }

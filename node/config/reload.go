@@ -36,6 +36,7 @@ func InForce(running, next Config, served []forward.Route) Config {
 // reloaded returns the running configuration with those changes that need no restart.
 func reloaded(running, next Config) Config {
 	running.Files = next.Files
+	running.Tags = next.Tags
 	running.Log.Level = next.Log.Level
 	running.Security.Deny = next.Security.Deny
 	running.Discovery.Sources = reloadedSources(running.Discovery.Sources, next.Discovery.Sources)

@@ -11,6 +11,7 @@ type Config struct {
 	Refused   error    // why the node continues with an earlier configuration
 	NextStart error    // why the node would not start with the configuration, although it could reload it
 	Skipped   error    // the mistakes that leave the rest of the file in use
+	UnfitTags error    // why the node keeps its previous tags
 	Restart   []string // the keys whose changes need a restart
 }
 
@@ -36,6 +37,10 @@ func (c Config) finding() Finding {
 	case c.Skipped != nil:
 		f.Fix = "correct the mistake; until then, the route keeps its previous version, or fails its calls if it " +
 			"has none; other invalid settings use their defaults"
+	case c.UnfitTags != nil:
+		f.OK = true
+		f.Saw = "the new tags are not in use: " + c.UnfitTags.Error()
+		f.Fix = "remove some tags, and save the file again"
 	case len(c.Restart) > 0:
 		f.OK, f.Saw, f.Fix = true, "changes are not in use yet: "+list(c.Restart), "restart the sidecar to apply them"
 	default:

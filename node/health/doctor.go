@@ -188,6 +188,7 @@ func (d *Doctor) facts(now time.Time) Facts {
 		d.members = memberFactsOf(roster, f)
 	}
 	f.Nodes, f.Down, f.Slowdowns = d.members.nodes, d.members.down, d.Calls.Slowdowns()
+	f.Disconnects = d.Calls.Disconnects()
 	for _, s := range d.Mesh.Strangers() {
 		cause := overlay.Cause(s.Why)
 		f.Strangers = append(f.Strangers, Stranger{Host: s.Host, Means: cause.Text(), Fix: cause.Remedy(), Count: s.Count, Last: s.Last})

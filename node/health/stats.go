@@ -24,6 +24,9 @@ type Stats struct {
 
 	Draining bool `json:"draining,omitempty"` // the node rejects new calls
 
+	// Disconnected names the methods whose last application has disconnected. That is a note, so it is not in Problems.
+	Disconnected string `json:"disconnected,omitempty"`
+
 	// FailingSources names the discovery sources that fail. They are not in Problems, because the node can be healthy.
 	FailingSources []string `json:"failing_sources,omitempty"`
 

@@ -38,6 +38,8 @@ type NodeSample struct {
 	Peers    []string `json:"peers,omitempty"` // the first digits of the IDs of the nodes that this one is connected to
 	Problems []string `json:"problems"`
 	Severity int      // of the worst problem: Healthy, Notice, Warning or Critical
+
+	Disconnected string `json:"disconnected,omitempty"` // see Stats; it is also one of Problems, as a notice
 }
 
 // Rates are the differences between the last two replies of a sidecar, per second.
@@ -123,6 +125,10 @@ func (n *NodeSample) read(r *starlingv1.NodeVerdict) (s Stats, ok bool) {
 		if s.Draining && n.Status == "alive" {
 			n.Status = "draining"
 			n.fail(Notice, "rejects new calls")
+		}
+		n.Disconnected = s.Disconnected
+		if s.Disconnected != "" {
+			n.fail(Notice, s.Disconnected)
 		}
 		for _, p := range s.Problems {
 			n.fail(Warning, p)

@@ -41,8 +41,9 @@ type problem struct {
 // problems returns the findings of this node and of the others, with one problem for each cause.
 func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*problem {
 	down := downFinding(v.Members, now)
-	others := nodeFindings(nodes, v.Status.GetSelf().GetNodeId())
-	findings := slices.Concat([]health.Finding{down}, v.Findings, others)
+	self := v.Status.GetSelf().GetNodeId()
+	others := nodeFindings(nodes, self)
+	findings := slices.Concat([]health.Finding{down}, v.Findings, others, disconnectNote(nodes, self))
 	findings = slices.DeleteFunc(findings, health.Finding.IsAboutSeeds) // see seedsNote
 	causes := newCauses(findings, v.Members)
 	// A problem begins with the finding that describes its cause.
@@ -168,8 +169,9 @@ func nodeFindings(nodes map[string]*health.NodeSample, self string) []health.Fin
 	const what = "no other node reports a problem"
 	names := map[string][]string{} // by problem
 	for _, n := range nodes {
+		isOther := n.Replied && n.ID != self
 		for _, p := range n.Problems {
-			if n.Replied && n.ID != self {
+			if isOther && p != n.Disconnected {
 				names[p] = append(names[p], n.Name)
 			}
 		}
@@ -190,6 +192,21 @@ func nodeFindings(nodes map[string]*health.NodeSample, self string) []health.Fin
 		return []health.Finding{{OK: true, What: what, Saw: fmt.Sprintf("%d nodes", len(nodes))}}
 	}
 	return findings
+}
+
+// disconnectNote returns one note about all other nodes on which an application has disconnected, if there are any.
+func disconnectNote(nodes map[string]*health.NodeSample, self string) []health.Finding {
+	var texts []string
+	for _, n := range nodes {
+		if n.Disconnected != "" && n.ID != self {
+			texts = append(texts, n.Name+": "+n.Disconnected)
+		}
+	}
+	if len(texts) == 0 {
+		return nil
+	}
+	slices.Sort(texts)
+	return []health.Finding{health.DisconnectNote(shorten(texts))}
 }
 
 // shorten returns the first names, and how many more there are.

@@ -19,6 +19,8 @@ type scene struct {
 	facts   health.Facts
 	status  map[string]string   // of the members that are not alive
 	reports map[string][]string // the problems that other nodes reply
+
+	disconnected string // what they reply about their applications
 }
 
 const sceneSize = 30
@@ -60,7 +62,7 @@ func (s *scene) problems() []*problem {
 	v.Findings = health.Named(health.Findings(status, nil, pinged, 0), known, pinged)
 	nodes := map[string]*health.NodeSample{}
 	for name, reported := range s.reports {
-		nodes[name] = &health.NodeSample{Name: name, ID: name, Replied: true, Problems: reported}
+		nodes[name] = &health.NodeSample{Name: name, ID: name, Replied: true, Problems: reported, Disconnected: s.disconnected}
 	}
 	return slices.DeleteFunc(problems(v, nodes, s.facts.Now), func(p *problem) bool { return p.OK && p.Fix == "" })
 }
@@ -118,5 +120,16 @@ func TestAListOfSeedsIsANoteBesideTheSourcesAndOtherRisksAreInTheBanner(t *testi
 		if note := seedsNote(v.Findings); inBanner != want || inBanner != (note == "") {
 			t.Errorf("%s: in the banner %v, note %q", risk, inBanner, note)
 		}
+	}
+}
+
+func TestADisconnectOnOtherNodesIsOneNote(t *testing.T) {
+	const text = "the last application for cache.clear disconnected at noon"
+	s := scene{disconnected: text, reports: map[string][]string{podName(1): {text}, podName(2): {text}}}
+
+	found := slices.DeleteFunc(s.problems(), func(p *problem) bool { return !strings.Contains(p.Saw, text) })
+
+	if len(found) != 1 || !found[0].OK || !strings.Contains(found[0].Saw, podName(2)) {
+		t.Errorf("got %d findings, want one note that names both nodes: %+v", len(found), found)
 	}
 }

@@ -111,6 +111,9 @@ func (l *Local) IsDraining() bool { return l.isDraining }
 // IsTerminating reports whether the instance was asked to stop.
 func (l *Local) IsTerminating() bool { return l.isTerminating }
 
+// IsStopping reports whether the node drains, or the sidecar or its application was asked to stop.
+func (l *Local) IsStopping() bool { return l.LooksDrained() || l.expectsExit || l.PlansReturn() }
+
 // PlansReturn reports whether PlanReturn was called.
 func (l *Local) PlansReturn() bool { return l.returnGroup != "" }
 

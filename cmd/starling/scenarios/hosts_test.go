@@ -94,7 +94,7 @@ func TestAReloadAppliesTheContactsOfACompleteList(t *testing.T) {
 	inCluster(t, o, func(t *testing.T, w world) {
 		w.Node(3).Stop()
 		for _, step := range []struct{ third, want string }{
-			{"", "2 of 2"}, {`, "10.0.0.4:7827"`, "2 of 3"}, {`, "no-port"`, "2 of 3"}, {"", "2 of 2"},
+			{"", "2 of 2"}, {`, "10.0.0.4:7827"`, "2 of 3"}, {`, "bad:port"`, "2 of 3"}, {"", "2 of 2"},
 		} {
 			list = strings.Replace(completeStaticList, `, "10.0.0.3:7827"`, step.third, 1)
 			w.Node(1).Reconfigure()

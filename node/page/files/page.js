@@ -110,7 +110,11 @@ function updateHealth() {
   const notes = facts.findings.filter((f) => f.ok && f.fix); // for example: nodes have different versions
   const passed = facts.findings.filter((f) => f.ok && !f.fix);
   setClass(find('health'), failed.length ? 'bad' : 'good');
-  setText(find('headline'), failed.length ? `The cluster has ${count(failed.length, 'problem')}` : `The cluster is healthy: ${count(alive + suspect, 'member')}`);
+  const disconnected = [...facts.stats.values()].filter((stats) => stats.disconnected).length;
+  const working = disconnected
+    ? `The sidecars work, but an application has disconnected on ${count(disconnected, 'node')}`
+    : `The cluster is healthy: ${count(alive + suspect, 'member')}`;
+  setText(find('headline'), failed.length ? `The cluster has ${count(failed.length, 'problem')}` : working);
   document.title = `${failed.length ? count(failed.length, 'problem') : 'well'} · ${cluster}`;
   updateList(find('problems'), [...failed, ...notes].map((f, i) => [i, f]), () => element('li', {}, element('strong'), element('p'), element('p'), element('ul')), (e, f) => {
     setClass(e, f.ok ? 'note' : 'bad');

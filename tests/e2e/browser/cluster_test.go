@@ -1,6 +1,8 @@
 package browser
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +14,8 @@ import (
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/tests/clustertest"
 )
+
+func runJob(context.Context, any) (any, error) { return "done", nil }
 
 func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {
 	if testing.Short() {
@@ -47,6 +51,16 @@ func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {
 	b.shows("#topics tbody", "node-2")
 	b.shows("#buckets tbody", "flags")
 	b.picture("well")
+
+	job, err := client.Dial(t.Context(), client.Options{Socket: nodes[1].Socket()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(job.Handle(t.Context(), "job.run", client.JSONHandler(runJob)), job.Close()); err != nil {
+		t.Fatal(err)
+	}
+	b.shows("#headline", "an application has disconnected on 1 node")
+	b.shows("#problems", "node-2: the last application for job.run disconnected")
 
 	w.Meet(nodes[0], nodes[3])
 	nodes[3].Kill()
