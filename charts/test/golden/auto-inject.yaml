@@ -138,7 +138,7 @@ spec:
       applyConfiguration:
         expression: |-
           Object{
-            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"6a6b7e35800ecdee"}},
+            metadata: Object.metadata{annotations: {"starlingmesh.github.io/config":"d050d71d40a4ee14","starlingmesh.github.io/config-yaml":"admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n","starlingmesh.github.io/definition":"9211b8597ca2eb53"}},
             spec: Object.spec{
               initContainers: object.spec.initContainers.filter(c, c.name != "starling").map(c, Object.spec.initContainers{
                 name: c.name,
@@ -188,7 +188,7 @@ metadata:
     helm.sh/chart: starling-0.13.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "1735d536c33776cf"
+    starlingmesh.github.io/needs: "e0c6bbab97cc6fa7"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -250,7 +250,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "6a6b7e35800ecdee"
+        starlingmesh.github.io/definition: "9211b8597ca2eb53"
     spec:
       initContainers:
         - name: starling
@@ -376,7 +376,7 @@ metadata:
     helm.sh/chart: starling-0.13.0
     team: platform
   annotations:
-    starlingmesh.github.io/needs: "1735d536c33776cf"
+    starlingmesh.github.io/needs: "e0c6bbab97cc6fa7"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "true"
 data:
@@ -438,7 +438,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "d050d71d40a4ee14"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "6a6b7e35800ecdee"
+        starlingmesh.github.io/definition: "9211b8597ca2eb53"
     spec:
       initContainers:
         - name: starling
@@ -557,7 +557,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-cb6f4f8921"
+  name: "cart-starling-config-1dcef9c1c2"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -689,7 +689,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-cb6f4f8921"
+  name: "cart-starling-config-1dcef9c1c2"
   namespace: "checkout"
   labels:
     app.kubernetes.io/instance: cart
@@ -976,7 +976,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "d050d71d40a4ee14"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "6a6b7e35800ecdee"
+    starlingmesh.github.io/definition: "9211b8597ca2eb53"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "aea7ee437f4b440f"
+    starlingmesh.github.io/needs: "176e68e537c38b92"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -97,7 +97,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "c9c578600cd59b83"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: shared\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "983e8fdad15ef594"
+        starlingmesh.github.io/definition: "917dc9a206e5cb4b"
     spec:
       initContainers:
         - name: starling
@@ -257,7 +257,7 @@ spec:
             identity: shared
             key_file: /etc/starling-tls/tls.key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 983e8fdad15ef594
+        starlingmesh.github.io/definition: 917dc9a206e5cb4b
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -391,7 +391,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-06d69b8944"
+  name: "cart-starling-config-350adfd0d4"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -588,7 +588,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c9c578600cd59b83"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: shared\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "983e8fdad15ef594"
+    starlingmesh.github.io/definition: "917dc9a206e5cb4b"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

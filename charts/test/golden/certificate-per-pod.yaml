@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "aea7ee437f4b440f"
+    starlingmesh.github.io/needs: "176e68e537c38b92"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -72,7 +72,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "70d3e37f161c65ba"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: per_node\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "93fbca3034271f7e"
+        starlingmesh.github.io/definition: "6c95c555ae4d313e"
     spec:
       initContainers:
         - name: starling
@@ -239,7 +239,7 @@ spec:
             identity: per_node
             key_file: /etc/starling-tls/tls.key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 93fbca3034271f7e
+        starlingmesh.github.io/definition: 6c95c555ae4d313e
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -380,7 +380,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-137e6a0723"
+  name: "cart-starling-config-ccf47a5dd2"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -577,7 +577,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "70d3e37f161c65ba"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  authority_file: /etc/starling-tls/ca.crt\n  certificate_file: /etc/starling-tls/tls.crt\n  identity: per_node\n  key_file: /etc/starling-tls/tls.key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "93fbca3034271f7e"
+    starlingmesh.github.io/definition: "6c95c555ae4d313e"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

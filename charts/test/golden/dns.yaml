@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "64b53e9f654cba9d"
+    starlingmesh.github.io/needs: "a2d394c1eb215e98"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -64,7 +64,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "5f6c1f3e042abb93"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "cf3e9c7fe7181a8f"
+        starlingmesh.github.io/definition: "b5dc856bab9bf50b"
     spec:
       initContainers:
         - name: starling
@@ -217,7 +217,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: cf3e9c7fe7181a8f
+        starlingmesh.github.io/definition: b5dc856bab9bf50b
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -348,7 +348,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-f429f3c1bf"
+  name: "cart-starling-config-6493c4c64d"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -498,7 +498,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "5f6c1f3e042abb93"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "cf3e9c7fe7181a8f"
+    starlingmesh.github.io/definition: "b5dc856bab9bf50b"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

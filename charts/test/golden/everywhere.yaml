@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "b766aefce8cc9136"
+    starlingmesh.github.io/needs: "fecdef05d1926910"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -72,7 +72,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "c417de3307177765"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - '*'\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "3bd2939b51d0c638"
+        starlingmesh.github.io/definition: "d39b9359939cb693"
     spec:
       initContainers:
         - name: starling
@@ -240,7 +240,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 3bd2939b51d0c638
+        starlingmesh.github.io/definition: d39b9359939cb693
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -420,7 +420,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-0e6508e6ed"
+  name: "cart-starling-config-bb4efe57c9"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -615,7 +615,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c417de3307177765"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - '*'\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "3bd2939b51d0c638"
+    starlingmesh.github.io/definition: "d39b9359939cb693"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

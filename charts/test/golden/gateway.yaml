@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "14f3bca6b338b33d"
+    starlingmesh.github.io/needs: "bfab32209a296dae"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -98,7 +98,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "e79f4092b064ea08"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\ngateway:\n  accept_token: file:/etc/starling/gateway_accept_token\n  certificate_file: /etc/starling/gateway.crt\n  key_file: /etc/starling/gateway.key\n  listen: :7829\n  token: file:/etc/starling/gateway_token\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "5cbeff66d42186c1"
+        starlingmesh.github.io/definition: "454297ef9aa2f540"
     spec:
       initContainers:
         - name: starling
@@ -276,7 +276,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-a96bc0ae13"
+  name: "cart-starling-config-c68f834cf6"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -512,7 +512,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "e79f4092b064ea08"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\ngateway:\n  accept_token: file:/etc/starling/gateway_accept_token\n  certificate_file: /etc/starling/gateway.crt\n  key_file: /etc/starling/gateway.key\n  listen: :7829\n  token: file:/etc/starling/gateway_token\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "5cbeff66d42186c1"
+    starlingmesh.github.io/definition: "454297ef9aa2f540"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "64b53e9f654cba9d"
+    starlingmesh.github.io/needs: "a2d394c1eb215e98"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -66,7 +66,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "2e1ec7b019d24557"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - bind: :7946\n    join:\n    - cart-starling.shop.svc:7946\n    kind: gossip\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "594f3b1aae1dce46"
+        starlingmesh.github.io/definition: "7e2e3c69a8fe189e"
     spec:
       initContainers:
         - name: starling
@@ -222,7 +222,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 594f3b1aae1dce46
+        starlingmesh.github.io/definition: 7e2e3c69a8fe189e
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -393,7 +393,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-081b7a5e41"
+  name: "cart-starling-config-0bc6aaea33"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -547,7 +547,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "2e1ec7b019d24557"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - bind: :7946\n    join:\n    - cart-starling.shop.svc:7946\n    kind: gossip\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "594f3b1aae1dce46"
+    starlingmesh.github.io/definition: "7e2e3c69a8fe189e"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "5a7b33d696f0f80d"
+    starlingmesh.github.io/needs: "40705ee457cae9fd"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -74,7 +74,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "c72925b47a3d07cb"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "3bd2939b51d0c638"
+        starlingmesh.github.io/definition: "d39b9359939cb693"
     spec:
       initContainers:
         - name: starling
@@ -199,7 +199,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "5a7b33d696f0f80d"
+    starlingmesh.github.io/needs: "40705ee457cae9fd"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -261,7 +261,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "c72925b47a3d07cb"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "3bd2939b51d0c638"
+        starlingmesh.github.io/definition: "d39b9359939cb693"
     spec:
       initContainers:
         - name: starling
@@ -430,7 +430,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 3bd2939b51d0c638
+        starlingmesh.github.io/definition: d39b9359939cb693
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -643,7 +643,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-b061682607"
+  name: "cart-starling-config-5576fd0c61"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -772,7 +772,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-b061682607"
+  name: "cart-starling-config-5576fd0c61"
   namespace: "checkout"
   labels:
     app.kubernetes.io/instance: cart
@@ -1070,7 +1070,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "c72925b47a3d07cb"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: kubernetes\n    namespaces:\n    - shop\n    - checkout\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "3bd2939b51d0c638"
+    starlingmesh.github.io/definition: "d39b9359939cb693"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "b766aefce8cc9136"
+    starlingmesh.github.io/needs: "fecdef05d1926910"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -66,7 +66,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "a5895d9c7e9df628"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    label_selector: starlingmesh.github.io/cluster=cart-starling\n    port: starling\n    resource: pods\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "21be16c742fd5af8"
+        starlingmesh.github.io/definition: "f02081ab0ecd22c8"
     spec:
       initContainers:
         - name: starling
@@ -227,7 +227,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 21be16c742fd5af8
+        starlingmesh.github.io/definition: f02081ab0ecd22c8
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -365,7 +365,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-fa33d13648"
+  name: "cart-starling-config-9634bdcb1e"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -553,7 +553,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "a5895d9c7e9df628"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    label_selector: starlingmesh.github.io/cluster=cart-starling\n    port: starling\n    resource: pods\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "21be16c742fd5af8"
+    starlingmesh.github.io/definition: "f02081ab0ecd22c8"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "acad0e12bac13943"
+    starlingmesh.github.io/needs: "bc6beb3a6788da19"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -66,7 +66,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "daf427cab3dccb30"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\n    - _starling._tcp.cart-starling.checkout.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "86b1d9e1e9c46c59"
+        starlingmesh.github.io/definition: "71e3c806682e01a8"
     spec:
       initContainers:
         - name: starling
@@ -224,7 +224,7 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: 86b1d9e1e9c46c59
+        starlingmesh.github.io/definition: 71e3c806682e01a8
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -395,7 +395,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-3d81c6eb53"
+  name: "cart-starling-config-91f9835227"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -548,7 +548,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "daf427cab3dccb30"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: everywhere\ndiscovery:\n  sources:\n  - kind: dns\n    names:\n    - _starling._tcp.cart-starling.shop.svc\n    - _starling._tcp.cart-starling.checkout.svc\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "86b1d9e1e9c46c59"
+    starlingmesh.github.io/definition: "71e3c806682e01a8"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "64b53e9f654cba9d"
+    starlingmesh.github.io/needs: "a2d394c1eb215e98"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -80,7 +80,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "dafe1fabc875b518"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\napi:\n  casts_per_second: 1000000\n  message_max: 1MiB\ncluster: shop/cart\ndiscovery:\n  grace: 1m\n  sources:\n  - contacts:\n    - seed.example:7827\n    kind: static\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-debug}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\ntags:\n  role: ${ROLE:-cart}\ntuning:\n  peers: 7\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "cf3e9c7fe7181a8f"
+        starlingmesh.github.io/definition: "b5dc856bab9bf50b"
     spec:
       initContainers:
         - name: starling
@@ -241,7 +241,7 @@ spec:
           tuning:
             peers: 7
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: cf3e9c7fe7181a8f
+        starlingmesh.github.io/definition: b5dc856bab9bf50b
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -372,7 +372,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-2b96f949e2"
+  name: "cart-starling-config-bd86cab3e0"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -546,7 +546,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "dafe1fabc875b518"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\napi:\n  casts_per_second: 1000000\n  message_max: 1MiB\ncluster: shop/cart\ndiscovery:\n  grace: 1m\n  sources:\n  - contacts:\n    - seed.example:7827\n    kind: static\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-debug}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\ntags:\n  role: ${ROLE:-cart}\ntuning:\n  peers: 7\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "cf3e9c7fe7181a8f"
+    starlingmesh.github.io/definition: "b5dc856bab9bf50b"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

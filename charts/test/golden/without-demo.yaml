@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/version: 0.13.0
     helm.sh/chart: starling-0.13.0
   annotations:
-    starlingmesh.github.io/needs: "b766aefce8cc9136"
+    starlingmesh.github.io/needs: "fecdef05d1926910"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -68,7 +68,7 @@ data:
       annotations:
         starlingmesh.github.io/config: "40e7ef6299965193"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "21be16c742fd5af8"
+        starlingmesh.github.io/definition: "f02081ab0ecd22c8"
     spec:
       initContainers:
         - name: starling
@@ -183,7 +183,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-f8d4ff9809"
+  name: "cart-starling-config-4ad9dd2b83"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
@@ -376,7 +376,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "40e7ef6299965193"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "21be16c742fd5af8"
+    starlingmesh.github.io/definition: "f02081ab0ecd22c8"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
