@@ -266,7 +266,11 @@ func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 // rather than dead ones. Each find costs three handshakes and several broadcasts, which make the next members slow.
 // Peers still watch each other meanwhile.
 func (d *Directory) noteRefutation(now time.Time, id peer.ID) {
-	d.meter.NoteSlow(now, id)
+	// A member that replies at once is not slow. Its accuser cannot reach it, as in a partial partition.
+	q, isOpen := d.inquiries.Get(id)
+	if isPrompt := isOpen && now.Sub(q.accused) < lateBy; !isPrompt {
+		d.meter.NoteSlow(now, id)
+	}
 	if d.Level().DefersChecks() {
 		d.sweepAt = now.Add(d.probePause())
 		d.probeAt = deadline.Later(d.probeAt, now.Add(d.jitter(d.cfg.ProbeEvery)))

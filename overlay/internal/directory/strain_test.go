@@ -143,3 +143,20 @@ func TestThePauseOfProbesEndsSoonAfterTheStrain(t *testing.T) {
 		c.expect("it continues after the strain", takeProbe())
 	}
 }
+
+// A node behind a firewall accuses three members that it cannot reach, and each refutes that.
+func TestOnlyLateRefutationsAreASignOfAnOverload(t *testing.T) {
+	for delay, isStrained := range map[time.Duration]bool{time.Millisecond: false, lateBy: true} {
+		c := newChecker(t, 10, nil)
+		for i := 1; i <= 3; i++ {
+			c.addOpinion(9, i, true)
+			c.run(delay)
+			refutation := *c.d.Member(idOf(i)).Entry
+			refutation.Version++
+			c.receive(protocol.Record{Entry: &refutation})
+		}
+		if got := c.d.Level().IsStrained; got != isStrained {
+			t.Errorf("with refutations after %v, the node is strained: %t, want %t", delay, got, isStrained)
+		}
+	}
+}

@@ -53,7 +53,7 @@ func (m *Meter) NotePunctual() {
 	}
 }
 
-// NoteSlow is called when a member has responded late, or has refuted an accusation.
+// NoteSlow is called when a member has responded late to a ping or to an accusation.
 func (m *Meter) NoteSlow(now time.Time, id peer.ID) {
 	m.slow.Put(id, now)
 	m.slow.DeleteFunc(func(_ peer.ID, at time.Time) bool { return now.Sub(at) >= slowWithin })
