@@ -69,12 +69,16 @@ func TestAWatchReportsEachIncarnationOnce(t *testing.T) { // D11, M11
 			t.Fatalf("the first update is %v", u)
 		}
 		self, b := newTestMember(1, "a"), newTestMember(2, "b")
+		refuted := newTestMember(2, "b", func(m *protocol.Member) { m.Entry.Version++ })
+		tagged := newTestMember(2, "b", func(m *protocol.Member) { m.Entry.Tags = []protocol.Tag{{Key: "role"}} })
 		for _, step := range []struct {
 			members []*protocol.Member
 			want    string
 		}{
-			{[]*protocol.Member{self, b, newTestMember(3, "c", suspect)}, "updated a, updated b, suspect c"},
-			{[]*protocol.Member{self, b, newTestMember(3, "c", returned)}, "updated c"},
+			{[]*protocol.Member{self, b, newTestMember(3, "c", suspect)}, "suspect c"},
+			{[]*protocol.Member{self, refuted, newTestMember(3, "c")}, "updated c"},
+			{[]*protocol.Member{self, tagged, newTestMember(3, "c", suspect)}, "updated b, suspect c"},
+			{[]*protocol.Member{self, b, newTestMember(3, "c", returned)}, "updated b, updated c"},
 			{[]*protocol.Member{self, b, newTestMember(3, "c", returned, down)}, "down c"},
 			{[]*protocol.Member{self, b, newTestMember(3, "c", returned, returned), newTestMember(4, "d", down)}, "up c"},
 			{[]*protocol.Member{self, newTestMember(2, "b", left), newTestMember(4, "d", suspect)}, "left b, down c, up d, suspect d"},

@@ -3,6 +3,8 @@ package members
 import (
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/starlingmesh/starling/overlay/protocol"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -78,7 +80,7 @@ func compare(from, to *List, d *downs) []*starlingv1.MemberChange {
 			old = &protocol.Member{Entry: m.Entry, Status: protocol.StatusAlive}
 		}
 		switch {
-		case m.Status == old.Status && (m.Entry == old.Entry || hasOnlySent(old.Entry, m.Entry)):
+		case m.Status == old.Status && looksSame(old, m):
 		case m.Status != old.Status && m.Status == protocol.StatusSuspect:
 			add(protocol.ChangeSuspect, describe(m))
 		default:
@@ -88,9 +90,8 @@ func compare(from, to *List, d *downs) []*starlingv1.MemberChange {
 	return changes
 }
 
-// hasOnlySent reports whether the only change of an entry is that its node has sent to a new topic or method.
-func hasOnlySent(old, next *protocol.Entry) bool {
-	same := *next
-	same.Version, same.Signed, same.Addresses = old.Version, old.Signed, old.Addresses
-	return old.Addresses != next.Addresses && same.Equal(old)
+// looksSame reports whether an application sees no difference in a member. An entry also changes when its node refutes
+// an accusation, or sends to a new topic.
+func looksSame(old, next *protocol.Member) bool {
+	return old.Entry == next.Entry || proto.Equal(newMember(old, false, false), newMember(next, false, false))
 }
