@@ -103,7 +103,7 @@ type MsgID struct {
 // Gossip is one broadcast message.
 type Gossip struct {
 	ID    MsgID
-	Round uint16 // hops so far
+	Round uint16 // hops so far; a far link counts as several
 	Body  Body
 	// Age is a lower bound for the time since the message was published. Only messages of applications have it.
 	Age time.Duration

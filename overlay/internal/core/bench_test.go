@@ -95,7 +95,7 @@ func (n *benchNode) step(in protocol.Input) {
 // second simulates a second with a number of calls, the same number of broadcasts, and a change of a member.
 func (n *benchNode) second(messages int) {
 	end := n.now.Add(time.Second)
-	caller, origin := n.members[20], n.members[21]
+	caller, origin := n.members[10], n.members[11]
 	for i := range messages {
 		n.seq++
 		n.sleep(end.Add(-time.Second * time.Duration(messages-i) / time.Duration(messages+1)))

@@ -8,6 +8,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/internal/directory"
 	"github.com/starlingmesh/starling/overlay/internal/hyparview"
 	"github.com/starlingmesh/starling/overlay/internal/multicall"
+	"github.com/starlingmesh/starling/overlay/internal/multicall/caller"
 	"github.com/starlingmesh/starling/overlay/internal/plumtree"
 	"github.com/starlingmesh/starling/overlay/internal/state"
 )
@@ -22,6 +23,8 @@ type Config struct {
 
 	// DirectMax is the size of the largest cluster in which a node sends the messages of topics to each member itself.
 	DirectMax int
+	// DirectFarMax is the same for a node with a far peer, where a hop takes long.
+	DirectFarMax int
 	// PoolMax is the maximum number of pooled links: links to nodes outside of the active view. Each one
 	// needs about 100 KB on both nodes.
 	PoolMax int
@@ -44,8 +47,8 @@ func Default() Config {
 	return Config{
 		Views: hyparview.Default(), Broadcast: broadcast, Directory: directory.Default(),
 		Calls: multicall.Default(), State: state.Default(),
-		DirectMax: 16,
-		PoolMax:   512, PoolIdle: 30 * time.Second, PoolQueue: 256, DialTimeout: time.Second, Drain: 5 * time.Second,
+		DirectMax: 16, DirectFarMax: caller.RareMax + 1,
+		PoolMax: 512, PoolIdle: 30 * time.Second, PoolQueue: 256, DialTimeout: time.Second, Drain: 5 * time.Second,
 	}
 }
 
@@ -53,6 +56,7 @@ func Default() Config {
 func (c *Config) LimitDirect(others int) {
 	c.Calls.Caller.DirectMax = min(c.Calls.Caller.DirectMax, others)
 	c.DirectMax = min(c.DirectMax, others+1)
+	c.DirectFarMax = min(c.DirectFarMax, others+1)
 }
 
 // Validate returns errors for all invalid values.

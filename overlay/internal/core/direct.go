@@ -4,7 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/internal/multicall/caller"
 	"github.com/starlingmesh/starling/overlay/internal/plumtree"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -12,10 +14,12 @@ import (
 type direct struct {
 	members []*protocol.Entry // the others; nil if there are too many, or one is too old
 	targets []plumtree.Target // reused for each message
-	dialAt  time.Time         // missing links are not opened before
+
+	dialed    peer.Map[time.Time] // the members that this node has dialed within redialAfter
+	frequency caller.Frequency
 }
 
-// redialAfter is the least time between two attempts to open the missing links.
+// redialAfter is the least time between two attempts to open a missing link.
 const redialAfter = 5 * time.Second
 
 // setMembers is called with the other living members.
@@ -33,34 +37,58 @@ func (c *Core) publish(now time.Time, in protocol.Publish) {
 	if in.Skip {
 		c.tree.Skip(stream)
 	}
-	id, refused := c.tree.PublishDirect(now, stream, in.Body, c.linksToAll(now), &c.inner)
+	id, refused := c.tree.PublishDirect(now, stream, in.Body, c.directTargets(now, in.Body), &c.inner)
 	c.inner.Add(protocol.Published{Ref: in.Ref, ID: id, Err: refused})
 }
 
-// linksToAll returns a link to each other member of a small cluster. If one is missing, it opens it and returns none.
-func (c *Core) linksToAll(now time.Time) []plumtree.Target {
+// directTargets returns a link to each other member, or none if a message takes the tree. It opens missing links.
+func (c *Core) directTargets(now time.Time, body protocol.Body) []plumtree.Target {
+	d := &c.direct
+	if len(d.members) < c.cfg.DirectMax {
+		return c.linksToAll(now, len(d.members))
+	}
+	// On a local network, so many copies take as long as the hops of a tree.
+	if !c.tree.HasFarPeer() || !c.tree.AffordsCopies(now, body, len(d.members)) {
+		return nil
+	}
+	d.frequency.Count(now)
+	if !d.frequency.IsHigh() || c.dir.Level().SavesHandshakes() {
+		return c.linksToAll(now, 0)
+	}
+	return c.linksToAll(now, caller.OpenMax)
+}
+
+// linksToAll returns a link to each other member. If some are missing, it returns none, and keeps up to dialsMax dials
+// running.
+func (c *Core) linksToAll(now time.Time, dialsMax int) []plumtree.Target {
 	d := &c.direct
 	d.targets = d.targets[:0]
-	var missing protocol.KeepOpen
+	d.dialed.DeleteFunc(func(_ peer.ID, at time.Time) bool { return now.Sub(at) >= redialAfter })
+	var untried []*protocol.Entry
 	for _, e := range d.members {
-		link, ok := c.views.Link(e.ID)
-		if pooled, _ := c.pool.entries.Get(e.ID); !ok && pooled != nil && pooled.link != 0 {
-			link, ok = pooled.link, true
-			pooled.used, pooled.keep = now, true
-		}
-		if ok {
+		link, isPeer := c.views.Link(e.ID)
+		pooled, isPooled := c.pool.entries.Get(e.ID)
+		switch {
+		case isPeer:
 			d.targets = append(d.targets, plumtree.Target{Link: link, Peer: e.ID})
-		} else {
-			missing.Peers = append(missing.Peers, e.Info())
+		case isPooled && pooled.link != 0:
+			pooled.used, pooled.keep = now, true
+			d.targets = append(d.targets, plumtree.Target{Link: pooled.link, Peer: e.ID})
+		case isPooled: // its dial is running
+			dialsMax--
+		case !d.dialed.Has(e.ID):
+			untried = append(untried, e)
 		}
 	}
-	if len(missing.Peers) == 0 {
+	if len(d.targets) == len(d.members) {
 		return d.targets
 	}
-	if !now.Before(d.dialAt) {
-		d.dialAt = now.Add(redialAfter)
-		c.keepOpen(now, missing)
+	var missing protocol.KeepOpen
+	for _, e := range untried[:min(len(untried), max(dialsMax, 0))] {
+		d.dialed.Put(e.ID, now)
+		missing.Peers = append(missing.Peers, e.Info())
 	}
+	c.keepOpen(now, missing)
 	return nil
 }
 

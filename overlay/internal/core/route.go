@@ -217,7 +217,7 @@ func (c *Core) learn(now time.Time) {
 			living = append(living, m.Entry)
 		}
 	}
-	c.direct.setMembers(living, c.cfg.DirectMax)
+	c.direct.setMembers(living, c.cfg.DirectFarMax)
 	c.state.SetLiving(len(living) + 1)
 	c.views.Learn(now, living, &c.inner)
 	c.tree.SetPaced(!slices.ContainsFunc(living, func(e *protocol.Entry) bool { return !e.HasBatches() }))

@@ -24,10 +24,25 @@ const (
 	// directBytes is the rate of all copies of direct broadcasts in bytes per second, and directBurst what can be sent at
 	// once. Beyond that, the network of the origin matters more than a hop, and a tree needs less of it.
 	directBytes, directBurst = 32 << 20, 1 << 20
+	// farBytes and farBurst are the same for a larger cluster with far peers. An uplink of 10 Mbit/s carries this rate,
+	// and sends the burst in about the time of a hop across an ocean.
+	farBytes, farBurst = 1 << 20, 128 << 10
 	// treeFor is the time for which the tree is used after these limits. Direct broadcasts would overtake those in the
 	// tree.
 	treeFor = time.Second
 )
+
+// AffordsCopies is called with each broadcast that could go directly to many far nodes, and reports whether it should.
+// Those that take the tree count too. Otherwise a busy origin would send a burst of copies after each treeFor.
+func (t *Tree) AffordsCopies(now time.Time, body protocol.Body, copies int) bool {
+	wanted := sizeOf(body) * copies
+	left := int(t.farWanted.left(now, farBytes, farBurst))
+	t.farWanted.take(min(wanted, left))
+	if wanted > left {
+		t.treeUntil = now.Add(treeFor)
+	}
+	return !now.Before(t.treeUntil)
+}
 
 // PublishDirect is like Publish, but sends the broadcast to each target unless there are too many bytes. The targets
 // must be all other nodes, and have protocol.VersionDirect.

@@ -17,6 +17,7 @@
 //   - A batch takes one number for each of its messages. An old node receives single messages.
 //   - Each origin has its own tree; see route.go. The delivery does not depend on the tree: the
 //     announcements alone are enough.
+//   - A far link counts as several hops, so that a tree prefers near links; see distance.go.
 //   - In a small cluster, an origin sends a copy to each node instead; see direct.go.
 //   - A broadcast is not requested while it seems to be on its way; see patience.go.
 //   - Broadcasts of one origin are delivered in order. A later broadcast waits for a missing one

@@ -40,8 +40,9 @@ type neighbor struct {
 	pruned    [protocol.Streams]time.Time // when this node last sent Prune
 	compared  [protocol.Streams]time.Time // when this node last compared the numbers of the peer's own broadcasts
 
-	rtts []time.Duration // the last round trips, at most rttsMax
-	rtt  time.Duration   // their median
+	rtts    []time.Duration // the last round trips, at most rttsMax
+	rtt     time.Duration   // their median
+	fastest time.Duration   // of all round trips so far, see distance.go
 
 	clock peerClock
 }
@@ -151,6 +152,9 @@ func (t *Tree) SetPaced(paced bool) { t.cache.paced = paced }
 // Timing stores a round trip time of a link.
 func (t *Tree) Timing(link protocol.LinkID, rtt time.Duration) {
 	if n := t.neighbor(link); n != nil {
+		if len(n.rtts) == 0 || rtt < n.fastest {
+			n.fastest = max(rtt, 0)
+		}
 		if len(n.rtts) == rttsMax {
 			n.rtts = slices.Delete(n.rtts, 0, 1)
 		}

@@ -199,7 +199,8 @@ func (t *Tree) shorten(now time.Time, n *neighbor, e *cached, round uint16, out 
 		return
 	}
 	stream, parent, r := e.id.Stream, t.neighbor(e.parent), t.routeOf(e.id)
-	if !parent.pushes(stream, r) {
+	mayBeFar := n.hasRoutes(stream) && !n.hasDistance()
+	if mayBeFar || !parent.pushes(stream, r) {
 		return
 	}
 	hops := t.cfg.SwapOne

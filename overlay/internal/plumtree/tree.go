@@ -44,6 +44,7 @@ type Tree struct {
 	left      bool     // this node has sent its farewell
 
 	directSent bucket    // bytes of direct broadcasts
+	farWanted  bucket    // see AffordsCopies
 	treeUntil  time.Time // no broadcast is direct before
 
 	windows      map[key]*window

@@ -62,7 +62,7 @@ type Calls struct {
 	messages   *once.Sequences // see numbersOf
 	requests   *direct.Requests
 	timers     deadline.Queue[*call]
-	frequent   frequent
+	frequency  Frequency
 	wanted     wanted
 	dialed     peer.Map[time.Time] // targets that still have no link, and when this node first dialed them
 	treeUntil  time.Time           // calls can follow the tree of the last flood until then

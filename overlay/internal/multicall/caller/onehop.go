@@ -19,10 +19,11 @@ const (
 	// frequentCalls calls to many nodes within frequentTime make a caller frequent.
 	frequentCalls = 3
 	frequentTime  = 10 * time.Second
-	// rareMax is the number of other targets up to which one call is enough.
-	rareMax = 64
-	// openMax limits the connections that are opened at a time. Each handshake costs both nodes a millisecond of CPU time.
-	openMax = 8
+	// RareMax is the number of other targets up to which one call is enough.
+	RareMax = 64
+	// OpenMax limits the connections that are opened at a time. Each handshake costs both nodes a millisecond of CPU
+	// time.
+	OpenMax = 8
 	// openEvery is the time between such groups after a rare call, and before the first one, which would delay the call.
 	openEvery = 500 * time.Millisecond
 	// wantFor is how long after a call the caller replaces a link to one of its targets that the other side has closed.
@@ -32,15 +33,19 @@ const (
 	OneHopMax = 128
 )
 
-// frequent counts the calls to many nodes, with or without a selector.
-type frequent struct {
+// Frequency counts a node's recent calls to many nodes, with or without a selector, or its broadcasts.
+type Frequency struct {
 	calls int
 	since time.Time
 }
 
-func (f *frequent) count(now time.Time) {
+// IsHigh reports whether direct connections are worth their handshakes.
+func (f *Frequency) IsHigh() bool { return f.calls > frequentCalls }
+
+// Count adds one.
+func (f *Frequency) Count(now time.Time) {
 	if now.Sub(f.since) > frequentTime {
-		*f = frequent{since: now}
+		*f = Frequency{since: now}
 	}
 	f.calls++
 }
@@ -168,10 +173,10 @@ func (c *Calls) remember(now time.Time, k *call) {
 // plan them.
 func (c *Calls) openLinks(now time.Time, k *call, out *protocol.Out) {
 	switch {
-	case c.frequent.calls > frequentCalls && len(k.targets) <= OneHopMax+1:
+	case c.frequency.IsHigh() && len(k.targets) <= OneHopMax+1:
 		c.remember(now, k)
 		c.openSome(now, out)
-	case len(k.targets) <= rareMax+1 && k.Size <= echo.InlineOneHop:
+	case len(k.targets) <= RareMax+1 && k.Size <= echo.InlineOneHop:
 		c.remember(now, k)
 		c.openLater(now)
 	}
@@ -191,7 +196,7 @@ func (c *Calls) openSome(now time.Time, out *protocol.Out) {
 	}
 	var missing protocol.KeepOpen
 	c.wanted.nodes = slices.DeleteFunc(c.wanted.nodes, func(id peer.ID) bool {
-		if c.isLinked(id) || len(missing.Peers) == openMax {
+		if c.isLinked(id) || len(missing.Peers) == OpenMax {
 			return false
 		}
 		if m := c.members.Roster().Get(id); m != nil && m.Status == protocol.StatusAlive && !c.leaving {

@@ -126,7 +126,7 @@ func (c *Calls) sendForwarded(now time.Time, k *call, out *protocol.Out) {
 		k.targets[i].request.Call = &k.Call
 	}
 	k.statusAt = k.Began.Add(k.Deadline.Sub(k.Began) * 4 / 5)
-	c.frequent.count(now)
+	c.frequency.Count(now)
 	c.pin(k)
 	if c.sendInOneHop(now, k, out) {
 		return
