@@ -20,7 +20,7 @@ type catcher struct {
 }
 
 // swarmSeeds is the number of seeds that TestSwarm has by default.
-const swarmSeeds = 200
+const swarmSeeds = 240
 
 func swarm(seed uint64) catcher {
 	return catcher{pkg: "overlay/internal/sim", test: "TestSwarm", seed: seed}

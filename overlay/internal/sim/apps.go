@@ -240,6 +240,7 @@ type broadcast struct {
 	body      protocol.CastBody
 	id        protocol.MsgID // zero: not accepted
 	at        time.Duration
+	took      time.Duration // until its latest delivery
 	delivered map[*Node]bool
 	hops      int  // the maximum number of hops to a node
 	follows   bool // it is in one batch with the previous one
@@ -282,3 +283,6 @@ func (w *World) Reached(number int, nodes []*Node) (reached, hops int) {
 	}
 	return reached, b.hops
 }
+
+// Took returns the time from a broadcast until its latest delivery.
+func (w *World) Took(number int) time.Duration { return w.apps.broadcasts[number].took }

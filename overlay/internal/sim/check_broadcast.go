@@ -152,7 +152,8 @@ func (c *broadcastChecks) unchanged(n *Node, o protocol.Deliver) bool {
 		w.Fail("P2: %v delivers %v twice", n, o.ID)
 	}
 	b.delivered[n] = true
-	b.hops = max(b.hops, int(o.Hops))
+	b.hops = max(b.hops, w.hops[copyAt{o.ID, n}])
+	b.took = w.now - b.at
 	return true
 }
 

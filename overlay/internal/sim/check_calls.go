@@ -221,5 +221,5 @@ func (w *World) maxLatency() time.Duration {
 			lag = max(lag, h.lastLag)
 		}
 	}
-	return w.cfg.Latency + w.cfg.Jitter + 2*lag + w.net.slowBy + time.Millisecond
+	return w.cfg.Latency + w.cfg.Jitter + w.cfg.Distances.longest() + 2*lag + w.net.slowBy + time.Millisecond
 }

@@ -130,6 +130,7 @@ func (w *World) deliver(c *conn, side int, f frame, delay time.Duration) {
 		if f.end != 0 {
 			w.endArrives(c, 1-side, f.end)
 		} else {
+			w.countHop(from.node, to.node, f.msg)
 			w.arrive(c, 1-side, f)
 		}
 	})

@@ -21,7 +21,7 @@ func (w *World) isCut(from, to *Host) bool {
 
 // latency returns the time that a message needs from one host to another.
 func (w *World) latency(from, to *Host) time.Duration {
-	return w.cfg.Latency + w.between(0, w.cfg.Jitter) + from.lag + to.lag
+	return w.cfg.Latency + w.between(0, w.cfg.Jitter) + w.cfg.Distances.oneWay(from, to) + from.lag + to.lag
 }
 
 // randomLag returns the additional latency of a new link.

@@ -23,8 +23,11 @@ import (
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 
+// defaultSeeds is enough for each fault and each message to occur.
+const defaultSeeds = 240
+
 var (
-	seedsFlag  = flag.Uint64("seeds", 200, "number of seeds; at most 6 with -short")
+	seedsFlag  = flag.Uint64("seeds", defaultSeeds, "number of seeds; at most 6 with -short")
 	fromFlag   = flag.Uint64("from", 1, "the first seed")
 	nodesFlag  = flag.Int("nodes", 0, "number of nodes; 0: random")
 	onlyFlag   = flag.String("only", "", "with -seed: the numbers of the faults that happen, with commas, or none")
@@ -115,7 +118,7 @@ func TestSwarm(t *testing.T) {
 	if n = uint64(len(s.counts.Sizes)); s.counts.Rich < int(n/2) {
 		t.Errorf("only %d of %d simulations have five kinds of faults", s.counts.Rich, n)
 	}
-	if n >= 200 {
+	if n >= defaultSeeds {
 		s.mustHaveAll(t)
 	}
 }

@@ -26,6 +26,8 @@ type Config struct {
 	Core core.Config
 	// Latency is the minimum time that a message needs. Jitter is the maximum random addition.
 	Latency, Jitter time.Duration
+	// Distances has the round trips between the zones. The zero value is one local network.
+	Distances Distances
 	// Skew is the maximum difference between a host's clock and the correct time. If it is set, the clocks also drift.
 	Skew time.Duration
 	// Signed makes the nodes sign their statements. The signatures are hashes, which are faster.
@@ -62,6 +64,7 @@ type World struct {
 	net      network
 	discover func(*Node) // called when a node asks for contacts; nil: not called
 
+	hops    map[copyAt]int
 	apps    apps
 	checks  checks
 	checkAt time.Duration // the next check of all nodes
@@ -79,6 +82,7 @@ type World struct {
 func New(cfg Config) *World {
 	w := &World{cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0x5eed)), Report: NewReport(), byAddr: map[string]*Host{}, trace: fnv.New64a()}
 	w.apps = apps{world: w, runs: map[runKey]*run{}}
+	w.hops = map[copyAt]int{}
 	w.checks.init(w)
 	return w
 }

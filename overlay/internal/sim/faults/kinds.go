@@ -14,9 +14,9 @@ type kind struct {
 	do   func(*Schedule) bool
 }
 
-// Names returns the names of all kinds of faults, with those of discovery.
+// Names returns the names of all kinds of faults, with those of discovery and the lasting ones.
 func Names() []string {
-	var names []string
+	names := []string{threeRegions, separateZones, firewall}
 	for _, k := range kinds {
 		names = append(names, k.name)
 	}

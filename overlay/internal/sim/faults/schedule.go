@@ -86,7 +86,7 @@ func randomSize(r *rand.Rand) int {
 
 // config returns a random configuration of the simulation.
 func (s *Schedule) config(log func(string)) sim.Config {
-	c := sim.Config{Seed: s.Seed, Core: core.Default(), Signed: true, Log: log}
+	c := sim.Config{Seed: s.Seed, Core: core.Default(), Distances: s.distances(), Signed: true, Log: log}
 	c.Latency = time.Duration(50+s.rng.IntN(500)) * time.Microsecond
 	c.Jitter = 2 * c.Latency
 	if s.chance(0.15) { // a WAN
@@ -129,6 +129,7 @@ func (s *Schedule) Run(log func(string)) *sim.World {
 		h := w.AddHost("")
 		w.After(s.between(0, 3*time.Second), func() { s.start(h) })
 	}
+	s.setUpNetwork()
 	w.After(4*time.Second, s.fault)
 	w.After(2*time.Second, s.call)
 	w.After(2*time.Second, s.publish)

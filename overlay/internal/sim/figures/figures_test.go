@@ -29,6 +29,8 @@ var experiments = []struct {
 	{"flipflop", false, flipFlop}, {"loss", false, loss}, {"slowlinks", false, slowLinks}, {"calls", true, calls},
 	{"tree", true, tree}, {"crash50", true, crash(50)}, {"crash80", true, crash(80)}, {"crash90", true, crash(90)},
 	{"crash95", true, crash(95)}, {"crashes", true, crashes},
+	{"distances", false, distances}, {"partial", false, partialPartitions},
+	{"regions", true, regions(defaultPeers)}, {"regions12", true, regions(12)},
 }
 
 // TestFiguresMeetTheirGoals runs the experiments and prints the figures.
@@ -60,15 +62,7 @@ func TestFiguresMeetTheirGoals(t *testing.T) {
 func basic(t *testing.T, n int) []row {
 	c, formed := newCluster(t, n, nil)
 	c.Run(30 * time.Second)
-	messages := func() (sum float64) {
-		for _, count := range c.Report.Messages { // any order: a sum
-			sum += float64(count)
-		}
-		return sum
-	}
-	before := messages()
-	c.Run(20 * time.Second)
-	idle := (messages() - before) / 20 / float64(n)
+	idle := c.idleMessages(20 * time.Second)
 	killed := c.random()
 	c.Crash(killed)
 	killedAfter := c.waitUntilDown(killed)
@@ -83,10 +77,23 @@ func basic(t *testing.T, n int) []row {
 	}
 }
 
+// idleMessages lets time pass, and returns the messages per second and node.
+func (c *cluster) idleMessages(during time.Duration) float64 {
+	messages := func() (sum float64) {
+		for _, count := range c.Report.Messages { // any order: a sum
+			sum += float64(count)
+		}
+		return sum
+	}
+	before := messages()
+	c.Run(during)
+	return (messages() - before) / during.Seconds() / float64(len(c.Nodes))
+}
+
 // waitUntilDown returns the number of seconds until all nodes see a node as down.
 func (c *cluster) waitUntilDown(victim *sim.Node) float64 {
 	c.t.Helper()
-	took, _ := c.Until(30*time.Second, func() bool {
+	took, _ := c.Until(time.Minute, func() bool {
 		return !slices.ContainsFunc(c.Running(), func(n *sim.Node) bool { return n != victim && c.SeesUp(n, victim) })
 	})
 	c.mustBeValid()
