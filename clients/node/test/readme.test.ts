@@ -125,7 +125,7 @@ test('the web service counts the requests of all workers of the module cluster',
   await until(async () => (await app.multicall('web.served', undefined, { applications: 'all' })).replies.length === 2);
   for (const total of [1, 2, 3, 4]) {
     const response = await fetch(`http://127.0.0.1:${port}/served`, { headers: { connection: 'close' } });
-    assert.deepEqual(await response.json(), { total, missing: 0 });
+    assert.deepEqual(await response.json(), { total, missing: 0, complete: true });
   }
   await web.stop();
 });

@@ -135,8 +135,18 @@ def test_the_example_for_asyncio_in_its_servers(programs: Programs, app: App, co
     server = programs.python("-m", *command.split(), "web:app")
     server.expect("Uvicorn running" if command.startswith("uvicorn") else "startup complete")
     for total in (1, 2):
-        assert json.loads(get(server, programs.directory, "/served")) == {"total": total, "missing": 0}
+        assert json.loads(get(server, programs.directory, "/served")) == {"total": total, "missing": 0, "complete": True}
     await_leader(app)
+    stop(server)
+
+
+def test_the_example_for_asyncio_counts_all_workers(programs: Programs, app: App, path: str) -> None:
+    server = programs.python("-m", "uvicorn", "--uds", "http", "web:app")
+    server.expect("Uvicorn running")
+    with App(socket=path) as other_worker:
+        other_worker.handle("web.served")(lambda request: 10)
+        await_workers(server, app, "web.served", 2)
+        assert json.loads(get(server, programs.directory, "/served"))["total"] == 11
     stop(server)
 
 
