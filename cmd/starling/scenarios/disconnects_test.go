@@ -11,8 +11,8 @@ import (
 
 const disconnectNote = "the last application for cache.clear disconnected at 2000-01-01T"
 
-// startWorker connects an application that serves cache.clear.
-func startWorker(n *nodetest.Node) *nodetest.App {
+// connectCache connects an application that serves cache.clear.
+func connectCache(n *nodetest.Node) *nodetest.App {
 	app := n.Connect(client.Options{})
 	app.Serve("cache.clear", nodetest.Echo)
 	return app
@@ -36,13 +36,13 @@ func (w world) wantDisconnect(n *nodetest.Node, when string, want bool) {
 func TestCheckAndTopNoteAMethodWhoseLastApplicationHasCrashed(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 2}, func(t *testing.T, w world) {
 		n := w.Node(2)
-		first, second := startWorker(n), startWorker(n)
+		first, second := connectCache(n), startWorker(n)
 
 		first.Kill()
 		w.wantDisconnect(n, "one of two workers has crashed", false)
 		second.Kill()
 		w.wantDisconnect(n, "both have crashed", true)
-		third := startWorker(n)
+		third := connectCache(n)
 		w.wantDisconnect(n, "a new worker serves", false)
 
 		third.Kill()
@@ -56,12 +56,12 @@ func TestCheckAndTopNoteAMethodWhoseLastApplicationHasCrashed(t *testing.T) {
 func TestAnOrderlyExitOfAnApplicationIsNoDisconnect(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 2}, func(t *testing.T, w world) {
 		n := w.Node(2)
-		app := startWorker(n)
+		app := connectCache(n)
 		check(t, app.Drain(t.Context()))
 		app.Kill()
 		w.wantDisconnect(n, "the application has unregistered", false)
 
-		app = startWorker(n)
+		app = connectCache(n)
 		w.must(n, "drain")
 		app.Kill()
 		w.Sleep(spread)
