@@ -127,6 +127,11 @@ export class App {
    * after the other, in the order of their arrival. Those are casts, and abcasts without { confirm: 'handler' }. Messages
    * that wait for their turn count for the app's limit `handlers`.
    *
+   * With { applications: 'all' }, every worker process of the node that serves the method gets each request, whatever
+   * the caller selects. Set it if each process has its own state, such as a cache. The method's recovery inherits it.
+   * It changes the type of the reply: a caller without the same option gets one result for the node, with an array of
+   * the workers' replies. A sidecar before 0.13.0 causes the error SIDECAR_TOO_OLD.
+   *
    * If the app is running, the promise resolves when the local sidecar has registered the method, and is rejected if the
    * sidecar refuses it. Before that, it resolves at once, and start() reports a refusal. After a start with
    * { required: false }, it waits for a sidecar that is away only if you give a timeout.
@@ -134,11 +139,15 @@ export class App {
   handle<T = any>(
     method: string,
     handler: Handler<T>,
-    options: { group?: string; ordered?: boolean } & RegistrationOptions = {},
+    options: { group?: string; ordered?: boolean; applications?: 'one' | 'all' } & RegistrationOptions = {},
   ): Promise<void> {
     const { methods, turns } = this.#server;
     warnOfUnknown(this.#server.log, 'handle', options);
     checkTimeout(options.timeout);
+    const { applications = 'one' } = options;
+    if (applications !== 'one' && applications !== 'all') {
+      throw new TypeError(`applications must be 'one' or 'all', not ${applications}`);
+    }
     if (methods.has(method)) throw new Error(`the method ${method} already has a handler`);
     methods.set(method, handler);
     if (options.ordered) turns.methods.add(method);
@@ -147,7 +156,8 @@ export class App {
       turns.methods.delete(method);
     };
     const groups = options.group ? [options.group] : [];
-    const part = { name: `the method ${method}`, methods: [method], groups, dropped };
+    const forAllApplications = applications === 'all' ? [method] : [];
+    const part = { name: `the method ${method}`, methods: [method], forAllApplications, groups, dropped };
     return this.#inEffect(this.#connection.changes.add(part), options);
   }
 

@@ -311,6 +311,8 @@ export function toResult(v: NodeVerdict | undefined, incomplete = ''): Result {
     v.state,
     v.excused,
     v.followUp,
+    v.applicationsNotAsked,
+    v.pid,
   );
 }
 

@@ -240,6 +240,7 @@ export class Registry {
     return {
       topics: parts.flatMap(part => part.topic ?? []),
       methods: serving.flatMap(part => part.methods ?? []),
+      forAllApplications: serving.flatMap(part => part.forAllApplications ?? []),
       groups: [...new Set(serving.flatMap(part => part.groups ?? []))],
       tags: Object.assign({}, ...serving.map(part => part.tags)),
     };

@@ -69,7 +69,7 @@ export type Response = CallDone | CallUpdate | CallVerdict | MembersUpdate | Reg
 export type Call = Extract<MessageInitShape<typeof StartCallSchema>['what'], { case: string }>;
 
 export type Registration = Required<
-  Pick<MessageInitShape<typeof RegisterSchema>, 'methods' | 'topics' | 'groups' | 'tags'>
+  Pick<MessageInitShape<typeof RegisterSchema>, 'methods' | 'forAllApplications' | 'topics' | 'groups' | 'tags'>
 >;
 
 /** The fields of Subscribe. */
@@ -174,7 +174,7 @@ export class Session {
   /** Resolves to true when the sidecar has described itself, and to false if the session ends before that. */
   open(application: string, handlers: number): Promise<boolean> {
     const features = { batches: true, isolation: true, ownMetadata: true };
-    const value = { application, requests: handlers, eventBytes: EVENT_BYTES, ...features };
+    const value = { application, pid: process.pid, requests: handlers, eventBytes: EVENT_BYTES, ...features };
     const hello = encode({ case: 'hello', value });
     this.#free = handlers || this.#free;
     this.transport.write(Buffer.concat([Buffer.from(UPGRADE), hello]));
@@ -193,6 +193,8 @@ export class Session {
 
   /** Replaces everything that the application serves. If the sidecar knows subscribe(), its topics stay. */
   async register(registration: Registration): Promise<void> {
+    // An older sidecar would report one worker's reply as a success.
+    if (registration.forAllApplications.length) this.need(9, "handlers with { applications: 'all' }");
     const response = await new Promise<Outcome>(resolve => {
       this.#begin(
         id => ({ case: 'register', value: { ...registration, id, keepTopics: this.knowsSubscribe } }),

@@ -152,7 +152,7 @@ function decodeText(data: Buffer): string {
 let last = { contentType: '', kind: '' };
 
 /** Returns a content type without its parameters. Consecutive payloads mostly have the same one. */
-function kindOf(contentType: string): string {
+export function kindOf(contentType: string): string {
   if (last.contentType !== contentType) {
     last = { contentType, kind: contentType.split(';', 1)[0]?.trim().toLowerCase() ?? '' };
   }
@@ -192,6 +192,10 @@ export class Result<T = any> {
     readonly excused = false,
     /** What will make up for the call if the node has missed it: "repetition", "recovery", or nothing. */
     readonly followUp = '',
+    /** In a success, how many other applications of the node serve the method and did not get the request. */
+    readonly applicationsNotAsked = 0,
+    /** The application's process ID, with { applications: 'all' } or applicationsNotAsked. Otherwise it is 0. */
+    readonly pid = 0,
   ) {}
 
   /** Whether the handler replied, or the message was delivered. */

@@ -287,6 +287,14 @@ test('a sidecar that is too old for a feature is an error', () => {
   assert.throws(() => session.start(call, () => {}), { code: 'SIDECAR_TOO_OLD', message });
 });
 
+test('a sidecar that would ignore it gets no handler for all applications', async () => {
+  const peer = new Peer();
+  peer.receive({ case: 'welcome', value: { revision: 8 } });
+  const registration = { methods: ['drop'], forAllApplications: ['drop'], topics: [], groups: [], tags: {} };
+  await assert.rejects(peer.session.register(registration), { code: 'SIDECAR_TOO_OLD' });
+  assert.ok(peer.sent.every(frame => frame.case !== 'register'));
+});
+
 test('a goodbye is an error', () => {
   const goodbye = { failure: { reason: 'TOO_SLOW', message: 'read faster' } };
   assert.throws(() => new Peer().receive({ case: 'goodbye', value: goodbye }), { code: 'TOO_SLOW' });

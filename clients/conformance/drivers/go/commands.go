@@ -201,6 +201,8 @@ func checked(err error) string {
 func result(v client.NodeVerdict) object {
 	r := object{"node": v.Name, "verdict": v.Verdict, "executed": v.Executed, "stage": v.Stage}
 	r["node_id"] = v.NodeID
+	r["applications_not_asked"] = v.ApplicationsNotAsked
+	r["has_pid"] = v.PID > 0
 	r["check"] = checked(v.Check())
 	if v.Err != nil {
 		r["error"] = object{"code": v.Err.Code, "message": v.Err.Message}

@@ -180,6 +180,11 @@ func (d *driver) serve(ctx context.Context, c *command) error {
 	if c.Ordered {
 		handle = d.client.HandleOrdered
 	}
+	if c.Applications == "all" {
+		handle = func(ctx context.Context, method string, h client.Handler) error {
+			return d.client.HandleWith(ctx, method, client.HandlerOptions{Ordered: c.Ordered, AllApplications: true}, h)
+		}
+	}
 	if err := handle(ctx, c.Method, d.handler(c)); err != nil || c.Group == "" {
 		return err
 	}

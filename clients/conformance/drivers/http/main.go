@@ -91,6 +91,9 @@ func (d *driver) do(ctx context.Context, c object) (object, error) {
 	switch text("do") {
 	case "handle":
 		d.server.methods[text("method")] = c
+		if text("applications") == "all" {
+			d.server.declared = append(d.server.declared, text("method"))
+		}
 		if group := text("group"); group != "" {
 			d.server.groups[group] = true
 		}
@@ -195,6 +198,7 @@ func selected(c object, name string) object {
 func result(verdict any) object {
 	v, _ := verdict.(object)
 	r := object{"node": v["name"], "verdict": v["verdict"], "executed": v["executed"], "stage": v["stage"], "error": v["error"]}
+	r["applications_not_asked"] = v["applications_not_asked"]
 	if v["verdict"] == "replied" {
 		r["value"] = value(v["payload"])
 	}

@@ -17,6 +17,7 @@ type server struct {
 	show                    func(object)
 	methods, topics, groups object // the values of methods are the `handle` commands
 	tags                    any
+	declared                []string // the methods for all applications
 
 	mu    sync.Mutex // guards lease, also while a new one is requested
 	lease string
@@ -50,7 +51,7 @@ func (s *server) register(ctx context.Context) (object, error) {
 		s.mu.Lock()
 		response, err := s.api.post(ctx, "RpcService/Poll", object{
 			"methods": slices.Collect(maps.Keys(s.methods)), "topics": slices.Collect(maps.Keys(s.topics)), "groups": slices.Collect(maps.Keys(s.groups)),
-			"tags": s.tags, "wait": "1ms", "keep": leaseKeep.String(),
+			"tags": s.tags, "wait": "1ms", "keep": leaseKeep.String(), "for_all_applications": s.declared,
 		})
 		s.lease, _ = response["lease"].(string)
 		s.mu.Unlock()

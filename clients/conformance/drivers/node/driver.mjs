@@ -14,9 +14,9 @@ const released = new Promise(resolve => (release = resolve));
 
 /** The commands. Those with a value receive it as their second argument. */
 const commands = {
-  handle({ method, group, ordered, ...behavior }) {
+  handle({ method, group, ordered, applications, ...behavior }) {
     const handler = request => (behavior.reuse ? reuse(request.value) : handle(request, behavior));
-    return serve(() => app.handle(method, handler, { group, ordered }));
+    return serve(() => app.handle(method, handler, { group, ordered, applications }));
   },
   subscribe({ topic, gate, error }) {
     const received = async event => {
@@ -185,7 +185,8 @@ function result(r) {
   const error = r.error && { code: r.error.code, message: r.error.message };
   const value = r.ok ? encode(r.value) : null;
   const { node, nodeId, verdict, executed, stage } = r;
-  return { node, node_id: nodeId, verdict, executed, stage, value, error, check: checked(r) };
+  const workers = { applications_not_asked: r.applicationsNotAsked, has_pid: r.pid > 0 };
+  return { node, node_id: nodeId, verdict, executed, stage, value, error, ...workers, check: checked(r) };
 }
 
 function results(r) {

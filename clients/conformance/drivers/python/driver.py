@@ -76,9 +76,11 @@ class Driver:
         else:
             self.served.append(register)
 
-    async def handle(self, method: str, group: str = "", ordered: bool = False, **behavior: Any) -> None:
+    async def handle(
+        self, method: str, group: str = "", ordered: bool = False, applications: str = "one", **behavior: Any
+    ) -> None:
         handler = (handle_async if ASYNCIO else handle)(method, behavior)
-        self.serve(lambda app: app.handle(method, group=group, ordered=ordered)(handler))
+        self.serve(lambda app: app.handle(method, group=group, ordered=ordered, applications=applications)(handler))
 
     async def subscribe(self, topic: str, gate: bool = False, **behavior: Any) -> None:
         def received(event: starlingmesh.Event) -> object:
@@ -320,6 +322,8 @@ def result(r: starlingmesh.Result) -> dict[str, Any]:
         "value": value,
         "error": error,
         "node_id": r.node_id,
+        "applications_not_asked": r.applications_not_asked,
+        "has_pid": r.pid > 0,
         "check": checked(r),
     }
 

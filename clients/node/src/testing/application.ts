@@ -22,8 +22,9 @@ import type { StarlingError } from '../types.js';
 import { onAbort } from '../waiting.js';
 import { addToEntry, conflicts, putEntry } from './entries.js';
 import { CALLS_MAX, checkCall, checkName, checkRegistration, MESSAGE_MAX } from './limits.js';
+import type { Verdict } from './merge.js';
 import { roll } from './rolling.js';
-import type { Client, Message, Sidecar, Verdict } from './sidecar.js';
+import type { Client, Message, Sidecar } from './sidecar.js';
 
 type Frame = MessageInitShape<typeof ServerFrameSchema>['frame'];
 type Result = MessageInitShape<typeof CallDoneSchema>['result'];
@@ -39,11 +40,13 @@ interface Waiting {
 
 export class Application implements Client {
   methods: string[] = [];
+  declared: string[] = [];
   readonly topics = new Set<string>();
   groups: string[] = [];
   tags: Record<string, string> = {};
   roles = new Map<string, number>(); // when the app has applied for them
   name = '';
+  pid = 0;
   readonly #applying = new Set<string>(); // the roles for which another call of the app must wait
   #received = Buffer.alloc(0);
   #lastId = 0;
@@ -95,8 +98,11 @@ export class Application implements Client {
           value: { id: signal ? id : 0, topic: message.topic, ...origin, ...content },
         });
       }
+      const isCopy = this.node.isDeclared(method);
       const move = () => {
-        if (this.node.running && !signal?.aborted) moved = this.node.move(caller, message, signal);
+        if (this.node.running && !signal?.aborted) {
+          moved = isCopy ? this.node.dropCopy(this, message, signal) : this.node.move(caller, message, signal);
+        }
         end('gone');
       };
       const send = () => {
@@ -179,9 +185,10 @@ export class Application implements Client {
     switch (frame.case) {
       case 'hello': {
         this.name = frame.value.application;
+        this.pid = frame.value.pid;
         this.#slots = frame.value.requests || 64;
         const { name, id: nodeId } = this.node;
-        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 8 };
+        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 9 };
         return this.send({ case: 'welcome', value: welcome });
       }
       case 'register':
@@ -191,6 +198,7 @@ export class Application implements Client {
           return this.send({ case: 'registered', value: { id: frame.value.id, failure: toFailure(error) } });
         }
         ({ groups: this.groups, tags: this.tags } = frame.value);
+        this.declared = frame.value.forAllApplications;
         this.#serve(frame.value.methods);
         this.send({ case: 'registered', value: { id: frame.value.id } });
         return this.node.servingChanged();

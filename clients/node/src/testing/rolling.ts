@@ -4,7 +4,8 @@ import type { MulticallRequest, Rolling } from '../gen/starling/v1/calls_pb.js';
 import type { Member } from '../gen/starling/v1/types_pb.js';
 import { StarlingError } from '../types.js';
 import { after, nothing, onAbort, sleep } from '../waiting.js';
-import type { Sidecar, Verdict } from './sidecar.js';
+import type { Verdict } from './merge.js';
+import type { Sidecar } from './sidecar.js';
 
 /** Calls the targets in batches, until too many have failed or the signal aborts. */
 export async function roll(

@@ -3,27 +3,22 @@
 import { createHash, randomInt, randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
-import { create, type MessageInitShape } from '@bufbuild/protobuf';
+import { create } from '@bufbuild/protobuf';
 import type { AbcastRequest, CallRequest, CastRequest, MulticallRequest } from '../gen/starling/v1/calls_pb.js';
 import { EntrySchema, type HoldEntryRequest, type KeyChange, KeyChangeSchema } from '../gen/starling/v1/state_pb.js';
-import {
-  type Key,
-  type Member,
-  MemberSchema,
-  type NodeVerdictSchema,
-  type Selector,
-  SelectorSchema,
-} from '../gen/starling/v1/types_pb.js';
+import { type Key, type Member, MemberSchema, type Selector, SelectorSchema } from '../gen/starling/v1/types_pb.js';
 import { StarlingError } from '../types.js';
 import { checkGroupName } from './limits.js';
+import { isFailure, merge, UNREGISTERED, type Verdict } from './merge.js';
 import { newWrite, Shared, type Write } from './shared.js';
-
-export type Verdict = MessageInitShape<typeof NodeVerdictSchema>;
 
 /** A connected app, as its node sees it. */
 export interface Client {
   readonly name: string;
+  readonly pid: number;
   readonly methods: string[];
+  /** The methods whose requests every app of the node needs. */
+  readonly declared: string[];
   readonly topics: Set<string>;
   readonly groups: string[];
   readonly tags: Record<string, string>;
@@ -252,7 +247,7 @@ export class Sidecar {
   /** Returns a member with each app that a call or an abcast goes to. Without an app, run() chooses one. */
   serving(member: Member, { method, targets }: MulticallRequest | AbcastRequest): [Member, Client?][] {
     const node = this.reachable(this).find(n => n.id === member.nodeId);
-    const apps = [...(node?.apps ?? [])].filter(app => app.methods.includes(method));
+    const apps = node?.workers(method) ?? [];
     return targets?.applications === 'all' && apps.length ? apps.map(app => [member, app]) : [[member]];
   }
 
@@ -273,14 +268,48 @@ export class Sidecar {
     await this.run(member, request);
   }
 
+  /** Returns the apps that serve a method. The first gets the requests that are for one of them. */
+  workers(method: string): Client[] {
+    return [...this.apps].filter(app => app.methods.includes(method));
+  }
+
+  /** Returns whether every app that serves a method needs each of its requests. */
+  isDeclared(method: string): boolean {
+    return [...this.apps].some(app => app.declared.includes(method));
+  }
+
+  /** Ends a waiting request of a declared method that its app no longer serves. The others have their own copies. */
+  async dropCopy(app: Client, message: Message, signal?: AbortSignal): Promise<Verdict> {
+    const hasUnregistered = this.apps.has(app); // an app that has only lost its connection keeps its state
+    const isSpared = hasUnregistered && this.workers(message.method).length > 0;
+    if (!signal && !isSpared) this.miss(message);
+    const reason = 'the application disconnected before it received the request';
+    return hasUnregistered ? UNREGISTERED : { verdict: 'no_handler', executed: 'no', reason };
+  }
+
   /** Passes on a request that has waited for an app that no longer serves its method. */
   async move(caller: Sidecar, message: Message, signal?: AbortSignal): Promise<Verdict> {
-    const { method } = message;
     const forEach = 'targets' in message && message.targets?.applications === 'all';
-    const app = forEach ? undefined : [...this.apps].find(a => a.methods.includes(method));
-    if (app) return app.deliver(caller, message, signal);
+    return forEach ? this.#noHandler(message, signal) : this.#serve(caller, message, signal);
+  }
+
+  /** Passes a request to one app that serves its method, or to each if the method is declared. */
+  async #serve(caller: Sidecar, message: Message, signal?: AbortSignal): Promise<Verdict> {
+    const workers = this.workers(message.method);
+    const [first, ...others] = workers;
+    if (!first) return this.#noHandler(message, signal);
+    if (this.isDeclared(message.method)) {
+      return merge(await Promise.all(workers.map(app => app.deliver(caller, message, signal))));
+    }
+    const verdict = await first.deliver(caller, message, signal);
+    if (isFailure(verdict)) return verdict;
+    // The verdict comes last, because it already has these fields if the request has moved to another app.
+    return { applicationsNotAsked: others.length, pid: others.length ? first.pid : 0, ...verdict };
+  }
+
+  #noHandler(message: Message, signal?: AbortSignal): Verdict {
     if (!signal) this.miss(message);
-    return { verdict: 'no_handler', executed: 'no', reason: `no application on this node serves ${method}` };
+    return { verdict: 'no_handler', executed: 'no', reason: `no application on this node serves ${message.method}` };
   }
 
   /** Sends a request or a message to a member. With a signal, it waits for the handler until the signal aborts. */
@@ -290,26 +319,24 @@ export class Sidecar {
     if (topic) this.#published.add(topic);
     const { name, nodeId } = member;
     const node = this.reachable(this).find(n => n.id === nodeId);
-    const running = [...(node?.apps ?? [])];
-    const server = chosen ?? running.find(a => a.methods.includes(method));
-    const apps = server ? [server] : running.filter(a => a.topics.has(topic));
     let verdict: Verdict;
     if (!node) verdict = { verdict: 'down', executed: 'no', reason: 'the node is down' };
     else if (method === 'starling.ping') verdict = { verdict: 'replied', executed: 'yes', ...(payload && { payload }) };
+    else if (chosen) verdict = await chosen.deliver(this, message, signal);
+    else if (!topic) verdict = await node.#serve(this, message, signal);
     else {
-      if (!topic && !server && !signal) node.miss(message);
+      const apps = [...node.apps].filter(app => app.topics.has(topic));
       const verdicts = await Promise.all(apps.map(app => app.deliver(this, message, signal)));
-      const reason = `no application on this node ${topic ? `subscribes to ${topic}` : `serves ${method}`}`;
-      const failed = verdicts.find(v => v.verdict !== 'replied' && v.verdict !== 'delivered');
-      verdict = failed ?? verdicts[0] ?? { verdict: 'no_handler', executed: 'no', reason };
+      const reason = `no application on this node subscribes to ${topic}`;
+      verdict = verdicts.find(isFailure) ?? verdicts[0] ?? { verdict: 'no_handler', executed: 'no', reason };
     }
     if (!('target' in message)) {
       const lacksMethod = verdict.verdict === 'no_handler' && !topic;
       const starts = lacksMethod && node !== undefined && !node.hasServed && !node.#inherited.includes(method);
-      verdict.state = starts ? 'starting' : 'serving';
-      verdict.excused = starts && message.targets?.require === 'serving';
+      const excused = starts && message.targets?.require === 'serving';
+      verdict = { ...verdict, state: starts ? 'starting' : 'serving', excused };
     }
-    return { name, nodeId, attempts: 1, application: chosen?.name ?? '', ...verdict };
+    return { name, nodeId, attempts: 1, application: chosen?.name ?? '', pid: chosen?.pid ?? 0, ...verdict };
   }
 }
 

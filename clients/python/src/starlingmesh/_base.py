@@ -59,7 +59,7 @@ class Base(ABC):
         return self._engine.node
 
     def handle(
-        self, method: str, *, group: str = "", ordered: bool = False
+        self, method: str, *, group: str = "", ordered: bool = False, applications: Literal["one", "all"] = "one"
     ) -> Callable[[Callable[[Request], T]], Callable[[Request], T]]:
         """Serve a method with the decorated function.
 
@@ -70,6 +70,11 @@ class Base(ABC):
         after the other, in the order of their arrival. Those are casts, and abcasts without confirm="handler". Messages
         that wait for their turn count for the app's limit `handlers`.
 
+        With applications="all", every worker process of the node that serves the method gets each request, whatever
+        the caller selects. Set it if each process has its own state, such as a cache. The method's recovery inherits
+        it. It changes the type of the reply: a caller without the same option gets one result for the node, with a
+        list of the workers' replies. A sidecar before 0.13.0 causes the error SIDECAR_TOO_OLD.
+
         On a running App, the decorator waits until this is in effect, and raises an Error if the sidecar refuses it.
         With aio.App, await registered() for that.
         """
@@ -78,9 +83,12 @@ class Base(ABC):
             log.warning('@app.handle without the name of a method serves nothing; write @app.handle("%s")', name)
         else:
             check_types({"method": method, "group": group})
+        if applications not in ("one", "all"):
+            raise ValueError(f'applications must be "one" or "all", not {applications!r}')
+        for_all = applications == "all"
 
         def decorate(function: Callable[[Request], T]) -> Callable[[Request], T]:
-            self._add(Item(method=method, group=group or "", function=function, ordered=ordered))
+            self._add(Item(method=method, group=group or "", function=function, ordered=ordered, for_all=for_all))
             return function
 
         return decorate

@@ -87,6 +87,8 @@ def read_result(v: Any, incomplete: str = "") -> Result:
         state=v.state,
         excused=v.excused,
         follow_up=v.follow_up,
+        applications_not_asked=v.applications_not_asked,
+        pid=v.pid,
     )
     return result
 

@@ -29,6 +29,7 @@ class Item:
     tags: Mapping[str, str] = field(default_factory=dict)
     function: Callable[[Any], Any] | None = None
     ordered: bool = False
+    for_all: bool = False  # every application of the node needs each request
     on_gap: Callable[[], Any] | None = None
     when_slow: str = ""  # empty selects the default of the sidecar
     patience: float = 0  # in seconds; 0 selects the default of the sidecar
@@ -79,11 +80,11 @@ class Registry:
             raise ValueError(f"the topic {item.topic} already has a subscription")
         self.refused.pop(item.name, None)
 
-    def refuse(self, item: Item, error: Error) -> None:
-        """Forget a new item. One that a sidecar has accepted before is offered again after the next reconnection."""
+    def refuse(self, item: Item, error: Error, keep: bool = False) -> None:
+        """Forget a new item. With keep, or if a sidecar has accepted it before, the next sidecar is offered it."""
         log.error("the sidecar refused to register %.100r: %s", item.name or item.tags, error)
         item.refusal = error
-        if item.accepted:
+        if item.accepted or keep:
             return
         if item.topic is None:
             del self.methods[item.method]
@@ -128,6 +129,11 @@ class Registration:
 
     def begin(self) -> None:
         """Send everything."""
+        for item in self._registry.items(topics=False):
+            if error := self._unsupported(item):
+                if self.strict:
+                    raise error
+                self._registry.refuse(item, error, keep=True)  # the sidecar may be upgraded while the app runs
         alike: dict[tuple[bool, str, float], list[Item]] = {}
         topics = list(self._registry.topics.values()) if self._by_topic and not self._registry.calls_only else []
         for item in topics:
@@ -143,7 +149,9 @@ class Registration:
 
     def update(self, item: Item | None = None) -> None:
         """Send a change, so that it precedes later calls. A search sends it with its next step."""
-        if not item or item.topic is None or not self._by_topic or self._registry.calls_only:
+        if item and (error := self._unsupported(item)):
+            self._registry.refuse(item, error)
+        elif not item or item.topic is None or not self._by_topic or self._registry.calls_only:
             if not self._batch or not self._last:
                 self._send(self._wanted())
         elif self._registry.topics.get(item.topic) is item:
@@ -151,6 +159,12 @@ class Registration:
         else:
             self._subscribed.discard(item)
             self._session.unsubscribe(item.topic)
+
+    def _unsupported(self, item: Item) -> Error | None:
+        """Return an error if the sidecar would ignore a declaration, and report one worker's reply as a success."""
+        if item.for_all and self._session.node.revision < 9 and not self._registry.calls_only:
+            return self._session.too_old("handlers with applications='all'")
+        return None
 
     def _subscribe(self, items: list[Item], resume: bool, more: bool = False) -> None:
         call = Call(None, 0)
@@ -196,6 +210,7 @@ class Registration:
             None if self._by_topic else [item.topic for item in items if item.topic is not None],
             sorted({item.group for item in items if item.group}),
             {key: value for item in items if item.tags for key, value in item.tags.items()},
+            [item.method for item in items if item.for_all],
         )
 
     def _received(self, call: Call, sent: list[Item], response: Any) -> None:

@@ -4,6 +4,7 @@ A connection begins as HTTP/1.1 and is upgraded. After that, both sides send pro
 before it.
 """
 
+import os
 import time
 from collections import OrderedDict, deque
 from collections.abc import Iterator, Mapping
@@ -125,12 +126,19 @@ class Session:
         hello = request.frames.add().hello
         hello.application, hello.requests, hello.event_bytes = _text(application), handlers, EVENT_BYTES
         hello.batches = hello.isolation = hello.own_metadata = True
+        hello.pid = os.getpid()
         self._handlers = handlers or self._handlers
         self.outbox.append(Frame(UPGRADE + encode(request).data))
 
     @names_options
     def register(
-        self, call: Call, methods: list[str], topics: list[str] | None, groups: list[str], tags: Mapping[str, str]
+        self,
+        call: Call,
+        methods: list[str],
+        topics: list[str] | None,
+        groups: list[str],
+        tags: Mapping[str, str],
+        for_all: list[str],
     ) -> None:
         """Replace what the application serves. Topics stay if they are None. The callback gets one message."""
         if tags:
@@ -139,6 +147,7 @@ class Session:
         register = request.frames.add().register
         for field, names in ((register.methods, methods), (register.topics, topics or ()), (register.groups, groups)):
             field.extend(name[:NAME_MAX] for name in names)
+        register.for_all_applications.extend(name[:NAME_MAX] for name in for_all)
         register.keep_topics = topics is None
         register.tags.update(tags)
         register.id = call.id = self.new_id()

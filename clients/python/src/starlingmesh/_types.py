@@ -164,6 +164,10 @@ class Result:
     """Whether a failure does not affect the outcome of the call, because the instance starts or terminates."""
     follow_up: str = ""
     """What will make up for the call if the node has missed it: "repetition", "recovery", or nothing."""
+    applications_not_asked: int = 0
+    """In a success, how many other applications of the node serve the method and did not get the request."""
+    pid: int = 0
+    """The application's process ID, with applications="all" or applications_not_asked. Otherwise it is 0."""
 
     def __repr__(self) -> str:
         payload = self.payload if self.ok else None

@@ -9,7 +9,8 @@ from .._schema import SessionRequest, SessionResponse
 from .._types import Error
 from . import _limits
 from ._calls import Calls
-from ._node import Node, Outcome
+from ._merge import UNREGISTERED, Outcome
+from ._node import Node
 from ._state import StateCalls
 
 log = logging.getLogger("starlingmesh")
@@ -26,6 +27,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
         self._calls: dict[int, asyncio.Task[dict[str, Any]]] = {}
         self._replies: dict[int, asyncio.Future[Any]] = {}  # that this app owes, or will owe
         self._requests: deque[dict[str, Any]] = deque()  # that wait for a free handler
+        self._copies: set[int] = set()  # the waiting one-way requests of which each worker has its own
         self._running: dict[int, dict[str, Any]] = {}
         self._handlers = 64
 
@@ -81,6 +83,8 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
             self.send(event={"id": 0 if timeout is None else number, **event})
         else:
             request = {"id": number, "method": r.method, "caller": caller.name, "caller_id": caller.id, **content}
+            if timeout is None and self.node.is_declared(r.method):
+                self._copies.add(number)
             self.enqueue({"one_way": timeout is None, "remaining_seconds": timeout or _limits.TIMEOUT_MAX, **request})
         if timeout is None:
             return "delivered", "maybe", {}
@@ -94,7 +98,8 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
             elif not future.done():
                 self.send(cancel={"id": number, "reason": "the caller gave up"})
         if future.done() and future.result() is RETURNED:
-            return "no_handler", "no", {"reason": "the application no longer serves the method"}
+            disconnected = "no_handler", "no", {"reason": "the application disconnected before it received the request"}
+            return UNREGISTERED if self in self.node.apps else disconnected
         if future.done() and future.result() is None:
             return "handler_gone" if self.node.running else "lost", "maybe", {"reason": "the application has ended"}
         if not future.done() or not (outcome := future.result().WhichOneof("outcome")):
@@ -108,6 +113,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
     def _send_waiting(self) -> None:
         while self._requests and len(self._running) < self._handlers:
             request = self._requests.popleft()
+            self._copies.discard(request["id"])
             self._running[request["id"]] = request
             self.send(request={**request, "missed": self.node.missed.get(request["method"], 0)})
             self.node.missed[request["method"]] = 0
@@ -120,16 +126,24 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
                 self._requests.append(request)
             elif not request["one_way"]:
                 self._replies[request["id"]].set_result(RETURNED)
-            elif other := self.node.worker(request["method"]):
-                other.enqueue(request)
             else:
-                self.node.miss(request["method"])
+                self._return_one_way(request)
+
+    def _return_one_way(self, request: dict[str, Any]) -> None:
+        others = self.node.workers(request["method"])
+        is_copy = request["id"] in self._copies
+        self._copies.discard(request["id"])
+        if others and not is_copy:
+            others[0].enqueue(request)
+        elif not others or self not in self.node.apps:  # a worker that has only lost its connection keeps its state
+            self.node.miss(request["method"])
 
     def _on_hello(self, hello: Any) -> None:
         self.name, self._handlers = hello.application, hello.requests or self._handlers
+        self.pid = hello.pid
         limits = {"message_max": _limits.MESSAGE_MAX, "calls_max": _limits.CALLS_MAX}
         self.send(
-            welcome={"name": self.node.name, "node_id": self.node.id, "version": "memory", "revision": 8, **limits}
+            welcome={"name": self.node.name, "node_id": self.node.id, "version": "memory", "revision": 9, **limits}
         )
 
     def _on_register(self, r: Any) -> None:
@@ -138,6 +152,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
         except Error as error:
             return self.send(registered={"id": r.id, **_failure(error)})
         self.methods, self.groups, self.tags = list(r.methods), list(r.groups), dict(r.tags)
+        self.declared = list(r.for_all_applications)
         self.node.missed = dict.fromkeys(self.methods, 0) | self.node.missed
         self.node.has_served |= bool(self.methods)
         self._return_unserved()

@@ -15,10 +15,8 @@ from typing import Any
 from .._schema import message
 from .._types import Error
 from ._limits import check_group_name
+from ._merge import Outcome, merge
 from ._shared import Write, policy, show
-
-Outcome = tuple[str, str, dict[str, Any]]
-"""The verdict, whether the handler ran, and the payload, error or reason."""
 
 
 class Application(ABC):
@@ -27,7 +25,9 @@ class Application(ABC):
     def __init__(self, node: "Node") -> None:
         self.node = node
         self.name = ""
+        self.pid = 0
         self.methods: list[str] = []
+        self.declared: list[str] = []  # the methods whose requests every app of the node needs
         self.topics: set[str] = set()
         self.groups: list[str] = []
         self.tags: dict[str, str] = {}
@@ -207,9 +207,13 @@ class Node:
         apps = [app for node in self._reachable(self) for app in node.apps if role in app.roles]
         return min(apps, key=lambda app: app.roles[role])
 
-    def worker(self, method: str) -> Application | None:
-        """Return the app that gets the requests for a method."""
-        return next((app for app in self.apps if method in app.methods), None)
+    def workers(self, method: str) -> list[Application]:
+        """Return the apps that serve a method. The first gets the requests that are for one of them."""
+        return [app for app in self.apps if method in app.methods]
+
+    def is_declared(self, method: str) -> bool:
+        """Return whether every app that serves a method needs each of its requests."""
+        return any(method in app.declared for app in self.apps)
 
     def miss(self, method: str) -> None:
         """Count a lost cast. The next request for its method reports the number."""
@@ -273,6 +277,7 @@ class Node:
             "executed": executed,
             "attempts": 1,
             "application": chosen.name if chosen else "",
+            "pid": chosen.pid if chosen else 0,
             **outcome,
         }
 
@@ -280,11 +285,20 @@ class Node:
         self, caller: "Node", request: Any, timeout: float | None, chosen: Application | None
     ) -> list[Outcome]:
         """Return the outcome of a request, or none without a worker. If its worker closes, the next one gets it."""
+        if chosen:
+            return [await chosen.deliver(caller, request, timeout)]
+        if self.is_declared(request.method):
+            deliveries = [app.deliver(caller, request, timeout) for app in self.workers(request.method)]
+            return [merge(await asyncio.gather(*deliveries))]
         began = time.monotonic()
-        while app := chosen or self.worker(request.method):
-            outcome = await app.deliver(caller, request, timeout and max(timeout - (time.monotonic() - began), 0.001))
-            if chosen or outcome[0] != "no_handler":
-                return [outcome]
+        while workers := self.workers(request.method):
+            app, *others = workers
+            remaining = timeout and max(timeout - (time.monotonic() - began), 0.001)
+            verdict, executed, fields = await app.deliver(caller, request, remaining)
+            if others and verdict in ("replied", "delivered"):
+                fields = fields | {"applications_not_asked": len(others), "pid": app.pid}
+            if verdict != "no_handler":
+                return [(verdict, executed, fields)]
         if timeout is None:
             self.miss(request.method)
         return []
