@@ -2,7 +2,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -10,7 +9,7 @@ import (
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
-// hello returns a number of this instance, such as how many users it has.
+// hello stands in for a real figure, such as this instance's user count.
 func hello(context.Context, any) (int, error) { return 42, nil }
 
 func greet(_ context.Context, name string) (struct{}, error) {
@@ -29,13 +28,12 @@ func main() {
 	}
 
 	serving := client.Require(client.RequireServing)
-	replies, results, err := client.MulticallJSON[int](ctx, c, "hello", nil, serving)
+	results, err := c.Multicall(ctx, "hello", client.Payload{}, serving)
 	check(err) // a failed node is a result, not an error
-	for _, reply := range replies {
-		fmt.Println(reply.Node, "replied", reply.Value)
-	}
 	for _, result := range results.Verdicts {
-		if !result.OK() {
+		if result.OK() {
+			fmt.Println(result.Name, "replied", result.Payload)
+		} else {
 			fmt.Println(result.Name, result.Verdict)
 		}
 	}
@@ -43,7 +41,9 @@ func main() {
 	name := client.Text(os.Args[1])
 	greeted, err := c.Abcast(ctx, "greet", name, serving, client.ConfirmHandler())
 	check(err)
-	check(cmp.Or(results.Err(), greeted.Err()))
+
+	check(results.Err()) // exits with 1 if the call failed on any node
+	check(greeted.Err())
 }
 
 func check(err error) {

@@ -135,7 +135,11 @@ def test_the_example_for_asyncio_in_its_servers(programs: Programs, app: App, co
     server = programs.python("-m", *command.split(), "web:app")
     server.expect("Uvicorn running" if command.startswith("uvicorn") else "startup complete")
     for total in (1, 2):
-        assert json.loads(get(server, programs.directory, "/served")) == {"total": total, "missing": 0, "complete": True}
+        assert json.loads(get(server, programs.directory, "/served")) == {
+            "total": total,
+            "missing": 0,
+            "complete": True,
+        }
     await_leader(app)
     stop(server)
 
