@@ -36,7 +36,7 @@ func (w world) wantDisconnect(n *nodetest.Node, when string, want bool) {
 func TestCheckAndTopNoteAMethodWhoseLastApplicationHasCrashed(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 2}, func(t *testing.T, w world) {
 		n := w.Node(2)
-		first, second := connectCache(n), startWorker(n)
+		first, second := connectCache(n), connectCache(n)
 
 		first.Kill()
 		w.wantDisconnect(n, "one of two workers has crashed", false)
