@@ -94,7 +94,8 @@ def test_a_command_calls_at_once_and_serves_only_if_it_asks(programs: Programs) 
 
         events = queue.Queue()
         mesh.subscribe("t", on_gap=lambda: events.put("gap"))(lambda event: events.put(event.value))
-        print(list_processes(), mesh.publish("t", confirm="handler")[0].verdict, mesh.node.name)
+        processes = mesh.multicall("mysite.pid", applications="all").values
+        print(processes, mesh.publish("t", confirm="handler")[0].verdict, mesh.node.name)
         mesh.start()
         mesh.publish("t", "message")
         print(list_processes() == [os.getpid()], events.get(), events.get())
