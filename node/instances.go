@@ -180,7 +180,7 @@ func (n *Node) probeMissing(ctx context.Context) error {
 		for _, i := range due[:min(len(due), missingMax)] {
 			contacts = append(contacts, protocol.Contact{Addrs: i.Record.Addrs})
 		}
-		n.mesh.Submit(protocol.Searched{Done: true, Open: contacts})
+		n.mesh.Submit(protocol.Probe{Contacts: contacts})
 	}
 }
 

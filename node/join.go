@@ -84,7 +84,7 @@ func (n *Node) probeVacancies(ctx context.Context) error {
 		if random.IntN(max(1, n.calls.Members.List().Alive)) < vacancyProbers {
 			n.finder.RefreshLostSeeds()
 			random.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] })
-			n.mesh.Submit(protocol.Searched{Done: true, Open: open[:min(len(open), vacanciesMax)]})
+			n.mesh.Submit(protocol.Probe{Contacts: open[:min(len(open), vacanciesMax)]})
 		}
 	}
 }

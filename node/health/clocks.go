@@ -34,6 +34,6 @@ func sortClocks(readings []overlay.Clock, roster *protocol.Roster) (usable []Clo
 // renewClocks probes the members whose clocks seem wrong. The overlay limits the probes that run at a time.
 func (d *Doctor) renewClocks() {
 	if _, renew := sortClocks(d.Mesh.Clocks(), d.Mesh.Roster()); len(renew) > 0 && d.Life.State().Has(life.Entries) {
-		d.Mesh.Submit(protocol.Searched{Done: true, Open: renew})
+		d.Mesh.Submit(protocol.Probe{Contacts: renew})
 	}
 }

@@ -210,7 +210,7 @@ func (m *Mesh) step(in protocol.Input, up Upper) {
 		refused := m.shared.Write(time.Now(), &in)
 		up.Handle(protocol.SharedChanged{Entries: m.shared.Changes()})
 		up.Handle(protocol.StateWritten{Ref: in.Ref, Err: refused, Invalid: shared.IsInvalid(refused)})
-	case protocol.Contacts, protocol.Forget, protocol.Believe, protocol.Searched, protocol.CopyShared,
+	case protocol.Contacts, protocol.Forget, protocol.Believe, protocol.Searched, protocol.Probe, protocol.CopyShared,
 		protocol.MergeShared, protocol.DialFailed, protocol.Leave, protocol.LinkDown,
 		protocol.LinkBusy, protocol.LinkUp, protocol.Received, protocol.Wake:
 		panic("rpctest: package rpc does not use this input")

@@ -10,6 +10,10 @@ type Searched struct {
 	Recalled []Contact
 }
 
+// Probe asks a node that has joined to connect to some addresses once. The handshake shows what runs there, and a node
+// that is no member gets a link. The core skips addresses beyond its limit of concurrent probes.
+type Probe struct{ Contacts []Contact }
+
 // Joining reports progress of a new node: a peer with complete entries has sent some of them, or the member list.
 type Joining struct {
 	Members bool // the member list is complete now
@@ -25,4 +29,5 @@ type Unconfirmed struct {
 }
 
 func (Searched) input() {}
+func (Probe) input()    {}
 func (Joining) output() {}

@@ -64,6 +64,8 @@ func (c *Core) input(now time.Time, in protocol.Input) {
 		c.dir.Believe(now, in.IDs, out)
 	case protocol.Searched:
 		c.searched(now, in)
+	case protocol.Probe:
+		c.probeContacts(in.Contacts)
 	case protocol.Leave:
 		c.startLeaving(now, in.Waited)
 	case protocol.Wake:

@@ -39,7 +39,7 @@ func (c *Core) searched(now time.Time, in protocol.Searched) {
 	if c.join.search = in; in.Done {
 		c.hurryJoin(now)
 	}
-	if !c.state.Common.IsSyncing() && c.leave.stage == leaveNot {
+	if !c.state.Common.IsSyncing() {
 		c.probeContacts(in.Open)
 	}
 	if c.leave.stage == leaveNot {
@@ -50,6 +50,9 @@ func (c *Core) searched(now time.Time, in protocol.Searched) {
 }
 
 func (c *Core) probeContacts(contacts []protocol.Contact) {
+	if c.leave.stage != leaveNot {
+		return
+	}
 	for _, contact := range contacts {
 		t := target{key: contact.Addrs[0], addrs: contact.Addrs}
 		if len(c.heal.probes) < probesMax && !slices.ContainsFunc(c.heal.probes, func(p probe) bool { return p.key == t.key }) {
