@@ -107,3 +107,12 @@ func TestABusyOriginStaysOnTheTreeUntilItSlowsDown(t *testing.T) {
 		t.Errorf("%d of 100 messages are direct afterwards, want all after about a second", got)
 	}
 }
+
+func TestANodeWithAnOldPeerCountsOnlyHops(t *testing.T) {
+	tree, now := measuredTree(t, nineTimes(ocean))
+	before := tree.weigh(tree.neighbor(1), topic, 1)
+	tree.NeighborUp(now, 2, peer.ID{9, 2}, protocol.VersionBatches-1, &protocol.Out{})
+	if after := tree.weigh(tree.neighbor(1), topic, 1); before != 14 || after != 1 {
+		t.Errorf("a hop across an ocean counts %d, and %d with an old peer; want 14 and 1", before, after)
+	}
+}

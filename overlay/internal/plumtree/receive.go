@@ -19,7 +19,7 @@ func (t *Tree) gossip(now time.Time, link protocol.LinkID, n *neighbor, m protoc
 	}
 	if n != nil {
 		n.gossipAt = now
-		m.Round = n.weigh(id.Stream, m.Round)
+		m.Round = t.weigh(n, id.Stream, m.Round)
 	}
 	t.compare(now, n, protocol.MsgID{Origin: id.Origin, Stream: id.Stream, Seq: all.to}, false, out)
 	k := keyOf(id.Origin, id.Stream, id.Seq)
@@ -190,7 +190,7 @@ func (t *Tree) notePeerHas(now time.Time, n *neighbor, stream uint8, r protocol.
 		}
 	}
 	if i := len(list) - 1; i >= 0 && list[i].to >= r.To {
-		t.shorten(now, n, list[i], n.weigh(stream, r.Round), out)
+		t.shorten(now, n, list[i], t.weigh(n, stream, r.Round), out)
 	}
 }
 
