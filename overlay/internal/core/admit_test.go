@@ -66,3 +66,56 @@ func TestOfTwoProcessesWithTheSameNameOneStays(t *testing.T) {
 		}
 	}
 }
+
+// askAs lets a new process ask for a link under the name of a member. It returns that process.
+func (s *story) askAs(member int, link protocol.LinkID) protocol.PeerInfo {
+	who := infoOf(int(link))
+	who.Name = infoOf(member).Name
+	s.accept(link, protocol.LinkOverlay, who)
+	s.receive(link, protocol.Join{Self: who})
+	return who
+}
+
+func TestASuccessorIsAdmittedOnceItsPredecessorRefusesAConnection(t *testing.T) {
+	s := newStory(t)
+	s.askAs(6, 20)
+	probe := s.dials(protocol.OwnerDirectory)[0]
+	s.expect("the request waits", count[protocol.Accept](s)+count[protocol.Refuse](s) == 0)
+	s.give(protocol.DialFailed{Tag: probe.Tag, Why: protocol.DialRefused})
+	s.expect("it is accepted", count[protocol.Accept](s) == 1)
+}
+
+func TestFewRequestsWaitForANameAndNotForLong(t *testing.T) {
+	s := newStory(t)
+	for link := range protocol.LinkID(holdMax + 1) {
+		s.askAs(6, 20+link)
+	}
+	s.expect("the request beyond the limit is refused", count[protocol.Refuse](s) == 1)
+	s.pass(holdFor)
+	s.expect("the others are refused in time", count[protocol.Refuse](s) == holdMax)
+}
+
+// Nodes of early releases accept a process with their own name before they have joined.
+func TestANodeDoesNotBecomeThePeerOfItsNamesake(t *testing.T) {
+	for name, isNamesake := range map[string]bool{infoOf(200).Name: true, "other": false} {
+		s := newLoneStory(t)
+		s.give(protocol.Contacts{Contacts: contactsOf(1)})
+		s.pass(500 * time.Millisecond)
+		who := infoOf(1)
+		who.Name = name
+		s.connect(1, s.dials(protocol.OwnerViews)[0], who)
+		s.receive(1, protocol.Accept{Self: who})
+		s.expect("only the link to a namesake is closed", s.hasClosed(1) == isNamesake)
+		s.expect("only another node becomes a peer", (len(s.Active()) == 0) == isNamesake)
+	}
+}
+
+// A hostile node claims that another process has this node's name.
+func TestAMemberIgnoresARefusalOfItsName(t *testing.T) {
+	s := newStory(t)
+	rival := infoOf(21)
+	rival.Name = s.Self().Name
+	s.accept(20, protocol.LinkOverlay, infoOf(20))
+	s.receive(20, protocol.Refuse{Why: protocol.RefuseNameInUse, Peers: []protocol.PeerInfo{rival}})
+	s.expect("the node does not probe the rival", len(s.dials(protocol.OwnerDirectory)) == 0)
+}

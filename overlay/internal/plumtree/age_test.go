@@ -74,3 +74,15 @@ func TestANewNodeWaitsForBroadcastsThatWereOvertaken(t *testing.T) { // T5
 		}
 	}
 }
+
+// A slow ping says little about the peer's clock. It replaces a quick one only when the clocks may have drifted more.
+func TestTheMostPreciseClockOffsetIsKept(t *testing.T) {
+	for after, want := range map[time.Duration]time.Duration{time.Second: 1, time.Hour: 2} {
+		tree, now := measuredTree(t, nil)
+		tree.Offset(now, 1, time.Millisecond, 1)
+		tree.Offset(now.Add(after), 1, time.Second, 2)
+		if got := tree.neighbor(1).clock.offset; got != want {
+			t.Errorf("after %v, measurement %d counts, want %d", after, got, want)
+		}
+	}
+}

@@ -256,6 +256,7 @@ func (c *cluster) connect(a, b int) protocol.LinkID {
 	for i, end := range l.ends {
 		other := c.nodes[l.ends[1-i]].id
 		c.step(end, func(tree *Tree, out *protocol.Out) { tree.NeighborUp(c.now, l.id, other, version, out) })
+		c.nodes[end].tree.Timing(l.id, 0) // as the first ping does; rounds then count only hops
 	}
 	return l.id
 }

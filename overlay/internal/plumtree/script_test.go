@@ -2,6 +2,7 @@ package plumtree
 
 import (
 	"fmt"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -25,6 +27,7 @@ func TestScripts(t *testing.T) {
 			if td.Cmd == "new" {
 				cfg := Default()
 				cfg.AnnounceEvery = 5 * time.Millisecond
+				cfg.BeaconWait = time.Second
 				s = &script{t: t, now: begin, tree: New(idOf("a"), cfg), version: protocol.VersionBatches - 1}
 				if td.HasArg("routes") {
 					s.version = protocol.VersionBatches
@@ -68,6 +71,26 @@ func (s *script) do(words []string) {
 		s.tree.Receive(s.now, s.link(words[1]), peer.ID{}, s.message(words[2], s.stream(words[3]), words[4:]), &out)
 	case "wait": // wait TIME
 		s.wait(s.time(words[1]))
+	case "then": // the outputs so far belong to the setup, and are not shown
+		s.got.Reset()
+	case "limit": // limit FIELD NUMBER
+		reflect.ValueOf(&s.tree.cfg).Elem().FieldByName(words[1]).SetInt(int64(s.number(words[2])))
+	case "side": // side LINK PEER
+		s.tree.linkTo(Target{Link: s.link(words[1]), Peer: idOf(words[2])})
+	case "copies": // copies KIB: a direct broadcast to b, over link 9
+		body := protocol.CastBody{Payload: make([]byte, s.number(words[1])<<10)}
+		s.tree.PublishDirect(s.now, topic, body, []Target{{Link: 9, Peer: idOf("b")}}, &out)
+	case "busy": // busy LINK TIME: data keeps arriving
+		for range s.time(words[2]) / protocol.BusyAfter {
+			s.tree.Receiving(s.now, s.link(words[1]))
+			s.wait(protocol.BusyAfter)
+		}
+	case "ping": // ping LINK
+		s.tree.AnnounceNow(s.now, s.link(words[1]), &out)
+	case "returned": // returned LINK
+		s.tree.Returned(s.now, s.link(words[1]), &out)
+	case "overload":
+		s.tree.SetLevel(overload.Level{IsStrained: true})
 	default:
 		s.t.Fatalf("unknown command %q", words)
 	}
@@ -103,6 +126,8 @@ func (s *script) message(kind string, stream uint8, words []string) protocol.Mes
 			body.Payload, body.Count = make([]byte, r.To-r.From+1), uint32(r.To-r.From+1)
 		}
 		return protocol.Gossip{ID: protocol.MsgID{Origin: r.Origin, Stream: stream, Seq: r.From}, Round: r.Round, Body: body}
+	case "direct", "beacon", "heavy", "stamped", "aged":
+		return variantOf(s.message("gossip", stream, words).(protocol.Gossip), kind)
 	case "large": // an announcement of 1 MiB
 		list[0].Size = 1 << 20
 		return protocol.IHave{Stream: stream, Ranges: list}
@@ -121,6 +146,24 @@ func (s *script) message(kind string, stream uint8, words []string) protocol.Mes
 		s.t.Fatalf("unknown message %q", kind)
 		return nil
 	}
+}
+
+// variantOf returns a special kind of broadcast.
+func variantOf(m protocol.Gossip, kind string) protocol.Gossip {
+	switch kind {
+	case "direct":
+		m.Direct = true
+	case "beacon":
+		m.Body = protocol.BeaconBody{}
+	case "heavy":
+		m.Body = protocol.CastBody{Payload: make([]byte, busyFrom)}
+	case "stamped": // it is known to be new
+		m.Stamp = 1
+	case "aged": // it is known to be older than the node
+		m.Stamp = 1
+		m.Age = time.Hour
+	}
+	return m
 }
 
 // ranged parses origin:from[-to][@round]. The round "old" is RoundHistory.
@@ -214,6 +257,9 @@ func formatRanges(list []protocol.Range, round bool) string {
 			b.WriteString("@old")
 		} else if round {
 			fmt.Fprintf(&b, "@%d", r.Round)
+		}
+		if r.Size > 0 {
+			fmt.Fprintf(&b, ", %d KiB", r.Size>>10)
 		}
 	}
 	return b.String()
