@@ -5,6 +5,7 @@ import signal
 import socket
 import subprocess
 import sys
+import textwrap
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -19,25 +20,24 @@ from support import PATIENCE, Program, until
 from starlingmesh import App, Error
 
 GUIDE = (Path(__file__).parents[3] / "docs/how-to/call-every-instance.md").read_text()
-DISCOVERY, DECLARE, CHECK, COLLECT, RECOVER, RUN = re.findall(r"^   ```\w+\n   (.*)\n", GUIDE, re.MULTILINE)
+BLOCKS = re.findall(r"\n   ```\w+\n(.*?)\n   ```", GUIDE, re.DOTALL)
+DISCOVERY, SERVE, CHECK, COLLECT, RECOVER, RUN = map(textwrap.dedent, BLOCKS)
+DECLARE, START = SERVE.rsplit("\n", 1)
 NODES = ("shop-1", "shop-2", "shop-3")
 WORKERS = 3
 
 SHOP = f"""
 import pathlib, starlingmesh
 
-app = starlingmesh.App("shop")
 cache = dict()
 
 {DECLARE}
-def delete(request):
-    cache.pop(request.value, None)
 
 @app.handle("cache.clear")
 def clear(request):
     cache.clear()
 
-{DECLARE.replace("cache.delete", "users.count")}
+@app.handle("users.count", applications="all")
 def count(request):
     return 1
 
@@ -48,7 +48,7 @@ def price(request):
 def web(environ, respond):
     raise NotImplementedError
 
-app.start(required=False)
+{START}
 """
 
 
