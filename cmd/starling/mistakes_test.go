@@ -95,6 +95,9 @@ func TestThePluginHasEachCommandThatAHintNames(t *testing.T) {
 	for _, dir := range []string{"../../node", "../../node/*", "../../rpc/api", "../../rpc"} {
 		files, _ := filepath.Glob(dir + "/*.go")
 		for _, file := range files {
+			if filepath.Base(filepath.Dir(file)) == "config" {
+				continue // its texts describe the file, and name commands that run without a sidecar
+			}
 			text, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
