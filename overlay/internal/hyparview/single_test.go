@@ -144,3 +144,89 @@ func entries(people []protocol.PeerInfo) []*protocol.Entry {
 	slices.SortFunc(list, func(a, b *protocol.Entry) int { return a.ID.Compare(b.ID) })
 	return list
 }
+
+// withPeers returns a node with the peers 1 to n. The link of each has its number.
+func withPeers(t *testing.T, n byte) *single {
+	s := newSingle(t)
+	for _, p := range infos(1, n) {
+		s.joinFrom(p)
+	}
+	return s
+}
+
+func infos(first, last byte) (list []protocol.PeerInfo) {
+	for n := first; n <= last; n++ {
+		list = append(list, infoOf(n))
+	}
+	return list
+}
+
+// from receives a message from a peer of withPeers.
+func (s *single) from(n byte, msg protocol.Message) []protocol.Output {
+	return s.receive(protocol.LinkID(n), infoOf(n), msg)
+}
+
+// join receives a Join over a new connection.
+func (s *single) join(n byte) []protocol.Output {
+	return s.receive(s.connectFrom(infoOf(n)), infoOf(n), protocol.Join{Self: infoOf(n)})
+}
+
+// stock adds nodes to the passive view.
+func (s *single) stock(first, last byte) {
+	for _, p := range infos(first, last) {
+		s.hearOf(s.now, p)
+	}
+}
+
+// discover makes some nodes the contacts, and waits until they can be dialed.
+func (s *single) discover(nodes ...protocol.PeerInfo) []protocol.Dial {
+	var list []protocol.Contact
+	for _, p := range nodes {
+		list = append(list, protocol.Contact{Addrs: p.Addrs})
+	}
+	dials := dialsIn(s.step(func(out *protocol.Out) { s.Contacts(s.now, list, out) }))
+	return append(dials, dialsIn(s.wait(s.cfg.StartJitter))...)
+}
+
+// dialTo makes the node dial another one.
+func (s *single) dialTo(n byte, why purpose) protocol.Dial {
+	a := attempt{purpose: why, peer: infoOf(n)}
+	return dialsIn(s.step(func(out *protocol.Out) { s.dial(s.now, a, a.peer.Addrs, protocol.LinkOverlay, out) }))[0]
+}
+
+// ask makes the node ask another one for a place.
+func (s *single) ask(n byte) protocol.LinkID {
+	id, _ := s.acceptDial(s.dialTo(n, forNeighbor), infoOf(n))
+	return id
+}
+
+// respond lets a node accept a connection and respond to its request.
+func (s *single) respond(d protocol.Dial, n byte, msg protocol.Message) []protocol.Output {
+	id, _ := s.acceptDial(d, infoOf(n))
+	return s.receive(id, infoOf(n), msg)
+}
+
+func (s *single) failDial(d protocol.Dial, why protocol.DialWhy) []protocol.Output {
+	return s.step(func(out *protocol.Out) { s.DialFailed(s.now, protocol.DialFailed{Tag: d.Tag, Why: why}, out) })
+}
+
+func dialsIn(list []protocol.Output) []protocol.Dial { return outputs[protocol.Dial](list) }
+
+func sends[T protocol.Message](list []protocol.Output) bool { return len(sent[T](list)) > 0 }
+
+func hangsUp(list []protocol.Output) bool { return len(outputs[protocol.Hangup](list)) > 0 }
+
+func (s *single) isPassive(n byte) bool { return s.passive.Has(peer.ID{n}) }
+
+// coolsFor reports whether the cool-down of a node has this length, apart from its random part.
+func (s *single) coolsFor(n byte, d time.Duration) bool {
+	return s.isCooling(s.now.Add(d-1), peer.ID{n}) && !s.isCooling(s.now.Add(d+d/8), peer.ID{n})
+}
+
+// expect fails the test if a statement is not true.
+func (s *single) expect(statement string, ok bool) {
+	s.t.Helper()
+	if !ok {
+		s.t.Fatalf("this is not true: %s; last outputs %+v", statement, s.out.List)
+	}
+}
