@@ -1,6 +1,7 @@
 package multicall
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -66,5 +67,15 @@ func TestARequestWithAShortTimeoutIsConfirmedAtOnceAlsoInASeries(t *testing.T) {
 		s.want("Answer>1 Dispatch")
 		s.result(m.ID, reply("x"))
 		s.want("Answer>1")
+	}
+}
+
+func TestAnotherMethodEndsASeries(t *testing.T) {
+	s := linkedSingle(t, 2, 1)
+	for seq := range uint64(40) {
+		ask := s.direct(1, 1+seq, func(m *protocol.Call) { m.Request.Method = fmt.Sprint(seq % 2) })
+		s.from(1, ask)
+		s.result(ask.Call.ID, reply("x"))
+		s.want("Answer>1 Dispatch Answer>1")
 	}
 }

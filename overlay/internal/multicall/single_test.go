@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/internal/overload"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -225,3 +226,76 @@ func results(id protocol.CallID, round uint8, final bool, i int) protocol.Echo {
 		Results: []protocol.NodeResult{{Node: nodeID(i), Incarnation: 1, Result: reply("x")}},
 	}
 }
+
+var strained = overload.Level{IsStrained: true}
+
+// linkedSingle returns a node with some neighbors.
+func linkedSingle(t *testing.T, members int, neighbors ...int) *single {
+	s := newSingle(t, members)
+	s.linked(neighbors...)
+	return s
+}
+
+// busy reports that the link to node i is transferring data.
+func (s *single) busy(i int) { s.calls.LinkBusy(s.now, protocol.LinkID(i), nodeID(i)) }
+
+// ends reports that node i is down or has left.
+func (s *single) ends(i int, status protocol.Status) {
+	m := &protocol.Member{Entry: s.roster.Members[i].Entry, Status: status}
+	s.roster.Members[i] = m
+	change := protocol.MemberChange{Kind: protocol.ChangeDown, Member: m}
+	if status == protocol.StatusLeft {
+		change.Kind = protocol.ChangeLeft
+	}
+	s.do(func(out *protocol.Out) { s.calls.MemberChanged(s.now, change, out) })
+}
+
+// cancelLast cancels the last call of this node.
+func (s *single) cancelLast() { s.do(func(out *protocol.Out) { s.calls.Cancel(s.now, s.ref, out) }) }
+
+// wantOnly is like want, but compares only the outputs that begin with a prefix.
+func (s *single) wantOnly(prefix, what string) {
+	s.t.Helper()
+	all := s.did()
+	words := slices.DeleteFunc(strings.Fields(all), func(word string) bool { return !strings.HasPrefix(word, prefix) })
+	if strings.Join(words, " ") != what {
+		s.t.Fatalf("it did\n\t%s\nwant, of the outputs that begin with %s,\n\t%s", all, prefix, what)
+	}
+}
+
+// expect fails the test if a statement is not true.
+func (s *single) expect(statement string, ok bool) {
+	s.t.Helper()
+	if !ok {
+		s.t.Fatalf("this is not true: %s; it did %s", statement, s.did())
+	}
+}
+
+func number[T any](s *single) int { return len(outputs[T](s)) }
+
+// latest returns the last output of one type.
+func latest[T any](s *single) T {
+	s.t.Helper()
+	list := outputs[T](s)
+	s.expect(fmt.Sprintf("there is a %T", *new(T)), len(list) > 0)
+	return list[len(list)-1]
+}
+
+func within(d time.Duration) func(*protocol.StartCall) {
+	return func(in *protocol.StartCall) { in.Budget = d }
+}
+
+func carrying(bytes int) func(*protocol.StartCall) {
+	payload := make([]byte, bytes)
+	return func(in *protocol.StartCall) { in.Request.Payload = payload }
+}
+
+func toNodes(first, last int) func(*protocol.StartCall) {
+	return func(in *protocol.StartCall) {
+		for i := first; i <= last; i++ {
+			in.Select.IDs = append(in.Select.IDs, nodeID(i))
+		}
+	}
+}
+
+func includingSelf(in *protocol.StartCall) { in.Select.NotSelf = false }

@@ -40,6 +40,7 @@ func TestACallDropsItsListOnlyIfNoOtherNodeCouldRunIt(t *testing.T) {
 		t.Errorf("the call lists %v and excludes %v", call.Select.IDs, call.Excluded)
 	}
 	older := []protocol.Tag{{Key: protocol.TagProgram, Value: "older"}}
+	tooMany := slices.Repeat([]peer.ID{nodeID(12)}, protocol.MaxExcluded+1)
 	for what, change := range map[string]func(*listedCall){
 		"there is no selector":         func(c *listedCall) { c.Among = nil },
 		"no member is absent":          func(c *listedCall) { c.Absent = nil },
@@ -48,6 +49,8 @@ func TestACallDropsItsListOnlyIfNoOtherNodeCouldRunIt(t *testing.T) {
 		"the absent one is older":      func(c *listedCall) { c.absent.Entry.Tags = older },
 		"a target is older":            func(c *listedCall) { c.target.Entry.VersionMax-- },
 		"a target is suspect":          func(c *listedCall) { c.target.Status = protocol.StatusSuspect },
+		"too many are absent":          func(c *listedCall) { c.Absent = tooMany },
+		"it matches this node too":     func(c *listedCall) { c.Among.NotSelf = false },
 		"a target is forgotten":        func(c *listedCall) { c.Select.IDs = append(c.Select.IDs, nodeID(20)) },
 		"the selector matches another": func(c *listedCall) { c.Select.IDs = c.Select.IDs[1:] },
 	} {

@@ -161,3 +161,28 @@ func TestANewSeriesHasAWindowOfItsOwn(t *testing.T) {
 		t.Error("the first number of a new series is not accepted")
 	}
 }
+
+// A search takes milliseconds, and a hostile node could cause one with each call.
+func TestWindowsAreDroppedAtMostOncePerSecond(t *testing.T) {
+	callers := NewCallers(1)
+	for i, want := range []bool{true, true, false, true} {
+		now := time.Unix(1000, 0).Add(time.Duration(i) * time.Second / 2)
+		id := protocol.CallID{Caller: peer.ID{byte(i)}, Seq: 1}
+		if got := callers.Window(now, id, 1, now) != nil; got != want {
+			t.Errorf("caller %d gets a window: %t, want %t", i, got, want)
+		}
+	}
+	if len(callers.loads) != 1 {
+		t.Errorf("%d loads remain, want that of the last caller", len(callers.loads))
+	}
+}
+
+func TestConsecutiveNumbersNeedOneSpan(t *testing.T) {
+	var w Window
+	for _, n := range []uint64{5, 6, 4} {
+		w.Add(n)
+	}
+	if len(w.seen) != 1 {
+		t.Errorf("spans %v, want one", w.seen)
+	}
+}
