@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -96,7 +97,7 @@ func (c *checker) run(d time.Duration, responding ...protocol.LinkID) {
 			break
 		}
 		from := len(c.out.List)
-		c.now = at
+		c.now = deadline.Later(c.now, at)
 		c.d.Wake(c.now, &c.out)
 		c.pong(from, responding...)
 	}
@@ -201,3 +202,120 @@ func (r *record) opinionOf(author peer.ID) *opinion {
 	}
 	return nil
 }
+
+// linkedChecker is newChecker with a link to member 2, so that the node does not take itself for disconnected.
+func linkedChecker(t *testing.T, n int) *checker {
+	t.Helper()
+	c := newChecker(t, n, nil)
+	c.link(2)
+	return c
+}
+
+// startingChecker returns a node that has not published its entry yet.
+func startingChecker(t *testing.T) *checker {
+	self := protocol.Entry{ID: idOf(0), Name: "self", Addrs: []string{"self:1"}}
+	return &checker{t: t, now: noon, d: New(Default(), self, rand.New(rand.NewPCG(1, 2)), noon)}
+}
+
+// member returns the first record of member i, with some changes.
+func member(i int, changes ...func(*protocol.Record)) protocol.Record {
+	rec := protocol.Record{Entry: entryOf(i, fmt.Sprint("m", i), 1000)}
+	for _, change := range changes {
+		change(&rec)
+	}
+	return rec
+}
+
+func asDown(rec *protocol.Record)  { rec.Down = rec.Entry.Incarnation }
+func asLeft(rec *protocol.Record)  { rec.Entry.Left = true }
+func updated(rec *protocol.Record) { rec.Entry.Version++ }
+
+func returned(times uint64) func(*protocol.Record) {
+	return func(rec *protocol.Record) { rec.Entry.Incarnation += times }
+}
+
+func named(name string) func(*protocol.Record) {
+	return func(rec *protocol.Record) { rec.Entry.Name = name }
+}
+
+func asTombstone(rec *protocol.Record) {
+	e := rec.Entry
+	rec.Tombstone = &protocol.Tombstone{ID: e.ID, Name: e.Name, Started: e.Started, Incarnation: e.Incarnation}
+	rec.Entry = nil
+}
+
+// asSelf makes a record one about the tested node.
+func (c *checker) asSelf(rec *protocol.Record) { *rec.Entry = *c.d.Self() }
+
+// receiveAll broadcasts the records of several members.
+func (c *checker) receiveAll(first, last int, changes ...func(*protocol.Record)) {
+	for i := first; i <= last; i++ {
+		c.receive(member(i, changes...))
+	}
+}
+
+func (c *checker) record(i int) *record {
+	r, _ := c.d.records.Get(idOf(i))
+	return r
+}
+
+// from receives a message from member i over the link with this ID.
+func (c *checker) from(i int, msg protocol.Message) {
+	c.d.Receive(c.now, protocol.LinkID(i), idOf(i), msg, &c.out)
+}
+
+// linkFrom adds a link that member i has opened. Its first ping has no response yet.
+func (c *checker) linkFrom(i int) {
+	c.d.NeighborUp(c.now, protocol.LinkID(i), protocol.PeerInfo{ID: idOf(i)}, &c.out)
+}
+
+// pause stops the node's event loop for some time.
+func (c *checker) pause(d time.Duration) {
+	c.now = c.now.Add(d)
+	c.d.Wake(c.now, &c.out)
+}
+
+// skip lets a long time pass at once, without making it a pause.
+func (c *checker) skip(d time.Duration) {
+	c.d.last = c.now.Add(d)
+	c.d.tickAt = c.d.last
+	c.pause(d)
+}
+
+// probe starts a probe of member i.
+func (c *checker) probe(i int, why purpose) protocol.Dial {
+	c.t.Helper()
+	c.d.probe(c.now, c.record(i).entry.Info(), why, &c.out)
+	return c.takeDial(i)
+}
+
+// runFailing is run in a network in which each dial times out at once. It returns the number of dials.
+func (c *checker) runFailing(d time.Duration, responding ...protocol.LinkID) (dials int) {
+	const step = 50 * time.Millisecond
+	for range d / step {
+		c.run(step, responding...)
+		for _, dial := range take[protocol.Dial](c) {
+			c.failDial(dial, protocol.DialTimeout)
+			dials++
+		}
+	}
+	return dials
+}
+
+// take removes the outputs or the sent messages of one type, and returns them.
+func take[T any](c *checker) (list []T) {
+	c.out.List = slices.DeleteFunc(c.out.List, func(o protocol.Output) bool {
+		found, ok := o.(T)
+		if send, isSend := o.(protocol.Send); isSend && !ok {
+			found, ok = send.Msg.(T)
+		}
+		if ok {
+			list = append(list, found)
+		}
+		return ok
+	})
+	return list
+}
+
+// took is like take, and returns only their number.
+func took[T any](c *checker) int { return len(take[T](c)) }

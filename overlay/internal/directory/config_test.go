@@ -2,6 +2,7 @@ package directory
 
 import (
 	"testing"
+	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -20,5 +21,13 @@ func TestValidate(t *testing.T) {
 		if cfg.Validate() == nil {
 			t.Errorf("accepted %+v", cfg)
 		}
+	}
+}
+
+func TestSlowDownStretchesOnlyTheFailureDetection(t *testing.T) {
+	cfg := Default()
+	cfg.SlowDown(3)
+	if cfg.DetectionFactor != 3 || cfg.PingEvery != 3*time.Second || cfg.SyncEvery != Default().SyncEvery {
+		t.Errorf("got %+v, want slower pings and the same exchanges", cfg)
 	}
 }

@@ -39,3 +39,14 @@ func TestEqualAndHashIncludeAllFieldsOfAnEntry(t *testing.T) {
 		t.Error("Equal returns false for a copy")
 	}
 }
+
+// Nodes of different releases compare these hashes, so a change would make them exchange their lists forever.
+func TestTheHashesNeverChange(t *testing.T) {
+	e := member(1).Entry
+	e.Tags = []protocol.Tag{{Key: "k", Value: "v"}}
+	got := hashEntry(e) + hashEntry(&protocol.Entry{Signed: "x"}) + hashOpinion(&protocol.Opinion{Accused: e.ID}) +
+		hashDown(e.ID, 0) + hashDown(e.ID, 1) + hashRank(e.ID, 1, idOf(2)) + uint64(bucketOf(e.ID))
+	if want := uint64(0xbf447e53eb480887); got != want {
+		t.Errorf("their sum is %#x, want %#x", got, want)
+	}
+}

@@ -101,3 +101,132 @@ func TestAnAttemptToConnectToAPeerIsRepeatedAfterAProbeOfThePeer(t *testing.T) {
 		}
 	}
 }
+
+// unreachedChecker returns a node that has failed twice to connect to member 1.
+func unreachedChecker(t *testing.T) *checker {
+	c := linkedChecker(t, 4)
+	for range missesMax {
+		c.expect("one failure is not reported", len(c.d.Roster().Unreached) == 0)
+		c.failDial(c.probe(1, forReach), protocol.DialTimeout)
+	}
+	c.expect("member 1 is reported", len(c.d.Roster().Unreached) == 1)
+	return c
+}
+
+func TestAMemberIsUnreachableUntilAConnectionANewAddressOrItsEnd(t *testing.T) {
+	for _, happen := range []func(*checker){
+		func(c *checker) { c.acceptDial(c.probe(1, forReach)) },
+		func(c *checker) {
+			c.receive(member(1, returned(1), func(r *protocol.Record) { r.Entry.Addrs[0] = "b:1" }))
+		},
+		func(c *checker) { c.receive(member(1, asDown)) },
+		func(c *checker) { c.receive(member(1, asTombstone)) },
+	} {
+		c := unreachedChecker(t)
+		c.receive(member(1, updated))
+		c.expect("another update changes nothing", c.d.unreached.Len() == 1)
+		happen(c)
+		c.expect("it is not reported", c.d.unreached.Len() == 0)
+	}
+}
+
+func TestAnUnreachableMemberIsTriedAgainUnlessTheNodeIsStrained(t *testing.T) {
+	c := unreachedChecker(t)
+	turn := func() {
+		c.d.probeTurns = 5 // no random probe
+		c.d.probeAt = c.now
+		c.run(0)
+	}
+	turn()
+	c.failDial(c.takeDial(1), protocol.DialTimeout)
+	c.strain()
+	turn()
+	c.expect("it does not dial", c.dials() == 0)
+}
+
+func TestALateNodeCountsOnlyRefusalsAgainstAnAddress(t *testing.T) {
+	c := linkedChecker(t, 4)
+	c.beLate(1)
+	c.failDial(c.probe(1, forReach), protocol.DialTimeout)
+	c.failDial(c.probe(1, forReach), protocol.DialRefused)
+	c.expect("one failure counts", c.record(1).misses == 1)
+	c.acceptDial(c.probe(1, forReach))
+	c.expect("a connection cancels it", c.record(1).misses == 0 && c.record(1).refusedIn == 0)
+}
+
+// reachingChecker returns a node to which its only two members have connected.
+func reachingChecker(t *testing.T) *checker {
+	c := newChecker(t, 2, func(cfg *Config) { cfg.ProbeEvery = 10 * time.Second })
+	c.linkFrom(1)
+	c.linkFrom(2)
+	return c
+}
+
+func TestEachPeerIsDialedSoonAndThenRarely(t *testing.T) {
+	c := reachingChecker(t)
+	c.expect("it dials three times", c.runFailing(9*time.Second, 1, 2) == 3)
+	c.expect("only one peer has had a second attempt", c.d.unreached.Len() == 1 && c.record(2).misses == 1)
+	c.expect("it tells that peer",
+		slices.ContainsFunc(take[protocol.Ping](c), func(m protocol.Ping) bool { return m.Unreached }))
+}
+
+func TestPeersAreNotDialedDuringAStrainOrJustAfterAPause(t *testing.T) {
+	c := reachingChecker(t)
+	c.pause(2 * time.Second)
+	c.strain()
+	c.expect("it does not dial", c.runFailing(5*time.Second, 1, 2) == 0)
+}
+
+func TestOnlyRecentComplaintsOfPeersCount(t *testing.T) {
+	c := linkedChecker(t, 4)
+	complains := func(i int, unreached bool) bool {
+		c.from(i, protocol.Ping{Unreached: unreached})
+		return len(c.d.Roster().Unreached) > 0
+	}
+	c.expect("only a peer can complain", !complains(3, true) && complains(2, true))
+	c.expect("its last ping counts", !complains(2, false) && complains(2, true))
+	c.skip(complaintFor)
+	c.expect("a complaint expires", !complains(3, false))
+}
+
+func TestTrustGrowsWithEachReplyUpToALimitAndIsForgotten(t *testing.T) {
+	c := linkedChecker(t, 4)
+	r := c.record(1)
+	lasts := func(d time.Duration) bool {
+		return c.d.isTrusted(c.now.Add(d-1), r, true) && !c.d.isTrusted(c.now.Add(d), r, true)
+	}
+	for i := range 100 {
+		r.countReply(c.now)
+		c.expect("the time doubles", lasts(min(trustMin<<min(i, 5), trustMax)))
+	}
+	c.skip(3 * trustMax)
+	r.countReply(c.now)
+	c.expect("it is short again", lasts(trustMin))
+	c.receive(member(3, asDown))
+	c.expect("it ends when another member goes down", !c.d.isTrusted(c.now, r, true))
+}
+
+func TestTrustOutweighsFailedConnectionsButNoOtherEvidence(t *testing.T) {
+	for evidence, happen := range map[string]func(*checker){
+		"":                          func(c *checker) { c.failDial(c.probe(1, forEvidence), protocol.DialTimeout) },
+		"another member accuses it": func(c *checker) { c.addOpinion(2, 1, true) },
+		"its link is silent":        func(c *checker) { c.link(1) },
+		"its link broke": func(c *checker) {
+			c.link(1)
+			c.breakLink(1)
+		},
+	} {
+		c := linkedChecker(t, 3)
+		happen(c)
+		c.record(1).countReply(c.now)
+		c.runFailing(5*time.Second, 2)
+		c.expect("the inquiry ends unless "+evidence,
+			c.accuses(1) == (evidence != "") && c.accuses(1) == c.d.inquiries.Has(idOf(1)))
+	}
+}
+
+func TestAPeerWithoutAnAddressIsNotDialed(t *testing.T) {
+	c := reachingChecker(t)
+	c.receiveAll(1, 2, updated, func(rec *protocol.Record) { rec.Entry.Addrs = nil })
+	c.expect("it does not dial", c.runFailing(5*time.Second, 1, 2) == 0)
+}

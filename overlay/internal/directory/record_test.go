@@ -284,3 +284,13 @@ func TestNodesAgreeOnTheNameOfAMemberThatHasEnded(t *testing.T) {
 		}
 	}
 }
+
+func TestOfTwoOpinionsWithOneCounterAllNodesKeepTheSame(t *testing.T) {
+	opine := func(accuse bool) protocol.Record {
+		o := protocol.Opinion{Accused: idOf(1), Incarnation: 1000, Version: 1, Author: idOf(2), Accuse: accuse}
+		return protocol.Record{Entry: member(1).Entry, Opinions: []protocol.Opinion{o}}
+	}
+	if joined(opine(true), opine(false)).isAccused() != joined(opine(false), opine(true)).isAccused() {
+		t.Error("the result depends on the order")
+	}
+}

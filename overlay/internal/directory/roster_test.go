@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -237,4 +238,65 @@ func TestThePauseGrowsWithTheClusterUnlessHalfOfItIsDown(t *testing.T) {
 			t.Errorf("with %d members down the pause is %v, want %v", 50*down, got, want)
 		}
 	}
+}
+
+// takeChanges waits for the next report to applications, and returns the kinds of all reported changes.
+func (c *checker) takeChanges() (kinds []protocol.ChangeKind) {
+	c.run(c.d.cfg.NotifyAfter)
+	for _, report := range take[protocol.MembersChanged](c) {
+		for _, change := range report.Changes {
+			kinds = append(kinds, change.Kind)
+		}
+	}
+	return kinds
+}
+
+func TestEachChangeOfAMemberIsReportedOnce(t *testing.T) {
+	c := linkedChecker(t, 4)
+	want := func(kinds ...protocol.ChangeKind) {
+		t.Helper()
+		c.expect(fmt.Sprintf("it reports %v", kinds), slices.Equal(c.takeChanges(), kinds))
+	}
+	c.receive(member(5))
+	want(protocol.ChangeUp)
+	c.receive(member(5, updated))
+	want(protocol.ChangeUpdated)
+	c.addOpinion(2, 5, true)
+	want(protocol.ChangeSuspect)
+	c.addOpinion(3, 5, false)
+	want(protocol.ChangeUnsuspect)
+	c.receive(member(6, named("m5")))
+	want()
+	c.receive(member(5, asLeft))
+	want(protocol.ChangeLeft, protocol.ChangeUp)
+	c.receive(member(0, c.asSelf, asDown))
+	want(protocol.ChangeUpdated)
+}
+
+func TestAMemberThatIsDownKeepsTheNamesOfItsAccusers(t *testing.T) {
+	c := linkedChecker(t, 4)
+	c.addOpinion(2, 1, true)
+	c.addOpinion(3, 1, true)
+	c.receive(member(1, asDown))
+	c.receive(member(1, updated, asDown))
+	why := c.d.Member(idOf(1)).Why
+	c.expect("both are named", strings.Contains(why, "m2") && strings.Contains(why, "m3"))
+	c.expect("the inquiry has ended", c.d.inquiries.Len() == 0)
+}
+
+func TestTheRosterOfAStrainedNodeSaysThatItMayBeBehind(t *testing.T) {
+	c := linkedChecker(t, 4)
+	c.strain()
+	c.receive(member(5))
+	c.expect("it is behind", c.d.Roster().IsBehind)
+}
+
+func TestASecondProcessBecomesTheFirstWhenItsPredecessorEnds(t *testing.T) {
+	c := linkedChecker(t, 3)
+	c.receive(protocol.Record{Entry: entryOf(5, "m1", 2000)})
+	c.expect("it is second", c.d.Roster().Get(idOf(5)).Second)
+	c.receive(member(1, asDown))
+	c.expect("it is first", !c.d.Roster().Get(idOf(5)).Second)
+	c.receive(member(1, returned(1)))
+	c.expect("a member that has returned no longer counts as down", len(c.d.downs) == 0)
 }

@@ -107,3 +107,77 @@ func TestChangesOfTheNodeArePublishedTogetherAfter50To100ms(t *testing.T) {
 		t.Errorf("published %d times, want once", published)
 	}
 }
+
+func TestOnlyARealChangeOfTheEntryIsPublished(t *testing.T) {
+	c := linkedChecker(t, 3)
+	for _, want := range []int{1, 0} {
+		c.d.UpdateSelf(c.now, protocol.UpdateSelf{Draining: true}, &c.out)
+		c.d.Readdress(c.now, []string{"b:1"}, &c.out)
+		c.run(time.Second)
+		c.expect("two changes make one broadcast", c.d.Self().Version == 3 && took[protocol.PublishRecords](c) == want)
+	}
+}
+
+// Lifeguard, section IV-A: a node that must refute a report is probably slow.
+func TestANodeRefutesEachAccusationOnceAndDoubtsItself(t *testing.T) {
+	c := linkedChecker(t, 3)
+	rec := member(0, c.asSelf)
+	rec.Opinions = []protocol.Opinion{
+		{Accused: idOf(0), Incarnation: rec.Entry.Incarnation, Version: 1, Author: idOf(1), Accuse: true},
+	}
+	c.receive(rec)
+	c.receive(rec)
+	c.expect("it has replied once", c.d.Self().Version == 2 && c.d.Level().Score == 1)
+	c.receive(member(0, c.asSelf, asDown))
+	c.receive(rec)
+	c.expect("it has returned", c.d.Self().Version == 1 && c.d.Level().Score == 2 && c.d.self.down > 0)
+}
+
+func TestANodeOutbidsAForgedEntryWhereItCan(t *testing.T) {
+	c := linkedChecker(t, 3)
+	c.receive(member(0, c.asSelf, updated))
+	c.receive(member(0, c.asSelf, asLeft))
+	c.receive(member(0, c.asSelf, returned(1)))
+	c.expect("it replies only to the higher version", c.d.Self().Version == 3)
+
+	c.receive(member(0, c.asSelf, func(rec *protocol.Record) { rec.Entry.Version = versionMax }))
+	c.expect("the next incarnation follows the last version", c.d.Self().Incarnation == c.d.Self().Started+1)
+	c.receive(member(0, c.asSelf, returned(returnsMax-1), asDown))
+	c.expect("it stops after the last incarnation", took[protocol.Fatal](c) == 1)
+	c.from(2, protocol.Ping{})
+	c.expect("it responds no more", took[protocol.Pong](c) == 0)
+}
+
+func TestAForgottenNodeTellsAllOthersThatItIsReadmitted(t *testing.T) {
+	c := linkedChecker(t, 3)
+	old := member(0, c.asSelf, asTombstone)
+	c.receive(member(0, c.asSelf, asDown))
+	c.receive(old)
+	c.expect("an old tombstone is only noted",
+		c.d.self.readmitted.Equal(c.now) && took[protocol.PublishRecords](c) == 0)
+
+	c.run(time.Millisecond)
+	c.receive(member(0, c.asSelf, asTombstone))
+	c.expect("a current one is published", c.d.self.readmitted.Equal(c.now) && took[protocol.PublishRecords](c) == 1)
+}
+
+func TestANodeSignsEachOfItsStatements(t *testing.T) {
+	c := linkedChecker(t, 1)
+	var kinds []string
+	c.d.cfg.Sign = func(s protocol.Statement) { kinds = append(kinds, fmt.Sprintf("%T", s)) }
+	c.d.Readdress(c.now, nil, &c.out)
+	c.link(1)
+	c.breakLink(1)
+	c.runFailing(2*time.Second, 2)
+	c.expect("it signs three", fmt.Sprint(kinds) == "[*protocol.Entry *protocol.Opinion *protocol.Tombstone]")
+}
+
+// The clock of the new process is behind that of its predecessor.
+func TestANewProcessStartsAfterTheLastIncarnationOfAForgottenPredecessor(t *testing.T) {
+	c := startingChecker(t)
+	ahead := c.d.Self().Started + 100
+	last := protocol.Tombstone{ID: idOf(1), Name: "self", Started: ahead, Incarnation: ahead + 5}
+	c.receive(protocol.Record{Tombstone: &last})
+	c.d.received(c.now, &c.out)
+	c.expect("its start is later", c.d.Self().Started == ahead+6)
+}

@@ -52,3 +52,40 @@ func TestAMemberCannotBeReportedDownAllTheTime(t *testing.T) {
 	})
 	t.Logf("all nodes noticed its real end after %v", took)
 }
+
+func TestAMemberThatHasReturnedOftenIsNotDownAgainForTenSeconds(t *testing.T) {
+	c := newChecker(t, 10, nil)
+	report := member(1, returned(oftenMin), asDown)
+	for range 2 {
+		c.receive(report)
+		c.expect("member 1 is alive", c.status(1) == protocol.StatusAlive)
+	}
+	c.skip(settleFor)
+	c.receive(report)
+	c.expect("member 1 is down", c.status(1) == protocol.StatusDown)
+}
+
+func TestANodeThatHasReturnedOftenReturnsOnlyEveryTwoSeconds(t *testing.T) {
+	for _, statement := range []func(*protocol.Record){asDown, asTombstone} {
+		c := newChecker(t, 10, nil)
+		for range 2 * oftenMin {
+			c.receive(member(0, c.asSelf, statement))
+		}
+		c.skip(settleSelfFor)
+		c.receive(member(0, c.asSelf, statement))
+		c.expect("it has returned 17 times", c.d.Self().Incarnation-c.d.Self().Started == oftenMin+1)
+	}
+}
+
+func TestATombstoneIsRaisedAtOnceOnlyForAMemberThatHasRarelyReturned(t *testing.T) {
+	c := newChecker(t, 10, nil)
+	isRaisedBy := func(returns uint64) bool {
+		c.receive(member(1, returned(returns), asTombstone))
+		have, _ := c.d.tombstones.Get(idOf(1))
+		return have.Incarnation == 1000+returns
+	}
+	c.expect("a higher one counts", isRaisedBy(0) && isRaisedBy(2) && !isRaisedBy(1))
+	c.expect("a much higher one waits", !isRaisedBy(oftenMin))
+	c.skip(settleFor)
+	c.expect("it counts later", isRaisedBy(oftenMin))
+}

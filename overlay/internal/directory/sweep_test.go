@@ -99,3 +99,81 @@ func TestTheWindowOfASweepGrowsWithQuickResultsAndShrinksWithTimeouts(t *testing
 		t.Fatalf("the window is %d after a Pong, want 2", c.d.window)
 	}
 }
+
+func TestASweepBeginsWhenMoreThanATwentiethOfTheMembersGoDown(t *testing.T) {
+	c := linkedChecker(t, 40)
+	c.receiveAll(11, 12, asDown)
+	c.receive(member(50, asDown))
+	c.expect("two members and an old record start none", !c.d.sweeping)
+	c.receive(member(13, asDown))
+	c.expect("the third starts one", c.d.sweeping)
+
+	c.breakLink(2)
+	c.run(0)
+	c.expect("a node without links ends it", !c.d.sweeping)
+}
+
+func TestAStrainedSweepHurriesOnlyAfterRefusedConnections(t *testing.T) {
+	c := linkedChecker(t, 40)
+	c.strain()
+	c.failDial(c.probe(1, forWatch), protocol.DialRefused)
+	for range 2 {
+		c.run(c.d.cfg.SweepEvery)
+		c.expect("the next probe starts", c.dials() == 1)
+		c.failDial(take[protocol.Dial](c)[0], protocol.DialRefused)
+	}
+
+	// A refutation shows that the probes find members that are only slow.
+	c.d.probeAt = c.now
+	c.addOpinion(3, 2, true)
+	c.receive(member(2, updated))
+	c.run(c.d.cfg.SweepEvery)
+	c.expect("random probes pause", c.dials() == 0)
+}
+
+func TestNoRandomProbeAndNoSweepBeginsJustAfterAPause(t *testing.T) {
+	c := linkedChecker(t, 9)
+	c.d.probeAt = c.now
+	c.pause(2 * time.Second)
+	c.receive(member(1, asDown))
+	c.expect("the node waits", c.dials() == 0 && !c.d.sweeping)
+}
+
+func TestRandomProbesChooseOnlyMembersThatNothingElseWatches(t *testing.T) {
+	c := linkedChecker(t, 6)
+	c.receive(member(3, asLeft))
+	c.failDial(c.probe(4, forEvidence), protocol.DialTimeout)
+	c.record(5).waits = true
+	c.probe(6, forReach)
+	for range 30 {
+		c.d.probeRandom(c.now, forWatch, &c.out)
+		c.acceptDial(c.takeDial(1))
+	}
+}
+
+func TestACalmNodeSkipsMostRandomProbesButNotAll(t *testing.T) {
+	c := newChecker(t, 60, nil)
+	for range 50 {
+		c.d.probeAt = c.now
+		c.run(0)
+	}
+	c.expect("about one of eight runs", c.dials() > 2 && c.dials() < 20)
+}
+
+func TestAProbeTellsAMemberThatItWasDeclaredDown(t *testing.T) {
+	c := linkedChecker(t, 4)
+	dial := c.probe(1, forWatch)
+	c.receive(member(1, asDown))
+	c.acceptDial(dial)
+	c.expect("it sends the record", len(c.takeRecords()) == 1)
+}
+
+func TestAPauseRestartsTheRowOfASweepAndItsWindowHasALimit(t *testing.T) {
+	c := linkedChecker(t, 3)
+	for range 30 {
+		c.acceptDial(c.probe(1, forWatch))
+	}
+	c.pause(2 * time.Second)
+	c.expect("the row begins again", c.d.row == 0)
+	c.expect("the window is at its limit", c.d.window == c.d.windowMax())
+}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -189,4 +190,91 @@ func TestAFullListPurgesTheMemberThatEndedFirst(t *testing.T) {
 	if oldest := idOf(d.cfg.EntriesMax - 1); !d.tombstones.Has(oldest) || d.tombstones.Len() != 1 {
 		t.Errorf("it has purged %v, want %v", d.tombstones.Keys(), oldest)
 	}
+}
+
+func TestImpossibleTombstonesAndRecordsAreIgnored(t *testing.T) {
+	c := linkedChecker(t, 3)
+	otherStart := func(rec *protocol.Record) { rec.Entry.Started-- }
+	with := func(o protocol.Opinion) protocol.Record {
+		o.Accused = idOf(1)
+		return protocol.Record{Entry: member(1).Entry, Opinions: []protocol.Opinion{o}}
+	}
+	c.receive(member(3, asTombstone))
+	for i, rec := range []protocol.Record{
+		{Tombstone: &protocol.Tombstone{Started: 1, Incarnation: 1}},
+		{Tombstone: &protocol.Tombstone{ID: idOf(20)}},
+		member(1, returned(endedMax+1), asTombstone),
+		member(1, otherStart),
+		member(3, otherStart, returned(1), asTombstone),
+		with(protocol.Opinion{}),
+		with(protocol.Opinion{Author: idOf(1)}),
+		with(protocol.Opinion{Author: idOf(2), Incarnation: 1001}),
+	} {
+		c.receive(rec)
+		c.expect(fmt.Sprint("it ignores record ", i), took[protocol.Ignored](c) == 1)
+	}
+
+	c.receive(member(3, otherStart))
+	c.expect("an entry outweighs a tombstone with another start", c.record(3) != nil)
+	c.receive(member(1, updated))
+	c.receive(member(1, otherStart, asDown))
+	c.expect("an ended record replaces a living one with another start", c.status(1) == protocol.StatusDown)
+}
+
+func TestATombstoneDeletesOnlyItsOwnIncarnationWithAllItsState(t *testing.T) {
+	c := linkedChecker(t, 3)
+	c.receive(member(1, returned(1)))
+	c.d.Roster()
+	c.receive(member(1, asTombstone))
+	c.expect("a later incarnation is readmitted", c.d.Roster().Get(idOf(1)).Readmitted.Equal(c.now))
+
+	c.receive(member(2, asDown))
+	c.breakLink(2)
+	c.receive(member(2, asTombstone))
+	c.expect("nothing remains", c.d.inquiries.Len() == 0 && c.d.graces.Len() == 0)
+}
+
+func TestATombstoneOfThisNodeIsOneThatOthersAccept(t *testing.T) {
+	c := linkedChecker(t, 3)
+	c.receive(member(4, asLeft))
+	c.receive(member(5, returned(endedMax+1), asDown))
+	c.d.Forget(c.now, []peer.ID{idOf(4), idOf(5), idOf(5)}, &c.out)
+	list := take[protocol.PublishRecords](c)[0].Records
+	c.expect("both are in range",
+		list[0].Tombstone.Incarnation == 1000 && list[1].Tombstone.Incarnation == 1000+endedMax)
+}
+
+func TestTheOldestTombstoneMakesRoom(t *testing.T) {
+	c := newChecker(t, 0, func(cfg *Config) { cfg.TombstonesMax = 16 })
+	for i := 1; i <= 20; i++ {
+		c.receive(member(i, asTombstone, func(rec *protocol.Record) { rec.EndedFor = time.Duration(i-30) * time.Hour }))
+		c.run(time.Second)
+		c.expect("an age below zero does not protect it", !c.d.tombstones.Has(idOf(i-16)))
+	}
+}
+
+func TestAFullMemberListStillTakesUpdatesThatNeedNoMemory(t *testing.T) {
+	c := newChecker(t, 3, nil)
+	c.d.cfg.BytesMax = 4*memoryOf(member(1).Entry, 0) - 100
+	c.receive(member(4))
+	c.receive(member(1, updated))
+	c.expect("it takes only the update", c.record(4) == nil && c.record(1).entry.Version == 2)
+}
+
+func TestAnEntryThatHasLeftIsFinal(t *testing.T) {
+	c := newChecker(t, 3, nil)
+	c.receive(member(1, asLeft))
+	c.receive(member(1, returned(1)))
+	c.addOpinion(2, 1, true)
+	c.expect("nothing changes it", c.status(1) == protocol.StatusLeft && len(c.record(1).opinions) == 0)
+}
+
+func TestForgettingOneMemberKeepsThoseWhoseAddressAnotherHasTaken(t *testing.T) {
+	c := newChecker(t, 3, nil)
+	c.receiveAll(1, 2, asDown)
+	successor := entryOf(5, "m5", 2000)
+	successor.Addrs = member(1).Entry.Addrs
+	c.receive(protocol.Record{Entry: successor})
+	c.d.Forget(c.now, []peer.ID{idOf(2)}, &c.out)
+	c.expect("member 1 stays", c.record(1) != nil)
 }
