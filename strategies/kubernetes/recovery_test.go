@@ -12,13 +12,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/testing/freeport"
 )
 
 func TestANewCAIsUsedWithoutARestart(t *testing.T) {
@@ -70,15 +69,26 @@ func TestAWatchThatKeepsFailingIsReplacedByAList(t *testing.T) {
 	l.wantNoneLost()
 }
 
-func TestAServerThatRestartsOrThrottlesGetsNoLists(t *testing.T) {
-	w := &watcher{version: "7"}
-	for range failedWatchesMax {
-		w.countFailure(syscall.ECONNREFUSED)
-		w.countFailure(apierrors.NewTooManyRequests("busy", 1))
-	}
-	if w.version == "" {
-		t.Error("the watcher has given up its version")
-	}
+func TestTheSourceFollowsThePodsAfterEtcdWasRestored(t *testing.T) {
+	t.Parallel()
+	s, addr := newServer(t), freeport.Address(t)
+	s.apply(sliceOf("cart-a", ip(1)))
+	stop := s.serveAt(addr)
+	c := s.config(EndpointSlices)
+	c.Kubeconfig = writeKubeconfig(t, "server: http://"+addr, "token: sesame")
+	l := listen(t, mustNew(t, c, nil))
+	l.waitFor("10.5.0.2:7827")
+
+	stop()
+	l.waitForFailure(discovery.Unavailable, "connection refused")
+	s.restore(1)
+	s.apply(sliceOf("cart-a", ip(1), ip(2)))
+	t.Cleanup(s.serveAt(addr))
+	l.waitFor("10.5.0.2:7827", "10.5.0.3:7827")
+
+	s.apply(sliceOf("cart-b", ip(3)))
+	l.waitFor("10.5.0.2:7827", "10.5.0.3:7827", "10.5.0.4:7827")
+	l.wantNoneLost()
 }
 
 func TestOnlyTheFirstListMayBeStale(t *testing.T) {

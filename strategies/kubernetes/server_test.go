@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -113,6 +114,26 @@ func (s *server) remove(names ...string) {
 				delete(s.objects, name)
 			}
 		}
+	})
+}
+
+// serveAt serves on another address too. After stop, that address refuses connections.
+func (s *server) serveAt(addr string) (stop func()) {
+	listener, err := new(net.ListenConfig).Listen(s.t.Context(), "tcp", addr)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	front := &http.Server{Handler: s, ReadHeaderTimeout: requestTimeout}
+	go front.Serve(listener)
+	return func() { _ = front.Close() }
+}
+
+// restore returns to an earlier version without objects, as if etcd had been restored from a backup.
+func (s *server) restore(version int) {
+	s.change(func() {
+		s.version = version
+		s.history = nil
+		clear(s.objects)
 	})
 }
 
@@ -324,7 +345,7 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, version int, stre
 		if s.version > last { // only other objects have changed
 			send(watch.Bookmark, s.bookmark(r, s.version, false))
 		}
-		version = s.version
+		version = max(version, s.version) // the real server accepts a future version, and sends nothing until then
 		changed := s.changed
 		s.mu.Unlock()
 		http.NewResponseController(w).Flush()

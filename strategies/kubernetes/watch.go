@@ -15,7 +15,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
@@ -33,8 +32,6 @@ const (
 	// A watch that ends within shortWatch and without an event has not worked. shortWatchesMax of them in a row are a failure.
 	shortWatch      = time.Second
 	shortWatchesMax = 2
-	// After failedWatchesMax errors in a row, all objects are read again.
-	failedWatchesMax = 2
 	// An error belongs to the same outage as the previous one if it follows within outageGap, which exceeds each backoff.
 	outageGap = 2 * requestTimeout
 )
@@ -52,7 +49,6 @@ type watcher struct {
 	objects map[string][]pod // by a name that identifies the object
 	pods    int              // number of pods in the last update
 	short   int              // number of watches in a row that have not worked; see shortWatch
-	failed  int              // number of watches in a row that have ended with an error
 	hasRead bool             // it has read all objects before
 }
 
@@ -85,12 +81,14 @@ func (w *watcher) run(ctx context.Context, report func(delegate.Update)) {
 		} else if time.Since(began) >= requestTimeout {
 			backoff = discovery.Backoff{} // the list counts as current during the pause, which must therefore be short
 		}
-		w.countFailure(err)
-		if isExpired {
+		// During an outage, etcd may have been restored from a backup. The API server then accepts a version that it
+		// has not reached, and sends nothing. Only a server that throttles is spared the lists of all its clients.
+		if err != nil && !apierrors.IsTooManyRequests(err) {
 			w.version = ""
-			if resumes || isRoutine { // neither holds twice in a row, so the next attempt is followed by a pause
-				continue
-			}
+		}
+		maySkipPause := resumes || isRoutine // neither holds twice in a row, so the next attempt is followed by a pause
+		if isExpired && maySkipPause {
+			continue
 		}
 		timer := time.NewTimer(backoff.Next())
 		select {
@@ -99,21 +97,6 @@ func (w *watcher) run(ctx context.Context, report func(delegate.Update)) {
 			return
 		case <-timer.C:
 		}
-	}
-}
-
-// countFailure gives up the version after repeated errors, because it can be their cause, as after a restore of etcd.
-// Like client-go, it spares a server that is restarting or overloaded the lists of all its clients.
-func (w *watcher) countFailure(err error) {
-	switch {
-	case err == nil:
-		w.failed = 0
-	case !utilnet.IsConnectionRefused(err) && !apierrors.IsTooManyRequests(err):
-		w.failed++
-	}
-	if w.failed >= failedWatchesMax {
-		w.version = ""
-		w.failed = 0
 	}
 }
 
@@ -152,7 +135,6 @@ func (w *watcher) watch(ctx context.Context, report func(delegate.Update)) error
 				return err
 			}
 			w.version = m.GetResourceVersion()
-			w.failed = 0
 			if collect == nil && event.Type != watch.Bookmark {
 				collect = time.After(collectFor + time.Duration(w.pods)*collectForEach)
 			}

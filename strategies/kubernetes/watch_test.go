@@ -125,3 +125,27 @@ func TestAServerThatExpiresEveryWatchIsAFailureAndGetsFewLists(t *testing.T) {
 		}
 	})
 }
+
+func TestOneFailedWatchIsFollowedByAListUnlessTheServerThrottles(t *testing.T) {
+	for status, want := range map[int]int32{
+		http.StatusOK: 1, http.StatusTooManyRequests: 1, http.StatusServiceUnavailable: 2, http.StatusForbidden: 2,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var requests, lists atomic.Int32
+			isHealthy := watchScript(t, func(isList bool) (int, string) {
+				if isList {
+					lists.Add(1)
+				}
+				if requests.Add(1) == 2 {
+					return status, ""
+				}
+				return http.StatusOK, endOfList
+			})
+
+			time.Sleep(10 * time.Minute)
+			if !isHealthy.Load() || lists.Load() != want {
+				t.Errorf("status %d: healthy: %t, after %d lists; want %d", status, isHealthy.Load(), lists.Load(), want)
+			}
+		})
+	}
+}
