@@ -84,10 +84,23 @@ func (r *registry) withdrawn(addrs []string) bool {
 			}
 		}
 	}
-	for i := 0; !before && len(addrs) > 0 && i < len(r.sources); i++ {
-		before = r.listsAllMembers(i)
+	return before || (len(addrs) > 0 && r.hasAllMembers())
+}
+
+// HasAllMembers reports whether a source that should list all nodes works, and lists this node and all live members.
+func (m *Manager) HasAllMembers() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.registry.hasAllMembers()
+}
+
+func (r *registry) hasAllMembers() bool {
+	for source := range r.sources {
+		if r.listsAllMembers(source) {
+			return true
+		}
 	}
-	return before
+	return false
 }
 
 // has reports whether a node may run at an address, according to a listing.

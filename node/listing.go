@@ -51,6 +51,14 @@ func withoutLeft(found discovery.Snapshot, roster *protocol.Roster) discovery.Sn
 // voterList returns what discovery knows about the nodes that count for the majority. The caller must not change it.
 func (n *Node) voterList() discovery.Snapshot { return withoutLeft(n.found(), n.mesh.Roster()) }
 
+// listing returns what discovery knows now about the size of the cluster.
+func (n *Node) listing(sources []discovery.Source) rpc.Listing {
+	l := listingOf(sources, n.voterList(), n.searchedFor())
+	// The snapshot can be older than the source's first answer, and then does not count the listed nodes yet.
+	l.HasAllMembers = l.All > 0 && n.finder.HasAllMembers()
+	return l
+}
+
 // listingOf returns what the sources report about the size of the cluster. Those that list all nodes are needed for
 // that. Without such a source, any answer will do. up is the time since the start of discovery.
 func listingOf(sources []discovery.Source, found discovery.Snapshot, up time.Duration) (l rpc.Listing) {

@@ -155,7 +155,7 @@ func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, miss
 		Former:        served.Members,
 
 		Expected:         countExpected(sources, n.voterList),
-		Listing:          func() rpc.Listing { return listingOf(sources, n.voterList(), n.searchedFor()) },
+		Listing:          func() rpc.Listing { return n.listing(sources) },
 		Instances:        listInstances(n.finder),
 		ConfirmInstances: n.finder.ConfirmMissing,
 
