@@ -14,10 +14,27 @@ type HostEntry struct {
 	Name   string   // "host:port", in the form of [ParseAddr]
 	Keys   []string // of its candidates; empty if the name has never had an address
 	Labels map[string]string
+
+	// Addressless means that the name has no address now, although it may have had one, as with the target of an SRV
+	// record. Keys is empty. Calls name the entry and `starling check` fails, but its member can be forgotten.
+	Addressless bool
 }
 
 func (h HostEntry) equal(o HostEntry) bool {
-	return h.Name == o.Name && slices.Equal(h.Keys, o.Keys) && maps.Equal(h.Labels, o.Labels)
+	hasSameAddrs := h.Addressless == o.Addressless && slices.Equal(h.Keys, o.Keys)
+	return h.Name == o.Name && hasSameAddrs && maps.Equal(h.Labels, o.Labels)
+}
+
+// addresslessIn returns the names of the entries of a result that are [HostEntry.Addressless].
+func addresslessIn(o Observation) (names []string) {
+	list, _ := o.(Complete) // a result is at most one of the two
+	part, _ := o.(Partial)
+	for _, h := range slices.Concat(list.Hosts, part.Hosts) {
+		if h.Addressless {
+			names = append(names, h.Name)
+		}
+	}
+	return names
 }
 
 // ListedHost is a HostEntry of an [Inventory].
@@ -64,7 +81,10 @@ func (r *registry) hosts() (list []ListedHost) {
 			continue
 		}
 		for name, h := range s.hosts {
-			other := all[name]
+			other, exists := all[name]
+			if exists && !other.Addressless {
+				h.Addressless = false
+			}
 			h.Required = h.Required || other.Required
 			if len(other.Keys) > len(h.Keys) { // the sources resolve it at different times
 				h.Keys = other.Keys

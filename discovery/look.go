@@ -11,6 +11,9 @@ type Found struct {
 	Kind       string      `json:"kind"` // complete, partial or delta
 	Candidates []Candidate `json:"candidates"`
 	Skipped    []Skipped   `json:"skipped,omitempty"`
+
+	// Addressless has the names of the entries that are [HostEntry.Addressless].
+	Addressless []string `json:"-"`
 }
 
 // Look runs a strategy until its first report, and returns the result. If it returns both a result and an error, the result is
@@ -59,6 +62,7 @@ func (l *firstReport) Observe(o Observation) {
 	if l.found.Kind != "" {
 		return
 	}
+	l.found.Addressless = addresslessIn(o)
 	var cands []Candidate
 	switch o := o.(type) {
 	case Complete:

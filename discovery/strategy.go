@@ -77,6 +77,8 @@ type Partial struct {
 	Unproven bool
 	// Truncated means that the nodes did not fit into the response. `starling check` shows a note.
 	Truncated bool
+	// Hosts is like [Complete.Hosts]. If the result is not a sample and has none, the previous entries stay.
+	Hosts []HostEntry
 }
 
 // Delta is a change: Upserts are added or replaced, and the candidates with the keys in Withdrawn are withdrawn. A delta names

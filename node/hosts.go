@@ -11,7 +11,7 @@ import (
 // match to the majority, the join and the checks, so that they count like calls.
 
 func hostOf(listed *discovery.ListedHost) instances.Host {
-	h := instances.Host{Name: listed.Name, Keys: listed.Keys}
+	h := instances.Host{Name: listed.Name, Keys: listed.Keys, IsAddressless: listed.Addressless}
 	if len(h.Keys) == 0 {
 		h.Unresolved = &instances.Record{
 			Key: h.Name, Addrs: []string{h.Name}, Labels: listed.Labels, Zone: listed.Labels[discovery.LabelZone],

@@ -19,6 +19,7 @@ import (
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/node"
 	"github.com/starlingmesh/starling/node/config"
+	"github.com/starlingmesh/starling/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/strategies/kubernetes"
 )
@@ -180,6 +181,10 @@ func checkSource(ctx context.Context, s discovery.Source) *starlingv1.Finding {
 	if err != nil {
 		f.Saw, f.Fix = err.Error(), "run `starling discover -c FILE "+s.Name+"` for details"
 		return f
+	}
+	if len(found.Addressless) > 0 {
+		failed := health.Addressless(s.Name, found.Addressless)
+		return &starlingv1.Finding{What: failed.What, Saw: failed.Saw, Fix: failed.Fix}
 	}
 	f.Ok, f.Saw = true, fmt.Sprintf("%s, %d skipped", human.Count(len(found.Candidates), "address", "addresses"), len(found.Skipped))
 	return f

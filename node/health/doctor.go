@@ -234,7 +234,7 @@ func nodesOf(roster *protocol.Roster) []Node {
 func sourcesOf(found discovery.Snapshot) []Source {
 	list := make([]Source, 0, len(found.Sources))
 	for _, s := range found.Sources {
-		source := Source{Name: s.Source, IsTruncated: s.Truncated}
+		source := Source{Name: s.Source, IsTruncated: s.Truncated, Addressless: s.Addressless}
 		switch {
 		case s.State == discovery.StateStarting:
 			source.Trouble = "no response yet"

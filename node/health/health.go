@@ -68,7 +68,8 @@ type Source struct {
 	Name    string
 	Trouble string // why its result is missing; empty if there is one
 
-	IsTruncated bool // its last response had no room for all nodes
+	IsTruncated bool     // its last response had no room for all nodes
+	Addressless []string // the SRV targets in its last response that have no address
 }
 
 // Outcome is the result of the last connection attempt to a contact.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/instances"
@@ -93,6 +94,26 @@ func (f Facts) instance(m *starlingv1.MissingInstance) Finding {
 		finding.Fix = f.Contacts[n].Fix
 	}
 	return finding
+}
+
+// addressless returns a finding for each source that lists names without an address.
+func (f Facts) addressless() (findings []Finding) {
+	for _, s := range f.Sources {
+		if len(s.Addressless) > 0 {
+			findings = append(findings, Addressless(s.Name, s.Addressless))
+		}
+	}
+	return findings
+}
+
+// Addressless returns the finding for the SRV targets of a source that have no address.
+func Addressless(source string, targets []string) Finding {
+	return Finding{
+		Name: CheckInstances, What: "every SRV target has an address", Nodes: targets,
+		Saw: "discovery source " + source + " finds no address for " + human.ShortList(targets),
+		Fix: "give each target an address of the configured family, or remove its SRV record; " +
+			"in a zone file, a full name needs a final dot",
+	}
 }
 
 // truncated returns a note for each source whose last response was truncated.

@@ -15,10 +15,12 @@ import (
 // Host is an entry of a complete list whose host is a name.
 type Host struct {
 	Name string   // "host:port", in lower case
-	Keys []string // of its records, which are addresses
+	Keys []string // of its records: addresses, or for an SRV target its Name
 	// Unresolved stands in for the records of a name that has never had an address, and is nil otherwise. It is Listed if
 	// calls expect the instance nevertheless.
 	Unresolved *Record
+	// IsAddressless means that the unresolved name may have lost its address. Its member then does not count as listed.
+	IsAddressless bool
 }
 
 // isOneInstance reports whether the name has at most one address of each IP version.
@@ -147,6 +149,9 @@ func (m *hostMatcher) assign(find func(hostPort) *Instance) {
 			m.owners[key] = i
 			m.table.byHost[key] = i
 		}
+		if h.IsAddressless {
+			continue
+		}
 		for _, addr := range i.Member.Entry.Addrs {
 			m.table.hostAddrs[addr] = true
 		}
@@ -162,6 +167,7 @@ func (t *Table) addHosts(byAddr map[string]*Instance) {
 		switch r := h.Unresolved; {
 		case r == nil:
 			i = t.instanceAt(h.Keys)
+		case t.isStillCalled(h):
 		case h == self: // the guess fails no call, but it can hide an instance, so calls name the entry
 			unexpected := *r
 			unexpected.Listed = false
@@ -178,6 +184,17 @@ func (t *Table) addHosts(byAddr map[string]*Instance) {
 			t.byKey[h.Name] = i // a call or a recovery can have known the instance before its name had an address
 		}
 	}
+}
+
+// isStillCalled reports whether an SRV target has lost its address, but its last record leads to an instance that gets
+// a result. Discovery keeps that record while the member lives, or until a suspicious list is confirmed.
+func (t *Table) isStillCalled(h *Host) bool {
+	i := t.byKey[h.Name]
+	if i == nil || i.Record.Key != h.Name { // another target can have got the address
+		return false
+	}
+	isLiving := i.Member != nil && i.Member.TakesPart()
+	return isLiving || i.IsListed()
 }
 
 // instanceAt returns the instance of some records, a member if possible, or nil.
@@ -230,9 +247,23 @@ func (t *Table) ListsByName(addrs []string) bool {
 
 // OfHost returns the instance of an entry with a host name, or nil.
 func (t *Table) OfHost(name string) *Instance {
-	compare := func(h Host, name string) int { return strings.Compare(h.Name, name) }
-	if _, exists := slices.BinarySearchFunc(t.List.Hosts, name, compare); !exists {
+	if t.List.host(name) == nil {
 		return nil
 	}
 	return t.byKey[name]
+}
+
+// IsAddressless reports whether the list has an entry with this name and with Host.IsAddressless.
+func (l *List) IsAddressless(name string) bool {
+	h := l.host(name)
+	return h != nil && h.IsAddressless
+}
+
+// host returns the entry with a name, or nil.
+func (l *List) host(name string) *Host {
+	compare := func(h Host, name string) int { return strings.Compare(h.Name, name) }
+	if at, exists := slices.BinarySearchFunc(l.Hosts, name, compare); exists {
+		return &l.Hosts[at]
+	}
+	return nil
 }

@@ -21,6 +21,8 @@ const (
 type LeftOut struct {
 	Names []string // the first ones, sorted; calls share the list
 	Count int
+	// Addressless is how many of them are SRV targets without an address, which must not fail a call.
+	Addressless int
 }
 
 // With returns a copy that also has some names.
@@ -31,7 +33,9 @@ func (l LeftOut) With(names []string) LeftOut {
 	all := slices.Concat(l.Names, names)
 	slices.Sort(all)
 	all = slices.Compact(all)
-	return LeftOut{Names: all[:min(len(all), LeftOutMax)], Count: l.Count + len(all) - len(l.Names)}
+	l.Count += len(all) - len(l.Names)
+	l.Names = all[:min(len(all), LeftOutMax)]
+	return l
 }
 
 // noteDown lists the instances whose last sidecar is down, and may still run or return, and the unresolved names.
@@ -108,6 +112,11 @@ func (c *LeftOutCache) Of(now time.Time, t *Table, s *Selector) LeftOut {
 	}
 	names := t.LeftOutNames(now, s)
 	l := LeftOut{Names: slices.Clone(names[:min(len(names), LeftOutMax)]), Count: len(names)}
+	for _, name := range names {
+		if t.List.IsAddressless(name) {
+			l.Addressless++
+		}
+	}
 	c.known = append(c.known, leftOutBy{*s, l})
 	return l
 }

@@ -211,11 +211,15 @@ func (c *Call) LeftOut() instances.LeftOut { return c.leftOut.With(c.restarting)
 // HasCaughtUp reports whether a call that awaits restarts has a result for each instance that it would select or
 // name now, and has left out none. Then it does not matter that its node knew fewer members at the start.
 func (c *Call) HasCaughtUp(s *Situation) bool {
-	if c.plan == nil || !c.awaits.restarts || c.LeftOut().Count > 0 {
+	if c.plan == nil || !c.awaits.restarts {
+		return false
+	}
+	if leftOut := c.LeftOut(); leftOut.Count > leftOut.Addressless {
 		return false
 	}
 	names := s.Table.Restarting(s.Now, s.Stops, &c.Selector, c.Method)
 	names = append(names, s.Table.LeftOutNames(s.Now, &c.Selector)...)
+	names = slices.DeleteFunc(names, s.Table.List.IsAddressless)
 	for _, i := range s.Table.Select(s.Now, &c.Selector) {
 		names = append(names, i.Name)
 	}

@@ -224,6 +224,9 @@ func (w *cluster) happen(event, name string) {
 		w.record(name, func(r *instances.Record) { r.Labels = labels })
 	case "list":
 		w.record(name, func(*instances.Record) {})
+	case "addressless":
+		r := &instances.Record{Key: addressOf(name), Addrs: []string{addressOf(name)}, IsUnresolved: true}
+		w.list.Hosts = []instances.Host{{Name: r.Key, Unresolved: r, IsAddressless: true}}
 	case "withdraw":
 		w.record(name, func(r *instances.Record) {
 			r.Listed = false

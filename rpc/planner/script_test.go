@@ -48,6 +48,7 @@ import (
 //	leaving, stop, restart      it refuses calls; it also leaves; it announces its return, and leaves
 //	down, up, forget            it is reported down; it refutes that; the overlay no longer knows it
 //	list, withdraw              a complete list has the address, or drops it
+//	addressless                 it has one SRV target without an address
 //	ready, unready, deleted     Kubernetes reports the pod. A name such as web-0 belongs to the workload web
 //	label, group                the instance matches the option of that name
 //	route-serving               its route has require: serving

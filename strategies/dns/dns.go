@@ -10,6 +10,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -133,10 +135,10 @@ func (d *DNS) queryAll(ctx context.Context) discovery.Round {
 	case len(all.cands) == 0 && round.Err != nil:
 	case isWhole && !all.truncated && (!isSample || len(all.cands) == 0):
 		// An empty response is no selection, and must be confirmed.
-		round.Seen = discovery.Complete{Candidates: all.cands, Skipped: all.skipped, LookupErr: round.Err}
+		round.Seen = all.complete(round.Err)
 	default:
 		round.Seen = discovery.Partial{
-			Candidates: all.cands, Skipped: all.skipped,
+			Candidates: all.cands, Skipped: all.skipped, Hosts: all.hosts(),
 			Sample: isWhole, Unproven: isSample && !isProven, Truncated: all.truncated,
 		}
 	}
@@ -186,6 +188,7 @@ func (d *DNS) warn(f found) {
 type found struct {
 	full     string // the name in a search domain that has the records
 	cands    []discovery.Candidate
+	targets  []discovery.Candidate // of all SRV records, even without an address
 	skipped  []discovery.Skipped
 	ttl      time.Duration
 	part     bool // there can be more nodes
@@ -206,12 +209,39 @@ func (f *found) merge(g found) {
 			seen[c.Key] = true
 		}
 	}
+	f.targets = append(f.targets, g.targets...)
 	f.skipped = append(f.skipped, g.skipped...)
 	f.ttl = shorter(f.ttl, g.ttl)
 	f.part = f.part || g.part
 	f.truncated = f.truncated || g.truncated
 	f.services += g.services
 	f.size = max(f.size, g.size)
+}
+
+// complete returns the nodes as a complete list.
+func (f *found) complete(lookupErr error) discovery.Complete {
+	list := discovery.Complete{Candidates: f.cands, Skipped: f.skipped, LookupErr: lookupErr, Hosts: f.hosts()}
+	// The records of retired machines must not cost the others their majority. But if no target has an address, each
+	// node would take itself for the whole cluster.
+	if len(f.cands) == 0 {
+		list.Unresolved = len(list.Hosts)
+	}
+	return list
+}
+
+// hosts returns an entry for each SRV target, sorted by name.
+func (f *found) hosts() []discovery.HostEntry {
+	byName := map[string]discovery.HostEntry{}
+	for _, c := range f.targets {
+		if len(c.Addrs) > 0 {
+			byName[c.Key] = discovery.HostEntry{Name: c.Key, Labels: c.Labels, Keys: []string{c.Key}}
+		} else if _, exists := byName[c.Key]; !exists { // the response for another name can have had its address
+			byName[c.Key] = discovery.HostEntry{Name: c.Key, Labels: c.Labels, Addressless: true}
+		}
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b discovery.HostEntry) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
 }
 
 func (f *found) keys() []string {

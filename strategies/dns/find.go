@@ -52,6 +52,7 @@ func (d *DNS) find(ctx context.Context, name string) (found, error) {
 		}
 		f = found{
 			ttl: shorter(f.ttl, g.ttl), skipped: g.skipped, part: f.part || g.part, truncated: f.truncated || g.truncated,
+			targets: append(f.targets, g.targets...),
 		}
 	}
 	if firstErr == nil && len(f.skipped) == 0 && !f.truncated {
@@ -215,13 +216,17 @@ func (d *DNS) findServices(ctx context.Context, name string) (found, error) {
 		s.port = cmp.Or(s.port, uint16(d.cfg.Port))
 		key := net.JoinHostPort(s.target, strconv.Itoa(int(s.port)))
 		ips := d.wanted(a.glue[s.target])
+		c := candidate(key, s, ips)
+		if d.cfg.Complete { // a seed is not an instance that calls would miss
+			f.targets = append(f.targets, c)
+		}
 		switch {
 		case added[key]:
 		case len(ips) == 0:
 			f.skipped = append(f.skipped, discovery.Skipped{What: key, Why: "the name has no address of the configured family"})
 		default:
 			added[key] = true
-			f.cands = append(f.cands, candidate(key, s, ips))
+			f.cands = append(f.cands, c)
 		}
 	}
 	return f, cmp.Or(err, err2)
