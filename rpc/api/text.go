@@ -188,6 +188,9 @@ func MarshalJSON(m proto.Message) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
+// EncodeJSON encodes as MarshalJSON does, but leaves it to the caller to write the payloads.
+func EncodeJSON(m proto.Message) (Encoded, error) { return encodeJSON(m, false) }
+
 // EncodeHTTPResult encodes as MarshalJSON does, except that a content type with the suffix +json gets `json` in
 // addition to `data`, where existing programs expect it. So the result is not valid for protojson.
 func EncodeHTTPResult(m proto.Message) (Encoded, error) { return encodeJSON(m, true) }

@@ -21,6 +21,9 @@ func (jsonCodec) Name() string { return "json" }
 
 // Marshal writes a message and the end of the line.
 func (jsonCodec) Marshal(v any) ([]byte, error) {
+	if _, isBypassed := v.(*bypassed); isBypassed {
+		return []byte("\n"), nil
+	}
 	m, err := message(v)
 	if err != nil {
 		return nil, err

@@ -111,7 +111,10 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			return nil, i.translate(err)
 		}
 		out, err := next(ctx, r)
-		return out, i.translate(err)
+		if err != nil {
+			return nil, i.translate(err)
+		}
+		return bypassCodec(ctx, r, out)
 	}
 }
 

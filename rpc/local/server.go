@@ -250,9 +250,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		ctx, release = s.svc.HoldResponse(ctx, uid)
 		defer release()
 	}
-	r = r.WithContext(ctx)
+	out := &response{ResponseWriter: w, conn: b.conn, partTime: s.partTime}
+	r = r.WithContext(context.WithValue(ctx, responseKey{}, out))
 	r.Body = b
-	s.mux.ServeHTTP(&response{ResponseWriter: w, conn: b.conn, partTime: s.partTime}, r)
+	s.mux.ServeHTTP(out, r)
 }
 
 // begin counts a request. It returns false if its user has too many.
@@ -274,24 +275,3 @@ func (s *Server) end(uid uint32) {
 		s.idle.Broadcast()
 	}
 }
-
-// response limits how long a client may take to read a part of the response, because its memory is not free before.
-type response struct {
-	http.ResponseWriter
-	conn     *http.ResponseController
-	partTime time.Duration
-}
-
-func (w *response) Write(p []byte) (int, error) {
-	_ = w.conn.SetWriteDeadline(time.Now().Add(w.partTime)) // every connection has deadlines
-	return w.ResponseWriter.Write(p)                        //nolint:wrapcheck // package connect checks the error
-}
-
-// Flush sends what was written. The next part of a stream may follow much later, so the limit ends.
-func (w *response) Flush() {
-	_ = w.conn.Flush()
-	_ = w.conn.SetWriteDeadline(time.Time{})
-}
-
-// Unwrap returns the original writer for http.ResponseController.
-func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
