@@ -90,7 +90,7 @@ kubernetes: ## install the chart, inject sidecars and make a rolling restart on 
 	cd tests/e2e/kube && STARLING_E2E_IMAGE=native $(GOTEST) -count=1 -v ./cluster -run '$(call any,$(ON_KUBERNETES))'
 ON_KUBERNETES := TestAnInstallationWithDefaultsWorks TestServicesJoinByLabelAndByInject TestARollingRestartUnderLoadLosesNothing \
 	TestAPurgeOfTheRecipeReachesEachPodAlsoAfterAnOutage TestAnUpgradeWithCertificatesJoinsTheNamespaces \
-	TestATrialCanBeUndoneBeforeTheTemplatesAreUsed
+	TestATrialCanBeUndoneBeforeTheTemplatesAreUsed TestASecondApplyWithTheValuesForArgoCDChangesNothing
 
 e2e: ## test with real networks, name servers and a Kubernetes cluster (45 minutes; as root; installs what is missing)
 	failed=0; \

@@ -14,7 +14,11 @@ metadata:
 spec:
   failurePolicy: Fail
   reinvocationPolicy: Never
+  # The match rules here and in the binding spell out their defaults. The API server would add them, and Argo CD would
+  # report that as a difference.
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
     objectSelector:
       matchLabels:
         starlingmesh.github.io/cluster: "cart-starling"
@@ -23,6 +27,7 @@ spec:
         apiVersions: [v1]
         operations: [CREATE]
         resources: [pods]
+        scope: "*"
   matchConditions:
     - name: pod-has-no-sidecar
       expression: >-
@@ -170,6 +175,8 @@ metadata:
 spec:
   policyName: "shop.cart-starling"
   matchResources:
+    matchPolicy: Equivalent
+    objectSelector: {}
     namespaceSelector:
       matchExpressions:
         - {key: kubernetes.io/metadata.name, operator: In, values: ["shop","checkout"]}

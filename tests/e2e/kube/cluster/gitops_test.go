@@ -3,10 +3,13 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
 )
 
 // applyByTemplate installs or upgrades the release as docs/how-to/deploy-with-argo-cd-or-flux.md describes it.
@@ -117,5 +120,42 @@ func TestTheClaimOfAStatefulSetTakesThePlaceOfTheVolumeForTheState(t *testing.T)
 			}
 			return err
 		})
+	}
+}
+
+// valuesForArgoCD returns a file with the values of the guide's first example.
+func (w *world) valuesForArgoCD() string {
+	w.t.Helper()
+	page, err := os.ReadFile("../../../../docs/how-to/deploy-with-argo-cd-or-flux.md")
+	w.must("read the guide", err)
+	_, example, _ := strings.Cut(string(page), "```yaml\n")
+	example, _, _ = strings.Cut(example, "```")
+	var application struct {
+		Spec struct {
+			Source struct {
+				Helm struct{ ValuesObject map[string]any }
+			}
+		}
+	}
+	w.must("read the Application", yaml.Unmarshal([]byte(example), &application))
+	values, err := yaml.Marshal(application.Spec.Source.Helm.ValuesObject)
+	w.must("encode the values", err)
+	file := filepath.Join(w.t.TempDir(), "values.yaml")
+	w.must("write the values", os.WriteFile(file, values, 0o600))
+	return file
+}
+
+// If the API server adds a default within an atomic field, Argo CD reports a difference forever.
+func TestASecondApplyWithTheValuesForArgoCDChangesNothing(t *testing.T) {
+	w := newWorld(t)
+	apply := fmt.Sprintf(`helm template starling %s --namespace %s --values %s --skip-tests \
+		--kube-version 1.36 --api-versions admissionregistration.k8s.io/v1/MutatingAdmissionPolicy |
+		kubectl apply -f -`, chart(t), w.ns, w.valuesForArgoCD())
+	first := w.wantOutput(apply, "mutatingadmissionpolicy.", "mutatingadmissionpolicybinding.", " created")
+	defer w.kubectl("delete", "mutatingadmissionpolicies,mutatingadmissionpolicybindings", w.ns+".starling")
+
+	second := w.wantOutput(apply)
+	if want := strings.Count(first, " created"); strings.Count(second, " unchanged") != want {
+		t.Errorf("want all %d objects unchanged, got:\n%s", want, second)
 	}
 }
