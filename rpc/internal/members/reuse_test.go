@@ -8,7 +8,7 @@ import (
 )
 
 // A placement has a letter for each of the addresses 0 to 3: the node that runs there, or a dash. Upper and lower case
-// are the two sides of a partition. Before the restart, it was "abc-".
+// are the two sides of a partition. Before the restart, it was "abc-" or "ab--".
 type placement string
 
 const addresses = "0123"
@@ -27,7 +27,7 @@ func placements(prefix string) (all []placement) {
 }
 
 // isEstablished reports whether the nodes of a side establish themselves. Discovery lists all running nodes, or none.
-func (p placement) isEstablished(side string, hasLeft, isListed bool) bool {
+func (p placement) isEstablished(voters, side string, hasLeft, isListed bool) bool {
 	var names, addrs, listed []string
 	for i, node := range p {
 		if node != '-' {
@@ -42,7 +42,7 @@ func (p placement) isEstablished(side string, hasLeft, isListed bool) bool {
 	for i, m := range roster.Members {
 		m.Entry.Addrs = addrs[i : i+1]
 	}
-	saved := savedOf("a b c")
+	saved := savedOf(voters)
 	saved.Left = hasLeft
 	for i := range saved.Voters {
 		saved.Voters[i].Addrs = []string{addresses[i : i+1]}
@@ -58,7 +58,7 @@ func (p placement) isEstablished(side string, hasLeft, isListed bool) bool {
 func TestAfterAnOrderlyStopAllListedNodesAreEnoughAtAnyAddresses(t *testing.T) {
 	for _, p := range placements("") {
 		isOneSide := p != "----" && !strings.ContainsAny(string(p), "ABC")
-		if isOneSide && !p.isEstablished("abc", true, true) {
+		if isOneSide && !p.isEstablished("a b c", "abc", true, true) {
 			t.Errorf("%s has no majority", p)
 		}
 	}
@@ -67,11 +67,14 @@ func TestAfterAnOrderlyStopAllListedNodesAreEnoughAtAnyAddresses(t *testing.T) {
 func TestNoExchangeOfAddressesGivesBothSidesAMajority(t *testing.T) {
 	for _, isListed := range []bool{false, true} {
 		for _, p := range placements("") {
-			wins := func(side string) bool {
-				return p.isEstablished(side, false, isListed) || p.isEstablished(side, true, isListed)
+			wins := func(voters, side string) bool {
+				return p.isEstablished(voters, side, false, isListed) || p.isEstablished(voters, side, true, isListed)
 			}
-			if wins("abc") && wins("ABC") {
-				t.Errorf("both sides of %s have a majority; listed: %t", p, isListed)
+			if wins("a b c", "abc") && wins("a b c", "ABC") {
+				t.Errorf("both sides of %s have a majority of three; listed: %t", p, isListed)
+			}
+			if wins("a b", "ab") && wins("a b", "AB") {
+				t.Errorf("both sides of %s have a majority of two; listed: %t", p, isListed)
 			}
 		}
 	}
