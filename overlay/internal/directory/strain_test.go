@@ -146,17 +146,26 @@ func TestThePauseOfProbesEndsSoonAfterTheStrain(t *testing.T) {
 
 // A node behind a firewall accuses three members that it cannot reach, and each refutes that.
 func TestOnlyLateRefutationsAreASignOfAnOverload(t *testing.T) {
-	for delay, isStrained := range map[time.Duration]bool{time.Millisecond: false, lateBy: true} {
+	for _, tt := range []struct {
+		delay             time.Duration
+		isFar, isStrained bool
+	}{
+		{delay: time.Millisecond},
+		{delay: lateBy, isStrained: true},
+		{delay: time.Second, isFar: true},
+		{delay: 2 * time.Second, isFar: true, isStrained: true},
+	} {
 		c := newChecker(t, 10, nil)
+		c.d.SetFar(tt.isFar)
 		for i := 1; i <= 3; i++ {
 			c.addOpinion(9, i, true)
-			c.run(delay)
+			c.run(tt.delay)
 			refutation := *c.d.Member(idOf(i)).Entry
 			refutation.Version++
 			c.receive(protocol.Record{Entry: &refutation})
 		}
-		if got := c.d.Level().IsStrained; got != isStrained {
-			t.Errorf("with refutations after %v, the node is strained: %t, want %t", delay, got, isStrained)
+		if got := c.d.Level().IsStrained; got != tt.isStrained {
+			t.Errorf("%+v: the node is strained: %t", tt, got)
 		}
 	}
 }
