@@ -66,6 +66,9 @@ func (w *World) Grow(g Growth, n int) {
 	w.checkAt = w.now
 }
 
+// SkipPeriodicChecks omits the checks of all nodes from now on, as Grow does. Each step is still checked.
+func (w *World) SkipPeriodicChecks() { w.checkAt = math.MaxInt64 }
+
 // contactsFor returns what discovery offers to a node: up to eight addresses in a random order.
 func (w *World) contactsFor(g Growth) []string {
 	from := w.Running()

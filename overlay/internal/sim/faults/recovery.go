@@ -33,7 +33,7 @@ func (s *Schedule) recover() {
 			return
 		}
 		running := stillRunning(nodes)
-		problem = cmp.Or(w.SettledAmong(running), w.SeeEachOther(running))
+		problem = cmp.Or(w.SettledAmong(running), w.SeeEachOther(running), openSuspicion(running))
 		if problem == "" {
 			break
 		}
@@ -51,6 +51,19 @@ func (s *Schedule) recover() {
 	w.Report.Recovered = append(w.Report.Recovered, took)
 	w.Log("the nodes recovered after %v", took)
 	s.checkRecovered(nodes)
+}
+
+// openSuspicion describes a member that one of the nodes still suspects. A strained node does so for 15 s after the
+// others have declared it down, and may take it into its passive view meanwhile.
+func openSuspicion(nodes []*sim.Node) string {
+	for _, n := range nodes {
+		for _, m := range n.Core().Roster().Members {
+			if m.Status == protocol.StatusSuspect {
+				return fmt.Sprintf("D7: %v still suspects %s", n, m.Entry.Name)
+			}
+		}
+	}
+	return ""
 }
 
 // stillRunning returns the nodes that have not ended. If two nodes have the same name, one of them ends.

@@ -42,6 +42,7 @@ func newPlacedCluster(t *testing.T, n int, seed uint64, d sim.Distances, peers i
 	c := &cluster{World: sim.New(cfg), t: t}
 	c.Grow(sim.Growth{Gap: 10 * time.Second / time.Duration(n)}, n)
 	c.waitUntilSettled()
+	c.SkipPeriodicChecks() // the swarm makes them on these networks
 	c.Run(15 * time.Second)
 	return c
 }

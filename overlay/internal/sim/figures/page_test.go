@@ -29,6 +29,9 @@ farthest node may be at most 1.15 times as many hops away as in a random graph.
 
 * **Broadcasts at once** are 50 broadcasts in the ten seconds after a crash. They count as received until two seconds after the
   last one, so repairs are included. The HyParView paper sends 1,000 broadcasts before any repair.
+* **Three zones** add round trips of 1, 1.5 and 2 ms, and **three regions** those of 30, 130 and 150 ms. These figures
+  are medians of five seeds, or of one above 300 nodes. Abcasts have a steady sender in each zone; its first one is the
+  **flood**. A partial partition begins 40 s before the machine is lost.
 * **Redundancy** is the number of unnecessary copies of a broadcast per node.
 
 ![reached after a crash](crash.svg)
