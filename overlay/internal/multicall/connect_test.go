@@ -25,7 +25,7 @@ func (s *single) usesOneHop(change ...func(*protocol.StartCall)) bool {
 	return latest[protocol.Call](s).Round == echo.OneHop
 }
 
-// A firewall drops the connections to node 3. Each call in one hop would wait for another dial in vain.
+// A firewall drops the connections to node 3. Each call in one hop would wait for another dial to fail.
 func TestCallsUseRelaysWhileATargetIsBehindAFirewall(t *testing.T) {
 	s := nearlyConnected(t)
 	s.expect("the first call dials it", s.usesOneHop())
