@@ -28,6 +28,9 @@ func (h *Host) isOneInstance() bool {
 	return len(h.Keys) < 2 || (len(h.Keys) == 2 && isIPv6(h.Keys[0]) != isIPv6(h.Keys[1]))
 }
 
+// isResolvedTarget reports whether the entry is an SRV target with an address.
+func (h *Host) isResolvedTarget() bool { return slices.Contains(h.Keys, h.Name) }
+
 // hostPort is a host in lower case and without a final dot, and a port.
 type hostPort struct{ host, port string }
 
@@ -142,6 +145,9 @@ func (m *hostMatcher) assign(find func(hostPort) *Instance) {
 		i := find(splitHost(h.Name))
 		if i == nil || m.hasEntry[i] || m.table.byHost[h.Name] != nil || m.isOwned(h) { // an alias has the same keys
 			continue
+		}
+		if h.isResolvedTarget() && i.Member.Entry.ID != m.table.Roster.Self {
+			continue // at another address, it is usually the member's successor, as in a StatefulSet
 		}
 		m.hasEntry[i] = true
 		m.table.byHost[h.Name] = i

@@ -19,6 +19,7 @@ type srvTargets struct {
 	prefix         string // of their names, before the number
 	isSample       bool
 	isThirdDeleted atomic.Bool // its SRV record remains
+	isThirdMoved   atomic.Bool // to the fourth machine
 }
 
 func (*srvTargets) Validate() error { return nil }
@@ -34,6 +35,9 @@ func (s *srvTargets) seenBy(asker string) discovery.Observation {
 	var list discovery.Complete
 	for n := 1; n <= 3; n++ {
 		host, addr := fmt.Sprint(s.prefix, n), fmt.Sprintf("10.0.0.%d:7827", n)
+		if n == 3 && s.isThirdMoved.Load() {
+			addr = "10.0.0.4:7827"
+		}
 		if host == asker {
 			addr = "127.0.1.1:7827" // as on Debian
 		}
@@ -78,6 +82,38 @@ func TestAnSRVTargetThatLosesItsAddressIsNamedAndItsMemberIsForgotten(t *testing
 				w.wantListed(false, w.Node(3), caller)
 				w.wantMajority(true, caller)
 				wantWords(t, "the call", w.must(caller, call), "2 of 2 replied", third)
+			})
+		})
+	}
+}
+
+func TestACallAwaitsTheSuccessorAtTheNewAddressOfAnSRVTarget(t *testing.T) {
+	quick.SkipHeavy(t)
+	for name, end := range map[string]func(world){
+		"crashed": func(w world) { w.Node(3).Kill() },
+		"terminated": func(w world) {
+			w.must(w.Node(3), "drain --terminating")
+			w.Node(3).Stop()
+		},
+	} {
+		targets := &srvTargets{prefix: "node-"}
+		sources := []config.Source{{Kind: "dns", Options: targets}}
+		o := nodetest.Options{Nodes: 3, Config: "discovery: {sources: []}", Sources: sources}
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, o, func(t *testing.T, w world) {
+				w.Sleep(time.Minute)
+				end(w)
+				targets.isThirdMoved.Store(true)
+				w.Sleep(2 * time.Second)
+
+				successor := w.Add("node-3")
+				w.Go(func() {
+					time.Sleep(time.Second)
+					successor.Start()
+				})
+				said, _ := w.run(w.Node(1), "multicall demo.echo")
+				w.Sleep(time.Second) // the successor also starts if the call has not waited
+				wantWords(t, "the call", said, "3 of 3 replied")
 			})
 		})
 	}
