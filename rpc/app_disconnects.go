@@ -18,7 +18,7 @@ type Disconnect struct {
 	At     time.Time
 }
 
-// Disconnects returns the methods that have lacked an application since a disconnect in the last hour, the latest first.
+// Disconnects returns the methods that have lacked an application since a disconnect in the last hour, latest first.
 func (s *Service) Disconnects() []Disconnect {
 	s.mu.Lock()
 	defer s.mu.Unlock()

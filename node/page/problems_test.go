@@ -62,7 +62,9 @@ func (s *scene) problems() []*problem {
 	v.Findings = health.Named(health.Findings(status, nil, pinged, 0), known, pinged)
 	nodes := map[string]*health.NodeSample{}
 	for name, reported := range s.reports {
-		nodes[name] = &health.NodeSample{Name: name, ID: name, Replied: true, Problems: reported, Disconnected: s.disconnected}
+		nodes[name] = &health.NodeSample{
+			Name: name, ID: name, Replied: true, Problems: reported, Disconnected: s.disconnected,
+		}
 	}
 	return slices.DeleteFunc(problems(v, nodes, s.facts.Now), func(p *problem) bool { return p.OK && p.Fix == "" })
 }
