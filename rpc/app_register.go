@@ -30,7 +30,8 @@ func (a *App) Register(r *starlingv1.Register) *api.Error {
 	return nil
 }
 
-func (a *App) register(r *starlingv1.Register) *api.Error {
+// checkRegister returns the errors of a registration that do not depend on the other applications.
+func (a *App) checkRegister(r *starlingv1.Register) *api.Error {
 	s := a.svc
 	for _, l := range []struct {
 		field string
@@ -74,6 +75,14 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 	if len(protocol.StateGroups(protocol.TagList(r.GetTags()))) > 0 {
 		return api.Errorf(api.BadRequest, "tags: keys that begin with %q are reserved; set state.groups in the configuration of the sidecar", protocol.TagStateGroup)
 	}
+	return nil
+}
+
+func (a *App) register(r *starlingv1.Register) *api.Error {
+	if err := a.checkRegister(r); err != nil {
+		return err
+	}
+	s := a.svc
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if a.gone != nil {
@@ -84,7 +93,8 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 	}
 	old := a.registered
 	a.serveLocked(registration{
-		methods: methods, groups: unique(r.GetGroups()), declared: unique(r.GetForAllApplications()), tags: r.GetTags(),
+		methods: unique(r.GetMethods()), groups: unique(r.GetGroups()),
+		declared: unique(r.GetForAllApplications()), tags: r.GetTags(),
 	})
 	all := s.namesLocked(nil)
 	others := s.namesLocked(&a.uid)
@@ -187,7 +197,7 @@ func (s *Service) SetOwnGroups(groups []string) {
 	}
 }
 
-// SetOwnTags replaces the tags of the configuration, which are sorted by key. If they do not fit beside those of the
+// SetOwnTags replaces the tags of the configuration, which are sorted by key. If they do not fit next to those of the
 // applications, it keeps the old ones and returns an error.
 func (s *Service) SetOwnTags(tags []protocol.Tag) error {
 	s.mu.Lock()

@@ -72,7 +72,7 @@ func mergeReplies(results []protocol.Result, messageMax int) protocol.Result {
 	return merged
 }
 
-// hasContent reports whether a reply is more than what handlers return if they have nothing to say.
+// hasContent reports whether a reply is more than what handlers return if they have no result.
 func hasContent(r protocol.Result) bool {
 	if !isJSON(r.ContentType) {
 		return len(r.Payload) > 0

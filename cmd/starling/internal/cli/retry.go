@@ -82,7 +82,7 @@ func (s retrier) Multicall(ctx context.Context, r *starlingv1.MulticallRequest) 
 		}
 		newer, err := s.RpcServiceClient.Multicall(ctx, retryRequest(r, merged.GetSummary(), open, left))
 		if code, isRefused := errors.AsType[CodeError](err); isRefused && code != CodeError(api.ShuttingDown) {
-			return merged, nil // nothing was sent, and the results so far are worth more than the error
+			return merged, nil //nolint:nilerr // nothing was sent, and the results so far are worth more than the error
 		}
 		if err != nil {
 			newer = unanswered(open, err)
@@ -145,7 +145,7 @@ func unanswered(open []*starlingv1.NodeVerdict, err error) *starlingv1.Multicall
 	return r
 }
 
-// mergeResults replaces the results of the nodes that were asked again, and counts all results anew.
+// mergeResults replaces the results of the nodes that were asked again, and counts all results again.
 func mergeResults(r, newer *starlingv1.MulticallResponse, expect uint32) {
 	wasAsked := map[string]bool{}
 	for _, v := range newer.GetVerdicts() {
