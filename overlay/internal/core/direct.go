@@ -47,7 +47,7 @@ func (c *Core) directTargets(now time.Time, body protocol.Body) []plumtree.Targe
 	if len(d.members) < c.cfg.DirectMax {
 		return c.linksToAll(now, len(d.members))
 	}
-	// On a local network, so many copies take as long as the hops of a tree.
+	// On a local network, more copies take as long as the hops of a tree.
 	if !c.tree.HasFarPeer() || !c.tree.AffordsCopies(now, body, len(d.members)) {
 		return nil
 	}

@@ -75,7 +75,7 @@ func TestANewNodeWaitsForBroadcastsThatWereOvertaken(t *testing.T) { // T5
 	}
 }
 
-// A slow ping says little about the peer's clock. It replaces a quick one only when the clocks may have drifted more.
+// A slow ping shows little about the peer's clock. It replaces a quick one only when the clocks may have drifted more.
 func TestTheMostPreciseClockOffsetIsKept(t *testing.T) {
 	for after, want := range map[time.Duration]time.Duration{time.Second: 1, time.Hour: 2} {
 		tree, now := measuredTree(t, nil)

@@ -65,7 +65,7 @@ type copyAt struct {
 	node *Node
 }
 
-// countHop is called when a message arrives. The nodes cannot tell its hops, because they count a far link as several.
+// countHop is called when a message arrives. The nodes do not know its hops, since a far link counts as several.
 func (w *World) countHop(from, to *Node, msg protocol.Message) {
 	m, isBroadcast := msg.(protocol.Gossip)
 	if !isBroadcast || m.ID.Stream == protocol.DirStream {
