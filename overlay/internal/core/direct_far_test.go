@@ -107,28 +107,3 @@ func TestASenderDialsAnUnreachableMemberOnlyEveryFiveSeconds(t *testing.T) {
 		t.Errorf("without it, four messages have %d direct copies, want one each for 20 members", copies)
 	}
 }
-
-// Three members across an ocean need half a second to refute an accusation.
-func TestDistanceDoesNotLookLikeAnOverload(t *testing.T) {
-	for rtt, isStrained := range map[time.Duration]bool{0: true, farAway: false} {
-		n := newSender(12, rtt, 128)
-		n.second(0)
-		for _, m := range n.members {
-			m.VersionMax = protocol.VersionDirect
-		}
-		for _, accused := range n.members[6:9] {
-			accusation := protocol.Opinion{
-				Accused: accused.ID, Incarnation: accused.Incarnation, Version: accused.Version,
-				Author: n.members[0].ID, Counter: 1, Accuse: true,
-			}
-			record := protocol.Record{Entry: accused, Opinions: []protocol.Opinion{accusation}}
-			n.receive(0, protocol.SyncRecords{Records: []protocol.Record{record}})
-			n.sleep(n.now.Add(500 * time.Millisecond))
-			accused.Version++
-			n.receive(0, protocol.SyncRecords{Records: []protocol.Record{{Entry: accused}}})
-		}
-		if got := n.core.dir.Level().IsStrained; got != isStrained {
-			t.Errorf("with a round trip of %v, the node is strained: %t, want %t", rtt, got, isStrained)
-		}
-	}
-}

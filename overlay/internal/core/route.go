@@ -77,7 +77,6 @@ func (c *Core) process(now time.Time, out protocol.Output) bool {
 	case protocol.LinkTiming:
 		c.calls.Timing(now, o.Link, o.RTT, o.Offset)
 		c.tree.Timing(o.Link, o.RTT)
-		c.dir.SetFar(c.tree.HasFarPeer())
 		c.tree.Offset(now, o.Link, o.RTT, o.Offset)
 		c.roundTrips.Observe(o.RTT)
 		return false

@@ -28,7 +28,6 @@ type Directory struct {
 	source      source
 	counter     uint64 // of this node's opinions
 	component   peer.ID
-	hasFarPeer  bool
 	leaving     bool     // the final entry is published
 	heirs       peer.Set // peers that have received all records of this node since it leaves
 	stopped     bool     // Fatal was returned, and the directory does nothing any more
@@ -260,9 +259,6 @@ func (d *Directory) Beat() time.Time { return d.beat }
 
 // Level returns the overload that this node sees.
 func (d *Directory) Level() overload.Level { return d.meter.Level(d.last) }
-
-// SetFar sets whether a peer is far away, so that broadcasts take long without an overload.
-func (d *Directory) SetFar(hasFarPeer bool) { d.hasFarPeer = hasFarPeer }
 
 // SetComponent sets the lowest node ID from which this node recently received a beacon.
 func (d *Directory) SetComponent(id peer.ID) {

@@ -267,23 +267,15 @@ func (d *Directory) watchDue(now time.Time, out *protocol.Out) {
 // Peers still watch each other meanwhile.
 func (d *Directory) noteRefutation(now time.Time, id peer.ID) {
 	// A member that replies at once is not slow. Its accuser cannot reach it, as in a partial partition.
+	// The limit does not grow with the round trips, because an overload lengthens them and would then hide itself.
 	q, isOpen := d.inquiries.Get(id)
-	if isPrompt := isOpen && now.Sub(q.accused) < d.promptWithin(); !isPrompt {
+	if isPrompt := isOpen && now.Sub(q.accused) < lateBy; !isPrompt {
 		d.meter.NoteSlow(now, id)
 	}
 	if d.Level().DefersChecks() {
 		d.sweepAt = now.Add(d.probePause())
 		d.probeAt = deadline.Later(d.probeAt, now.Add(d.jitter(d.cfg.ProbeEvery)))
 	}
-}
-
-// promptWithin returns the time in which a healthy member refutes an accusation. Both are broadcasts on a tree that
-// counts only hops, so each can cross an ocean several times.
-func (d *Directory) promptWithin() time.Duration {
-	if d.hasFarPeer {
-		return 4 * lateBy
-	}
-	return lateBy
 }
 
 // isCalm reports whether each member probably has a peer that watches it. It loses them only if others go down. A

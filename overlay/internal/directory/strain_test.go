@@ -146,26 +146,17 @@ func TestThePauseOfProbesEndsSoonAfterTheStrain(t *testing.T) {
 
 // A node behind a firewall accuses three members that it cannot reach, and each refutes that.
 func TestOnlyLateRefutationsAreASignOfAnOverload(t *testing.T) {
-	for _, tt := range []struct {
-		delay             time.Duration
-		isFar, isStrained bool
-	}{
-		{delay: time.Millisecond},
-		{delay: lateBy, isStrained: true},
-		{delay: time.Second, isFar: true},
-		{delay: 2 * time.Second, isFar: true, isStrained: true},
-	} {
+	for delay, isStrained := range map[time.Duration]bool{time.Millisecond: false, lateBy: true} {
 		c := newChecker(t, 10, nil)
-		c.d.SetFar(tt.isFar)
 		for i := 1; i <= 3; i++ {
 			c.addOpinion(9, i, true)
-			c.run(tt.delay)
+			c.run(delay)
 			refutation := *c.d.Member(idOf(i)).Entry
 			refutation.Version++
 			c.receive(protocol.Record{Entry: &refutation})
 		}
-		if got := c.d.Level().IsStrained; got != tt.isStrained {
-			t.Errorf("%+v: the node is strained: %t", tt, got)
+		if got := c.d.Level().IsStrained; got != isStrained {
+			t.Errorf("with refutations after %v, the node is strained: %t, want %t", delay, got, isStrained)
 		}
 	}
 }

@@ -137,9 +137,10 @@ func partialPartitions(t *testing.T, n int) (rows []row) {
 		name      string
 		distances sim.Distances
 		goal      goal
+		why       string
 	}{
-		{"three zones", sim.Zones, atMost(8)},
-		{"three regions", sim.Regions, atMost(10)},
+		{"three zones", sim.Zones, atMost(8), ""},
+		{"three regions", sim.Regions, atMost(10), "refutations across oceans take so long that they look like an overload"},
 	} {
 		for _, fault := range []struct {
 			name  string
@@ -157,7 +158,7 @@ func partialPartitions(t *testing.T, n int) (rows []row) {
 				return []float64{c.waitUntilDown(lost)}
 			})
 			what := network.name + ", " + fault.name + ": a lost machine is down after, s"
-			rows = append(rows, row{what: what, goal: network.goal, got: got[0]})
+			rows = append(rows, row{what: what, goal: network.goal, got: got[0], why: network.why})
 		}
 	}
 	return rows
