@@ -11,7 +11,7 @@ import (
 const regionCount = 3
 
 // regionRoundTrips has the round trips between the regions in milliseconds.
-var regionRoundTrips = [regionCount][regionCount]time.Duration{{0, 30, 130}, {30, 0, 150}, {130, 150, 0}}
+var regionRoundTrips = [regionCount][regionCount]int{{0, 30, 130}, {30, 0, 150}, {130, 150, 0}}
 
 // oneWay returns the delay of an IPv4 packet. The last byte of an address is the number of its node, counted from 1.
 func (n network) oneWay(packet []byte) time.Duration {
@@ -21,7 +21,7 @@ func (n network) oneWay(packet []byte) time.Duration {
 	}
 	from := (packet[sourceEnd] - 1) % regionCount
 	to := (packet[destinationEnd] - 1) % regionCount
-	return regionRoundTrips[from][to] * time.Millisecond / 2
+	return time.Duration(regionRoundTrips[from][to]) * time.Millisecond / 2
 }
 
 // firstRegionUser is the user ID of the processes in the first region. Programs do not choose the source addresses of

@@ -6,9 +6,9 @@ import (
 )
 
 func TestAPacketIsDelayedByTheRegionsOfItsAddresses(t *testing.T) {
-	for nodes, want := range map[[2]byte]time.Duration{{1, 4}: 0, {1, 2}: 15, {30, 1}: 65, {2, 30}: 75} {
+	for nodes, want := range map[[2]byte]int{{1, 4}: 0, {1, 2}: 15, {30, 1}: 65, {2, 30}: 75} {
 		packet := []byte{15: nodes[0], 19: nodes[1]}
-		if got := regions.oneWay(packet); got != want*time.Millisecond {
+		if got := regions.oneWay(packet); got != time.Duration(want)*time.Millisecond {
 			t.Errorf("a packet between the nodes %v takes %v, want %d ms", nodes, got, want)
 		}
 	}
