@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"runtime"
 	"time"
 
 	"github.com/starlingmesh/starling/bench/load"
@@ -63,7 +62,6 @@ func (l *lab) hosts(n int) []string {
 // close ends all processes. It removes the directory, unless keep is set.
 func (l *lab) close(keep bool) error {
 	l.Close()
-	runtime.SetDefaultGOMAXPROCS() // see delay
 	_ = l.reserved.Close()
 	_ = l.device.Close() // it returns an error if there is none
 	if keep {
