@@ -140,7 +140,7 @@ func partialPartitions(t *testing.T, n int) (rows []row) {
 		why       string
 	}{
 		{"three zones", sim.Zones, atMost(8), ""},
-		{"three regions", sim.Regions, atMost(10), "refutations across oceans take so long that they look like an overload"},
+		{"three regions", sim.Regions, atMost(10), "refutations across oceans are slow enough to look like an overload"},
 	} {
 		for _, fault := range []struct {
 			name  string
