@@ -42,7 +42,7 @@ var calls = []mutation{
 		"M3", "a call has no names, so successors guess", "overlay/internal/multicall/caller/start.go",
 		"k.ExcludedNames = k.namesOfExcluded(roster)\n",
 		"",
-		test("overlay/internal/sim", "TestNoSuccessorRunsACallThatReportsNoForItsName"), "M3:",
+		test("overlay/internal/sim", "TestNoSuccessorRunsACallThatReportsNoForItsName/14"), "M3:",
 	},
 	{
 		"M3", "a target gets no before a flood that selects it", "overlay/internal/multicall/caller/verdict.go",

@@ -6,7 +6,7 @@ var directory = []mutation{
 		"D1", "an older entry replaces a newer one", "overlay/internal/directory/record.go",
 		"return a.Newer(b)\n\t}\n\treturn !a.Equal(b)",
 		"return b.Newer(a)\n\t}\n\treturn !a.Equal(b)",
-		swarm(3), "",
+		swarm(4), "",
 	},
 	{
 		"D2", "a node that declares another one down changes its entry", "overlay/internal/directory/suspect.go",
@@ -54,7 +54,7 @@ var directory = []mutation{
 		"D7", "an inquiry waits forever after a Pong from before the link broke", "overlay/internal/directory/inquiry.go",
 		"{ // the link broke later\n\t\td.reconsider(now, q)\n",
 		"{ // the link broke later\n",
-		swarm(5), "each inquiry has a deadline or a probe",
+		swarm(102), "each inquiry has a deadline or a probe",
 	},
 	{
 		"D7", "a node that returns keeps its incarnation", "overlay/internal/directory/self.go",
@@ -85,7 +85,7 @@ var directory = []mutation{
 		"D11", "an application is not notified that a member went down and returned", "rpc/internal/members/changes.go",
 		`return b != nil && !d.hasReturned(a, b) }`,
 		`return b != nil }`,
-		property("rpc", "TestAWatchReportsOneUpAndOneEndForEachName"), "D11:",
+		test("rpc", "TestASlowWatchGetsOnlyTheDownsOfTheLocalNode"), "",
 	},
 	{
 		"D12", "a node that was declared down forgets who signed that", "overlay/internal/directory/self.go",

@@ -36,7 +36,7 @@ var links = []mutation{
 		"H5", "a full node refuses without a reason", "overlay/internal/hyparview/receive.go",
 		"if !high {\n\t\tv.refuse(now, l, protocol.RefuseFull, out)",
 		"if !high {\n\t\tv.refuse(now, l, 0, out)",
-		swarm(1), "",
+		swarm(2), "",
 	},
 	{
 		"H6", "a peer whose link failed moves to the passive view", "overlay/internal/hyparview/links.go",
@@ -60,7 +60,7 @@ var links = []mutation{
 		"H9", "a request without a response is not withdrawn", "overlay/internal/hyparview/links.go",
 		`v.withdraw(l, protocol.ByeTrimmed, "no response", out)`,
 		`l.state, l.deadline = stateClosing, time.Time{}`,
-		swarm(3), "",
+		swarm(70), "",
 	},
 	{
 		"H10", "no bridge to another part of the cluster is opened", "overlay/internal/core/route.go",

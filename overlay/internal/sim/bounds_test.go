@@ -114,7 +114,8 @@ func TestAPausedNodeDelaysOnlyItsOwnResult(t *testing.T) {
 		w.Pause(stopped)
 		w.Run(300 * time.Millisecond)
 		call := caller.Ask(protocol.Selector{}, 2*time.Second, 32, 0)
-		took := waitFor(t, w, time.Second, func() string { return repliedBut(call, stopped) })
+		// Relays report what they have. If the caller had to ask the others itself, that would take over 100 ms.
+		took := waitFor(t, w, 50*time.Millisecond, func() string { return repliedBut(call, stopped) })
 		waitForEnd(t, w, 2*time.Second, call)
 		t.Logf("seed %d: 63 results after %v, at the end %v", seed, took, call.Verdicts())
 	})
