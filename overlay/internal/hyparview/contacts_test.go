@@ -2,6 +2,7 @@ package hyparview
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -111,5 +112,20 @@ func TestANewNodeJoinsAtOtherMembersOnlyWhileItHasOnePeer(t *testing.T) {
 		s.stock(11, 20)
 		s.discover(infoOf(9))
 		s.expect("only the contact gets a Join", len(s.dials) == 3 && s.pending((*attempt).sendsJoin) == 1)
+	}
+}
+
+// Twenty nodes get their contacts at the same moment, as in a deployment.
+func TestNodesThatStartTogetherSpreadTheirFirstDials(t *testing.T) {
+	const nodes = 20
+	early := 0
+	for seed := range uint64(nodes) {
+		s := newSingle(t)
+		s.rng = rand.New(rand.NewPCG(seed, 2))
+		s.Contacts(s.now, []protocol.Contact{{Addrs: []string{"a:1"}}}, &s.out)
+		early += len(dialsIn(s.wait(s.cfg.StartJitter / 2)))
+	}
+	if early < nodes/4 || early > nodes*3/4 {
+		t.Errorf("%d of %d nodes dial in the first half of StartJitter, want about half", early, nodes)
 	}
 }
