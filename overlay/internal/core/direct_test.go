@@ -63,3 +63,15 @@ func TestAnOldMemberThatHasLeftDoesNotKeepBroadcastsOnTheTree(t *testing.T) {
 		t.Errorf("the node dials %d members, want the 7 that are no peers", len(dials))
 	}
 }
+
+// A node has dialed a member for a single message, and then publishes a broadcast every few minutes.
+func TestALinkForDirectBroadcastsStaysOpenBetweenThem(t *testing.T) {
+	s := newStory(t)
+	s.sendToMember(6)
+	s.connect(6, s.dials(protocol.OwnerCalls)[0], infoOf(6))
+	s.direct.members = []*protocol.Entry{benchEntry(6)}
+	s.give(protocol.Publish{Body: protocol.CastBody{Method: "t"}})
+	s.expect("the broadcast is direct", seen[protocol.Gossip](s)[0].Direct)
+	s.pass(2 * s.cfg.PoolIdle)
+	s.expect("the link outlasts an idle one", !s.hasClosed(6))
+}
