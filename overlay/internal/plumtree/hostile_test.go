@@ -75,3 +75,22 @@ func hostile(t *rapid.T) protocol.Message {
 		return protocol.Gossip{ID: id, Round: rapid.Uint16().Draw(t, "round"), Body: protocol.CastBody{Payload: make([]byte, rapid.IntRange(0, 1200).Draw(t, "size"))}}
 	}
 }
+
+// A member that is no peer sends a direct broadcast. It may send only its own, and only those of topics.
+func TestASideLinkCarriesOnlyTheTopicsOfItsOwnNode(t *testing.T) {
+	sender := Target{Link: 9, Peer: idOf("b")}
+	for name, c := range map[string]struct {
+		id         protocol.MsgID
+		isAdmitted bool
+	}{
+		"its own topic":        {protocol.MsgID{Origin: sender.Peer, Stream: topic, Seq: 1}, true},
+		"another origin":       {protocol.MsgID{Origin: idOf("x"), Stream: topic, Seq: 1}, false},
+		"the member list":      {protocol.MsgID{Origin: sender.Peer, Stream: protocol.DirStream, Seq: 1}, false},
+		"the replicated state": {protocol.MsgID{Origin: sender.Peer, Stream: protocol.StateStream, Seq: 1}, false},
+	} {
+		tree := New(idOf("a"), Default())
+		if got := tree.AdmitSide(sender, protocol.Gossip{ID: c.id, Direct: true}); got != c.isAdmitted {
+			t.Errorf("%s: the broadcast is admitted: %t, want %t", name, got, c.isAdmitted)
+		}
+	}
+}
