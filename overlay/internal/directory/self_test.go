@@ -181,3 +181,16 @@ func TestANewProcessStartsAfterTheLastIncarnationOfAForgottenPredecessor(t *test
 	c.d.received(c.now, &c.out)
 	c.expect("its start is later", c.d.Self().Started == ahead+6)
 }
+
+// A hostile member invents a predecessor that starts far in the future. Outbidding it could leave no valid start.
+func TestANewProcessIgnoresAPredecessorThatIsMoreThanAYearAhead(t *testing.T) {
+	const day = 24 * time.Hour
+	for ahead, outbids := range map[time.Duration]bool{364 * day: true, 366 * day: false} {
+		c := startingChecker(t)
+		started := uint64(c.now.Add(ahead).UnixMilli())
+		last := protocol.Tombstone{ID: idOf(1), Name: "self", Started: started, Incarnation: started}
+		c.receive(protocol.Record{Tombstone: &last})
+		c.d.received(c.now, &c.out)
+		c.expect("it starts later only within a year", c.d.HasName() && (c.d.Self().Started > started) == outbids)
+	}
+}
