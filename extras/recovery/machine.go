@@ -271,12 +271,16 @@ func (k *mark) isNeedless() bool {
 	return !k.isOpen() && !k.isRunning() && k.stored == nil && !k.isDirty && !k.isWriting
 }
 
-// shows reports whether this node shows a mark to operators. The callers do that, or one member if none of them lives.
+// shows reports whether this node shows a mark to operators. The callers do that. If none of them lives, one member
+// that stays does.
 func (m *Machine) shows(v *view, k *mark) bool {
 	if !k.isOpen() || !k.standing.isPending() {
 		return false
 	}
-	return k.Callers[m.self.Name] > 0 || k.coversOwn || (!m.hasLivingCaller(v, k) && m.keeps(v, k))
+	if k.Callers[m.self.Name] > 0 || k.coversOwn {
+		return true
+	}
+	return !m.isStopping && !m.hasLivingCaller(v, k) && m.keeps(v, k)
 }
 
 // report returns what has happened to a mark since the last Step.

@@ -47,6 +47,21 @@ func TestAMarkOutlivesItsCallersAndOneMemberShowsIt(t *testing.T) {
 	w.want("b>c@3.5s", "")
 }
 
+// When all nodes stop, the last line of the log must not be a promise that the recovery is pending.
+func TestAStoppingMemberDoesNotShowTheMarkOfALostCaller(t *testing.T) {
+	w := newWorld(t, "a", "b", "c")
+	w.upgrade("b")
+	w.set("c", protocol.StatusDown)
+	w.purge("a b c:no")
+	w.run(time.Second)
+	w.machines["b"].Stop(w.now)
+	w.stop("a")
+	w.run(time.Second)
+	if slices.Contains(w.reports, "b:Noticed") {
+		t.Errorf("the reports are %v", w.reports)
+	}
+}
+
 func TestAMissThatIsWrittenWhileARecoveryEndsGetsAnotherOne(t *testing.T) {
 	for after := time.Duration(0); after < 3*time.Second; after += tick {
 		w := newWorld(t, "a", "c")
