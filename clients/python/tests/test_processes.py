@@ -52,6 +52,26 @@ def test_after_a_fork_apps_mirrors_and_roles_work_or_raise(programs: Programs, f
     assert program.output == "the child reads new\n"
 
 
+@pytest.mark.parametrize(
+    ("applications", "is_started", "warnings"), [("all", True, 1), ("all", False, 0), ("one", True, 0)]
+)
+def test_a_fork_after_the_start_warns_once_of_a_handler_for_all_workers(
+    programs: Programs, applications: str, is_started: bool, warnings: int
+) -> None:
+    program = programs.code(f"""
+        app = starlingmesh.App()
+        app.handle("cache.delete", applications="{applications}")(lambda request: None)
+        if {is_started}:
+            app.start()
+        for _ in range(3):
+            if not (child := os.fork()):
+                os._exit(0)
+            os.waitpid(child, 0)
+    """)
+    assert program.wait() == 0, program.output
+    assert program.output.count("gets no requests for cache.delete") == warnings, program.output
+
+
 @pytest.mark.parametrize("first", ["", "import starlingmesh; "], ids=["patched first", "imported first"])
 @pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
 def test_an_app_works_with_greenlets(programs: Programs, patch: str, first: str) -> None:

@@ -100,6 +100,7 @@ class Engine(ABC):
         self._bells: dict[Bell, None] = {}  # of those that wait in until()
         self._pauses = delays()
         self._restoring = self._starting = False
+        self._warned_of_fork = False
         self._awaited = False  # start() waits for the first connection, and raises its errors
 
     def start(self, timeout: float, required: bool) -> Waiting[None]:
@@ -245,6 +246,17 @@ class Engine(ABC):
             self.opened = self.link = self.registration = None
             for follower in list(self.following):
                 follower._forked()
+
+    def warn_of_fork(self) -> None:
+        """Warn once if a handler is for all workers: its calls would succeed although only this process has run it."""
+        declared = [item.method for item in list(self.registry.methods.values()) if item.for_all]
+        if self.running and declared and not self._warned_of_fork:
+            self._warned_of_fork = True
+            log.warning(
+                "this process has forked after app.start(), so the new one gets no requests for %s; "
+                "if it is a worker, call app.start() after the fork instead, as in gunicorn's post_worker_init",
+                ", ".join(declared),
+            )
 
     def check_caller(self) -> None:
         """Raise an Error if the calling thread or task cannot use the app."""
@@ -748,4 +760,9 @@ def engines() -> list[Engine]:
     return found
 
 
-os.register_at_fork(after_in_child=engines)
+def _warn_of_fork() -> None:
+    for engine in engines():
+        engine.warn_of_fork()
+
+
+os.register_at_fork(after_in_parent=_warn_of_fork, after_in_child=engines)
