@@ -87,7 +87,7 @@ func listingOf(sources []discovery.Source, found discovery.Snapshot, up time.Dur
 		l.Silent = nil
 	}
 	if answered && hasComplete {
-		l.All = found.Listed() + 1 + countUnresolved(found)
+		l.All = found.Listed() + 1 + countUnresolved(sources, found)
 	}
 	l.Seeds, l.SeedsAlive, l.SeedsClosed = countSeeds(found.Candidates, seedLists)
 	l.Seeds = max(l.Seeds, unresolved) // a name without an address is a node, too
@@ -95,8 +95,16 @@ func listingOf(sources []discovery.Source, found discovery.Snapshot, up time.Dur
 }
 
 // countUnresolved returns the number of other nodes that a complete list has only under a name without an address.
-func countUnresolved(found discovery.Snapshot) (n int) {
+// SRV targets do not count once any complete list has an address, because they can be those of retired machines.
+func countUnresolved(sources []discovery.Source, found discovery.Snapshot) (n int) {
+	hasAddress := false
+	for i, s := range sources {
+		hasAddress = hasAddress || (!s.SelfOptional && found.Sources[i].Listed > 0)
+	}
 	for _, s := range found.Sources {
+		if hasAddress && len(s.Addressless) > 0 {
+			continue
+		}
 		n = max(n, s.Unresolved) // two sources can have the same name
 	}
 	isSelf := func(c discovery.Explained) bool { return c.Use == discovery.UseSelf || c.Use == discovery.UseLedBack }

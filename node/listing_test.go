@@ -61,6 +61,23 @@ func TestOnlyACompleteListThatIsFilledLateMakesANodeWait(t *testing.T) {
 	}
 }
 
+func TestTargetsWithoutAnAddressCountOnlyWhileNoCompleteListHasOne(t *testing.T) {
+	answered := time.Unix(1000, 0)
+	found := discovery.Snapshot{
+		Sources: []discovery.Health{
+			{Source: "static", LastSuccess: answered, Listed: 2},
+			{Source: "dns", LastSuccess: answered, Unresolved: 2, Addressless: []string{"a.test:1", "b.test:1"}},
+		},
+		Candidates: []discovery.Explained{{Listed: true, Use: discovery.UseSelf}, {Listed: true, Use: discovery.UseContact}},
+	}
+	for areSeeds, want := range map[bool]int{false: 2, true: 4} {
+		sources := []discovery.Source{{Name: "static", SelfOptional: areSeeds}, {Name: "dns"}}
+		if l := listingOf(sources, found, 0); l.All != want {
+			t.Errorf("with seeds: %t: %d nodes count, want %d", areSeeds, l.All, want)
+		}
+	}
+}
+
 func TestAFailedLookupLowersNoMajority(t *testing.T) {
 	sources := []discovery.Source{{Name: "file"}}
 	health := discovery.Health{
