@@ -39,7 +39,15 @@ type NodeSample struct {
 	Problems []string `json:"problems"`
 	Severity int      // of the worst problem: Healthy, Notice, Warning or Critical
 
-	Disconnected string `json:"disconnected,omitempty"` // see Stats; it is also one of Problems, as a notice
+	Disconnected string `json:"disconnected,omitempty"` // see Stats
+}
+
+// Remarks returns the problems and the note about disconnected applications, for people to read.
+func (n *NodeSample) Remarks() []string {
+	if n.Disconnected == "" {
+		return n.Problems
+	}
+	return append([]string{n.Disconnected}, n.Problems...)
 }
 
 // Rates are the differences between the last two replies of a sidecar, per second.
@@ -127,9 +135,6 @@ func (n *NodeSample) read(r *starlingv1.NodeVerdict) (s Stats, ok bool) {
 			n.fail(Notice, "rejects new calls")
 		}
 		n.Disconnected = s.Disconnected
-		if s.Disconnected != "" {
-			n.fail(Notice, s.Disconnected)
-		}
 		for _, p := range s.Problems {
 			n.fail(Warning, p)
 		}
@@ -229,7 +234,8 @@ type Order struct {
 // Orders has all orders. The first one is the default.
 var Orders = []Order{
 	{"trouble", func(a, b *NodeSample) int {
-		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(b.failures(), a.failures()))
+		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(b.failures(), a.failures()),
+			cmp.Compare(b.Disconnected, a.Disconnected))
 	}},
 	{"name", func(*NodeSample, *NodeSample) int { return 0 }},
 	{"rtt", func(a, b *NodeSample) int { return cmp.Compare(b.RoundTrip, a.RoundTrip) }},

@@ -169,9 +169,8 @@ func nodeFindings(nodes map[string]*health.NodeSample, self string) []health.Fin
 	const what = "no other node reports a problem"
 	names := map[string][]string{} // by problem
 	for _, n := range nodes {
-		isOther := n.Replied && n.ID != self
 		for _, p := range n.Problems {
-			if isOther && p != n.Disconnected {
+			if n.Replied && n.ID != self {
 				names[p] = append(names[p], n.Name)
 			}
 		}

@@ -127,7 +127,7 @@ func TestAListOfSeedsIsANoteBesideTheSourcesAndOtherRisksAreInTheBanner(t *testi
 
 func TestADisconnectOnOtherNodesIsOneNote(t *testing.T) {
 	const text = "the last application for cache.clear disconnected at noon"
-	s := scene{disconnected: text, reports: map[string][]string{podName(1): {text}, podName(2): {text}}}
+	s := scene{disconnected: text, reports: map[string][]string{podName(1): nil, podName(2): nil}}
 
 	found := slices.DeleteFunc(s.problems(), func(p *problem) bool { return !strings.Contains(p.Saw, text) })
 

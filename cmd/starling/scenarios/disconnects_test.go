@@ -42,6 +42,10 @@ func TestCheckAndTopNoteAMethodWhoseLastApplicationHasCrashed(t *testing.T) {
 		w.wantDisconnect(n, "one of two workers has crashed", false)
 		second.Kill()
 		w.wantDisconnect(n, "both have crashed", true)
+		said := w.must(w.Node(1), "top -o json") // scripts alert on its problems
+		if strings.Count(said, disconnectNote) != 1 || !strings.Contains(said, `"disconnected"`) {
+			t.Errorf("want the note only in the field disconnected, got:\n%s", said)
+		}
 		third := connectCache(n)
 		w.wantDisconnect(n, "a new worker serves", false)
 

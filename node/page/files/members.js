@@ -11,9 +11,14 @@ let more = 0; // rows that the user wants to see in addition
 
 button.addEventListener('click', () => { more += step; });
 
+// remarks returns a node's problems, and its note about disconnected applications.
+function remarks(stats) {
+  return [stats?.disconnected, ...(stats?.problems ?? [])].filter(Boolean);
+}
+
 // rank is the order of the table: what needs attention comes first.
 function rank({ m, stats }) {
-  return { down: 0, suspect: 1, alive: stats?.problems.length ? 2 : 3, left: 4 }[m.member.status] ?? 3;
+  return { down: 0, suspect: 1, alive: remarks(stats).length ? 2 : 3, left: 4 }[m.member.status] ?? 3;
 }
 
 export function updateMembers({ member, stats }, now, changed) {
@@ -67,7 +72,7 @@ function fill(body, row, now) {
   setText(state.firstChild.lastChild, m.member.status);
   setText(age, span(now - time(m.since)));
   setText(evidence, explain(m, stats));
-  setClass(evidence, m.member.status === 'alive' && stats?.problems.length ? 'warn' : '');
+  setClass(evidence, m.member.status === 'alive' && remarks(stats).length ? 'warn' : '');
   setText(zone, m.member.zone ?? '');
   setText(version, m.member.version ?? '');
   setText(trip, !stats ? '' : stats.replied && m.member.status !== 'down' ? duration(stats.round_trip_seconds * 1000) : 'no reply');
@@ -88,8 +93,8 @@ function explain(m, stats) {
   if (m.member.status !== 'alive') {
     return m.reason ?? '';
   }
-  if (stats?.problems.length) {
-    return stats.problems.join('; ');
+  if (remarks(stats).length) {
+    return remarks(stats).join('; ');
   }
   if (m.member.self) {
     return 'this node';

@@ -35,7 +35,7 @@ func sampleTable(s *health.Sample) *term.Table {
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		status := term.Paint(n.Status, [...]term.Color{health.Healthy: term.Green, health.Notice: term.Faint, health.Warning: term.Yellow, health.Critical: term.Red}[n.Severity])
-		problems := strings.Join(n.Problems, ", ")
+		problems := strings.Join(n.Remarks(), ", ")
 		if !n.Replied {
 			t.Row(short(n.Name), status, problems)
 			continue
@@ -62,7 +62,8 @@ func screenRows(s *health.Sample, width int, colored bool) (head string, rows []
 			continue
 		}
 		fitting.Nodes[i].Problems = nil
-		problems := term.Visible(strings.Join(s.Nodes[i].Problems, ", "))
+		fitting.Nodes[i].Disconnected = ""
+		problems := term.Visible(strings.Join(s.Nodes[i].Remarks(), ", "))
 		for _, part := range term.Wrap(problems, width-len(indent)) {
 			rows[i] = append(rows[i], indent+part)
 		}
