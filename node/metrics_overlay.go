@@ -31,7 +31,7 @@ var linkKinds = []value{
 	{protocol.LinkOverlay.String(), "connections to peers"},
 	{protocol.LinkPool.String(), "temporary connections to nodes that are not peers, for calls and topics"},
 	{protocol.LinkProbe.String(), "short connections that check whether a node is alive"},
-	{protocol.LinkLane.String(), "additional connections to a peer, for large messages"},
+	{protocol.LinkLane.String(), "additional connections to a peer, for topics and large messages"},
 }
 
 var dialOwners = []value{

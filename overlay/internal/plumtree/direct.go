@@ -30,6 +30,8 @@ const (
 	// treeFor is the time for which the tree is used after these limits. Direct broadcasts would overtake those in the
 	// tree.
 	treeFor = time.Second
+	// narrowFor is the same after a narrower uplink was full. It is long, because each attempt fills it for some seconds.
+	narrowFor = 5 * time.Minute
 )
 
 // AffordsCopies is called with each broadcast that could go directly to many far nodes, and reports whether it should.
@@ -41,7 +43,22 @@ func (t *Tree) AffordsCopies(now time.Time, body protocol.Body, copies int) bool
 	if wanted > left {
 		t.treeUntil = now.Add(treeFor)
 	}
-	return !now.Before(t.treeUntil)
+	if t.isUplinkFull() {
+		t.narrowUntil = now.Add(narrowFor)
+	}
+	return !now.Before(t.treeUntil) && !now.Before(t.narrowUntil)
+}
+
+// isUplinkFull reports whether packets wait in a queue for longer than receivers wait before they request a copy. A
+// queue that most peers share is this node's own.
+func (t *Tree) isUplinkFull() bool {
+	delayed := 0
+	for _, n := range t.neighbors {
+		if !n.isSide && n.rtt-n.fastest > t.cfg.GraftAfter {
+			delayed++
+		}
+	}
+	return 2*delayed > t.Degree()
 }
 
 // PublishDirect is like Publish, but sends the broadcast to each target unless there are too many bytes. The targets

@@ -116,3 +116,32 @@ func TestANodeWithAnOldPeerCountsOnlyHops(t *testing.T) {
 		t.Errorf("a hop across an ocean counts %d, and %d with an old peer; want 14 and 1", before, after)
 	}
 }
+
+// The copies of a far sender are within their limit, but its uplink is narrower, and they delay its pings.
+func TestAnOriginWithAFullUplinkReturnsToTheTree(t *testing.T) {
+	queued := append(nineTimes(ocean), nineTimes(ocean+100*time.Millisecond)[:5]...)
+	small := protocol.CastBody{Payload: make([]byte, 256)}
+	for name, links := range map[string][][]time.Duration{
+		"one slow peer": {queued, nineTimes(ocean), nineTimes(ocean)},
+		"a short pause": {queued[:13], queued[:13], queued[:13]},
+	} {
+		if tree, now := measuredTree(t, links...); !tree.AffordsCopies(now, small, 29) {
+			t.Errorf("%s: the broadcast takes the tree", name)
+		}
+	}
+
+	tree, now := measuredTree(t, queued, queued, nineTimes(ocean))
+	if tree.AffordsCopies(now, small, 29) {
+		t.Error("the broadcast is direct although the uplink is full")
+	}
+	for range rttsMax {
+		tree.Timing(1, ocean)
+		tree.Timing(2, ocean)
+	}
+	if tree.AffordsCopies(now.Add(time.Minute), small, 29) {
+		t.Error("the origin fills its uplink again as soon as the tree has emptied it")
+	}
+	if !tree.AffordsCopies(now.Add(narrowFor), small, 29) {
+		t.Error("the origin never tries again")
+	}
+}

@@ -43,9 +43,10 @@ type Tree struct {
 	leavers   []leaver // the oldest first
 	left      bool     // this node has sent its farewell
 
-	directSent bucket    // bytes of direct broadcasts
-	farWanted  bucket    // see AffordsCopies
-	treeUntil  time.Time // no broadcast is direct before
+	directSent  bucket    // bytes of direct broadcasts
+	farWanted   bucket    // see AffordsCopies
+	treeUntil   time.Time // no broadcast is direct before
+	narrowUntil time.Time // the same for many far nodes, see isUplinkFull
 
 	windows      map[key]*window
 	queue        deadline.Queue[*window] // all windows
