@@ -3,7 +3,7 @@
 ##@ Benchmarks
 
 # BENCHFLAGS="-workloads typical -starling ..,../../other" compares two source trees in one workload. BENCHFLAGS=-help prints all options.
-bench: ## compare the speed with NATS, Redis and dskit (10 minutes; N=32 for another number of nodes; as root; needs redis-server, iproute2, Python and Node)
+bench: ## compare the speed with NATS, Redis and dskit (12 minutes; N=32 for another number of nodes; as root; needs redis-server, iproute2, Python and Node)
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
 # BENCHFLAGS="-systems starling -n 50 -simulated= -played= -embedded=" runs a part. BENCHFLAGS=-help prints all options.

@@ -65,6 +65,7 @@ func (c *cluster) file(i int, suffix string) string {
 
 // startApp starts the application of the next node.
 func (c *cluster) startApp(command ...string) error {
+	command = c.lab.onNode(len(c.apps), command...)
 	app, err := c.lab.startApplication(c.file(len(c.apps), ".app.log"), c.env, command)
 	if err == nil {
 		c.apps = append(c.apps, app)

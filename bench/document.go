@@ -219,6 +219,18 @@ func (p page) Headline(name string) (string, error) {
 	return fmt.Sprintf("%s | %s: %s | %s", w.value(ours), rival, w.value(other), verdict(w.speed(ours, other))), nil
 }
 
+// Of returns the figure of a system in a workload with two digits, or a dash if it was not measured.
+func (p page) Of(name, system string) string {
+	for _, r := range p {
+		for _, s := range r.Series {
+			if r.Workload == name && s.System == system {
+				return figure(rounded(s.median(), 2))
+			}
+		}
+	}
+	return "-"
+}
+
 func (w workload) value(s *Series) string {
 	text := figure(s.median()) + " " + w.unit
 	if s.Lost > 0 {

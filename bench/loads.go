@@ -191,9 +191,10 @@ func separateMessages(c *cluster, during time.Duration) (sample, error) {
 	return s, err
 }
 
-// steady publishes 10,000 messages per second. Its figure is the p99 of the time until all nodes have a message.
+// steady publishes at a fixed rate. Its figure is the p99 of the time until all nodes have a message.
 func steady(c *cluster, during time.Duration) (sample, error) {
-	const rate = 10_000
+	// With more, a system would use over half of two slow cores, and the figure would measure their queue.
+	const rate = 500
 	c.runs++
 	sent, err := c.apps[0].do("steady", timedRooms, c.runs, max(1, int(rate*during.Seconds())), rate)
 	if err != nil {

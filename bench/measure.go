@@ -67,7 +67,7 @@ func measure(ctx context.Context, o options, b *builder, w workload, size int) (
 		step(c, func() error { return b.prepare(ctx, w, c) })
 		step(c, func() error { return c.begin(l, w, size) })
 	}
-	pause(ctx, settle)
+	pause(ctx, max(settle, w.age))
 	w.alternate(ctx, o, clusters, step)
 	var failed []error
 	for i, c := range clusters {

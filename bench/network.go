@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -15,10 +16,11 @@ import (
 
 // A network is what lies between the nodes. The zero value is the loopback interface of the machine.
 type network struct {
-	counted   bool          // a plain loopback interface, whose counters have only the packets of these nodes
-	shaped    bool          // the connections between the nodes share 100 Mbit/s
-	roundTrip time.Duration // of each TCP connection
-	mbits     int           // per second, which all connections with a round trip share; 0: no limit
+	counted    bool          // a plain loopback interface, whose counters have only the packets of these nodes
+	shaped     bool          // the connections between the nodes share 100 Mbit/s
+	roundTrip  time.Duration // of each TCP connection
+	hasRegions bool          // the round trip depends on the nodes, see regions.go
+	mbits      int           // per second, which all connections with a round trip share; 0: no limit
 }
 
 // isolated reports whether the processes have their own network namespace.
@@ -72,7 +74,11 @@ func (l *lab) delay() error {
 		return fmt.Errorf("create a TUN device: %w", err)
 	}
 	l.device = device
-	go holdBack(device, l.roundTrip/2)
+	if l.hasRegions {
+		// A queue that sleeps in the kernel can keep its processor for milliseconds, and would delay the others.
+		runtime.GOMAXPROCS(runtime.NumCPU() + regionCount)
+	}
+	go holdBack(device, l.oneWay)
 	// Without these settings, the kernel drops packets that arrive on a device with the addresses of loopback.
 	for _, setting := range []string{"route_localnet", "accept_local"} {
 		if err := os.WriteFile("/proc/sys/net/ipv4/conf/delay/"+setting, []byte("1"), 0o600); err != nil {
@@ -87,13 +93,17 @@ func (l *lab) delay() error {
 		}
 		mtu = 1500
 	}
-	return process.Run(
+	err = process.Run(
 		"ip link set lo up",
 		fmt.Sprintf("ip link set delay up mtu %d txqueuelen %d", mtu, inFlightMax),
 		"ip route add 127.0.0.0/8 dev delay src 127.0.0.1 table 1",
 		"ip rule add pref 1 iif lo lookup 1", // "iif lo" selects the packets of processes
 		"ip rule add pref 2 lookup local",
 		"ip rule del pref 0")
+	if err != nil || !l.hasRegions {
+		return err
+	}
+	return process.Run(regionRoutes()...)
 }
 
 func openTUN(name string) (*os.File, error) {
@@ -112,29 +122,39 @@ func openTUN(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// holdBack writes each packet back to the device after the delay. It runs until the device is closed.
-func holdBack(device *os.File, delay time.Duration) {
-	type packet struct {
-		data []byte
-		due  time.Time
-	}
-	inFlight := make(chan packet, inFlightMax)
-	defer close(inFlight)
-	go func() {
-		for p := range inFlight {
-			for time.Now().Before(p.due) {
-				rest := unix.NsecToTimespec(time.Until(p.due).Nanoseconds())
-				_ = unix.Nanosleep(&rest, nil) // time.Sleep can be a millisecond late
-			}
-			_, _ = device.Write(p.data) // TCP repeats a lost packet
-		}
-	}()
+// A packet is on its way until it is due.
+type packet struct {
+	data []byte
+	due  time.Time
+}
+
+// holdBack writes each packet back to the device after its delay. It runs until the device is closed.
+func holdBack(device *os.File, delayOf func(packet []byte) time.Duration) {
+	queues := map[time.Duration]chan packet{} // one for each delay, so that a near packet does not wait behind a far one
 	buffer := make([]byte, packetMax)
 	for {
 		n, err := device.Read(buffer)
 		if err != nil {
-			return
+			break
 		}
-		inFlight <- packet{slices.Clone(buffer[:n]), time.Now().Add(delay)}
+		delay := delayOf(buffer[:n])
+		if queues[delay] == nil {
+			queues[delay] = make(chan packet, inFlightMax)
+			go writeWhenDue(device, queues[delay])
+		}
+		queues[delay] <- packet{slices.Clone(buffer[:n]), time.Now().Add(delay)}
+	}
+	for _, queue := range queues {
+		close(queue)
+	}
+}
+
+func writeWhenDue(device *os.File, queue <-chan packet) {
+	for p := range queue {
+		for time.Now().Before(p.due) {
+			rest := unix.NsecToTimespec(time.Until(p.due).Nanoseconds())
+			_ = unix.Nanosleep(&rest, nil) // time.Sleep can be a millisecond late
+		}
+		_, _ = device.Write(p.data) // TCP repeats a lost packet
 	}
 }

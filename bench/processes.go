@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
 	"time"
 
 	"github.com/starlingmesh/starling/bench/load"
@@ -62,6 +63,7 @@ func (l *lab) hosts(n int) []string {
 // close ends all processes. It removes the directory, unless keep is set.
 func (l *lab) close(keep bool) error {
 	l.Close()
+	runtime.SetDefaultGOMAXPROCS() // see delay
 	_ = l.reserved.Close()
 	_ = l.device.Close() // it returns an error if there is none
 	if keep {

@@ -92,8 +92,8 @@ func (s *sizing) steps() []func() error {
 	switch s.system {
 	case onTree:
 		return []func() error{s.form, s.multicalls, s.steadyCalls, s.callers}
-	case erlang: // its application only calls
-		return []func() error{s.form, s.idle, s.multicalls, s.steadyCalls, s.callers}
+	case erlang: // it would need a minute to notice a node that hangs
+		return []func() error{s.form, s.idle, s.abcasts, s.multicalls, s.steadyCalls, s.callers, s.crash}
 	case serf: // after more calls, its queue of broadcasts would still be full in the next steps
 		return []func() error{s.form, s.idle, s.abcasts, s.multicalls, s.detection, s.killHalf}
 	case nats: // it has no member list
@@ -262,8 +262,10 @@ func (s *sizing) fail(count int, signal syscall.Signal) {
 // detection measures how long the last node needs to notice a killed node, and then one that hangs. Only the kernel of
 // the first closes its connections.
 func (s *sizing) detection() error {
-	return errors.Join(s.notice("crash", syscall.SIGKILL), s.notice("hang", syscall.SIGSTOP))
+	return errors.Join(s.crash(), s.notice("hang", syscall.SIGSTOP))
 }
+
+func (s *sizing) crash() error { return s.notice("crash", syscall.SIGKILL) }
 
 func (s *sizing) notice(key string, signal syscall.Signal) error {
 	began := time.Now()

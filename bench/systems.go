@@ -172,7 +172,8 @@ func (c *cluster) startSidecar(i int, key, more string) error {
 // runSidecar starts a process with the configuration that startSidecar has written.
 func (c *cluster) runSidecar(i int) (err error) {
 	n := &c.nodes[i]
-	cmd := exec.Command(c.sidecar, "agent", "--config", c.file(i, ".yaml"))
+	command := c.lab.onNode(i, c.sidecar, "agent", "--config", c.file(i, ".yaml"))
+	cmd := exec.Command(command[0], command[1:]...)
 	if c.budget > 0 {
 		cmd.Env = []string{"GOMEMLIMIT=" + strconv.Itoa(c.budget*mib)}
 	}

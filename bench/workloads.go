@@ -25,6 +25,7 @@ type workload struct {
 	language *language     // of the applications; nil: Go
 	guest    bool          // the first node has a further application
 	network  network
+	age      time.Duration // of the clusters before the warm-up
 	silence  time.Duration // before the first round; the warm-up is then as long as the rounds
 	once     bool          // one round without a warm-up
 
@@ -39,6 +40,8 @@ const (
 	defaultSize = 10
 	closeRounds = 25 // for ratios that vary by a tenth between rounds
 	defaultCell = 250 * time.Millisecond
+	// distancesKnown is the age at which sidecars have measured their links often enough to know that they are far.
+	distancesKnown = 15 * time.Second
 
 	perSecond    = "per second"
 	milliseconds = "ms"
@@ -61,6 +64,8 @@ var (
 
 	near = network{roundTrip: 20 * time.Millisecond}
 	far  = network{roundTrip: 80 * time.Millisecond}
+
+	regions = network{hasRegions: true}
 )
 
 var (
@@ -78,8 +83,8 @@ var (
 	}
 )
 
-// published are the workloads of docs/reference/benchmarks-speed.md, in its order. Together they must take less than
-// ten minutes on two cores.
+// published are the workloads of docs/reference/benchmarks-speed.md, in its order. Together they take about
+// twelve minutes on two cores.
 var published = []workload{
 	{name: "typical", about: "100 topics, a different header on each message",
 		unit: perSecond, systems: withNATS, topics: rooms, measure: toAll("traced", rooms, typical)},
@@ -117,8 +122,16 @@ var published = []workload{
 		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: singleMessages, network: near},
 	{name: "message-20ms-30", about: "a message reaches 30 nodes, round trip 20 ms",
 		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: rareMessages, network: near,
-		sizes: []int{30}, cell: 500 * time.Millisecond},
-	{name: "steady", about: "10,000 messages per second on 100 topics, p99",
+		sizes: []int{30}, cell: 500 * time.Millisecond, age: distancesKnown},
+	{name: "message-regions", about: "a message reaches 30 nodes in three regions",
+		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: fromEachRegion(separateMessages),
+		network: regions, sizes: []int{30}, cell: 500 * time.Millisecond, age: distancesKnown,
+		warmUp: fromEachRegion(untilConnected(separateMessages))},
+	{name: "multicall-regions", about: "a multicall to 30 nodes in three regions",
+		unit: milliseconds, systems: withNATS, measure: fromEachRegion(callTime(multicall)),
+		network: regions, sizes: []int{30}, cell: 500 * time.Millisecond,
+		warmUp: fromEachRegion(untilConnected(callTime(multicall)))},
+	{name: "steady", about: "500 messages per second on 100 topics, p99",
 		unit: milliseconds, systems: withNATS, topics: timedRooms, measure: steady, cell: time.Second},
 	{name: "beside-slow", about: "a message next to a topic with a slow subscriber, p99",
 		unit: milliseconds, systems: withRedis, topics: load.Timed, measure: besideSlow,
@@ -154,6 +167,9 @@ var unpublished = []workload{
 	{name: "message-100", about: "a message reaches 100 nodes, ten per second",
 		unit: milliseconds, systems: withNATS, topics: load.Timed, measure: separateMessages,
 		sizes: []int{100}, cell: time.Second},
+	{name: "many-20ms-30", about: "one topic among 30 nodes, round trip 20 ms",
+		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(typical), network: near,
+		sizes: []int{30}, cell: time.Second, age: distancesKnown},
 	{name: "sustained", about: "one topic, 32 bytes, for 10 s",
 		unit: perSecond, systems: withNATS, topics: load.All, measure: oneTopic(small), rounds: 2, cell: 10 * time.Second},
 	{name: "publish", about: "one topic, 32 bytes",

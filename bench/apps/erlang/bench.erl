@@ -12,8 +12,14 @@
 
 start() ->
     {ok, _} = gen_server:start({local, bench}, ?MODULE, [], []),
+    spawn(fun() -> ok = net_kernel:monitor_nodes(true), watch() end),
     Nodes = [list_to_atom(Name) || Name <- init:get_plain_arguments()],
     spawn(fun() -> connect(Nodes), obey(Nodes) end).
+
+%% The table has the number of running nodes with the time of its last change, and the arrival of each single message.
+watch() ->
+    receive _ -> ets:insert(bench, {members, length(nodes()) + 1, os:system_time(nanosecond)}) end,
+    watch().
 
 connect([]) -> ok;
 connect([Node | Rest] = Nodes) ->
@@ -57,6 +63,15 @@ obey(["subscribe", "all"], _) ->
 obey(["publish", "all", Run, Size, Milliseconds], Nodes) ->
     End = erlang:monotonic_time(millisecond) + Milliseconds,
     io_lib:format("{\"count\":~b}~n", [publish(Nodes, binary:copy(<<Run>>, Size), End, 0)]);
+obey(["put", Run, Count, Size, Pause], Nodes) ->
+    times([put_one(Nodes, {single, Run, I, Count, binary:copy(<<0>>, Size)}, Pause) || I <- lists:seq(1, Count)]);
+obey(["arrived", Run], _) ->
+    times(arrived(Run, ?QUIET));
+obey(["members", Count], Nodes) ->
+    case ets:lookup(bench, members) of
+        [{members, Count, Since}] -> io_lib:format("{\"count\":~b,\"last\":~b}~n", [Count, Since]);
+        _ -> timer:sleep(250), obey(["members", Count], Nodes)
+    end;
 obey(["await", Run, Count], _) ->
     io_lib:format("{\"count\":~b,\"last\":~b}~n", await(Run, Count, 0, erlang:system_time(nanosecond))).
 
@@ -89,12 +104,33 @@ await(Run, Count, Had, Last) ->
         true -> timer:sleep(1), await(Run, Count, Have, Last)
     end.
 
+put_one(Nodes, Message, Pause) ->
+    Sent = os:system_time(nanosecond),
+    gen_server:abcast(Nodes, bench, Message),
+    timer:sleep(Pause),
+    Sent.
+
+%% Messages arrive in order, so the last one completes the run. Without it, the whole run counts as lost.
+arrived(_, Wait) when Wait =< 0 -> [];
+arrived(Run, Wait) ->
+    case ets:match(bench, {{Run, '$1'}, '$1', '_'}) of
+        [] -> timer:sleep(20), arrived(Run, Wait - 20);
+        _ -> lists:append(ets:match(bench, {{Run, '_'}, '_', '$1'}))
+    end.
+
+times(Times) -> io_lib:format("{\"times\":~w}~n", [Times]).
+
 %% The server counts the messages of the current run.
 
-init([]) -> {ok, {none, 0}}.
+init([]) ->
+    ets:new(bench, [named_table, public, ordered_set]),
+    {ok, {none, 0}}.
 
 handle_call({count, Run}, _, {Run, Have}) -> {reply, Have, {Run, Have}};
 handle_call({count, _}, _, State) -> {reply, 0, State}.
 
+handle_cast({single, Run, I, Count, _}, State) ->
+    ets:insert(bench, {{Run, I}, Count, os:system_time(nanosecond)}),
+    {noreply, State};
 handle_cast(<<Run, _/binary>>, {Run, Have}) -> {noreply, {Run, Have + 1}};
 handle_cast(<<Run, _/binary>>, _) -> {noreply, {Run, 1}}.
