@@ -119,7 +119,7 @@ func TestANodeWithAnOldPeerCountsOnlyHops(t *testing.T) {
 
 // The copies of a far sender are within their limit, but its uplink is narrower, and they delay its pings.
 func TestAnOriginWithAFullUplinkReturnsToTheTree(t *testing.T) {
-	queued := append(nineTimes(ocean), nineTimes(ocean+100*time.Millisecond)[:5]...)
+	queued := append(nineTimes(ocean), nineTimes(ocean + 100*time.Millisecond)[:5]...)
 	small := protocol.CastBody{Payload: make([]byte, 256)}
 	for name, links := range map[string][][]time.Duration{
 		"one slow peer": {queued, nineTimes(ocean), nineTimes(ocean)},
