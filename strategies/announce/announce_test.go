@@ -170,7 +170,11 @@ func TestContract(t *testing.T) {
 		network := func(broken error) discoverytest.Fault {
 			return func() func() {
 				f.c.set(broken, true)
-				return func() { f.c.set(nil, false) }
+				return func() {
+					// Shorter outages in a row can lose all packets of one node, which is then rightly withdrawn.
+					time.Sleep(2 * config().Every)
+					f.c.set(nil, false)
+				}
 			}
 		}
 		noInterface := network(discovery.Classed(discovery.NotFound, "no interface"))
