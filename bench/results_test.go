@@ -153,6 +153,7 @@ func TestARunReplacesAllFiguresOfThePages(t *testing.T) {
 	run := page{
 		result("typical", 400, "NATS", 100), result("multicall", 1, "NATS", 100),
 		result("multicall-20ms", 99, "NATS", 100), result("steady", 6, "NATS", 2),
+		result("multicall-regions", 123, "NATS", 456),
 	}
 	run[0].Series[1].Lost = 7
 	if err := publish(dir, run); err != nil {
@@ -166,9 +167,8 @@ func TestARunReplacesAllFiguresOfThePages(t *testing.T) {
 	}
 	wantText(t, read(t, dir, plotFile), ">100</text>") // a hundredth of the time is 100 times the speed
 	wantText(t, text, "Machine: 7 cores,")
-	if read(t, dir, readmeFile) != read(t, root, readmeFile) {
-		t.Error("the README has changed, although it shows no figure of this run")
-	}
+	wantText(t, read(t, dir, readmeFile), "regions: multicall, ms | 120 | - | 460 | - |",
+		"regions: abcast, ms | - | - | - | - |")
 	wantText(t, read(t, dir, guidePage),
 		"| 400 per second | NATS: 100 per second, 7 lost | 4.0 × faster |",
 		"| 99 ms | NATS: 100 ms | about as fast |",
