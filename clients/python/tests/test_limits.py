@@ -1,6 +1,7 @@
 """Memory and work stay bounded."""
 
 import asyncio
+import gc
 import threading
 import tracemalloc
 from typing import Any
@@ -46,6 +47,7 @@ def test_nothing_remains_of_topics_that_were_left(app: App, monkeypatch: pytest.
             assert app.publish(f"t{i}", confirm="handler", timeout=PATIENCE)[0].ok
             app.unsubscribe(f"t{i}")
         until(lambda: sum(t.name == "starlingmesh-topic" for t in threading.enumerate()) <= 1)
+        gc.collect()  # Python keeps about 300 freed objects for reuse, until a collection at some random moment.
         snapshot = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/starlingmesh/*")])
         return len(snapshot.traces)
 
