@@ -78,7 +78,9 @@ func (s *Service) noteEarlyLocked(d *protocol.Dispatch) {
 func (a *App) catchUpLocked(method string) {
 	s := a.svc
 	if d := s.early.recoveries[method]; d != nil {
-		s.placeLocked(newTaskFor(a, d))
+		t := newTaskFor(a, d)
+		t.isRecovery = true
+		s.placeLocked(t)
 	}
 	if s.early.isLost[method] {
 		s.cfg.Reporter.Missed(method, true)
@@ -100,8 +102,13 @@ func (s *Service) catchUpDeclaredLocked() {
 		}
 		delete(s.early.isSingle, method)
 		s.cfg.Reporter.Missed(method, true)
-		for _, recovered := range s.recoveredByLocked(method) {
-			s.cfg.Reporter.Missed(recovered, true)
-		}
+		s.recoverAgainLocked(method)
+	}
+}
+
+// recoverAgainLocked makes a recovery due for all applications, because one of them has not completed it.
+func (s *Service) recoverAgainLocked(recovery string) {
+	for _, method := range s.recoveredByLocked(recovery) {
+		s.cfg.Reporter.Missed(method, true)
 	}
 }

@@ -45,6 +45,9 @@ func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *api.Error) {
 			failed = max(failed, 1)
 		}
 		s.countFailedLocked(t, protocol.AppError, failed)
+		if t.isRecovery && failed > 0 {
+			s.recoverAgainLocked(t.method)
+		}
 		return false, nil
 	}
 	if late {

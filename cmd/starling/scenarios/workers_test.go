@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -109,6 +110,34 @@ func TestALateWorkerGetsTheRecoveryAfterACrash(t *testing.T) {
 
 			wantWorkers(t, "0 deleted, 1 cleared", punctual)
 			wantWorkers(t, c.want, late)
+		})
+	}
+}
+
+// The recovery has succeeded on the punctual worker, so only the sidecar knows that the late one still needs it.
+func TestARecoveryThatFailsOnALateWorkerIsTriedAgain(t *testing.T) {
+	for _, method := range []string{"delete", "clear"} {
+		o := nodetest.Options{Nodes: 2, NoApps: true, Config: "recover: {" + method + ": clear}"}
+		inCluster(t, o, func(t *testing.T, w world) {
+			startWorker(w, client.HandlerOptions{})
+			w.Sleep(time.Minute)
+			w.Node(2).Stop()
+			w.Node(2).Start()
+			w.Sleep(3 * time.Second)
+			w.must(w.Node(1), "multicall clear --node node-2 --applications all")
+
+			var runs atomic.Int64
+			w.Node(2).Connect(client.Options{}).Serve("clear", func(context.Context, *client.Request) (client.Payload, error) {
+				if runs.Add(1) == 1 {
+					return client.Payload{}, errors.New("the cache is not ready")
+				}
+				return client.Payload{}, nil
+			})
+			w.Sleep(time.Minute)
+
+			if runs.Load() != 2 {
+				t.Errorf("the recovery of %s ran %d times on the late worker, want 2", method, runs.Load())
+			}
 		})
 	}
 }
