@@ -71,12 +71,14 @@ func TestAWatchReportsEachIncarnationOnce(t *testing.T) { // D11, M11
 		self, b := newTestMember(1, "a"), newTestMember(2, "b")
 		refuted := newTestMember(2, "b", func(m *protocol.Member) { m.Entry.Version++ })
 		tagged := newTestMember(2, "b", func(m *protocol.Member) { m.Entry.Tags = []protocol.Tag{{Key: "role"}} })
+		draining := newTestMember(2, "b", func(m *protocol.Member) { m.Entry.Draining = true })
 		for _, step := range []struct {
 			members []*protocol.Member
 			want    string
 		}{
 			{[]*protocol.Member{self, b, newTestMember(3, "c", suspect)}, "suspect c"},
 			{[]*protocol.Member{self, refuted, newTestMember(3, "c")}, "updated c"},
+			{[]*protocol.Member{self, draining, newTestMember(3, "c")}, "updated b"}, // its keys get other owners
 			{[]*protocol.Member{self, tagged, newTestMember(3, "c", suspect)}, "updated b, suspect c"},
 			{[]*protocol.Member{self, b, newTestMember(3, "c", returned)}, "updated b, updated c"},
 			{[]*protocol.Member{self, b, newTestMember(3, "c", returned, down)}, "down c"},
