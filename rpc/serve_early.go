@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
@@ -26,7 +27,10 @@ type early struct {
 	recoveries map[string]*protocol.Dispatch
 	// isSingle has the methods with a request that only one application got. A late one may declare that all need it.
 	isSingle map[string]bool
-	isOver   bool
+	// hasReload means that a method that is its own recovery was called. It must end before later purges begin, and
+	// only recoveries keep that order. So no further request is kept.
+	hasReload bool
+	isOver    bool
 }
 
 // isEarlyLocked reports whether an application that connects now may have served the previous sidecar. If so, it
@@ -61,15 +65,26 @@ func (s *Service) noteEarlyLocked(d *protocol.Dispatch) {
 	e := &s.early
 	method := d.Request.Method
 	size := delivery.Size(&d.Request) + frameSize
+	recovered := s.recoveredByLocked(method)
+	e.hasReload = e.hasReload || slices.Contains(recovered, method)
 	switch {
-	case len(d.Request.Payload) == 0 && len(s.recoveredByLocked(method)) > 0:
+	case e.hasReload:
+		e.lose(method)
+	case len(d.Request.Payload) == 0 && len(recovered) > 0:
 		e.recoveries[method] = &protocol.Dispatch{From: d.From, Request: protocol.Request{Method: method}}
 	case d.Request.Mode == protocol.ModeCall && e.bytes+size <= earlyBytesMax && s.cfg.Reporter.Repeats(method):
 		kept := *d
 		kept.Request.Payload = bytes.Clone(d.Request.Payload) // the original can be a part of a much larger buffer
 		e.kept = append(e.kept, kept)
 		e.bytes += size
-	case len(e.isLost) < missedMax:
+	default:
+		e.lose(method)
+	}
+}
+
+// lose notes a request that is not kept.
+func (e *early) lose(method string) {
+	if len(e.isLost) < missedMax {
 		e.isLost[method] = true
 	}
 }
@@ -83,7 +98,7 @@ func (a *App) catchUpLocked(method string) {
 		s.placeLocked(t)
 	}
 	if s.early.isLost[method] {
-		s.cfg.Reporter.Missed(method, true)
+		s.recoverAllLocked(method)
 		return
 	}
 	for _, d := range s.early.kept {
@@ -101,14 +116,17 @@ func (s *Service) catchUpDeclaredLocked() {
 			continue
 		}
 		delete(s.early.isSingle, method)
-		s.cfg.Reporter.Missed(method, true)
-		s.recoverAgainLocked(method)
+		s.recoverAllLocked(method)
 	}
 }
 
-// recoverAgainLocked makes a recovery due for all applications, because one of them has not completed it.
-func (s *Service) recoverAgainLocked(recovery string) {
-	for _, method := range s.recoveredByLocked(recovery) {
-		s.cfg.Reporter.Missed(method, true)
+// recoverAllLocked is called when one application has missed a request. All get the recovery of its method, or the
+// method itself if it is a recovery.
+func (s *Service) recoverAllLocked(method string) {
+	s.cfg.Reporter.Missed(method, true)
+	for _, recovered := range s.recoveredByLocked(method) {
+		if recovered != method {
+			s.cfg.Reporter.Missed(recovered, true)
+		}
 	}
 }

@@ -46,7 +46,7 @@ func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *api.Error) {
 		}
 		s.countFailedLocked(t, protocol.AppError, failed)
 		if t.isRecovery && failed > 0 {
-			s.recoverAgainLocked(t.method)
+			s.recoverAllLocked(t.method)
 		}
 		return false, nil
 	}

@@ -142,6 +142,53 @@ func TestARecoveryThatFailsOnALateWorkerIsTriedAgain(t *testing.T) {
 	}
 }
 
+// A cache refills from its worker's prices. If it is purged before the reload has ended, it keeps an old one.
+func TestALateWorkerReloadsBeforeItsCacheIsPurged(t *testing.T) {
+	for _, c := range []struct{ name, repeat, purge string }{
+		{"a purge", "", "delete"},
+		{"a repeated purge", "repeat: [delete]", "delete"},
+		{"a recovery", "", "clear"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			config := "recover: {reload: reload, delete: clear}\n" + c.repeat
+			inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: config}, func(t *testing.T, w world) {
+				startReloadingWorker(w)
+				w.Sleep(time.Minute)
+				w.Node(2).Stop()
+				w.Node(2).Start()
+				w.Sleep(3 * time.Second)
+				w.must(w.Node(1), "multicall reload --node node-2 --applications all")
+				w.must(w.Node(1), "multicall --node node-2 --applications all "+c.purge)
+
+				isFresh := startReloadingWorker(w)
+				w.Sleep(time.Minute)
+
+				if !isFresh.Load() {
+					t.Error("the cache of the late worker was not purged after its reload")
+				}
+			})
+		})
+	}
+}
+
+// startReloadingWorker connects a worker with a slow reload to node-2. The result says whether a purge has followed it.
+func startReloadingWorker(w world) *atomic.Bool {
+	var isLoaded, isFresh atomic.Bool
+	purge := func(context.Context, *client.Request) (client.Payload, error) {
+		isFresh.Store(isLoaded.Load())
+		return client.Payload{}, nil
+	}
+	app := w.Node(2).Connect(client.Options{})
+	app.Serve("reload", func(context.Context, *client.Request) (client.Payload, error) {
+		<-time.After(3 * time.Second)
+		isLoaded.Store(true)
+		return client.Payload{}, nil
+	})
+	app.Serve("delete", purge)
+	app.Serve("clear", purge)
+	return &isFresh
+}
+
 // During a deployment, the first worker that finds a new sidecar can be an old one, which declares nothing.
 func TestALateWorkerThatBringsTheDeclarationIsRecovered(t *testing.T) {
 	inCluster(t, callerRecovers, func(t *testing.T, w world) {
