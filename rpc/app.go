@@ -46,7 +46,8 @@ type App struct {
 	delays  delays
 	sending int // started messages that do not count as open calls
 
-	requests taskQueue
+	requests    taskQueue
+	afterReload map[string]early // for each reload that it has missed, what else it had missed
 
 	topics          subscriptions
 	filter          flow.Filter     // of topics; empty until topicFilter needs it
@@ -74,6 +75,7 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 		svc: s, name: truncate(hello.GetApplication(), protocol.MaxName), uid: uid, memory: s.cfg.Memory.User(uid), entries: s.Entries.NewHolder(uid),
 		inbox: newInbox(), updates: make(chan *starlingv1.ServerFrame, 1), calls: map[uint32]func(){},
 		confirms: map[uint32]*confirm{}, isolates: hello.GetIsolation(), pid: hello.GetPid(),
+		afterReload: map[string]early{},
 		requests: taskQueue{
 			credit:   min(int(cmp.Or(hello.GetRequests(), requestsDefault)), s.cfg.HandlersMax),
 			bytesMax: s.cfg.QueueBytes,

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"bytes"
-	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
@@ -12,7 +11,7 @@ import (
 
 // After a restart of the sidecar, its applications connect one after another. A request for all of them succeeds on
 // those that are there, so only this node knows that a later one has missed it. That one gets the request if the method
-// may be repeated, or if it is a recovery. Otherwise all get the recovery.
+// may be repeated, or if it is a recovery other than a reload. Otherwise all get the recovery.
 
 // earlyBytesMax limits the requests that wait for late applications. Beyond it, the recovery takes their place.
 const earlyBytesMax = 1 << 20
@@ -27,10 +26,7 @@ type early struct {
 	recoveries map[string]*protocol.Dispatch
 	// isSingle has the methods with a request that only one application got. A late one may declare that all need it.
 	isSingle map[string]bool
-	// hasReload means that a method that is its own recovery was called. It must end before later purges begin, and
-	// only recoveries keep that order. So no further request is kept.
-	hasReload bool
-	isOver    bool
+	isOver   bool
 }
 
 // isEarlyLocked reports whether an application that connects now may have served the previous sidecar. If so, it
@@ -65,46 +61,63 @@ func (s *Service) noteEarlyLocked(d *protocol.Dispatch) {
 	e := &s.early
 	method := d.Request.Method
 	size := delivery.Size(&d.Request) + frameSize
-	recovered := s.recoveredByLocked(method)
-	e.hasReload = e.hasReload || slices.Contains(recovered, method)
 	switch {
-	case e.hasReload:
-		e.lose(method)
-	case len(d.Request.Payload) == 0 && len(recovered) > 0:
-		e.recoveries[method] = &protocol.Dispatch{From: d.From, Request: protocol.Request{Method: method}}
+	case len(d.Request.Payload) == 0 && len(s.recoveredByLocked(method)) > 0 && !s.isReloadLocked(method):
+		request := protocol.Request{Mode: protocol.ModeCall, Method: method}
+		e.recoveries[method] = &protocol.Dispatch{From: d.From, Request: request, Budget: MaxTimeout}
 	case d.Request.Mode == protocol.ModeCall && e.bytes+size <= earlyBytesMax && s.cfg.Reporter.Repeats(method):
 		kept := *d
 		kept.Request.Payload = bytes.Clone(d.Request.Payload) // the original can be a part of a much larger buffer
 		e.kept = append(e.kept, kept)
 		e.bytes += size
-	default:
-		e.lose(method)
+	case len(e.isLost) < missedMax:
+		e.isLost[method] = true
 	}
 }
 
-// lose notes a request that is not kept.
-func (e *early) lose(method string) {
-	if len(e.isLost) < missedMax {
-		e.isLost[method] = true
-	}
+// isReloadLocked reports whether a method is its own recovery.
+func (s *Service) isReloadLocked(method string) bool {
+	return s.recoveriesLocked(s.mesh.Roster())[method] == method
 }
 
 // catchUpLocked is called when an application begins to serve a method.
 func (a *App) catchUpLocked(method string) {
 	s := a.svc
-	if d := s.early.recoveries[method]; d != nil {
-		t := newTaskFor(a, d)
-		t.isRecovery = true
-		s.placeLocked(t)
-	}
-	if s.early.isLost[method] {
-		s.recoverAllLocked(method)
+	a.copyLocked(&s.early, method)
+	if !s.early.isLost[method] {
 		return
 	}
-	for _, d := range s.early.kept {
-		if d.Request.Method == method {
-			s.placeLocked(newTaskFor(a, &d))
+	s.cfg.Reporter.Missed(method, true)
+	if s.isReloadLocked(method) {
+		a.afterReload[method] = s.early
+	}
+}
+
+// copyLocked gives a late application the requests of a method that were kept. A reload has none.
+func (a *App) copyLocked(e *early, method string) {
+	if d := e.recoveries[method]; d != nil {
+		t := newTask(d)
+		t.only = a
+		t.isRecovery = true
+		a.svc.placeLocked(t)
+	}
+	for _, d := range e.kept {
+		if d.Request.Method == method && !e.isLost[method] {
+			a.svc.placeLocked(newTaskFor(a, &d))
 		}
+	}
+}
+
+// succeededLocked is called after each request that an application has handled without an error. If it was a reload
+// that the application had missed, its cache can have refilled from old data. So it gets its copies again.
+func (a *App) succeededLocked(reload string) {
+	e, hasMissed := a.afterReload[reload]
+	if !hasMissed {
+		return
+	}
+	delete(a.afterReload, reload)
+	for _, method := range a.registered.methods {
+		a.copyLocked(&e, method)
 	}
 }
 

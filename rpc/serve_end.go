@@ -39,15 +39,15 @@ func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *api.Error) {
 	}
 	s.endTaskLocked(t)
 	s.handlerTimes.ObserveMany(t.method, result.Outcome.String(), time.Since(t.taken)/time.Duration(t.messages), t.messages)
+	if len(a.afterReload) > 0 && hasSucceeded(result) {
+		a.succeededLocked(t.method)
+	}
 	if t.oneWay {
 		failed := int(min(r.GetFailed(), uint32(t.messages)))
 		if r.GetError() != nil {
 			failed = max(failed, 1)
 		}
 		s.countFailedLocked(t, protocol.AppError, failed)
-		if t.isRecovery && failed > 0 {
-			s.recoverAllLocked(t.method)
-		}
 		return false, nil
 	}
 	if late {
@@ -182,7 +182,18 @@ func (s *Service) endRequestLocked(t *task, r protocol.Result) {
 		s.joinLocked(t, r)
 		return
 	}
+	if t.isRecovery {
+		if !hasSucceeded(r) {
+			s.recoverAllLocked(t.method)
+		}
+		return
+	}
 	s.submitResultsLocked(t.call, t.withUnasked(r), t.messages)
+}
+
+// hasSucceeded reports whether the handler has replied without an error.
+func hasSucceeded(r protocol.Result) bool {
+	return r.Outcome == protocol.Replied || r.Outcome == protocol.ResultLost
 }
 
 // cancelDispatchLocked ends a request whose caller no longer waits. If the application has received the request

@@ -67,7 +67,7 @@ func (s *Service) enqueueLocked(t *task, a *App) bool {
 		from := flow.Source{Node: t.origin, Address: delivery.MethodAddress(t.method)}
 		s.courier.queued(&q.load, &q.account, from, t.size)
 	}
-	if !t.oneWay && t.all == nil {
+	if !t.oneWay && t.all == nil && !t.isRecovery {
 		s.tasks[t.call] = t
 	}
 	if q.hasCredit() {
@@ -87,6 +87,7 @@ func (a *App) adoptLocked(t *task) {
 // notPlacedLocked ends a request that is in no queue.
 func (s *Service) notPlacedLocked(t *task, r protocol.Result) {
 	switch {
+	case t.isRecovery: // it has no call either
 	case t.call == protocol.CallID{}: // a broadcast is also sent to nodes that it is not meant for
 		s.countManyLocked("dropped", "cast_"+r.Outcome.String(), t.messages)
 		s.missBroadcastLocked(t.method, uint64(t.messages), t.isForAll)
@@ -176,7 +177,7 @@ func (a *App) returnUnservedLocked() {
 // placeAgainLocked passes a request that its application did not receive to another one. If every application was
 // asked, it ends the request.
 func (s *Service) placeAgainLocked(t *task) {
-	isSpared := t.isDeclared && t.app.hasUnregistered() && len(s.methods[t.method]) > 0
+	isSpared := (t.isDeclared || t.isRecovery) && t.app.hasUnregistered() && len(s.methods[t.method]) > 0
 	if isSpared { // the other applications have their own copies, so none has missed the message
 		return
 	}

@@ -127,7 +127,11 @@ func TestARecoveryThatFailsOnALateWorkerIsTriedAgain(t *testing.T) {
 			w.must(w.Node(1), "multicall clear --node node-2 --applications all")
 
 			var runs atomic.Int64
-			w.Node(2).Connect(client.Options{}).Serve("clear", func(context.Context, *client.Request) (client.Payload, error) {
+			late := w.Node(2).Connect(client.Options{})
+			late.Serve("clear", func(_ context.Context, r *client.Request) (client.Payload, error) {
+				if r.OneWay {
+					t.Error("the recovery is a one-way request, whose error a worker that uses Poll cannot report")
+				}
 				if runs.Add(1) == 1 {
 					return client.Payload{}, errors.New("the cache is not ready")
 				}
@@ -142,17 +146,44 @@ func TestARecoveryThatFailsOnALateWorkerIsTriedAgain(t *testing.T) {
 	}
 }
 
+func TestALateWorkerThatClosesBeforeItsRecoveryFlushesNobody(t *testing.T) {
+	inCluster(t, callerRecovers, func(t *testing.T, w world) {
+		punctual := startWorker(w, client.HandlerOptions{})
+		w.Sleep(time.Minute)
+		w.Node(2).Stop()
+		w.Node(2).Start()
+		w.Sleep(3 * time.Second)
+		w.must(w.Node(1), "multicall clear --node node-2 --applications all")
+
+		busy := func(context.Context, *client.Request) (client.Payload, error) {
+			<-time.After(2 * time.Second)
+			return client.Payload{}, nil
+		}
+		late := w.Node(2).Connect(client.Options{Handlers: 1})
+		late.Serve("job", busy)
+		w.must(w.Node(2), "cast node-2 job")
+		late.Serve("clear", busy)
+		check(t, late.Drain(t.Context()))
+		w.Sleep(time.Minute)
+
+		wantWorkers(t, "0 deleted, 1 cleared", punctual)
+	})
+}
+
 // A cache refills from its worker's prices. If it is purged before the reload has ended, it keeps an old one.
-func TestALateWorkerReloadsBeforeItsCacheIsPurged(t *testing.T) {
-	for _, c := range []struct{ name, repeat, purge string }{
-		{"a purge", "", "delete"},
-		{"a repeated purge", "repeat: [delete]", "delete"},
-		{"a recovery", "", "clear"},
+func TestALateWorkerIsPurgedAfterItsReload(t *testing.T) {
+	for _, c := range []struct {
+		name, repeat, purge string
+		punctual            int64 // purges of the worker that has missed nothing
+	}{
+		{"a purge", "", "delete", 2}, // only a recovery for all makes up for it
+		{"a repeated purge", "repeat: [delete]", "delete", 1},
+		{"a recovery", "", "clear", 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			config := "recover: {reload: reload, delete: clear}\n" + c.repeat
 			inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: config}, func(t *testing.T, w world) {
-				startReloadingWorker(w)
+				punctual := startReloadingWorker(w)
 				w.Sleep(time.Minute)
 				w.Node(2).Stop()
 				w.Node(2).Start()
@@ -160,33 +191,61 @@ func TestALateWorkerReloadsBeforeItsCacheIsPurged(t *testing.T) {
 				w.must(w.Node(1), "multicall reload --node node-2 --applications all")
 				w.must(w.Node(1), "multicall --node node-2 --applications all "+c.purge)
 
-				isFresh := startReloadingWorker(w)
-				w.Sleep(time.Minute)
+				late := startReloadingWorker(w)
+				w.Sleep(2 * time.Minute)
 
-				if !isFresh.Load() {
+				if !late.isFresh.Load() {
 					t.Error("the cache of the late worker was not purged after its reload")
+				}
+				if punctual.purges.Load() != c.punctual {
+					t.Errorf("the punctual worker was purged %d times, want %d", punctual.purges.Load(), c.punctual)
 				}
 			})
 		})
 	}
 }
 
-// startReloadingWorker connects a worker with a slow reload to node-2. The result says whether a purge has followed it.
-func startReloadingWorker(w world) *atomic.Bool {
-	var isLoaded, isFresh atomic.Bool
+// A reloadingWorker has a slow reload, and is fresh if its last purge has followed one.
+type reloadingWorker struct {
+	isLoaded, isFresh atomic.Bool
+	purges            atomic.Int64
+}
+
+// startReloadingWorker connects one to node-2.
+func startReloadingWorker(w world) *reloadingWorker {
+	r := &reloadingWorker{}
 	purge := func(context.Context, *client.Request) (client.Payload, error) {
-		isFresh.Store(isLoaded.Load())
+		r.purges.Add(1)
+		r.isFresh.Store(r.isLoaded.Load())
 		return client.Payload{}, nil
 	}
 	app := w.Node(2).Connect(client.Options{})
 	app.Serve("reload", func(context.Context, *client.Request) (client.Payload, error) {
 		<-time.After(3 * time.Second)
-		isLoaded.Store(true)
+		r.isLoaded.Store(true)
 		return client.Payload{}, nil
 	})
 	app.Serve("delete", purge)
 	app.Serve("clear", purge)
-	return &isFresh
+	return r
+}
+
+func TestAReloadThatALateWorkerDoesNotServeFlushesNobody(t *testing.T) {
+	config := "recover: {reload: reload, delete: clear}\nrepeat: [delete]"
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: config}, func(t *testing.T, w world) {
+		startReloadingWorker(w)
+		w.Sleep(time.Minute)
+		w.Node(2).Stop()
+		w.Node(2).Start()
+		w.Sleep(3 * time.Second)
+		w.must(w.Node(1), "multicall reload --node node-2 --applications all")
+		w.must(w.Node(1), "multicall delete --node node-2 --applications all")
+
+		late := startWorker(w, client.HandlerOptions{})
+		w.Sleep(2 * time.Minute)
+
+		wantWorkers(t, "1 deleted, 0 cleared", late)
+	})
 }
 
 // During a deployment, the first worker that finds a new sidecar can be an old one, which declares nothing.
