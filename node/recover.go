@@ -16,6 +16,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/internal/base/panics"
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/api"
@@ -27,9 +28,7 @@ const (
 	// recoverEvery is the least time between two steps of the machine, and recoverSlowlyEvery that at recovery.Slow.
 	recoverEvery       = 100 * time.Millisecond
 	recoverSlowlyEvery = time.Second
-	// recoveryTimeout is the timeout of a recovery whose route has none.
-	recoveryTimeout = 10 * time.Second
-	recoveryOrigin  = "recovery"
+	recoveryOrigin     = "recovery"
 	// failuresMax limits the failed calls that wait for their line in the log. Further ones get none.
 	failuresMax = 64
 	// firstMarkRef keeps the references of these writes apart from those of package buckets, which count from 1.
@@ -70,7 +69,7 @@ func newRecoverer(n *Node, budget *memory.Budget, path string) *recoverer {
 
 func timeoutOf(m *protocol.Member, method string) time.Duration {
 	offer := forward.OfferOf(m.Entry.Groups, method)
-	return cmp.Or(offer.CallTimeout(), recoveryTimeout)
+	return cmp.Or(offer.CallTimeout(), restart.RecoveryTimeout)
 }
 
 // update changes the machine, and wakes run if it needs steps sooner than before.

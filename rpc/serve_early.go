@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"bytes"
+	"maps"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
@@ -64,7 +65,7 @@ func (s *Service) noteEarlyLocked(d *protocol.Dispatch) {
 	switch {
 	case len(d.Request.Payload) == 0 && len(s.recoveredByLocked(method)) > 0 && !s.isReloadLocked(method):
 		request := protocol.Request{Mode: protocol.ModeCall, Method: method}
-		e.recoveries[method] = &protocol.Dispatch{From: d.From, Request: request, Budget: MaxTimeout}
+		e.recoveries[method] = &protocol.Dispatch{From: d.From, Request: request, Budget: restart.RecoveryTimeout}
 	case d.Request.Mode == protocol.ModeCall && e.bytes+size <= earlyBytesMax && s.cfg.Reporter.Repeats(method):
 		kept := *d
 		kept.Request.Payload = bytes.Clone(d.Request.Payload) // the original can be a part of a much larger buffer
@@ -89,7 +90,9 @@ func (a *App) catchUpLocked(method string) {
 	}
 	s.cfg.Reporter.Missed(method, true)
 	if s.isReloadLocked(method) {
-		a.afterReload[method] = s.early
+		missed := s.early
+		missed.isLost = maps.Clone(missed.isLost) // a request that is lost later has reached this application
+		a.afterReload[method] = missed
 	}
 }
 

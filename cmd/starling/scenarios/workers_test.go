@@ -128,7 +128,10 @@ func TestARecoveryThatFailsOnALateWorkerIsTriedAgain(t *testing.T) {
 
 			var runs atomic.Int64
 			late := w.Node(2).Connect(client.Options{})
-			late.Serve("clear", func(_ context.Context, r *client.Request) (client.Payload, error) {
+			late.Serve("clear", func(ctx context.Context, r *client.Request) (client.Payload, error) {
+				if end, _ := ctx.Deadline(); time.Until(end) > 10*time.Second {
+					t.Errorf("the recovery has %v; a dead worker that uses Poll is kept that long", time.Until(end))
+				}
 				if r.OneWay {
 					t.Error("the recovery is a one-way request, whose error a worker that uses Poll cannot report")
 				}
@@ -228,6 +231,28 @@ func startReloadingWorker(w world) *reloadingWorker {
 	app.Serve("delete", purge)
 	app.Serve("clear", purge)
 	return r
+}
+
+// The abcast cannot be kept, but the late worker has not missed it.
+func TestAnAbcastDoesNotCancelThePurgesAfterAReload(t *testing.T) {
+	config := "recover: {reload: reload, delete: clear}\nrepeat: [delete]"
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, Config: config}, func(t *testing.T, w world) {
+		startReloadingWorker(w)
+		w.Sleep(time.Minute)
+		w.Node(2).Stop()
+		w.Node(2).Start()
+		w.Sleep(3 * time.Second)
+		w.must(w.Node(1), "multicall reload --node node-2 --applications all")
+		w.must(w.Node(1), "multicall delete --node node-2 --applications all")
+		late := startReloadingWorker(w)
+
+		w.must(w.Node(1), "abcast delete --applications all")
+		w.Sleep(2 * time.Minute)
+
+		if !late.isFresh.Load() {
+			t.Error("the cache of the late worker was not purged after its reload")
+		}
+	})
 }
 
 func TestAReloadThatALateWorkerDoesNotServeFlushesNobody(t *testing.T) {

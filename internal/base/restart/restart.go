@@ -64,6 +64,8 @@ const (
 	// previous sidecar. A later one counts as a new process, which has missed nothing. It is also the age at
 	// which a sidecar's note of the serving members expires.
 	Arrival = 10 * RetryMax
+	// RecoveryTimeout is the timeout of a recovery whose route has none, and of its copy for a late application.
+	RecoveryTimeout = 10 * time.Second
 	// ExpectedBack is the longest time in which a sidecar that has left, or a method that was withdrawn, is expected back.
 	ExpectedBack = 10 * time.Minute
 )
