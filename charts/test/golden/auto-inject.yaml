@@ -8,8 +8,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
 spec:
   failurePolicy: Fail
@@ -110,7 +110,7 @@ spec:
             JSONPatch{op: "add", path: "/spec/initContainers/0", value: {
               "args": dyn(["agent", "--wait-for-name", "1m"]),
               "env": dyn([{"name": dyn("GOMEMLIMIT"), "valueFrom": dyn({"resourceFieldRef": dyn({"containerName": dyn("starling"), "divisor": dyn("1"), "resource": dyn("limits.memory")})})}, {"name": dyn("STARLING_POD"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.name")})})}, {"name": dyn("STARLING_NAMESPACE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.namespace")})})}, {"name": dyn("STARLING_NAME"), "value": dyn("$(STARLING_POD).$(STARLING_NAMESPACE)")}, {"name": dyn("STARLING_LOG_LEVEL"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.annotations['starlingmesh.github.io/log-level']")})})}, {"name": dyn("STARLING_ZONE"), "valueFrom": dyn({"fieldRef": dyn({"fieldPath": dyn("metadata.labels['topology.kubernetes.io/zone']")})})}, {"name": dyn("STARLING_ADMIN_SOCKET"), "value": dyn("/run/starling-admin/admin.sock")}, {"name": dyn("STARLING_FORWARD_FILE"), "value": dyn("/etc/starling/forward.yaml")}, {"name": dyn("STARLING_LATEST_CONFIG"), "value": dyn("/etc/starling/newest.yaml:/etc/starling/latest.yaml:/etc/starling/shared.yaml")}]),
-              "image": dyn("mirror.example.com/starlingmesh/starling:0.13.0"),
+              "image": dyn("mirror.example.com/starlingmesh/starling:0.14.0"),
               "imagePullPolicy": dyn("IfNotPresent"),
               "lifecycle": dyn({"preStop": dyn({"exec": dyn({"command": dyn(["/starling", "drain", "--terminating"])})})}),
               "livenessProbe": dyn({"failureThreshold": dyn(3), "httpGet": dyn({"path": dyn("/livez"), "port": dyn(7828)}), "initialDelaySeconds": dyn(300), "periodSeconds": dyn(10), "timeoutSeconds": dyn(5)}),
@@ -169,8 +169,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
 spec:
   policyName: "shop.cart-starling"
@@ -191,8 +191,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
   annotations:
     starlingmesh.github.io/needs: "e0c6bbab97cc6fa7"
@@ -261,7 +261,7 @@ data:
     spec:
       initContainers:
         - name: starling
-          image: "mirror.example.com/starlingmesh/starling:0.13.0"
+          image: "mirror.example.com/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -379,8 +379,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
   annotations:
     starlingmesh.github.io/needs: "e0c6bbab97cc6fa7"
@@ -449,7 +449,7 @@ data:
     spec:
       initContainers:
         - name: starling
-          image: "mirror.example.com/starlingmesh/starling:0.13.0"
+          image: "mirror.example.com/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -570,8 +570,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -614,8 +614,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -658,8 +658,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -702,8 +702,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -746,8 +746,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -790,8 +790,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
     team: platform
   annotations:
@@ -833,8 +833,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -850,8 +850,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -870,8 +870,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
 rules:
   - apiGroups: ["discovery.k8s.io"]
@@ -887,8 +887,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -910,8 +910,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -930,8 +930,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
 spec:
   clusterIP: None
@@ -952,8 +952,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     team: platform
 spec:
   clusterIP: None
@@ -974,8 +974,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/cluster: cart-starling
     team: platform
   annotations:
@@ -991,7 +991,7 @@ spec:
     - name: "mirror"
   initContainers:
     - name: starling
-      image: "mirror.example.com/starlingmesh/starling:0.13.0"
+      image: "mirror.example.com/starlingmesh/starling:0.14.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -1061,7 +1061,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "mirror.example.com/starlingmesh/starling:0.13.0"
+      image: "mirror.example.com/starlingmesh/starling:0.14.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

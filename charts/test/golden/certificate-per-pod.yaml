@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
   annotations:
     starlingmesh.github.io/needs: "176e68e537c38b92"
     starlingmesh.github.io/current: "true"
@@ -76,7 +76,7 @@ data:
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -195,8 +195,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   replicas: 5
   selector:
@@ -210,8 +210,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.13.0
-        helm.sh/chart: starling-0.13.0
+        app.kubernetes.io/version: 0.14.0
+        helm.sh/chart: starling-0.14.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: 70d3e37f161c65ba
@@ -245,7 +245,7 @@ spec:
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -312,7 +312,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -386,8 +386,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -428,8 +428,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -470,8 +470,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -511,8 +511,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -527,8 +527,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -548,8 +548,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -569,8 +569,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
@@ -583,7 +583,7 @@ spec:
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:0.13.0"
+      image: "ghcr.io/starlingmesh/starling:0.14.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -650,7 +650,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:0.13.0"
+      image: "ghcr.io/starlingmesh/starling:0.14.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

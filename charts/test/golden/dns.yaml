@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
   annotations:
     starlingmesh.github.io/needs: "a2d394c1eb215e98"
     starlingmesh.github.io/current: "true"
@@ -68,7 +68,7 @@ data:
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -177,8 +177,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   replicas: 5
   selector:
@@ -192,8 +192,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.13.0
-        helm.sh/chart: starling-0.13.0
+        app.kubernetes.io/version: 0.14.0
+        helm.sh/chart: starling-0.14.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: 5f6c1f3e042abb93
@@ -223,7 +223,7 @@ spec:
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -288,7 +288,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -354,8 +354,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -392,8 +392,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -430,8 +430,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -469,8 +469,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -490,8 +490,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
@@ -504,7 +504,7 @@ spec:
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:0.13.0"
+      image: "ghcr.io/starlingmesh/starling:0.14.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -569,7 +569,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:0.13.0"
+      image: "ghcr.io/starlingmesh/starling:0.14.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:

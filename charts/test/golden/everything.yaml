@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
   annotations:
     starlingmesh.github.io/needs: "2e8a61326afbac20"
     starlingmesh.github.io/current: "true"
@@ -195,8 +195,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   replicas: 3
   selector:
@@ -210,8 +210,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.13.0
-        helm.sh/chart: starling-0.13.0
+        app.kubernetes.io/version: 0.14.0
+        helm.sh/chart: starling-0.14.0
         starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
         team: cart
       annotations:
@@ -406,8 +406,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     prometheus: main
 spec:
   # Alert rules for Prometheus. To use them without the chart, add this file to rule_files.
@@ -560,9 +560,9 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
+    app.kubernetes.io/version: 0.14.0
     grafana_dashboard: "1"
-    helm.sh/chart: starling-0.13.0
+    helm.sh/chart: starling-0.14.0
 data:
   starling.json: |
     {
@@ -1001,8 +1001,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   podSelector:
     matchLabels:
@@ -1035,8 +1035,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: a-name-that-is-much-longer-than-kubernetes-would-ever
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -1077,8 +1077,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     prometheus: main
 spec:
   selector:
@@ -1101,8 +1101,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -1117,8 +1117,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1138,8 +1138,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
   annotations:
     a: b
 spec:
@@ -1161,8 +1161,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/cluster: a-name-that-is-much-longer-than-kubernetes-would-ever
   annotations:
     helm.sh/hook: test

@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
   annotations:
     starlingmesh.github.io/needs: "a2d394c1eb215e98"
     starlingmesh.github.io/current: "true"
@@ -70,7 +70,7 @@ data:
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -181,8 +181,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   replicas: 5
   selector:
@@ -196,8 +196,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.13.0
-        helm.sh/chart: starling-0.13.0
+        app.kubernetes.io/version: 0.14.0
+        helm.sh/chart: starling-0.14.0
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: 2e1ec7b019d24557
@@ -228,7 +228,7 @@ spec:
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -295,7 +295,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:0.13.0"
+          image: "ghcr.io/starlingmesh/starling:0.14.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -360,8 +360,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   podSelector:
     matchLabels:
@@ -399,8 +399,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -438,8 +438,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -477,8 +477,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -517,8 +517,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -539,8 +539,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.13.0
-    helm.sh/chart: starling-0.13.0
+    app.kubernetes.io/version: 0.14.0
+    helm.sh/chart: starling-0.14.0
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
@@ -553,7 +553,7 @@ spec:
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:0.13.0"
+      image: "ghcr.io/starlingmesh/starling:0.14.0"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -620,7 +620,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:0.13.0"
+      image: "ghcr.io/starlingmesh/starling:0.14.0"
       imagePullPolicy: IfNotPresent
       resources:
         limits:
