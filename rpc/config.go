@@ -125,7 +125,7 @@ func (c *Config) Check() error {
 
 // Revision is the revision of the API. Increase it when a request gets a field that an older sidecar must not ignore, and let the client
 // libraries check it.
-const Revision = 9
+const Revision = 10
 
 const (
 	// MetadataMax is the maximum number of key-value pairs that an application can add to a request.

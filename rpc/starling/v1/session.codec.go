@@ -383,6 +383,12 @@ func (m *Hello) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.LastNodeId != "" {
+		e.Text(10, m.LastNodeId)
+	}
+	if m.StartedAt != 0 {
+		e.Number(9, uint64(m.StartedAt))
+	}
 	if m.Pid != 0 {
 		e.Number(8, uint64(m.Pid))
 	}
@@ -429,6 +435,10 @@ func (m *Hello) Decode(d *codec.Decoder) {
 			m.OwnMetadata = d.Bool()
 		case 8<<3 | 0:
 			m.Pid = uint32(d.Number())
+		case 9<<3 | 0:
+			m.StartedAt = int64(d.Number())
+		case 10<<3 | 2:
+			m.LastNodeId = d.Text()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

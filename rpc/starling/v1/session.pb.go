@@ -650,7 +650,13 @@ type Hello struct {
 	// With batches: the application also accepts those with Event.own_metadata.
 	OwnMetadata bool `protobuf:"varint,7,opt,name=own_metadata,json=ownMetadata,proto3" json:"own_metadata,omitempty"`
 	// The ID of the application's process, for NodeVerdict.pid.
-	Pid           uint32 `protobuf:"varint,8,opt,name=pid,proto3" json:"pid,omitempty"`
+	Pid uint32 `protobuf:"varint,8,opt,name=pid,proto3" json:"pid,omitempty"`
+	// When the process started, in milliseconds since 1970. A fork inherits this time with its parent's data.
+	// The application gets the recovery of each declared method that it has missed since then.
+	StartedAt int64 `protobuf:"varint,9,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
+	// The node_id of the last session in which the application served a method. Send it instead of started_at.
+	// If that session's revision was below 10, send neither, or an upgrade would flush every cache.
+	LastNodeId    string `protobuf:"bytes,10,opt,name=last_node_id,json=lastNodeId,proto3" json:"last_node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +747,20 @@ func (x *Hello) GetPid() uint32 {
 	return 0
 }
 
+func (x *Hello) GetStartedAt() int64 {
+	if x != nil {
+		return x.StartedAt
+	}
+	return 0
+}
+
+func (x *Hello) GetLastNodeId() string {
+	if x != nil {
+		return x.LastNodeId
+	}
+	return ""
+}
+
 // Welcome describes the sidecar to the application.
 type Welcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -756,7 +776,7 @@ type Welcome struct {
 	CallsMax uint32 `protobuf:"varint,5,opt,name=calls_max,json=callsMax,proto3" json:"calls_max,omitempty"`
 	// The revision of the API. It increases when requests get new fields. An older sidecar ignores
 	// these fields, so a client library must not send them if this number is too low. The release 0.1.0
-	// sends 0, 0.2.0 sends 3, 0.3.0 sends 5, 0.4.0 sends 7, 0.8.0 sends 8, and 0.13.0 sends 9.
+	// sends 0, 0.2.0 sends 3, 0.3.0 sends 5, 0.4.0 sends 7, 0.8.0 sends 8, 0.13.0 sends 9, and 0.14.0 sends 10.
 	Revision uint32 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The maximum size of the packed payloads of a batch, in bytes. With 0, the application must
 	// send no batches.
@@ -2454,7 +2474,7 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\astalled\x18\f \x01(\v2\x14.starling.v1.StalledH\x00R\astalledB\a\n" +
 	"\x05frame\"\t\n" +
 	"\aWaiting\"\t\n" +
-	"\aStalled\"\xf4\x01\n" +
+	"\aStalled\"\xb5\x02\n" +
 	"\x05Hello\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\rR\brequests\x12\x1f\n" +
@@ -2465,7 +2485,12 @@ const file_starling_v1_session_proto_rawDesc = "" +
 	"\abatches\x18\x05 \x01(\bR\abatches\x12\x1c\n" +
 	"\tisolation\x18\x06 \x01(\bR\tisolation\x12!\n" +
 	"\fown_metadata\x18\a \x01(\bR\vownMetadata\x12\x10\n" +
-	"\x03pid\x18\b \x01(\rR\x03pid\"\x8b\x02\n" +
+	"\x03pid\x18\b \x01(\rR\x03pid\x12\x1d\n" +
+	"\n" +
+	"started_at\x18\t \x01(\x03R\tstartedAt\x12 \n" +
+	"\flast_node_id\x18\n" +
+	" \x01(\tR\n" +
+	"lastNodeId\"\x8b\x02\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
