@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/memnet"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -26,10 +27,18 @@ type App struct {
 // Connect starts an application at the node. It ends the test if the node does not accept the application.
 func (n *Node) Connect(o client.Options) *App {
 	n.c.t.Helper()
+	return n.ConnectStartedAt(time.Now(), o)
+}
+
+// ConnectStartedAt is like Connect, for a process that started at another time, such as a fork of an old parent. With
+// the zero time, the application never says since when it has been away, like the libraries up to 0.13.0.
+func (n *Node) ConnectStartedAt(started time.Time, o client.Options) *App {
+	n.c.t.Helper()
+	origin := rawsession.Origin{StartedAt: started, OmitsLastNode: started.IsZero()}
 	app := &App{c: n.c, host: n.c.network.Host(n.ip)}
 	o.Dial = func(ctx context.Context) (net.Conn, error) { return n.dial(ctx, app.host, false) }
 	var err error
-	app.Client, err = client.Dial(n.c.t.Context(), o)
+	app.Client, err = client.Dial(rawsession.WithOrigin(n.c.t.Context(), origin), o)
 	n.c.must(err)
 	n.apps = append(n.apps, app)
 	return app

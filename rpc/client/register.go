@@ -202,6 +202,9 @@ func (c *Client) sendRegistration(ctx context.Context, s *session, parts []part)
 	}
 	defer s.forget(call) // a registration cannot be canceled
 	_, err = call.next(ctx)
+	if err == nil && len(frame.GetRegister().GetMethods()) > 0 {
+		c.lastServed.Store(s.welcome)
+	}
 	return err
 }
 

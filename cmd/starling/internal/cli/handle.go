@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -62,7 +63,8 @@ With --ordered, messages that were already received still start in that time.`,
 		if _, err := exec.LookPath(args[1]); err != nil {
 			return fmt.Errorf("cannot serve %s: %w", args[0], err)
 		}
-		sidecar, err := client.Dial(ctx, client.Options{
+		// The command's data lives outside of this process, so the start of the process says nothing about its age.
+		sidecar, err := client.Dial(rawsession.WithOrigin(ctx, rawsession.Origin{}), client.Options{
 			Socket: *socket, Application: "starling handle " + args[0], Handlers: *concurrency,
 			Log: notices(c.ErrOrStderr()),
 		})

@@ -1,0 +1,38 @@
+package client
+
+import (
+	"os"
+	"time"
+
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// processStart is the time since which this process can have loaded data. Another package may have done that long
+// before this one was initialized.
+var processStart = time.Now().Add(-processAge(os.DirFS("/proc")))
+
+// hello returns the first frame of a session. It says since when the application has been away, so that the sidecar
+// can tell which requests it has missed.
+func (c *Client) hello(s *session) *starlingv1.Hello {
+	hello := &starlingv1.Hello{
+		Application: valid(c.opts.Application), Requests: uint32(c.opts.Handlers), Pid: uint32(os.Getpid()),
+		EventBytes: eventBytes, Batches: true, Isolation: true, OwnMetadata: true,
+	}
+	if s.shortcut != nil { // the process is older than an embedded node, so each start would run a recovery
+		return hello
+	}
+	origin, ok := rawsession.OriginOf(c.closed)
+	if !ok {
+		origin.StartedAt = processStart
+	}
+	last := c.lastServed.Load()
+	if last == nil && !origin.StartedAt.IsZero() {
+		hello.StartedAt = origin.StartedAt.UnixMilli()
+	}
+	// An older sidecar does not leave its ID to its successor, which would then recover each worker after an upgrade.
+	if last.GetRevision() >= 10 && !origin.OmitsLastNode {
+		hello.LastNodeId = last.GetNodeId()
+	}
+	return hello
+}
