@@ -87,8 +87,9 @@ interface NoWait {
    * Do not wait until the local sidecar has accepted the message. The promise waits only while 2 MiB of messages wait. If
    * it is not awaited, further messages are refused from 64 MiB. Call flush() after the last one.
    *
-   * If the sidecar did not accept a message, the next call with noWait throws the error and sends nothing, or flush()
-   * throws it. It has no effect together with confirm.
+   * Without a sidecar, the message waits for the next one. If the connection breaks while the message is in flight, it is
+   * not sent again; flush() and the log report that. If the sidecar refuses a message, the next call with noWait throws
+   * the error and sends nothing, or flush() throws it. The option has no effect together with confirm.
    */
   noWait?: boolean;
 }

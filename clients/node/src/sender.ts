@@ -29,6 +29,12 @@ interface Backlog {
   room?: Promise<unknown> | undefined;
 }
 
+/** Messages with noWait that have failed, and for which no error has been thrown yet. */
+interface Failed {
+  readonly first: StarlingError;
+  count: number;
+}
+
 const UNCONFIRMED = { unconfirmed: true };
 const NO_RESULTS = Object.freeze(new Results([], [], undefined, undefined, [], UNCONFIRMED)) as Results;
 const AT_ONCE = { cast: Promise.resolve(), abcast: Promise.resolve(NO_RESULTS) };
@@ -44,8 +50,7 @@ export class Sender implements Owner {
   // The rest is about messages with noWait.
   #size = 0;
   readonly #backlogs = new Map<string, Backlog>();
-  #failure: StarlingError | undefined; // the first one since it was last thrown
-  #failed = 0;
+  readonly #failed = new Map<'refused' | 'lost', Failed>(); // in the order of their first errors
   #unlogged = 0;
 
   constructor(
@@ -81,7 +86,11 @@ export class Sender implements Owner {
       return true;
     };
     await this.#until(accepted, timeout, signal);
-    if (this.#failure) throw this.#takeFailure(this.#failure, '', this.#failure.executed);
+    const [earlier, later] = this.#failed.values();
+    if (!earlier) return;
+    this.#failed.clear();
+    const { first, count } = earlier;
+    throw new StarlingError(first.code, describe(count + (later?.count ?? 0), first), first.executed);
   }
 
   split(part: Batch): void {
@@ -125,7 +134,7 @@ export class Sender implements Owner {
   }
 
   #post(kind: Kind, route: Route, data: Uint8Array, options: AbcastOptions): Promise<unknown> {
-    if (this.#failure) throw this.#takeFailure(this.#failure, 'nothing was sent, because ', 'no');
+    if (this.#failed.size) this.#throwRefusal();
     const most = this.line.session?.node.messageMax ?? Infinity;
     if (data.length > most) {
       const message = `the payload has ${data.length} bytes; the maximum is ${most} (api.message_max)`;
@@ -209,8 +218,10 @@ export class Sender implements Owner {
   }
 
   #fail(count: number, error: StarlingError): void {
-    this.#failure ??= error;
-    this.#failed += count;
+    const kind = error.code === 'CONNECTION_LOST' ? 'lost' : 'refused';
+    const failed = this.#failed.get(kind) ?? { first: error, count: 0 };
+    failed.count += count;
+    this.#failed.set(kind, failed);
     if (!this.#unlogged) {
       queueMicrotask(() => {
         const count = this.#unlogged;
@@ -221,11 +232,13 @@ export class Sender implements Owner {
     this.#unlogged += count;
   }
 
-  #takeFailure(first: StarlingError, prefix: string, executed: StarlingError['executed']): StarlingError {
-    const error = new StarlingError(first.code, prefix + describe(this.#failed, first), executed);
-    this.#failure = undefined;
-    this.#failed = 0;
-    return error;
+  /** It leaves a lost connection to flush(), because the next sidecar can still deliver a later message. */
+  #throwRefusal(): void {
+    const refused = this.#failed.get('refused');
+    if (!refused) return;
+    this.#failed.delete('refused');
+    const { first, count } = refused;
+    throw new StarlingError(first.code, `nothing was sent, because ${describe(count, first)}`, 'no');
   }
 
   /** After process.exit(), only what the socket takes at once can be sent. */

@@ -192,6 +192,33 @@ test('a sender that does not await is refused at a limit, and learns what a lost
   await assert.rejects(app.flush(), { code: 'CONNECTION_LOST', message: /64 of the messages/, executed: 'maybe' });
 });
 
+test('a message after a crash waits for the next sidecar, and flush() reports the one that was in flight', async () => {
+  await using agent = await Agent.start();
+  const logger = new Log();
+  await using app = await agent.started({ logger });
+  const seen = await collect(app);
+  agent.signal('SIGSTOP');
+  await app.publish('t', 'in flight', noWait);
+  await agent.kill();
+  await until(() => logger.text.includes('did not accept 1 of the messages'));
+
+  await app.publish('t', 'queued', noWait);
+  await assert.rejects(app.flush({ timeout: 1 }), { code: 'NO_SIDECAR' });
+  await agent.start();
+  await app.publish('t', 'last', last);
+  assert.deepEqual(
+    seen.filter(value => value !== 'gap'),
+    ['queued', 'last'],
+  );
+
+  // The loss and a later refusal do not hide each other.
+  await app.cast('m', 0, { node: 'node-9', ...noWait });
+  await until(() => logger.text.includes('node-9'));
+  await assert.rejects(app.publish('t', 0, noWait), { code: 'NODE_UNKNOWN', message: /nothing was sent.* 1 of/ });
+  await assert.rejects(app.flush(), { code: 'CONNECTION_LOST', message: / 1 of the messages/, executed: 'maybe' });
+  await app.flush();
+});
+
 test('process.exit() warns about messages that wait', async () => {
   await using agent = await Agent.start();
   using program = await agent.run(`
