@@ -24,6 +24,12 @@ const UNWRITTEN_MAX = 1 << 20;
 /** How many milliseconds the first attempt to connect may take. After that, the sidecar counts as away. */
 const ATTEMPT_MAX = 2000;
 
+/**
+ * The longest pause, in milliseconds, while an application serves a method and no sidecar listens. The first worker that
+ * registers makes its node look complete to callers, so the others must follow closely.
+ */
+const SEARCH_MAX = 100;
+
 const notRunning = failure('NOT_RUNNING', 'the app is not running; call app.start()');
 const tooSlow = failure('CONNECTION_LOST', `the application did not read ${UPDATES_MAX} updates in time`);
 
@@ -222,10 +228,13 @@ export class Connection implements Line {
   /** Connects and receives until close(). It fails if a required sidecar rejects the application at first. */
   async #run(stop: AbortSignal, ready: () => void): Promise<void> {
     let pause = backoff();
+    const searchPause = backoff(SEARCH_MAX, SEARCH_MAX);
     while (!stop.aborted) {
       let connected = false;
+      let socket: Socket | undefined;
       try {
-        await this.#communicate(await connect(this.path), stop, () => {
+        socket = await connect(this.path);
+        await this.#communicate(socket, stop, () => {
           connected = true;
           pause = backoff();
           ready();
@@ -241,7 +250,9 @@ export class Connection implements Line {
         this.why = why;
         this.#failed.happen();
       }
-      await sleep(pause(), stop).catch(nothing);
+      // A sidecar that answers and rejects the application gets the long pauses, because each attempt costs it work.
+      const isSearching = !socket && this.server.methods.size > 0;
+      await sleep(isSearching ? searchPause() : pause(), stop).catch(nothing);
     }
     notRunning();
   }
@@ -304,7 +315,8 @@ export class Connection implements Line {
   /** Registers the application and writes its entries again. Then it can use the session. */
   async #open(session: Session): Promise<boolean> {
     const again = this.node !== NO_NODE;
-    if (!(await session.open(this.application, this.handlers)) || session.ended) return false;
+    const isWelcome = await session.open(this.application, this.handlers, this.changes.lastServed);
+    if (!isWelcome || session.ended) return false;
     const resumes = again || this.#isLate;
     // A current sidecar reports the gaps itself.
     for (const subscription of this.server.subscriptions.values())

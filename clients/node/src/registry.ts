@@ -6,7 +6,7 @@
  */
 
 import type { Registration, Session, TopicChange } from './session.js';
-import { isError, type Logger, StarlingError } from './types.js';
+import { isError, type Logger, type Node, StarlingError } from './types.js';
 import { after, backoff, nothing, Occasion, type Stop } from './waiting.js';
 
 /** What takes effect or is refused together, for example a method with its group. */
@@ -39,6 +39,8 @@ export class Registry {
   /** How many changes were requested, and how many of them the sidecar has responded to. */
   requested = 0;
   settled = 0;
+  /** The last sidecar that has accepted a method since the start. */
+  lastServed: Node | undefined;
   readonly #parts = new Map<Part, State>();
   readonly #changed = new Occasion();
   #running = false;
@@ -106,6 +108,7 @@ export class Registry {
   start(): void {
     this.#running = true;
     this.#draining = false;
+    this.lastServed = undefined; // the closed app may have missed requests of that very sidecar
     for (const part of this.#parts.keys()) this.#parts.set(part, { kept: true });
   }
 
@@ -197,7 +200,9 @@ export class Registry {
     const parts = [...this.#active, ...added].filter(part => this.#parts.has(part));
     let refusal: Error | undefined;
     try {
-      await session.register(this.#registration(parts));
+      const registration = this.#registration(parts);
+      await session.register(registration);
+      if (registration.methods.length) this.lastServed = session.node;
     } catch (error) {
       if (!added.length || isError(error, 'CONNECTION_LOST') || isError(error, 'SHUTTING_DOWN')) throw error;
       refusal = error as Error;

@@ -6,6 +6,7 @@
  */
 
 import { setMaxListeners } from 'node:events';
+import { performance as processClock } from 'node:perf_hooks';
 import { inspect, types } from 'node:util';
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { Credit } from './credit.js';
@@ -49,6 +50,9 @@ const EVENT_BYTES = 16 << 20;
 
 /** The code and the message of an error are cut to this length, because a much too large reply would end the session. */
 const ERROR_MAX = 64 << 10;
+
+/** When this process started. The global `performance` may be a fake in an application's tests. */
+const STARTED_AT = BigInt(Math.floor(processClock.timeOrigin));
 
 /** The calls that a sidecar knows since revision 3 of the API. */
 const STATE = new Set<Call['case']>([
@@ -172,10 +176,10 @@ export class Session {
   }
 
   /** Resolves to true when the sidecar has described itself, and to false if the session ends before that. */
-  open(application: string, handlers: number): Promise<boolean> {
+  open(application: string, handlers: number, lastServed?: Node): Promise<boolean> {
     const features = { batches: true, isolation: true, ownMetadata: true };
     const value = { application, pid: process.pid, requests: handlers, eventBytes: EVENT_BYTES, ...features };
-    const hello = encode({ case: 'hello', value });
+    const hello = encode({ case: 'hello', value: { ...value, ...awaySince(lastServed) } });
     this.#free = handlers || this.#free;
     this.transport.write(Buffer.concat([Buffer.from(UPGRADE), hello]));
     return new Promise(resolve => {
@@ -458,6 +462,14 @@ export class Session {
     const limit = `a payload can have ${this.node.messageMax} (api.message_max)`;
     return `the ${what} has ${data.length} bytes; ${limit}`;
   }
+}
+
+/** Returns the fields of Hello from which the sidecar learns which requests the application may have missed. */
+function awaySince(lastServed: Node | undefined): { startedAt?: bigint; lastNodeId?: string } {
+  if (!lastServed) return { startedAt: STARTED_AT };
+  // An older sidecar does not leave its ID to its successor, so either field would flush every cache in an upgrade.
+  if (lastServed.revision < 10) return {};
+  return { lastNodeId: lastServed.id };
 }
 
 /** Data that is kept needs a copy. Otherwise it keeps all bytes in memory that arrived together with it. */

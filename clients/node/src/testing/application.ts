@@ -188,7 +188,7 @@ export class Application implements Client {
         this.pid = frame.value.pid;
         this.#slots = frame.value.requests || 64;
         const { name, id: nodeId } = this.node;
-        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 9 };
+        const welcome = { name, nodeId, version: 'memory', messageMax: MESSAGE_MAX, callsMax: CALLS_MAX, revision: 10 };
         return this.send({ case: 'welcome', value: welcome });
       }
       case 'register':
