@@ -153,6 +153,7 @@ func (n *Node) rpcConfig(budget *memory.Budget, sources []discovery.Source, miss
 		Missed:        missed,
 		Served:        served.Methods,
 		Former:        served.Members,
+		Predecessor:   served.Node,
 
 		Expected:         countExpected(sources, n.voterList),
 		Listing:          func() rpc.Listing { return n.listing(sources) },

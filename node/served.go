@@ -19,10 +19,11 @@ import (
 // a sidecar that is killed cannot save anything. A sidecar that returns adds the serving members as it exits, see
 // rpc.Config.Former.
 
-// servedFile is the content of that file. It exists only if it names a method or a member.
+// servedFile is the content of that file. It exists only if it names a method, a node or a member.
 type servedFile struct {
 	Format  int      `json:"format"`
 	Methods []string `json:"methods"`
+	Node    string   `json:"node,omitempty"` // see rpc.Config.Predecessor
 
 	Members []instances.Former `json:"members,omitempty"`
 	LeftAt  time.Time          `json:"left_at,omitzero"`
@@ -68,7 +69,7 @@ func (n *Node) keepServed(ctx context.Context) error {
 	if n.servedPath == "" {
 		return nil
 	}
-	var written []string
+	written := servedFile{Node: n.calls.Limits().Predecessor}
 	var due <-chan time.Time // collects changes, so that short-lived applications do not keep the disk busy
 	for {
 		select {
@@ -78,9 +79,9 @@ func (n *Node) keepServed(ctx context.Context) error {
 			}
 		case <-due:
 			due = nil
-			if methods := n.served(); !slices.Equal(methods, written) {
-				written = methods
-				n.writeServed(methods, nil)
+			if served := n.served(); served.Node != written.Node || !slices.Equal(served.Methods, written.Methods) {
+				written = served
+				n.writeServed(served, nil)
 			}
 		case <-ctx.Done():
 			if n.aborted.Err() == nil && !n.NameInUse() { // a failed start keeps the file of the previous process
@@ -91,24 +92,23 @@ func (n *Node) keepServed(ctx context.Context) error {
 	}
 }
 
-func (n *Node) served() []string {
+func (n *Node) served() servedFile {
+	served := servedFile{Format: servedFormat, Node: n.calls.LastServer()}
 	roster := n.mesh.Roster()
-	self := roster.Get(roster.Self)
-	if self == nil {
-		return nil
+	if self := roster.Get(roster.Self); self != nil {
+		served.Methods = instances.ServedAtStop(self.Entry)
 	}
-	return instances.ServedAtStop(self.Entry)
+	return served
 }
 
 // writeServed ignores errors, because the members file already warns of a directory that is not writable.
-func (n *Node) writeServed(methods []string, members []instances.Former) {
-	saved := servedFile{Format: servedFormat, Methods: methods}
+func (n *Node) writeServed(saved servedFile, members []instances.Former) {
 	// A file that is too large to read would lose the methods too.
 	if note, err := json.Marshal(members); err == nil && len(members) > 0 && len(note) <= noteBytesMax {
 		saved.Members = members
 		saved.LeftAt = time.Now()
 	}
-	if len(saved.Methods)+len(saved.Members) == 0 {
+	if len(saved.Methods)+len(saved.Members) == 0 && saved.Node == "" {
 		_ = os.Remove(n.servedPath)
 		return
 	}

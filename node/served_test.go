@@ -16,9 +16,11 @@ import (
 	"github.com/starlingmesh/starling/rpc/instances"
 )
 
+var servesM = servedFile{Format: servedFormat, Methods: []string{"m"}}
+
 func TestServedMethodsAreSavedBeforeTheStateFolderExists(t *testing.T) {
 	n := &Node{servedPath: filepath.Join(t.TempDir(), "new", "served")}
-	n.writeServed([]string{"m"}, nil)
+	n.writeServed(servesM, nil)
 	if got := n.readServed().Methods; !slices.Equal(got, []string{"m"}) {
 		t.Errorf("got %v", got)
 	}
@@ -31,7 +33,7 @@ func TestTheNoteOfServingMembersExpiresAndTheMethodsDoNot(t *testing.T) {
 			ID: peer.ID{1}, Name: "b", Started: 1, Zone: "east", Tags: map[string]string{"k": "v"},
 			Methods: []string{"m"}, Groups: []string{"g"},
 		}}
-		n.writeServed([]string{"m"}, note)
+		n.writeServed(servesM, note)
 
 		time.Sleep(restart.Arrival)
 		if got := n.readServed().Members; !reflect.DeepEqual(got, note) {
@@ -45,7 +47,7 @@ func TestTheNoteOfServingMembersExpiresAndTheMethodsDoNot(t *testing.T) {
 
 func TestServedMethodsAreReadWithoutAUsableNote(t *testing.T) {
 	n := &Node{servedPath: filepath.Join(t.TempDir(), "served")}
-	n.writeServed([]string{"m"}, []instances.Former{{Name: strings.Repeat("x", missedBytesMax)}})
+	n.writeServed(servesM, []instances.Former{{Name: strings.Repeat("x", missedBytesMax)}})
 	wantOnlyMethods(t, n)
 
 	// The first file is that of 0.11.0. The second one was written before the clock was set back.

@@ -11,6 +11,7 @@ import (
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/backlog"
 	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/catchup"
 	"github.com/starlingmesh/starling/rpc/flow"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -46,8 +47,9 @@ type App struct {
 	delays  delays
 	sending int // started messages that do not count as open calls
 
-	requests    taskQueue
-	afterReload map[string]early // for each reload that it has missed, what else it had missed
+	requests     taskQueue
+	worker       *catchup.Worker
+	catchUpTimer *time.Timer
 
 	topics          subscriptions
 	filter          flow.Filter     // of topics; empty until topicFilter needs it
@@ -75,7 +77,7 @@ func (s *Service) Attach(hello *starlingv1.Hello, uid uint32) (*App, *api.Error)
 		svc: s, name: truncate(hello.GetApplication(), protocol.MaxName), uid: uid, memory: s.cfg.Memory.User(uid), entries: s.Entries.NewHolder(uid),
 		inbox: newInbox(), updates: make(chan *starlingv1.ServerFrame, 1), calls: map[uint32]func(){},
 		confirms: map[uint32]*confirm{}, isolates: hello.GetIsolation(), pid: hello.GetPid(),
-		afterReload: map[string]early{},
+		worker: s.catchUp.Connect(pastOf(hello)),
 		requests: taskQueue{
 			credit:   min(int(cmp.Or(hello.GetRequests(), requestsDefault)), s.cfg.HandlersMax),
 			bytesMax: s.cfg.QueueBytes,
@@ -124,6 +126,7 @@ func (a *App) detachLocked(why *api.Error) {
 	s.apps = slices.DeleteFunc(s.apps, func(b *App) bool { return b == a })
 	s.appsOf.Give(a.uid)
 	old, topics := a.registered, a.topics.len()
+	a.catchUpLocked(a.worker.Disconnect()) // it needs the declarations, which the next line removes
 	a.serveLocked(registration{})
 	if !a.own {
 		s.noteDisconnectLocked(old.methods)

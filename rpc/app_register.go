@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
@@ -113,11 +114,8 @@ func (a *App) register(r *starlingv1.Register) *api.Error {
 		s.instance.Serve()
 		delete(s.disconnects, method)
 		s.countMissedLocked(method, 0) // from now on, messages to all nodes are meant for this one, too
-		if _, wasServed := slices.BinarySearch(old.methods, method); !wasServed {
-			a.catchUpLocked(method)
-		}
 	}
-	s.catchUpDeclaredLocked()
+	a.catchUpLocked(a.worker.Serve(time.Now(), a.registered.methods))
 	s.announceLocked()
 	a.returnUnservedLocked()
 	s.takeOverLocked(a, a.requests.credit)
@@ -133,6 +131,7 @@ func (a *App) Retire() {
 		return
 	}
 	a.serveLocked(registration{})
+	a.catchUpLocked(a.worker.Serve(time.Now(), nil))
 	a.setTopicsLocked(nil)
 	a.svc.announceLocked()
 	a.returnUnservedLocked()

@@ -83,6 +83,8 @@ type Config struct {
 	// Served has the methods that the previous process still served when it stopped. Their applications are reconnecting
 	// rather than starting, which a caller that has restarted too cannot know.
 	Served []string
+	// Predecessor is the node ID of the last process whose applications served methods, or empty if that is unknown.
+	Predecessor string
 	// Former has the members that served when the previous process left, if it has just done so to restart.
 	Former []instances.Former
 	// Log receives warnings while a lock is held, so it must not block. It may be nil.

@@ -35,7 +35,7 @@
 //	serve_queue.go            the requests of one application
 //	serve_fanout.go           a request for all applications of the node
 //	serve_each.go             the same without replies
-//	serve_early.go            what an application has missed of them, if it connects late after a restart
+//	serve_catchup.go          drives package catchup, which makes up for those that an application has missed
 //	serve_end.go              its reply, failure, cancellation or deadline
 //	serve_missed.go           the number of one-way requests that no application got
 //

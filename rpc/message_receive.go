@@ -41,7 +41,7 @@ func (c *courier) pass(p *delivery.Pass) {
 		if isForAll || s.isDeclaredLocked(method) {
 			s.placeEachLocked(d)
 		} else {
-			s.noteEarlySingleLocked(method)
+			s.passedToOneLocked(method)
 			s.placeLocked(newTask(d))
 		}
 	}

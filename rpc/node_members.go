@@ -70,6 +70,9 @@ func (s *Service) membersChangedLocked(out protocol.MembersChanged) {
 	s.stops.Note(time.Now(), s.mesh.Roster(), out.Changes)
 	s.starts.Note(time.Now(), out.Changes)
 	s.Members.Changed(out.Changes)
+	for _, a := range s.apps { // a member may name a new recovery
+		a.stepCatchUpLocked()
+	}
 	if s.outbox.hasOld != s.courier.hasOldMember() {
 		s.outbox.setPace()
 	}

@@ -102,7 +102,7 @@ func (s *Service) serveLocked(d *protocol.Dispatch) {
 	case isDeclared:
 		s.submitResultsLocked(d.ID, mergeResults(s.placeEachLocked(d), s.cfg.MessageMax), batch.Messages(r.Count))
 	default:
-		s.noteEarlySingleLocked(r.Method)
+		s.passedToOneLocked(r.Method)
 		t := newTask(d)
 		if s.placeLocked(t) && t.oneWay { // the caller waits only until the request is in a queue
 			s.submitResultsLocked(d.ID, t.withUnasked(queued), t.messages)

@@ -13,9 +13,10 @@ import (
 type declarations struct {
 	by map[string][]*App // the applications that declare a method
 
-	// methods also has their recoveries. Any member can configure those, so it is valid only for one roster.
-	methods map[string]bool
-	roster  *protocol.Roster
+	// Any member can configure recoveries, so these maps are valid only for one roster.
+	roster     *protocol.Roster
+	recoveries map[string]string
+	methods    map[string]bool // the declared methods and their recoveries
 }
 
 // replace changes the methods that an application declares.
@@ -30,10 +31,7 @@ func (s *Service) isDeclaredLocked(method string) bool {
 	if len(d.by) == 0 {
 		return false
 	}
-	if roster := s.mesh.Roster(); roster != d.roster {
-		d.roster = roster
-		d.methods = withRecoveries(sortedKeys(d.by), s.recoveriesLocked(roster))
-	}
+	s.readRecoveriesLocked()
 	// A route is one application, whose callers expect its HTTP response and not a list.
 	return d.methods[method] && slices.ContainsFunc(s.methods[method], func(a *App) bool { return !a.own })
 }
@@ -49,15 +47,21 @@ func withRecoveries(methods []string, recoveries map[string]string) map[string]b
 	return all
 }
 
-// recoveredByLocked returns the sorted methods that have this recovery.
-func (s *Service) recoveredByLocked(recovery string) []string {
-	recoveries := s.recoveriesLocked(s.mesh.Roster())
-	return slices.DeleteFunc(sortedKeys(recoveries), func(method string) bool { return recoveries[method] != recovery })
+// recoveriesLocked returns the recovery of each method that has one.
+func (s *Service) recoveriesLocked() map[string]string {
+	s.readRecoveriesLocked()
+	return s.declared.recoveries
 }
 
-func (s *Service) recoveriesLocked(roster *protocol.Roster) map[string]string {
-	if s.cfg.Reporter == nil {
-		return nil
+func (s *Service) readRecoveriesLocked() {
+	d := &s.declared
+	roster := s.mesh.Roster()
+	if roster == d.roster {
+		return
 	}
-	return s.cfg.Reporter.Recoveries(roster)
+	d.roster = roster
+	if s.cfg.Reporter != nil {
+		d.recoveries = s.cfg.Reporter.Recoveries(roster)
+	}
+	d.methods = withRecoveries(sortedKeys(d.by), d.recoveries)
 }

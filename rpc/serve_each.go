@@ -14,7 +14,7 @@ func isForEach(r *protocol.Request) bool { return attribute(r, eachKey) != "" }
 
 // placeEachLocked queues a one-way request for every application that serves its method, and returns their results.
 func (s *Service) placeEachLocked(d *protocol.Dispatch) (results []protocol.Result) {
-	s.noteEarlyLocked(d)
+	s.passedToAllLocked(d)
 	for _, a := range s.methods[d.Request.Method] {
 		result := queued
 		if !s.placeLocked(newTaskFor(a, d)) {

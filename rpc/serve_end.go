@@ -39,9 +39,6 @@ func (a *App) Reply(r *starlingv1.Reply) (late bool, _ *api.Error) {
 	}
 	s.endTaskLocked(t)
 	s.handlerTimes.ObserveMany(t.method, result.Outcome.String(), time.Since(t.taken)/time.Duration(t.messages), t.messages)
-	if len(a.afterReload) > 0 && hasSucceeded(result) {
-		a.succeededLocked(t.method)
-	}
 	if t.oneWay {
 		failed := int(min(r.GetFailed(), uint32(t.messages)))
 		if r.GetError() != nil {
@@ -183,9 +180,7 @@ func (s *Service) endRequestLocked(t *task, r protocol.Result) {
 		return
 	}
 	if t.isRecovery {
-		if !hasSucceeded(r) {
-			s.recoverAllLocked(t.method)
-		}
+		t.only.recoveredLocked(t.method, hasSucceeded(r))
 		return
 	}
 	s.submitResultsLocked(t.call, t.withUnasked(r), t.messages)

@@ -28,7 +28,7 @@ type fanOut struct {
 func (s *Service) dispatchAllLocked(d *protocol.Dispatch, f *fanOut) {
 	f.call = d.ID
 	s.fanOuts[d.ID] = f
-	s.noteEarlyLocked(d)
+	s.passedToAllLocked(d)
 	serving := s.methods[d.Request.Method]
 	for _, a := range serving {
 		t := newTask(d)

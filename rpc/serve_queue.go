@@ -31,7 +31,7 @@ type task struct {
 	only     *App      // if set, it is the copy of such a request for this application
 
 	isDeclared bool  // it is such a copy, and a handler has declared its method for all applications
-	isRecovery bool  // it is the copy of a recovery for a late application, and this sidecar is its caller
+	isRecovery bool  // it is a recovery for one application, and this sidecar is its caller
 	unasked    int32 // the other applications that served the method when it was placed
 }
 

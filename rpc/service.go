@@ -16,10 +16,12 @@ import (
 
 	"github.com/starlingmesh/starling/internal/base/histogram"
 	"github.com/starlingmesh/starling/internal/base/quota"
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/backlog"
 	"github.com/starlingmesh/starling/rpc/buckets"
+	"github.com/starlingmesh/starling/rpc/catchup"
 	"github.com/starlingmesh/starling/rpc/instances"
 	"github.com/starlingmesh/starling/rpc/internal/members"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -79,11 +81,13 @@ type Service struct {
 	// The requests that they serve, see serve*.go.
 	tasks   map[protocol.CallID]*task
 	fanOuts map[protocol.CallID]*fanOut
-	early   early
 	missed  map[string]uint32 // see serve_missed.go
 	turn    int               // selects one of several applications that serve a method
 	expiry  *time.Timer
 	expires time.Time // when expiry fires; zero if it is not set
+
+	catchUp        *catchup.Machine
+	hasCutRecovery bool // Close has disconnected an application that had not caught up
 
 	// Their messages, see message*.go.
 	courier     *courier
@@ -124,6 +128,8 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 		s.countMissedLocked(method, uint64(count)) // the previous process has reported them
 	}
 	s.plans.planner.WaitingMax = min(cfg.CallsMax, cfg.AppCallsMax) / 2
+	s.catchUp = catchup.New(s.started, mesh.Roster().Self.String(), cfg.Predecessor, methodSettings{s})
+	s.after(restart.Arrival, s.catchUp.DropCopies)
 	s.ownTags = cfg.Tags
 	s.disconnects = map[string]time.Time{}
 	s.events.Max = cfg.Memory.Max()
@@ -211,6 +217,7 @@ func (s *Service) Close() {
 	goodbye := api.ErrShuttingDown()
 	goodbye.NotBegun = s.expectsSuccessorLocked()
 	for _, a := range slices.Clone(s.apps) {
+		s.hasCutRecovery = s.hasCutRecovery || a.isBehindLocked()
 		a.detachLocked(goodbye)
 	}
 	s.logUnconfirmedLocked()

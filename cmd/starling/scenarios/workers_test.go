@@ -17,23 +17,30 @@ import (
 )
 
 // A cacheWorker serves delete and clear, and counts their requests.
-type cacheWorker struct{ deleted, cleared atomic.Int64 }
+type cacheWorker struct {
+	app              *nodetest.App
+	deleted, cleared atomic.Int64
+}
 
 func (c *cacheWorker) String() string {
 	return fmt.Sprintf("%d deleted, %d cleared", c.deleted.Load(), c.cleared.Load())
 }
 
-// startWorker connects a worker to node-2. The options are those of delete.
+func countInto(count *atomic.Int64) client.Handler {
+	return func(context.Context, *client.Request) (client.Payload, error) { return client.JSON(count.Add(1)) }
+}
+
+// startWorker connects a worker to node-2 that says nothing about its past, as with Poll or the libraries up to 0.13.0.
+// The options are those of delete.
 func startWorker(w world, o client.HandlerOptions) *cacheWorker {
-	counting := func(count *atomic.Int64) client.Handler {
-		return func(context.Context, *client.Request) (client.Payload, error) {
-			return client.JSON(count.Add(1))
-		}
-	}
-	c := &cacheWorker{}
-	app := w.Node(2).Connect(client.Options{})
-	app.Serve("clear", counting(&c.cleared))
-	check(w.t, app.HandleWith(w.t.Context(), "delete", o, counting(&c.deleted)))
+	return startWorkerOf(w, time.Time{}, o)
+}
+
+// startWorkerOf is like startWorker, for a worker that names the start of its process.
+func startWorkerOf(w world, started time.Time, o client.HandlerOptions) *cacheWorker {
+	c := &cacheWorker{app: w.Node(2).ConnectStartedAt(started, client.Options{})}
+	c.app.Serve("clear", countInto(&c.cleared))
+	check(w.t, c.app.HandleWith(w.t.Context(), "delete", o, countInto(&c.deleted)))
 	return c
 }
 
@@ -179,7 +186,7 @@ func TestALateWorkerIsPurgedAfterItsReload(t *testing.T) {
 		name, repeat, purge string
 		punctual            int64 // purges of the worker that has missed nothing
 	}{
-		{"a purge", "", "delete", 2}, // only a recovery for all makes up for it
+		{"a purge", "", "delete", 1},
 		{"a repeated purge", "repeat: [delete]", "delete", 1},
 		{"a recovery", "", "clear", 1},
 	} {
@@ -286,7 +293,7 @@ func TestALateWorkerThatBringsTheDeclarationIsRecovered(t *testing.T) {
 		late := startWorker(w, forAllWorkers)
 		w.Sleep(time.Minute)
 
-		wantWorkers(t, "1 deleted, 1 cleared", old)
+		wantWorkers(t, "1 deleted, 0 cleared", old)
 		wantWorkers(t, "0 deleted, 1 cleared", late)
 	})
 }

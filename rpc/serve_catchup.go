@@ -1,0 +1,103 @@
+package rpc
+
+import (
+	"os"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/catchup"
+	"github.com/starlingmesh/starling/rpc/delivery"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// This file drives package catchup, which decides what an application needs because it was away.
+
+// methodSettings implements catchup.Settings. It is only used with the lock.
+type methodSettings struct{ svc *Service }
+
+func (m methodSettings) Recoveries() map[string]string { return m.svc.recoveriesLocked() }
+func (m methodSettings) IsDeclared(method string) bool { return m.svc.isDeclaredLocked(method) }
+func (m methodSettings) Repeats(method string) bool {
+	return m.svc.cfg.Reporter != nil && m.svc.cfg.Reporter.Repeats(method)
+}
+
+func pastOf(hello *starlingv1.Hello) catchup.Hello {
+	past := catchup.Hello{LastNode: hello.GetLastNodeId()}
+	if hello.GetStartedAt() != 0 {
+		past.StartedAt = time.UnixMilli(hello.GetStartedAt())
+	}
+	return past
+}
+
+// passedToOneLocked ignores a request that finds no application, because the usual recovery covers that miss.
+func (s *Service) passedToOneLocked(method string) {
+	if len(s.methods[method]) > 0 {
+		s.catchUp.PassedToOne(time.Now(), method)
+	}
+}
+
+func (s *Service) passedToAllLocked(d *protocol.Dispatch) {
+	s.catchUp.PassedToAll(time.Now(), d, delivery.Size(&d.Request)+frameSize)
+}
+
+func (a *App) stepCatchUpLocked() { a.catchUpLocked(a.worker.Step(time.Now())) }
+
+// catchUpLocked carries out the outputs of App.worker.
+func (a *App) catchUpLocked(outputs []catchup.Output) {
+	s := a.svc
+	for _, out := range outputs {
+		switch out := out.(type) {
+		case catchup.Recover:
+			a.recoverLocked(out.Method)
+		case catchup.Repeat:
+			for _, d := range out.Requests {
+				s.placeLocked(newTaskFor(a, &d))
+			}
+		case catchup.Fallback:
+			s.reportMissedLocked(out.Method, true)
+		}
+	}
+	if a.catchUpTimer != nil {
+		a.catchUpTimer.Stop()
+	}
+	if a.isBehindLocked() {
+		a.catchUpTimer = s.after(time.Until(a.worker.Deadline()), a.stepCatchUpLocked)
+	}
+}
+
+// recoverLocked calls a recovery in this application alone. The rules are those for any recovery by this sidecar.
+func (a *App) recoverLocked(method string) {
+	s := a.svc
+	roster := s.mesh.Roster()
+	self := protocol.PeerInfo{ID: roster.Self, Name: nodeName(roster, roster.Self)}
+	if s.cfg.Permit.Call(uint32(os.Getuid()), method) != nil || s.cfg.Permit.CallFrom(self.Name, true, method) != nil {
+		a.recoveredLocked(method, false)
+		return
+	}
+	request := protocol.Request{Mode: protocol.ModeCall, Method: method}
+	t := newTask(&protocol.Dispatch{From: self, Request: request, Budget: restart.RecoveryTimeout})
+	t.only = a
+	t.isRecovery = true
+	s.placeLocked(t)
+}
+
+func (a *App) recoveredLocked(method string, hasSucceeded bool) {
+	a.catchUpLocked(a.worker.Recovered(time.Now(), method, hasSucceeded))
+}
+
+func (a *App) isBehindLocked() bool { return !a.worker.Deadline().IsZero() }
+
+// LastServer returns Config.Predecessor for the next process of this node.
+func (s *Service) LastServer() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.hasCutRecovery: // the successor cannot tell which worker it was, so it must trust none
+		return ""
+	case s.instance.HasServed():
+		return s.mesh.Roster().Self.String()
+	default:
+		return s.cfg.Predecessor
+	}
+}
