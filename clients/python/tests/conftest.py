@@ -1,7 +1,9 @@
 """The tests use real sidecars. The binary `starling` must be in the PATH; `make python` builds it."""
 
 import asyncio
+import json
 import os
+import subprocess
 import tempfile
 from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
@@ -14,6 +16,7 @@ from support import PATIENCE, Programs, Proxy
 from starlingmesh import App
 from starlingmesh.testing import Sidecars
 
+Agent = Callable[..., "subprocess.Popen[bytes]"]
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
 
@@ -48,6 +51,23 @@ def directory() -> Iterator[Path]:
     """A directory whose path is short enough for sockets."""
     with tempfile.TemporaryDirectory() as name:
         yield Path(name)
+
+
+@pytest.fixture
+def agent(directory: Path) -> Iterator[Agent]:
+    """Start a sidecar with the socket api.sock and further settings."""
+    started = []
+
+    def start(**settings: object) -> "subprocess.Popen[bytes]":
+        settings |= {"cluster": "test", "name": "a", "listen": "127.0.0.1:0", "security": {"insecure": True}}
+        (directory / "a.yaml").write_text(json.dumps({"api": {"socket": str(directory / "api.sock")}, **settings}))
+        started.append(subprocess.Popen(["starling", "agent", "--config", directory / "a.yaml"]))
+        return started[-1]
+
+    yield start
+    for process in started:
+        process.kill()
+        process.wait()
 
 
 @pytest.fixture

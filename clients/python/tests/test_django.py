@@ -96,9 +96,13 @@ def test_a_command_calls_at_once_and_serves_only_if_it_asks(programs: Programs) 
         mesh.subscribe("t", on_gap=lambda: events.put("gap"))(lambda event: events.put(event.value))
         processes = mesh.multicall("mysite.pid", applications="all").values
         print(processes, mesh.publish("t", confirm="handler")[0].verdict, mesh.node.name)
+        if not os.fork():  # the parent serves nothing yet, so this causes no warning
+            os._exit(0)
+        os.wait()
         mesh.start()
         mesh.publish("t", "message")
         print(list_processes() == [os.getpid()], events.get(), events.get())
+        mesh.unsubscribe("t")
         if not os.fork():
             print(list_processes() == [os.getppid()])
             os._exit(0)

@@ -2,42 +2,22 @@
 
 import asyncio
 import contextlib
-import json
 import socket
 import subprocess
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import cast
 
 import pytest
-from conftest import Run
+from conftest import Agent, Run
 from support import PATIENCE, ignore, until
 
 from starlingmesh import App, Error, IncompleteError, aio
 from starlingmesh._engine import is_in_work
 from starlingmesh._exchange import Exchange
 from starlingmesh._following import Mirror
-
-Agent = Callable[..., "subprocess.Popen[bytes]"]
-
-
-@pytest.fixture
-def agent(directory: Path) -> Iterator[Agent]:
-    """Start a sidecar with the socket api.sock and further settings."""
-    started = []
-
-    def start(**settings: object) -> "subprocess.Popen[bytes]":
-        settings |= {"cluster": "test", "name": "a", "listen": "127.0.0.1:0", "security": {"insecure": True}}
-        (directory / "a.yaml").write_text(json.dumps({"api": {"socket": str(directory / "api.sock")}, **settings}))
-        started.append(subprocess.Popen(["starling", "agent", "--config", directory / "a.yaml"]))
-        return started[-1]
-
-    yield start
-    for process in started:
-        process.kill()
-        process.wait()
 
 
 def test_no_result_of_an_isolated_node_looks_complete(agent: Agent, directory: Path) -> None:

@@ -1,6 +1,7 @@
 """Forks, signals, and the end of a process."""
 
 import os
+import re
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
@@ -70,6 +71,44 @@ def test_a_fork_after_the_start_warns_once_of_a_handler_for_all_workers(
     """)
     assert program.wait() == 0, program.output
     assert program.output.count("gets no requests for cache.delete") == warnings, program.output
+
+
+def test_a_fork_after_the_start_warns_of_a_subscription(programs: Programs) -> None:
+    program = programs.code("""
+        with starlingmesh.App() as app:
+            app.subscribe("prices", on_gap=None)(print)
+            if not os.fork():
+                os._exit(0)
+    """)
+    program.expect("gets no messages for prices")
+
+
+@pytest.mark.parametrize(("options", "warned"), [([], ["before", "after", "django"]), (["--lazy-apps"], [])])
+def test_only_an_app_that_serves_in_the_master_of_uwsgi_warns(
+    programs: Programs, options: list[str], warned: list[str]
+) -> None:
+    code = """if True:
+        import starlingmesh, starlingmesh.django
+
+        before, after = starlingmesh.App(), starlingmesh.App()
+        django, caller = starlingmesh.django.App(), starlingmesh.django.App()
+        before.handle("before", applications="all")(print)
+        before.start()
+        after.start()
+        after.subscribe("after", on_gap=None)(print)
+        for name, app in ("django", django), ("caller", caller):
+            app.handle(name, applications="all")(print)
+            app.status()
+        django.start()
+        application = print
+        print("apps are running", flush=True)
+    """
+    (programs.directory / "site_.py").write_text(code)
+    common = "--master --enable-threads --http-socket ./http --pythonpath . --module site_"
+    server = programs.python("-c", "import pyuwsgi; pyuwsgi.run()", *common.split(), *options)
+
+    server.expect("apps are running")
+    assert re.findall(r"gets no \w+ for (\w+)", server.output) == warned
 
 
 @pytest.mark.parametrize("first", ["", "import starlingmesh; "], ids=["patched first", "imported first"])

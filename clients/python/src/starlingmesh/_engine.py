@@ -18,6 +18,7 @@ from ._failures import Failures
 from ._frames import Call
 from ._options import names_options
 from ._outbox import PASSED, Mark, Outbox, Queued, Ticket
+from ._process import is_uwsgi_master
 from ._registry import Item, Registration, Registry
 from ._session import BUSY, EARLY, Canceled
 from ._socket import connect
@@ -48,6 +49,13 @@ READS_MAX = 256
 
 HOLD_AGAIN_AFTER = 0.1
 """After how many seconds a held entry is written again if the sidecar was busy."""
+
+SEARCH_PAUSE_MAX = 0.1
+"""The longest pause in seconds of an app that serves a method, while no sidecar listens. The first worker that connects
+makes its node look complete, so with longer pauses, calls would succeed without the other workers."""
+
+NAMES_LOGGED = 10
+"""How many methods and topics the warning about a fork names."""
 
 
 class _NotServed(AppError):
@@ -99,6 +107,8 @@ class Engine(ABC):
         self._turns = Turns(registry.is_ordered)
         self._bells: dict[Bell, None] = {}  # of those that wait in until()
         self._pauses = delays()
+        self._search_pauses = delays(most=SEARCH_PAUSE_MAX)
+        self._last_served: Node | None = None  # see Session.open; a new run has been away since the process started
         self._restoring = self._starting = False
         self._warned_of_fork = False
         self._awaited = False  # start() waits for the first connection, and raises its errors
@@ -108,6 +118,7 @@ class Engine(ABC):
         try:
             self.running, self.why, self._awaited = True, CONNECTING, required
             _engines.add(self)
+            self._warn_in_uwsgi_master()
             for item in self.registry.items():
                 item.missed = False
             self._launch()
@@ -130,6 +141,7 @@ class Engine(ABC):
             if not self.registry.calls_only:
                 return
             self.registry.calls_only = False
+            self._warn_in_uwsgi_master()
             self._miss_messages()
             if self.registration and (link := self.opened):
                 self.registration.begin()
@@ -177,6 +189,10 @@ class Engine(ABC):
             with self.lock:
                 return all(worker == caller for worker in self._topics.workers())
 
+        def messages_deadline() -> float:
+            with self.lock:
+                return max(deadline, self.outbox.owed_until(self.alive_at))
+
         with self.lock:
             self.closing = self.outbox.closing = True
             self.outbox.release(repeat=False)
@@ -187,7 +203,7 @@ class Engine(ABC):
         yield from self._remove_handlers(deadline)
         yield from self.until(idle, deadline)
         # The subscriptions end last, because handlers and slowed messages can wait for them.
-        yield from self.drain(lambda: deadline)
+        yield from self.drain(messages_deadline)
         with self.lock:
             self._topics.close()
         yield from self.until(consumed, deadline)
@@ -203,8 +219,7 @@ class Engine(ABC):
     @property
     def must_wind_down(self) -> bool:
         """Whether an exit can lose work. An idle app gets requests until it has removed its handlers."""
-        serves = bool(self.registry.methods) and not self.registry.calls_only
-        return self.has_work or (self.running and serves)
+        return self.has_work or (self.running and self.registry.serves_methods)
 
     def end_work(self, role: Follower) -> None:
         """Note that the block of a role has ended. The caller holds the lock."""
@@ -218,8 +233,9 @@ class Engine(ABC):
             if not self.running:
                 return
             self.running = self.lingers = False
+            absence = None if self.link else self.why
             self._disconnect(why)
-            self.outbox.end(why)
+            self.outbox.end(why, absence)
             self._topics.close()
             self._log_dropped_events()
             self._failures.flush()
@@ -247,16 +263,24 @@ class Engine(ABC):
             for follower in list(self.following):
                 follower._forked()
 
-    def warn_of_fork(self) -> None:
-        """Warn once if a handler is for all workers: its calls would succeed although only this process has run it."""
-        declared = [item.method for item in list(self.registry.methods.values()) if item.for_all]
-        if self.running and declared and not self._warned_of_fork:
+    def warn_of_fork(self, hook: str = "gunicorn's post_worker_init") -> None:
+        """Warn once if the app serves what every worker needs: senders would succeed although only it is reached."""
+        if not self.running or self._warned_of_fork:
+            return
+        needed = [item for item in self.registry.items() if item.for_all or item.topic][:NAMES_LOGGED]
+        if needed and not self.registry.is_per_process:
             self._warned_of_fork = True
             log.warning(
-                "this process has forked after app.start(), so the new one gets no requests for %s; "
-                "if it is a worker, call app.start() after the fork instead, as in gunicorn's post_worker_init",
-                ", ".join(declared),
+                "a process that is forked after app.start() gets %s; "
+                "if it is a worker, call app.start() after the fork instead, as in %s",
+                ", ".join(f"no {'messages' if item.topic else 'requests'} for {item.name}" for item in needed),
+                hook,
             )
+
+    def _warn_in_uwsgi_master(self) -> None:
+        """Warn before the fork, because uWSGI runs none of Python's hooks for it."""
+        if is_uwsgi_master():
+            self.warn_of_fork("uWSGI's post_fork_hook")
 
     def check_caller(self) -> None:
         """Raise an Error if the calling thread or task cannot use the app."""
@@ -383,6 +407,7 @@ class Engine(ABC):
         with self.lock:
             item.missed = self.running and not self.registration
             self.registry.add(item)
+            self._warn_in_uwsgi_master()
             self._register(item)
 
     def unsubscribe(self, topic: str) -> None:
@@ -434,7 +459,7 @@ class Engine(ABC):
             try:
                 self.opened = link = Connection(connect(self.registry.path))
                 link.session.turns = self._turns
-                link.session.open(self.registry.name, self.registry.handlers)
+                link.session.open(self.registry.name, self.registry.handlers, self._last_served)
                 self._watch(link)
                 self.flush(link)
             except Exception as error:
@@ -502,6 +527,8 @@ class Engine(ABC):
             if item.missed and item.topic and self._topics.put_gap(link, item.topic):
                 self._consume(item.topic)
             item.missed = False
+            if item.method:
+                self._last_served = link.session.node
         if self.registration and not self._restoring and self.registration.settled:
             if not self._awaited and self.why is not CONNECTING:
                 log.warning("connected to the sidecar again" if self.node.name else "connected to the sidecar")
@@ -541,6 +568,7 @@ class Engine(ABC):
         if self.link or link is not self.opened:
             return
         self.link, self._pauses = link, delays()
+        self._search_pauses = delays(most=SEARCH_PAUSE_MAX)
         for follower in list(self.following):
             follower._resume(link)
         for repeat in list(self.repeats):  # before the messages and calls that were made later
@@ -556,8 +584,10 @@ class Engine(ABC):
             return self.stop(error)  # start() raises it
         if self.link or self.why.code != error.code:
             log.warning("no connection to the sidecar, trying again: %s", error)
+        # A sidecar that accepts the connection and then refuses the app needs the longer backoff.
+        is_searching = not self.opened and self.registry.serves_methods
         self._disconnect(error)
-        self.call_later(next(self._pauses), self._connect)
+        self.call_later(next(self._search_pauses if is_searching else self._pauses), self._connect)
 
     def _disconnect(self, why: Error) -> None:
         link, self.why = self.opened, why

@@ -90,6 +90,8 @@ class Lane:
         self.paused = False
         self.held = False  # some open batches wait for the next sidecar
         self.pauses = delays(most=0.2)
+        # A close waits until this time, and for this many seconds after each sign of life. See Outbox.keep().
+        self.owed_until = self.owed_patience = 0.0
 
 
 class Outbox:
@@ -106,9 +108,11 @@ class Outbox:
         self.confirming: dict[str, int] = {}  # bytes by destination
         self._all_confirming = 0
         self.sent_at = self.progress = 0.0  # when gathering began, and when the sidecar last ended a batch
-        self.failure: Error | None = None  # of the first message without a ticket that has failed since take_failure()
         self._has_warned = False  # of an abcast that reaches only one application
-        self._failed = self._logged = 0  # how many have failed, and of how many the log knows
+        # These describe the failed messages without a ticket, until the application takes their error.
+        self.refusal: Error | None = None  # of the first one that was refused
+        self._loss: Error | None = None  # of the first one that was in flight when a connection broke
+        self._refused = self._lost = self._unlogged = 0
         self._last_failure = Error("")
         self.closing = False  # no message waits for the next sidecar
         self._sending = False
@@ -129,6 +133,21 @@ class Outbox:
                 self._distribute()
         finally:
             self._sending = False
+
+    def keep(self, route: Route, data: bytes) -> None:
+        """Queue a message for the next sidecar. Its sender does not wait, so a close owes the message that time."""
+        lane = self.lanes.get(route.destination) or Lane(route.destination)
+        lane.owed_until = max(lane.owed_until, time.monotonic() + route.timeout)
+        if "timeout" not in route.options:
+            lane.owed_patience = route.timeout
+        self.lanes[route.destination] = lane
+        self.queue.append((None, route, data))
+
+    def owed_until(self, alive_at: float) -> float:
+        """Return until when the senders of the kept messages would have waited, given the last sign of life."""
+        lanes = list(self.lanes.values())
+        patient = [alive_at + lane.owed_patience for lane in lanes if lane.owed_patience]
+        return max([lane.owed_until for lane in lanes] + patient, default=0)
 
     def expects_response(self, destination: str) -> bool:
         """Return whether a response will cause a send(). A lane is no proof: an interrupt can leave an empty one."""
@@ -195,25 +214,36 @@ class Outbox:
                     self._count(lane, 0)
                     self._settle(batch.messages, batch.refusal)
 
-    def end(self, why: Error) -> None:
-        """Fail all messages that wait."""
+    def end(self, why: Error, absence: Error | None = None) -> None:
+        """Fail all messages that wait. If they have waited for a sidecar, absence tells the log why."""
         self._distribute()
         left = [queued for lane in self.lanes.values() for queued in lane.queue]
         self.lanes, self.ready, self.full, self.waiting = {}, {}, set(), 0
         self._settle(left, Error(why.code, why.message))
+        if left and absence:
+            self._last_failure = absence
         self.log_failures()
 
     def log_failures(self) -> None:
         """Log the number of failed messages of which the application has not learned."""
-        if self.failure and self._failed > self._logged:
-            log.error("%s", _describe(self._failed - self._logged, self._last_failure))
-            self._logged = self._failed
+        if self._unlogged:
+            log.error("%s", _describe(self._unlogged, self._last_failure))
+            self._unlogged = 0
 
     def take_failure(self) -> Error | None:
         """Return the error of the messages without a ticket. Each one is returned once."""
-        first, failed, self.failure, self._failed = self.failure, self._failed, None, 0
-        self._logged = 0
+        first = self._loss or self.refusal
+        failed = self._lost + self._refused
+        self._loss = self.refusal = None
+        self._lost = self._refused = self._unlogged = 0
         return first and Error(first.code, _describe(failed, first), first.executed)
+
+    def take_refusal(self) -> Error | None:
+        """Like take_failure(), but leave the losses: a broken connection says nothing about the next message."""
+        first, self.refusal = self.refusal, None
+        refused, self._refused = self._refused, 0
+        self._unlogged = 0
+        return first and Error(first.code, _describe(refused, first), first.executed)
 
     def _distribute(self) -> None:
         """Count each lane once. For topics in turn, that takes half the time of counting each message."""
@@ -336,6 +366,7 @@ class Outbox:
         if lane.refusal:
             lane.refusal, lane.pauses = None, delays(most=0.2)
         self.progress = time.monotonic()
+        lane.owed_patience = 0  # otherwise a slow lane that never empties would delay a close without a limit
         self._count(lane, 0)
         self._settle(batch.messages, response, log_first=not session.ended)  # the engine logs the sum of a session
 
@@ -360,8 +391,15 @@ class Outbox:
             ticket.outcome, ticket.batch = outcome, None
             ticket.ring()
         if isinstance(outcome, Error) and (failed := len(messages) - len(tickets)):
-            is_first = not self.failure
-            self.failure, self._last_failure, self._failed = self.failure or outcome, outcome, self._failed + failed
+            is_first = not self.refusal
+            self._last_failure = outcome
+            self._unlogged += failed
+            if outcome.code == "CONNECTION_LOST":
+                self._loss = self._loss or outcome
+                self._lost += failed
+            else:
+                self.refusal = self.refusal or outcome
+                self._refused += failed
             if log_first and is_first:
                 self.log_failures()
 

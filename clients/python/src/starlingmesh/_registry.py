@@ -54,12 +54,17 @@ class Registry:
         """If set, it replaces on_gap for a gap of all topics. It gets the topics that still have events: their own
         on_gap is called after those."""
         self.calls_only = False  # the sidecar learns of no item
+        self.is_per_process = False  # the owner creates another app after a fork, so that needs no warning
         self._fixed = [Item(group=group) for group in groups] + ([Item(tags=dict(tags))] if tags else [])
 
     def items(self, topics: bool = True) -> list[Item]:
         if self.calls_only:
             return []
         return [*self._fixed, *self.methods.values(), *(self.topics.values() if topics else ())]
+
+    @property
+    def serves_methods(self) -> bool:
+        return bool(self.methods) and not self.calls_only
 
     def is_ordered(self, method: str) -> bool:
         return method in self.methods and self.methods[method].ordered

@@ -9,7 +9,7 @@ from . import _calls, _exchange
 from ._calls import Route
 from ._engine import Engine
 from ._options import names_options
-from ._outbox import CONFIRM_MIN, PASSED, QUEUED_BYTES, WINDOW_BYTES, Mark, Queued, Ticket
+from ._outbox import CONFIRM_MIN, LANE_BYTES, PASSED, QUEUED_BYTES, WINDOW_BYTES, Mark, Queued, Ticket
 from ._read import read_results
 from ._types import BYTES, Error, Results, encode_value
 from ._wait import Bell, Wait, Waiting
@@ -47,15 +47,18 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
     if not route or route.content_type != content_type or route.kind_of_name != kind or route.options != options:
         route = _new_route(engine, kind, name, content_type, options)
     outbox, link, size = engine.outbox, engine.link, len(data)
-    if outbox.failure or engine.pid != getpid():
+    if outbox.refusal or engine.pid != getpid():
         engine.check()
         with engine.lock:
-            if failure := engine.outbox.take_failure():
+            if failure := engine.outbox.take_refusal():
                 raise Error(failure.code, f"nothing was sent, because {failure.message}")
         return _send(engine, route, data)
     destination = route.destination
-    if not link or destination in outbox.full or outbox.waiting > QUEUED_BYTES or size > link.session.node.message_max:
+    size_max = engine.node.message_max or LANE_BYTES  # the limit is unknown before the first sidecar
+    if destination in outbox.full or outbox.waiting > QUEUED_BYTES or size > size_max:
         return _send(engine, route, data)
+    if not link:
+        return _post_for_next_sidecar(engine, route, data)
     few = len(outbox.lanes) < MANY_LANES
     idle = few and destination not in outbox.lanes
     factor = 1 if few else MANY_FACTOR
@@ -70,6 +73,16 @@ def post(engine: Engine, kind: str, name: str, value: object, options: Mapping[s
     elif not covered:
         engine.push_within(GATHER)
     return due and not idle
+
+
+def _post_for_next_sidecar(engine: Engine, route: Route, data: bytes) -> Waiting[Results] | bool:
+    engine.check_caller()
+    with engine.lock:
+        if engine.closing or engine.exiting:  # no later close would wait for the message
+            return _send(engine, route, data)
+        engine.outbox.keep(route, data)
+        engine.push()
+    return True  # the reader also reconnects
 
 
 def resume(engine: Engine) -> None:

@@ -15,6 +15,7 @@ from ._calls import INSTANCE_OPTIONS, duration, selects_instances
 from ._frames import Batch, Call, Frame, encode, encode_start, finish
 from ._options import names_options
 from ._packing import unpack
+from ._process import STARTED_AT
 from ._schema import SessionRequest, SessionResponse
 from ._turns import Keys, Turns
 from ._types import AppError, Error, Node, Payload, Request
@@ -121,12 +122,17 @@ class Session:
         self._last_id = 0
 
     @names_options
-    def open(self, application: str, handlers: int) -> None:
+    def open(self, application: str, handlers: int, last_served: Node | None = None) -> None:
+        """last_served is the last sidecar that has accepted a method of the application."""
         request = SessionRequest()
         hello = request.frames.add().hello
         hello.application, hello.requests, hello.event_bytes = _text(application), handlers, EVENT_BYTES
         hello.batches = hello.isolation = hello.own_metadata = True
         hello.pid = os.getpid()
+        if not last_served:
+            hello.started_at = STARTED_AT
+        elif last_served.revision >= 10:  # an older one leaves no ID to its successor, which would flush every cache
+            hello.last_node_id = last_served.id
         self._handlers = handlers or self._handlers
         self.outbox.append(Frame(UPGRADE + encode(request).data))
 

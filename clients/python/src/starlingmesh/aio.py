@@ -48,6 +48,8 @@ class App(Base):
 
         The roles end first: their blocks are canceled, and the next leader begins when the block has ended, or after
         the timeout. A call from within the block does not wait for it. The log has the number of lost messages.
+
+        If no_wait has queued a message without a sidecar, this also waits for the rest of that message's timeout.
         """
         engine = self._engine
         with suppress(Error):  # the loop of the app is not running, so its handlers cannot finish
@@ -150,8 +152,11 @@ class App(Base):
         Each call waits for a round trip to the local sidecar. To publish many messages, use no_wait.
 
         With no_wait, it returns before the local sidecar has accepted the message, unless about 1 MiB of messages
-        waits. Call flush() after the last one. If the sidecar did not accept a message, the next call with no_wait
+        waits. Call flush() after the last one. If the sidecar has refused a message, the next call with no_wait
         raises the error and sends nothing, or flush() raises it. no_wait has no effect together with confirm.
+
+        Without a sidecar, a message with no_wait is queued for the next one. A message that was in flight when the
+        connection broke is not sent again; flush() and the log report it.
         """
         step = (post if no_wait else send)(self._engine, "publish", topic, value, options)
         return await _complete(self._engine, step) if step else NO_RESULTS

@@ -75,7 +75,9 @@ if not (child := os.fork()):
 assert os.waitpid(child, 0)[1] == 0
 print("received", async_to_sync(layer.receive)(channel)["number"])
 """
-    assert starling.code(1, SENDER + code).expect("received") == "received child"
+    program = starling.code(1, SENDER + code)
+    assert program.expect("received") == "received child"
+    assert "forked after" not in program.output
 
 
 @pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)

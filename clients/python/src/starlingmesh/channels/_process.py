@@ -55,6 +55,7 @@ class Process:
         link.app.subscribe(link.topic("process", link.id), on_gap=self._gap)(self._serve)
         link.app.subscribe(link.topic("flush"), on_gap=lambda: None)(self._serve)  # its sender gets the error
         link.app._engine.registry.on_gap_of_all = self._gap_of_all
+        link.app._engine.registry.is_per_process = True
 
     async def start(self, receiving: bool = False) -> None:
         """Connect, unless that is done. Callers share an attempt, so that each waits for one timeout."""

@@ -143,7 +143,7 @@ class Connection(Calls, StateCalls, asyncio.Protocol):
         self.pid = hello.pid
         limits = {"message_max": _limits.MESSAGE_MAX, "calls_max": _limits.CALLS_MAX}
         self.send(
-            welcome={"name": self.node.name, "node_id": self.node.id, "version": "memory", "revision": 9, **limits}
+            welcome={"name": self.node.name, "node_id": self.node.id, "version": "memory", "revision": 10, **limits}
         )
 
     def _on_register(self, r: Any) -> None:

@@ -1,0 +1,150 @@
+"""Messages with no_wait while the app has no sidecar."""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from conftest import Run
+from support import PATIENCE, Programs, Proxy, until
+from test_sending import collect, queued
+from test_session import frames, written
+
+from starlingmesh import App, Error, aio
+from starlingmesh._calls import Route
+from starlingmesh.testing import Mesh
+
+
+@pytest.fixture
+def late(directory: Path) -> Path:
+    """A socket that is absent until the test links it to a sidecar."""
+    return directory / "late"
+
+
+@pytest.fixture
+def sender(late: Path) -> Iterator[App]:
+    app = App(socket=str(late))
+    app.start(required=False)
+    until(lambda: app._engine.why.code == "NO_SIDECAR")
+    yield app
+    app.close(0)
+
+
+def test_messages_wait_for_the_first_sidecar_in_order(app: App, sender: App, late: Path, path: str) -> None:
+    seen = collect(app, "t")
+    for i in range(100):
+        sender.publish("t", i, no_wait=True)
+    with pytest.raises(Error, match="NO_SIDECAR"):
+        sender.flush(0)
+
+    with app:
+        late.symlink_to(path)
+        until(lambda: 99 in seen)
+    sender.flush(PATIENCE)
+    assert seen == list(range(100))
+
+
+def test_a_message_outlasts_its_timeout_and_a_restart(run: Run) -> None:
+    async def test() -> None:
+        app = aio.App(socket=cluster.sockets["node-1"])
+        seen = collect(app, "t")
+        async with app:
+            cluster.kill("node-1")
+            await asyncio.to_thread(until, lambda: not app._engine.link)
+            await app.publish("t", 1, no_wait=True, timeout=0.01)
+            with pytest.raises(Error, match="NO_SIDECAR"):
+                await app.flush(0.02)
+
+            cluster.start("node-1")
+            await app.flush(PATIENCE)
+            await asyncio.to_thread(until, lambda: 1 in seen)
+
+    with Mesh(nodes=1) as cluster:
+        run(test())
+
+
+def test_a_full_queue_raises_and_close_logs_the_queued_messages(sender: App, caplog: pytest.LogCaptureFixture) -> None:
+    for _ in range(2):
+        sender.publish("t", bytes(600_000), no_wait=True, timeout=0.01)
+    with pytest.raises(Error, match="NO_SIDECAR"):
+        sender.publish("t", no_wait=True, timeout=0.01)
+
+    sender.close(0)
+    assert "did not accept 2 of the messages that were sent with no_wait: cannot connect" in caplog.text
+    for _ in range(2):  # the first call also reports the loss
+        with pytest.raises(Error, match="NOT_RUNNING"):
+            sender.publish("t", no_wait=True)
+
+
+def test_a_message_that_was_lost_in_flight_does_not_stop_the_next(
+    app: App, proxy: Proxy, caplog: pytest.LogCaptureFixture
+) -> None:
+    seen = collect(app, "t")
+    with app, App(socket=proxy.path) as sender:
+        proxy.break_after = 10
+        sender.publish("t", "lost", no_wait=True)
+        until(lambda: "did not accept 1 of" in caplog.text)
+        sender.publish("t", "next", no_wait=True)
+        until(lambda: seen)
+        assert seen == ["next"]
+
+        # A refusal is still logged and raised, and leaves the loss to flush().
+        sender.cast("m", node="node-9", no_wait=True)
+        until(lambda: "node-9" in caplog.text)
+        with pytest.raises(Error, match=r"nothing was sent.*NODE_UNKNOWN"):
+            sender.publish("t", no_wait=True)
+        with pytest.raises(Error, match=r"accept 1 of.*CONNECTION_LOST"):
+            sender.flush(PATIENCE)
+        sender.flush(PATIENCE)
+
+
+def test_a_close_owes_a_message_its_patience_only_until_it_is_accepted() -> None:
+    route, alive_at = Route("publish", "t", "", {}), 1e12
+    outbox, session = queued([], route, revision=10)
+    outbox.keep(route, b"1")
+    outbox.send(session)
+    assert outbox.owed_until(alive_at) == alive_at + route.timeout
+
+    (frame,) = written(session)
+    list(session.receive(frames({"done": {"id": frame.start.id, "abcast": {}}})))
+    assert outbox.owed_until(alive_at) == 0
+
+
+SCRIPTS = """
+def announce_close(app):
+    while not app._engine.closing:
+        time.sleep(0.01)
+    print("closing")
+
+def main():
+    app = starlingmesh.App()
+    app.start(required=False)
+    app.publish("t", "last", no_wait=True, timeout=60)
+    threading.Thread(target=announce_close, args=[app], daemon=True).start()
+    return app
+
+async def amain():
+    app = starlingmesh.aio.App()
+    await app.start(required=False)
+    await app.publish("t", "last", no_wait=True, timeout=60)
+    threading.Thread(target=announce_close, args=[app], daemon=True).start()
+
+starlingmesh._engine_threads.EXIT_TIMEOUT = starlingmesh._engine_aio.EXIT_TIMEOUT = 0
+"""
+
+
+@pytest.mark.parametrize(
+    "end", ["main()", "main().close(0)", "asyncio.run(amain())", "asyncio.new_event_loop().run_until_complete(amain())"]
+)
+def test_a_script_ends_only_after_a_late_sidecar_has_its_message(
+    app: App, programs: Programs, late: Path, end: str
+) -> None:
+    seen = collect(app, "t")
+    path, programs.path = programs.path, str(late)
+    with app:
+        program = programs.code(SCRIPTS + end)
+        program.expect("closing")
+        late.symlink_to(path)
+
+        assert program.wait() == 0, program.output
+        until(lambda: seen == ["last"])

@@ -1,0 +1,128 @@
+"""How a worker finds its sidecar, and says since when it has been away."""
+
+import socket
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support import PATIENCE, Program, ignore, until
+from test_session import UPGRADED, frames
+
+from starlingmesh import App
+from starlingmesh._engine_threads import ThreadEngine
+from starlingmesh._process import STARTED_AT
+from starlingmesh._schema import SessionRequest
+from starlingmesh._session import UPGRADE
+
+
+@pytest.fixture
+def listener(directory: Path) -> Iterator[socket.socket]:
+    """A socket at which the test plays the sidecars. It refuses connections until listen()."""
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.settimeout(PATIENCE)
+        listener.bind(str(directory / "api.sock"))
+        yield listener
+
+
+@pytest.fixture
+def worker(listener: socket.socket) -> Iterator[App]:
+    app = App(socket=listener.getsockname())
+    yield app
+    app.close(0)
+
+
+def play_sidecar(listener: socket.socket, node_id: str, revision: int = 10, then: str = "accept") -> tuple[int, str]:
+    """Welcome an app, "accept", "refuse" or "ignore" its registration, and crash. Return what its Hello has said."""
+    with listener.accept()[0] as connection, connection.makefile("rb") as stream:
+
+        def read() -> Any:
+            return SessionRequest.FromString(stream.read(int.from_bytes(stream.read(4), "big"))).frames[0]
+
+        stream.read(len(UPGRADE))
+        hello = read().hello
+        connection.sendall(UPGRADED + frames({"welcome": {"node_id": node_id, "revision": revision}}))
+        registered = {"id": read().register.id}
+        if then == "refuse":
+            registered["failure"] = {"reason": "BAD_REQUEST"}
+        if then != "ignore":
+            connection.sendall(frames({"registered": registered}))
+    return hello.started_at, hello.last_node_id
+
+
+def test_hello_names_the_start_or_the_last_sidecar_that_accepted_a_method(listener: socket.socket, worker: App) -> None:
+    listener.listen()
+    worker.handle("m")(ignore)
+    worker.start(0, required=False)
+
+    assert play_sidecar(listener, "a", then="ignore") == (STARTED_AT, "")
+    assert play_sidecar(listener, "b") == (STARTED_AT, "")
+    assert play_sidecar(listener, "c", then="refuse") == (0, "b")
+    assert play_sidecar(listener, "d", then="ignore") == (0, "b")
+    assert play_sidecar(listener, "old", revision=9) == (0, "b")
+    assert play_sidecar(listener, "e") == (0, "")
+    assert play_sidecar(listener, "f") == (0, "e")
+
+
+def test_a_registration_without_methods_names_no_sidecar(listener: socket.socket) -> None:
+    listener.listen()
+    app = App(socket=listener.getsockname(), groups=["g"])
+    app.start(0, required=False)
+    try:
+        assert [play_sidecar(listener, name) for name in "ab"] == [(STARTED_AT, "")] * 2
+    finally:
+        app.close(0)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
+def test_a_fork_has_its_parents_start_time_even_if_it_imports_the_library_later(directory: Path) -> None:
+    code = """if True:
+        import os, time
+        loaded = time.time()
+        import google.protobuf.descriptor_pb2, asyncio  # the parent preloads for some ticks of the kernel's clock
+        if not os.fork():
+            from starlingmesh._process import STARTED_AT
+            print("times", STARTED_AT / 1000, loaded)
+        else:
+            os.wait()
+    """
+    before = time.time()
+    program = Program(directory, "missing", "-c", code)
+    started, loaded = map(float, program.expect("times").split()[1:])
+    program.kill()
+
+    assert before - PATIENCE < started <= loaded + 0.01  # one tick
+
+
+@pytest.mark.parametrize(
+    ("state", "serves", "is_quick"),
+    [("absent", True, True), ("closed", True, True), ("absent", False, False), ("hangs up", True, False)],
+)
+def test_only_a_worker_that_finds_no_sidecar_retries_every_tenth_of_a_second(
+    listener: socket.socket, worker: App, monkeypatch: pytest.MonkeyPatch, state: str, serves: bool, is_quick: bool
+) -> None:
+    pauses: list[float] = []
+    call_later = ThreadEngine.call_later
+
+    def skip_pause(engine: ThreadEngine, seconds: float, function: Callable[[], None]) -> None:
+        if engine is worker._engine and len(pauses) < 10:
+            pauses.append(seconds)
+            seconds = 0
+        call_later(engine, seconds, function)
+
+    monkeypatch.setattr(ThreadEngine, "call_later", skip_pause)
+    if serves:
+        worker.handle("m")(ignore)
+    if state == "absent":
+        Path(listener.getsockname()).unlink()
+    if state == "hangs up":
+        listener.listen()
+
+    worker.start(0, required=False)
+    for _ in range(9 if state == "hangs up" else 0):
+        listener.accept()[0].close()
+    until(lambda: len(pauses) == 10)
+
+    assert (max(pauses) <= 0.1) == is_quick, pauses
