@@ -113,13 +113,18 @@ func deliveryOf(request *recovery.Request, verdicts []*starlingv1.NodeVerdict) r
 		return recovery.HasRun
 	case api.LacksSidecar(outcome.Verdict):
 		return recovery.IsCutOff
-	case outcome.Verdict == protocol.TimedOut.String():
+	case outcome.Verdict == protocol.TimedOut.String() && !slices.ContainsFunc(verdicts, hasReply):
 		return recovery.IsUnanswered
 	case request.IsUnsent && !slices.ContainsFunc(verdicts, isOpen):
 		return recovery.HasRun // the error is as final as it would have been in the call, and must not flush all caches
 	default: // also an error of the application, because the sender does not learn of this one
 		return recovery.HasFailed
 	}
+}
+
+// hasReply reports whether at least one worker has replied, so that the instance does not hang.
+func hasReply(v *starlingv1.NodeVerdict) bool {
+	return v.GetExecuted() == protocol.ExecutedYes.String() || rpc.HasPartlyReplied(v.GetReason())
 }
 
 func isRefusedVerdict(v *starlingv1.NodeVerdict) bool {

@@ -117,6 +117,7 @@ func callOf(report *rpc.Report, table *instances.Table) *recovery.Call {
 			Name: result.Name, Executed: result.Executed == protocol.ExecutedYes.String(), IsRefused: isRefused(result),
 			IsAgainst: report.IsRolling && isAgainst(result, table), HasTimedOut: hasTimedOut(result, c.Method, table),
 			HasSucceeded: result.HasSucceeded, IsUnavailable: result.IsUnavailable,
+			HasPartlyReplied: rpc.HasPartlyReplied(result.Reason),
 		})
 	}
 	return c

@@ -89,6 +89,25 @@ func TestOneResultStandsForAllWorkers(t *testing.T) {
 	}
 }
 
+// The texts are those of 0.13.0.
+func TestAReasonShowsWhetherSomeWorkersHaveReplied(t *testing.T) {
+	late := gaveUp("busy (1 of 2)")
+	for _, c := range []struct {
+		results []protocol.Result
+		ending  string
+		want    bool
+	}{
+		{[]protocol.Result{late, queued, queued}, " (1 of 3 applications failed)", true},
+		{[]protocol.Result{late, late}, " (2 of 2 applications failed)", false},
+		{[]protocol.Result{late}, "", false},
+	} {
+		reason := mergeResults(c.results, 1000).Reason
+		if reason != late.Reason+c.ending || HasPartlyReplied(reason) != c.want {
+			t.Errorf("%q is read as %t, want the ending %q and %t", reason, HasPartlyReplied(reason), c.ending, c.want)
+		}
+	}
+}
+
 func TestTheRepliesOfWorkersBecomeAnArray(t *testing.T) {
 	const json, text, limit = "application/json", "text/plain; charset=utf-8", 24
 	for _, c := range []struct {

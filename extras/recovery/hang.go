@@ -18,7 +18,7 @@ func (m *Machine) noteSilence(c *Call) {
 	hasResponded := map[string]bool{}
 	hasTimedOut := map[string]bool{}
 	for _, r := range c.Results {
-		hasResponded[r.Name] = hasResponded[r.Name] || r.Executed
+		hasResponded[r.Name] = hasResponded[r.Name] || r.Executed || r.HasPartlyReplied
 		hasTimedOut[r.Name] = hasTimedOut[r.Name] || r.HasTimedOut
 	}
 	// A request that is slow everywhere shows nothing about one instance.

@@ -32,9 +32,10 @@ type Result struct {
 	// IsAgainst means that a rolling call has failed on an instance that was not away, or has skipped one.
 	IsAgainst bool
 
-	HasSucceeded  bool
-	IsUnavailable bool // the application has responded that it cannot serve requests at the moment
-	HasTimedOut   bool // after the whole usual timeout
+	HasSucceeded     bool
+	IsUnavailable    bool // the application has responded that it cannot serve requests at the moment
+	HasTimedOut      bool // after the whole usual timeout
+	HasPartlyReplied bool // some of the workers for which it stands have replied
 }
 
 // CallEnded marks the instances that have missed a call. present has the instances now.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -137,4 +138,31 @@ func TestTheNextSidecarRepeatsAWorkersRecoveryThatAStopHasCut(t *testing.T) {
 			t.Errorf("the recovery began %d times, want 2", runs.Load())
 		}
 	})
+}
+
+func TestAStuckWorkerKeepsNoPurgeFromItsSibling(t *testing.T) {
+	o := nodetest.Options{Nodes: 2, NoApps: true, Config: "recover: {delete: clear}\nrepeat: [delete]"}
+	for _, hasHungAsAWhole := range []bool{false, true} {
+		inCluster(t, o, func(t *testing.T, w world) {
+			w.Node(1).Connect(client.Options{}).Serve("delete", nodetest.Echo)
+			sibling, _ := startPurgedWorker(w)
+			startWorkerOf(w, time.Now(), forAllWorkers).app.Pause()
+			if hasHungAsAWhole {
+				sibling.app.Pause()
+			}
+			w.run(w.Node(1), "multicall delete 1")
+			w.run(w.Node(1), "multicall delete 2")
+			if hasHungAsAWhole {
+				sibling.app.Resume()
+				w.Sleep(12 * time.Second) // two repetitions time out
+			}
+
+			results, err := w.Node(1).Client().Multicall(t.Context(), "delete", client.Payload{})
+
+			check(t, err)
+			if failed := results.Failed(); len(failed) != 1 || !rpc.HasPartlyReplied(failed[0].Reason) {
+				t.Errorf("the failures are %+v, want a timeout in which one worker has replied", failed)
+			}
+		})
+	}
 }
