@@ -8,7 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from conftest import Agent
 from support import PATIENCE, Program, ignore, until
+from test_readme import FILES, get
 from test_session import UPGRADED, frames
 
 from starlingmesh import App
@@ -126,3 +128,44 @@ def test_only_a_worker_that_finds_no_sidecar_retries_every_tenth_of_a_second(
     until(lambda: len(pauses) == 10)
 
     assert (max(pauses) <= 0.1) == is_quick, pauses
+
+
+PRELOADED = """
+import os, pathlib, starlingmesh
+
+mesh = starlingmesh.App()
+price = pathlib.Path("price").read_text()
+mesh.handle("state")(lambda request: {"pid": os.getpid(), "price": price})
+
+@mesh.handle("reload", applications="all")
+def reload(request):
+    global price
+    price = pathlib.Path("price").read_text()
+
+def application(environ, respond):
+    respond("200 OK", [])
+    return [price.encode()]
+"""
+
+
+def test_a_replaced_worker_of_gunicorn_gets_the_reload_that_its_parent_lacks(agent: Agent, directory: Path) -> None:
+    def prices() -> dict[int, str]:
+        return {state["pid"]: state["price"] for state in app.multicall("state", applications="all").values}
+
+    agent(recover={"reload": "reload"})
+    for name, text in {"service.py": PRELOADED, "hooks.py": FILES["hooks.py"], "price": "old"}.items():
+        (directory / name).write_text(text)
+    path = str(directory / "api.sock")
+    command = "-m gunicorn -c hooks.py -b unix:http --preload --max-requests 1 service:application"
+    with App(socket=path) as app:
+        server = Program(directory, path, *command.split())
+        try:
+            assert app.wait_for_peers(1, serving="reload", timeout=PATIENCE)
+            (directory / "price").write_text("new")
+            results = app.multicall("reload", applications="all", timeout=PATIENCE)
+            results.check()
+
+            assert get(server, directory) == "new"  # gunicorn now replaces the worker
+            until(lambda: [price for pid, price in prices().items() if pid != results[0].pid] == ["new"])
+        finally:
+            server.kill()
