@@ -1,6 +1,7 @@
 """Messages with no_wait while the app has no sidecar."""
 
 import asyncio
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +11,7 @@ from support import PATIENCE, Programs, Proxy, until
 from test_sending import collect, queued
 from test_session import frames, written
 
-from starlingmesh import App, Error, aio
+from starlingmesh import App, Error, _sending, aio
 from starlingmesh._calls import Route
 from starlingmesh.testing import Mesh
 
@@ -61,6 +62,16 @@ def test_a_message_outlasts_its_timeout_and_a_restart(run: Run) -> None:
 
     with Mesh(nodes=1) as cluster:
         run(test())
+
+
+def test_flush_waits_for_the_timeout_of_a_queued_message(sender: App, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_sending, "PATIENCE", 0)
+    began = time.monotonic()
+    sender.publish("t", no_wait=True, timeout=0.1)
+
+    with pytest.raises(Error, match="NO_SIDECAR"):
+        sender.flush()
+    assert time.monotonic() >= began + 0.1
 
 
 def test_a_full_queue_raises_and_close_logs_the_queued_messages(sender: App, caplog: pytest.LogCaptureFixture) -> None:

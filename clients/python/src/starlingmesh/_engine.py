@@ -189,10 +189,6 @@ class Engine(ABC):
             with self.lock:
                 return all(worker == caller for worker in self._topics.workers())
 
-        def messages_deadline() -> float:
-            with self.lock:
-                return max(deadline, self.outbox.owed_until(self.alive_at))
-
         with self.lock:
             self.closing = self.outbox.closing = True
             self.outbox.release(repeat=False)
@@ -203,7 +199,7 @@ class Engine(ABC):
         yield from self._remove_handlers(deadline)
         yield from self.until(idle, deadline)
         # The subscriptions end last, because handlers and slowed messages can wait for them.
-        yield from self.drain(messages_deadline)
+        yield from self.drain(lambda: max(deadline, self.owed_until))
         with self.lock:
             self._topics.close()
         yield from self.until(consumed, deadline)
@@ -331,6 +327,12 @@ class Engine(ABC):
         """When the sidecar last accepted a message, or reported that messages wait."""
         link = self.opened
         return max(self.outbox.progress, link.session.waiting_at if link else 0)
+
+    @property
+    def owed_until(self) -> float:
+        """Until when the messages that were queued without a sidecar would have kept their senders waiting."""
+        with self.lock:
+            return self.outbox.owed_until(self.alive_at)
 
     def push(self) -> None:
         """Send the messages of the outbox that can be sent now."""

@@ -113,7 +113,9 @@ def flush(engine: Engine, timeout: float | None) -> Waiting[None]:
     began = monotonic()
 
     def deadline() -> float:
-        return max(began, engine.alive_at) + PATIENCE if timeout is None else began + timeout
+        if timeout is not None:
+            return began + timeout
+        return max(began + PATIENCE, engine.alive_at + PATIENCE, engine.owed_until)
 
     in_time = yield from engine.drain(deadline)
     with engine.lock:

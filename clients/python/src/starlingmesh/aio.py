@@ -166,7 +166,8 @@ class App(Base):
 
         It raises an Error if the sidecar has refused messages that were sent with no_wait, or if the connection was
         lost before the sidecar had accepted them. After the timeout it raises an Error, and the messages still wait.
-        By default, it waits until the sidecar has shown no sign of life for 10 seconds.
+        By default, it waits until the sidecar has shown no sign of life for 10 seconds, and at least for the timeouts
+        of the messages that were queued without a sidecar.
         """
         await carry_out(flush(self._engine, timeout))
 
