@@ -36,6 +36,11 @@ func (c *Client) incomplete(why string) error {
 // errNoResponse is returned if the sidecar does not end a call in time. Normally it returns a result before the deadline.
 var errNoResponse = fmt.Errorf("the sidecar did not respond; handlers may have run: %w", context.DeadlineExceeded)
 
+// absentError marks the error of a socket that has accepted no connection.
+type absentError struct{ error }
+
+func (e absentError) Unwrap() error { return e.error }
+
 // Error is returned when a call could not be started. Nothing was sent to other nodes.
 type Error struct {
 	Code    string // the error code, for example "PAYLOAD_TOO_LARGE"; `starling errors` explains each

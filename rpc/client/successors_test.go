@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -23,11 +24,14 @@ type successors struct {
 	manner manner
 	conn   *rawsession.Conn
 	hellos []*starlingv1.Hello
+	dials  []time.Time
 }
 
 // manner is the behavior of one of them.
 type manner struct {
 	revision       uint32
+	isAbsent       bool
+	refusesHello   bool
 	refusesMethods bool
 }
 
@@ -41,6 +45,9 @@ func (s *successors) dial(ctx context.Context, t *testing.T, isEmbedded bool) *c
 	go func() { _ = server.Serve(l) }() // until server.Close
 	t.Cleanup(func() { _ = server.Close() })
 	open := func(ctx context.Context) (net.Conn, error) {
+		if !s.noteDial() {
+			return nil, syscall.ECONNREFUSED
+		}
 		conn, err := host.Dial(ctx, l.Addr().String())
 		if isEmbedded {
 			conn, _ = rawsession.WithShortcut(conn, nil)
@@ -51,6 +58,13 @@ func (s *successors) dial(ctx context.Context, t *testing.T, isEmbedded bool) *c
 	succeeds(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
+}
+
+func (s *successors) noteDial() (isListening bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dials = append(s.dials, time.Now())
+	return !s.manner.isAbsent
 }
 
 // replace ends the running sidecar, and gives the client a minute with the next one.
@@ -95,6 +109,10 @@ func (s *successors) answer(conn *rawsession.Conn, f *starlingv1.ClientFrame) *s
 			r.Failure = refusal
 		}
 		return &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: r}}
+	}
+	if s.manner.refusesHello {
+		goodbye := &starlingv1.Goodbye{Failure: refusal}
+		return &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Goodbye{Goodbye: goodbye}}
 	}
 	s.conn = conn
 	s.hellos = append(s.hellos, f.GetHello())
