@@ -12,6 +12,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -56,7 +57,7 @@ func (s retrier) Multicall(ctx context.Context, r *starlingv1.MulticallRequest) 
 	timeout, _ := time.ParseDuration(r.GetTimeout()) // the sidecar checks it
 	r = proto.CloneOf(r)
 	r.AwaitRestarts = true // between two sidecars, an instance has no failure to retry
-	merged, err := s.RpcServiceClient.Multicall(ctx, r)
+	merged, err := s.begin(ctx, r, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -81,8 +82,8 @@ func (s retrier) Multicall(ctx context.Context, r *starlingv1.MulticallRequest) 
 			return merged, nil
 		}
 		newer, err := s.RpcServiceClient.Multicall(ctx, retryRequest(r, merged.GetSummary(), open, left))
-		if code, isRefused := errors.AsType[CodeError](err); isRefused && code != CodeError(api.ShuttingDown) {
-			return merged, nil //nolint:nilerr // nothing was sent, and the results so far are worth more than the error
+		if errors.As(err, new(CodeError)) {
+			continue // an error with a code means that nothing was sent, and the next sidecar may accept the call
 		}
 		if err != nil {
 			newer = unanswered(open, err)
@@ -90,6 +91,38 @@ func (s retrier) Multicall(ctx context.Context, r *starlingv1.MulticallRequest) 
 		mergeResults(merged, newer, r.GetExpect())
 		merged.Summary.ElapsedSeconds = time.Since(began).Seconds()
 	}
+}
+
+// begin makes the first attempt. If the local sidecar refuses it because it stops, begin waits for the next one. Any
+// other error, such as an unknown name, ends the command.
+func (s retrier) begin(
+	ctx context.Context, r *starlingv1.MulticallRequest, timeout time.Duration,
+) (*starlingv1.MulticallResponse, error) {
+	end := time.Now().Add(timeout)
+	reserve := timeout / 10 // with less time, the call could time out on healthy nodes, and cause their recovery
+	response, err := s.RpcServiceClient.Multicall(ctx, r)
+	for isRefusedByStop(err) {
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(restart.SearchMax):
+		}
+		left := time.Until(end)
+		if left <= reserve {
+			break
+		}
+		if _, absent := client.FindSocket(ctx, s.socket); absent == nil {
+			r.Timeout = left.String()
+			response, err = s.RpcServiceClient.Multicall(ctx, r)
+		}
+	}
+	return response, err
+}
+
+// isRefusedByStop reports whether a sidecar has not begun a call because it is stopping.
+func isRefusedByStop(err error) bool {
+	isLeaving := errors.Is(err, CodeError(api.CallRefused)) && strings.Contains(err.Error(), protocol.WhyLeaving)
+	return isLeaving || errors.Is(err, CodeError(api.ShuttingDown))
 }
 
 // notExecuted returns the failed results of the members on which no process has run the handler, or will run it.
