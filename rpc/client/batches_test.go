@@ -28,6 +28,7 @@ type script struct {
 	conn *rawsession.Conn
 
 	mu       sync.Mutex
+	socket   net.Conn                  // the client's end of conn
 	frames   []*starlingv1.ClientFrame // that the test has not seen
 	whenSlow string                    // of the last Subscribe
 }
@@ -42,15 +43,32 @@ func scripted(t *testing.T, batchBytes uint32, test func(t *testing.T, s *script
 func scriptedAt(t *testing.T, revision, batchBytes uint32, test func(t *testing.T, s *script)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		here, there := net.Pipe()
-		s := &script{t: t, conn: rawsession.New(there, 1<<20)}
-		go s.serve(&starlingv1.Welcome{MessageMax: 1 << 20, CallsMax: 512, Revision: revision, BatchBytes: batchBytes, CreditBytes: 8})
+		s := &script{t: t}
+		s.startSidecar(&starlingv1.Welcome{
+			MessageMax: 1 << 20, CallsMax: 512, Revision: revision, BatchBytes: batchBytes, CreditBytes: 8,
+		})
 		var err error
-		s.Client, err = client.Dial(t.Context(), client.Options{Handlers: 3, Dial: func(context.Context) (net.Conn, error) { return here, nil }})
+		s.Client, err = client.Dial(t.Context(), client.Options{Handlers: 3, Dial: s.dial})
 		succeeds(t, err)
 		defer s.Close()
 		test(t, s)
 	})
+}
+
+// startSidecar starts a sidecar for one connection.
+func (s *script) startSidecar(welcome *starlingv1.Welcome) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	here, there := net.Pipe()
+	s.socket = here
+	s.conn = rawsession.New(there, 1<<20)
+	go s.serve(welcome)
+}
+
+func (s *script) dial(context.Context) (net.Conn, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.socket, nil
 }
 
 func (s *script) serve(welcome *starlingv1.Welcome) {
@@ -205,7 +223,9 @@ func TestTheErrorOfABatchCountsItsMessages(t *testing.T) {
 		if err := s.Flush(t.Context()); !hasCode(err, "NOT_ALLOWED") || !strings.Contains(err.Error(), "3 earlier") {
 			t.Errorf("Flush returned %v", err)
 		}
-		s.post("5 6 7")
+		s.post("5 6 7 8")
+		s.end("", s.want("t 5"))
+		s.want("t[6 7 8]")
 		succeeds(t, s.conn.Close())
 		if err := s.Flush(t.Context()); !errors.Is(err, client.ErrConnectionLost) || !strings.Contains(err.Error(), "3 earlier") {
 			t.Errorf("Flush returned %v", err)

@@ -24,6 +24,7 @@
 //
 // If the sidecar restarts, the client reconnects, registers its handlers, groups and subscriptions again, and writes its entries again. Calls that were open
 // return [ErrConnectionLost]. The client does not repeat them, because the handlers may have run.
+// Messages with [NoWait] wait for the next sidecar, without blocking their sender.
 //
 // With [Options.Optional], the application starts also without a sidecar, and catches up in the same way when one
 // starts. [Bucket.OptionalMirror] and [Bucket.OptionalHold] do not need a sidecar either.

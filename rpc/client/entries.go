@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/codec"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -262,10 +263,7 @@ func (c *Client) startHeld(s *session, id held) (*call, error) {
 		return nil, nil
 	}
 	start := &starlingv1.StartCall{What: &starlingv1.StartCall_HoldEntry{HoldEntry: r}}
-	if err := supported(s.welcome, start); err != nil {
-		return nil, err
-	}
-	if _, err := c.checkSize(start); err != nil {
+	if err := s.check(start, codec.Size(start)); err != nil {
 		return nil, err
 	}
 	return s.start(func(id uint32) *starlingv1.ClientFrame {

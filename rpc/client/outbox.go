@@ -48,9 +48,12 @@ type outbox struct {
 	confirming int  // the sum of lane.confirming
 	isLeaving  bool // no message waits for the next sidecar
 
-	postedBytes int   // of the packets with NoWait
-	failed      int   // messages with NoWait that were not accepted, since the last call of takeErrorLocked
-	failure     error // of the first of them
+	postedBytes int       // of the packets with NoWait
+	owedUntil   time.Time // see oweLocked; it is zero while there is a session
+
+	// The next message with NoWait reports those that were refused. Only Flush reports those that were lost with a
+	// connection, because that says nothing about the next message.
+	refused, lost failedMessages
 
 	// join uses these fields, so that it allocates nothing and mostly needs no lookup.
 	newest  *packet // can be nil
@@ -149,7 +152,7 @@ func (b *outbox) addLocked(p *packet) {
 	if b.lanes[to] == nil {
 		b.lanes[to] = &lane{to: to}
 	}
-	b.last++
+	b.last += batchMessages // takeNextLocked may need a number for each message
 	p.lane, p.number, p.ended = b.lanes[to], b.last, make(chan struct{})
 	p.lane.queue, b.newest = append(p.lane.queue, p), p
 	if p.posted {
@@ -207,9 +210,11 @@ func (b *outbox) sendReady(all bool) {
 
 // sendLocked gives the connection the next packets of a lane, and reports whether there were any.
 func (b *outbox) sendLocked(l *lane, all bool) (sent bool) {
-	for b.session != nil && !l.blocked(b.session) && b.hasRoomLocked(l) && (all || !l.gathers()) {
-		p := l.queue[0]
-		l.queue[0], l.queue = nil, l.queue[1:]
+	if b.session == nil || b.session.ctx.Err() != nil {
+		return false
+	}
+	for !l.blocked(b.session) && b.hasRoomLocked(l) && (all || !l.gathers()) {
+		p := b.takeNextLocked(l)
 		sent = true
 		if err := b.startLocked(p); err != nil {
 			b.endLocked(p, nil, err)
@@ -223,7 +228,7 @@ func (b *outbox) startLocked(p *packet) error {
 		return p.refusal // it would arrive after a later message
 	}
 	s, start := b.session, p.request()
-	if err := supported(s.welcome, start); err != nil {
+	if err := s.check(start, p.size); err != nil {
 		return err
 	}
 	c := &call{session: s, packet: p}
@@ -323,11 +328,12 @@ func (b *outbox) endLocked(p *packet, done *starlingv1.CallDone, err error) {
 	if p.posted {
 		b.countPostedLocked(p, -p.size-packetBytes)
 	}
-	if p.posted && err != nil {
-		b.failed += p.count
-		if b.failure == nil {
-			b.failure = err
-		}
+	switch {
+	case !p.posted || err == nil:
+	case errors.Is(err, ErrConnectionLost):
+		b.lost.add(p.count, err)
+	default:
+		b.refused.add(p.count, err)
 	}
 	b.updateLocked(p.lane)
 }
@@ -342,41 +348,54 @@ func (b *outbox) connect(s *session) {
 		return
 	}
 	b.session = s
+	b.owedUntil = time.Time{}
 	for _, l := range b.lanes {
 		b.updateLocked(l)
 	}
 }
 
-// disconnect is called when a session has ended. It is not known whether the sidecar has accepted the open packets.
-// The messages with NoWait that follow them fail too, unless their lane is held. The others wait for the next session.
-func (b *outbox) disconnect(s *session) {
+// disconnect is called when a session has ended. The open packets fail, because the sidecar may have accepted them.
+// It returns the number of messages with NoWait that have failed.
+func (b *outbox) disconnect(s *session) (failed int) {
+	count := func(p *packet) {
+		if p.posted {
+			failed += p.count
+		}
+	}
 	b.mu.Lock()
 	b.session, b.ready = nil, nil
 	for _, l := range b.lanes {
-		var lost []*packet
-		l.queue = slices.DeleteFunc(l.queue, func(p *packet) bool {
-			isLost := p.posted && !l.held
-			if s.repeatsOf(p.refusal).Err() != nil {
-				isLost = p.posted || refusedBy(p.refusal) == s
-			}
-			if isLost {
-				lost = append(lost, p)
-			}
-			return isLost
-		})
 		l.listed = false
 		l.held = false
-		for _, p := range lost {
-			err := ErrConnectionLost
-			if refusedBy(p.refusal) == s {
-				err = p.refusal
+		for _, p := range slices.Clone(l.queue) {
+			if err := p.failureAfter(s); err != nil {
+				count(p)
+				l.queue = remove(l.queue, p)
+				b.endLocked(p, nil, err)
 			}
-			b.endLocked(p, nil, err)
 		}
 	}
 	b.mu.Unlock()
 	for _, p := range s.takePackets() {
+		count(p)
 		b.answered(p, nil, ErrConnectionLost)
+	}
+	return failed
+}
+
+// failureAfter returns the error of a queued packet whose session has ended, or nil if it waits for the next one.
+func (p *packet) failureAfter(s *session) error {
+	mayBeOvertaken := busy(p.refusal) && slices.ContainsFunc(p.lane.open, func(sent *packet) bool {
+		return sent.number > p.number
+	})
+	hasNoSuccessor := s.shortcut != nil
+	switch {
+	case refusedBy(p.refusal) == s && s.repeatsOf(p.refusal).Err() != nil:
+		return p.refusal
+	case p.posted && (mayBeOvertaken || hasNoSuccessor):
+		return ErrConnectionLost
+	default:
+		return nil
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/batch"
+	"github.com/starlingmesh/starling/internal/base/codec"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -43,31 +44,26 @@ func (c *Client) send(
 	ctx context.Context, o *callOptions, m *message, start *starlingv1.StartCall,
 ) (*starlingv1.CallDone, error) {
 	began := time.Now()
-	s, err := c.sessionFor(ctx, o.timeout, reserveOf(start, o.timeout), start)
-	if err != nil {
-		return nil, err
-	}
-	if err := supported(s.welcome, start); err != nil {
-		return nil, err
-	}
-	size, err := c.checkSize(start)
-	if err != nil {
-		return nil, err
-	}
-	p := &packet{start: start, count: 1, size: size, timeout: o.timeout}
+	p := &packet{start: start, count: 1, size: codec.Size(start), timeout: o.timeout}
 	p.confirmed = start.GetAbcast().GetConfirm() != ""
 	if p.confirmed && !o.patient {
 		p.deadline = began.Add(o.timeout)
 	}
-	first, most := batch.Size(len(m.payload.Data)), int(s.welcome.GetBatchBytes())
 	isWrite := start.GetCast() == nil && start.GetAbcast() == nil
 	p.posted = o.noWait && !p.confirmed && !isWrite
-	if !isWrite && o.address(m, &p.to) && first <= most/2 {
-		p.room = most - first
-		p.mixes = m.topic != "" && s.isolates() && p.to.hasValidMetadata()
+	canBatch := !isWrite && o.address(m, &p.to)
+	most, isolates := awayBatchBytes, false
+	if !p.posted || !c.keepsForNextSidecar(ctx, p.size) {
+		s, err := c.sessionForPacket(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		most = int(s.welcome.GetBatchBytes())
+		isolates = s.isolates()
 	}
-	if p.to.forAll && s.welcome.GetRevision() < 8 {
-		c.warnOfOneWorker.Do(func() { c.loud().Warn(reachesOne) })
+	if first := batch.Size(len(m.payload.Data)); canBatch && first <= most/2 {
+		p.room = most - first
+		p.mixes = m.topic != "" && isolates && p.to.hasValidMetadata()
 	}
 	if !p.to.isValid() { // NoWait would report it only later
 		return nil, newError("BAD_REQUEST", "the name of a topic, method, node, key or group is not valid UTF-8")
@@ -78,6 +74,28 @@ func (c *Client) send(
 	sender := new(m.payload.Data)
 	p = c.outbox.submit(p, sender)
 	return c.awaitPacket(ctx, o, began, p, sender)
+}
+
+// sessionForPacket waits for a session, and returns an error if its sidecar cannot take the packet.
+func (c *Client) sessionForPacket(ctx context.Context, p *packet) (*session, error) {
+	s, err := c.sessionFor(ctx, p.timeout, reserveOf(p.start, p.timeout), p.start)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.check(p.start, p.size); err != nil {
+		return nil, err
+	}
+	if p.to.forAll {
+		c.warnIfItReachesOne(s)
+	}
+	return s, nil
+}
+
+// warnIfItReachesOne warns once of a sidecar that ignores AllApplications in an abcast.
+func (c *Client) warnIfItReachesOne(s *session) {
+	if s.welcome.GetRevision() < 8 {
+		c.warnOfOneWorker.Do(func() { c.loud().Warn(reachesOne) })
+	}
 }
 
 // submit adds the message of a waiting goroutine to the last batch of its destination, or else queues its own packet.
@@ -225,21 +243,25 @@ func (c *Client) post(ctx context.Context, o *callOptions, began time.Time, p *p
 		p.setData(bytes.Clone(data), 0)
 	}
 	for {
-		earlier, err := c.outbox.tryPost(p)
+		earlier, err := c.outbox.tryPost(p, began.Add(o.timeout))
 		if earlier == nil {
 			return err
 		}
-		if err := c.await(ctx, o, began, earlier.ended); err != nil {
+		err = c.await(ctx, o, began, earlier.ended)
+		if err != nil && !c.takesCalls() {
+			return c.awayError(err, "and the queue is full; nothing was sent")
+		}
+		if err != nil {
 			return tooSlowError(err)
 		}
 	}
 }
 
 // tryPost queues a packet with NoWait, or returns a packet that must end first.
-func (b *outbox) tryPost(p *packet) (earlier *packet, err error) {
+func (b *outbox) tryPost(p *packet, deadline time.Time) (earlier *packet, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := b.takeErrorLocked(); err != nil {
+	if err := b.refused.take(); err != nil {
 		return nil, fmt.Errorf("nothing was sent, because %w", err)
 	}
 	if l := b.lanes[p.to.destination()]; l != nil && l.postedBytes >= laneBytes {
@@ -252,6 +274,7 @@ func (b *outbox) tryPost(p *packet) (earlier *packet, err error) {
 			}
 		}
 	}
+	b.oweLocked(deadline)
 	b.addLocked(p)
 	b.updateLocked(p.lane)
 	return nil, nil
@@ -264,7 +287,10 @@ func (b *outbox) join(ctx context.Context, m *message, opts []CallOption) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.postedBytes == 0 || b.failed > 0 {
+	if b.session == nil && b.isLeaving { // the client may be closed
+		return false
+	}
+	if b.postedBytes == 0 || b.refused.count > 0 {
 		return false
 	}
 	o := &b.options // only the fields that apply to messages are reset
@@ -296,35 +322,59 @@ func (b *outbox) join(ctx context.Context, m *message, opts []CallOption) bool {
 	p.packed = batch.Append(p.packed, data)
 	p.grow(&to, added, min(o.timeout, callTimeoutMax))
 	b.countPostedLocked(p, added)
+	if b.session == nil {
+		b.oweLocked(time.Now().Add(collect(ctx, callTimeout, callTimeoutMax, opts).timeout))
+	}
 	return true
 }
 
-// takeErrorLocked returns the error of the messages with NoWait that were not accepted. It returns each error once.
-func (b *outbox) takeErrorLocked() error {
-	if b.failed == 0 {
+// failedMessages counts the messages with NoWait that were not accepted, until a call returns their error.
+type failedMessages struct {
+	count int
+	first error
+}
+
+func (f *failedMessages) add(count int, err error) {
+	f.count += count
+	if f.first == nil {
+		f.first = err
+	}
+}
+
+// take returns each error once.
+func (f *failedMessages) take() error {
+	if f.count == 0 {
 		return nil
 	}
-	err := fmt.Errorf("%d earlier messages were not accepted: %w", b.failed, b.failure)
-	b.failed, b.failure = 0, nil
+	err := fmt.Errorf("%d earlier messages were not accepted: %w", f.count, f.first)
+	*f = failedMessages{}
 	return err
 }
 
 // Flush waits until the local sidecar has accepted all messages that were sent with NoWait. It returns an error if the
-// sidecar refused some of them, or if the connection to the sidecar was lost before it had accepted them. If ctx has no
-// deadline, Flush gives up when the sidecar has shown no sign of life for 10 seconds. The messages then still wait.
+// sidecar refused some of them, or if they were in flight when the connection was lost. If ctx has no deadline, Flush
+// gives up when the sidecar has shown no sign of life for 10 seconds. Without a sidecar, it also waits for the
+// messages' own timeouts, and returns the error NO_SIDECAR. After Flush has given up, the messages still wait.
 func (c *Client) Flush(ctx context.Context) error {
-	if err := c.drain(ctx); err != nil {
+	err := c.drain(ctx, collect(ctx, flushPatience, forever, nil))
+	if err != nil && !c.takesCalls() {
+		err = c.awayError(err, "the messages still wait")
+	}
+	if err != nil {
 		return fmt.Errorf("wait until the sidecar has accepted all messages: %w", err)
 	}
 	c.outbox.mu.Lock()
 	defer c.outbox.mu.Unlock()
-	return c.outbox.takeErrorLocked()
+	return errors.Join(c.outbox.lost.take(), c.outbox.refused.take())
 }
 
 // drain waits until the sidecar has responded to all earlier messages with NoWait.
-func (c *Client) drain(ctx context.Context) error {
+func (c *Client) drain(ctx context.Context, o *callOptions) error {
+	began := time.Now()
+	if c.awaitOwed(ctx) {
+		began = time.Now()
+	}
 	c.outbox.sendReady(true)
-	o, began := collect(ctx, flushPatience, forever, nil), time.Now()
 	for _, p := range c.outbox.posted() {
 		if err := c.await(ctx, o, began, p.ended); err != nil {
 			return err
@@ -346,7 +396,7 @@ func (b *outbox) posted() (all []*packet) {
 func (b *outbox) unaccepted() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	count := b.failed
+	count := b.refused.count + b.lost.count
 	for _, l := range b.lanes {
 		for _, p := range slices.Concat(l.open, l.queue) {
 			if p.posted {

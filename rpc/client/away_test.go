@@ -1,0 +1,228 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// jobs is an application at node-1 that sends casts with NoWait to node-2.
+type jobs struct {
+	*client.Client
+	t       *testing.T
+	c       *nodetest.Cluster
+	log     *loggingApp
+	arrived chan string
+}
+
+func withJobs(t *testing.T, test func(t *testing.T, j *jobs)) {
+	t.Helper()
+	withLog(t, func(t *testing.T, c *nodetest.Cluster, app *loggingApp) {
+		j := &jobs{Client: app.Client, t: t, c: c, log: app, arrived: make(chan string, 2000)}
+		record := func(_ context.Context, r *client.Request) (client.Payload, error) {
+			j.arrived <- r.Payload.String()
+			return client.Payload{}, nil
+		}
+		c.Node(2).Connect(client.Options{Handlers: 1}).Serve("job", record)
+		c.Sleep(time.Second)
+		test(t, j)
+	})
+}
+
+func (j *jobs) stopSidecar() {
+	j.c.Node(1).Stop()
+	j.c.Sleep(time.Second)
+}
+
+func (j *jobs) cast(text string, opts ...client.CallOption) error {
+	return j.Cast(j.t.Context(), "node-2", "job", client.Text(text), append(opts, client.NoWait())...)
+}
+
+func (j *jobs) wantArrived(want ...string) {
+	j.t.Helper()
+	j.c.Sleep(5 * time.Second)
+	var got []string
+	for len(j.arrived) > 0 {
+		got = append(got, <-j.arrived)
+	}
+	if !slices.Equal(got, want) {
+		j.t.Errorf("node-2 received %q, want %q", got, want)
+	}
+}
+
+func TestMessagesWithNoWaitWaitForTheNextSidecar(t *testing.T) {
+	for _, isFirst := range []bool{false, true} {
+		withJobs(t, func(t *testing.T, j *jobs) {
+			j.stopSidecar()
+			if isFirst {
+				j.Client = j.c.Node(1).Connect(client.Options{Optional: true, Log: slog.New(slog.DiscardHandler)}).Client
+			}
+
+			began := time.Now()
+			var sent []string
+			for i := range 1500 { // more than fit without batches
+				sent = append(sent, strconv.Itoa(i))
+				succeeds(t, j.cast(sent[i], client.Timeout(time.Second)))
+			}
+			if took := time.Since(began); took > 0 {
+				t.Errorf("the casts took %v, want no wait", took)
+			}
+			if err := j.Flush(t.Context()); !hasCode(err, "NO_SIDECAR") {
+				t.Errorf("Flush returned %v, want NO_SIDECAR", err)
+			}
+			j.c.Node(1).Start()
+
+			succeeds(t, j.Flush(t.Context()))
+			j.wantArrived(sent...)
+		})
+	}
+}
+
+func TestAFullQueueReportsTheMissingSidecar(t *testing.T) {
+	withJobs(t, func(t *testing.T, j *jobs) {
+		j.stopSidecar()
+		for range 4 {
+			succeeds(t, j.cast(strings.Repeat("x", 256<<10)))
+		}
+
+		err := j.cast("one more")
+
+		if !hasCode(err, "NO_SIDECAR") || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want NO_SIDECAR at the timeout", err)
+		}
+	})
+}
+
+func TestACrashLosesOnlyTheMessageInFlight(t *testing.T) {
+	withJobs(t, func(t *testing.T, j *jobs) {
+		j.c.Node(1).Pause()
+		succeeds(t, j.cast("in flight"))
+		synctest.Wait()
+		succeeds(t, j.cast("queued"))
+
+		j.c.Node(1).Kill()
+		j.c.Sleep(time.Second)
+		succeeds(t, j.cast("meanwhile"))
+		j.c.Node(1).Start()
+		j.c.Sleep(5 * time.Second)
+		succeeds(t, j.cast("later"))
+
+		j.wantArrived("queued", "meanwhile", "later")
+		j.log.wantLogged(t, "messages=1\n", 1)
+		if err := j.Flush(t.Context()); !errors.Is(err, client.ErrConnectionLost) {
+			t.Errorf("Flush returned %v, want the loss", err)
+		}
+		succeeds(t, j.Flush(t.Context()))
+	})
+}
+
+func TestAProgramEndsOnlyWhenItsQueuedMessagesHaveHadTheirTime(t *testing.T) {
+	for name, test := range map[string]struct {
+		timeout, pause time.Duration
+		flushes        bool
+	}{
+		"close":                 {pause: 3 * time.Second},
+		"close, a long timeout": {timeout: time.Minute, pause: 20 * time.Second},
+		"flush, a long timeout": {timeout: time.Minute, pause: 20 * time.Second, flushes: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withJobs(t, func(t *testing.T, j *jobs) {
+				j.stopSidecar()
+				succeeds(t, j.cast("1"))
+				succeeds(t, j.cast("2", client.Timeout(test.timeout)))
+				j.c.Go(func() {
+					<-time.After(test.pause)
+					j.c.Node(1).Start()
+				})
+
+				if test.flushes {
+					succeeds(t, j.Flush(t.Context()))
+				}
+				succeeds(t, j.Close())
+
+				j.wantArrived("1", "2")
+			})
+		})
+	}
+}
+
+func TestCloseLogsTheMessagesThatFoundNoSidecarAndTakesNoMore(t *testing.T) {
+	withJobs(t, func(t *testing.T, j *jobs) {
+		j.stopSidecar()
+		succeeds(t, j.cast("1"))
+
+		began := time.Now()
+		succeeds(t, j.Close())
+
+		if took := time.Since(began); took != 5*time.Second {
+			t.Errorf("Close took %v, want the message's timeout of 5s", took)
+		}
+		j.log.wantLogged(t, "messages=1\n", 1)
+		if err := j.cast("2"); !errors.Is(err, client.ErrClosed) {
+			t.Errorf("a cast after Close returned %v, want ErrClosed", err)
+		}
+	})
+}
+
+func TestNoMessageWaitsForTheSuccessorOfAnEmbeddedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := &successors{}
+		c := node.dial(t.Context(), t, true)
+		node.replace(manner{isAbsent: true})
+
+		_, err := c.Publish(t.Context(), "t", client.Payload{}, client.NoWait())
+
+		if !hasCode(err, "NO_SIDECAR") {
+			t.Errorf("got %v, want NO_SIDECAR", err)
+		}
+	})
+}
+
+// replaceSidecar breaks the connection, calls meanwhile, and lets the client connect to another sidecar.
+func (s *script) replaceSidecar(next *starlingv1.Welcome, meanwhile func()) {
+	succeeds(s.t, s.conn.Close())
+	synctest.Wait()
+	meanwhile()
+	s.startSidecar(next)
+	<-time.After(time.Second)
+}
+
+func TestQueuedMessagesFollowTheLimitsOfTheNextSidecar(t *testing.T) {
+	for batchBytes, want := range map[uint32][]string{
+		0: {"t 1", "t 2", "t 3", "t 4"},
+		4: {"t 1", "t 2", "t[3 4]"},
+		8: {"t[1 2 3 4]"},
+	} {
+		scripted(t, 100, func(t *testing.T, s *script) {
+			next := &starlingv1.Welcome{MessageMax: 100, CallsMax: 512, Revision: 5, BatchBytes: batchBytes}
+
+			s.replaceSidecar(next, func() { s.post("1 2 3 4 " + strings.Repeat("x", 3<<19)) })
+
+			s.end("", s.want(want...))
+			if err := s.Flush(t.Context()); !hasCode(err, "PAYLOAD_TOO_LARGE") {
+				t.Errorf("Flush returned %v, want PAYLOAD_TOO_LARGE for the last message", err)
+			}
+		})
+	}
+}
+
+func TestAMessageThatALostOneMayHaveOvertakenIsNotSentAgain(t *testing.T) {
+	scripted(t, 0, func(t *testing.T, s *script) {
+		s.post("1 2")
+		s.end("TOO_MANY_CALLS", s.want("t 1", "t 2")[:1])
+
+		s.replaceSidecar(&starlingv1.Welcome{CallsMax: 512, Revision: 5}, func() { s.post("3") })
+
+		s.end("", s.want("t 3"))
+	})
+}
