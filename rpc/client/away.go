@@ -27,7 +27,7 @@ func (c *Client) keepsForNextSidecar(ctx context.Context, size int) bool {
 	if hasEnded || c.isEmbedded.Load() {
 		return false
 	}
-	// Only the next sidecar can tell whether it accepts a larger message.
+	// Only the next sidecar knows whether it accepts a larger message.
 	return checkSize(size, c.Node().MessageMax) == nil
 }
 

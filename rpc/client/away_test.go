@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -140,7 +141,9 @@ func TestAProgramEndsOnlyWhenItsQueuedMessagesHaveHadTheirTime(t *testing.T) {
 				j.stopSidecar()
 				succeeds(t, j.cast("1"))
 				succeeds(t, j.cast("2", client.Timeout(test.timeout)))
-				j.c.Go(func() {
+				var starting sync.WaitGroup
+				defer starting.Wait() // a node that starts after a failed test would never stop
+				starting.Go(func() {
 					<-time.After(test.pause)
 					j.c.Node(1).Start()
 				})

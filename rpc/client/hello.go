@@ -12,8 +12,8 @@ import (
 // before this one was initialized.
 var processStart = time.Now().Add(-processAge(os.DirFS("/proc")))
 
-// hello returns the first frame of a session. It says since when the application has been away, so that the sidecar
-// can tell which requests it has missed.
+// hello returns the first frame of a session. It reports since when the application has been away, so that the sidecar
+// knows which requests it has missed.
 func (c *Client) hello(s *session) *starlingv1.Hello {
 	hello := &starlingv1.Hello{
 		Application: valid(c.opts.Application), Requests: uint32(c.opts.Handlers), Pid: uint32(os.Getpid()),

@@ -52,7 +52,7 @@ type outbox struct {
 	owedUntil   time.Time // see oweLocked; it is zero while there is a session
 
 	// The next message with NoWait reports those that were refused. Only Flush reports those that were lost with a
-	// connection, because that says nothing about the next message.
+	// connection, because the next sidecar can still accept a later message.
 	refused, lost failedMessages
 
 	// join uses these fields, so that it allocates nothing and mostly needs no lookup.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// An Origin replaces what the Go client says in Hello about its process. Applications need no such option, so the
+// An Origin replaces what the Go client reports in Hello about its process. Applications need no such option, so the
 // commands and tests of this project pass it in the context of client.Dial.
 type Origin struct {
 	// StartedAt is the value of Hello.started_at. The client omits a zero time.

@@ -63,7 +63,7 @@ With --ordered, messages that were already received still start in that time.`,
 		if _, err := exec.LookPath(args[1]); err != nil {
 			return fmt.Errorf("cannot serve %s: %w", args[0], err)
 		}
-		// The command's data lives outside of this process, so the start of the process says nothing about its age.
+		// The command's data lives outside of this process, so the start of the process does not show its age.
 		sidecar, err := client.Dial(rawsession.WithOrigin(ctx, rawsession.Origin{}), client.Options{
 			Socket: *socket, Application: "starling handle " + args[0], Handlers: *concurrency,
 			Log: notices(c.ErrOrStderr()),
