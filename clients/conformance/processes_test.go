@@ -18,6 +18,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -165,6 +166,17 @@ func (d *driver) until(condition func() bool) error {
 		}
 	}
 }
+
+// pause returns when all threads of the driver have stopped.
+func (d *driver) pause() error {
+	if err := d.command.Process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	_, err := syscall.Wait4(d.command.Process.Pid, nil, syscall.WUNTRACED, nil)
+	return err
+}
+
+func (d *driver) resume() error { return d.command.Process.Signal(syscall.SIGCONT) }
 
 // stop ends the driver in an orderly way.
 func (d *driver) stop() {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 )
 
 const (
@@ -92,6 +94,8 @@ type stage struct {
 	folder  string // of the driver
 	apps    map[string]*driver
 	lastID  string // the node_id of the last response that had one
+
+	solo *localcluster.Cluster // see soloName
 }
 
 func (s *scenario) run(t *testing.T, c *cluster, folder string) {
@@ -112,12 +116,18 @@ func (s *scenario) run(t *testing.T, c *cluster, folder string) {
 func (st *stage) do(s *step) error {
 	switch s.words[0] {
 	case "run": // APP at NODE
-		app, err := startDriver(st.folder, st.cluster.program, st.cluster.sockets[s.words[3]])
+		app, err := startDriver(st.folder, st.cluster.program, st.socket(s.words[3]))
 		st.apps[s.words[1]] = app
 		return err
 	case "kill":
 		st.apps[s.words[1]].kill()
 		return nil
+	case "pause":
+		return st.apps[s.words[1]].pause()
+	case "resume":
+		return st.apps[s.words[1]].resume()
+	case soloName:
+		return st.orderSolo(s)
 	case "cluster":
 		return st.cluster.order(strings.Join(s.words[1:], " "))
 	case "leave": // NODE

@@ -44,7 +44,7 @@ func (d *driver) do(ctx context.Context, c *command) (object, error) {
 	case "hold", "put", "add", "delete", "entries", "conflicts", "mirror", "lead":
 		return d.state(ctx, c)
 	case "flush":
-		return nil, d.client.Flush(ctx)
+		return nil, d.flush(ctx, c)
 	default:
 		for range c.Times - 1 {
 			if _, err := d.call(ctx, c); err != nil {
@@ -53,6 +53,15 @@ func (d *driver) do(ctx context.Context, c *command) (object, error) {
 		}
 		return d.call(ctx, c)
 	}
+}
+
+func (d *driver) flush(ctx context.Context, c *command) error {
+	if c.Timeout == 0 {
+		return d.client.Flush(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(c.Timeout*float64(time.Second)))
+	defer cancel()
+	return d.client.Flush(ctx)
 }
 
 func (d *driver) call(ctx context.Context, c *command) (object, error) {

@@ -134,8 +134,8 @@ class Driver:
     async def publish(self, topic: str, value: object, **options: Any) -> Any:
         return results(await self.app.publish(topic, value, **options))
 
-    async def flush(self) -> None:
-        await self.app.flush()
+    async def flush(self, **options: float) -> None:
+        await self.app.flush(**options)
 
     async def members(self, **options: Any) -> Any:
         members = await self.app.members(**options)

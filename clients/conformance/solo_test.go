@@ -1,0 +1,122 @@
+package conformance
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+)
+
+// soloName is the node that a scenario configures itself, which `starling dev` does not allow. It has no peers.
+const soloName = "solo"
+
+const (
+	// absence is long enough for an ordinary backoff to reach its longest pause.
+	absence = 1500 * time.Millisecond
+	// glimpse is the longest pause of a library that serves a method, and some time for its attempt.
+	glimpse = 150 * time.Millisecond
+)
+
+// orderSolo carries out a step that begins with soloName.
+func (st *stage) orderSolo(s *step) error {
+	if s.words[1] == "configure" {
+		return st.configureSolo(s.fields)
+	}
+	if st.solo == nil {
+		return errors.New("the node does not exist before `solo configure`")
+	}
+	node := st.solo.Nodes()[0]
+	switch s.words[1] {
+	case "stop":
+		node.Stop()
+		return nil
+	case "start":
+		return st.solo.StartSidecar(node)
+	case "found-by":
+		apps, err := strconv.Atoi(s.words[2])
+		if err != nil {
+			return err
+		}
+		return awaitJointAttempts(node.Socket(), apps)
+	default:
+		return errors.New("unknown command")
+	}
+}
+
+// configureSolo starts the node, with these keys added to its configuration.
+func (st *stage) configureSolo(keys map[string]any) error {
+	change := func(_ string, s *localcluster.Settings) {
+		s.Name = soloName
+		s.Security = "{insecure: true}"
+		s.Sources = "[]"
+		for key, value := range keys {
+			s.ExtraYAML += key + ": " + encode(value) + "\n"
+		}
+	}
+	options := localcluster.Options{Nodes: 1, Binary: st.cluster.program, NoApps: true, Change: change}
+	solo, err := localcluster.New(options)
+	if err != nil {
+		return err
+	}
+	st.solo = solo
+	st.Cleanup(func() {
+		if err := solo.Close(); err != nil {
+			st.Error(err)
+		}
+	})
+	if err := solo.Start(st.Context()); err != nil {
+		return err
+	}
+	return solo.Nodes()[0].Client().Close() // its attempts to reconnect would count as those of an application
+}
+
+// socket returns the path at which applications find a node.
+func (st *stage) socket(node string) string {
+	if node == soloName {
+		return st.solo.Nodes()[0].Socket()
+	}
+	return st.cluster.sockets[node]
+}
+
+// awaitJointAttempts waits until all applications connect within one glimpse of a socket that was absent before.
+// A busy machine only needs more rounds. With pauses of up to a second, five applications meet in one of 3,000 rounds.
+func awaitJointAttempts(socket string, apps int) error {
+	var counts []int
+	for end := time.Now().Add(patience); time.Now().Before(end); {
+		<-time.After(absence)
+		count, err := countAttempts(socket)
+		if err != nil || count == apps {
+			return err
+		}
+		counts = append(counts, count)
+	}
+	return fmt.Errorf("the rounds had %v connections within %v, want %d", counts, glimpse, apps)
+}
+
+// countAttempts listens for one glimpse. The connections stay open until its end, so each application counts once.
+func countAttempts(socket string) (int, error) {
+	end := time.Now().Add(glimpse)
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket})
+	if err != nil {
+		return 0, err
+	}
+	if err := listener.SetDeadline(end); err != nil {
+		return 0, errors.Join(err, listener.Close())
+	}
+	var accepted []net.Conn
+	for {
+		connection, err := listener.Accept()
+		if err != nil {
+			break
+		}
+		accepted = append(accepted, connection)
+	}
+	err = listener.Close()
+	for _, connection := range accepted {
+		_ = connection.Close() // nothing was written
+	}
+	return len(accepted), err
+}
