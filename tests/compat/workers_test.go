@@ -2,7 +2,9 @@ package compat
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -54,4 +56,39 @@ func TestAPlainAbcastReachesAllWorkersOfTheOtherVersion(t *testing.T) {
 		sender.do(t, "abcast cache.delete --applications all")
 		eventually(t, func() error { return contains(fmt.Sprint(runs[0].Load(), runs[1].Load(), runs[2].Load()), "1 1 1") })
 	})
+}
+
+// The worker is older than each of its later sidecars, but it has missed no request.
+func TestAnUpgradeAndARollbackFlushNoWorker(t *testing.T) {
+	beginWithSharedRecoveries(t)
+	s := old.start(t, "a", settings{"recover": settings{"purge": "flush"}})
+	// With one handler at a time, a recovery would run before the next purge.
+	app := must(client.Dial(t.Context(), client.Options{Socket: s.socket(), Handlers: 1}))(t)
+	defer app.Close()
+	var flushes atomic.Int32
+	count := func(_ context.Context, r *client.Request) (client.Payload, error) {
+		if r.Method == "flush" {
+			flushes.Add(1)
+		}
+		return client.Payload{}, nil
+	}
+	check(t, app.Handle(t.Context(), "flush", count))
+	err := app.HandleWith(t.Context(), "purge", client.HandlerOptions{AllApplications: true}, count)
+	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Code == "SIDECAR_TOO_OLD" {
+		t.Skip("this release has no handlers for all workers")
+	}
+	check(t, err)
+	s.do(t, "multicall purge --timeout 1m")
+	flushes.Store(0) // from 0.14.0 on, a worker that is older than its first sidecar gets one recovery
+
+	for i, next := range []version{current, old, current} {
+		s.stop()
+		s.version = next
+		_, s.stop = s.background(t, "agent", "-c", filepath.Join(s.dir, "config.yaml"))
+		eventually(t, func() error { return contains(s.run("members").stdout, "purge") })
+		s.do(t, "multicall purge --timeout 1m")
+		if n := flushes.Load(); n != 0 {
+			t.Fatalf("the worker was flushed %d times after restart %d, want no flush", n, i+1)
+		}
+	}
 }
