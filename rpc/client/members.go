@@ -27,6 +27,7 @@ type Member struct {
 	Self        bool
 	Linked      bool   // it is in the local node's active view; a direct connection for calls does not count
 	Version     string // of its sidecar
+	Draining    bool   // it is drained or stopping, and should get no new work; sidecars before 0.14.0 never report it
 }
 
 // MemberChange is one change of a member.
@@ -47,7 +48,7 @@ func member(m *starlingv1.Member) Member {
 	return Member{
 		NodeID: m.GetNodeId(), Name: m.GetName(), Status: m.GetStatus(), Incarnation: uint64(m.GetIncarnation()),
 		Addresses: m.GetAddresses(), Zone: m.GetZone(), Tags: m.GetTags(), Groups: m.GetGroups(), Handlers: m.GetHandlers(),
-		Self: m.GetSelf(), Linked: m.GetLinked(), Version: m.GetVersion(),
+		Self: m.GetSelf(), Linked: m.GetLinked(), Version: m.GetVersion(), Draining: m.GetDraining(),
 	}
 }
 

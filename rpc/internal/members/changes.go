@@ -93,8 +93,5 @@ func compare(from, to *List, d *downs) []*starlingv1.MemberChange {
 // looksSame reports whether an application sees no difference in a member. An entry also changes when its node refutes
 // an accusation, or sends to a new topic.
 func looksSame(old, next *protocol.Member) bool {
-	if old.Entry.Draining != next.Entry.Draining { // no field shows it, but its keys change their owner
-		return false
-	}
 	return old.Entry == next.Entry || proto.Equal(newMember(old, false, false), newMember(next, false, false))
 }

@@ -158,6 +158,7 @@ func newMember(m *protocol.Member, self, linked bool) *starlingv1.Member {
 	return &starlingv1.Member{
 		NodeId: e.ID.String(), Name: e.Name, Status: status.String(), Incarnation: float64(e.Incarnation), Addresses: e.Addrs,
 		Zone: e.Zone, Tags: tags, Groups: e.Groups, Handlers: e.Handlers, Self: self, Linked: linked, Version: version,
+		Draining: e.Draining,
 	}
 }
 

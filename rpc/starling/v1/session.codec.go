@@ -3569,6 +3569,9 @@ func (m *Member) Encode(e *codec.Encoder) {
 		return
 	}
 	e.Unknown(m.unknownFields)
+	if m.Draining {
+		e.Bool(13)
+	}
 	if m.Version != "" {
 		e.Text(12, m.Version)
 	}
@@ -3633,6 +3636,8 @@ func (m *Member) Decode(d *codec.Decoder) {
 			m.Linked = d.Bool()
 		case 12<<3 | 2:
 			m.Version = d.Text()
+		case 13<<3 | 0:
+			m.Draining = d.Bool()
 		default:
 			m.unknownFields = d.Unknown(m.unknownFields)
 		}

@@ -1098,7 +1098,10 @@ type Member struct {
 	// does not set it; the status lists those in `views.direct`.
 	Linked bool `protobuf:"varint,11,opt,name=linked,proto3" json:"linked,omitempty"`
 	// The version of the member's sidecar. Empty if it is so old that it does not publish its version.
-	Version       string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
+	Version string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
+	// The member is drained, its instance is terminating, or its sidecar is stopping. It owns no keys, and
+	// should get no new work. A terminating member still accepts calls. Sidecars before 0.14.0 omit it.
+	Draining      bool `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1217,6 +1220,13 @@ func (x *Member) GetVersion() string {
 	return ""
 }
 
+func (x *Member) GetDraining() bool {
+	if x != nil {
+		return x.Draining
+	}
+	return false
+}
+
 var File_starling_v1_types_proto protoreflect.FileDescriptor
 
 const file_starling_v1_types_proto_rawDesc = "" +
@@ -1314,7 +1324,7 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12%\n" +
-	"\x0elisted_seconds\x18\x05 \x01(\x01R\rlistedSeconds\"\x87\x03\n" +
+	"\x0elisted_seconds\x18\x05 \x01(\x01R\rlistedSeconds\"\xa3\x03\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1328,7 +1338,8 @@ const file_starling_v1_types_proto_rawDesc = "" +
 	"\x04self\x18\n" +
 	" \x01(\bR\x04self\x12\x16\n" +
 	"\x06linked\x18\v \x01(\bR\x06linked\x12\x18\n" +
-	"\aversion\x18\f \x01(\tR\aversion\x1a7\n" +
+	"\aversion\x18\f \x01(\tR\aversion\x12\x1a\n" +
+	"\bdraining\x18\r \x01(\bR\bdraining\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01BS\n" +

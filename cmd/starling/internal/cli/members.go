@@ -101,7 +101,7 @@ func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse, direct ...stri
 			connected = "self"
 		case m.GetLinked():
 			connected = "yes"
-		case m.GetStatus() != "down" && m.GetStatus() != "left" && slices.Contains(direct, m.GetName()):
+		case isLiving(m) && slices.Contains(direct, m.GetName()):
 			connected = "direct"
 		}
 		t.Row(m.GetName(), term.Paint(m.GetStatus(), statusColor(m.GetStatus())), shortID(m.GetNodeId()), strings.Join(m.GetAddresses(), " "),
@@ -110,6 +110,11 @@ func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse, direct ...stri
 	t.Write(w)
 	s := r.GetSnapshot()
 	term.Fprintf(w, "\n%s, unchanged for %s\n", human.Count(len(r.GetMembers()), "member", "members"), human.Duration(s.GetAgeSeconds()))
+	for _, m := range r.GetMembers() {
+		if m.GetDraining() && isLiving(m) {
+			term.Fprintf(w, "draining: %s\n", m.GetName())
+		}
+	}
 	if why := s.GetIncomplete(); why != "" {
 		term.Fprintf(w, "the list is incomplete: %s\n", why)
 	}
@@ -120,6 +125,8 @@ func PrintMembers(w io.Writer, r *starlingv1.ListMembersResponse, direct ...stri
 		term.Fprintf(w, "%s\n", stale)
 	}
 }
+
+func isLiving(m *starlingv1.Member) bool { return m.GetStatus() != "down" && m.GetStatus() != "left" }
 
 func statusColor(status string) term.Color {
 	switch status {
