@@ -17,7 +17,7 @@ var factWords = map[facts]string{
 	never: "never joined", living: "alive", down: "down", longDown: "long down", left: "left",
 	noNotice: "nothing", drained: "drained", leaving: "leaving", terminating: "terminating",
 	failed: "other", portClosed: "port closed", noApp: "no application", notYet: "not served yet",
-	exited: "asked to stop", noSidecar: "no sidecar",
+	exited: "asked to stop", noSidecar: "no sidecar", leavingAfterExit: "leaving after an exit",
 }
 
 func describe(set facts) string {

@@ -58,9 +58,10 @@ const (
 
 	// What its sidecar, or Kubernetes, has announced.
 	noNotice
-	drained     // an operator has made the sidecar reject calls
-	leaving     // the sidecar stops, which shows nothing about the application
-	terminating // the whole instance stops, or another one has got its address
+	drained          // an operator has made the sidecar reject calls
+	leaving          // the sidecar stops, which shows nothing about the application
+	leavingAfterExit // it stops during the call, because its application has exited on request
+	terminating      // the whole instance stops, or another one has got its address
 
 	// What the result shows.
 	failed     // nothing: the application may be running
@@ -74,8 +75,10 @@ const (
 const (
 	anySource = ready | notReady | listed | withdrawn | unlisted
 	anyStatus = never | living | down | longDown | left
-	anyNotice = noNotice | drained | leaving | terminating
+	anyNotice = noNotice | drained | leaving | leavingAfterExit | terminating
 	anyResult = failed | portClosed | noApp | notYet | exited | noSidecar
+
+	anyLeaving = leaving | leavingAfterExit
 )
 
 // A row is the decision for the instances that have one of its facts in each group. It omits groups that do not matter.
@@ -110,13 +113,14 @@ var rows = []row{
 	{when: ready, state: Serving, counts: forEach},
 	{when: notReady, state: Starting, counts: forMembers | forAll}, // it may have read old data
 
-	// A listed address serves users, whatever happens to its sidecar.
+	// A listed address serves users, whatever happens to its sidecar, unless that has just seen the application exit.
+	{when: listed | leavingAfterExit | noSidecar, state: Terminating, result: forEach, counts: forMembers | forAll},
 	{when: listed | never | left, state: Serving, result: forEach, counts: forEach, waits: true},
-	{when: listed | leaving | failed | noSidecar, state: Serving, result: forEach, counts: forEach},
+	{when: listed | anyLeaving | failed | noSidecar, state: Serving, result: forEach, counts: forEach},
 
 	// Otherwise only the sidecar knows something about the application.
-	{when: drained | leaving | failed, state: Terminating, counts: forMembers | forAll},
-	{when: drained | leaving, state: Terminating, result: forEach},
+	{when: drained | anyLeaving | failed, state: Terminating, counts: forMembers | forAll},
+	{when: drained | anyLeaving, state: Terminating, result: forEach},
 	{when: portClosed | notYet, state: Starting, counts: forMembers | forAll},
 	{when: exited, state: Terminating, counts: forMembers | forAll},
 	{when: withdrawn | noSidecar, state: Terminating, counts: forMembers | forAll},

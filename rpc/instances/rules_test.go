@@ -35,6 +35,8 @@ func build(words string) *Instance {
 			i.Member.Status = protocol.StatusDown
 		case "left":
 			i.Member.Status, i.Member.Entry.Draining = protocol.StatusLeft, true
+		case "exited":
+			i.Member.Entry.Groups = []string{"starling.forward::exited"}
 		case "drained":
 			i.Member.Entry.Draining = true
 		case "leaving", "terminating":
@@ -87,6 +89,11 @@ var situations = []struct {
 	{"listed longDown leaving", "down", "", "", Serving, "msa", "msa", "msa"},
 	{"listed longDown drained", "down", "", "", Terminating, "msa", "", ""},
 	{"listed leaving", "rejected", "leaving", "", Serving, "msa", "msa", ""},
+	{"listed leaving exited", "rejected", "leaving", "", Terminating, "msa", "ma", ""},
+	{"listed exited", "left", "", "", Terminating, "msa", "ma", ""},
+	{"listed left exited", "left", "", "", Serving, "msa", "msa", "msa"},
+	{"listed down exited", "down", "", "", Serving, "msa", "msa", ""},
+	{"unlisted leaving exited", "rejected", "leaving", "", Terminating, "msa", "", ""},
 	{"listed", "left", "", "", Serving, "msa", "msa", ""},
 	{"listed leaving", "no_handler", "port_closed", "", Terminating, "msa", "", ""},
 	{"listed", "rejected", "draining", "", Terminating, "msa", "ma", ""},
@@ -188,7 +195,7 @@ func each(group facts) (all []facts) {
 }
 
 func TestOnlyEvidenceExcusesAFailure(t *testing.T) {
-	const evidence = notReady | withdrawn | drained | terminating | portClosed | notYet | exited
+	const evidence = notReady | withdrawn | drained | terminating | portClosed | notYet | exited | leavingAfterExit
 	for _, source := range each(anySource) {
 		for _, status := range each(anyStatus) {
 			for _, notice := range each(anyNotice) {

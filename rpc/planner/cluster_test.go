@@ -264,6 +264,9 @@ func (p *process) happen(event string) {
 		p.serves = false
 	case "signal":
 		p.ExpectExit()
+	case "run-exit":
+		p.serves = false
+		p.ConfirmExit()
 	case "terminate":
 		p.Terminate()
 	case "drain", "undrain":

@@ -42,6 +42,7 @@ import (
 //	unseen, seen                it joins, and only the overlay knows that; now the table has it too
 //	appear, ahead               it has started a second before that; its clock is a minute ahead
 //	serve, exit, signal         the application registers the method, disconnects, or is asked to stop
+//	run-exit                    `starling run` has seen the application exit on request
 //	fail, close-port            its handler fails; nothing listens at its route
 //	drain, undrain, terminate   as the commands do
 //	announce, announce-recovery the sidecar announces its return
