@@ -178,7 +178,10 @@ func (c *Cluster) Cut(a, b *Node) { c.network.Cut(a.ip, b.ip) }
 // Delay delays the packets from one node to another, until Heal.
 func (c *Cluster) Delay(from, to *Node, d time.Duration) { c.network.Delay(from.ip, to.ip, d) }
 
-// Heal ends all partitions, cuts and delays.
+// Refuse resets all connections between two nodes. Until Heal, it refuses new ones from the first to the second.
+func (c *Cluster) Refuse(from, to *Node) { c.network.Refuse(from.ip, to.ip) }
+
+// Heal ends all partitions, cuts, refusals and delays.
 func (c *Cluster) Heal() { c.network.Heal() }
 
 // Context returns the context of the test. Clients and commands that get it reach the sockets of the nodes by their paths.

@@ -220,7 +220,7 @@ func (h *Host) attempt(ctx context.Context, to netip.AddrPort) (*Conn, error) {
 		return nil, net.ErrClosed
 	case n.ports[to.Addr()] == 0, n.routeLocked(h.addr, to.Addr()).cut, l != nil && len(l.backlog) >= backlogMax:
 		return nil, nil
-	case l == nil:
+	case l == nil, n.routeLocked(h.addr, to.Addr()).refuses:
 		return nil, syscall.ECONNREFUSED
 	}
 	ours, theirs := connectLocked(h, l.host, net.TCPAddrFromAddrPort(h.freePortLocked()), l.Addr())

@@ -7,6 +7,7 @@ package memnet
 import (
 	"net/netip"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -23,9 +24,10 @@ type Network struct {
 
 // A route is the way from one address to another.
 type route struct {
-	delay  time.Duration
-	cut    bool
-	healed time.Time // when the last cut ended
+	delay   time.Duration
+	cut     bool
+	refuses bool
+	healed  time.Time // when the last cut ended
 }
 
 // New returns a network without hosts. Data needs latency to get from one address to another.
@@ -48,7 +50,20 @@ func (n *Network) Cut(a, b netip.Addr) {
 	n.change(b, a, func(r *route) { r.cut = true })
 }
 
-// Heal ends all cuts and delays. The data that senders have kept is sent again at once.
+// Refuse resets all connections between two addresses. Until Heal, it refuses new ones from the first to the second.
+func (n *Network) Refuse(from, to netip.Addr) {
+	n.change(from, to, func(r *route) { r.refuses = true })
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for c := range n.conns {
+		if c.host.addr == from && c.peer.host.addr == to {
+			c.breakLocked(syscall.ECONNRESET)
+			c.peer.breakLocked(syscall.ECONNRESET)
+		}
+	}
+}
+
+// Heal ends all cuts, refusals and delays. The data that senders have kept is sent again at once.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -144,29 +144,27 @@ func (d *Directory) isNameUp(r *record) bool {
 	return r != d.self && r.entry.Name == d.self.entry.Name // this node may have no claim yet
 }
 
-// reportEnd returns a change if applications know an incarnation as up that has ended, and nil
-// otherwise. So each incarnation that was up is reported as down or left once.
+// reportEnd returns a change if applications know a member as up that has ended, and nil otherwise.
+//
+// A new incarnation is not an end. Usually the member has only refuted the old report of a node that was isolated, and
+// this node has reached it all along. If it was really absent, the numbers of its broadcasts show what was lost.
 func (d *Directory) reportEnd(now time.Time, r *record) *protocol.MemberChange {
 	up := r.reported
-	sameIncarnation := up != nil && (r == d.self || up.Incarnation == r.entry.Incarnation)
-	if up == nil || sameIncarnation && !r.removed && r.isLiving() {
+	if up == nil || (!r.removed && r.isLiving()) {
 		return nil
 	}
 	r.reported, r.reportedStatus = nil, 0
-	if sameIncarnation && !r.removed {
-		kind := protocol.ChangeDown
-		if r.status == protocol.StatusLeft {
-			kind = protocol.ChangeLeft
-		}
-		return &protocol.MemberChange{Kind: kind, Member: d.newMember(r)}
+	switch {
+	case r.removed:
+		return &protocol.MemberChange{Kind: protocol.ChangeDown, Member: &protocol.Member{
+			Entry: up, Status: protocol.StatusDown, Since: now, Down: max(r.down, up.Incarnation),
+			Why: "removed from the member list", Heard: r.heard,
+		}}
+	case r.status == protocol.StatusLeft:
+		return &protocol.MemberChange{Kind: protocol.ChangeLeft, Member: d.newMember(r)}
+	default:
+		return &protocol.MemberChange{Kind: protocol.ChangeDown, Member: d.newMember(r)}
 	}
-	why := "went down and returned"
-	if r.removed {
-		why = "removed from the member list"
-	}
-	return &protocol.MemberChange{Kind: protocol.ChangeDown, Member: &protocol.Member{
-		Entry: up, Status: protocol.StatusDown, Since: now, Down: max(r.down, up.Incarnation), Why: why, Heard: r.heard,
-	}}
 }
 
 // reportUp appends the changes of a member that is up.

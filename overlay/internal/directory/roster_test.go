@@ -161,9 +161,9 @@ func TestOnlyMembersThatAreDownOrHaveLeftHaveEnded(t *testing.T) {
 	c.expect("a member that is down has ended", ended && last == down.Incarnation)
 }
 
-// Applications see each incarnation up once, and then down or left once (D11, M11). Any number of
+// Applications see each member up once, and then down or left once (D11, M11). Any number of
 // changes can happen between two reports.
-func TestApplicationsSeeEachIncarnationUpOnceAndThenEndOnce(t *testing.T) {
+func TestApplicationsSeeEachMemberUpOnceAndThenEndOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := newDirectory(idOf(0), nil)
 		now := noon
@@ -197,7 +197,7 @@ func TestApplicationsSeeEachIncarnationUpOnceAndThenEndOnce(t *testing.T) {
 						}
 						up[id] = inc
 					case protocol.ChangeDown, protocol.ChangeLeft:
-						if up[id] != inc {
+						if inc < up[id] {
 							t.Fatalf("reported %v of incarnation %d, but incarnation %d is up", c.Kind, inc, up[id])
 						}
 						ended[id] = inc
@@ -271,6 +271,10 @@ func TestEachChangeOfAMemberIsReportedOnce(t *testing.T) {
 	want(protocol.ChangeLeft, protocol.ChangeUp)
 	c.receive(member(0, c.asSelf, asDown))
 	want(protocol.ChangeUpdated)
+	c.receive(member(1, returned(1))) // only other nodes had it as down
+	want(protocol.ChangeUpdated)
+	c.receive(member(2, returned(1), asLeft))
+	want(protocol.ChangeLeft)
 }
 
 func TestAMemberThatIsDownKeepsTheNamesOfItsAccusers(t *testing.T) {

@@ -30,12 +30,13 @@ func TestAMemberCannotBeReportedDownAllTheTime(t *testing.T) {
 			}
 		}
 	}
-	ended := 0
+	incarnations := map[uint64]bool{}
 	for _, ch := range observer.changes {
-		if ch.Kind == protocol.ChangeDown && ch.Member.Entry.ID == victim.id {
-			ended++
+		if ch.Member.Entry.ID == victim.id {
+			incarnations[ch.Member.Entry.Incarnation] = true
 		}
 	}
+	ended := len(incarnations) - 1
 	t.Logf("the member went down %d times within %v, for %v together", ended, attack, down)
 	if most := oftenMin + int(attack/settleSelfFor) + 1; ended < oftenMin/2 || ended > most {
 		t.Errorf("the member went down %d times, want at most %d", ended, most)

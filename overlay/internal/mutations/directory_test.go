@@ -130,9 +130,15 @@ var directory = []mutation{
 		test("overlay/internal/directory", "TestANewNodeEndsOnlyForAnOlderProcessWithItsName"), "",
 	},
 	{
-		"M11", "the next incarnation is up before the previous one is down", "overlay/internal/directory/roster.go",
-		`sameIncarnation := up != nil && (r == d.self || up.Incarnation == r.entry.Incarnation)`,
-		`sameIncarnation := up != nil`,
+		"M11", "a member is reported as down, but not as up when it returns", "overlay/internal/directory/roster.go",
+		`r.reported, r.reportedStatus = nil, 0`,
+		`r.reportedStatus = 0`,
 		swarm(4), "",
+	},
+	{
+		"M11", "a member that refutes an old report is reported as down", "overlay/internal/directory/roster.go",
+		`(!r.removed && r.isLiving()) {`,
+		`(!r.removed && r.isLiving() && (r == d.self || up.Incarnation == r.entry.Incarnation)) {`,
+		test("overlay/internal/directory", "TestEachChangeOfAMemberIsReportedOnce"), "",
 	},
 }

@@ -163,7 +163,7 @@ func (d *directoryChecks) entry(n, owner *Node, e *protocol.Entry) {
 	o.entry, o.version = e, version
 }
 
-// changed checks M11: applications see each incarnation go up once and down once.
+// changed checks M11: applications see a member go up and down in turn, and up only in a new incarnation.
 func (d *directoryChecks) changed(n *Node, o protocol.MembersChanged) {
 	w := d.world
 	for _, change := range o.Changes {
@@ -181,9 +181,7 @@ func (d *directoryChecks) changed(n *Node, o protocol.MembersChanged) {
 			w.Log("  %s: %s is %s %s", n, about, change.Kind, change.Member.Why)
 		}
 		seen := d.of[n.Index].of(about)
-		// A node never sees itself go down (D6), so its incarnation can change without that.
-		isSame := e.Incarnation == seen.incarnation || n == about && e.Incarnation > seen.incarnation
-		isValid := seen.isUp && isSame
+		isValid := seen.isUp && e.Incarnation >= seen.incarnation
 		if change.Kind == protocol.ChangeUp {
 			isValid = !seen.isUp && !seen.hasLeft && e.Incarnation > seen.incarnation
 		}
