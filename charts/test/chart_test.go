@@ -2,7 +2,6 @@ package charttest
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -35,25 +34,19 @@ func eachExample(t *testing.T, check func(t *testing.T, name string, files map[s
 	for _, file := range names {
 		name := strings.TrimSuffix(filepath.Base(file), ".yaml")
 		t.Run(name, func(t *testing.T) {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			files, notes := newWorld(t, string(text)).withKey("cart-starling-key", map[string]string{"key": aKey}).mustRender(t)
+			files, notes := exampleWorld(t, name).mustRender(t)
 			check(t, name, files, notes)
 		})
 	}
 }
 
-func TestEveryExampleIsAsItsGoldenFile(t *testing.T) {
-	eachExample(t, func(t *testing.T, name string, files map[string]string, notes string) {
-		var b strings.Builder
-		for _, file := range sorted(files) {
-			fmt.Fprintf(&b, "# %s\n%s\n", file, strings.TrimSpace(files[file]))
-		}
-		fmt.Fprintf(&b, "# NOTES\n%s\n", regexp.MustCompile(`(?m)^`).ReplaceAllString(strings.TrimSpace(notes), "# "))
-		current(t, filepath.Join("golden", name+".yaml"), b.String())
-	})
+func exampleWorld(t *testing.T, name string) world {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(chartDir, "ci", name+".yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return newWorld(t, string(text)).withKey("cart-starling-key", map[string]string{"key": aKey})
 }
 
 func TestEveryPodIsRestricted(t *testing.T) {

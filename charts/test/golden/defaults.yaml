@@ -1,3 +1,33 @@
+# NOTES
+# The Starling cluster is called shop/cart.
+# 
+# Call all demo nodes:
+# 
+#   kubectl exec -n shop deploy/cart-starling-demo -c starling -- starling multicall demo.echo hello
+# 
+# Add the sidecar to your own pods:
+# 
+#   kubectl get configmap -n shop cart-starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml
+#   starling inject --pod pod.yaml -f your.yaml | kubectl apply -n shop -f -
+# 
+# Or change a Deployment in place, with the plugin for kubectl:
+# 
+#   kubectl starling inject -n shop --release cart-starling deployment/YOUR-DEPLOYMENT
+# 
+# List the members of the cluster:
+# 
+#   kubectl exec -n shop deploy/cart-starling-demo -c starling -- starling members
+# 
+# Check that everything works:
+# 
+#   kubectl starling check -n shop --release cart-starling
+# 
+# Without the plugin for kubectl:
+# 
+#   helm test cart -n shop --logs
+# 
+# The pre-shared key is in the Secret cart-starling-key. Anyone who can read it can join the cluster. The Secret is
+# kept when you uninstall the release.
 # starling/templates/configmap.yaml
 ---
 apiVersion: v1
@@ -9,10 +39,10 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
   annotations:
-    starlingmesh.github.io/needs: "fecdef05d1926910"
+    starlingmesh.github.io/needs: "e89c8e03f72de686"
     starlingmesh.github.io/current: "true"
     starlingmesh.github.io/auto-inject: "false"
 data:
@@ -68,11 +98,11 @@ data:
       annotations:
         starlingmesh.github.io/config: "40e7ef6299965193"
         starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-        starlingmesh.github.io/definition: "f02081ab0ecd22c8"
+        starlingmesh.github.io/definition: "a32a3e28ea913396"
     spec:
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.14.0"
+          image: "ghcr.io/starlingmesh/starling:VERSION"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -188,8 +218,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
 spec:
   replicas: 5
   selector:
@@ -203,8 +233,8 @@ spec:
         app.kubernetes.io/instance: cart
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: starling
-        app.kubernetes.io/version: 0.14.0
-        helm.sh/chart: starling-0.14.0
+        app.kubernetes.io/version: VERSION
+        helm.sh/chart: starling-VERSION
         starlingmesh.github.io/cluster: cart-starling
       annotations:
         starlingmesh.github.io/config: 40e7ef6299965193
@@ -230,13 +260,13 @@ spec:
             accept_key: file:/etc/starling/accept_key
             key: file:/etc/starling/key
           zone: ${STARLING_ZONE:-}
-        starlingmesh.github.io/definition: f02081ab0ecd22c8
+        starlingmesh.github.io/definition: a32a3e28ea913396
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: starling
-          image: "ghcr.io/starlingmesh/starling:0.14.0"
+          image: "ghcr.io/starlingmesh/starling:VERSION"
           imagePullPolicy: IfNotPresent
           args: [agent, --wait-for-name, 1m]
           env:
@@ -302,7 +332,7 @@ spec:
       containers:
         - name: demo
           args: [demo-app]
-          image: "ghcr.io/starlingmesh/starling:0.14.0"
+          image: "ghcr.io/starlingmesh/starling:VERSION"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -368,14 +398,14 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: "cart-starling-config-4ad9dd2b83"
+  name: "cart-starling-config-b2b65ede26"
   namespace: "shop"
   labels:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -414,8 +444,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -454,8 +484,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
     starlingmesh.github.io/config-of: cart-starling
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
@@ -493,8 +523,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
 rules:
   - apiGroups: ["discovery.k8s.io"]
     resources: [endpointslices]
@@ -509,8 +539,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -530,8 +560,8 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -551,21 +581,21 @@ metadata:
     app.kubernetes.io/instance: cart
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: starling
-    app.kubernetes.io/version: 0.14.0
-    helm.sh/chart: starling-0.14.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: starling-VERSION
     starlingmesh.github.io/cluster: cart-starling
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
     starlingmesh.github.io/config: "40e7ef6299965193"
     starlingmesh.github.io/config-yaml: "admin:\n  socket: /run/starling-admin/admin.sock\ncluster: shop/cart\ndiscovery:\n  sources:\n  - kind: kubernetes\n    port: starling\n    resource: endpointslices\n    services:\n    - cart-starling\nhttp:\n  listen: :7828\nlisten: :7827\nlog:\n  format: json\n  level: ${STARLING_LOG_LEVEL:-info}\nname: ${STARLING_NAME:-}\nsecurity:\n  accept_key: file:/etc/starling/accept_key\n  key: file:/etc/starling/key\nzone: ${STARLING_ZONE:-}\n"
-    starlingmesh.github.io/definition: "f02081ab0ecd22c8"
+    starlingmesh.github.io/definition: "a32a3e28ea913396"
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   initContainers:
     - name: starling
-      image: "ghcr.io/starlingmesh/starling:0.14.0"
+      image: "ghcr.io/starlingmesh/starling:VERSION"
       imagePullPolicy: IfNotPresent
       args: [agent, --wait-for-name, 1m]
       env:
@@ -631,7 +661,7 @@ spec:
   containers:
     - name: check
       args: [check, --wait, 60s, -c, /etc/starling/config.yaml]
-      image: "ghcr.io/starlingmesh/starling:0.14.0"
+      image: "ghcr.io/starlingmesh/starling:VERSION"
       imagePullPolicy: IfNotPresent
       resources:
         limits:
@@ -691,33 +721,3 @@ spec:
           - serviceAccountToken: {path: token, expirationSeconds: 3607}
           - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
           - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
-# NOTES
-# The Starling cluster is called shop/cart.
-# 
-# Call all demo nodes:
-# 
-#   kubectl exec -n shop deploy/cart-starling-demo -c starling -- starling multicall demo.echo hello
-# 
-# Add the sidecar to your own pods:
-# 
-#   kubectl get configmap -n shop cart-starling -o jsonpath='{.data.pod\.yaml}' > pod.yaml
-#   starling inject --pod pod.yaml -f your.yaml | kubectl apply -n shop -f -
-# 
-# Or change a Deployment in place, with the plugin for kubectl:
-# 
-#   kubectl starling inject -n shop --release cart-starling deployment/YOUR-DEPLOYMENT
-# 
-# List the members of the cluster:
-# 
-#   kubectl exec -n shop deploy/cart-starling-demo -c starling -- starling members
-# 
-# Check that everything works:
-# 
-#   kubectl starling check -n shop --release cart-starling
-# 
-# Without the plugin for kubectl:
-# 
-#   helm test cart -n shop --logs
-# 
-# The pre-shared key is in the Secret cart-starling-key. Anyone who can read it can join the cluster. The Secret is
-# kept when you uninstall the release.
