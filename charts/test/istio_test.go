@@ -79,15 +79,15 @@ func TestTheServiceNamesTheProtocolOfItsPorts(t *testing.T) {
 	})
 }
 
-// TestThePolicyAdmitsAmbientMode also checks that only members can use the tunnel, because it leads to every port.
-func TestThePolicyAdmitsAmbientMode(t *testing.T) {
+// TestThePolicyAdmitsTheTunnelsOfMeshes also checks that only members can use one, because it leads to every port.
+func TestThePolicyAdmitsTheTunnelsOfMeshes(t *testing.T) {
 	files, _ := newWorld(t, "{networkPolicy: {enabled: true, metricsFrom: [{podSelector: {}}]}}").mustRender(t)
 	policy := one[*networkingv1.NetworkPolicy](t, objects(t, files)).Spec
-	var tunnel []networkingv1.NetworkPolicyPeer
+	users := map[int32][]networkingv1.NetworkPolicyPeer{}
 	var networks []string
 	for _, rule := range policy.Ingress {
-		if slices.ContainsFunc(rule.Ports, func(p networkingv1.NetworkPolicyPort) bool { return p.Port.IntVal == 15008 }) {
-			tunnel = append(tunnel, rule.From...)
+		for _, p := range rule.Ports {
+			users[p.Port.IntVal] = append(users[p.Port.IntVal], rule.From...)
 		}
 		for _, from := range rule.From {
 			if from.IPBlock != nil {
@@ -95,6 +95,8 @@ func TestThePolicyAdmitsAmbientMode(t *testing.T) {
 			}
 		}
 	}
-	wantEqual(t, "users of the tunnel", tunnel, []networkingv1.NetworkPolicyPeer{{PodSelector: &policy.PodSelector}})
+	members := []networkingv1.NetworkPolicyPeer{{PodSelector: &policy.PodSelector}}
+	wantEqual(t, "users of Istio's tunnel", users[15008], members)
+	wantEqual(t, "users of Linkerd's tunnel", users[4143], members)
 	wantEqual(t, "addresses of probes", networks, []string{"169.254.7.127/32", "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"})
 }

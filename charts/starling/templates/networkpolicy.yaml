@@ -33,6 +33,7 @@ spec:
         - {port: {{ int $.Values.ports.gossip }}, protocol: UDP}
         {{- end }}
         - {port: 15008, protocol: TCP} # In Istio's ambient mode, the connections arrive through a tunnel on this port.
+        - {port: 4143, protocol: TCP} # Linkerd has its tunnel here.
     # In Istio's ambient mode, the probes of the kubelet come from these addresses.
     - from:
         - ipBlock: {cidr: 169.254.7.127/32}

@@ -170,6 +170,15 @@ func TestTheWorkIsProportionalToTheLength(t *testing.T) {
 	}
 }
 
+func TestThePlaceholderOfIstioGetsNoHook(t *testing.T) {
+	const pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n  containers:\n  - name: b\n    image: "
+	for image, want := range map[string]bool{"auto": false, "auto:1": true} {
+		if after, _ := injected(t, pod+image+"\n"); strings.Contains(after, "sleep") != want {
+			t.Errorf("with the image %s, want a hook: %t, got\n%s", image, want, after)
+		}
+	}
+}
+
 func TestThePodFitsTheVersionOfKubernetes(t *testing.T) {
 	for version, want := range map[string]string{
 		"1.30": "sleep", "v1.36.7-eks-1": "sleep", "1.29": "no sleep", "v1.29.0": "no sleep", "1.28": "sidecar.native=false", "29": "not a version",

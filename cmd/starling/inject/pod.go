@@ -204,6 +204,9 @@ func (p *Pod) application(d *document, c *yaml.Node, grace int, lives bool, chan
 	if ours == nil || !lives || same(theirs, ours) {
 		return nil
 	}
+	if word(c, "image") == "auto" {
+		return nil // Istio merges this placeholder into its proxy, and the API server rejects a second hook there
+	}
 	seconds, _ := strconv.Atoi(word(ours, "sleep", "seconds"))
 	switch {
 	case theirs != nil:

@@ -162,6 +162,10 @@ func comparePolicyWithInject(t *testing.T, version, api string) {
 		}
 		return nil
 	})
+	placeholder := w.stored(strings.Replace(labeled, "image: a", "image: auto", 1)).Spec
+	if len(placeholder.InitContainers) == 0 || placeholder.Containers[0].Lifecycle != nil {
+		t.Errorf("want a sidecar, and no hook in Istio's placeholder container; got %+v", placeholder)
+	}
 	compared := 0
 	for seed := range uint64(300) {
 		objects, err := readAsKubectl(injecttest.Manifests(seed))
