@@ -50,7 +50,8 @@ func run(m *testing.M) (code int, err error) {
 		}
 	}
 	return nodes.Main(prepare, func() int {
-		if it, err = nodes.Start(context.Background(), 3, built("app"), []string{built("starling.tar"), built("app.tar")}, os.Stderr); err != nil {
+		images := []string{built("starling.tar"), built("app.tar"), built("hello.tar")}
+		if it, err = nodes.Start(context.Background(), 3, built("app"), images, os.Stderr); err != nil {
 			fmt.Fprintln(os.Stderr, "start a cluster:", err)
 			return 1
 		}
@@ -104,9 +105,22 @@ func prepare(ctx context.Context) error {
 		return err
 	}
 	app := nodes.Image{Ref: appImage, Program: built("app"), Entrypoint: []string{"/app"}}
-	err = errors.Join(os.WriteFile(built(imageFile), out, 0o600), app.Write(built("app.tar")))
+	err = errors.Join(os.WriteFile(built(imageFile), out, 0o600), app.Write(built("app.tar")), buildHello(ctx, root))
 	fmt.Printf("programs and images are built after %v\n", time.Since(began).Round(100*time.Millisecond))
 	return err
+}
+
+// buildHello writes the image that the chart's README builds with Docker.
+func buildHello(ctx context.Context, repository string) error {
+	c := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", built("hello"), "./examples/hello")
+	c.Dir = repository
+	c.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := c.CombinedOutput(); err != nil {
+		return fmt.Errorf("build hello: %w: %s", err, out)
+	}
+	registry, _, _ := strings.Cut(appImage, "/")
+	image := nodes.Image{Ref: registry + "/library/hello:1", Program: built("hello"), Entrypoint: []string{"/hello"}}
+	return image.Write(built("hello.tar"))
 }
 
 // root returns the root directory of the repository.

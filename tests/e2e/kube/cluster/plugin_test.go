@@ -47,9 +47,13 @@ func TestANewUserCallsEveryPodFromTheLaptop(t *testing.T) {
 	w.kubectl("rollout", "status", "deployment/cart", "--timeout="+patience.String())
 	began := time.Now()
 	w.follow(readme, "## From a Deployment to the first call", "",
-		"go build -o ~/go/bin/kubectl-starling ./cmd/starling", "command -v kubectl-starling", // prepare has built it
+		"go build -o ~/go/bin/starling ./cmd/starling", "mkdir -p ~/go/bin", // prepare has built it
+		"shop", w.ns,
 		"starling.ping", "starling.ping --expect 3")
 	t.Logf("from the installation to the results: %v", time.Since(began).Round(100*time.Millisecond))
+
+	w.follow(readme, "The `cart` pods would fail its calls with `no_handler`, so give it a cluster of its own:", "")
+	w.wantOutput("kubectl delete namespace hello --wait=false")
 
 	pods := names(w.pods("app=cart"))
 	w.wantOutput("kubectl starling members -n "+w.ns+" --context $(kubectl config current-context)", pods...)
