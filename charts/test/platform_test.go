@@ -146,6 +146,10 @@ func TestTheExamplesForArgoCDAndFluxRender(t *testing.T) {
 			if list := objects(t, files); len(w.values) == 0 || len(list) < 5 {
 				t.Errorf("%s: %d values make %d objects", o.Kind, len(w.values), len(list))
 			}
+			hasChecksum := regexp.MustCompile(`name: \S+-config-[0-9a-f]{10}`).MatchString
+			if o.Kind == "Application" && hasChecksum(files["starling/templates/podconfig.yaml"]) {
+				t.Error("the name of a ConfigMap has a checksum, so each change would leave one behind")
+			}
 		}
 	}
 	if rendered != 2 {
