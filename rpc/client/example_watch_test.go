@@ -21,8 +21,8 @@ func ExampleClient_Watch() {
 		if err != nil {
 			panic(err)
 		}
-		switch change.Event {
-		case "down", "left":
+		switch {
+		case change.Event == "down", change.Event == "left", change.Member.Draining:
 			delete(routes, change.Member.Name)
 		default:
 			routes[change.Member.Name] = change.Member

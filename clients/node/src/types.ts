@@ -488,6 +488,8 @@ export interface Member {
   incarnation: number;
   /** It is in the local node's active view. A direct connection for calls does not count. */
   linked: boolean;
+  /** It is drained or stopping, and should get no new work. Sidecars before 0.14.0 never report it. */
+  draining?: boolean;
 }
 
 /** One change of a member. */

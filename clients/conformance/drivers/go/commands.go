@@ -105,7 +105,10 @@ func (d *driver) membership(ctx context.Context, c *command) (object, error) {
 		found, err := d.client.Members(ctx, c.options()...)
 		members := []object{}
 		for _, m := range found {
-			members = append(members, object{"name": m.Name, "status": m.Status, "methods": m.Handlers, "groups": m.Groups, "tags": m.Tags, "self": m.Self})
+			members = append(members, object{
+				"name": m.Name, "status": m.Status, "methods": m.Handlers, "groups": m.Groups, "tags": m.Tags, "self": m.Self,
+				"draining": m.Draining,
+			})
 		}
 		return object{"members": members}, err
 	case "watch":

@@ -139,7 +139,7 @@ class Driver:
 
     async def members(self, **options: Any) -> Any:
         members = await self.app.members(**options)
-        fields = ("name", "status", "methods", "groups", "tags", "self")
+        fields = ("name", "status", "methods", "groups", "tags", "self", "draining")
         return {"members": [{field: getattr(m, field) for field in fields} for m in members]}
 
     async def watch(self) -> None:

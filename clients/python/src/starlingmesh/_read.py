@@ -128,4 +128,5 @@ def read_member(m: Any) -> Member:
         addresses=list(m.addresses),
         incarnation=int(m.incarnation),
         linked=m.linked,
+        draining=m.draining,
     )

@@ -511,6 +511,8 @@ class Member:
     """It increases each time the node returns after it was down."""
     linked: bool
     """It is in the local node's active view. A direct connection for calls does not count."""
+    draining: bool = False
+    """It is drained or stopping, and should get no new work. Sidecars before 0.14.0 never report it."""
 
 
 class MemberChange(NamedTuple):
