@@ -356,8 +356,9 @@ function toSnapshot({
 
 export function toMember(m: MemberMessage | undefined): Member {
   if (!m) throw new Error('the sidecar returned no member');
-  const { name, nodeId, status, self, zone, tags, groups, handlers: methods, addresses, incarnation, linked } = m;
-  return { name, nodeId, status, self, zone, tags, groups, methods, addresses, incarnation, linked, draining: m.draining };
+  const { name, nodeId, status, self, zone, tags, groups, handlers: methods, addresses, incarnation } = m;
+  const { linked, draining } = m;
+  return { name, nodeId, status, self, zone, tags, groups, methods, addresses, incarnation, linked, draining };
 }
 
 /** The members that a watch has reported. */

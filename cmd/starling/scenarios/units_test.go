@@ -1,0 +1,84 @@
+package scenarios
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/rpc/instances"
+)
+
+// In these tests, an application stops in one of the ways that the guides describe.
+
+func twoContacts(isComplete bool) nodetest.Options {
+	const config = "discovery: {sources: [{kind: static, contacts: [10.0.0.1, 10.0.0.2], complete: %t}]}"
+	return nodetest.Options{Nodes: 2, Config: fmt.Sprintf(config, isComplete)}
+}
+
+// runUnit runs the commands that the guide adds to an application's unit under a key.
+func (w world) runUnit(n *nodetest.Node, key string) {
+	w.t.Helper()
+	guide, err := os.ReadFile("../../../docs/how-to/run-a-sidecar.md")
+	check(w.t, err)
+	lines := regexp.MustCompile(`(?m)^` + key + `=-\+/usr/bin/starling (.*)$`)
+	for _, line := range lines.FindAllStringSubmatch(string(guide), -1) {
+		w.must(n, line[1])
+	}
+}
+
+func TestTheGuidesUnitHidesNoApplicationThatServes(t *testing.T) {
+	for _, isComplete := range []bool{false, true} {
+		inCluster(t, twoContacts(isComplete), func(t *testing.T, w world) {
+			want := func(when string, replies int, succeeds bool) {
+				t.Helper()
+				w.Sleep(spread)
+				r := w.Node(1).Multicall(client.Require("serving"), client.Timeout(time.Second))
+				if r.Summary.Replied != replies || (r.Err() == nil) != succeeds {
+					t.Errorf("%s, complete list %t: want %d replies and success %t, got %+v", when, isComplete, replies, succeeds, r)
+				}
+			}
+			stopping := w.Node(2)
+
+			w.runUnit(stopping, "ExecStop")
+			want("while it finishes its requests", 2, true)
+			wantWords(t, "the members", w.must(w.Node(1), "members"), "draining: node-2")
+
+			stopping.App().Kill()
+			want("after its exit", 1, true)
+
+			w.runUnit(stopping, "ExecStopPost")
+			want("while the unit is stopped", 1, !isComplete)
+
+			next := stopping.Connect(client.Options{})
+			next.ServeDefaults()
+			want("after its start", 2, true)
+
+			next.Kill()
+			want("after a crash", 1, false)
+		})
+	}
+}
+
+// The command can be a script whose child goes on serving users.
+func TestRunAnnouncesAnExitOnlyIfNoProcessStillServes(t *testing.T) {
+	for _, exits := range []bool{false, true} {
+		inCluster(t, twoContacts(true), func(t *testing.T, w world) {
+			w.Node(2).StopAfter(func() {
+				if exits {
+					w.Node(2).App().Kill()
+				}
+			})
+
+			members, err := w.Node(1).Client().Members(t.Context(), client.IncludeGone())
+			check(t, err)
+			if groups := members[1].Groups; slices.Contains(groups, instances.ExitedGroup) != exits {
+				t.Errorf("the groups are %q; want an announced exit: %t", groups, exits)
+			}
+		})
+	}
+}
