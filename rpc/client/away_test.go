@@ -229,3 +229,20 @@ func TestAMessageThatALostOneMayHaveOvertakenIsNotSentAgain(t *testing.T) {
 		s.end("", s.want("t 3"))
 	})
 }
+
+func TestAQueuedAbcastOutlastsASlowJoinOfTheNextSidecar(t *testing.T) {
+	withJobs(t, func(t *testing.T, j *jobs) {
+		j.stopSidecar()
+		if _, err := j.Abcast(t.Context(), "job", client.Text("queued"), client.NoWait()); err != nil {
+			t.Fatal(err)
+		}
+
+		j.c.Node(2).Pause()
+		j.c.Node(1).Start()
+		j.c.Sleep(8 * time.Second)
+		j.c.Node(2).Resume()
+		j.c.Sleep(time.Minute)
+
+		j.wantArrived("queued")
+	})
+}

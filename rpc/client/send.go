@@ -60,6 +60,8 @@ func (c *Client) send(
 		}
 		most = int(s.welcome.GetBatchBytes())
 		isolates = s.isolates()
+	} else if canBatch {
+		p.timeout = callTimeoutMax // the message must not expire while the next sidecar joins
 	}
 	if first := batch.Size(len(m.payload.Data)); canBatch && first <= most/2 {
 		p.room = most - first

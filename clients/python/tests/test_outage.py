@@ -1,12 +1,13 @@
 """Messages with no_wait while the app has no sidecar."""
 
 import asyncio
+import socket
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from conftest import Run
+from conftest import Agent, Run
 from support import PATIENCE, Programs, Proxy, until
 from test_sending import collect, queued
 from test_session import frames, written
@@ -43,6 +44,19 @@ def test_messages_wait_for_the_first_sidecar_in_order(app: App, sender: App, lat
         until(lambda: 99 in seen)
     sender.flush(PATIENCE)
     assert seen == list(range(100))
+
+
+def test_a_message_outlasts_a_slow_join(sender: App, late: Path, agent: Agent) -> None:
+    sender.publish("t", 1, no_wait=True, timeout=0.001)
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        source = {"kind": "static", "contacts": [f"127.0.0.1:{silent.getsockname()[1]}"]}
+        agent(api={"socket": str(late)}, discovery={"sources": [source]})
+        until(lambda: sender._engine.link)
+
+        with pytest.raises(Error) as waiting:
+            sender.flush(0.2)
+    assert waiting.value.code != "NOT_JOINED"
 
 
 def test_a_message_outlasts_its_timeout_and_a_restart(run: Run) -> None:

@@ -4,6 +4,7 @@ Each function returns a plan: a generator that yields what to do next, and retur
 send, and receives the response, or a number of seconds to wait. Threads and asyncio carry out the same plans.
 """
 
+import copy
 import logging
 import math
 import os
@@ -339,6 +340,18 @@ class Route:
         route.content_type, route.head, route.payload_head = self.content_type, self.head, self.payload_head
         route.selects_instances, route.shares, route.timeout = self.selects_instances, self.shares, self.timeout
         return route
+
+
+@lru_cache(maxsize=1024)  # only messages with the same route form a batch
+def without_expiry(route: Route) -> Route:
+    """Return the route for a message that must outlast the join of the next sidecar."""
+    if route.kind != "abcast" or not route.shares:  # with other options, the timeout also limits waits for instances
+        return route
+    request = message("AbcastRequest").FromString(route.head)
+    request.timeout = duration(CALL_MAX)
+    lasting = copy.copy(route)
+    lasting.head = request.SerializeToString()
+    return lasting
 
 
 def destination(ask: Ask) -> str:

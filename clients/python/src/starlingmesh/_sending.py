@@ -80,7 +80,7 @@ def _post_for_next_sidecar(engine: Engine, route: Route, data: bytes) -> Waiting
     with engine.lock:
         if engine.closing or engine.exiting:  # no later close would wait for the message
             return _send(engine, route, data)
-        engine.outbox.keep(route, data)
+        engine.outbox.keep(_calls.without_expiry(route), data)
         engine.push()
     return True  # the reader also reconnects
 
