@@ -20,6 +20,7 @@
 //	app_register.go           what it serves, and what the node publishes for it
 //	app_frames.go             the frames that its session sends
 //	app_inbox.go              the frames that it receives
+//	app_disconnects.go        the methods whose last application has vanished, for operators
 //
 //	call.go                   an open call, from its start to its last frame
 //	call_starting.go          before that, it waits until a new node knows the members
@@ -35,6 +36,8 @@
 //	serve_queue.go            the requests of one application
 //	serve_fanout.go           a request for all applications of the node
 //	serve_each.go             the same without replies
+//	serve_declared.go         the methods whose handlers ask for that
+//	serve_merge.go            one result that stands for all applications
 //	serve_catchup.go          drives package catchup, which makes up for those that an application has missed
 //	serve_end.go              its reply, failure, cancellation or deadline
 //	serve_missed.go           the number of one-way requests that no application got
