@@ -213,6 +213,7 @@ func (d *Directory) updateStatus(now time.Time, r *record) {
 // time. The members that could notice the death of others may be among them.
 func (d *Directory) wentDown(now time.Time, r *record, wasLiving bool) {
 	d.downs = append(d.downs, r)
+	r.wasDownIn = r.entry.Incarnation
 	if r.isDoubtful() {
 		d.purgeAt = deadline.Earliest(d.purgeAt, now.Add(d.forgetAfter()))
 	}

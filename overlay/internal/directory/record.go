@@ -59,6 +59,7 @@ type record struct {
 	// reports to applications, see roster.go
 	reported       *protocol.Entry // the entry that applications know as up; nil: none
 	reportedStatus protocol.Status // alive or suspect
+	wasDownIn      uint64          // the last incarnation that had the status down on this node; 0: none
 	unreported     bool            // is in Directory.unreported
 }
 

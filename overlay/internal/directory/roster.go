@@ -146,24 +146,36 @@ func (d *Directory) isNameUp(r *record) bool {
 
 // reportEnd returns a change if applications know a member as up that has ended, and nil otherwise.
 //
-// A new incarnation is not an end. Usually the member has only refuted the old report of a node that was isolated, and
-// this node has reached it all along. If it was really absent, the numbers of its broadcasts show what was lost.
+// A new incarnation is an end only if this node had the member as down. Otherwise the member has refuted the report of
+// a node that was isolated, for example. If this node has missed a real absence, the numbers of broadcasts show a loss.
 func (d *Directory) reportEnd(now time.Time, r *record) *protocol.MemberChange {
 	up := r.reported
-	if up == nil || (!r.removed && r.isLiving()) {
+	if up == nil {
+		return nil
+	}
+	end := &protocol.MemberChange{Kind: protocol.ChangeDown}
+	switch {
+	case r.removed:
+		end.Member = r.describeEnded(now, "removed from the member list")
+	case r.status == protocol.StatusLeft:
+		end.Kind = protocol.ChangeLeft
+		end.Member = d.newMember(r)
+	case r.status == protocol.StatusDown:
+		end.Member = d.newMember(r)
+	case r.entry.Incarnation > up.Incarnation && r.wasDownIn >= up.Incarnation:
+		end.Member = r.describeEnded(now, "went down and returned")
+	default:
 		return nil
 	}
 	r.reported, r.reportedStatus = nil, 0
-	switch {
-	case r.removed:
-		return &protocol.MemberChange{Kind: protocol.ChangeDown, Member: &protocol.Member{
-			Entry: up, Status: protocol.StatusDown, Since: now, Down: max(r.down, up.Incarnation),
-			Why: "removed from the member list", Heard: r.heard,
-		}}
-	case r.status == protocol.StatusLeft:
-		return &protocol.MemberChange{Kind: protocol.ChangeLeft, Member: d.newMember(r)}
-	default:
-		return &protocol.MemberChange{Kind: protocol.ChangeDown, Member: d.newMember(r)}
+	return end
+}
+
+// describeEnded describes the incarnation that applications know as down.
+func (r *record) describeEnded(now time.Time, why string) *protocol.Member {
+	return &protocol.Member{
+		Entry: r.reported, Status: protocol.StatusDown, Since: now, Down: max(r.down, r.reported.Incarnation),
+		Why: why, Heard: r.heard,
 	}
 }
 

@@ -273,6 +273,9 @@ func TestEachChangeOfAMemberIsReportedOnce(t *testing.T) {
 	want(protocol.ChangeUpdated)
 	c.receive(member(1, returned(1))) // only other nodes had it as down
 	want(protocol.ChangeUpdated)
+	c.receive(member(6, named("m5"), asDown))
+	c.receive(member(6, named("m5"), returned(1)))
+	want(protocol.ChangeDown, protocol.ChangeUp)
 	c.receive(member(2, returned(1), asLeft))
 	want(protocol.ChangeLeft)
 }

@@ -137,8 +137,8 @@ var directory = []mutation{
 	},
 	{
 		"M11", "a member that refutes an old report is reported as down", "overlay/internal/directory/roster.go",
-		`(!r.removed && r.isLiving()) {`,
-		`(!r.removed && r.isLiving() && (r == d.self || up.Incarnation == r.entry.Incarnation)) {`,
+		`r.wasDownIn >= up.Incarnation:`,
+		`r != d.self:`,
 		test("overlay/internal/directory", "TestEachChangeOfAMemberIsReportedOnce"), "",
 	},
 }
