@@ -45,6 +45,9 @@ func (c *Core) publish(now time.Time, in protocol.Publish) {
 func (c *Core) directTargets(now time.Time, body protocol.Body) []plumtree.Target {
 	d := &c.direct
 	if len(d.members) < c.cfg.DirectMax {
+		if c.tree.HasFarPeer() && !c.tree.UplinkHasRoom(now) {
+			return nil
+		}
 		return c.linksToAll(now, len(d.members))
 	}
 	// On a local network, more copies take as long as the hops of a tree.

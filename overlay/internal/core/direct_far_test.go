@@ -107,3 +107,31 @@ func TestASenderDialsAnUnreachableMemberOnlyEveryFiveSeconds(t *testing.T) {
 		t.Errorf("without it, four messages have %d direct copies, want one each for 20 members", copies)
 	}
 }
+
+// The messages exceed the bytes that a far sender of a larger cluster may send directly.
+func TestInASmallClusterOnlyAFarSenderWithAFullUplinkReturnsToTheTree(t *testing.T) {
+	for name, c := range map[string]struct {
+		rtt, queue time.Duration
+		copies     int
+	}{
+		"an uplink with room":  {farAway, 0, 6 * 12},
+		"a full uplink":        {farAway, time.Second, 0},
+		"a busy local network": {0, time.Second, 6 * 12},
+	} {
+		n := newSender(12, c.rtt, 128)
+		dials, _ := n.broadcast(1, 8)
+		for i, d := range dials {
+			who := n.core.Member(d.Expect).Entry.Info()
+			n.step(protocol.LinkUp{Link: protocol.LinkID(100 + i), Peer: who, Kind: d.Kind, Dialed: true, Tag: d.Tag})
+		}
+		for link := range protocol.LinkID(5) {
+			for range 9 {
+				n.core.tree.Timing(link+1, c.queue)
+			}
+		}
+
+		if _, copies := n.broadcast(6, 8<<10); copies != c.copies {
+			t.Errorf("%s: %d copies are direct, want %d", name, copies, c.copies)
+		}
+	}
+}

@@ -43,10 +43,16 @@ func (t *Tree) AffordsCopies(now time.Time, body protocol.Body, copies int) bool
 	if wanted > left {
 		t.treeUntil = now.Add(treeFor)
 	}
+	return t.UplinkHasRoom(now) && !now.Before(t.treeUntil)
+}
+
+// UplinkHasRoom is called with each broadcast that could go directly to far nodes. It reports whether no such call has
+// found the uplink full within narrowFor.
+func (t *Tree) UplinkHasRoom(now time.Time) bool {
 	if t.isUplinkFull() {
 		t.narrowUntil = now.Add(narrowFor)
 	}
-	return !now.Before(t.treeUntil) && !now.Before(t.narrowUntil)
+	return !now.Before(t.narrowUntil)
 }
 
 // isUplinkFull reports whether packets wait in a queue for longer than receivers wait before they request a copy. A
