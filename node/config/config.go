@@ -294,9 +294,9 @@ type Tuning struct {
 	Peers int `yaml:"peers" range:"3..32"`
 	// Factor for the times after which a node that does not respond is reported as down. With 1, this takes about 6 seconds.
 	// Use a higher value if the latency of the network often exceeds a second, or if nodes often get no CPU time for
-	// seconds. A process that has exited is usually reported as down after about one second, but the factor can delay
-	// that too. It also multiplies the 40 seconds within which a partition can make a new node `not counted`. Use the
-	// same value on all nodes.
+	// seconds. A process that has exited is usually reported as down once its port has refused connections for 250 ms.
+	// The factor multiplies that time, up to one second. It also multiplies the 40 seconds within which a partition can
+	// make a new node `not counted`. Use the same value on all nodes.
 	DetectionFactor int `yaml:"detection_factor" range:"1..30"`
 	// How long this node tries to open a connection to another node. If that node has several addresses, they share this time.
 	DialTimeout time.Duration `yaml:"dial_timeout" range:"50ms..1m"`

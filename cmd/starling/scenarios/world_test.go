@@ -17,8 +17,8 @@ import (
 
 // The times of "What happens when a part fails" and "One name, one node" in docs/reference/membership.md.
 const (
-	crashIsDown    = 1500 * time.Millisecond // "about a second"
-	hangIsDown     = 7 * time.Second         // "about six seconds"
+	crashIsDown    = 500 * time.Millisecond // "within half a second"
+	hangIsDown     = 7 * time.Second        // "about six seconds"
 	severalAreDown = hangIsDown + 10*time.Second
 	restartCounts  = 2 * time.Second // "usually within a second"
 )

@@ -24,7 +24,12 @@ func accuserAfter(t *testing.T, members int, why protocol.DialWhy) *checker {
 	c.breakLink(1)
 	for !c.accuses(1) {
 		c.failDial(c.takeDial(1), why)
-		c.run(time.Second, 2)
+		if why == protocol.DialRefused {
+			c.run(c.d.cfg.ConfirmAfter, 2)
+			c.failDial(c.takeDial(1), why)
+		} else {
+			c.run(time.Second, 2)
+		}
 	}
 	c.out.List = nil
 	c.expect("the node accuses member 1", c.accuses(1))

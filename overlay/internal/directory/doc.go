@@ -67,8 +67,9 @@
 // # Failure detection
 //
 // Each link has a Ping once per second; see takeTurns. If a connection breaks and the peer then
-// refuses a new one, the evidence is strong. If three pings in a row have no Pong and a new
-// connection fails, the evidence is weak. A node with evidence publishes an accusation. Then a
+// refuses a new one, the evidence is strong, unless the peer responds to a second probe after
+// ConfirmAfter. If three pings in a row have no Pong and a new connection fails, the evidence
+// is weak. A node with evidence publishes an accusation. Then a
 // committee probes the accused node: the first three members by a hash of the accused node's
 // ID, and after each second the next three. Three accusers declare the node down, or all
 // members if there are fewer. A single accuser declares it down after Lifeguard's timeout. A

@@ -8,20 +8,78 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-func TestARefusedConnectionAccusesOneSecondAfterTheLinkBroke(t *testing.T) {
-	for _, why := range []protocol.DialWhy{protocol.DialRefused, protocol.DialOtherNode} {
-		c := newChecker(t, 8, nil)
-		c.link(1)
-		c.link(2)
-		c.breakLink(1)
-		c.failDial(c.takeDial(1), why)
-		c.run(time.Second-time.Nanosecond, 2)
-		c.expect("the node does not accuse member 1 within a second", !c.accuses(1))
-		c.out.List = nil
-		c.run(time.Nanosecond, 2)
+// refusedOnce returns a node whose link to member 1 has just broken, and whose first probe has failed.
+func refusedOnce(t *testing.T, factor int, why protocol.DialWhy) *checker {
+	t.Helper()
+	c := newChecker(t, 8, func(cfg *Config) {
+		cfg.SlowDown(factor)
+		cfg.ProbeEvery = time.Hour
+	})
+	c.link(1)
+	c.link(2)
+	c.breakLink(1)
+	c.failDial(c.takeDial(1), why)
+	return c
+}
+
+func TestASecondRefusalAccusesAQuarterOfASecondAfterTheLinkBroke(t *testing.T) {
+	for factor, quarters := range map[int]time.Duration{1: 1, 2: 2, 4: 4, 30: 4} {
+		for _, why := range []protocol.DialWhy{protocol.DialRefused, protocol.DialOtherNode} {
+			c := refusedOnce(t, factor, why)
+			c.run(quarters*time.Second/4-time.Nanosecond, 2)
+			c.expect("the second probe waits", c.dials() == 0)
+			c.run(time.Nanosecond, 2)
+			c.expect("the first refusal does not accuse member 1", !c.accuses(1))
+			c.failDial(c.takeDial(1), why)
+			c.expect("the second refusal accuses member 1", c.accuses(1))
+			c.expect("the first accusation is published at once", c.published(1))
+			c.expect("member 1 is suspect, not down", c.status(1) == protocol.StatusSuspect)
+		}
+	}
+}
+
+func TestAMemberThatAcceptsTheSecondProbeIsNotAccused(t *testing.T) {
+	for _, factor := range []int{1, 4, 30} {
+		c := refusedOnce(t, factor, protocol.DialRefused)
+		c.run(c.d.cfg.ConfirmAfter+100*time.Millisecond, 2)
+		c.expect("the node waits for the answer", !c.accuses(1))
+		c.acceptDial(c.takeDial(1))
+		c.run(2*time.Second, 2)
+		c.expect("the node does not accuse member 1", !c.accuses(1) && c.d.inquiries.Len() == 0)
+		c.receive(member(1, asDown))
+		c.expect("a later partition does not look like an exit", !c.d.Member(idOf(1)).HasExited)
+	}
+}
+
+// A killed container refuses once, and then loses its address. Later probes hang, or find no route.
+func TestTheFirstRefusalAccusesAfterASecondIfLaterProbesGetNoAnswer(t *testing.T) {
+	for _, lacksRoute := range []bool{false, true} {
+		c := refusedOnce(t, 1, protocol.DialRefused)
+		for range 4 {
+			if lacksRoute && c.dials() > 0 {
+				c.failDial(c.takeDial(1), protocol.DialNetwork)
+			}
+			c.expect("the node does not accuse member 1 within a second", !c.accuses(1))
+			c.run(time.Second/4, 2)
+		}
 		c.expect("the node accuses member 1 after a second", c.accuses(1))
-		c.expect("the first accusation is published at once", c.published(1))
-		c.expect("member 1 is suspect, not down", c.status(1) == protocol.StatusSuspect)
+	}
+}
+
+func TestNewerEvidenceReplacesTheFirstRefusal(t *testing.T) {
+	for situation, happen := range map[string]func(*checker){
+		"another link breaks": func(c *checker) { c.d.linkBroke(c.now, idOf(1), &c.out) },
+		"this node pauses":    func(c *checker) { c.d.inquire(c.record(1)).restart(c.now) },
+		"an accused member responds": func(c *checker) {
+			c.addOpinion(3, 1, true)
+			c.acceptDial(c.takeDial(1))
+		},
+	} {
+		c := refusedOnce(t, 1, protocol.DialRefused)
+		c.run(c.d.cfg.ConfirmAfter, 2)
+		happen(c)
+		c.run(time.Second, 2)
+		c.expect(situation+": the node does not accuse member 1", !c.accuses(1))
 	}
 }
 

@@ -33,6 +33,7 @@ func TestAGracePeriodDoesNotDelayTheEvidenceOfTheNodeItself(t *testing.T) {
 	c.breakLink(1)
 	c.failDial(c.takeDial(1), protocol.DialRefused)
 	c.run(c.d.cfg.ConfirmAfter)
+	c.failDial(c.takeDial(1), protocol.DialRefused)
 	c.expect("member 1 is down", c.status(1) == protocol.StatusDown)
 }
 

@@ -20,7 +20,9 @@ type inquiry struct {
 	reset  time.Time       // when the link broke; zero: it did not
 	strong bool            // and the node then refused a new connection
 	fails  int             // probes that failed in a row
-	tryAt  time.Time       // the next probe, or the accusation if the evidence is strong; zero: none
+	tryAt  time.Time       // the next probe; zero: none
+	// accuseAt is when the first refusal accuses the member, unless a later probe has decided; zero: never.
+	accuseAt time.Time
 
 	// accusations of any node
 	incarnation, version uint64    // of the accused entry
@@ -42,6 +44,7 @@ func (q *inquiry) clearAccusation() {
 func (q *inquiry) restart(now time.Time) {
 	hadEvidence := q.silent != 0 || !q.reset.IsZero() || q.fails > 0
 	q.silent, q.strong, q.fails, q.asked, q.final, q.tryAt = 0, false, 0, false, false, time.Time{}
+	q.accuseAt = time.Time{}
 	if hadEvidence {
 		q.tryAt = now
 	}
@@ -88,6 +91,7 @@ func (d *Directory) linkBroke(now time.Time, id peer.ID, out *protocol.Out) {
 	}
 	q := d.inquire(r)
 	q.reset, q.strong = now, false
+	q.accuseAt = time.Time{}
 	d.tryProbe(now, q, r, out)
 }
 
@@ -131,6 +135,7 @@ func (d *Directory) responded(now time.Time, q *inquiry, sent time.Time, out *pr
 		return
 	}
 	q.reset, q.strong, q.fails, q.tryAt, q.final = time.Time{}, false, 0, time.Time{}, false
+	q.accuseAt = time.Time{}
 	if r, ok := d.records.Get(q.id); ok && !q.accused.IsZero() && !sent.Before(q.accused) {
 		d.deny(now, r, out)
 	}
@@ -155,15 +160,37 @@ func (d *Directory) noResponse(now time.Time, q *inquiry, r *record, p *probe, s
 		d.accuseOrWait(now, q, r, false, out)
 		d.hangupSilent(link, out)
 	case !q.reset.IsZero() && strong:
-		q.strong = true
-		q.tryAt = deadline.Later(now, q.reset.Add(d.cfg.ConfirmAfter))
-		q.wakeBy(q.tryAt)
-	case q.asked && p.purpose&forCommittee != 0, q.fails >= d.cfg.ProbeTries:
-		d.accuseOrWait(now, q, r, strong && !q.reset.IsZero(), out)
+		d.noteRefusal(now, q, r, p, out)
+	case q.asked && p.purpose&forCommittee != 0, q.fails >= d.cfg.ProbeTries && q.accuseAt.IsZero():
+		d.accuseOrWait(now, q, r, false, out)
 	default: // a refused connection takes no time, so wait before the next probe
 		q.tryAt = deadline.Later(now, p.began.Add(d.cfg.ProbeTimeout/2))
 		q.wakeBy(q.tryAt)
 	}
+}
+
+// noteRefusal is called when a member refuses a connection after its link broke. A restarting proxy does that for a
+// moment too, so only a probe that began ConfirmAfter after the break accuses the member at once.
+func (d *Directory) noteRefusal(now time.Time, q *inquiry, r *record, p *probe, out *protocol.Out) {
+	q.strong = true
+	q.accuseAt = now
+	if confirmAt := q.reset.Add(d.cfg.ConfirmAfter); p.began.Before(confirmAt) {
+		q.tryAt = deadline.Later(now, confirmAt)
+		q.accuseAt = deadline.Later(now, q.reset.Add(d.cfg.AccuseAfter))
+		q.wakeBy(q.tryAt)
+	}
+	d.accuseIfDue(now, q, r, out)
+}
+
+// accuseIfDue accuses a member that has refused a connection, or waits for the time to do so.
+func (d *Directory) accuseIfDue(now time.Time, q *inquiry, r *record, out *protocol.Out) {
+	if !deadline.Due(now, q.accuseAt) {
+		q.wakeBy(q.accuseAt)
+		return
+	}
+	q.accuseAt = time.Time{}
+	q.tryAt = time.Time{}
+	d.accuseOrWait(now, q, r, true, out)
 }
 
 // accuseOrWait accuses a member. If this node may not accuse any member now, it probes the
@@ -196,13 +223,11 @@ func (d *Directory) inquiryDue(now time.Time, id peer.ID, out *protocol.Out) {
 	if !d.inquiries.Has(id) {
 		return
 	}
+	d.accuseIfDue(now, q, r, out)
 	switch {
 	case q.tryAt.IsZero():
 	case now.Before(q.tryAt):
 		q.wakeBy(q.tryAt)
-	case q.strong && !q.reset.IsZero():
-		q.tryAt = time.Time{}
-		d.accuseOrWait(now, q, r, true, out)
 	default:
 		d.tryProbe(now, q, r, out)
 	}

@@ -195,6 +195,7 @@ func TestARunningProbeAlsoServesABrokenLink(t *testing.T) {
 	c.breakLink(2)
 	c.failDial(dial, protocol.DialRefused)
 	c.run(c.d.cfg.ConfirmAfter)
+	c.failDial(c.takeDial(2), protocol.DialRefused)
 	c.expect("the node accuses member 2", c.accuses(2))
 }
 
@@ -341,7 +342,7 @@ func TestAPauseRestartsTheTimeForARestartOfTheListener(t *testing.T) {
 	c.expect("the link counts as just broken", q.reset.Equal(c.now) && q.tryAt.Equal(c.now))
 }
 
-func TestStrongEvidenceWaitsASecondEvenIfAnotherMemberAccuses(t *testing.T) {
+func TestStrongEvidenceWaitsEvenIfAnotherMemberAccuses(t *testing.T) {
 	c := linkedChecker(t, 8)
 	c.breakLink(2)
 	c.failDial(c.takeDial(2), protocol.DialRefused)

@@ -36,7 +36,7 @@ var directory = []mutation{
 		"D5", "a probe that reaches another node counts as successful", "overlay/internal/directory/probe.go",
 		"case protocol.DialRefused, protocol.DialOtherNode, protocol.DialSelf:",
 		"case protocol.DialOtherNode:\n\t\td.probeSucceeded(now, p, now, out)\n\tcase protocol.DialRefused, protocol.DialSelf:",
-		test("overlay/internal/directory", "TestARefusedConnectionAccusesOneSecondAfterTheLinkBroke"), "",
+		test("overlay/internal/directory", "TestASecondRefusalAccusesAQuarterOfASecondAfterTheLinkBroke"), "",
 	},
 	{
 		"D6", "a node that was declared down is down in its own view", "overlay/internal/directory/self.go",

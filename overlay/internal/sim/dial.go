@@ -62,7 +62,7 @@ func (w *World) dialAddress(d *dialAttempt, i int) {
 		d.node.work(handshakeCost)
 	}
 	switch {
-	case n == nil || n.state == dead:
+	case n == nil || n.state == dead, w.now < h.refusesUntil:
 		fail(rtt, protocol.DialRefused, peer.ID{})
 	case n.state == paused: // its kernel accepts the connection, but there is no handshake
 		fail(limit, protocol.DialTimeout, peer.ID{})

@@ -179,6 +179,19 @@ func (w *World) Break(a, b *Node) {
 	}
 }
 
+// Refuse resets all connections of a node, whose port then refuses new ones for a time, as when its proxy restarts.
+func (w *World) Refuse(n *Node, d time.Duration) {
+	n.host.refusesUntil = w.now + d
+	for _, h := range w.hosts {
+		for _, c := range w.connsBetween(n.host, h) {
+			c.broken = true
+			for side := range c.ends {
+				w.After(w.latency(n.host, h), func() { w.close(c, side, protocol.DownReset) })
+			}
+		}
+	}
+}
+
 // Stall delays all data between two nodes by up to the given time. Nothing is lost.
 func (w *World) Stall(a, b *Node, d time.Duration) {
 	for _, c := range w.connsBetween(a.host, b.host) {

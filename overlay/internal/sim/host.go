@@ -22,6 +22,8 @@ type Host struct {
 	// Groups are the state groups of the node that starts next, sorted.
 	Groups []string
 
+	refusesUntil time.Duration // see World.Refuse
+
 	skew  time.Duration
 	drift int64         // in millionths; positive: the clock runs fast
 	shown time.Duration // the last time on the clock

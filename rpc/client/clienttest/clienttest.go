@@ -85,7 +85,8 @@ func (c *Cluster) Start(node string) {
 	c.introduce(node)
 }
 
-// Kill ends a node as if its process had crashed. Applications lose their connection to it. The other nodes notice it after about a second.
+// Kill ends a node as if its process had crashed. Applications lose their connection to it. The other nodes notice it
+// within half a second.
 func (c *Cluster) Kill(node string) {
 	c.t.Helper()
 	n := c.get(node)

@@ -28,7 +28,7 @@ func State() *cobra.Command {
 		Long: `Reads and writes small entries that every node of the cluster has in memory, such as who is online. The first
 entry of a bucket decides its policy:
 
-  owned     An entry belongs to the node that wrote it, and disappears everywhere about a second after this
+  owned     An entry belongs to the node that wrote it, and disappears everywhere half a second after this
             node has crashed.
   lww       Last writer wins. An entry stays until it is deleted. This is the default.
   siblings  The same, but values that were written at the same time all stay until an application merges them.
