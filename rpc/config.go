@@ -1,8 +1,6 @@
 package rpc
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -102,27 +100,6 @@ func Defaults() Config {
 		MessageMax: protocol.MaxPayload, CallsMax: 1024, AppCallsMax: 512, AppsMax: 256,
 		HandlersMax: 1024, QueueBytes: 32 << 20, EventBytes: 8 << 20, ReplyBytes: 64 << 20, WhenSlow: WhenSlowWait,
 	}
-}
-
-// Check returns an error for each limit that is too small or too large.
-func (c *Config) Check() error {
-	var errs []error
-	for _, f := range []struct {
-		name     string
-		v, least int
-	}{
-		{"message_max", c.MessageMax, 1024}, {"calls_max", c.CallsMax, 1}, {"app_calls_max", c.AppCallsMax, 1},
-		{"casts_per_second", c.CastsPerSecond, 0}, {"applications_max", c.AppsMax, 1}, {"handlers_max", c.HandlersMax, 1},
-		{"queue_bytes", c.QueueBytes, c.MessageMax}, {"event_bytes", c.EventBytes, 1024}, {"reply_bytes", c.ReplyBytes, c.MessageMax},
-	} {
-		if f.v < f.least {
-			errs = append(errs, fmt.Errorf("%s is %d; the minimum is %d", f.name, f.v, f.least))
-		}
-	}
-	if c.MessageMax > protocol.MaxPayload {
-		errs = append(errs, fmt.Errorf("message_max is %d; the maximum is %d", c.MessageMax, protocol.MaxPayload))
-	}
-	return errors.Join(errs...)
 }
 
 // Revision is the revision of the API. Increase it when a request gets a field that an older sidecar must not ignore, and let the client

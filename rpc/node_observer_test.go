@@ -30,10 +30,7 @@ func serve(t *testing.T, o rpc.Observer, calls func(*rpc.Service)) {
 	t.Helper()
 	mesh, cfg := overlaytest.NewMesh(overlaytest.Echo, "a", "b"), rpc.Defaults()
 	cfg.Observer = o
-	s, err := rpc.New(mesh, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := rpc.New(mesh, cfg)
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { mesh.Run(ctx, s) })

@@ -3,7 +3,6 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"math"
@@ -110,11 +109,8 @@ type Service struct {
 	step Step // the argument of Config.Observer.Observe, reused because it would need memory for each step
 }
 
-// New returns a Service. It starts no goroutines.
-func New(mesh Mesh, cfg Config) (*Service, error) {
-	if err := cfg.Check(); err != nil {
-		return nil, fmt.Errorf("limits of the local API: %w", err)
-	}
+// New returns a Service. It starts no goroutines, and relies on node/config to have checked the limits.
+func New(mesh Mesh, cfg Config) *Service {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &Service{
 		cfg: cfg, mesh: mesh, started: time.Now(), instance: instances.Local{Inherited: cfg.Served},
@@ -155,7 +151,7 @@ func New(mesh Mesh, cfg Config) (*Service, error) {
 	})
 	s.outbox.setPace()
 	s.announceLocked() // the first entry must show that the node has sent nothing, and whether it is established
-	return s, nil
+	return s
 }
 
 // Handle processes an output of the overlay. The event loop of the overlay calls it with each output, in order. It never waits for

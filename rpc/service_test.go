@@ -65,10 +65,7 @@ func newOpenService(t *testing.T, change ...func(*Config)) *testService {
 	for _, f := range change {
 		f(&cfg)
 	}
-	svc, err := New(s, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	svc := New(s, cfg)
 	s.Service = svc
 	return s
 }

@@ -129,10 +129,7 @@ func serve(t *testing.T, tr *tracing.Tracer, calls func(*rpc.Service)) {
 	t.Helper()
 	mesh, cfg := overlaytest.NewMesh(overlaytest.Echo, "a", "b"), rpc.Defaults()
 	cfg.Observer = tr
-	s, err := rpc.New(mesh, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := rpc.New(mesh, cfg)
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -185,10 +182,7 @@ func BenchmarkMulticall(b *testing.B) {
 			}
 			mesh, cfg := overlaytest.NewMesh(overlaytest.Echo, "a", "b", "c"), rpc.Defaults()
 			cfg.Observer = rpc.AllObservers(tr, rpc.LogObserver(log))
-			s, err := rpc.New(mesh, cfg)
-			if err != nil {
-				b.Fatal(err)
-			}
+			s := rpc.New(mesh, cfg)
 			go mesh.Run(b.Context(), s)
 			b.ReportAllocs()
 			for b.Loop() {

@@ -56,10 +56,7 @@ func (s *sidecar) start() {
 // serve runs the API server on the socket until stop is called.
 func serve(ctx context.Context, mesh *overlaytest.Mesh, socket string) (stop func() error, err error) {
 	log := slog.New(slog.DiscardHandler)
-	svc, err := rpc.New(mesh, rpc.Defaults())
-	if err != nil {
-		return nil, err
-	}
+	svc := rpc.New(mesh, rpc.Defaults())
 	srv, err := local.Listen(ctx, local.Socket{Path: socket}, svc, log)
 	if err != nil {
 		return nil, err

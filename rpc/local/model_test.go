@@ -82,10 +82,7 @@ func newSessionsModel(t *testing.T, rt *rapid.T) *sessionsModel {
 	cfg.MessageMax, cfg.QueueBytes, cfg.EventBytes, cfg.ReplyBytes = modelQueue, modelQueue, modelQueue, modelResults
 	cfg.AppCallsMax = modelCalls
 	log := slog.New(slog.DiscardHandler)
-	svc, err := rpc.New(w.mesh, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	svc := rpc.New(w.mesh, cfg)
 	w.svc, w.srv = svc, newAPI(w.pipes, "pipe", svc, log)
 	ctx, cancel := context.WithCancel(rt.Context())
 	var wg sync.WaitGroup

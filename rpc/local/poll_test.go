@@ -24,10 +24,7 @@ func testLeases(t *testing.T, test func(p pollers)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		mesh := overlaytest.NewMesh(overlaytest.Echo, "a")
-		svc, err := rpc.New(mesh, rpc.Defaults())
-		if err != nil {
-			t.Fatal(err)
-		}
+		svc := rpc.New(mesh, rpc.Defaults())
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { mesh.Run(ctx, svc) })

@@ -55,10 +55,8 @@ func prepareSidecar(tb testing.TB, change ...func(*rpc.Config, *Socket)) *sideca
 		f(&cfg, &sock)
 	}
 	log := slog.New(slog.DiscardHandler)
+	s.svc = rpc.New(s.mesh, cfg)
 	var err error
-	if s.svc, err = rpc.New(s.mesh, cfg); err != nil {
-		tb.Fatal(err)
-	}
 	if s.srv, err = Listen(tb.Context(), sock, s.svc, log); err != nil {
 		tb.Fatal(err)
 	}

@@ -41,10 +41,7 @@ func newSidecarOf(t *testing.T, nodes ...string) string {
 	t.Helper()
 	socket, log := filepath.Join(socketdir.New(t), "api.sock"), slog.New(slog.DiscardHandler)
 	mesh := overlaytest.NewMesh(overlaytest.Echo, nodes...)
-	svc, err := rpc.New(mesh, rpc.Defaults())
-	if err != nil {
-		t.Fatal(err)
-	}
+	svc := rpc.New(mesh, rpc.Defaults())
 	srv, err := local.Listen(t.Context(), local.Socket{Path: socket}, svc, log)
 	if err != nil {
 		t.Fatal(err)
