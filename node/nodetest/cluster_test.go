@@ -50,7 +50,10 @@ func TestAFailedNodeIsDownInThePromisedTimeAndReturns(t *testing.T) {
 		limit        time.Duration
 		fail, repair func(c *nodetest.Cluster)
 	}{
-		{"sidecar crashes", 500 * time.Millisecond, func(c *nodetest.Cluster) { c.Node(1).Kill() }, func(c *nodetest.Cluster) { c.Node(1).Start() }},
+		{
+			"sidecar crashes", 500 * time.Millisecond,
+			func(c *nodetest.Cluster) { c.Node(1).Kill() }, func(c *nodetest.Cluster) { c.Node(1).Start() },
+		},
 		{"sidecar hangs", 7 * time.Second, func(c *nodetest.Cluster) { c.Node(1).Pause() }, func(c *nodetest.Cluster) { c.Node(1).Resume() }},
 		{"machine fails", 7 * time.Second, func(c *nodetest.Cluster) { c.Partition(c.Node(1)); c.Node(1).Kill() }, func(c *nodetest.Cluster) { c.Heal(); c.Node(1).Start() }},
 	} {
