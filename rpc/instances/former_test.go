@@ -87,3 +87,14 @@ func BenchmarkReturning(b *testing.B) {
 		table.Returning(stoppedAt, &Stops{}, &Selector{AwaitsServing: true}, "m", false)
 	}
 }
+
+func TestTheNoteHasTheNewestProcessThatCertainlyExists(t *testing.T) {
+	newest := aged(0, alive(3, "b", "m"))
+	table := tableWith(nil, alive(2, "b", "m"), newest, alive(4, "b", "m"), doubted(alive(5, "c", "m")))
+	inGroup(ReturnsGroup, table.Roster.Members[0])
+
+	note := table.Serving(now)
+
+	expect(t, "members", len(note), 1)
+	expect(t, "process", note[0].ID, peer.ID{3})
+}

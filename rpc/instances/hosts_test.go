@@ -113,3 +113,73 @@ func TestACallFollowsANameThatGetsAnAddress(t *testing.T) {
 		t.Errorf("got %+v", i)
 	}
 }
+
+func TestWhichMemberGetsAnEntryByName(t *testing.T) {
+	const host = "b.x:7827"
+	owner := func(list string, others ...*protocol.Member) string {
+		if i := tableOfHosts(listOfHosts(list, true), others...).MatchedByName(host); i != nil {
+			return i.Name
+		}
+		return "none"
+	}
+	b := alive(2, "b")
+
+	expect(t, "the whole name", owner("b.x b.y", alive(2, "b.x")), "b.x")
+	expect(t, "the name has three addresses", owner("b.x=10.0.0.8,[fd00::9]:7827,10.0.0.9", b), "none")
+	expect(t, "the member has two", owner("b.x", advertising(alive(2, "b"), addr(2), addr(3))), "b")
+	expect(t, "a namesake has an entry", owner("b.x c=10.0.0.3", b, alive(3, "b.y")), "b")
+	expect(t, "an earlier process advertised it", owner("b.x", advertising(dead(2, "c"), host), alive(3, "c")), "none")
+	expect(t, "two advertise it", owner("b.x", advertising(dead(2, "c"), host), advertising(alive(3, "d"), host)), "d")
+	expect(t, "an address comes before a name", owner("b.x", b, advertising(alive(3, "c"), host)), "c")
+	expect(t, "its alias is taken", owner("b.x=10.0.0.9 c=10.0.0.9", b, alive(3, "c")), "none")
+}
+
+// listOfTarget returns a list with one SRV target, whose last address has a number.
+func listOfTarget(name string, n int) *List {
+	r := Record{Key: name, Addrs: []string{addr(n)}, Listed: true}
+	return &List{Records: records{r}, Hosts: []Host{{Name: name, Keys: []string{name}}}}
+}
+
+func TestAnSRVTargetAtAnotherAddressIsASuccessorUnlessItNamesThisNode(t *testing.T) {
+	expect(t, "another node", namesOf(tableOfHosts(listOfTarget("b:7827", 9), dead(2, "b")).all), addr(9)+"! a b")
+	expect(t, "this node", namesOf(tableOfHosts(listOfTarget("a:7827", 9)).all), "a")
+}
+
+func TestAnSRVTargetWithoutAnAddressIsLeftOutUnlessItStillGetsAResult(t *testing.T) {
+	const target = "b:7827"
+	leftOut := func(isListed bool, other Record, processes ...*protocol.Member) int {
+		l := listOfTarget(target, 2)
+		l.Records[0].Listed = isListed
+		l.Records = append(l.Records, address(1), other)
+		l.Hosts[0] = Host{Name: target, IsAddressless: true, Unresolved: &Record{Key: target, Addrs: []string{target}}}
+		return new(LeftOutCache).Of(now, tableOfHosts(l, processes...), &Selector{}).Addressless
+	}
+
+	expect(t, "its member lives", leftOut(false, address(3), alive(2, "x")), 0)
+	expect(t, "its last record still counts", leftOut(true, address(3)), 0)
+	expect(t, "its member is down", leftOut(false, address(3), dead(2, "x")), 1)
+	expect(t, "another target has its address", leftOut(false, address(2), alive(2, "x")), 1)
+}
+
+func TestANameListsItsMemberUnlessItHasLostItsAddress(t *testing.T) {
+	for _, isAddressless := range []bool{false, true} {
+		l := listOfHosts("b", false)
+		l.Hosts[0].IsAddressless = isAddressless
+
+		expect(t, "addressless", l.IsAddressless("b:7827"), isAddressless)
+		expect(t, "listed", tableOfHosts(l, alive(2, "b")).ListsByName([]string{addr(2)}), !isAddressless)
+	}
+}
+
+func TestANameWithSeveralAddressesStandsForAMemberIfPossible(t *testing.T) {
+	table := tableOfHosts(listOfHosts("pool=10.0.0.8,10.0.0.2,10.0.0.9", true), alive(2, "b"))
+
+	expect(t, "the name", table.OfHost("pool:7827").Name, "b")
+	expect(t, "an address is no name", table.OfHost(addr(2)), nil)
+}
+
+func TestTheOwnEntryIsGuessedAmongThoseWithoutAMemberEvenAtAnotherPort(t *testing.T) {
+	table := tableOfHosts(listOfHosts("b c:1", true), alive(2, "b"), dead(3, "d"))
+
+	expect(t, "left out", strings.Join(table.LeftOutNames(now, &Selector{}), " "), "c:1 d")
+}

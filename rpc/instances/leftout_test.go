@@ -2,6 +2,7 @@ package instances
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,4 +44,20 @@ func TestLeftOutMembersAreCountedOnceForEachSelector(t *testing.T) {
 	}
 	at = at.Add(time.Second)
 	want(all, 35, "n05")
+}
+
+func TestMoreNamesStaySortedAndLimited(t *testing.T) {
+	got := LeftOut{Names: []string{"z"}, Count: 1}.With(strings.Split("abcdefghijklmnopqz", ""))
+
+	expect(t, "names", strings.Join(got.Names, ""), "abcdefghijklmnop")
+	expect(t, "count", got.Count, 18)
+}
+
+func TestACallThatNamesItsNodesLeavesOutNone(t *testing.T) {
+	table := tableWith(nil, dead(2, "b"))
+	var cache LeftOutCache
+	named := &Selector{Selector: protocol.Selector{IDs: []peer.ID{{2}}}}
+
+	expect(t, "a call to all", cache.Of(now, table, &Selector{}).Count, 1)
+	expect(t, "a call to b", cache.Of(now, table, named).Count+len(table.LeftOutNames(now, named)), 0)
 }

@@ -31,3 +31,25 @@ func TestAPodIsColdUntilItHasBeenReady(t *testing.T) {
 		}
 	}
 }
+
+func TestAPodIsColdOnlyBetweenTwoAnswersOfItsSource(t *testing.T) {
+	isCold := func(r Record, before List) bool {
+		l := List{Records: records{r}}
+		l.NoteCold(&before)
+		return l.Records[0].IsCold
+	}
+	r := pod(2, "b", Starting)
+
+	expect(t, "the source had not answered", isCold(r, List{}), false)
+	expect(t, "it is no longer listed", isCold(notListed(r), List{At: now}), false)
+	expect(t, "a dropped pod had its name", isCold(r, List{At: now, Records: records{notListed(r)}}), true)
+}
+
+func TestAListIsEmptyOnlyAfterAnAnswerAndAgesOnlyWhileItsSourceFails(t *testing.T) {
+	expect(t, "no answer", (&List{}).IsEmpty(), false)
+	expect(t, "an address", (&List{IsAnswered: true, Records: records{address(2)}}).IsEmpty(), false)
+	expect(t, "a dropped one", (&List{IsAnswered: true, Records: records{notListed(address(2))}}).IsEmpty(), true)
+
+	expect(t, "healthy", (&List{}).Age(now), 0)
+	expect(t, "failing", (&List{Failing: "dns", FailingSince: ago(time.Minute)}).Age(now), time.Minute)
+}

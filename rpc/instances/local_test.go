@@ -23,6 +23,8 @@ func liveThrough(events string) *Local {
 		"undo":      func() { l.Drain(false, methods != nil) },
 		"terminate": l.Terminate,
 		"signal":    l.ExpectExit,
+		"cancel":    l.CancelExit,
+		"confirm":   l.ConfirmExit,
 		"plan":      func() { l.PlanReturn(false) },
 		"plan+":     func() { l.PlanReturn(true) },
 		"announce":  l.AnnounceReturn,
@@ -67,6 +69,9 @@ func TestACallerReadsWhatASidecarKnowsAboutItsStartAndStop(t *testing.T) {
 		"inherit":                     {noNotice, noNotice | noApp, ""},
 		"serve exit":                  {noNotice, noNotice | noApp, ""},
 		"serve signal exit":           {noNotice, noNotice | exited, ""},
+		"serve signal cancel exit":    {noNotice, noNotice | noApp, ""},
+		"serve exit confirm":          {noNotice, noNotice | exited, ""},
+		"serve exit undo":             {noNotice, noNotice | noApp, ""},
 		"serve drain":                 {drained, drained | failed, ""},
 		"serve drain exit undo":       {noNotice, noNotice | notYet, ""},
 		"serve drain undo exit":       {noNotice, noNotice | noApp, ""},
@@ -119,4 +124,50 @@ func TestTheStartAndTheStopKeepTheWordsThatReleasedSidecarsRead(t *testing.T) {
 			t.Errorf("%q:\n got %q\nwant %q", events, got, want)
 		}
 	}
+}
+
+func TestWhatAStopMeansForTheApplication(t *testing.T) {
+	type meaning struct{ isStopping, outlasts, outlastsForRecovery, mayDisconnect bool }
+	for events, want := range map[string]meaning{
+		"serve":        {outlasts: true, outlastsForRecovery: true},
+		"serve plan":   {isStopping: true, outlasts: true, outlastsForRecovery: true},
+		"serve signal": {isStopping: true, outlastsForRecovery: true, mayDisconnect: true},
+		"serve drain":  {isStopping: true, mayDisconnect: true},
+		"serve leave":  {isStopping: true},
+	} {
+		l := liveThrough(events)
+		expect(t, events, meaning{l.IsStopping(), l.MayOutlast(false), l.MayOutlast(true), l.Gone("") != ""}, want)
+	}
+}
+
+func TestAStopExplainsAMissingHandlerUnlessTheApplicationLacksIt(t *testing.T) {
+	result := func(wasServed bool, others ...string) string {
+		reason, code := liveThrough("serve terminate").NoHandler("m", wasServed, others)
+		return code + reason
+	}
+	const absent, hasX = "no application on this node serves m", "; it has handlers for x"
+
+	expect(t, "it never had the method", result(false, "x"), absent+hasX)
+	expect(t, "it had the method", result(true, "x"), protocol.WordsStopping+absent+hasX)
+	expect(t, "it is gone", result(false), protocol.WordsStopping+absent+", or any other method")
+}
+
+func TestAReturningSidecarGivesItsOwnCallsTrueResultsUntilItIsClosed(t *testing.T) {
+	l := liveThrough("serve plan announce leave")
+	r := protocol.Result{Outcome: protocol.NoHandler}
+
+	l.Amend(&r)
+	_, code := l.Refusal(true, true)
+
+	expect(t, "the application is gone", r.Outcome, protocol.NoHandler)
+	expect(t, "closed", code, protocol.CodeLeaving)
+}
+
+func TestAnOldSidecarsMissingSocketIsAClosedPortEvenWhileItTerminates(t *testing.T) {
+	f := Failure{
+		Verdict: "no_handler", Reason: protocol.WordsNoConnection + ": no such file or directory",
+		After: published(liveThrough("terminate")),
+	}
+
+	expect(t, "code", f.code(), protocol.CodePortClosed)
 }

@@ -1,0 +1,115 @@
+package instances
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// announced returns the sidecar b, which has announced its return and left some time ago.
+func announced(d time.Duration) *protocol.Member {
+	return since(d, inGroup(ReturnsGroup, stopped(3, "b", "m")))
+}
+
+// whoWaits returns the kinds of calls that wait for a sidecar.
+func whoWaits(table *Table, stops *Stops) string {
+	var kinds []string
+	for _, kind := range []string{"recovery", "serving"} {
+		if table.Returning(now, stops, &Selector{AwaitsServing: kind == "serving"}, "m", false) != nil {
+			kinds = append(kinds, kind)
+		}
+	}
+	return strings.Join(kinds, " ")
+}
+
+func TestWhichCallsWaitForAnAnnouncedReturn(t *testing.T) {
+	const s, overdue = time.Second, restart.Return + time.Second/2
+	for situation, c := range map[string]struct {
+		processes members
+		want      string
+	}{
+		"it is in time":           {members{announced(s)}, "recovery serving"},
+		"it is overdue":           {members{announced(overdue)}, ""},
+		"it served other methods": {members{since(s, inGroup(ReturnsGroup, stopped(3, "b", "x")))}, ""},
+		"its successor crashed":   {members{announced(s), joined(0, dead(4, "b", "m"))}, "recovery serving"},
+
+		"its successor came just in time": {members{announced(overdue), joined(s, alive(4, "b"))}, "serving"},
+		"its successor came too late":     {members{announced(overdue), joined(0, alive(4, "b"))}, ""},
+		"another process came between":    {members{announced(overdue), dead(4, "b"), joined(s, alive(5, "b"))}, ""},
+
+		"its successor stopped at once": {members{announced(overdue), since(s, stopped(4, "b"))}, "serving"},
+		"that one had served":           {members{announced(overdue), since(s, stopped(4, "b", "x"))}, ""},
+		"that one saw the instance end": {members{announced(overdue), since(s, inGroup(EndedGroup, stopped(4, "b")))}, ""},
+		"that one stopped much later":   {members{announced(2 * overdue), since(0, stopped(4, "b"))}, ""},
+		"an earlier process stopped":    {members{stopped(2, "b"), announced(s)}, "recovery serving"},
+	} {
+		expect(t, situation, whoWaits(tableWith(nil, c.processes...), &Stops{}), c.want)
+	}
+}
+
+func TestAnOldAnnouncementCostsCallsNothing(t *testing.T) {
+	expect(t, "announcements in the table", len(tableWith(nil, announced(time.Minute)).returns), 0)
+}
+
+func TestACallForOthersDoesNotWaitForItsOwnApplication(t *testing.T) {
+	table := tableWith(nil, since(0, inGroup(ReturnsGroup, stopped(2, "a", "m"))))
+	s := &Selector{}
+	expect(t, "a call for all", len(table.Returning(now, &Stops{}, s, "m", false)), 1)
+
+	s.NotSelf = true
+	expect(t, "a call for others", len(table.Returning(now, &Stops{}, s, "m", false)), 0)
+}
+
+// The sidecar announced its return three seconds ago, and has left since.
+func TestOnlyAnAddressThatWasDroppedBeforeTheStopShowsAScaleIn(t *testing.T) {
+	const s = time.Second
+	for situation, c := range map[string]struct {
+		dropped, listAge time.Duration
+		want             string
+	}{
+		"it is still listed":              {0, 0, "recovery serving"},
+		"it was dropped with the stop":    {4 * s, 0, "recovery serving"},
+		"it was dropped before":           {5 * s, 0, ""},
+		"the list is older than the stop": {5 * s, 4 * s, "serving"},
+	} {
+		r := address(3)
+		if c.dropped > 0 {
+			r = notListed(r)
+			r.Withdrawn = true
+			r.WithdrawnAt = ago(c.dropped)
+		}
+		m := announced(s)
+		table := tableOfHosts(&List{Records: records{r}, At: ago(c.listAge)}, m)
+		stops := &Stops{}
+		stops.Note(ago(time.Minute), table.Roster, []protocol.MemberChange{{Member: alive(3, "b")}})
+		stops.Note(ago(3*s), table.Roster, []protocol.MemberChange{{Member: m}})
+		stops.Note(ago(s), table.Roster, []protocol.MemberChange{{Member: m}})
+
+		expect(t, situation, whoWaits(table, stops), c.want)
+	}
+}
+
+func TestAnAnnouncementIsForgottenWhenItIsOverdueOrItsMemberIs(t *testing.T) {
+	for situation, later := range map[string]*Table{
+		"overdue": tableWith(nil, announced(time.Minute)), "forgotten": tableWith(nil),
+	} {
+		m, stops := announced(0), &Stops{}
+		stops.Note(ago(time.Second), tableWith(nil, m).Roster, []protocol.MemberChange{{Member: m}})
+
+		stops.Note(now, later.Roster, nil)
+
+		expect(t, situation, stops.announcedAt(now, m), now)
+	}
+}
+
+func TestAnInstanceThatIsBackNoLongerRestarts(t *testing.T) {
+	table := tableWith(nil, aged(time.Second, announced(0)), joined(0, alive(4, "b", "m")))
+	aged(0, table.Roster.Members[0])
+
+	names := table.Restarting(now, &Stops{Saved: []string{"b", "c"}}, &Selector{}, "m")
+
+	expect(t, "restarting", strings.Join(names, " "), "c")
+}
