@@ -31,6 +31,7 @@ import (
 //	source starting|stale|current  discovery runs its first query, a later one, or none
 //	reaches ADDRESS NAME           a listed address turns out to be one of a member
 //	stopping, queue, refuse        this sidecar stops; another rolling call waits; the overlay refuses rounds
+//	no-queue                       that rolling call no longer waits
 //
 // All other lines are an event and the names of instances:
 //
@@ -105,8 +106,8 @@ func (d *driver) do(t *testing.T, words []string) {
 		d.table = nil
 	case "stopping":
 		d.isStopping = true
-	case "queue":
-		d.hasQueue = true
+	case "queue", "no-queue":
+		d.hasQueue = verb == "queue"
 	case "refuse":
 		d.refuses = true
 	case "reaches":
