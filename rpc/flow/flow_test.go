@@ -12,6 +12,8 @@ import (
 
 var self, fast, slow = peer.ID{1}, peer.ID{2}, peer.ID{3}
 
+var start = time.Unix(1000, 0)
+
 const chunk = 64 << 10
 
 // sender drives a Window.
@@ -325,5 +327,12 @@ func TestALargeClusterIsAskedInRounds(t *testing.T) {
 	s.answer(ids[0], Reached)
 	if _, waits := s.WaitsFor(); waits {
 		t.Error("the sender waits although the slowest member has caught up")
+	}
+}
+
+func want[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %v, want %v", what, got, want)
 	}
 }

@@ -83,3 +83,75 @@ func TestSendersThatNeedResponsesSeldomWait(t *testing.T) {
 		}
 	}
 }
+
+// burst adds messages until one waits, and returns the number of those before it.
+func (l *Linger) burst(now time.Time) (atOnce int) {
+	for atOnce <= 2*restMax && !l.Add(now) {
+		atOnce++
+	}
+	return atOnce
+}
+
+// waitInVain lets single messages wait several times, and returns the time of the last send.
+func (l *Linger) waitInVain(times int) time.Time {
+	now := start
+	for range times {
+		l.burst(now)
+		now = l.Due()
+		l.Sent(now, 1)
+	}
+	return now
+}
+
+func TestTheRestDoublesEachTimeThatWaitingHasNotPaid(t *testing.T) {
+	for times, rest := range map[int]int{1: 1, 2: 3, 3: 7, 12: restMax} {
+		var l Linger
+		want(t, "messages that are sent at once", l.burst(l.waitInVain(times)), rest)
+	}
+}
+
+func TestAPauseBeginsANewSuccession(t *testing.T) {
+	var l Linger
+	now := l.waitInVain(3).Add(2 * successionGap)
+	want(t, "messages that are sent at once", l.burst(now), lingerAfter)
+	want(t, "the last rest", l.rest, 0)
+}
+
+func TestWaitingHasPaidForManyMessagesEvenIfTheirSenderFellSilent(t *testing.T) {
+	for _, late := range []time.Duration{0, lateFrom} {
+		var l Linger
+		l.burst(l.waitInVain(3))
+		now := l.Due().Add(late)
+		l.Sent(now, manyMessages)
+
+		want(t, "messages that are sent at once", l.burst(now), 0)
+		want(t, "the next wait", l.Due().Sub(now), LingerMin+late)
+		want(t, "the last rest", l.rest, 0)
+	}
+}
+
+func TestAMessageThatHasWaitedAloneHalvesTheExtraWait(t *testing.T) {
+	l := Linger{extra: 8 * time.Millisecond}
+	for range lingerAfter {
+		l.Add(start)
+	}
+	l.Add(start.Add(9 * time.Millisecond)) // so late that its sender does not seem silent
+	l.Sent(l.Due(), 1)
+	want(t, "the extra wait", l.extra, 4*time.Millisecond)
+}
+
+func TestASendBeforeTheTimerCausesNoRest(t *testing.T) {
+	var l Linger
+	l.burst(start)
+	l.Sent(start, 1)
+	l.Sent(start, 0) // no message waits
+	want(t, "messages that are sent at once", l.burst(start), 0)
+}
+
+func TestAMessageDoesNotWaitIfTheLastSendIsLongEnoughAgo(t *testing.T) {
+	var l Linger
+	for range lingerAfter {
+		l.Add(start)
+	}
+	want(t, "it waits", l.Add(start.Add(LingerMin)), false)
+}
