@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -185,4 +186,50 @@ func TestTheRecoveryAfterACrashIsNoPartOfADeployment(t *testing.T) {
 			}
 		}
 	}
+}
+
+// lateWave lets the instance d join after a purge, in a cluster in which the node is not in the first wave for it.
+func lateWave(s *solo) {
+	for n := 0; n < 100 && s.m.waveFor(s.roster, "d") == 0; n++ {
+		s.set(fmt.Sprint(n))
+	}
+	seq(calls(forAll), is("d"))(s)
+}
+
+func TestAMarkWaitsForTheWaveOfItsNode(t *testing.T) {
+	tell(t, stories{
+		"it is added once": func(s *solo) {
+			lateWave(s)
+			s.want("the wait", s.untilWrite(), writeEvery)
+			s.step()
+			s.want("missed calls", s.mark("d").Calls(), 1)
+		},
+		"a mark for one worker does not replace one for all": func(s *solo) {
+			seq(lateWave, passes(time.Second), stored(flushOf("d", "c")), steps)(s)
+			s.want("for all", s.mark("d").IsForAll, true)
+		},
+		"nor does a mark from before the call": func(s *solo) {
+			earlier := flushOf("d", "c")
+			earlier.IsForAll = true
+			seq(stored(earlier), lateWave, passes(time.Second), steps)(s)
+			s.want("missed calls", s.mark("d").Calls(), 2)
+		},
+		"nor one from before an abcast to the instance": func(s *solo) {
+			toD := func(c *Call) { c.Selector.IDs = []peer.ID{s.member("d").Entry.ID} }
+			seq(lateWave, passes(time.Second), steps, stored(flushOf("d", "c")))(s)
+			seq(abcasts(toD), is("d", left), restarts("d"), passes(time.Second), steps)(s)
+			s.want("missed calls", s.mark("d").Calls(), 2)
+		},
+		"a further miss does not extend the wait": func(s *solo) {
+			seq(lateWave, passes(tick), readmitted("d"))(s)
+			s.want("the wait", s.untilWrite(), writeEvery-tick)
+			s.want("missed calls", s.mark("d").Calls(), 2)
+		},
+		"a stop ends the wait": func(s *solo) {
+			s.want("marked", marks("d")(s, seq(lateWave, stops)), true)
+		},
+		"a node that stops begins no wait": func(s *solo) {
+			s.want("marked", marks("d")(s, seq(stops, lateWave)), true)
+		},
+	})
 }

@@ -118,3 +118,86 @@ func TestAPostponedMissIsNotLost(t *testing.T) {
 		})
 	}
 }
+
+func crowdAt(name string) story { return stored(flushOf(name, "c", "x", "y", "z")) }
+
+// postpones lets b miss a purge while it is down, and while many callers have marked it.
+func postpones(s *solo) { seq(is("b", down), crowdAt("b"), misses("b"), steps)(s) }
+
+func TestAMissIsPostponedOnlyIfAStoredMarkAndAHoldCanStandForIt(t *testing.T) {
+	crowd := seq(is("b", down), crowdAt("b"))
+	vary(t, func(s *solo, event story) bool {
+		event(s)
+		return len(s.m.debts) > 0
+	}, map[bool]stories{
+		true: {
+			"a member is down": postpones,
+			"the other callers have holds": func(s *solo) {
+				s.receiveHolds(waveSize-1, "b")
+				seq(is("b", down), stored(flushOf("b", "c")), misses("b"))(s)
+			},
+			"an address has no sidecar": seq(lists(address("d")), crowdAt("d:1"), misses("d:1")),
+		},
+		false: {
+			"the callers are few":           seq(is("b", down), stored(flushOf("b", "c")), misses("b")),
+			"the instance is reachable":     seq(crowdAt("b"), misses("b")),
+			"a hold would lose its address": seq(lists(podOf("d")), crowdAt("d"), misses("d")),
+			"the mark is for one worker":    seq(crowd, calls(unkept, forAll)),
+			"a sidecar reads no lists":      seq(crowd, is("c", without(ListsGroup)), misses("b")),
+			"the node stops":                seq(crowd, stops, misses("b")),
+		},
+	})
+}
+
+func TestAPostponedMissIsAddedUnlessALaterMarkHasMadeUpForIt(t *testing.T) {
+	vary(t, func(s *solo, event story) int {
+		seq(postpones, passes(time.Second), event, steps)(s)
+		return s.mark("b").Callers["a"]
+	}, map[int]stories{
+		1: {
+			"the instance returns": is("b", alive),
+			"it is forgotten":      forgotten("b"),
+			"the mark expires":     seq(expires("b"), steps),
+			"the node stops":       stops,
+		},
+		0: {"a later mark was recovered": seq(crowdAt("b"), steps, recovered("b"), is("b", alive))},
+	})
+}
+
+func expires(name string) story {
+	return func(s *solo) { s.store(s.m.self, flushOf(name).inState()) }
+}
+
+func TestAPostponedMissStaysVisibleAndHeld(t *testing.T) {
+	tell(t, stories{
+		"a stop adds it before the next step, and adds nothing for other debts": func(s *solo) {
+			seq(postpones, func(s *solo) { s.owe("c", toGroup("x")) }, stops)(s)
+			s.want("missed calls", s.mark("b").Callers["a"], 1)
+			s.want("marks", len(s.m.marks), 2)
+		},
+		"its caller shows it": func(s *solo) {
+			seq(postpones, misses("b"))(s)
+			s.want("missed calls", s.shown().Calls(), 6)
+		},
+		"it survives a mark that expires before the next step": func(s *solo) {
+			seq(is("b", down), crowdAt("b"), misses("b"), expires("b"), steps)(s)
+			s.want("marked", s.isMarked("b"), true)
+		},
+		"the hold lasts until the state has the mark under the member's name": func(s *solo) {
+			seq(lists(address("d")), crowdAt("d:1"))(s)
+			s.owe("d:1", unkept, toGroup("x"))
+			seq(steps, passes(quietFor), is("d"), stateFull, steps)(s)
+			s.want("missed calls", s.mark("d").Callers["a"], 1)
+			s.want("debts", len(s.m.debts), 1)
+		},
+		"the hold lasts while the miss waits for its wave": func(s *solo) {
+			for n := 0; n < 100 && s.m.waveAmongHolders("b") == 0; n++ {
+				s.set(fmt.Sprint(n))
+				s.receiveHold(fmt.Sprint(n), "b")
+			}
+			seq(postpones, passes(quietFor), is("b", alive), steps)(s)
+			s.want("missed calls in the mark", s.mark("b").Callers["a"], 0)
+			s.want("debts", len(s.m.debts), 1)
+		},
+	})
+}

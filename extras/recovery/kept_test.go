@@ -3,6 +3,8 @@ package recovery
 import (
 	"testing"
 	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 func TestOnlyBytesAndAgeLimitKeptRequests(t *testing.T) {
@@ -48,6 +50,52 @@ func TestOnlyBytesAndAgeLimitKeptRequests(t *testing.T) {
 			}
 			c.heal()
 			c.wantFlushes(0, 0, 1, 0)
+		},
+	})
+}
+
+func TestARequestIsKeptOnceAndCountsWithItsSize(t *testing.T) {
+	tell(t, stories{
+		"other users and headers make other requests": func(s *solo) {
+			s.owe("b", samePage)
+			size := s.m.KeptBytes()
+			s.owe("b", samePage, func(c *Call) { c.Request.User++ })
+			s.owe("b", samePage, func(c *Call) { c.Request.Meta = []protocol.Tag{{Key: "host"}} })
+			s.want("requests", s.debt("b").owed(), 3)
+			s.want("bytes of one", size, keptOverhead+placeBytes+len("purge/same"))
+			s.want("a header costs more than its text", s.m.KeptBytes() > 3*size+len("host"), true)
+		},
+		"the payload is a copy": func(s *solo) {
+			c := s.call(Result{Name: "b"}).having(samePage)
+			s.end(c)
+			clear(c.Request.Payload)
+			s.step()
+			s.want("the payload", string(s.repeats[0].Request.Payload), "/same")
+		},
+		"a failed request absorbs equal ones, and keeps its age": func(s *solo) {
+			first := s.now
+			again := func(s *solo) { s.owe("b", samePage) }
+			seq(again, steps, delivers(HasFailed), again)(s)
+			s.want("requests", s.debt("b").owed(), 1)
+			seq(passes(retryMin), steps, again, delivers(HasFailed))(s)
+			s.want("requests after an overlap", s.debt("b").owed(), 1)
+			s.want("the oldest", s.debt("b").oldest(), first)
+			stops(s)
+			s.want("bytes in the end", s.m.KeptBytes(), 0)
+		},
+		"the debt that is largest now makes room": func(s *solo) {
+			for range 3 {
+				seq(owed("b"), steps, delivers(HasRun))(s)
+			}
+			seq(owed("c"), owed("c"), owed("a"))(s)
+			s.m.LimitKept(s.m.KeptBytes())
+			s.owe("b")
+			s.want("the reason of c", s.mark("c").Why, whyBytes)
+			s.want("requests of the others", s.debt("a").owed()+s.debt("b").owed(), 2)
+		},
+		"much memory does not raise the limit": func(s *solo) {
+			s.m.LimitKept(2 * KeptBytesMax)
+			s.want("the limit", s.m.keptBytesMax, KeptBytesMax)
 		},
 	})
 }

@@ -157,3 +157,89 @@ func TestAFlushWaitsForAFailingReloadOnlyWhileItsPodIsNew(t *testing.T) {
 		w.wantOrder(want)
 	}
 }
+
+func TestAPurgeThatRanBeforeAMissedReloadIsRepeated(t *testing.T) {
+	pending := stored(reloadOf("a"))
+	reloaded := func(s *solo) { s.receive(Mark{Key: Key{"a", "reload"}, Recovered: s.now}) }
+	during := func(event story) story {
+		return func(s *solo) {
+			c := s.call()
+			seq(passes(tick), event)(s)
+			s.end(c)
+		}
+	}
+	vary(t, func(s *solo, event story) bool {
+		seq(is("a", reloading), event)(s)
+		return len(s.m.debts) > 0 || s.isMarked("a")
+	}, map[bool]stories{
+		true: {
+			"the reload is pending":                seq(pending, calls(alsoWith(Result{Name: "x", Executed: true}))),
+			"another node runs it during the call": seq(pending, during(reloaded)),
+			"this node does":                       seq(pending, recovers, during(ends(success))),
+		},
+		false: {
+			"the call is that reload itself": seq(is("a", with(RepeatGroupOf("reload"))), pending, calls(ofMethod("reload"))),
+			"it ran before the call":         seq(pending, reloaded, calls()),
+			"only its old end arrives":       during(reloaded),
+			"it is broken":                   seq(stored(failed(reloadOf("a"))), calls()),
+			"it is no longer served":         seq(pending, is("a", caching), passes(time.Hour), steps, calls()),
+			"the purge cannot be repeated":   seq(pending, calls(unkept)),
+			"the purge was refused":          seq(pending, responds(Result{Name: "a", IsRefused: true})),
+		},
+	})
+}
+
+func TestAFlushWaitsOnlyForAReloadThatCanSucceedSoon(t *testing.T) {
+	endsIn := func(outcome Outcome) story { return seq(fails(1, outcome), steps) }
+	cold := reloadOf("a")
+	cold.IsCold = true
+	elsewhere := failed(reloadOf("a"))
+	elsewhere.Denied = []string{"a"}
+	vary(t, func(s *solo, event story) bool {
+		seq(is("a", reloading), stored(reloadOf("a")), event, misses("a"), steps, passes(quietFor), steps)(s)
+		return s.mark("a").isRunning()
+	}, map[bool]stories{
+		true: {
+			"the reload is not served":          is("a", caching),
+			"it has failed":                     endsIn(appError),
+			"discovery has lost the cold pod":   stored(failed(cold)),
+			"it has failed on a pod with users": seq(lists(podIn("a", instances.Starting)), endsIn(appError)),
+			"another node has taken it over":    seq(endsIn(closedPort), stored(elsewhere)),
+		},
+		false: {"it runs": nothing, "its port may have opened": endsIn(closedPort)},
+	})
+}
+
+func TestTheOrderOfRecoveriesFollowsTheSettings(t *testing.T) {
+	tell(t, stories{
+		"a pure reload is first, and a flush has no rank": func(s *solo) {
+			s.want("ranks at first", len(s.m.settings.reloads(s.roster)), 0)
+			s.put(s.member("b"), reloading, with(GroupOf("sync", "sync"), GroupOf("put", "sync")))
+			s.want("ranks", s.m.settings.reloads(s.roster), map[string]rank{"reload": rankReload, "sync": rankBoth})
+		},
+		"a reload that a step has just moved to its instance holds back repetitions": func(s *solo) {
+			seq(is("a", reloading), owed("a"), stored(reloadOf("a:1")), steps)(s)
+			s.want("repetitions", len(s.repeats), 0)
+		},
+		"the state learns once that a flush has overtaken a reload": func(s *solo) {
+			seq(is("b", reloading), stored(reloadOf("a")), misses("a"), is("a", reloading), is("a", caching), recovers)(s)
+			reload := s.m.marks[reloadOf("a").inState()]
+			s.want("after the reload", reload.Then, []string{"flush"})
+			seq(is("a", reloading), steps, is("a", caching), ends(appError), recovers)(s)
+			s.want("in the state", reload.storedMark.Then, []string{"flush"})
+			s.want("another write is due", reload.isDirty, false)
+		},
+		"the second flush is for the same pod and workers": func(s *solo) {
+			reload := reloadOf("a")
+			reload.Then = []string{"flush"}
+			reload.IsPod = true
+			reload.IsForAll = true
+			seq(is("a", reloading), stored(reload), recovers, stored(reload), ends(success))(s)
+			s.want("the flush", s.mark("a").Mark, Mark{
+				Key: Key{"a", "flush"}, IsPod: true, IsForAll: true, Callers: reload.Callers, Methods: reload.Methods,
+				Since: s.now,
+			})
+			s.want("flushes after the next reload", len(s.m.marks[reload.inState()].Then), 0)
+		},
+	})
+}

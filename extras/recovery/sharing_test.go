@@ -206,3 +206,139 @@ func TestTwoEndsOfAMarkAreMergedThoughItsInstanceNeverSawItOpen(t *testing.T) {
 		c.run(3 * time.Second) // each caller executes its own mark
 	}})
 }
+
+func TestAMarkIsWrittenAsSoonAsItsChangeIsWorthIt(t *testing.T) {
+	written := seq(misses("b"), steps)
+	twice := func(name string) story { return stored(flushOf(name, "a"), flushOf(name, "c")) }
+	vary(t, func(s *solo, event story) time.Duration {
+		event(s)
+		return s.untilWrite()
+	}, map[time.Duration]stories{
+		0: {
+			"the node stops":                           seq(written, misses("b"), stops),
+			"a recovery has succeeded":                 seq(misses("a"), recovers, misses("a"), steps, ends(success)),
+			"its own mark has two values":              twice("a"),
+			"a deferred one is half a day old":         seq(defers, passes(KeepFor/2+time.Second)),
+			"the end of a removed instance's recovery": seq(misses("a"), recovers, is("a", idle), steps, ends(success)),
+		},
+		writeEvery: {
+			"a further miss":                seq(written, misses("b")),
+			"the state has lost its caller": seq(is("b", down), written, stored(flushOf("b", "c")), misses("b")),
+			"a miss during a write":         seq(stateSlow, written, misses("b"), func(s *solo) { s.endWrite(s.writes[0]) }),
+			"it has moved from an address":  seq(lists(address("d")), misses("d:1"), steps, is("d", idle), steps),
+		},
+		recountEvery: {
+			"a further miss in an outage": seq(is("b", down), written, misses("b")),
+			"the state has refused it":    seq(stateFull, written),
+		},
+		never: {
+			"its last write has not ended":      seq(stateSlow, written, misses("b")),
+			"the state refuses it in a stop":    seq(stateFull, written, stops),
+			"it has two values during recovery": seq(misses("a"), recovers, twice("a")),
+			"another node merges the two":       twice("b"),
+			"a hidden one is half a day old":    seq(written, forgotten("b"), passes(KeepFor/2)),
+		},
+	})
+}
+
+func TestAWriteSaysHowTheStateKeepsIt(t *testing.T) {
+	type handling struct {
+		keep  time.Duration
+		isNew bool
+	}
+	vary(t, func(s *solo, event story) handling {
+		event(s)
+		s.want("it is written", s.untilWrite() != never, true)
+		s.want("the operation", s.writes[0].Input.Op, protocol.SharedMerge)
+		return handling{s.writes[0].Input.Keep, s.writes[0].IsNew}
+	}, map[handling]stories{
+		{KeepFor, true}:        {"the first miss": misses("b"), "a new hold": owed("b")},
+		{KeepFor, false}:       {"a further miss": seq(misses("b"), steps, misses("b"))},
+		{keepClosedFor, false}: {"a recovery": seq(stored(flushOf("a", "c")), recovers, ends(success))},
+	})
+}
+
+func TestAMarkFollowsItsEntry(t *testing.T) {
+	key := flushOf("b").inState()
+	tell(t, stories{
+		"invalid and misplaced values are ignored": func(s *solo) {
+			s.store(s.m.self, key, `{"instance":"b","recovery":"flush","pod":7}`, `{"instance":"c","recovery":"flush"}`)
+			s.want("marks", len(s.m.marks), 0)
+		},
+		"a known value can expire, and needs no step to be forgotten": func(s *solo) {
+			s.receive(flushOf("b", "c"))
+			expired := protocol.SharedVersion{Stamp: s.mark("b").stored.Versions[0].Stamp, Deleted: true}
+			s.m.Changed(s.now, &protocol.SharedEntry{Key: key, Versions: []protocol.SharedVersion{expired}})
+			s.want("marks", len(s.m.marks), 0)
+		},
+		"a value that comes again is no new miss": func(s *solo) {
+			seq(stored(flushOf("a", "c")), recovers)(s)
+			s.m.Changed(s.now, s.mark("a").stored)
+			s.want("values in memory", len(s.mark("a").values), 1)
+			s.done(success)
+			s.want("marked", s.isMarked("a"), false)
+		},
+		"the same stamp of another writer is one": func(s *solo) {
+			seq(stored(flushOf("a", "c")), recovers)(s)
+			s.mark("a").stored.Versions[0].Writer[0]++
+			s.m.Changed(s.now, s.mark("a").stored)
+			s.done(success)
+			s.want("marked", s.isMarked("a"), true)
+		},
+		"only an open value dates a mark, and never into the future": func(s *solo) {
+			first := s.now
+			s.serial += stampOf(time.Unix(60, 0)) // the writers' clocks are a minute ahead
+			seq(stored(flushOf("b", "c")), passes(time.Second), recovered("b"))(s)
+			s.want("opened at", s.mark("b").openedAt, first)
+		},
+		"a miss that is being written survives another value": func(s *solo) {
+			seq(stateSlow, misses("b"), steps, stored(flushOf("b", "c")))(s)
+			s.want("missed calls", s.mark("b").Calls(), 2)
+		},
+		"a first write replaces no value that the node has not read": func(s *solo) {
+			seq(misses("b"), steps)(s)
+			s.want("replaced values", s.writes[0].Input.Seen, []protocol.SharedReplaced{})
+		},
+		"an unwritten end does not delay the end of a hold": func(s *solo) {
+			seq(misses("a"), recovers, ends(success))(s)
+			s.want("unshared", s.m.isUnshared(flushOf("a").Key), false)
+		},
+		"a recovery elsewhere leaves only the unwritten misses": func(s *solo) {
+			seq(misses("b"), misses("b"), steps, misses("b"), recovered("b"))(s)
+			s.want("missed calls", s.mark("b").Calls(), 1)
+		},
+		"a stop does not write the stored mark of another service again": func(s *solo) {
+			seq(misses("b"), steps, otherService, misses("b"), stops, steps)(s)
+			s.want("missed calls in the state", s.mark("b").storedMark.Calls(), 1)
+		},
+	})
+}
+
+func TestANodeThatHasHandedOverSavesOnlyWhatOthersMayLack(t *testing.T) {
+	handsOver := func(s *solo) { s.m.HandOver() }
+	vary(t, func(s *solo, event story) int {
+		event(s)
+		return len(s.m.Save(true, true).Marks)
+	}, map[int]stories{
+		1: {
+			"a mark is unwritten":                misses("b"),
+			"it is being written":                seq(misses("b"), stateSlow, steps),
+			"it was written after the hand-over": seq(handsOver, misses("b"), steps),
+			"an open hold is being written":      seq(defers, stops, stateSlow, steps),
+			"its next value is refused":          seq(defers, stops, steps, misses("b"), stateFull, steps),
+		},
+		0: {
+			"the mark was written before":  seq(misses("b"), steps, handsOver),
+			"only its end is unwritten":    seq(misses("a"), recovers, ends(success)),
+			"the open hold is written":     seq(defers, stops, steps),
+			"another debt has no hold yet": awaits(),
+			"another node has a hold":      func(s *solo) { s.receiveHold("c", "b") },
+		},
+	})
+}
+
+func TestANodeThatStopsAloneSavesEachOpenMarkOnce(t *testing.T) {
+	s := newSolo(t)
+	seq(defers, stops, stateSlow, steps)(s)
+	s.want("saved marks", len(s.m.Save(false, true).Marks), 1)
+}

@@ -165,6 +165,9 @@ func TestASenderThatStoodStillDoesNotBlameItsTarget(t *testing.T) {
 	began := now
 	for wait := targets.Wait(now, slow); wait > 0; wait = targets.Wait(now, slow) {
 		now = now.Add(wait)
+		if now.Sub(began) > time.Minute {
+			t.Fatal("it waits forever")
+		}
 	}
 	if waited := now.Sub(began); waited != Patience+windowMax/slowBytes*time.Second {
 		t.Errorf("it waited %v after its pause", waited)

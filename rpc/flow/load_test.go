@@ -281,3 +281,9 @@ func TestABlockedApplicationOffersHeldNodesAReserveEvenWithoutRoom(t *testing.T)
 	l.IsBlocked = true
 	want(t, "the reserve of one of two nodes", l.tickFor(t, wholeNode).Reserve, mark/2)
 }
+
+func TestASourceIsReleasedOnlyBelowHalfOfTheShare(t *testing.T) {
+	l, a := congestedLoad(t, 0)
+	wantNotices(t, "at half", l.Processed(a, a.Backlog()-mark/2))
+	wantNotices(t, "below", l.Processed(a, 1), Notice{Source: busy, Release: true})
+}
