@@ -59,6 +59,7 @@ func TestANodeAdoptsThePartOfAnotherInstanceOnlyAfterThatOne(t *testing.T) {
 		},
 		2 * quietFor: {
 			"the holder has exited":            exits,
+			"its flush is due anyway":          seq(misses("b"), exits),
 			"an overload has paused the timer": seq(exits, briefOverload),
 			"it has returned in between":       seq(is("c", down), briefOverload, is("c", alive), steps, exits),
 		},

@@ -91,7 +91,8 @@ func TestARepetitionWaitsOnlyWhileItCannotHelp(t *testing.T) {
 			"it has failed":                      failure,
 			"it is first cut off in an overload": seq(overloaded, steps, delivers(IsCutOff)),
 		},
-		quietFor:          {"it has been cut off for long": seq(overloaded, steps, passes(time.Minute), delivers(IsCutOff))},
+		quietFor: {"it has been cut off for long": seq(
+			overloaded, steps, passes(time.Minute), delivers(IsCutOff))},
 		restart.Reconnect: {"its workers may still connect": func(s *solo) { s.owe("b", forAll) }},
 		never: {
 			"it is down":        is("b", down),

@@ -36,14 +36,15 @@ func TestAnInstanceHangsFromItsSecondTimeoutUntilItResponds(t *testing.T) {
 			"the request succeeds nowhere":    timesOut("b", nowhereElse),
 			"it cannot be repeated":           timesOut("b", unkept),
 			"it fails without a timeout":      owed("b"),
-			"one worker runs a call":          seq(hangs, responds(Result{Name: "b", Executed: true}, Result{Name: "b"})),
-			"some workers reply":              seq(hangs, responds(Result{Name: "b", HasPartlyReplied: true})),
-			"a repetition succeeds":           seq(hangs, delivers(HasRun)),
-			"a repetition is refused":         seq(hangs, delivers(HasFailed)),
-			"it was down in between":          seq(hangs, is("b", down), steps, is("b", alive), steps),
-			"it is suspect":                   seq(is("b", suspect), steps, timesOut("b"), timesOut("b")),
-			"its route has no repeat":         seq(is("b", unrepeating), steps, timesOut("b"), timesOut("b")),
-			"the node stops":                  seq(hangs, stops),
+			"one worker runs a call": seq(
+				hangs, responds(Result{Name: "b", Executed: true}, Result{Name: "b"})),
+			"some workers reply":      seq(hangs, responds(Result{Name: "b", HasPartlyReplied: true})),
+			"a repetition succeeds":   seq(hangs, delivers(HasRun)),
+			"a repetition is refused": seq(hangs, delivers(HasFailed)),
+			"it was down in between":  seq(hangs, is("b", down), steps, is("b", alive), steps),
+			"it is suspect":           seq(is("b", suspect), steps, timesOut("b"), timesOut("b")),
+			"its route has no repeat": seq(is("b", unrepeating), steps, timesOut("b"), timesOut("b")),
+			"the node stops":          seq(hangs, stops),
 		},
 	})
 }

@@ -31,7 +31,8 @@ func TestAKnownInstanceIsMarkedForWhatItsAbsenceMayHaveCost(t *testing.T) {
 	returns := seq(is("b", left), restarts("b"))
 	vary(t, marks("b"), map[bool]stories{
 		true: {
-			"its application is back late":            seq(is("b", idle), abcasts(), passes(time.Hour), is("b", caching)),
+			"its application is back late": seq(
+				is("b", idle), abcasts(), passes(time.Hour), is("b", caching)),
 			"an abcast while it drains":               seq(is("b", draining), abcasts(), minute, returns),
 			"an abcast while it is unconfirmed":       seq(is("b", unconfirmed), abcasts(), minute, returns),
 			"an abcast before an unnoticed crash":     seq(abcasts(), minute, restarts("b")),

@@ -31,10 +31,11 @@ func TestAHoldIsWrittenAsSoonAsItsChangeIsWorthIt(t *testing.T) {
 			}),
 		},
 		quietFor: {
-			"a name has ended":             seq(holders(1), shrinks),
-			"it has news in an overload":   seq(overloaded, holders(1), shrinks, awaits()),
-			"it closes in an overload":     seq(overloaded, holders(1), owed("b"), steps, delivers(HasRun)),
-			"it got news during its write": seq(stateSlow, awaits(), steps, awaits(), func(s *solo) { s.endWrite(s.writes[0]) }),
+			"a name has ended":           seq(holders(1), shrinks),
+			"it has news in an overload": seq(overloaded, holders(1), shrinks, awaits()),
+			"it closes in an overload":   seq(overloaded, holders(1), owed("b"), steps, delivers(HasRun)),
+			"it got news during its write": seq(
+				stateSlow, awaits(), steps, awaits(), func(s *solo) { s.endWrite(s.writes[0]) }),
 			"a slow call has just ended": seq(awaits(), steps, passes(time.Minute), func(s *solo) {
 				s.m.SlowCallEnded(s.now, 1)
 			}),
@@ -43,8 +44,9 @@ func TestAHoldIsWrittenAsSoonAsItsChangeIsWorthIt(t *testing.T) {
 		behindMax:    {"the holders are many": seq(overloaded, holders(30), shrinks)},
 		recountEvery: {"the state has refused it": seq(stateFull, awaits(), steps)},
 		never: {
-			"it names two debts":                       seq(is("b", down), is("c", down), awaits(), steps),
-			"a slow call stays open, and another ends": seq(awaits(), steps, func(s *solo) { s.m.SlowCallEnded(s.now, 2) }),
+			"it names two debts": seq(is("b", down), is("c", down), awaits(), steps),
+			"a slow call stays open, and another ends": seq(
+				awaits(), steps, func(s *solo) { s.m.SlowCallEnded(s.now, 2) }),
 			"its own value comes back": seq(awaits(), steps, func(s *solo) {
 				s.store(s.m.self, s.writes[0].Input.Key, s.writes[0].Input.Value)
 			}),

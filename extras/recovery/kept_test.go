@@ -69,7 +69,7 @@ func TestARequestIsKeptOnceAndCountsWithItsSize(t *testing.T) {
 			c := s.call(Result{Name: "b"}).having(samePage)
 			s.end(c)
 			clear(c.Request.Payload)
-			s.step()
+			s.want("the wait", s.untilRepeat(), time.Duration(0))
 			s.want("the payload", string(s.repeats[0].Request.Payload), "/same")
 		},
 		"a failed request absorbs equal ones, and keeps its age": func(s *solo) {

@@ -64,7 +64,8 @@ func TestTheResultsOfACallDecideWhatAnInstanceGets(t *testing.T) {
 		"no result, and it is unconfirmed": seq(is("b", unconfirmed), gets(none, noResult)),
 		"no result, and it is idle":        seq(otherService, gets(none, noResult)),
 		"no result from another service":   seq(otherService, is("b", serving("x"), down), gets(none, noResult)),
-		"that service had disconnected":    seq(otherService, is("b", serving("x")), is("b", idle, down), gets(none, noResult)),
+		"that service had disconnected": seq(
+			otherService, is("b", serving("x")), is("b", idle, down), gets(none, noResult)),
 		"only its old process would match": seq(preceded("b", 0, with("x")), gets(none, noResult, toGroup("x"))),
 	})
 }

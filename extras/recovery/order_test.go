@@ -178,13 +178,14 @@ func TestAPurgeThatRanBeforeAMissedReloadIsRepeated(t *testing.T) {
 			"this node does":                       seq(pending, recovers, during(ends(success))),
 		},
 		false: {
-			"the call is that reload itself": seq(is("a", with(RepeatGroupOf("reload"))), pending, calls(ofMethod("reload"))),
-			"it ran before the call":         seq(pending, reloaded, calls()),
-			"only its old end arrives":       during(reloaded),
-			"it is broken":                   seq(stored(failed(reloadOf("a"))), calls()),
-			"it is no longer served":         seq(pending, is("a", caching), passes(time.Hour), steps, calls()),
-			"the purge cannot be repeated":   seq(pending, calls(unkept)),
-			"the purge was refused":          seq(pending, responds(Result{Name: "a", IsRefused: true})),
+			"the call is that reload itself": seq(
+				is("a", with(RepeatGroupOf("reload"))), pending, calls(ofMethod("reload"))),
+			"it ran before the call":       seq(pending, reloaded, calls()),
+			"only its old end arrives":     during(reloaded),
+			"it is broken":                 seq(stored(failed(reloadOf("a"))), calls()),
+			"it is no longer served":       seq(pending, is("a", caching), passes(time.Hour), steps, calls()),
+			"the purge cannot be repeated": seq(pending, calls(unkept)),
+			"the purge was refused":        seq(pending, responds(Result{Name: "a", IsRefused: true})),
 		},
 	})
 }

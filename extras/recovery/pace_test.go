@@ -84,11 +84,13 @@ func TestANodeTakesFastStepsOnlyWhenItMayHaveToAct(t *testing.T) {
 			"a hold was closed in an overload": seq(overloaded, bIsDown, owed("b"), steps, func(s *solo) {
 				s.store(s.m.self, s.m.ownHolds[0].key, "{}")
 			}),
-			"its own instance is marked":            stored(flushOf("a", "c")),
-			"it learns of its predecessor's mark":   stored(flushOf("b", "a")),
-			"that mark opens again":                 seq(misses("b"), steps, recovered("b"), steps, stored(flushOf("b", "a"))),
-			"a mark that it has reported is over":   seq(misses("b"), steps, recovered("b")),
-			"its recovery has ended":                seq(misses("a"), recovers, is("a", draining), steps, ends(success)),
+			"its own instance is marked":          stored(flushOf("a", "c")),
+			"it learns of its predecessor's mark": stored(flushOf("b", "a")),
+			"that mark opens again": seq(
+				misses("b"), steps, recovered("b"), steps, stored(flushOf("b", "a"))),
+			"a mark that it has reported is over": seq(misses("b"), steps, recovered("b")),
+			"its recovery has ended": seq(
+				misses("a"), recovers, is("a", draining), steps, ends(success)),
 			"it is repeating":                       seq(owed("b"), steps, steps),
 			"a debt without requests may end":       seq(bIsDown, awaits(), steps),
 			"the instance of a debt changes":        seq(bIsDown, owed("b"), bChanges),

@@ -44,6 +44,7 @@ func TestAnOlderSidecarPreventsListsWhileItCanReturn(t *testing.T) {
 		false: {"it runs": older, "it has just left": seq(older, is("b", left))},
 		true: {
 			"it left long ago":  seq(older, is("b", left), passes(restart.ExpectedBack)),
+			"it is forgotten":   seq(older, steps, forgotten("b")),
 			"it reads no marks": seq(older, olderSidecar),
 		},
 	})

@@ -224,8 +224,9 @@ func TestAMarkIsWrittenAsSoonAsItsChangeIsWorthIt(t *testing.T) {
 		writeEvery: {
 			"a further miss":                seq(written, misses("b")),
 			"the state has lost its caller": seq(is("b", down), written, stored(flushOf("b", "c")), misses("b")),
-			"a miss during a write":         seq(stateSlow, written, misses("b"), func(s *solo) { s.endWrite(s.writes[0]) }),
-			"it has moved from an address":  seq(lists(address("d")), misses("d:1"), steps, is("d", idle), steps),
+			"a miss during a write": seq(
+				stateSlow, written, misses("b"), func(s *solo) { s.endWrite(s.writes[0]) }),
+			"it has moved from an address": seq(lists(address("d")), misses("d:1"), steps, is("d", idle), steps),
 		},
 		recountEvery: {
 			"a further miss in an outage": seq(is("b", down), written, misses("b")),

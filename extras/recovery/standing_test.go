@@ -62,7 +62,8 @@ func TestAMarkIsANoteOnlyWhileItsInstanceStartsOrEnds(t *testing.T) {
 		},
 		false: {
 			"its starting pod lacks the flush": seq(starting, is("b", serving("purge"))),
-			"its pod has been ready for long":  seq(starting, misses("b"), steps, lists(podOf("b")), passes(firstTurnTime)),
+			"its pod has been ready for long": seq(
+				starting, misses("b"), steps, lists(podOf("b")), passes(firstTurnTime)),
 			"it started before the first call": joins,
 			"it started a minute ago":          seq(calls(), restarted, passes(startTime)),
 			"it went down after its start":     seq(calls(), joins, is("b", down)),

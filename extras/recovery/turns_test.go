@@ -72,13 +72,14 @@ func TestOneNodeExecutesAMarkAndOneMoreTakesOver(t *testing.T) {
 		return len(s.recoveries) > 0
 	}, map[bool]stories{
 		true: {
-			"it is the first caller":             seq(olderSidecar, stored(flushOf("b", "A", "a", "c"))),
-			"no caller lives":                    seq(olderSidecar, stored(flushOf("b", "x"))),
-			"it has not announced itself yet":    seq(is("a", without(ExecutorGroup)), stored(flushOf("a", "c"))),
-			"all nodes are denied":               denied(flushOf("b", "c"), "a", "b", "c"),
-			"the state refuses the mark":         seq(stateFull, misses("b")),
-			"it is the second one, in the end":   seq(stored(flushOf("b", "b")), overdue),
-			"an overdue mark has left the queue": seq(stored(flushOf("b", "c")), overdue, misses("a"), steps, passes(quietFor)),
+			"it is the first caller":           seq(olderSidecar, stored(flushOf("b", "A", "a", "c"))),
+			"no caller lives":                  seq(olderSidecar, stored(flushOf("b", "x"))),
+			"it has not announced itself yet":  seq(is("a", without(ExecutorGroup)), stored(flushOf("a", "c"))),
+			"all nodes are denied":             denied(flushOf("b", "c"), "a", "b", "c"),
+			"the state refuses the mark":       seq(stateFull, misses("b")),
+			"it is the second one, in the end": seq(stored(flushOf("b", "b")), overdue),
+			"an overdue mark has left the queue": seq(
+				stored(flushOf("b", "c")), overdue, misses("a"), steps, passes(quietFor)),
 		},
 		false: {
 			"another node is the caller":       seq(olderSidecar, stored(flushOf("b", "c"))),

@@ -107,7 +107,7 @@ func TestHoldsHaveALimit(t *testing.T) {
 
 func TestOnlyALimitedNumberOfHoldsOfWholeNodesKeepTheirFilter(t *testing.T) {
 	other := Notice{Only: NewFilter(1, slices.Values([]string{"other"}))}
-	want(t, "the filter of one topic is small", len(other.Only) < 100, true)
+	want(t, "bytes of the filter for one topic", len(other.Only), 68)
 	want(t, "the wait for the hold of a topic", heldWith(other).waitOf(plain), Patience)
 
 	var h Holds

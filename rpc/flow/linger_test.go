@@ -140,6 +140,15 @@ func TestAMessageThatHasWaitedAloneHalvesTheExtraWait(t *testing.T) {
 	want(t, "the extra wait", l.extra, 4*time.Millisecond)
 }
 
+func TestAVeryLateTimerLeadsToTheLongestWait(t *testing.T) {
+	var l Linger
+	l.burst(start)
+	now := l.Due().Add(2 * LingerMax)
+	l.Sent(now, manyMessages)
+	l.Add(now)
+	want(t, "the wait", l.Due().Sub(now), LingerMax)
+}
+
 func TestASendBeforeTheTimerCausesNoRest(t *testing.T) {
 	var l Linger
 	l.burst(start)

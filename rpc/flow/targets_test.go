@@ -56,6 +56,13 @@ func TestATargetThatHasJustTimedOutIsNotAwaitedAgain(t *testing.T) {
 	want(t, "the patience", targets.SilentIn(start, slow), 0)
 }
 
+func TestASenderThatIsOnlyALittleLateHasNotStoodStill(t *testing.T) {
+	targets := fullTargets()
+	now := start.Add(targets.Wait(start, slow) + TickEvery)
+	targets.Wait(now, slow)
+	want(t, "the remaining patience", targets.SilentIn(now, slow), Patience-2*TickEvery)
+}
+
 func TestIdleTargetsAreForgotten(t *testing.T) {
 	targets := fullTargets()
 	targets.Send(start, fast, 0)
