@@ -108,7 +108,7 @@ func buildOutages(ctx context.Context, sidecar string) (files outages.Files, ver
 		Starling: sidecar,
 		NATS:     filepath.Join(b.dir, "nats-server"),
 		Purger:   filepath.Join(b.dir, "purger"),
-		Guide:    filepath.Join(b.own, "docs/how-to/invalidate-caches.md"),
+		Guide:    filepath.Join(b.own, "docs/how-to/purge-varnish.md"),
 	}
 	if sidecar == "" {
 		files.Starling = filepath.Join(b.dir, "tree0-sidecar")

@@ -7,7 +7,7 @@ import (
 )
 
 func TestStarlingHasTheConfigurationOfTheGuide(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/how-to/invalidate-caches.md")
+	guide, err := os.ReadFile("../../docs/how-to/purge-varnish.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,8 @@ const run = promisify(execFile);
 const packageFolder = new URL('../..', import.meta.url).pathname;
 const readme = await readFile(join(packageFolder, 'README.md'), 'utf8');
 const frameworks = await readFile(join(packageFolder, '../../docs/how-to/use-web-frameworks.md'), 'utf8');
-const page = readme + frameworks;
+const caches = await readFile(join(packageFolder, '../../docs/how-to/invalidate-caches.md'), 'utf8');
+const page = readme + frameworks + caches;
 let folder: string;
 
 /** What the snippets of the page use. */
@@ -58,6 +59,19 @@ function start(name: string, socket: string | undefined, env = {}): ChildProcess
   return spawn('node', [name], { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
 }
 
+/** Starts a web server that prints its port. The timer keeps its process alive, as the channel to PM2 does. */
+function startServer(name: string, socket: string | undefined): Program {
+  const text = `
+    import { Server } from 'node:net';
+    const { listen } = Server.prototype;
+    Server.prototype.listen = function (...args) {
+      return listen.apply(this.once('listening', () => console.log('port ' + this.address().port)), args);
+    };
+    setInterval(() => {}, 60_000);
+    await import('./${name}');`;
+  return new Program(['--input-type=module', '-e', text], { STARLING_SOCKET: socket, PORT: '0' }, folder);
+}
+
 async function stop(child: ChildProcess): Promise<void> {
   const ended = once(child, 'exit');
   child.kill('SIGTERM');
@@ -69,6 +83,7 @@ test('the types are correct', async () => {
   const options =
     '--noEmit --allowJs --checkJs --strict --noImplicitAny false --module nodenext --target es2022 --types node';
   const files = ['shop.mjs', 'report.mjs', 'blocked.mjs', 'web.mjs', 'workers.mjs', 'shop.test.mjs', 'snippets.mjs'];
+  files.push('cache.mjs', 'mesh.mjs');
   const checked = await run(tsc, [...options.split(' '), ...files], { cwd: folder }).catch(error => error);
   assert.equal(checked.stdout, '');
 });
@@ -132,15 +147,8 @@ test('the web service counts the requests of all workers of the module cluster',
 
 test('the web service starts without a sidecar, and stops under load without losing a call', async () => {
   await using cluster = await Sidecars.start({ nodes: 1 });
-  const text = `
-    import { Server } from 'node:net';
-    const { listen } = Server.prototype;
-    Server.prototype.listen = function (...args) {
-      return listen.apply(this.once('listening', () => console.log('port ' + this.address().port)), args);
-    };
-    await import('./web.mjs');`;
   const late = join(folder, 'late');
-  using web = new Program(['--input-type=module', '-e', text], { STARLING_SOCKET: late, PORT: '0' }, folder);
+  using web = startServer('web.mjs', late);
   await web.says('ready');
   const url = `http://127.0.0.1:${web.output.match(/port (\d+)/)?.[1]}/sale`;
   const sale = async () => (await fetch(url, { headers: { connection: 'close' } })).text();
@@ -158,6 +166,54 @@ test('the web service starts without a sidecar, and stops under load without los
     assert.equal((await other.call('web.served', undefined, { node: 'node-1' })).verdict, 'replied');
   }
   await stopped;
+});
+
+test('each web server closes on SIGINT, which PM2 sends', async () => {
+  await using cluster = await Sidecars.start({ nodes: 1 });
+  for (const name of ['web.mjs', 'cache.mjs']) {
+    using server = startServer(name, cluster.sockets['node-1']);
+    await server.says('port');
+    await server.stop('SIGINT');
+  }
+});
+
+test('the cache becomes fresh after the writer or the reader had no sidecar', async () => {
+  await using cluster = await Sidecars.start({ nodes: 2 });
+  await mkdir(join(folder, 'prices'));
+  using writer = startServer('cache.mjs', cluster.sockets['node-1']);
+  using reader = startServer('cache.mjs', cluster.sockets['node-2']);
+  const request = async (server: Program, options = {}) => {
+    await server.says('port');
+    const url = `http://127.0.0.1:${server.output.match(/port (\d+)/)?.[1]}/apple`;
+    return (await fetch(url, { ...options, headers: { connection: 'close' } })).text();
+  };
+  const write = async (body: string) => assert.equal(await request(writer, { method: 'PUT', body }), body);
+
+  for (const price of ['10', '11']) {
+    await write(price);
+    await until(async () => (await request(reader)) === price);
+  }
+
+  for (const [node, price] of Object.entries({ 'node-1': '12', 'node-2': '13' })) {
+    await cluster.kill(node);
+    await write(price);
+    await cluster.start(node);
+    await until(async () => (await request(reader)) === price);
+  }
+  await Promise.all([writer.stop(), reader.stop()]);
+});
+
+test('the module for Next.js serves with one app, even if it runs twice', async () => {
+  await using cluster = await Sidecars.start({ nodes: 1 });
+  const text = `
+    await import('./mesh.mjs?old');
+    const { mesh } = await import('./mesh.mjs?edited');
+    const options = { applications: 'all', retry: 'if_not_executed', timeout: Infinity };
+    console.log('apps: ' + (await mesh.multicall('web.pid', undefined, options)).replies.length);`;
+  const env = { STARLING_SOCKET: cluster.sockets['node-1'] };
+  using program = new Program(['--input-type=module', '-e', text], env, folder);
+  await program.says('apps: ');
+  assert.match(program.output, /apps: 1$/m);
 });
 
 test('the example for a role survives close()', async () => {
