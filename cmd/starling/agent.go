@@ -29,8 +29,8 @@ finishes the calls that are running, notifies the other members that it leaves, 
 signal ends it immediately.
 
 The sidecar reloads the configuration when a file changes, or after SIGHUP. The log level, the keys,
-the list of denied nodes, the routes and the permissions of the gateway change immediately. For other changes,
-the sidecar logs that it needs a restart.
+the tags, the list of denied nodes, the routes, recover, repeat, a complete static list and the
+gateway's permissions change immediately. For other changes, the sidecar logs that it needs a restart.
 
 The sidecar needs a configuration file. "starling config init" writes one.`,
 		Example: "  starling agent -c starling.yaml",

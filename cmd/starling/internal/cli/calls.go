@@ -122,7 +122,8 @@ func Multicall() *cobra.Command {
 
 // expectFlag adds --expect, and returns a function that reads it.
 func expectFlag(c *cobra.Command) func() uint32 {
-	n := c.Flags().Int("expect", 0, "exit with code 3 if fewer than this `number` of nodes replied (0: do not check)")
+	n := c.Flags().Int("expect", 0, "exit with code 3 if fewer than this `number` of replies arrive; "+
+		"with --applications all, each worker counts (0: do not check)")
 	return func() uint32 { return uint32(min(max(*n, 0), math.MaxInt32)) }
 }
 

@@ -132,7 +132,8 @@ func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot) error {
 	case outcome == api.OutcomeNone:
 		return term.Exit{Code: term.Failed}
 	case s.GetReplied() < g.expect:
-		err := fmt.Errorf("%d of %d expected nodes replied; run `starling members --gone`", s.GetReplied(), g.expect)
+		err := fmt.Errorf("%d replied, fewer than the expected %d; run `starling members --gone`",
+			s.GetReplied(), g.expect)
 		return term.Exit{Code: term.Partial, Err: err}
 	case outcome == api.OutcomeUnknown && lacksList:
 		// Unlike one side of a partition, this node has never known which instances are required.
