@@ -8,7 +8,8 @@
 //
 // Without a declaration, the recovery may clear a shared cache, so a recycled worker must not run it. Such a method,
 // and a worker with an empty Hello, miss requests only in the sidecar's first restart.Arrival. During that time, copies
-// of repeatable requests replace the recovery, so that an orderly restart flushes nothing.
+// of repeatable requests replace the recovery, so that an orderly restart flushes nothing. Otherwise an
+// undeclared purge leads to the usual recovery, which merges all misses of a restart into one flush.
 //
 // If a worker cannot be recovered alone, the output is a [Fallback] to package recovery, which retries on all workers
 // and informs operators.

@@ -103,6 +103,9 @@ func (w *Worker) Step(now time.Time) (out []Output) {
 			s.settle()
 			out = append(out, Repeat{copies})
 		case recovery == "": // a member that this node has not met yet may name one
+		case recovery != method && !w.m.settings.IsDeclared(method):
+			s.settle()
+			out = append(out, Fallback{method})
 		case handler == nil: // the Go library registers its handlers one by one
 			isWaiting = true
 		default:

@@ -419,7 +419,7 @@ func TestAWorkerThatReconnectsLateGetsTheCallOrARecovery(t *testing.T) {
 	quick.SkipHeavy(t)
 	for delay, want := range map[time.Duration]string{
 		time.Second:     "2 deleted, 0 cleared",
-		3 * time.Second: "1 deleted, 1 cleared",
+		3 * time.Second: "1 deleted, 2 cleared",
 		time.Minute:     "1 deleted, 0 cleared", // it is a new process
 	} {
 		o := nodetest.Options{Nodes: 2, NoApps: true, Config: `recover: {delete: clear}`}

@@ -122,7 +122,7 @@ func TestTheNextSidecarRepeatsAWorkersRecoveryThatAStopHasCut(t *testing.T) {
 		_, parent := startPurgedWorker(w)
 		var runs atomic.Int64
 		fork := w.Node(2).ConnectStartedAt(parent, client.Options{})
-		fork.Serve("delete", nodetest.Echo)
+		check(t, fork.HandleWith(t.Context(), "delete", forAllWorkers, nodetest.Echo))
 		fork.Serve("clear", func(ctx context.Context, _ *client.Request) (client.Payload, error) {
 			if runs.Add(1) == 1 {
 				<-ctx.Done()

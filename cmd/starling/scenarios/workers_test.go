@@ -186,7 +186,7 @@ func TestALateWorkerIsPurgedAfterItsReload(t *testing.T) {
 		name, repeat, purge string
 		punctual            int64 // purges of the worker that has missed nothing
 	}{
-		{"a purge", "", "delete", 1},
+		{"a purge", "", "delete", 2}, // it is not declared, so a recovery for all makes up for it
 		{"a repeated purge", "repeat: [delete]", "delete", 1},
 		{"a recovery", "", "clear", 1},
 	} {
