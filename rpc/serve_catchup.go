@@ -93,7 +93,7 @@ func (s *Service) LastServer() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.hasCutRecovery: // the successor cannot tell which worker it was, so it must trust none
+	case s.hasCutRecovery: // the successor cannot know which worker it was, so it must trust none
 		return ""
 	case s.instance.HasServed():
 		return s.mesh.Roster().Self.String()

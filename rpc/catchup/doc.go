@@ -3,7 +3,7 @@
 //
 // The rule: a worker that was away when a declared method was passed on gets its recovery, alone, reloads first.
 //
-// The worker says in its [Hello] since when it has been away, and the [Machine] keeps the time of each method's last
+// The worker's [Hello] shows since when it has been away, and the [Machine] keeps the time of each method's last
 // request. What an earlier sidecar has passed on is unknown, so a worker that was away then has missed every method.
 //
 // Without a declaration, the recovery may clear a shared cache, so a recycled worker must not run it. Such a method,

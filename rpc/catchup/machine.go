@@ -118,7 +118,7 @@ func (m *Machine) DropCopies() {
 	}
 }
 
-// Hello is what a worker says about its past. A worker that uses Poll or an older library says nothing.
+// Hello is what a worker reports about its past. A worker that uses Poll or an older library reports nothing.
 type Hello struct {
 	StartedAt time.Time // of its process, or of the one that it was forked from
 	LastNode  string    // the ID of the sidecar that it served last

@@ -26,7 +26,7 @@ import (
 //	many                              requests fill the table of methods
 //	start WORKER TIME                 a worker connects whose process started at that time
 //	return WORKER SIDECAR             it names its last sidecar instead
-//	poll WORKER                       it says nothing
+//	poll WORKER                       it reports nothing
 //	serve WORKER METHOD…              it replaces its methods
 //	done, fail WORKER RECOVERY        its recovery ends
 //	exit WORKER                       it disconnects

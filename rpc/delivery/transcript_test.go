@@ -166,7 +166,8 @@ func describeRequest(r *protocol.Request) string {
 		}
 		return strings.Join(parts, " with ")
 	}
-	return words(r.Method, when(!r.HasOwnMeta() && r.CheckBatch() != nil, "malformed"), when(len(r.Payload) == 1 && r.Count == 0, "n=%s", r.Payload),
+	return words(r.Method, when(!r.HasOwnMeta() && r.CheckBatch() != nil, "malformed"),
+		when(len(r.Payload) == 1 && r.Count == 0, "n=%s", r.Payload),
 		when(r.Count > 1, "count=%d", r.Count), when(isForOthers(r), "for others"))
 }
 
