@@ -20,7 +20,7 @@ func (l *Load) fill(bytes int) *Account {
 	return a
 }
 
-// tickFor returns what the next tick runs a source.
+// tickFor returns the notices of the next tick for a source.
 func (l *Load) tickFor(t *testing.T, source Source) Notice {
 	t.Helper()
 	notices := l.Tick()

@@ -94,6 +94,9 @@ func Multicall() *cobra.Command {
 			return err
 		}
 		sidecar, err := connect()
+		if err != nil && retries {
+			sidecar, err = awaitSidecar(c.Context(), r, connect)
+		}
 		if err == nil && r.GetRolling() != nil {
 			err = checkRevision(c.Context(), sidecar, rollingRevision, "--batch")
 		}

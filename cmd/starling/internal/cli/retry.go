@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -57,7 +58,7 @@ func (s retrier) Multicall(ctx context.Context, r *starlingv1.MulticallRequest) 
 	timeout, _ := time.ParseDuration(r.GetTimeout()) // the sidecar checks it
 	r = proto.CloneOf(r)
 	r.AwaitRestarts = true // between two sidecars, an instance has no failure to retry
-	merged, err := s.begin(ctx, r, timeout)
+	merged, err := s.begin(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -95,28 +96,43 @@ func (s retrier) Multicall(ctx context.Context, r *starlingv1.MulticallRequest) 
 
 // begin makes the first attempt. If the local sidecar refuses it because it stops, begin waits for the next one. Any
 // other error, such as an unknown name, ends the command.
-func (s retrier) begin(
-	ctx context.Context, r *starlingv1.MulticallRequest, timeout time.Duration,
-) (*starlingv1.MulticallResponse, error) {
-	end := time.Now().Add(timeout)
-	reserve := timeout / 10 // with less time, the call could time out on healthy nodes, and cause their recovery
+func (s retrier) begin(ctx context.Context, r *starlingv1.MulticallRequest) (*starlingv1.MulticallResponse, error) {
+	again := patienceOf(ctx, r)
 	response, err := s.RpcServiceClient.Multicall(ctx, r)
-	for isRefusedByStop(err) {
-		select {
-		case <-ctx.Done():
-			return nil, err
-		case <-time.After(restart.SearchMax):
-		}
-		left := time.Until(end)
-		if left <= reserve {
-			break
-		}
+	for isRefusedByStop(err) && again() {
 		if _, absent := client.FindSocket(ctx, s.socket); absent == nil {
-			r.Timeout = left.String()
 			response, err = s.RpcServiceClient.Multicall(ctx, r)
 		}
 	}
 	return response, err
+}
+
+// awaitSidecar connects for a command that starts between two sidecars.
+func awaitSidecar(ctx context.Context, r *starlingv1.MulticallRequest, connect func() (API, error)) (API, error) {
+	again := patienceOf(ctx, r)
+	for {
+		sidecar, err := connect()
+		if err == nil || errors.Is(err, fs.ErrPermission) || !again() {
+			return sidecar, err
+		}
+	}
+}
+
+// patienceOf returns a function that pauses, shortens the timeout of the request, and reports whether enough is left.
+func patienceOf(ctx context.Context, r *starlingv1.MulticallRequest) (again func() bool) {
+	timeout, _ := time.ParseDuration(r.GetTimeout()) // the sidecar checks it
+	end := time.Now().Add(timeout)
+	reserve := timeout / 10 // with less time, the call could time out on healthy nodes, and cause their recovery
+	return func() bool {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(restart.SearchMax):
+		}
+		left := time.Until(end)
+		r.Timeout = left.String()
+		return left > reserve
+	}
 }
 
 // isRefusedByStop reports whether a sidecar has not begun a call because it is stopping.

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/sock"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
@@ -69,6 +71,35 @@ func TestARetryOutlastsARestartOfItsOwnSidecar(t *testing.T) {
 			}
 			if took := time.Since(began); got != test.want || took > 5*time.Second {
 				t.Errorf("%s: got %s after %v, want %s within the timeout", name, got, took, test.want)
+			}
+		})
+	}
+}
+
+func TestARetryThatStartsBetweenTwoSidecarsWaitsWithinItsTimeout(t *testing.T) {
+	for name, test := range map[string]struct {
+		cause  error
+		lasts  time.Duration
+		left   string
+		hasErr bool
+	}{
+		"a restart":     {fs.ErrNotExist, 2 * time.Second, "3s", false},
+		"no successor":  {fs.ErrNotExist, time.Hour, "500ms", true},
+		"no permission": {fs.ErrPermission, time.Hour, "5s", true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &starlingv1.MulticallRequest{Timeout: "5s"}
+			began := time.Now()
+
+			_, err := awaitSidecar(t.Context(), r, func() (API, error) {
+				if time.Since(began) < test.lasts {
+					return API{}, term.Exit{Code: term.NoAgent, Err: test.cause}
+				}
+				return API{}, nil
+			})
+
+			if r.GetTimeout() != test.left || (err != nil) != test.hasErr {
+				t.Errorf("%s: got %v with %s left, want %+v", name, err, r.GetTimeout(), test)
 			}
 		})
 	}
