@@ -193,8 +193,13 @@ const (
 const (
 	WordsNoMethodYet        = ", or any other method yet"                   // at the end
 	WordsNoMethodSinceDrain = ", or any other method since its drain ended" // at the end
+	WordsExited             = "; its application has exited"                // at the end
 	WordsStopping           = "the instance is stopping: "                  // at the beginning
 )
+
+// ExitedGroup is published by a node whose application has exited on request. A refusal can overtake the entry, so
+// those with CodeLeaving then end with WordsExited.
+const ExitedGroup = "starling.forward::exited"
 
 // NodeResult is the result of one target on its way to the caller.
 type NodeResult struct {

@@ -82,6 +82,7 @@ func TestACallerReadsWhatASidecarKnowsAboutItsStartAndStop(t *testing.T) {
 		"serve plan announce leave":   {leaving, leaving | noSidecar, "restarts"},
 		"serve plan+ announce leave":  {leaving, leaving | noSidecar, "returns"},
 		"serve exit leave":            {leaving, leaving | noSidecar, ""},
+		"serve exit confirm leave":    {leaving, leavingAfterExit | noSidecar, ""},
 		"serve leave leave":           {leaving, leaving | noSidecar, ""},
 		"serve signal leave":          {leaving, leaving | noSidecar, "ended"},
 		"serve drain leave":           {leaving, leaving | noSidecar, "ended"},
@@ -117,6 +118,9 @@ func TestTheStartAndTheStopKeepTheWordsThatReleasedSidecarsRead(t *testing.T) {
 		"serve signal leave":         "starling.leaving starling.forward::ended leaving: " + draining,
 		"serve plan announce leave":  "starling.leaving starling.forward::restarts leaving: " + draining,
 		"serve plan+ announce leave": "starling.leaving starling.forward::returns leaving: " + draining,
+
+		"confirm leave": "starling.leaving starling.forward::exited leaving: " + draining +
+			"; its application has exited",
 	} {
 		l := liveThrough(events)
 		r := refusalOf(l)

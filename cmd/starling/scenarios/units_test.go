@@ -5,9 +5,11 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/rpc/instances"
@@ -62,6 +64,23 @@ func TestTheGuidesUnitHidesNoApplicationThatServes(t *testing.T) {
 			want("after a crash", 1, false)
 		})
 	}
+}
+
+// Default calls fail from the exit until the sidecar has left. After that, they wait for the next one.
+func TestRunLeavesACompleteListWithoutDelay(t *testing.T) {
+	inCluster(t, twoContacts(true), func(t *testing.T, w world) {
+		var looking sync.WaitGroup
+		defer looking.Wait()
+		looking.Go(func() {
+			<-time.After(restart.Notice / 2)
+			members, err := w.Node(1).Client().Members(t.Context())
+			if err != nil || len(members) != 1 {
+				t.Errorf("want only node-1 soon after the exit, got %v, %v", members, err)
+			}
+		})
+
+		w.Node(2).StopAfter(w.Node(2).App().Kill)
+	})
 }
 
 // The command can be a script whose child goes on serving users.

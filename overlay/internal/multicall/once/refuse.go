@@ -1,19 +1,26 @@
 package once
 
 import (
+	"slices"
+
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 const (
 	whyLeaving  = protocol.WordsLeaving + " the cluster"
+	whyExited   = whyLeaving + protocol.WordsExited
 	whyDraining = protocol.WordsDraining + " and accepts no new calls"
 )
 
-var codes = map[string]string{whyLeaving: protocol.CodeLeaving, whyDraining: protocol.CodeDraining}
+var codes = map[string]string{
+	whyLeaving: protocol.CodeLeaving, whyExited: protocol.CodeLeaving, whyDraining: protocol.CodeDraining,
+}
 
 // Unwilling returns why a node accepts no new calls, or "". Some calls are also for nodes that are draining.
 func Unwilling(self *protocol.Entry, leaving, evenDraining bool) string {
 	switch {
+	case leaving && slices.Contains(self.Groups, protocol.ExitedGroup):
+		return whyExited
 	case leaving:
 		return whyLeaving
 	case self.Draining && !evenDraining:
