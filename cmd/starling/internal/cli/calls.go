@@ -93,10 +93,7 @@ func Multicall() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		sidecar, err := connect()
-		if err != nil && retries {
-			sidecar, err = awaitSidecar(c.Context(), r, connect)
-		}
+		sidecar, err := awaitSidecar(c.Context(), r, retries, connect)
 		if err == nil && r.GetRolling() != nil {
 			err = checkRevision(c.Context(), sidecar, rollingRevision, "--batch")
 		}

@@ -107,12 +107,15 @@ func (s retrier) begin(ctx context.Context, r *starlingv1.MulticallRequest) (*st
 	return response, err
 }
 
-// awaitSidecar connects for a command that starts between two sidecars.
-func awaitSidecar(ctx context.Context, r *starlingv1.MulticallRequest, connect func() (API, error)) (API, error) {
+// awaitSidecar connects. A command that retries also waits, because it can start between two sidecars.
+func awaitSidecar(
+	ctx context.Context, r *starlingv1.MulticallRequest, retries bool, connect func() (API, error),
+) (API, error) {
 	again := patienceOf(ctx, r)
 	for {
 		sidecar, err := connect()
-		if err == nil || errors.Is(err, fs.ErrPermission) || !again() {
+		isAbsent := err != nil && !errors.Is(err, fs.ErrPermission)
+		if !isAbsent || !retries || !again() {
 			return sidecar, err
 		}
 	}

@@ -91,7 +91,7 @@ func TestARetryThatStartsBetweenTwoSidecarsWaitsWithinItsTimeout(t *testing.T) {
 			r := &starlingv1.MulticallRequest{Timeout: "5s"}
 			began := time.Now()
 
-			_, err := awaitSidecar(t.Context(), r, func() (API, error) {
+			_, err := awaitSidecar(t.Context(), r, true, func() (API, error) {
 				if time.Since(began) < test.lasts {
 					return API{}, term.Exit{Code: term.NoAgent, Err: test.cause}
 				}
