@@ -162,7 +162,7 @@ func Outcome(s *starlingv1.Summary, list *starlingv1.Snapshot, expect uint32) (o
 		SetOutcome(s, list)
 	}
 	if s.GetOutcome() == OutcomeAll && s.GetReplied() < expect {
-		return OutcomeUnknown, fmt.Sprintf("%d replied, fewer than the expected %d", s.GetReplied(), expect)
+		return OutcomeUnknown, fmt.Sprintf("%d of %d expected nodes or workers replied", s.GetReplied(), expect)
 	}
 	return s.GetOutcome(), s.GetProblem()
 }

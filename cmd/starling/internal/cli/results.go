@@ -132,7 +132,7 @@ func (g goal) exitCode(s *starlingv1.Summary, list *starlingv1.Snapshot) error {
 	case outcome == api.OutcomeNone:
 		return term.Exit{Code: term.Failed}
 	case s.GetReplied() < g.expect:
-		err := fmt.Errorf("%d replied, fewer than the expected %d; run `starling members --gone`",
+		err := fmt.Errorf("%d of %d expected nodes or workers replied; run `starling members --gone`",
 			s.GetReplied(), g.expect)
 		return term.Exit{Code: term.Partial, Err: err}
 	case outcome == api.OutcomeUnknown && lacksList:
