@@ -125,7 +125,9 @@ func New(mesh Mesh, cfg Config) *Service {
 	}
 	s.plans.planner.WaitingMax = min(cfg.CallsMax, cfg.AppCallsMax) / 2
 	s.catchUp = catchup.New(s.started, mesh.Roster().Self.String(), cfg.Predecessor, methodSettings{s})
-	s.after(restart.Arrival, s.catchUp.DropCopies)
+	if cfg.Reporter != nil { // without one, no request is repeated
+		s.after(restart.Arrival, s.catchUp.DropCopies)
+	}
 	s.ownTags = cfg.Tags
 	s.disconnects = map[string]time.Time{}
 	s.events.Max = cfg.Memory.Max()
