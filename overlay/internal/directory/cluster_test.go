@@ -138,7 +138,12 @@ func (c *cluster) step(n *node, do func(*protocol.Out)) {
 	}
 	var out protocol.Out
 	do(&out)
+	wakes := 0
 	for at := n.d.Deadline(); !at.IsZero() && !c.now.Before(at); at = n.d.Deadline() {
+		wakes++
+		if wakes > 1000 {
+			c.t.Fatalf("node %d would spin: its deadline stays %v in the past", n.i, c.now.Sub(at))
+		}
 		n.d.Wake(c.now, &out)
 	}
 	n.d.Check()

@@ -318,6 +318,16 @@ func TestALatePongSavesASilentLink(t *testing.T) {
 	c.expect("the link stays", !c.accuses(2) && took[protocol.Hangup](c) == 0)
 }
 
+func TestTwoSilentLinksToOneMemberLeaveNoDeadlineInThePast(t *testing.T) {
+	c := linkedChecker(t, 4)
+	c.d.NeighborUp(c.now, 1002, protocol.PeerInfo{ID: idOf(2)}, &c.out)
+	for end := c.now.Add(4 * time.Second); c.now.Before(end); {
+		c.now = c.now.Add(10 * time.Millisecond)
+		c.d.Wake(c.now, &c.out)
+	}
+	c.expect("the node sleeps during the probe", c.d.probes.Has(idOf(2)) && c.d.Deadline().After(c.now))
+}
+
 // A firewall refuses connections too, but it does not break a link at the same time.
 func TestARefusalWithoutABrokenLinkIsWeakEvidence(t *testing.T) {
 	c := newChecker(t, 8, nil)

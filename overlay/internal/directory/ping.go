@@ -243,7 +243,7 @@ func (d *Directory) silentAt(l *link) time.Time {
 	if l.unanswered.IsZero() {
 		return time.Time{}
 	}
-	if q, ok := d.inquiries.Get(l.peer); ok && q.silent == l.id {
+	if q, ok := d.inquiries.Get(l.peer); ok && d.link(q.silent) != nil {
 		return time.Time{}
 	}
 	return l.unanswered.Add(d.silentAfter())
