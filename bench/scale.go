@@ -109,7 +109,7 @@ func parseScale(args []string) (o scaleOptions, err error) {
 }
 
 func parseSizes(text string, most int) (sizes []int, err error) {
-	const least = 5 // some must survive all failures
+	const least = 4 + repeats // some must survive all failures
 	for _, word := range list(text) {
 		n, err := strconv.Atoi(word)
 		if err != nil || n < least || n > most {

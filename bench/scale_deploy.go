@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"syscall"
 	"time"
@@ -18,14 +19,28 @@ const aftermath = 2 * time.Second
 // A deployment replaces the nodes of an idle cluster by nodes with new names and addresses, the oldest first.
 type deployment struct {
 	*sizing
-	replaced int // these nodes follow the seeds, and keep their places in the cluster's lists
+	replaced int     // these nodes follow the seeds, and keep their places in the cluster's lists
+	cpu      float64 // the result of replaceAll, in seconds
 }
 
-// deploySteps returns the steps that measure replacements. They need a cluster of their own, because the records of
-// departed members would change the other figures.
-func (s *sizing) deploySteps() []func() error {
-	d := &deployment{sizing: s}
-	return []func() error{s.form, d.replaceSingly, d.replaceAll}
+// deployments measures replacements. Each deployment needs a cluster of its own, because the records of departed
+// members would change the later figures.
+func (s *sizing) deployments(ctx context.Context, fresh cluster, size int, keep bool) error {
+	var times []float64
+	for n := range repeats {
+		s.cluster = new(fresh)
+		d := &deployment{sizing: s}
+		steps := []func() error{s.form}
+		if n == 0 {
+			steps = append(steps, d.replaceSingly)
+		}
+		if err := s.takeSteps(ctx, append(steps, d.replaceAll), size, keep); err != nil {
+			return err
+		}
+		times = append(times, d.cpu)
+	}
+	s.setMedian("deploy_cpu", times)
+	return nil
 }
 
 // replaceSingly measures the CPU time that one replacement costs each other node, beyond that of the idle cluster.
@@ -59,7 +74,7 @@ func (d *deployment) replaceAll() error {
 		left -= count
 	}
 	after, err2 := totalCPU(d.networked())
-	d.figures["deploy_cpu"] = after - before
+	d.cpu = after - before
 	return cmp.Or(err, err2)
 }
 

@@ -19,8 +19,14 @@ const (
 	calmTime = time.Minute
 	// gossipTime lets Serf finish its gossip about the joins.
 	gossipTime = 10 * time.Second
-	// idleTime is the duration of the idle measurement. Erlang sends one keepalive on each connection in this time.
+	// idleTime is a short sample of the idle use. Erlang sends one keepalive on each connection in this time.
 	idleTime = 15 * time.Second
+	// idleWindow is the duration of the idle measurement. An idle Go program collects garbage once in this time.
+	idleWindow = 2 * time.Minute
+	// idleFrom is the age of a cluster at which that begins. Younger nodes still collect the garbage of their start.
+	idleFrom = idleWindow + 10*time.Second
+	// repeats is the number of crashes and of deployments, of which the median counts.
+	repeats = 3
 	// abcastPause lies between two abcasts. Serf gossips at this pace.
 	abcastPause = 200 * time.Millisecond
 )
@@ -30,6 +36,7 @@ const (
 type sizing struct {
 	*cluster
 	figures   map[string]float64
+	startedAt time.Time
 	idleRate  float64       // bytes per second of all nodes
 	roundTrip time.Duration // of the network; 0: plain loopback
 }
@@ -48,8 +55,7 @@ func measureSize(ctx context.Context, b *builder, of *system, size int, o scaleO
 	if err := s.takeSteps(ctx, s.steps(), size, o.keep); err != nil || !deploys {
 		return row, err
 	}
-	s.cluster = &fresh
-	return row, s.takeSteps(ctx, s.deploySteps(), size, o.keep)
+	return row, s.deployments(ctx, fresh, size, o.keep)
 }
 
 // measureMulticall measures only the multicall of one system with one number of nodes.
@@ -108,6 +114,7 @@ func (s *sizing) form() error {
 	if err := s.start(s.cluster); err != nil {
 		return err
 	}
+	s.startedAt = time.Now()
 	if s.system == erlang {
 		_, err := doAll(s.apps, "ready", len(s.apps))
 		time.Sleep(idleTime) // a connection that was just used skips its next keepalive
@@ -125,8 +132,12 @@ func (s *sizing) form() error {
 	if s.system == serf {
 		rest = gossipTime
 	}
+	return s.rest(rest)
+}
+
+func (s *sizing) rest(during time.Duration) error {
 	select {
-	case <-time.After(rest):
+	case <-time.After(during):
 		return nil
 	case <-s.apps[0].End.Done(): // for example after Ctrl-C
 		return s.apps[0].Died()
@@ -152,12 +163,14 @@ func (s *sizing) traffic(work func() error) (float64, error) {
 }
 
 func (s *sizing) idle() error {
+	if s.system == starling || s.system == serf { // the others have no garbage of a join on each node
+		if err := s.rest(idleFrom - time.Since(s.startedAt)); err != nil {
+			return err
+		}
+	}
 	var use cpuUse
 	sent, err := s.traffic(func() (err error) {
-		use, err = s.cpuDuring(func() error {
-			time.Sleep(idleTime)
-			return nil
-		})
+		use, err = s.cpuDuring(func() error { return s.rest(idleWindow) })
 		return err
 	})
 	counts, err2 := connections(s.networked())
@@ -166,9 +179,9 @@ func (s *sizing) idle() error {
 		return err
 	}
 	size := float64(len(s.apps))
-	s.idleRate = sent / idleTime.Seconds()
+	s.idleRate = sent / idleWindow.Seconds()
 	s.figures["connections"] = quantile(counts, 0.5)
-	s.figures["idle_cpu"] = s.millicores(use, idleTime)
+	s.figures["idle_cpu"] = s.millicores(use, idleWindow)
 	s.figures["idle_bytes"] = s.idleRate / size
 	s.figures["memory"] = memory
 	return nil
@@ -262,22 +275,47 @@ func (s *sizing) fail(count int, signal syscall.Signal) {
 // detection measures how long the last node needs to notice a killed node, and then one that hangs. Only the kernel of
 // the first closes its connections.
 func (s *sizing) detection() error {
-	return errors.Join(s.crash(), s.notice("hang", syscall.SIGSTOP))
+	if err := s.crash(); err != nil {
+		return err
+	}
+	seconds, err := s.notice(syscall.SIGSTOP)
+	s.figures["hang"] = seconds
+	return err
 }
 
-func (s *sizing) crash() error { return s.notice("crash", syscall.SIGKILL) }
+func (s *sizing) crash() error {
+	var times []float64
+	for range repeats {
+		time.Sleep(aftermath)
+		seconds, err := s.notice(syscall.SIGKILL)
+		if err != nil {
+			return err
+		}
+		times = append(times, seconds)
+	}
+	s.setMedian("crash", times)
+	return nil
+}
 
-func (s *sizing) notice(key string, signal syscall.Signal) error {
+// setMedian stores a figure with its range.
+func (s *sizing) setMedian(key string, values []float64) {
+	s.figures[key] = quantile(values, 0.5)
+	s.figures[key+"_min"] = slices.Min(values)
+	s.figures[key+"_max"] = slices.Max(values)
+}
+
+// notice returns the time until the last node has noticed the failure of one.
+func (s *sizing) notice(signal syscall.Signal) (seconds float64, _ error) {
 	began := time.Now()
 	s.fail(1, signal)
 	lists, err := doAll(s.apps, "members", len(s.apps))
 	if err != nil {
-		return fmt.Errorf("notice a %s: %w", key, err)
+		return 0, fmt.Errorf("notice a node that was %v: %w", signal, err)
 	}
 	for _, r := range lists {
-		s.figures[key] = max(s.figures[key], time.Unix(0, r.Last).Sub(began).Seconds())
+		seconds = max(seconds, time.Unix(0, r.Last).Sub(began).Seconds())
 	}
-	return nil
+	return seconds, nil
 }
 
 // killHalf makes a multicall and sends abcasts right after the kill, before any node has noticed it.

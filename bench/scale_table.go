@@ -109,6 +109,15 @@ func (r *scaleRun) Of(key, system string, size int) string {
 	return "-"
 }
 
+// withRange is like Of, and adds the range of a figure that is a median.
+func (r *scaleRun) withRange(key, system string, size int) string {
+	cell := r.Of(key, system, size)
+	if low := r.Of(key+"_min", system, size); low != "-" {
+		cell += fmt.Sprintf(" (%s to %s)", low, r.Of(key+"_max", system, size))
+	}
+	return cell
+}
+
 // Only returns the part of the run with some systems.
 func (r *scaleRun) Only(systems ...string) *scaleRun {
 	isOther := func(row scaleRow) bool { return !slices.Contains(systems, row.System) }
@@ -146,7 +155,7 @@ func (r *scaleRun) Table() string {
 			}
 			fmt.Fprintf(&b, "| %s | %s |", title, system)
 			for _, size := range r.sizes() {
-				fmt.Fprintf(&b, " %s |", r.Of(q.key, system, size))
+				fmt.Fprintf(&b, " %s |", r.withRange(q.key, system, size))
 			}
 			b.WriteString("\n")
 			title = ""

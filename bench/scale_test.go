@@ -58,6 +58,13 @@ func TestARatioOfSizesNeedsBothSystemsWithTheSameSize(t *testing.T) {
 	wantText(t, run.Table(), "| the same ÷ Serf | Starling | - | 1.5 |\n")
 }
 
+func TestARepeatedMeasurementShowsItsMedianAndItsRange(t *testing.T) {
+	s := &sizing{figures: map[string]float64{}}
+	s.setMedian("deploy_cpu", []float64{180, 45, 130})
+	run := &scaleRun{Rows: []scaleRow{{System: "Starling", Nodes: 100, Figures: s.figures}}}
+	wantText(t, run.Table(), "| Starling | 130 (45 to 180) |\n")
+}
+
 func TestARunOfTheLargePartKeepsTheOtherFigures(t *testing.T) {
 	o, err := parseScale([]string{"-large", "-report"})
 	if err != nil || len(o.sizes)+len(o.simulated) > 0 || len(o.played) != 2 || len(o.embedded) != 2 {
