@@ -7,7 +7,7 @@ bench: ## compare the speed with NATS, Redis and dskit (12 minutes; N=32 for ano
 	cd bench && go run . $(if $(N),-n $(N)) $(BENCHFLAGS)
 
 # BENCHFLAGS="-systems starling -n 50 -simulated= -played= -embedded=" runs a part. BENCHFLAGS=-help prints all options.
-bench-scale: ## measure 10 and 100 nodes beside Serf, NATS and Erlang, and sidecars among 2,000 fake members (45 minutes; as root; needs iproute2 and erlang-base)
+bench-scale: ## measure 10 and 100 nodes beside Serf, NATS and Erlang, and sidecars among 2,000 fake members (over an hour; as root; needs iproute2 and erlang-base)
 	cd bench && go run . scale $(BENCHFLAGS)
 
 # BENCHFLAGS="-systems starling -operations partition-5 -seeds 1" runs a part. BENCHFLAGS=-help prints all options.
