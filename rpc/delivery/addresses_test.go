@@ -23,3 +23,12 @@ func TestASetThatIsFullOrMalformedHasAllAddresses(t *testing.T) {
 		}
 	}
 }
+
+// Nodes of other releases compare these hashes with their own.
+func TestTheHashOfAnAddressNeverChanges(t *testing.T) {
+	const want = "5d9250be8b5e"
+
+	if got := fmt.Sprintf("%x", HashOf("orders")); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -17,3 +17,12 @@ func TestAQuestionNamesNoMoreNodesThanTheWireAllows(t *testing.T) {
 		t.Errorf("want two calls, got %s", &d.log)
 	}
 }
+
+// Otherwise messages with large metadata would pass each window.
+func TestMetadataCountsForTheSizeOfAMessage(t *testing.T) {
+	r := protocol.Request{Meta: []protocol.Tag{{Key: "key", Value: "value"}}}
+
+	if got, least := Size(&r), len("keyvalue"); got < least {
+		t.Errorf("got %d bytes, want at least %d", got, least)
+	}
+}

@@ -126,3 +126,10 @@ func TestASignalOfALaterVersionIsRejected(t *testing.T) {
 		t.Errorf("got %q, want a rejection", got)
 	}
 }
+
+// The request of an application has a mode, which a protocol.CastBody must not have.
+func TestABroadcastHasNoMode(t *testing.T) {
+	if body := encodeBroadcast(&plain{Mode: protocol.ModeDeliver, Method: "t"}); body.Mode != 0 {
+		t.Errorf("got the mode %v, want none", body.Mode)
+	}
+}
