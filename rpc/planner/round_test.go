@@ -128,3 +128,29 @@ func TestARoundAfterTheDeadlineStillHasABudget(t *testing.T) {
 		t.Errorf("got %+v, want a round with the least budget", out[0])
 	}
 }
+
+func TestARoundAfterAWaitThatHasOverrunStillHasABudget(t *testing.T) {
+	d := newDriver()
+	d.tell(t, "members a; list a b; call; wait 100ms; return b")
+	d.now = d.now.Add(time.Minute) // the sidecar was paused
+
+	out := d.machine.Wake(d.situation(), &d.calls[0].Call)
+
+	if r, isRound := out[0].(*Round); !isRound || r.Start.Budget != time.Nanosecond {
+		t.Errorf("got %+v, want a round with the least budget", out[0])
+	}
+}
+
+// A moment after the selection, the list replaces the pod b by a new one, whose application has not begun to serve.
+func TestTheRecordOfAnEarlierPodDoesNotShowThatTheNextOneServes(t *testing.T) {
+	d := newDriver()
+	d.list.IsWhole = true
+	d.tell(t, "members a b; ready a b; call require=serving; join b")
+	d.record("b", func(r *instances.Record) { r.Key = "the next b" })
+
+	j := d.calls[0].Judge(d.situation(), new(d.process("b").respond(false)))
+
+	if want := (Judgment{State: instances.Starting, IsExcused: true}); j != want {
+		t.Errorf("got %+v, want %+v", j, want)
+	}
+}

@@ -55,7 +55,7 @@ func (d *driver) describeRound(c *story, round *Round) (r remarks) {
 	r.addIf(c.IsAbcast && round.Expected.IDs == nil, "a gap for all others")
 	r.addIf(round.Absent != nil, "a gap for %s", strings.Join(round.Absent, " "))
 	r.addIf(start.Budget != c.wholeBudget(), "budget %v", start.Budget)
-	r.addIf(start.MinReplies > 0, "needs %d", start.MinReplies)
+	r.addIf(start.MinReplies != 0, "needs %d", start.MinReplies)
 	return r
 }
 
