@@ -65,3 +65,13 @@ func TestOnlyTheThreeRulesAreValid(t *testing.T) {
 		expect(t, string(r), r.IsValid(), r != "most")
 	}
 }
+
+// The member list can still show the sidecar as alive.
+func TestAResultOfTheOverlayShowsThatNoSidecarHasTakenTheRequest(t *testing.T) {
+	i := &Instance{Member: alive(2, "b")}
+	for _, verdict := range []string{"down", "lost", "unreachable", "left"} {
+		f := Failure{Verdict: verdict, Before: i, After: i}
+
+		expect(t, verdict, f.facts(now)&anyResult, noSidecar)
+	}
+}

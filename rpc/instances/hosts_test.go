@@ -183,3 +183,19 @@ func TestTheOwnEntryIsGuessedAmongThoseWithoutAMemberEvenAtAnotherPort(t *testin
 
 	expect(t, "left out", strings.Join(table.LeftOutNames(now, &Selector{}), " "), "c:1 d")
 }
+
+// No member has an address of IPv6, so the second one is no instance.
+func TestANameStandsForItsInstanceAlthoughItsLastAddressIsUnusable(t *testing.T) {
+	table := tableOfHosts(listOfHosts("b=10.0.0.2,[fd00::2]:7827", true))
+
+	expect(t, "the name", table.OfHost("b:7827"), table.Named(addr(2)))
+}
+
+func TestATargetThatHasLostItsAddressStillLeadsToItsLivingMember(t *testing.T) {
+	const target = "b:7827"
+	l := listOfTarget(target, 2)
+	l.Hosts[0] = Host{Name: target, IsAddressless: true, Unresolved: &Record{Key: target, Addrs: []string{target}}}
+	table := tableOfHosts(l, alive(2, "x"))
+
+	expect(t, "the target", table.OfHost(target), table.Named("x"))
+}
