@@ -168,6 +168,11 @@ func TestOperatorsSeeTheOpenMarks(t *testing.T) {
 			s.want("missed calls", s.mark("b").Calls(), 2)
 			s.want("reports", s.reported(), "Overflow")
 		},
+		"a mark that moves to a name is noticed only under that name": func(s *solo) {
+			s.receive(flushOf("a:1", "x"))
+			s.want("reports", s.reported(), "Noticed")
+			s.want("its instance", s.reports[0].(Noticed).Instance, "a")
+		},
 		"the reason of a later release is shown as it is": func(s *solo) {
 			s.want("a known reason", whyLost.Text(), Reasons[whyLost])
 			s.want("an unknown one", Reason("new").Text(), "new")

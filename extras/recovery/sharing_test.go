@@ -218,6 +218,7 @@ func TestAMarkIsWrittenAsSoonAsItsChangeIsWorthIt(t *testing.T) {
 			"the node stops":                           seq(written, misses("b"), stops),
 			"a recovery has succeeded":                 seq(misses("a"), recovers, misses("a"), steps, ends(success)),
 			"its own mark has two values":              twice("a"),
+			"it moves to a removed instance":           seq(is("b", left), stored(flushOf("b", "a")), stored(flushOf("b:1", "a"))),
 			"a deferred one is half a day old":         seq(defers, passes(KeepFor/2+time.Second)),
 			"the end of a removed instance's recovery": seq(misses("a"), recovers, is("a", idle), steps, ends(success)),
 		},
@@ -295,6 +296,12 @@ func TestAMarkFollowsItsEntry(t *testing.T) {
 		"a miss that is being written survives another value": func(s *solo) {
 			seq(stateSlow, misses("b"), steps, stored(flushOf("b", "c")))(s)
 			s.want("missed calls", s.mark("b").Calls(), 2)
+		},
+		"a write can end before its entry arrives": func(s *solo) {
+			seq(stateSlow, misses("b"), steps)(s)
+			s.m.Written(key, false)
+			s.stepAfter(writeEvery)
+			s.want("marked", s.isMarked("b"), true)
 		},
 		"a first write replaces no value that the node has not read": func(s *solo) {
 			seq(misses("b"), steps)(s)
