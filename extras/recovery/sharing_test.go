@@ -215,10 +215,11 @@ func TestAMarkIsWrittenAsSoonAsItsChangeIsWorthIt(t *testing.T) {
 		return s.untilWrite()
 	}, map[time.Duration]stories{
 		0: {
-			"the node stops":                           seq(written, misses("b"), stops),
-			"a recovery has succeeded":                 seq(misses("a"), recovers, misses("a"), steps, ends(success)),
-			"its own mark has two values":              twice("a"),
-			"it moves to a removed instance":           seq(is("b", left), stored(flushOf("b", "a")), stored(flushOf("b:1", "a"))),
+			"the node stops":              seq(written, misses("b"), stops),
+			"a recovery has succeeded":    seq(misses("a"), recovers, misses("a"), steps, ends(success)),
+			"its own mark has two values": twice("a"),
+			"it moves to a removed instance": seq(
+				is("b", left), stored(flushOf("b", "a")), stored(flushOf("b:1", "a"))),
 			"a deferred one is half a day old":         seq(defers, passes(KeepFor/2+time.Second)),
 			"the end of a removed instance's recovery": seq(misses("a"), recovers, is("a", idle), steps, ends(success)),
 		},
