@@ -27,6 +27,9 @@ type admin struct{ *Node }
 
 // Drain makes the node reject new calls, or accept them again.
 func (a *admin) Drain(_ context.Context, r *starlingv1.DrainRequest) (*starlingv1.DrainResponse, error) {
+	if r.GetUndo() {
+		a.calls.AwaitNotice()
+	}
 	if r.GetUndo() && a.life.State().Phase() == life.Leaving {
 		return nil, api.ErrShuttingDown()
 	}

@@ -57,6 +57,7 @@ type Service struct {
 	// mu guards the rest. Handle needs it on the event loop of the overlay, so nothing slow may run while it is held.
 	mu           sync.Mutex
 	instance     instances.Local // its start and stop, as callers see them
+	noticedAt    time.Time       // see AwaitNotice
 	closed       bool
 	stalled      bool           // see WatchStop
 	endsFollowed bool           // see EndFollowed

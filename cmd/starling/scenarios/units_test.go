@@ -66,6 +66,32 @@ func TestTheGuidesUnitHidesNoApplicationThatServes(t *testing.T) {
 	}
 }
 
+// Entries are published in batches, so callers could miss a stop that is undone at once, and take it for a crash.
+func TestCallsWaitForTheNextApplicationAfterAStopWithoutDelay(t *testing.T) {
+	for _, pause := range []time.Duration{0, restart.Notice / 2, spread} {
+		inCluster(t, twoContacts(true), func(t *testing.T, w world) {
+			stopping := w.Node(2)
+			w.Sleep(spread)
+			w.runUnit(stopping, "ExecStop")
+			stopping.App().Kill()
+			w.runUnit(stopping, "ExecStopPost")
+
+			var starting sync.WaitGroup
+			defer starting.Wait()
+			starting.Go(func() {
+				<-time.After(pause + time.Second)
+				stopping.Connect(client.Options{}).ServeDefaults()
+			})
+			w.Sleep(pause)
+			r := w.Node(1).Multicall(client.Require("serving"), client.Timeout(time.Minute))
+
+			if err := r.Err(); err != nil {
+				t.Errorf("%v after the stop: want a call that excuses or awaits the application, got %v", pause, err)
+			}
+		})
+	}
+}
+
 // Default calls fail from the exit until the sidecar has left. After that, they wait for the next one.
 func TestRunLeavesACompleteListWithoutDelay(t *testing.T) {
 	inCluster(t, twoContacts(true), func(t *testing.T, w world) {
