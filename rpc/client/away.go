@@ -38,6 +38,23 @@ func (b *outbox) oweLocked(until time.Time) {
 	}
 }
 
+// oweHeldLocked is like oweLocked, for a packet that a stopping sidecar has refused.
+func (b *outbox) oweHeldLocked(p *packet) {
+	if p.owedUntil.After(b.heldUntil) {
+		b.heldUntil = p.owedUntil
+	}
+}
+
+// drainHeld waits for the messages that a stopping sidecar has refused. That can happen after a drain has begun.
+func (c *Client) drainHeld() {
+	c.outbox.mu.Lock()
+	left := time.Until(c.outbox.heldUntil)
+	c.outbox.mu.Unlock()
+	if left > 0 {
+		_ = c.drain(c.closed, &callOptions{timeout: left}) // Close counts what is left
+	}
+}
+
 // awaitOwed waits for the next sidecar as long as the senders of the queued messages would have. It reports whether
 // one has come in that time.
 func (c *Client) awaitOwed(ctx context.Context) bool {
@@ -75,7 +92,7 @@ func (b *outbox) takeNextLocked(l *lane) *packet {
 	data, rest, _ := batch.Cut(p.packed)
 	p.setData(nil, 0) // the clone needs no payload, and request sets it again
 	first := &packet{
-		to: p.to, start: proto.CloneOf(p.start), posted: true, timeout: p.timeout,
+		to: p.to, start: proto.CloneOf(p.start), posted: true, timeout: p.timeout, owedUntil: p.owedUntil,
 		count: 1, size: len(data), lane: l, number: p.number, ended: make(chan struct{}),
 	}
 	first.setData(data, 0)

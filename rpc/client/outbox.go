@@ -46,10 +46,11 @@ type outbox struct {
 	openCalls int
 
 	confirming int  // the sum of lane.confirming
-	isLeaving  bool // no message waits for the next sidecar
+	isLeaving  bool // only messages with NoWait wait for the next sidecar
 
 	postedBytes int       // of the packets with NoWait
 	owedUntil   time.Time // see oweLocked; it is zero while there is a session
+	heldUntil   time.Time // the same for the messages that a stopping sidecar has refused
 
 	// The next message with NoWait reports those that were refused. Only Flush reports those that were lost with a
 	// connection, because the next sidecar can still accept a later message.
@@ -277,9 +278,11 @@ func (b *outbox) answered(p *packet, done *starlingv1.CallDone, err error) {
 		b.repeatLocked(p, err)
 		return
 	}
-	if refusedBy(err) != nil && p.count > 0 && !l.hasWrites() && !b.isLeaving {
+	mayWait := p.posted || (!l.hasWrites() && !b.isLeaving)
+	if refusedBy(err) != nil && p.count > 0 && mayWait {
 		l.putBack(p, err)
 		l.held = true
+		b.oweHeldLocked(p)
 		return
 	}
 	gather := len(p.senders) > 1 && !l.paused

@@ -86,6 +86,7 @@ type packet struct {
 	confirmed bool                  // it ends with the confirmations of its receivers
 	timeout   time.Duration         // for the sidecar
 	deadline  time.Time             // of a caller that waits for confirmations; zero if it has set none
+	owedUntil time.Time             // with NoWait, the end of the timeout that its sender did not have to spend
 
 	room    int       // bytes that further messages can add
 	packed  []byte    // the payloads of a batch with NoWait

@@ -84,7 +84,8 @@ func (c *Client) outlast(ctx context.Context, err error, began time.Time, timeou
 	return false
 }
 
-// leave makes all that waits for the next sidecar fail, because the program is about to exit.
+// leave makes the callers fail that wait for the next sidecar, because the program is about to exit. Messages with
+// NoWait keep waiting, because no caller would learn of their loss.
 func (c *Client) leave() {
 	c.beginLeaving()
 	c.outbox.mu.Lock()

@@ -276,6 +276,7 @@ func (b *outbox) tryPost(p *packet, deadline time.Time) (earlier *packet, err er
 			}
 		}
 	}
+	p.owedUntil = deadline
 	b.oweLocked(deadline)
 	b.addLocked(p)
 	b.updateLocked(p.lane)

@@ -137,9 +137,7 @@ export class Connection implements Line {
 
   /** Lets the calls fail that wait for the successor of a stopping sidecar, because the app begins to close. */
   leave(): void {
-    this.#outbox.closing = true;
-    this.#outbox.release(false);
-    this.#outbox.send();
+    this.#outbox.leave();
   }
 
   /** Waits until the sidecar has accepted all messages. */

@@ -124,7 +124,7 @@ interface Operation {
 }
 
 export class Outbox {
-  /** Set while the app closes. No call waits for the next sidecar then. */
+  /** Set while the app closes. Only messages with noWait wait for the next sidecar then. */
   closing = false;
   /**
    * The calls that a stopping sidecar has not begun, with the code of the refusal. In their lanes, they would delay
@@ -149,7 +149,7 @@ export class Outbox {
 
   /** Whether the sidecar has accepted all messages and writes. */
   get flushed(): boolean {
-    return [this.#writes, ...this.#lanes.values()].every(lane => !lane.size && !lane.open);
+    return [this.#writes, ...this.#lanes.values()].every(lane => !lane.size && !lane.open && !lane.held);
   }
 
   /** When the sidecar last accepted a message or a write, or reported that messages wait. */
@@ -216,6 +216,14 @@ export class Outbox {
       lane.held = false;
       this.#changed(lane);
     }
+  }
+
+  /** Lets the callers fail that wait for the next sidecar. No caller would learn of a lost message with noWait. */
+  leave(): void {
+    this.closing = true;
+    for (const op of this.#parked.keys()) if (!hasNoWait(op)) this.#end(op, op.refusal);
+    this.release(true); // the sidecar refuses them again
+    this.send();
   }
 
   /**
@@ -394,7 +402,8 @@ export class Outbox {
       op.cancel = undefined;
       if (!stream && op.receive && !op.canceled) {
         if (BUSY.has(end)) return this.#refused(op, response, deadline);
-        if (notBegun && !op.isInWork && !this.closing) return this.#park(op, response, end, deadline);
+        const mayWait = !op.isInWork && (!this.closing || hasNoWait(op));
+        if (notBegun && mayWait) return this.#park(op, response, end, deadline);
       }
       if (op.batch || lane === this.#writes) this.#movedAt = performance.now();
       if (op.refusal) lane.pause = backoff(5, 200);
@@ -470,6 +479,10 @@ export class Outbox {
     this.#changed(op.lane);
     if (outcome) receive(outcome);
   }
+}
+
+function hasNoWait({ batch }: Operation): boolean {
+  return batch?.receivers.length === 0;
 }
 
 /** Puts a call that was sent before the later ones of its lane. */

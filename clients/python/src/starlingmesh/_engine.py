@@ -190,8 +190,8 @@ class Engine(ABC):
                 return all(worker == caller for worker in self._topics.workers())
 
         with self.lock:
-            self.closing = self.outbox.closing = True
-            self.outbox.release(repeat=False)
+            self.closing = True
+            self.outbox.leave()
             for follower in list(self.following):
                 follower._wind_down(caller)
         self.changed()

@@ -114,7 +114,7 @@ class Outbox:
         self._loss: Error | None = None  # of the first one that was in flight when a connection broke
         self._refused = self._lost = self._unlogged = 0
         self._last_failure = Error("")
-        self.closing = False  # no message waits for the next sidecar
+        self.closing = False  # see leave()
         self._sending = False
         self._send_later = send_later
 
@@ -196,6 +196,13 @@ class Outbox:
             session.send_cancel(batch)
         return True
 
+    def leave(self) -> None:
+        """Let the senders fail that wait for the next sidecar. A lane with a no_wait message keeps waiting."""
+        self.closing = True
+        for lane in [lane for lane in self.lanes.values() if lane.held]:
+            if not any(batch.refusal and _has_no_wait(batch) for batch in lane.open.values()):
+                self._release_lane(lane, repeat=False)
+
     def release(self, repeat: bool, code: str = "") -> None:
         """Put the batches that a stopping sidecar has refused before all other messages, or let them fail.
 
@@ -204,15 +211,18 @@ class Outbox:
         for lane in [lane for lane in self.lanes.values() if lane.held]:
             if code and lane.refusal and lane.refusal.code != code:
                 continue
-            lane.held = False
-            lane.refusal = None
-            for batch in reversed([batch for batch in lane.open.values() if batch.refusal]):
-                del lane.open[batch.id]
-                if repeat:
-                    self._repeat(lane, batch, None)
-                else:
-                    self._count(lane, 0)
-                    self._settle(batch.messages, batch.refusal)
+            self._release_lane(lane, repeat)
+
+    def _release_lane(self, lane: Lane, repeat: bool) -> None:
+        lane.held = False
+        lane.refusal = None
+        for batch in reversed([batch for batch in lane.open.values() if batch.refusal]):
+            del lane.open[batch.id]
+            if repeat:
+                self._repeat(lane, batch, None)
+            else:
+                self._count(lane, 0)
+                self._settle(batch.messages, batch.refusal)
 
     def end(self, why: Error, absence: Error | None = None) -> None:
         """Fail all messages that wait. If they have waited for a sidecar, absence tells the log why."""
@@ -351,7 +361,7 @@ class Outbox:
         return True
 
     def _responded(self, session: Session, lane: Lane, batch: Batch, response: Any) -> None:
-        if isinstance(response, NotBegun) and not self.closing:
+        if isinstance(response, NotBegun) and (not self.closing or _has_no_wait(batch)):
             # It stays among the open ones, which have the right order. The sidecar also refuses the later ones.
             batch.refusal = lane.refusal = response
             lane.held = True
@@ -417,6 +427,10 @@ def _check(session: Session, route: Route, data: bytes) -> Error | None:
     if route.selects_instances and session.node.revision < 6:
         return session.too_old(INSTANCE_OPTIONS)
     return None
+
+
+def _has_no_wait(batch: Batch) -> bool:
+    return any(ticket is None for ticket, _, _ in batch.messages)
 
 
 def _calls_max(session: Session) -> int:
