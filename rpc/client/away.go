@@ -38,21 +38,22 @@ func (b *outbox) oweLocked(until time.Time) {
 	}
 }
 
-// oweHeldLocked is like oweLocked, for a packet that a stopping sidecar has refused.
-func (b *outbox) oweHeldLocked(p *packet) {
-	if p.owedUntil.After(b.heldUntil) {
-		b.heldUntil = p.owedUntil
-	}
-}
-
-// drainHeld waits for the messages that a stopping sidecar has refused. That can happen after a drain has begun.
-func (c *Client) drainHeld() {
+// drainRefused waits for the messages that a stopping sidecar has refused, until their timeouts have passed. The
+// refusal can come after a drain has begun.
+func (c *Client) drainRefused() {
+	var until time.Time
 	c.outbox.mu.Lock()
-	left := time.Until(c.outbox.heldUntil)
-	c.outbox.mu.Unlock()
-	if left > 0 {
-		_ = c.drain(c.closed, &callOptions{timeout: left}) // Close counts what is left
+	for _, l := range c.outbox.lanes {
+		for _, p := range slices.Concat(l.open, l.queue) {
+			if refusedBy(p.refusal) != nil && p.owedUntil.After(until) {
+				until = p.owedUntil
+			}
+		}
 	}
+	c.outbox.mu.Unlock()
+	ctx, cancel := context.WithDeadline(c.closed, until)
+	defer cancel()
+	_ = c.drain(ctx, &callOptions{timeout: callTimeoutMax}) // Close counts what is left
 }
 
 // awaitOwed waits for the next sidecar as long as the senders of the queued messages would have. It reports whether

@@ -50,7 +50,6 @@ type outbox struct {
 
 	postedBytes int       // of the packets with NoWait
 	owedUntil   time.Time // see oweLocked; it is zero while there is a session
-	heldUntil   time.Time // the same for the messages that a stopping sidecar has refused
 
 	// The next message with NoWait reports those that were refused. Only Flush reports those that were lost with a
 	// connection, because the next sidecar can still accept a later message.
@@ -282,7 +281,6 @@ func (b *outbox) answered(p *packet, done *starlingv1.CallDone, err error) {
 	if refusedBy(err) != nil && p.count > 0 && mayWait {
 		l.putBack(p, err)
 		l.held = true
-		b.oweHeldLocked(p)
 		return
 	}
 	gather := len(p.senders) > 1 && !l.paused

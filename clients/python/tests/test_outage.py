@@ -14,6 +14,8 @@ from test_session import frames, written
 
 from starlingmesh import App, Error, _sending, aio
 from starlingmesh._calls import Route
+from starlingmesh._outbox import Ticket
+from starlingmesh._session import EARLY
 from starlingmesh.testing import Mesh
 
 
@@ -133,6 +135,23 @@ def test_a_close_owes_a_message_its_patience_only_until_it_is_accepted() -> None
     (frame,) = written(session)
     list(session.receive(frames({"done": {"id": frame.start.id, "abcast": {}}})))
     assert outbox.owed_until(alive_at) == 0
+
+
+def test_a_later_refusal_does_not_release_the_message_that_a_close_keeps() -> None:
+    route = Route("publish", "t", "", {})
+    outbox, session = queued([], route, revision=10)
+    for ticket in None, Ticket(lambda: None):
+        outbox.queue.append((ticket, route, b"1"))
+        outbox.send(session)
+    outbox.leave()
+
+    refusal = {"reason": "CALL_REFUSED", "not_begun": True}
+    for frame in written(session):
+        list(session.receive(frames({"done": {"id": frame.start.id, "failure": refusal}})))
+    outbox.release(repeat=False, code=EARLY)  # as after the frame Stalled
+
+    assert outbox.take_failure() is None
+    assert outbox.destinations() == {route.destination}
 
 
 SCRIPTS = """

@@ -373,7 +373,7 @@ class Outbox:
         # If later messages were written, these would arrive after them.
         if isinstance(response, Error) and response.code in BUSY and (last or session.ended):
             return self._repeat(lane, batch, None if session.ended else response)
-        if lane.refusal:
+        if lane.refusal and not lane.held:
             lane.refusal, lane.pauses = None, delays(most=0.2)
         self.progress = time.monotonic()
         lane.owed_patience = 0  # otherwise a slow lane that never empties would delay a close without a limit
