@@ -26,9 +26,9 @@ const (
 type admin struct{ *Node }
 
 // Drain makes the node reject new calls, or accept them again.
-func (a *admin) Drain(_ context.Context, r *starlingv1.DrainRequest) (*starlingv1.DrainResponse, error) {
+func (a *admin) Drain(ctx context.Context, r *starlingv1.DrainRequest) (*starlingv1.DrainResponse, error) {
 	if r.GetUndo() {
-		a.calls.AwaitNotice()
+		a.calls.AwaitNotice(ctx)
 	}
 	if r.GetUndo() && a.life.State().Phase() == life.Leaving {
 		return nil, api.ErrShuttingDown()
