@@ -172,12 +172,11 @@ func (t *Table) explainUnlisted(holders protocol.Holders, byAddr map[string]*Ins
 }
 
 // recordsByRank returns the records so that the first one of an instance describes it best. An instance has several if
-// several sources list it, or if a new pod has the name or the address of an old one.
+// several sources list it, if its address has changed, or if a new pod has the name or the address of an old one.
 func (t *Table) recordsByRank() []*Record {
 	rank := func(r *Record) int {
-		isNewAddress := r.Listed && len(t.List.Hosts) > 0 // after a move, the old address of a name is known for a while
 		return slices.Index([]bool{
-			r.Listed && r.State == Serving, r.Listed && r.State == Starting, r.State != "", isNewAddress, true,
+			r.Listed && r.State == Serving, r.Listed && r.State == Starting, r.State != "", r.Listed, true,
 		}, true)
 	}
 	records := make([]*Record, len(t.List.Records))

@@ -67,6 +67,10 @@ func TestThePresentRecordOfAnInstanceDescribesItBest(t *testing.T) {
 	moved := listOfHosts("b=10.0.0.9", true)
 	moved.Records = slices.Insert(moved.Records, 0, notListed(address(2)))
 	expect(t, "a host name that has moved", tableOfHosts(moved, alive(2, "b")).Named("b").Record.Key, addr(9))
+
+	second := with(address(9), func(r *Record) { r.Reached = peer.ID{2} })
+	replaced := tableWith(records{notListed(address(2)), second}, alive(2, "b"))
+	expect(t, "a second address that has replaced the first", replaced.Named("b").Record.Key, second.Key)
 }
 
 // This node has started too late to see the list drop the address of b.
