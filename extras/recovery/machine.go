@@ -288,7 +288,7 @@ func (m *Machine) report(v *view, k *mark) (out []Output) {
 	before := k.reported
 	switch {
 	case !before.isOpen():
-	case !k.Recovered.Equal(before.Recovered):
+	case k.wasRecoveredSince(before):
 		out = append(out, Recovered{before})
 		k.reported = Mark{}
 	case !k.isOpen(): // it has moved to the name of its instance

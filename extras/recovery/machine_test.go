@@ -88,6 +88,7 @@ func TestACallerSharesThatAPodIsColdUnlessThatDelaysItsRecovery(t *testing.T) {
 
 func TestEachChangeOfAMarkIsReportedOnce(t *testing.T) {
 	noticed := seq(misses("b"), steps)
+	noticedAgain := seq(passes(writeEvery), noticed, steps)
 	failure := seq(noticed, stored(failed(flushOf("b", "a"))))
 	secondFailure := stored(failed(failed(flushOf("b", "a"))))
 	vary(t, func(s *solo, event story) string {
@@ -119,6 +120,8 @@ func TestEachChangeOfAMarkIsReportedOnce(t *testing.T) {
 			"a failure of a starting pod": seq(lists(podIn("b", instances.Starting)), failure),
 			"the mark of a living caller": stored(flushOf("a", "c")),
 			"the recovery of such a mark": seq(stored(flushOf("b", "c")), steps, recovered("b")),
+			"the first mark expires":      seq(noticed, steps, expires("b")),
+			"a later one expires":         seq(noticed, recovered("b"), steps, noticedAgain, expires("b")),
 		},
 	})
 }

@@ -72,6 +72,12 @@ func (m Mark) Calls() (calls int) {
 
 func (m Mark) isOpen() bool { return len(m.Callers) > 0 }
 
+// wasRecoveredSince reports whether a recovery has succeeded since an earlier state of the mark. An expiry also changes
+// Recovered, but to zero. The order of the two times proves nothing, because different clocks have set them.
+func (m Mark) wasRecoveredSince(before Mark) bool {
+	return !m.Recovered.IsZero() && !m.Recovered.Equal(before.Recovered)
+}
+
 // covers reports whether the mark asks for all that another one with its key does.
 func (m Mark) covers(other Mark) bool {
 	lacks := func(method string) bool { return !slices.Contains(m.Methods, method) }

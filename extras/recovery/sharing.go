@@ -70,7 +70,7 @@ func (m *Machine) Changed(now time.Time, e *protocol.SharedEntry) {
 	k.stored = e
 	k.storedMark = all
 	m.notePace(k)
-	if before.isOpen() && !k.Recovered.Equal(before.Recovered) {
+	if before.isOpen() && k.wasRecoveredSince(before) {
 		k.recoveredAt = now
 		m.queue.recovered(now)
 	}
