@@ -38,14 +38,19 @@ func (b *outbox) oweLocked(until time.Time) {
 	}
 }
 
-// drainRefused waits for the messages that a stopping sidecar has refused, until their timeouts have passed. The
-// refusal can come after a drain has begun.
+// drainRefused waits for the messages that a stopping sidecar has refused and for those behind them, until their
+// timeouts have passed. The refusal can come after a drain has begun.
 func (c *Client) drainRefused() {
+	isRefused := func(p *packet) bool { return refusedBy(p.refusal) != nil }
 	var until time.Time
 	c.outbox.mu.Lock()
 	for _, l := range c.outbox.lanes {
-		for _, p := range slices.Concat(l.open, l.queue) {
-			if refusedBy(p.refusal) != nil && p.owedUntil.After(until) {
+		packets := slices.Concat(l.open, l.queue)
+		if !slices.ContainsFunc(packets, isRefused) {
+			continue
+		}
+		for _, p := range packets {
+			if p.owedUntil.After(until) {
 				until = p.owedUntil
 			}
 		}

@@ -178,27 +178,32 @@ func TestCloseLogsTheMessagesThatFoundNoSidecarAndTakesNoMore(t *testing.T) {
 }
 
 func TestCloseWaitsForRefusedMessagesUntilTheLongestTimeout(t *testing.T) {
-	withJobs(t, func(t *testing.T, j *jobs) {
-		j.c.Node(2).App().Serve("slow", func(context.Context, *client.Request) (client.Payload, error) {
-			<-time.After(4 * time.Second)
-			return client.Payload{}, nil
-		})
-		j.c.Go(func() { // the sidecar stays for this call, whose result does not matter
-			_, _ = j.c.Node(1).App().Call(t.Context(), "node-2", "slow", client.Payload{})
-		})
-		j.c.Sleep(time.Second)
-		j.c.Node(1).Terminate()
-		j.c.Sleep(untilRefusals)
-		succeeds(t, j.cast("1", client.Timeout(time.Millisecond)))
-		j.c.Sleep(untilRefusals)
-		succeeds(t, j.cast("2", client.Timeout(time.Minute)))
+	for _, isSidecarGone := range []bool{false, true} {
+		withJobs(t, func(t *testing.T, j *jobs) {
+			j.c.Node(2).App().Serve("slow", func(context.Context, *client.Request) (client.Payload, error) {
+				<-time.After(4 * time.Second)
+				return client.Payload{}, nil
+			})
+			j.c.Go(func() { // the sidecar stays for this call, whose result does not matter
+				_, _ = j.c.Node(1).App().Call(t.Context(), "node-2", "slow", client.Payload{})
+			})
+			j.c.Sleep(time.Second)
+			j.c.Node(1).Terminate()
+			j.c.Sleep(untilRefusals)
+			succeeds(t, j.cast("1", client.Timeout(time.Millisecond)))
+			j.c.Sleep(untilRefusals)
+			succeeds(t, j.cast("2", client.Timeout(time.Minute)))
+			if isSidecarGone {
+				succeeds(t, j.c.Node(1).Wait())
+			}
 
-		j.c.Go(func() { succeeds(t, j.Close()) })
-		j.c.Sleep(20 * time.Second)
-		j.c.Node(1).Start()
+			j.c.Go(func() { succeeds(t, j.Close()) })
+			j.c.Sleep(20 * time.Second)
+			j.c.Node(1).Start()
 
-		j.wantArrived("1", "2")
-	})
+			j.wantArrived("1", "2")
+		})
+	}
 }
 
 func TestNoMessageWaitsForTheSuccessorOfAnEmbeddedNode(t *testing.T) {
