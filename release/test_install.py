@@ -108,7 +108,7 @@ class User(unittest.TestCase):
         for name in (f"shop.{extension}", f"report.{extension}"):
             (self.home / name).write_text(block(page, f"{language} {name}"))
         with contextlib.ExitStack() as running:
-            dev = running.enter_context(self.start(runner + find(r"```\n([^\n]*starling dev --nodes 3)\n", page)))
+            dev = running.enter_context(self.start(runner + find(r"Run `(starling dev --nodes 3)`", page)))
             assert dev.stdout
             sockets = (line for line in dev.stdout if re.search(r"node-\d +STARLING_SOCKET=", line))
             for _ in range(2):
