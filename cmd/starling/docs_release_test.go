@@ -46,6 +46,9 @@ func TestPagesOfARelease(t *testing.T) {
 
 func (p *document) checkPromises(t *testing.T) {
 	t.Parallel()
+	if program := p.missingProgram(); program != "" {
+		t.Fatalf("the page uses %s; install it", program) // `make compat` would not show a skip
+	}
 	for i, output := range p.run(t) {
 		s := p.steps[i]
 		if s.hidden {
