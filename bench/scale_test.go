@@ -86,7 +86,7 @@ func TestARunOfTheLargePartKeepsTheOtherFigures(t *testing.T) {
 	}
 	wantText(t, read(t, dir, clusterPage), "| seeds | 1,200 |\n", "| Kubernetes | 4.3 |\n", "| idle: bytes/s per node |",
 		"| the same ÷ NATS | Starling, embedded | 1.5 |\n", "| Starling, embedded | 123 |\n")
-	wantText(t, read(t, dir, guidePage), "4.3 millicores", "1.5 times")
+	wantText(t, read(t, dir, guidePage), "4.3 millicores", "and 1.5 with 100")
 	if read(t, dir, readmeFile) != read(t, root, readmeFile) {
 		t.Error("the README has changed")
 	}
