@@ -30,7 +30,7 @@ func TestBatchesPassAnOldRelayWholeAndInOrder(t *testing.T) {
 	}
 	publishFromAll(ctx, t, apps, "triangle", false)
 	publishFromAll(ctx, t, apps, "triangle-with-metadata", true)
-	nodes[0].do(t, "fault cut far --for 10m")
+	nodes[0].cut(t, "far")
 	publishFromAll(ctx, t, apps, "line", false)
 	publishFromAll(ctx, t, apps, "line-with-metadata", true)
 }

@@ -48,11 +48,16 @@ func TestRoutesAreKept(t *testing.T) {
 	was, now := old.start(t, "a", nil), current.start(t, "a", nil)
 	// A counter appears with its first event. A busy sidecar can update its own member by chance, so both do it here.
 	for _, s := range []*sidecar{was, now} {
+		awaitCounter := func(name string) {
+			eventually(t, func() error {
+				return contains(s.post(t, "/starling.v1.MembershipService/GetStatus", "{}").stdout, `"`+name+`"`)
+			})
+		}
+		// An earlier handler would be part of the member's first change, which is no update.
+		awaitCounter("member_changes.up")
 		s.background(t, "handle", "echo", "--", "cat")
 		s.do(t, "await 1 --serving echo --timeout 1m")
-		eventually(t, func() error {
-			return contains(s.post(t, "/starling.v1.MembershipService/GetStatus", "{}").stdout, "member_changes.updated")
-		})
+		awaitCounter("member_changes.updated")
 	}
 	for _, path := range []string{"/livez", "/startupz", "/readyz", "/metrics"} {
 		eventually(t, func() error { return contains(fmt.Sprint(path, " ", now.get(t, path).code), " 200") })

@@ -32,7 +32,7 @@ func TestRepeatedCallsRunOnceBehindOldAndNewRelays(t *testing.T) {
 	}
 	call(newCaller, "ab")
 	// A caller that happens to be connected to all nodes would need no relay.
-	nodes[3].do(t, "fault cut "+newCaller.name+" --for 5m")
+	nodes[3].cut(t, newCaller.name)
 	eventually(t, func() error {
 		relays := nodes[:len(nodes)-1]
 		before := callsSent(t, relays)
@@ -103,7 +103,7 @@ func TestACallWithAnExcludedNamePassesOldRelays(t *testing.T) {
 	living := slices.Delete(slices.Clone(nodes), 1, 2)
 	caller.do(t, fmt.Sprintf("await %d --serving note --timeout 1m", len(nodes)))
 	for _, s := range living {
-		lost.do(t, "fault cut "+s.name+" --for 5m")
+		lost.cut(t, s.name)
 	}
 	eventually(t, func() error {
 		if members := data[struct{ Members []any }](t, caller, "members").Members; len(members) != len(living) {

@@ -76,6 +76,15 @@ func (s *sidecar) do(t *testing.T, command string) string {
 	return must(s.run(command).text())(t)
 }
 
+// cut drops the traffic with another node. The command fails until this sidecar has heard of that node.
+func (s *sidecar) cut(t *testing.T, name string) {
+	t.Helper()
+	eventually(t, func() error {
+		_, err := s.run("fault cut " + name + " --for 10m").text()
+		return err
+	})
+}
+
 // await waits until a command prints want.
 func (s *sidecar) await(t *testing.T, command, want string) {
 	t.Helper()

@@ -26,7 +26,7 @@ func TestACallForSomeNodesRunsOnlyThereInAMixedCluster(t *testing.T) {
 			const calls = "12345678"
 			for n, payload := range calls {
 				if n == len(calls)/2 { // by now, the caller is a frequent one
-					receivers["d"].do(t, "fault cut a --for 5m")
+					receivers["d"].cut(t, "a")
 				}
 				caller.do(t, fmt.Sprintf("multicall note %c --node b --node c --node d --timeout 1m", payload))
 			}
