@@ -13,6 +13,6 @@ linters:
       line-length: 120
 
 issues:
-  new-from-rev: 224a86fe # 0.13.0; older lines need no change until they are edited
+  new-from-rev: 009f7e77 # 0.14.0; older lines need no change until they are edited
   max-issues-per-linter: 0
   max-same-issues: 0
