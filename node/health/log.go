@@ -17,7 +17,7 @@ type loggedCheck struct {
 func (l failureLog) update(log *slog.Logger, findings []Finding) {
 	failing := map[string]bool{}
 	for _, f := range findings {
-		if f.OK && f.What != whatListen { // that note explains why the node stays alone
+		if f.isEarly || (f.OK && f.What != whatListen) { // that note explains why the node stays alone
 			continue
 		}
 		failing[f.What] = true
