@@ -27,9 +27,7 @@ cluster: shop-production
 listen: :7827
 
 # Address (host:port) that other nodes use to connect to this node, if it is behind NAT or a load
-# balancer. Defaults to the listen address. If that has no host, the node uses the local address from
-# which it reaches other nodes. A subnet, such as 10.0.0.0/8, limits that choice to the addresses in
-# it. Until the machine has one, the node waits and is not ready.
+# balancer.
 # advertise: 10.1.2.3:7827
 
 # How nodes prove that they belong to the cluster. Set exactly one of these: a pre-shared key (key),
@@ -82,15 +80,18 @@ discovery:
   #   # Finds nodes on the same network segment without any address to start with.
   #   - kind: announce
 
-# When this node reports that it is ready (/readyz). It then stays ready until it drains: when it
-# shuts down, or after `starling drain`.
+# When this node reports that it is ready (/readyz).
 bootstrap:
-  # Number of live members, including this node, that must be known before this node is ready. With 1,
-  # a node can be ready alone: immediately if discovery names no other node, or else after one minute
-  # without a reply from the others. Keep 1 if nodes start one after another, each waiting until the
-  # previous one is ready. Above 1, a node that is alone and whose complete list is empty also marks
-  # its results as incomplete, and has no majority. Allowed: 1 to 100000.
+  # Number of live members, including this node, that must be known before this node is ready.
+  # Allowed: 1 to 100000.
   expect: 1
+
+# The application next to this sidecar.
+# application:
+  # TCP port on which the application serves users. While it is closed and no method is served, calls
+  # with require: serving excuse this instance. Give each reload its recover first, or the reload
+  # succeeds and misses an instance that starts. 0 means no port. Allowed: 0 to 65535.
+  # port: 8000
 
 # Unix socket that applications on this machine use to call other nodes. It serves gRPC, and HTTP with
 # JSON.
@@ -98,9 +99,7 @@ api:
   # Path of the socket. The sidecar creates the directory if it does not exist. At most 107 bytes, the
   # limit of the operating system for socket paths.
   socket: /run/starling/api.sock
-  # Permissions of the socket file, in octal. Every user who can open the socket can use it, unless
-  # allowed_uids or allowed_gids is set. If the sidecar creates the directory, the same users can
-  # enter it. 0000 acts like 0600.
+  # Permissions of the socket file, in octal.
   mode: "0666"
 
 # HTTP server for health probes (/livez, /readyz, /startupz) and Prometheus metrics (/metrics).

@@ -71,7 +71,10 @@ func TestTheUnitOfTheGuideStopsInOrderAndOwnsItsSocket(t *testing.T) {
 	t.Parallel()
 	unit, socket := guideUnit(t)
 	directory := strings.TrimPrefix(filepath.Dir(socket), "/run/")
-	needed := []string{"Type=notify", "KillMode=mixed", "SuccessExitStatus=143", "RuntimeDirectory=" + directory}
+	needed := []string{
+		"Type=notify", "KillMode=mixed", "SuccessExitStatus=143", "RuntimeDirectory=" + directory,
+		"StartLimitIntervalSec=0", "RestartSec=1",
+	}
 	for _, line := range needed {
 		if !strings.Contains(unit, "\n"+line+"\n") {
 			t.Errorf("the unit lacks %s", line)
