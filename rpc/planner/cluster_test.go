@@ -170,6 +170,9 @@ func (p *process) respond(isOwnCall bool) Result {
 	case !p.serves:
 		r.Outcome = protocol.NoHandler
 		r.Reason, r.Code = p.NoHandler(method, p.HasServed(), nil)
+		if slices.Contains(p.groups, instances.PortClosedGroup) {
+			r.Reason = protocol.WordsPortClosed + ": " + r.Reason
+		}
 	case p.portClosed:
 		r = protocol.Result{Outcome: protocol.NoHandler, Code: protocol.CodePortClosed}
 	case p.fails:
@@ -282,6 +285,8 @@ func (p *process) happen(event string) {
 		p.fails = true
 	case "close-port":
 		p.portClosed = true
+	case "show-closed":
+		p.groups = append(p.groups, instances.PortClosedGroup)
 	case "group":
 		p.groups = append(p.groups, group)
 	case "route-serving":
