@@ -16,6 +16,10 @@
 // succeed. The abcasts must keep their order. The same applications have slow handlers, and call while their own
 // sidecar or all sidecars restart.
 //
+// A fifth kind sets `application.port`, and has no stop hooks. Its applications need ten seconds to start, and open
+// their port before or after they register. They are deployed, restart and crash, and their sidecars restart. The calls
+// must meet the rules of the fourth kind, and the port must never excuse an instance on which it was open throughout.
+//
 // The rules in rules_test.go and service_rules_test.go know only the documentation. They use nothing of package
 // instances.
 //
