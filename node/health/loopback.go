@@ -31,12 +31,5 @@ func loopbackNote(listen, bound string, contacts []Contact) []Finding {
 
 func isOnAnotherMachine(addr string) bool {
 	at, err := netip.ParseAddrPort(addr)
-	if err != nil || at.Addr().IsLoopback() {
-		return false
-	}
-	own, _ := net.InterfaceAddrs() // without them, only loopback is known to be local
-	return !slices.ContainsFunc(own, func(a net.Addr) bool {
-		subnet, ok := a.(*net.IPNet)
-		return ok && subnet.IP.Equal(at.Addr().AsSlice())
-	})
+	return err == nil && !at.Addr().IsLoopback() && !isOfInterface(addr)
 }
