@@ -60,6 +60,7 @@ type api struct {
 	config    *rest.Config
 	http      *http.Client
 	conns     *connrotation.Dialer
+	route     route
 	namespace string // of this pod, or of the context in the kubeconfig
 }
 
@@ -101,28 +102,25 @@ func connect(c *Config) (*api, error) {
 	}
 
 	// client-go would keep its own transport until the process ends.
-	a := &api{config: config, namespace: namespace}
+	a := &api{config: config, namespace: namespace, route: routeOf(config)}
 	a.conns = connrotation.NewDialer((&net.Dialer{Timeout: connectTimeout, KeepAlive: 30 * time.Second}).DialContext)
 	tlsConfig, err := rest.TLSConfigFor(config)
 	if err != nil {
 		return nil, discovery.Classed(discovery.Misconfigured, "read the certificates for the API server: %w", err)
 	}
 	t := followAuthority(config, tlsConfig, func(c *tls.Config) *http.Transport {
-		t := utilnet.SetTransportDefaults(&http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: connectTimeout, TLSClientConfig: c,
+		return utilnet.SetTransportDefaults(&http.Transport{
+			Proxy: a.route.proxy, TLSHandshakeTimeout: connectTimeout, TLSClientConfig: c,
 			ResponseHeaderTimeout: requestTimeout, MaxIdleConnsPerHost: 2, DialContext: a.conns.DialContext,
 		})
-		if config.Proxy != nil {
-			t.Proxy = config.Proxy
-		}
-		return t
 	})
-	wrapped, err := rest.HTTPWrappersForConfig(config, reportingTransport{t})
+	wrapped, err := rest.HTTPWrappersForConfig(config, reportingTransport{t, a.route})
 	if err != nil {
 		return nil, discovery.Classed(discovery.Misconfigured, "read the credentials for the API server: %w", err)
 	}
 	a.http = &http.Client{Transport: loginTransport{
 		next: wrapped, hasPlugin: config.ExecProvider != nil, running: make(chan struct{}, max(1, len(c.Namespaces))),
+		route: a.route,
 	}}
 	return a, nil
 }
@@ -137,13 +135,16 @@ func untilUnreachable(ctx context.Context) (_ context.Context, stop func()) {
 }
 
 // reportingTransport cancels the contexts of untilUnreachable.
-type reportingTransport struct{ next http.RoundTripper }
+type reportingTransport struct {
+	next  http.RoundTripper
+	route route
+}
 
 // RoundTrip implements [http.RoundTripper].
 func (t reportingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	response, err := t.next.RoundTrip(r)
 	if cancel, ok := r.Context().Value(unreachableKey{}).(context.CancelCauseFunc); ok && err != nil {
-		cancel(fmt.Errorf("no response from the API server at %s: %w", r.URL.Host, err))
+		cancel(fmt.Errorf("no response%s from the API server at %s: %w", t.route.through(r.URL), r.URL.Host, err))
 	}
 	return response, err //nolint:wrapcheck // the HTTP client checks the error
 }

@@ -12,6 +12,7 @@ import (
 // never aborts a credential plugin, because that may be waiting for a person to log in.
 type loginTransport struct {
 	next      http.RoundTripper
+	route     route
 	hasPlugin bool
 	// running has a place for the request of each watcher, so that abandoned requests do not pile up behind a plugin.
 	running chan struct{}
@@ -76,7 +77,7 @@ func (t loginTransport) timeoutError(r *http.Request, after time.Duration) error
 	if t.hasPlugin {
 		from = "the kubeconfig's credential plugin or " + from
 	}
-	return discovery.Classed(discovery.Timeout, "no response from %s within %v", from, after)
+	return discovery.Classed(discovery.Timeout, "no response%s from %s within %v", t.route.through(r.URL), from, after)
 }
 
 // WrappedRoundTripper lets client-go close idle connections.

@@ -54,7 +54,8 @@ func (k *Kubernetes) Review(ctx context.Context) (rights []Right, account string
 				},
 			}}
 			if err := client.Post().Resource("selfsubjectaccessreviews").Body(review).Do(ctx).Into(review); err != nil {
-				return rights, "", fmt.Errorf("query the permissions of this sidecar: %w", classify(err))
+				through := a.route.through(client.Post().URL())
+				return rights, "", fmt.Errorf("query the permissions of this sidecar%s: %w", through, classify(err))
 			}
 			rights = append(rights, Right{verb, k.cfg.Resource, ns, review.Status.Allowed, review.Status.Reason})
 		}
