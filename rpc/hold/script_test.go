@@ -13,9 +13,9 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// TestScripts runs the stories in testdata. Each begins with "story" at the start of a sidecar whose port is closed. The
-// arguments no-port and doubt set its Config, and looks prints each look. A look takes 10ms, and sees the port as it was
-// at its beginning. Use -rewrite to update the outputs, and check the difference.
+// TestScripts runs the stories in testdata. Each begins with "story" at the start of a sidecar whose port is closed.
+// The arguments no-port and doubt set its Config, and looks prints each look. A look takes 10ms, and sees the port as
+// it was at its beginning. Use -rewrite to update the outputs, and check the difference.
 //
 //	open, close, hang       the port accepts connections, refuses them, or does not respond for 500ms
 //	serve METHOD…           applications serve only these methods from now on
