@@ -69,7 +69,10 @@ func (f *Forwarder) setLocked(r Route) error {
 			return refused
 		}
 		limits := f.calls.Limits()
-		s = &server{app: app, pool: pool{dial: f.dial}, memory: limits.Memory.User(f.uid), bodyMax: limits.MessageMax, panics: limits.Panics}
+		s = &server{
+			app: app, pool: pool{dial: f.dial}, memory: limits.Memory.User(f.uid), bodyMax: limits.MessageMax,
+			log: limits.Log, panics: limits.Panics,
+		}
 		f.servers[r.Method] = s
 		s.panics.Go(&f.running, s.run)
 	}
