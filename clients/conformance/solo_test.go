@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
@@ -53,7 +54,11 @@ func (st *stage) configureSolo(keys map[string]any) error {
 		s.Security = "{insecure: true}"
 		s.Sources = "[]"
 		for key, value := range keys {
-			s.ExtraYAML += key + ": " + encode(value) + "\n"
+			if name, isOfAPI := strings.CutPrefix(key, "api."); isOfAPI {
+				s.API += name + ": " + encode(value) + ","
+			} else {
+				s.ExtraYAML += key + ": " + encode(value) + "\n"
+			}
 		}
 	}
 	options := localcluster.Options{Nodes: 1, Binary: st.cluster.program, NoApps: true, Change: change}

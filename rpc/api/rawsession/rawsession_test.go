@@ -310,3 +310,22 @@ func TestUpgradeEndsWithItsContext(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestTheLastMessageOfAClosedSideArrivesAfterAFailedWrite(t *testing.T) {
+	app, sidecar := pair(t)
+	if err := errors.Join(sidecar.Send(wrapperspb.String("goodbye")), sidecar.Close()); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := app.Send(wrapperspb.String("too late")); err == nil {
+		t.Fatal("a write to a closed connection has succeeded")
+	}
+
+	last := &wrapperspb.StringValue{}
+	if err := app.Recv(last); err != nil || last.GetValue() != "goodbye" {
+		t.Errorf("want the last message, got %v, %v", last, err)
+	}
+	if err := app.Recv(last); err == nil {
+		t.Error("want the end of the connection after the last message")
+	}
+}
