@@ -145,6 +145,23 @@ test('the web service counts the requests of all workers of the module cluster',
   await web.stop();
 });
 
+test('the total of the web service is incomplete if an instance is left out', async () => {
+  await using cluster = await Sidecars.start({ nodes: 1 });
+  // A real sidecar leaves a node out only after a minute.
+  const text = `
+    import { App } from '@starlingmesh/client';
+    const results = { replies: [[2, 3]], failed: [], outcome: 'all', leftOut: ['node-2'], leftOutCount: 1 };
+    App.prototype.multicall = async () => results;
+    await import('./web.mjs');`;
+  await writeFile(join(folder, 'left-out.mjs'), text);
+  using web = startServer('left-out.mjs', cluster.sockets['node-1']);
+  await web.says('ready');
+  const url = `http://127.0.0.1:${web.output.match(/port (\d+)/)?.[1]}/served`;
+  const response = await fetch(url, { headers: { connection: 'close' } });
+  assert.deepEqual(await response.json(), { total: 5, missing: 0, complete: false });
+  await web.stop();
+});
+
 test('the web service starts without a sidecar, and stops under load without losing a call', async () => {
   await using cluster = await Sidecars.start({ nodes: 1 });
   const late = join(folder, 'late');
@@ -153,6 +170,8 @@ test('the web service starts without a sidecar, and stops under load without los
   const url = `http://127.0.0.1:${web.output.match(/port (\d+)/)?.[1]}/sale`;
   const sale = async () => (await fetch(url, { headers: { connection: 'close' } })).text();
   assert.equal(await sale(), 'off');
+  const served = await fetch(url.replace('/sale', '/served'), { headers: { connection: 'close' } });
+  assert.deepEqual(await served.json(), { total: 0, missing: 1, complete: false });
   await using other = new App('other', { socket: cluster.sockets['node-1'] as string });
   await other.handle('web.served', () => 0);
   await other.start();

@@ -1,5 +1,6 @@
 """The examples of README.md and of the guide to web frameworks have correct types and do what the pages claim."""
 
+import asyncio
 import http.client
 import json
 import re
@@ -10,6 +11,8 @@ import subprocess
 import sys
 import sysconfig
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from support import PATIENCE, Program, Programs, until, variants
@@ -152,6 +155,23 @@ def test_the_example_for_asyncio_counts_all_workers(programs: Programs, app: App
         await_workers(server, app, "web.served", 2)
         assert json.loads(get(server, programs.directory, "/served"))["total"] == 11
     stop(server)
+
+
+def test_the_example_for_asyncio_responds_without_a_sidecar(directory: Path) -> None:
+    server = Program(directory, str(directory / "absent.sock"), "-m", "uvicorn", "--uds", "http", "web:app")
+    try:
+        server.expect("Uvicorn running")
+        assert json.loads(get(server, directory, "/served")) == {"total": 0, "missing": 1, "complete": False}
+    finally:
+        server.kill()
+
+
+def test_the_total_for_asyncio_is_incomplete_if_an_instance_is_left_out(directory: Path) -> None:
+    web = runpy.run_path(str(directory / "web.py"))
+    # A real sidecar leaves a node out only after a minute.
+    results = SimpleNamespace(values=[[2, 3]], failed=[], outcome="all", left_out=("node-2",), left_out_count=1)
+    with patch.object(web["mesh"], "multicall", AsyncMock(return_value=results)):
+        assert asyncio.run(web["total"]()) == {"total": 5, "missing": 0, "complete": False}
 
 
 @pytest.mark.parametrize("preload", [[], ["--preload"]], ids=["", "preload"])

@@ -115,6 +115,30 @@ test('Jest runs both kinds of clusters with its defaults', async () => {
     await shell(await project(`jest@${version} socket.io`, { 'a.test.js': text }), 'jest');
 });
 
+/** NestJS closes its HTTP server after beforeApplicationShutdown, so that hook stands in for an open request. */
+const NEST_SHUTDOWN = `
+  import { Test } from '@nestjs/testing';
+  import { App } from '@starlingmesh/client';
+  import { Mesh } from '@starlingmesh/client/testing';
+  import { PricesService } from './prices.service';
+
+  it('still makes calls while the last requests are open', async () => {
+    const cluster = await Mesh.start({ nodes: 1 });
+    const mesh = { provide: App, useFactory: () => new App('shop', { socket: cluster.sockets['node-1'] }) };
+    let prices: unknown;
+    const useFactory = (service: PricesService) => ({
+      async beforeApplicationShutdown() {
+        prices = await service.ofAllInstances('apple').catch(error => error);
+      },
+    });
+    const request = { provide: 'request', inject: [PricesService], useFactory };
+    const module = await Test.createTestingModule({ providers: [PricesService, mesh, request] }).compile();
+    await module.init();
+    await module.close();
+    await cluster.close();
+    expect(prices).toEqual([45]);
+  });`;
+
 test('the module and the test of the manual work with NestJS 10', async () => {
   const files = [...page.matchAll(/```ts (\S+)\n(.*?)```/gs)].map(match => [match[1], match[2]]);
   assert.equal(files.length, 2);
@@ -123,6 +147,7 @@ test('the module and the test of the manual work with NestJS 10', async () => {
     '@nestjs/common@10 @nestjs/core@10 @nestjs/testing@10 reflect-metadata rxjs typescript@5 jest@29 ts-jest@29 @types/jest@29',
     {
       ...Object.fromEntries(files),
+      'src/shutdown.spec.ts': NEST_SHUTDOWN,
       'tsconfig.json': { compilerOptions: { ...compilerOptions, emitDecoratorMetadata: true, skipLibCheck: true } },
     },
   );
