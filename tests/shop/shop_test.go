@@ -1,5 +1,7 @@
 // Package shop_test runs the program examples/shop in real processes. The test is not next to the program, because
 // users copy that directory, and cannot import this repository's internal packages.
+//
+// This package is not public API, and can change in any release.
 package shop_test
 
 import (
