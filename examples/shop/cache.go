@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -38,7 +37,8 @@ type entry struct {
 }
 
 // subscribe returns when the subscription is in effect, and then applies purges until ctx ends or c closes.
-func subscribe(ctx context.Context, c *client.Client, prices *cache) error {
+// If the subscription ends earlier, it sends the error to failed.
+func subscribe(ctx context.Context, c *client.Client, prices *cache, failed chan<- error) error {
 	events, err := c.ListenWith(ctx, "price.changed", client.SkipWhenSlow())
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func subscribe(ctx context.Context, c *client.Client, prices *cache) error {
 			case ctx.Err() != nil, errors.Is(err, client.ErrClosed):
 				return
 			case err != nil:
-				log.Fatal(err) // without purges, the cache would go stale
+				failed <- err // stop the server, because its cache would go stale
 			case event.Gap > 0:
 				prices.flush()
 			default:

@@ -73,7 +73,7 @@ func (f *configFile) reload(ctx context.Context, wanted string) (string, error) 
 
 // watch loads each change of the file until ctx ends. After an outage, a recovery can run before the file has changed,
 // and no other call follows it.
-func (f *configFile) watch(ctx context.Context) {
+func (f *configFile) watch(ctx context.Context, log *slog.Logger) {
 	wasValid := true
 	for {
 		select {
@@ -83,7 +83,7 @@ func (f *configFile) watch(ctx context.Context) {
 		}
 		_, err := f.load()
 		if err != nil && wasValid {
-			slog.Error("the shop keeps its previous configuration", "error", err)
+			log.Error("the shop keeps its previous configuration", "error", err)
 		}
 		wasValid = err == nil
 	}

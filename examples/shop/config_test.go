@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -103,7 +104,7 @@ func TestARecoveryLoadsTheFileAsItIs(t *testing.T) {
 func TestTheWatchSkipsABrokenFileAndLoadsTheNextOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := loadFirst(t)
-		go f.watch(t.Context())
+		go f.watch(t.Context(), slog.New(slog.DiscardHandler))
 
 		replace(t, f.path, broken)
 		time.Sleep(time.Minute)

@@ -31,7 +31,7 @@ const stopTimeout = 20 * time.Second
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
-	err := run(ctx)
+	err := run(ctx, slog.New(slog.NewTextHandler(os.Stderr, nil)))
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -40,7 +40,7 @@ func main() {
 }
 
 // run serves until stopping ends, and then finishes the open requests.
-func run(stopping context.Context) error {
+func run(stopping context.Context, log *slog.Logger) (err error) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	// The last requests still need purges and reloads, so ctx outlasts the signal.
@@ -51,20 +51,21 @@ func run(stopping context.Context) error {
 	if _, err := config.load(); err != nil {
 		return err
 	}
-	background.Go(func() { config.watch(ctx) })
+	background.Go(func() { config.watch(ctx, log) })
 
 	// With Optional, the shop starts even without its sidecar, and connects later.
-	c, err := client.Dial(ctx, client.Options{Application: "shop", Optional: true})
+	c, err := client.Dial(ctx, client.Options{Application: "shop", Optional: true, Log: log})
 	if err != nil {
 		return err
 	}
-	defer c.Close()
+	defer func() { err = errors.Join(err, c.Close()) }()
 
+	failed := make(chan error, 2) // for the subscription and the HTTP server
 	prices := &cache{dir: cmp.Or(os.Getenv("PRICES"), "prices"), client: c, entries: map[string]*entry{}}
-	if err := subscribe(ctx, c, prices); err != nil {
+	if err := subscribe(ctx, c, prices, failed); err != nil {
 		return err
 	}
-	online := &users{client: c}
+	online := &users{client: c, log: log}
 	all := client.HandlerOptions{AllApplications: true} // each process has its own users and configuration
 	if err := c.HandleWith(ctx, "users.count", all, client.JSONHandler(online.count)); err != nil {
 		return err
@@ -73,23 +74,15 @@ func run(stopping context.Context) error {
 		return err
 	}
 
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /prices/{item}", prices.serveGet)
-	mux.HandleFunc("PUT /prices/{item}", prices.servePut)
-	mux.HandleFunc("PUT /users/{name}", online.servePut)
-	mux.HandleFunc("DELETE /users/{name}", online.serveDelete)
-	mux.HandleFunc("GET /users", online.serveTotal)
-	mux.HandleFunc("GET /config", config.serveGet)
-
-	// The port opens last, because an open port tells the sidecar and a readiness probe that this instance serves.
-	listener, err := net.Listen("tcp", cmp.Or(os.Getenv("ADDRESS"), ":8080"))
+	// The port opens last, because the sidecar and a readiness probe conclude from it that this instance serves.
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(os.Getenv("ADDRESS"), ":8080"))
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
-	failed := make(chan error, 1)
+	server := &http.Server{Handler: routes(prices, online, config), ReadHeaderTimeout: time.Minute}
+	defer func() { err = errors.Join(err, server.Close()) }()
 	background.Go(func() { failed <- server.Serve(listener) })
-	slog.Info("the shop serves", "address", listener.Addr())
+	log.Info("the shop serves", "address", listener.Addr())
 	select {
 	case err := <-failed:
 		return err
@@ -100,4 +93,15 @@ func run(stopping context.Context) error {
 	closing, cancelClosing := context.WithTimeout(ctx, stopTimeout)
 	defer cancelClosing()
 	return errors.Join(server.Shutdown(closing), c.Flush(closing), c.Drain(closing))
+}
+
+func routes(prices *cache, online *users, config *configFile) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /prices/{item}", prices.serveGet)
+	mux.HandleFunc("PUT /prices/{item}", prices.servePut)
+	mux.HandleFunc("PUT /users/{name}", online.servePut)
+	mux.HandleFunc("DELETE /users/{name}", online.serveDelete)
+	mux.HandleFunc("GET /users", online.serveTotal)
+	mux.HandleFunc("GET /config", config.serveGet)
+	return mux
 }

@@ -38,7 +38,7 @@ var (
 	build  = sync.OnceValues(func() ([]byte, error) {
 		return exec.Command("go", "build", "-buildvcs=false", "-o", binDir, "../../examples/shop").CombinedOutput()
 	})
-	servesAt = regexp.MustCompile(`the shop serves address=(\S+)\n`)
+	servesAt = regexp.MustCompile(`the shop serves" address=(\S+)\n`)
 )
 
 func TestMain(m *testing.M) {
