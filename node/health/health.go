@@ -49,10 +49,12 @@ type State struct {
 	Links    int           // connections to other members
 	Members  int           // live members, this node included
 	Draining bool
-	WasReady bool          // it has been ready before
-	Syncing  bool          // it does not have the entries of the replicated state yet
-	Idle     time.Duration // while Syncing: since it has last received some, or since its start
-	Isolated string        // why it has stopped waiting for them; empty: it has not
+	// Terminating means that a draining node still accepts calls, because only its instance was asked to stop.
+	Terminating bool
+	WasReady    bool          // it has been ready before
+	Syncing     bool          // it does not have the entries of the replicated state yet
+	Idle        time.Duration // while Syncing: since it has last received some, or since its start
+	Isolated    string        // why it has stopped waiting for them; empty: it has not
 
 	NoAddress string // why it has no address to advertise; empty: it has one
 
@@ -125,6 +127,8 @@ func Evaluate(s State) Status {
 		}}, status.Problems...)
 	}
 	switch {
+	case s.Terminating:
+		status.Waiting = "the node is draining: its instance is terminating"
 	case s.Draining:
 		status.Waiting = "the node is draining: it rejects new calls"
 	case s.WasReady:

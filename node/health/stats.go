@@ -22,7 +22,9 @@ type Stats struct {
 	Restart  []string `json:"restart,omitempty"`  // the keys of the configuration whose changes need a restart
 	Peers    []string `json:"peers,omitempty"`    // the first digits of the IDs of the nodes that this one is connected to
 
-	Draining bool `json:"draining,omitempty"` // the node rejects new calls
+	Draining bool `json:"draining,omitempty"` // the node rejects new calls, unless it is terminating
+	// Terminating means that the node is draining only because its instance was asked to stop.
+	Terminating bool `json:"terminating,omitempty"`
 
 	// Disconnected names the methods whose last application has disconnected. That is a note, so it is not in Problems.
 	Disconnected string `json:"disconnected,omitempty"`

@@ -132,7 +132,11 @@ func (n *NodeSample) read(r *starlingv1.NodeVerdict) (s Stats, ok bool) {
 		n.Version, n.Open, n.Memory, n.Peers = s.Version, s.Open, s.Memory, s.Peers
 		if s.Draining && n.Status == "alive" {
 			n.Status = "draining"
-			n.fail(Notice, "rejects new calls")
+			effect := "rejects new calls"
+			if s.Terminating {
+				effect = "is terminating, and still accepts calls"
+			}
+			n.fail(Notice, effect)
 		}
 		n.Disconnected = s.Disconnected
 		for _, p := range s.Problems {

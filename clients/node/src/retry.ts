@@ -26,11 +26,10 @@ export function unanswered(open: Result[], error: StarlingError): Results {
 export function merge(results: Results, newer: Results, goal: { expect: number; minReplies: number }): Results {
   const asked = new Set(newer.map(r => r.node));
   const kept = results.filter(r => !asked.has(r.node));
+  // A retry leaves out the nodes that discovery has dropped.
+  for (const r of kept) Object.assign(r, { excused: r.excused || newer.leftOut.includes(r.node) });
   const sorted = [...kept, ...newer].sort((a, b) => Number(a.node > b.node) - Number(a.node < b.node));
   const { extra, snapshot, waits, leftOut, leftOutCount } = results;
-  return new Results(sorted, [...extra, ...newer.extra], snapshot, undefined, waits, {
-    leftOut,
-    leftOutCount,
-    ...goal,
-  });
+  const course = { leftOut, leftOutCount, ...goal };
+  return new Results(sorted, [...extra, ...newer.extra], snapshot, undefined, waits, course);
 }

@@ -1,6 +1,10 @@
 """Results have what the sidecar says about the course of a call."""
 
-from starlingmesh._calls import _not_executed
+from typing import Any
+
+import pytest
+
+from starlingmesh._calls import _not_executed, multicall
 from starlingmesh._read import read_results
 from starlingmesh._schema import message
 
@@ -25,3 +29,34 @@ def test_a_retry_skips_each_name_that_has_run_the_call_or_will() -> None:
         extra=[{"name": "restarted", "node_id": "4", "executed": "yes"}],
     )
     assert [r.node for r in _not_executed(read_results(response))] == ["open"]
+
+
+def test_a_retry_excuses_a_node_that_discovery_has_dropped_and_asks_the_others_again() -> None:
+    def respond(*verdicts: dict[str, str], left_out: tuple[str, ...] = ()) -> Any:
+        return message("CallDone")(multicall={"verdicts": verdicts, "summary": {"left_out": left_out}})
+
+    lost = {"name": "lost", "node_id": "1", "verdict": "down", "executed": "no"}
+    late = {"name": "late", "node_id": "2", "verdict": "no_handler", "executed": "no"}
+    plan: Any = multicall("m", retry="if_not_executed", require="serving", timeout=600)
+    next(plan)
+
+    plan.send(respond(late, lost))
+    assert next(plan).message.excuse_dropped
+    plan.send(respond(late, left_out=("lost",)))
+    assert list(next(plan).message.targets.nodes) == ["late"]
+    with pytest.raises(StopIteration) as end:
+        plan.send(respond(late | {"verdict": "replied", "executed": "yes"}))
+
+    results = end.value.value
+    assert [(r.verdict, r.excused) for r in results] == [("replied", False), ("down", True)]
+    assert (results.outcome, results.left_out) == ("all", ())
+
+
+def test_a_retry_excuses_no_node_that_the_caller_has_named() -> None:
+    lost = {"name": "lost", "node_id": "1", "verdict": "down", "executed": "no"}
+    plan: Any = multicall("m", retry="if_not_executed", require="serving", nodes=["lost"], timeout=600)
+    next(plan)
+
+    plan.send(message("CallDone")(multicall={"verdicts": [lost]}))
+
+    assert not next(plan).message.excuse_dropped

@@ -1,0 +1,91 @@
+package scenarios
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// withLostInstance runs a test in which node-3 is down and still listed. Two seconds later, node-1 forgets it, and its
+// list changes to list. Only node-1 serves the method count at first. Node-2 follows after the delay.
+func withLostInstance(t *testing.T, list []string, delay time.Duration, test func(w world, runs []atomic.Int32)) {
+	t.Helper()
+	config := func(n *nodetest.Node) string { return listInFile(n, shopList[:3]...) }
+	inCluster(t, nodetest.Options{Nodes: 3, ConfigOf: config}, func(_ *testing.T, w world) {
+		runs := make([]atomic.Int32, 2)
+		serve := func(i int) {
+			w.Node(i+1).App().Serve("count", func(context.Context, *client.Request) (client.Payload, error) {
+				runs[i].Add(1)
+				return client.Payload{}, nil
+			})
+		}
+		serve(0)
+		w.Node(3).Kill()
+		w.Sleep(crashIsDown)
+		w.Go(func() {
+			w.Sleep(delay)
+			serve(1)
+		})
+		w.Go(func() {
+			w.Sleep(2 * time.Second)
+			w.must(w.Node(1), "forget node-3")
+			w.Sleep(time.Second)
+			listInFile(w.Node(1), list...)
+			w.run(w.Node(1), "multicall "+nodetest.EchoMethod+" --timeout 1s") // a missing instance causes a query
+		})
+		test(w, runs)
+	})
+}
+
+func TestARetryExcusesAnInstanceThatDiscoveryHasDropped(t *testing.T) {
+	// With the short delay, the lost instance is the last one that the retry names.
+	for _, delay := range []time.Duration{time.Second, 8 * time.Second} {
+		withLostInstance(t, shopList[:2], delay, func(w world, runs []atomic.Int32) {
+			began := time.Now()
+
+			said := w.must(w.Node(1), retryingCall+" --require serving")
+
+			wantWords(w.t, "the table", said, "node-3", "down", "2 of 3 replied, 1 does not count")
+			wantOneRunEach(w.t, runs)
+			if took := time.Since(began); took > 10*time.Second {
+				w.t.Errorf("the command took %v, want an end before its timeout", took)
+			}
+		})
+	}
+}
+
+func TestARetryOfTheLibraryExcusesAnInstanceThatDiscoveryHasDropped(t *testing.T) {
+	withLostInstance(t, shopList[:2], 8*time.Second, func(w world, runs []atomic.Int32) {
+		r, err := w.Node(1).Client().Multicall(w.Context(), "count", client.Payload{},
+			client.RetryIfNotExecuted(), client.Require(client.RequireServing), client.Timeout(time.Minute))
+
+		check(w.t, err)
+		check(w.t, r.Err())
+		wantOneRunEach(w.t, runs)
+		if lost := w.Verdicts(r)["node-3"]; lost.Verdict != client.Down || !lost.Excused || lost.NodeID == "" {
+			w.t.Errorf("node-3 has %+v, want its first result, excused", lost)
+		}
+	})
+}
+
+func TestARetryExcusesNoOtherForgottenInstance(t *testing.T) {
+	for name, c := range map[string]struct {
+		flags string
+		list  []string
+	}{
+		"still listed":        {" --require serving", shopList[:3]},
+		"named by the caller": {" --require serving --node node-1 --node node-3", shopList[:2]},
+		"another rule":        {"", shopList[:2]},
+	} {
+		withLostInstance(t, c.list, time.Second, func(w world, _ []atomic.Int32) {
+			said, _ := w.run(w.Node(1), retryingCall+c.flags+" -o json")
+
+			wantWords(w.t, fmt.Sprint("the results if it is ", name), said, `"down"`, `"some"`)
+		})
+	}
+}
