@@ -107,11 +107,10 @@ func (m *miekg) queryOnce(ctx context.Context, server, name string, k kind) (ans
 		q.Extra = nil
 		reply, err = m.exchange(ctx, server, q, m.transport)
 	}
-	truncated := false
 	if err == nil && reply.Truncated && m.transport == udp {
 		// The library does not retry over TCP (RFC 7766, 5).
 		whole, tcpErr := m.exchange(ctx, server, q, tcp)
-		if truncated = tcpErr != nil || whole.Rcode != reply.Rcode; !truncated {
+		if tcpErr == nil && whole.Rcode == reply.Rcode {
 			reply = whole
 		}
 	}
@@ -122,7 +121,7 @@ func (m *miekg) queryOnce(ctx context.Context, server, name string, k kind) (ans
 	if err != nil {
 		return answer{}, err
 	}
-	a.truncated = truncated || reply.Truncated
+	a.truncated = reply.Truncated
 	if a.truncated && a.empty() { // as an empty sample, it would make each node take itself for the only one
 		return answer{}, discovery.Classed(discovery.Unavailable, "the response was truncated, and the query over TCP failed")
 	}
@@ -138,11 +137,8 @@ func (m *miekg) exchange(ctx context.Context, server string, q *dns.Msg, transpo
 		c.UDPSize = ednsSize
 	case tls:
 		c.Net = "tcp-tls"
-		name := m.tlsName
-		if name == "" {
-			name = netip.MustParseAddrPort(server).Addr().String()
-		}
-		c.TLSConfig = &stdtls.Config{ServerName: name, RootCAs: m.roots, MinVersion: stdtls.VersionTLS12}
+		// Without a name, the dialer verifies the server's address.
+		c.TLSConfig = &stdtls.Config{ServerName: m.tlsName, RootCAs: m.roots, MinVersion: stdtls.VersionTLS12}
 	}
 	conn, err := c.DialContext(limited, server)
 	if err != nil {

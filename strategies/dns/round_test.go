@@ -21,6 +21,8 @@ func TestErrorsInTheConfigurationNameTheKey(t *testing.T) {
 		"tls_name: requires transport: tls":                       func(c *Config) { c.TLSName = "x" },
 		"tls_ca: requires transport: tls":                         func(c *Config) { c.TLSCA = "x" },
 		"max_refresh: 1s is less than min_refresh (2s)":           func(c *Config) { c.MaxRefresh = time.Second },
+		"names: must have 1 to 64 entries, not 65":                func(c *Config) { c.Names = slices.Repeat(c.Names, 65) },
+
 		"keep: 1s": func(c *Config) { c.Keep = time.Second },
 	} {
 		cfg := Default()
@@ -31,6 +33,9 @@ func TestErrorsInTheConfigurationNameTheKey(t *testing.T) {
 		edit(&cfg)
 		if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want it to contain %q", err, want)
+		}
+		if _, err := cfg.Source(discovery.Sidecar{}); err == nil {
+			t.Errorf("the source starts despite the error %q", want)
 		}
 	}
 }

@@ -54,7 +54,7 @@ func (s *sampler) observe(keys []string) bool {
 	sameSize := len(before) == len(keys)
 	s.sticky = max(s.sticky-1, 0)
 	switch {
-	case sameSize && dropped > 0 && back > 0:
+	case sameSize && back > 0:
 		s.sticky, s.isProven = returnedRounds, true
 		s.size = len(keys)
 	case sameSize && 4*dropped > len(keys):

@@ -30,6 +30,9 @@ type server struct {
 	asked   []string
 	dropped func() // is called for each query without a response; can be nil
 	rng     *rand.Rand
+
+	// send can be nil. It replaces the sending of a response, which has not been truncated.
+	send func(w dns.ResponseWriter, m *dns.Msg)
 }
 
 type mode int
@@ -154,6 +157,10 @@ func (s *server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	}
 	if s.noSOA {
 		m.Ns = nil
+	}
+	if s.send != nil {
+		s.send(w, m)
+		return
 	}
 	m.Truncate(size)
 	_ = w.WriteMsg(m)

@@ -86,3 +86,18 @@ func TestAFailingNameDoesNotChangeHowASoleTargetCounts(t *testing.T) {
 	d.client = failsFor{working, secondSRV}
 	wantResult(t, d, "complete", "10.0.0.1:7000 10.0.0.2:7000", "broken zone")
 }
+
+func TestASoleTargetIsOnlyAsCompleteAsItsResponses(t *testing.T) {
+	const nodes = " 10.0.0.1:1 10.0.0.2:1"
+	record, two := targetsOf(0, "b"), addressesOf(0, "10.0.0.1", "10.0.0.2")
+	wantRounds(t, map[string]roundCase{
+		"IPv6 fails": {"_a.", zone{"_a. SRV": record, "b. A": two, "b. AAAA": failure}, nil, "complete" + nodes + " failed"},
+		"one of all servers fails for the target": {
+			"_a.", zone{"_a. SRV": record, "b. A 1": two, "b. A 2": failure}, allServers, "partial" + nodes + " failed",
+		},
+		"one of all servers fails for the record": {
+			"_a.", zone{"_a. SRV 1": record, "_a. SRV 2": failure, "b. A": two}, allServers, "partial" + nodes + " failed",
+		},
+		"the record is truncated": {"_a.", zone{"_a. SRV": truncated(record), "b. A": two}, nil, "sample" + nodes},
+	})
+}
