@@ -140,6 +140,8 @@ func TestTheClusterDomainIsReadFromTheSearchList(t *testing.T) {
 	for text, want := range map[string]string{
 		"search shop.svc.k8s.example svc.k8s.example k8s.example\nnameserver 10.0.0.1\n": "k8s.example",
 		"nameserver 10.0.0.1\n": "cluster.local",
+
+		"\n# search svc.old\nsearch svc. svc.new.\n": "new",
 	} {
 		if got := clusterDomain(text); got != want {
 			t.Errorf("%q: %s", text, got)

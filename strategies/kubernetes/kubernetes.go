@@ -88,7 +88,9 @@ func (k *Kubernetes) Run(ctx context.Context, sink discovery.Sink) error {
 	if err != nil {
 		return err
 	}
-	convert := k.converter()
+	resolvConf, _ := os.ReadFile("/etc/resolv.conf") // without the file, the usual domain is used
+	addrs, _ := net.InterfaceAddrs()                 // without them, IPv4 is preferred
+	convert := k.converter(string(resolvConf), addrs)
 	r := newReporter(k, sink, namespaces, a.namespace)
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -131,11 +133,12 @@ func (k *Kubernetes) namespaces(a *api) ([]string, error) {
 	}
 }
 
-func (k *Kubernetes) converter() *converter {
-	c := &converter{cfg: &k.cfg, domain: strings.TrimSuffix(k.cfg.ClusterDomain, "."), prefer6: k.cfg.Family == auto && onlyIPv6()}
+// converter returns the converter for a machine with this resolv.conf and these addresses.
+func (k *Kubernetes) converter(resolvConf string, addrs []net.Addr) *converter {
+	c := &converter{cfg: &k.cfg, domain: strings.TrimSuffix(k.cfg.ClusterDomain, ".")}
+	c.prefer6 = k.cfg.Family == auto && onlyIPv6(addrs)
 	if c.domain == auto {
-		text, _ := os.ReadFile("/etc/resolv.conf") // without the file, the usual domain is used
-		c.domain = clusterDomain(string(text))
+		c.domain = clusterDomain(resolvConf)
 	}
 	return c
 }
@@ -157,12 +160,8 @@ func clusterDomain(resolvConf string) string {
 	return "cluster.local"
 }
 
-// onlyIPv6 reports whether this machine has IPv6 addresses and no IPv4 addresses.
-func onlyIPv6() bool {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return false
-	}
+// onlyIPv6 reports whether a machine has IPv6 addresses and no IPv4 addresses.
+func onlyIPv6(addrs []net.Addr) bool {
 	has4, has6 := false, false
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {

@@ -38,6 +38,14 @@ func (s script) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // watchScript runs a watcher until the test ends. The result shows whether its last update was free of errors.
 func watchScript(t *testing.T, s script) (isHealthy *atomic.Bool) {
+	isHealthy = &atomic.Bool{}
+	go watcherOf(t, s).run(t.Context(), func(u delegate.Update) { isHealthy.Store(u.Err == nil) })
+	synctest.Wait()
+	return isHealthy
+}
+
+// watcherOf returns a watcher whose requests go to server.
+func watcherOf(t *testing.T, server http.RoundTripper) *watcher {
 	c := Default()
 	c.Kubeconfig = writeKubeconfig(t, "server: http://localhost", "")
 	a, err := connect(&c)
@@ -45,17 +53,13 @@ func watchScript(t *testing.T, s script) (isHealthy *atomic.Bool) {
 		t.Fatal(err)
 	}
 	login := a.http.Transport.(loginTransport)
-	login.next = s
+	login.next = reportingTransport{server, a.route}
 	a.http.Transport = login
 	client, err := a.client(resources[EndpointSlices])
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &watcher{cfg: &c, client: client, namespace: "shop", convert: &converter{cfg: &c}, timeout: requestTimeout}
-	isHealthy = &atomic.Bool{}
-	go w.run(t.Context(), func(u delegate.Update) { isHealthy.Store(u.Err == nil) })
-	synctest.Wait()
-	return isHealthy
+	return &watcher{cfg: &c, client: client, namespace: "shop", convert: &converter{cfg: &c}, timeout: requestTimeout}
 }
 
 func TestALoginThatHangsIsReportedOnceItIsLateAndCanStillSucceed(t *testing.T) {
