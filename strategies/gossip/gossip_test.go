@@ -328,7 +328,8 @@ func TestAPortInUseIsAnError(t *testing.T) {
 	w := newCluster(t)
 	w.start(three[0], nil)
 	g := w.build(three[1], func(c *Config) { c.Bind = w.hub })
-	if err := g.Run(t.Context(), &recorder{}); err == nil || !strings.Contains(err.Error(), "bind") {
+	err := g.Run(t.Context(), &recorder{})
+	if err == nil || !strings.Contains(err.Error(), "its own address or port in bind") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -350,6 +351,9 @@ func TestErrorsInTheConfigurationNameTheKey(t *testing.T) {
 		edit(&cfg)
 		if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want it to contain %q", err, want)
+		}
+		if _, err := New(cfg, discovery.Sidecar{}, nil); err == nil {
+			t.Errorf("the source starts despite the error %q", want)
 		}
 	}
 }

@@ -17,3 +17,22 @@ func TestAWriteAfterTheLeaveIsNoWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyErrorsOfTheLibraryAreCountedAndByTheirCause(t *testing.T) {
+	for message, want := range map[string]string{
+		"[ERR] Decrypt packet failed":      countUndecrypted,
+		"[ERR] the state is not encrypted": countUndecrypted,
+		"[ERR] no route":                   countErrors,
+		"[WARN] no route":                  `DEBUG msg="gossip: message of the library" text="no route"`,
+		"no level":                         `DEBUG msg="gossip: message of the library" text="no level"`,
+	} {
+		var logged strings.Builder
+		library := newLibraryLog(slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelDebug})))
+
+		slog.NewLogLogger(library, slog.LevelInfo).Print(message)
+
+		if library.counters()[want] != 1 && !strings.Contains(logged.String(), want) {
+			t.Errorf("%s: got %v and %q, want %s", message, library.counters(), &logged, want)
+		}
+	}
+}

@@ -112,14 +112,21 @@ func TestOnlyDepartedSeedsAreAwaited(t *testing.T) {
 		}
 	}
 	after("another member leaves", 0, at(1, ""), at(2, "1"))
-	after("the seed leaves", 1, at(1, "1"))
+	failed := at(1, "")
+	failed.Status = serf.StatusFailed
+	after("the seed fails", 0, failed)
+	var crowd []serf.Member
+	for host := range byte(joinMax) {
+		crowd = append(crowd, at(100+host, "1"))
+	}
+	after("the seed leaves after many others", 1, append(crowd, at(1, "1"))...)
 	after("Serf forgets it", 1)
 	after("it returns", 0, at(1, ""), at(1, "1"))
 	after("a seed with another address leaves too", 2, at(1, "1"), at(3, leftAsLoneSeed))
 	join = nil
 	after("the name in join drops the first one", 1)
 	now = now.Add(2 * time.Hour)
-	after("forget_after has passed", 0)
+	after("forget_after has passed", 0, at(3, leftAsLoneSeed))
 }
 
 func TestAClosedPortOfItsMachineIsAnErrorUnlessTheNodeIsASeed(t *testing.T) {

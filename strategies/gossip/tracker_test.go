@@ -128,3 +128,42 @@ func TestTheSizeOfTagsIsLimited(t *testing.T) {
 		t.Errorf("zone without room for an address: %v", err)
 	}
 }
+
+func TestOfTwoMembersWithOneAddressTheLiveOneWinsAndThenTheGreaterName(t *testing.T) {
+	const alive, failed = serf.StatusAlive, serf.StatusFailed
+	for _, c := range []struct {
+		a, b  serf.MemberStatus
+		want  string
+		alive int
+	}{{alive, failed, "a", 1}, {alive, alive, "b", 1}, {failed, failed, "b", 0}} {
+		a, b := newMember("a", "10.0.0.1:1", c.a), newMember("b", "10.0.0.1:1", c.b)
+		for _, members := range [][]serf.Member{{a, b}, {b, a}} {
+			got := (&tracker{mark: shopMark, known: map[string]known{}}).compare(time.Now(), 1, members)
+			if got.all[0].Host != c.want || got.members != 1 || got.alive != c.alive {
+				t.Errorf("%+v: got %+v", c, got)
+			}
+		}
+	}
+}
+
+func TestOnlySomeSkippedMembersAreShownAndNoneThatHasLeft(t *testing.T) {
+	members := append([]serf.Member{{Name: "left", Status: serf.StatusLeft}}, make([]serf.Member, skippedMax+1)...)
+
+	got := (&tracker{}).compare(time.Now(), 1, members).skipped
+
+	if len(got) != skippedMax || got[0].What == "left" {
+		t.Errorf("%d are shown, the first is %v", len(got), got[0])
+	}
+}
+
+func TestTheIDAndTheZoneBecomeLabelsIfTheNodeHasThem(t *testing.T) {
+	addrs := []string{"10.0.0.1:1"}
+	for want, self := range map[string]discovery.Sidecar{
+		"4 map[node_id:a zone:z]": {ID: "a", Zone: "z"}, "3 map[node_id:a]": {ID: "a"}, "0 map[]": {Zone: "z"},
+	} {
+		tags, err := newTags(shopMark, self, addrs)
+		if got := fmt.Sprint(len(tags), candidate(serf.Member{Tags: tags}, addrs).Labels); got != want || err != nil {
+			t.Errorf("got %s (%v), want these tags and labels: %s", got, err, want)
+		}
+	}
+}
