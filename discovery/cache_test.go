@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -71,6 +72,9 @@ func TestACacheFileThatCannotBeWrittenIsReported(t *testing.T) {
 		if r.Snapshot().Cache.Degraded != "" {
 			t.Error("the error is still there although the file can be written")
 		}
+		if got := r.logged("can be written again"); got != 1 {
+			t.Errorf("the end of the error is logged %d times, want once", got)
+		}
 		if left, _ := filepath.Glob(filepath.Join(dir, "*.tmp")); len(left) != 0 {
 			t.Errorf("temporary files are left: %v", left)
 		}
@@ -116,5 +120,85 @@ func TestTheCacheFileIsLimited(t *testing.T) {
 	}
 	if n := len(f.r.liveMembers(cacheMax)); n != cacheMax {
 		t.Errorf("%d members, want %d", n, cacheMax)
+	}
+}
+
+func TestOnlyACacheFileThatExistsAndCannotBeUsedCausesAWarning(t *testing.T) {
+	for name, c := range map[string]struct{ text, cause string }{
+		"missing":         {},
+		"invalid":         {"{", "parse:"},
+		"a later version": {`{"version":2,"peers":[["10.0.0.2:1"]]}`, "unsupported version 2"},
+		"too large":       {strings.Repeat(" ", cacheBytesMax+1), "is longer than"},
+	} {
+		path := filepath.Join(t.TempDir(), "peers.json")
+		if c.text != "" {
+			writeFile(t, path, []byte(c.text))
+		}
+		bubble(t, func(t *testing.T) {
+			r := run(t, func(c *Config) { c.CacheFile = path })
+
+			hasWarned := r.logged("cannot read discovery.cache_file") == 1
+			if hasWarned != (c.cause != "") || r.logged(c.cause) == 0 || len(r.Snapshot().Candidates) > 0 {
+				t.Errorf("%s: want no candidate and the cause %q, but the log is %q", name, c.cause, &r.log)
+			}
+		})
+	}
+}
+
+func writeFile(t *testing.T, path string, data []byte) {
+	t.Helper()
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOnlyTheFirstMembersOfALongCacheFileAreRead(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "peers.json")
+	writeFile(t, path, []byte(`{"version":1,"peers":[`+strings.Repeat("[],", cacheMax)+"[]]}"))
+
+	if peers, err := readCache(path); err != nil || len(peers) != cacheMax {
+		t.Errorf("got %d members, %v, want %d", len(peers), err, cacheMax)
+	}
+}
+
+func TestTheCacheFileIsWrittenSoonAndThenAfterChangesTwiceAMinute(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "peers.json")
+	bubble(t, func(t *testing.T) {
+		r := run(t, func(c *Config) { c.CacheFile = path })
+		wantWritten := func(after time.Duration, want bool) {
+			t.Helper()
+			wait(after)
+			if isWritten := os.Remove(path) == nil; isWritten != want {
+				t.Errorf("after %v more, written is %t", after, isWritten)
+			}
+		}
+
+		r.Up("node-a", []string{addr("a")})
+		wantWritten(5*time.Second, true)
+		r.Up("node-b", []string{addr("b")})
+		wantWritten(29*time.Second, false)
+		wantWritten(time.Second, true)
+		wantWritten(time.Minute, false)
+
+		if got := r.logged("cache_file"); got > 0 {
+			t.Errorf("writes that succeed are logged %d times", got)
+		}
+	})
+}
+
+func TestEachNodeSavesItsOwnChoiceOfTheMembersWithAddresses(t *testing.T) {
+	choice := func(self string) string {
+		f := newFixture(t)
+		f.r.cfg.Self = self
+		f.up("a b c d e f g h i j k l m n o p")
+		f.r.up("node-without", nil)
+		if got := len(f.r.liveMembers(cacheMax)); got != 16 {
+			t.Errorf("%d members are saved, want the 16 with an address", got)
+		}
+		return fmt.Sprint(f.r.liveMembers(8))
+	}
+
+	if first := choice("x"); first != choice("x") || first == choice("y") {
+		t.Error("want the same choice each time on one node, and another one on another node")
 	}
 }

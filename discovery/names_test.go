@@ -2,8 +2,12 @@ package discovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -121,4 +125,204 @@ func TestNamesResolveWhileTheFirstNameServerIsDown(t *testing.T) {
 			}
 		})
 	}
+}
+
+// fakeNames is a name server. A name that it lacks is not found.
+type fakeNames struct {
+	mu      sync.Mutex // guards the rest
+	answers map[string]string
+	asked   []string
+}
+
+func (f *fakeNames) lookup(_ context.Context, host string) (ips []netip.Addr, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.asked = append(f.asked, host)
+	answer, exists := f.answers[host]
+	switch {
+	case !exists:
+		return nil, Classed(NotFound, "no such host")
+	case answer == "fails":
+		return nil, errors.New("SERVFAIL")
+	}
+	for ip := range strings.FieldsSeq(answer) {
+		ips = append(ips, netip.MustParseAddr(ip))
+	}
+	return ips, nil
+}
+
+func entriesOf(addrs string) (entries []Entry) {
+	for a := range strings.FieldsSeq(addrs) {
+		entries = append(entries, Entry{Addr: a})
+	}
+	return entries
+}
+
+func TestTheKindOfARoundDependsOnItsListAndOnWhatResolves(t *testing.T) {
+	server := &fakeNames{answers: map[string]string{"a": "10.0.0.1", "empty": "", "broken": "fails"}}
+	for _, c := range []struct {
+		list     string
+		complete bool
+		want     string
+	}{
+		{"", true, "discovery.Complete, <nil>"},
+		{"a:1", false, "discovery.Partial, <nil>"},
+		{"a:1 empty:1 broken:1", true, "discovery.Complete, resolve empty: no such host"},
+		{"broken:1", false, "<nil>, resolve broken: SERVFAIL"},
+		{"broken:1", true, "<nil>, resolve broken: SERVFAIL, with 1 entry"},
+	} {
+		r := NewNames(server.lookup).Round(t.Context(), entriesOf(c.list), c.complete)
+
+		got := fmt.Sprintf("%T, %v", r.Seen, r.Err)
+		if list, ok := errors.AsType[*unresolvedError](r.Err); ok {
+			got += fmt.Sprintf(", with %d entry", len(list.hosts))
+		}
+		if got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestARoundHasEachValidNameAndAddressOnce(t *testing.T) {
+	server := &fakeNames{answers: map[string]string{"a": "10.0.0.2 10.0.0.1 ::ffff:10.0.0.2"}}
+
+	r := NewNames(server.lookup).Round(t.Context(), entriesOf("a:1 A.:1 nonsense 0.0.0.0:1"), true)
+
+	list, _ := r.Seen.(Complete) // any other result has no entries
+	want := []HostEntry{{Name: "a:1", Keys: []string{"10.0.0.1:1", "10.0.0.2:1"}}}
+	if r.Err != nil || len(list.Candidates) != 2 || !slices.EqualFunc(list.Hosts, want, HostEntry.equal) {
+		t.Errorf("got %+v, want two candidates and the entries %v", r, want)
+	}
+}
+
+func TestANameThatLeavesTheListLosesItsLastAddresses(t *testing.T) {
+	server := &fakeNames{answers: map[string]string{"a": "10.0.0.1"}}
+	names := NewNames(server.lookup)
+	names.Round(t.Context(), entriesOf("a:1"), true)
+	names.Round(t.Context(), nil, true)
+	clear(server.answers)
+
+	if got, _ := names.Candidates(t.Context(), entriesOf("a:1")); len(got) > 0 {
+		t.Errorf("got %v from before the name has left", got)
+	}
+}
+
+func TestAnAbsoluteNameIsAskedWithoutItsDotOnlyIfItIsNotFound(t *testing.T) {
+	for _, c := range []struct {
+		entries []Entry
+		want    string
+	}{
+		{entriesOf("a:1"), "a"},
+		{entriesOf("a.:1 a:2"), "a."},
+		{[]Entry{{Addr: "a:1", Absolute: true}}, "a."},
+		{entriesOf("broken.:1"), "broken."},
+		{entriesOf("short.:1"), "short. short"},
+	} {
+		server := &fakeNames{answers: map[string]string{"a.": "10.0.0.1", "broken.": "fails"}}
+
+		NewNames(server.lookup).Round(t.Context(), c.entries, true)
+
+		if got := strings.Join(server.asked, " "); got != c.want {
+			t.Errorf("%v: asked for %q, want %q", c.entries, got, c.want)
+		}
+	}
+}
+
+func TestNamesUseTheResolverOfTheSystemByDefault(t *testing.T) {
+	got, err := NewNames(nil).lookup(t.Context(), "127.0.0.1") // it needs no name server
+	if err != nil || len(got) != 1 || !got[0].IsLoopback() {
+		t.Errorf("got %v, %v, want the address itself", got, err)
+	}
+}
+
+// slowNames returns Names whose lookups take a time that the test can change, and then have an error or an address.
+func slowNames(takes *atomic.Int64, err error) *Names {
+	return NewNames(func(ctx context.Context, _ string) ([]netip.Addr, error) {
+		select {
+		case <-time.After(time.Duration(takes.Load())):
+		case <-ctx.Done():
+		}
+		return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, err
+	})
+}
+
+func TestARoundWaitsFiveSecondsForANameUnlessItsLastLookupHasTimedOut(t *testing.T) {
+	for name, c := range map[string]struct {
+		err  error
+		want time.Duration
+	}{
+		"after a success": {nil, nameTimeout},
+		"after a failure": {errors.New("SERVFAIL"), nameTimeout},
+		"after a timeout": {context.DeadlineExceeded, silentWait},
+	} {
+		bubble(t, func(t *testing.T) {
+			var takes atomic.Int64
+			names := slowNames(&takes, c.err)
+			names.Round(t.Context(), entriesOf("a:1"), true)
+			takes.Store(int64(hour))
+			began := time.Now()
+
+			names.Round(t.Context(), entriesOf("a:1"), true)
+
+			if took := time.Since(began); took != c.want {
+				t.Errorf("%s: the round took %v, want %v", name, took, c.want)
+			}
+		})
+	}
+}
+
+func TestASilentNameIsAskedAgainUnlessItsLookupHasSucceededQuickly(t *testing.T) {
+	for name, c := range map[string]struct {
+		takes time.Duration
+		err   error
+		want  int32
+	}{
+		"a quick success": {time.Second, nil, 2},
+		"a slow success":  {2 * nameTimeout, nil, 3},
+		"a quick failure": {time.Second, errors.New("SERVFAIL"), 3},
+	} {
+		bubble(t, func(t *testing.T) {
+			var lookups atomic.Int32
+			names := NewNames(func(context.Context, string) ([]netip.Addr, error) {
+				if n := lookups.Add(1); n != 2 {
+					return nil, context.DeadlineExceeded
+				}
+				time.Sleep(c.takes) // fake time
+				return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, c.err
+			})
+
+			for range 3 {
+				names.Round(t.Context(), entriesOf("a:1"), true)
+				wait(time.Minute)
+			}
+
+			if got := lookups.Load(); got != c.want {
+				t.Errorf("after %s: got %d lookups, want %d", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestTheLookupsOfARoundAndThoseInTheBackgroundAreLimited(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var takes atomic.Int64
+		names := slowNames(&takes, nil)
+		var entries []Entry
+		for n := range silentMax + namesAtATime {
+			entries = append(entries, Entry{Addr: fmt.Sprint("name-", n, ":1")})
+		}
+		names.Round(t.Context(), entries, true)
+		if len(names.silent) > 0 {
+			t.Errorf("%d quick names use up the places in the background", len(names.silent))
+		}
+		takes.Store(int64(hour))
+		began := time.Now()
+
+		names.Round(t.Context(), entries, true)
+
+		want := time.Duration(len(entries)/namesAtATime) * nameTimeout
+		if took := time.Since(began); took != want || len(names.silent) != silentMax {
+			t.Errorf("the round took %v and left %d names, want %v and %d", took, len(names.silent), want, silentMax)
+		}
+	})
 }

@@ -3,6 +3,8 @@ package discovery
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
 // polled is a Poll that records when its queries began.
@@ -274,6 +278,13 @@ func TestErrorsHaveClasses(t *testing.T) {
 		{context.DeadlineExceeded, Timeout},
 		{errors.Join(errors.New("x"), Classed(Auth, "403")), Auth},
 		{statErr, Unavailable},
+		{userfile.Errorf("peers", 1, "no address"), Misconfigured},
+		{&net.DNSError{IsNotFound: true}, NotFound},
+		{&net.DNSError{IsTimeout: true}, Timeout},
+		{&net.DNSError{}, Unavailable},
+		{errors.Join(&net.DNSError{}, context.DeadlineExceeded), Timeout},
+		{fs.ErrNotExist, NotFound},
+		{fs.ErrPermission, Auth},
 	} {
 		if got := ClassOf(tt.err); got != tt.want {
 			t.Errorf("%v is %v, want %v", tt.err, got, tt.want)
@@ -283,5 +294,71 @@ func TestErrorsHaveClasses(t *testing.T) {
 		if c.String() == "" {
 			t.Errorf("class %d has no name", c)
 		}
+	}
+}
+
+func TestAFailedNameIsRetriedLikeAFailureButNeverDelaysItsList(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const s = time.Second
+		p := startPoll(t, 2*s, 0, 0)
+		failure := errors.New("SERVFAIL")
+		p.returns(Round{Seen: Complete{LookupErr: failure}, Err: failure}, 0)
+
+		wait(time.Minute)
+
+		p.wantIntervals(t, 1, backoffFirst, 2*backoffFirst, 2*s, 2*s, 2*s)
+	})
+}
+
+func TestAPauseDelaysEachQueryForAtMostAnHour(t *testing.T) {
+	for pause, want := range map[time.Duration]time.Duration{10 * time.Minute: 10 * time.Minute, 9 * hour: hour} {
+		bubble(t, func(t *testing.T) {
+			p := startPoll(t, time.Minute, 0, 0)
+			p.returns(Round{Pause: pause}, 0)
+
+			wait(2*time.Minute + want)
+			p.Refresh()
+			wait(want)
+
+			p.wantIntervals(t, 1, want, want)
+		})
+	}
+}
+
+func TestARequestDoesNotDelayAQueryThatIsDueEarlier(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startPoll(t, queryGap/2, 0, 0)
+
+		p.Refresh()
+		wait(queryGap)
+
+		p.wantIntervals(t, 0, queryGap/2)
+	})
+}
+
+func TestAPollThatIsStoppedReportsAndQueriesNothingMore(t *testing.T) {
+	for _, takes := range []time.Duration{0, time.Minute} {
+		bubble(t, func(t *testing.T) {
+			queries := 0
+			p := NewPoll(hour, 0, 0, func(ctx context.Context) Round {
+				queries++
+				time.Sleep(takes) // fake time
+				return Round{Err: ctx.Err()}
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			report := &firstReport{stop: cancel}
+
+			if err := p.Run(ctx, report); err != nil || report.err != nil || queries != 1 {
+				t.Errorf("got %v, the failure %v and %d queries, want only one query", err, report.err, queries)
+			}
+		})
+	}
+}
+
+func TestTheZeroBackoffIsReadyToUse(t *testing.T) {
+	var b Backoff
+	if got := b.Next(); got < backoffFirst*8/10 || got > backoffFirst*12/10 {
+		t.Errorf("the first delay is %v, want %v ± 20 %%", got, backoffFirst)
 	}
 }
