@@ -202,3 +202,12 @@ func TestEachNodeSavesItsOwnChoiceOfTheMembersWithAddresses(t *testing.T) {
 		t.Error("want the same choice each time on one node, and another one on another node")
 	}
 }
+
+func TestAFileIsReadWithoutItsByteOrderMark(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "peers")
+	writeFile(t, path, []byte("\ufeffa"))
+
+	if got, err := ReadFile(path, 10); err != nil || string(got) != "a" {
+		t.Errorf("got %q, %v, want a", got, err)
+	}
+}

@@ -216,3 +216,24 @@ func TestTheEvidenceContainsEachSourceWithItsTimes(t *testing.T) {
 		t.Errorf("%d listed, want 2", n)
 	}
 }
+
+func TestAConnectionThatFailsKeepsItsErrorEvenIfItHasReachedThisNode(t *testing.T) {
+	f := newFixture(t, sourceWith(""))
+	f.complete(0, "a")
+	reset := Classed(Unavailable, "connection reset")
+
+	f.r.dialed(f.now, addr("a"), "self", reset, 0)
+
+	if got := f.r.snapshot(f.now).Candidates[0].DialErr; !errors.Is(got, reset) {
+		t.Errorf("got %v, want %v", got, reset)
+	}
+}
+
+func TestCandidatesWithoutANodeAreNoRivals(t *testing.T) {
+	f := newFixture(t, sourceWith(""))
+	f.complete(0, "a b")
+
+	if got := f.r.rivals(f.r.uncompared(f.now).Candidates); len(got) > 0 {
+		t.Errorf("a shared snapshot would rank %d candidates, want none", len(got))
+	}
+}

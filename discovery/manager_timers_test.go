@@ -218,3 +218,39 @@ func TestASnapshotSharesNoDataWithTheManager(t *testing.T) {
 		t.Errorf("the next snapshot is %s, want %s", got, want)
 	}
 }
+
+func TestTheLocalAddressIsRecognizedInAnySpelling(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newScript()
+		r := run(t, func(c *Config) { c.SelfAddrs = []string{"[::ffff:10.0.0.1]:7827"} }, s.source("one"))
+
+		s.observe(Complete{Candidates: hosts(1)})
+
+		if got := r.Snapshot().Candidates[0].Use; got != UseSelf {
+			t.Errorf("its use is %s, want self", got)
+		}
+	})
+}
+
+// All nodes can be in trouble at once, and must not act at the same moments then.
+func TestTheQueriesOfAnIsolatedNodeAndItsDelaysAfterFailuresVary(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newScript()
+		r := run(t, noJitter, s.source("one"))
+		s.observe(Complete{Candidates: peers("a b")})
+
+		r.Dialed(addr("a"), "", errors.New("refused"))
+		r.Dialed(addr("b"), "", errors.New("refused"))
+		if items := r.Inventory().Items; items[0].DialAt.Equal(items[1].DialAt) {
+			t.Errorf("both contacts are dialed again at %v", items[0].DialAt)
+		}
+
+		r.Isolated(true)
+		wait(0)
+		r.Manager.mu.Lock()
+		defer r.Manager.mu.Unlock()
+		if time.Until(r.refreshAt) == isolatedRefresh {
+			t.Errorf("the next query begins after exactly %v", isolatedRefresh)
+		}
+	})
+}

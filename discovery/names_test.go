@@ -326,3 +326,41 @@ func TestTheLookupsOfARoundAndThoseInTheBackgroundAreLimited(t *testing.T) {
 		}
 	})
 }
+
+func TestALookupInTheBackgroundEndsAfterAMinute(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var hasEnded atomic.Bool
+		names := NewNames(func(ctx context.Context, _ string) ([]netip.Addr, error) {
+			<-ctx.Done()
+			hasEnded.Store(true)
+			return nil, ctx.Err()
+		})
+
+		names.Round(t.Context(), entriesOf("a:1"), true)
+		wait(time.Minute - nameTimeout)
+
+		if !hasEnded.Load() {
+			t.Error("the lookup still holds its sockets")
+		}
+	})
+}
+
+func TestARoundEndsWithItsContextEvenIfALookupDoesNot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		release := make(chan struct{})
+		defer close(release)
+		names := NewNames(func(context.Context, string) ([]netip.Addr, error) {
+			<-release
+			return nil, nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began := time.Now()
+
+		names.Round(ctx, entriesOf("a:1"), true)
+
+		if took := time.Since(began); took != time.Second {
+			t.Errorf("the round took %v, want 1s", took)
+		}
+	})
+}

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/chance"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 )
 
@@ -356,9 +357,13 @@ func TestAPollThatIsStoppedReportsAndQueriesNothingMore(t *testing.T) {
 	}
 }
 
-func TestTheZeroBackoffIsReadyToUse(t *testing.T) {
-	var b Backoff
+func TestABackoffHasJitterAndNeedsNoGenerator(t *testing.T) {
+	var b, other Backoff
 	if got := b.Next(); got < backoffFirst*8/10 || got > backoffFirst*12/10 {
 		t.Errorf("the first delay is %v, want %v ± 20 %%", got, backoffFirst)
+	}
+	other.random = chance.New(1, "test").Rand()
+	if other.Next() == backoffFirst || Jitter(hour) == hour {
+		t.Error("a delay has no jitter")
 	}
 }

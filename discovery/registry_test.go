@@ -413,3 +413,21 @@ func TestSeveralErrorsOfASourceAreOneLine(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestASourceThatWorksHidesNoNodes(t *testing.T) {
+	if (Snapshot{}).MayHideNodes(Health{State: StateOK}) {
+		t.Error("a source without a failure may hide nodes")
+	}
+}
+
+func TestAnAddressThatAKeyKeepsIsNotRememberedAsDropped(t *testing.T) {
+	f := newFixture(t, sourceWith(""))
+
+	for _, other := range []string{"old", "new"} {
+		f.r.observe(f.now, 0, Partial{Candidates: []Candidate{{Key: "a", Addrs: []string{addr("a"), addr(other)}}}})
+	}
+
+	if _, isDropped := f.r.dropped[addr("a")]; isDropped || len(f.r.dropped) != 1 {
+		t.Errorf("the dropped addresses are %v, want only %s", f.r.dropped, addr("old"))
+	}
+}

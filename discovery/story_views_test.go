@@ -12,6 +12,7 @@ func (s *story) show(view string, args []string) {
 	m := s.m
 	views := map[string]func() []string{
 		"contacts":  func() []string { return slices.Sorted(slices.Values(s.contacts())) },
+		"order":     s.contacts,
 		"first":     func() []string { return s.contacts()[:1] },
 		"last":      func() []string { return s.contacts()[len(s.contacts())-1:] },
 		"uses":      func() []string { return describe(m.Snapshot().Candidates, useOf) },
@@ -94,7 +95,7 @@ func (s *story) awaited() []string {
 
 func (s *story) item(i Item) string {
 	return sentence(placeOf(i.Key, i.Addrs), when(i.Withdrawn, "withdrawn"), when(!i.Listed && !i.Withdrawn, "perhaps"),
-		when(i.Withdrawn && !i.WithdrawnAt.IsZero(), "at ", s.time(i.WithdrawnAt)),
+		when(!i.WithdrawnAt.IsZero(), "(dropped at ", s.time(i.WithdrawnAt), ")"),
 		when(i.Reached != "", "reached ", i.Reached))
 }
 

@@ -73,3 +73,14 @@ func TestAValidationHasOnlyTheChecksThatFail(t *testing.T) {
 		t.Errorf("got %v, want wrong 1", err)
 	}
 }
+
+func TestASuspiciousResultIsAppliedEachTimeBecauseItNeedsConfirmations(t *testing.T) {
+	f := newFixture(t, sourceWith(""))
+	f.up("a b c d")
+	f.complete(0, "a b c d")
+	f.complete(0, "a")
+
+	if f.r.repeat(f.now, 0, Complete{Candidates: peers("a")}) {
+		t.Error("the result was only counted")
+	}
+}
