@@ -25,7 +25,7 @@ func (m *Manager) RefreshLostSeeds() {
 // lostSeeds returns the numbers of those sources.
 func (r *registry) lostSeeds(now time.Time) (sources []int) {
 	for n, s := range r.sources {
-		if s.selfOptional && !s.isCache && r.hasLostSeeds(now, n) {
+		if s.selfOptional && r.hasLostSeeds(now, n) {
 			sources = append(sources, n)
 		}
 	}

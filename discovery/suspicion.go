@@ -19,7 +19,7 @@ type suspicion struct {
 	since     time.Time
 	last      time.Time // last confirmation
 	confirmed int
-	queryAt   time.Time // when to query the source again
+	queryAt   time.Time // when to query the source again; zero without a suspicion
 }
 
 // withdrawMissing withdraws the candidates that are missing from a complete result. If the result is suspicious, it does so only

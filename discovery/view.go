@@ -161,7 +161,6 @@ func (r *registry) pair(own, other []*record, now time.Time) (second []*record) 
 			return nil
 		}
 	}
-	slices.SortFunc(second, func(a, b *record) int { return strings.Compare(a.key, b.key) })
 	return second[:min(len(second), max(unpaired, 0))]
 }
 

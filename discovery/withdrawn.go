@@ -120,7 +120,7 @@ func (r *registry) listsAllMembers(source int) bool {
 			return false
 		})
 	}
-	if s := r.sources[source]; s.isCache || s.selfOptional || !s.failingSince.IsZero() || !listed(r.cfg.SelfAddrs) {
+	if s := r.sources[source]; s.selfOptional || !s.failingSince.IsZero() || !listed(r.cfg.SelfAddrs) {
 		return false
 	}
 	for _, addrs := range r.members {
