@@ -24,7 +24,8 @@ func TestLookReturnsTheFirstResultAndTheFirstFailure(t *testing.T) {
 			return nil
 		}))
 
-		if found.Kind != kind || !slices.EqualFunc(found.Candidates, peers("a"), Candidate.Equal) || !errors.Is(err, failure) {
+		isFirst := found.Kind == kind && slices.EqualFunc(found.Candidates, peers("a"), Candidate.Equal)
+		if !isFirst || !errors.Is(err, failure) {
 			t.Errorf("%s: found %+v, %v", kind, found, err)
 		}
 	}

@@ -75,7 +75,7 @@ func TestCastsThatWaitForOneNodeDoNotDelayACastToAnother(t *testing.T) {
 	})
 }
 
-// No result of a plain abcast shows who has missed it, so the recovery must be told that it was sent.
+// No result of a plain abcast shows which instance has missed it, so the sender reports it to the recovery.
 func TestAnInstanceThatWasAwayDuringAPlainAbcastIsRecovered(t *testing.T) {
 	withCaches(t, func(_ *testing.T, c *caches) {
 		c.Node(3).Stop()
