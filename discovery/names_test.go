@@ -287,7 +287,7 @@ func TestASilentNameIsAskedAgainUnlessItsLookupHasSucceededQuickly(t *testing.T)
 				if n := lookups.Add(1); n != 2 {
 					return nil, context.DeadlineExceeded
 				}
-				time.Sleep(c.takes) // fake time
+				<-time.After(c.takes)
 				return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, c.err
 			})
 
