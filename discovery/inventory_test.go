@@ -122,14 +122,19 @@ func TestCallsBackOffFromACostlySourceThatConfirmsItsList(t *testing.T) {
 				t.Errorf("%s: the sources had %v queries in %d s, want %d and %d", when, queries, seconds, costly, cheap)
 			}
 		}
-		for event, cause := range map[string]func(){
-			"a member drains":  m.RefreshInventory,
-			"a member is down": func() { m.Down("a"); m.Refresh() },
-			"a new address":    func() { listed++; m.Refresh() },
+		// The first result has a new address in any case, so another event must not come first.
+		for _, event := range []struct {
+			name  string
+			cause func()
+		}{
+			{"the first result", m.Refresh},
+			{"a member drains", m.RefreshInventory},
+			{"a member is down", func() { m.Down("a"); m.Refresh() }},
+			{"a new address", func() { listed++; m.Refresh() }},
 		} {
-			cause()
-			want("after "+event, m.ConfirmMissing, 12, 4, 8) // after 1.5, 3, 6 and 12 s
-			want("long after "+event, m.ConfirmMissing, 30, 3, 20)
+			event.cause()
+			want("after "+event.name, m.ConfirmMissing, 12, 4, 8) // after 1.5, 3, 6 and 12 s
+			want("long after "+event.name, m.ConfirmMissing, 30, 3, 20)
 		}
 		want("for the decision to forget a member", m.Confirm, 3, 2, 2)
 	})
