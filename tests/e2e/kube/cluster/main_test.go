@@ -50,7 +50,7 @@ func run(m *testing.M) (code int, err error) {
 		}
 	}
 	return nodes.Main(prepare, func() int {
-		images := []string{built("starling.tar"), built("app.tar"), built("hello.tar")}
+		images := []string{built("starling.tar"), built("app.tar"), built("hello.tar"), built("shop.tar")}
 		if it, err = nodes.Start(context.Background(), 3, built("app"), images, os.Stderr); err != nil {
 			fmt.Fprintln(os.Stderr, "start a cluster:", err)
 			return 1
@@ -105,22 +105,24 @@ func prepare(ctx context.Context) error {
 		return err
 	}
 	app := nodes.Image{Ref: appImage, Program: built("app"), Entrypoint: []string{"/app"}}
-	err = errors.Join(os.WriteFile(built(imageFile), out, 0o600), app.Write(built("app.tar")), buildHello(ctx, root))
+	err = errors.Join(os.WriteFile(built(imageFile), out, 0o600), app.Write(built("app.tar")),
+		buildExample(ctx, root, "hello"), buildExample(ctx, root, "shop"))
 	fmt.Printf("programs and images are built after %v\n", time.Since(began).Round(100*time.Millisecond))
 	return err
 }
 
-// buildHello writes the image that the chart's README builds with Docker.
-func buildHello(ctx context.Context, repository string) error {
-	c := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", built("hello"), "./examples/hello")
+// buildExample writes the image NAME:1 with a program from examples, as the chart's README does with Docker.
+func buildExample(ctx context.Context, repository, name string) error {
+	c := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", built(name), "./examples/"+name)
 	c.Dir = repository
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("build hello: %w: %s", err, out)
+		return fmt.Errorf("build %s: %w: %s", name, err, out)
 	}
 	registry, _, _ := strings.Cut(appImage, "/")
-	image := nodes.Image{Ref: registry + "/library/hello:1", Program: built("hello"), Entrypoint: []string{"/hello"}}
-	return image.Write(built("hello.tar"))
+	ref := registry + "/library/" + name + ":1"
+	image := nodes.Image{Ref: ref, Program: built(name), Entrypoint: []string{"/" + name}}
+	return image.Write(built(name + ".tar"))
 }
 
 // root returns the root directory of the repository.
