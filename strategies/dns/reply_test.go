@@ -33,6 +33,8 @@ func TestOnlyTheRecordsThatAnswerTheQueryCount(t *testing.T) {
 	}{
 		"another type":         {answer: records(own, "a. 30 AAAA fd00::1"), want: "[10.0.0.1] 30s"},
 		"another name":         {answer: records(own, "b. 30 A 10.0.0.2"), want: "[10.0.0.1] 30s"},
+		"upper case":           {answer: records("A. 5 CNAME b.", "B. 30 A 10.0.0.1"), want: "[10.0.0.1] 5s"},
+		"a loop of aliases":    {answer: records(alias, "b. 5 CNAME a."), want: "[] 0s"},
 		"another name's alias": {answer: records(own, "b. 30 CNAME c."), want: "[10.0.0.1] 30s"},
 		"additional records":   {answer: records(own), extra: records("ns. 1 A 10.0.0.2"), want: "[10.0.0.1] 30s"},
 		"shortest TTL": {
@@ -55,6 +57,14 @@ func TestOnlyTheRecordsThatAnswerTheQueryCount(t *testing.T) {
 		if got := strings.TrimSpace(fmt.Sprint(a.addrs, " ", a.ttl, " ", a.alias)); got != c.want || err != nil {
 			t.Errorf("%s: got %s (%v), want %s", name, got, err, c.want)
 		}
+	}
+}
+
+func TestAResponseMayChangeTheCaseOfTheNameAndMapAnIPv4Address(t *testing.T) {
+	m := new(dns.Msg).SetQuestion("A.", dns.TypeAAAA)
+	m.Answer = records("A. 30 AAAA ::ffff:10.0.0.1")
+	if a, err := read(m, "a.", kindAAAA); fmt.Sprint(a.addrs) != "[10.0.0.1]" {
+		t.Errorf("got %v (%v), want the IPv4 address", a.addrs, err)
 	}
 }
 

@@ -85,7 +85,7 @@ func TestAMissingCAFileIsAnError(t *testing.T) {
 }
 
 func TestNamesAreTriedInTheOrderOfTheResolver(t *testing.T) {
-	r := resolver{ndots: 1, search: []string{"shop", strings.Repeat("too-long.", 29)}}
+	r := resolver{ndots: 1, search: []string{".shop.", strings.Repeat("too-long.", 29)}}
 	for name, want := range map[string][]string{"a": {"a.shop.", "a."}, "a.b": {"a.b.", "a.b.shop."}, "a.": {"a."}} {
 		if got := r.names(name); !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", name, got, want)

@@ -55,6 +55,21 @@ func TestAFailedJoinIsRetriedSoonAndAtLeastAtRejoinEvery(t *testing.T) {
 	}
 }
 
+func TestAMissingSeedIsContactedAtRejoinEvery(t *testing.T) {
+	inNetwork(t, func(t *testing.T, n *network) {
+		n.create(1)
+		m := n.start(2, joining(1, 3), func(g *Gossip) { g.cfg.RejoinEvery = 10 * time.Second })
+		pass(checkEvery)
+		m.take(&m.dials)
+
+		pass(time.Minute)
+
+		if tries := len(m.take(&m.dials)); tries < 4 || tries > 8 {
+			t.Errorf("%d attempts in a minute, want about 6", tries)
+		}
+	})
+}
+
 func TestRefreshContactsTheMissingSeedsAtMostOnceASecond(t *testing.T) {
 	inNetwork(t, func(t *testing.T, n *network) {
 		n.create(1)

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -312,4 +313,23 @@ func TestATransportIgnoresEmptyPacketsAndEndsAlthoughTheLibraryDoesNotRead(t *te
 		defer tr.mu.Unlock()
 		return fmt.Sprint(len(tr.open))
 	}, is("2"))
+}
+
+// exhausted is a listener of a process that has no file descriptors left.
+type exhausted struct{ net.Listener }
+
+func (exhausted) Accept() (net.Conn, error) { return nil, syscall.EMFILE }
+
+func TestAPortThatCannotAcceptIsLoggedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+
+		(&transport{ctx: ctx, tcp: exhausted{}, log: slog.New(slog.NewTextHandler(&log, nil))}).accept()
+
+		if strings.Count(log.String(), "retrying") != 1 {
+			t.Errorf("the log is %q", &log)
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime"
+	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 )
 
@@ -108,12 +109,27 @@ func TestRequestsUseTheFilesNextToTheKubeconfigAndNameTheSidecar(t *testing.T) {
 
 		r := <-requests
 		got := strings.Join([]string{r.URL.Path, r.UserAgent(), r.Header.Get("Authorization"), r.Header.Get("Accept")}, " ")
-		if want := path + resource + " starling Bearer old " + runtime.ContentTypeProtobuf + ",application/json"; got != want {
+		want := path + resource + " starling Bearer old " + runtime.ContentTypeProtobuf + ",application/json"
+		if got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 		if qps := client.GetRateLimiter().QPS(); qps != 7 || a.config.WarningHandler != (rest.NoWarnings{}) {
 			t.Errorf("%v requests per second, and warnings go to %v", qps, a.config.WarningHandler)
 		}
+	}
+}
+
+func TestAHandshakeAndTheHeaderOfAResponseHaveTimeouts(t *testing.T) {
+	a, _ := mustConnect(t, sourceFor(t, "server: https://localhost:1").cfg, Pods)
+	next := a.http.Transport
+	for wrapper, ok := next.(utilnet.RoundTripperWrapper); ok; wrapper, ok = next.(utilnet.RoundTripperWrapper) {
+		next = wrapper.WrappedRoundTripper()
+	}
+
+	got := next.(*http.Transport)
+
+	if got.TLSHandshakeTimeout != connectTimeout || got.ResponseHeaderTimeout != requestTimeout {
+		t.Errorf("the timeouts are %v and %v", got.TLSHandshakeTimeout, got.ResponseHeaderTimeout)
 	}
 }
 

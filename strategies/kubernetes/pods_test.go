@@ -59,6 +59,13 @@ func TestWhatAnEndpointNeedsToBeUsed(t *testing.T) {
 			s.Endpoints[0].TargetRef.Kind = "Node"
 			s.Endpoints[0].Conditions.Terminating = new(true)
 		},
+		"10.5.0.1:7827": func(s *slice) {
+			s.Ports[1].Protocol = nil
+			s.Endpoints[0].Addresses = []string{"::ffff:10.5.0.1"}
+		},
+		"(shop/cart-10.5.0.1: the pod is not ready)": func(s *slice) { // an old API server has no condition serving
+			s.Endpoints[0].Conditions = discoveryv1.EndpointConditions{Ready: new(false)}
+		},
 		"": func(s *slice) {
 			s.AddressType = discoveryv1.AddressTypeFQDN
 			s.Endpoints[0].Addresses = nil
@@ -66,7 +73,7 @@ func TestWhatAnEndpointNeedsToBeUsed(t *testing.T) {
 	} {
 		s := sliceOf("a", "10.5.0.1")
 		edit(s)
-		if got := listOf(configOf(t, "port: starling"), s); got != want {
+		if got := listOf(configOf(t, "port: starling, include: {not_ready: false}"), s); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // play is an API server in virtual time that gives a list of responses, and then keeps each watch open. A response is
-// a status, or words for its body: a duration is a pause, and eventOf explains the others.
+// a status, "reset", or words for its body: a duration is a pause, and eventOf explains the others.
 type play struct {
 	began time.Time
 
@@ -76,6 +76,9 @@ func (p *play) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	p.note(kind + q.Get("resourceVersion"))
 	words := p.next()
+	if words == "reset" {
+		return nil, io.EOF
+	}
 	response := &http.Response{Header: http.Header{"Content-Type": {"application/json"}}, Body: http.NoBody}
 	if response.StatusCode, _ = strconv.Atoi(words); response.StatusCode > 0 {
 		return response, nil
@@ -182,6 +185,13 @@ func TestAWatchThatExpiresRightAfterAnOutageIsReplacedAtOnce(t *testing.T) {
 
 	wantLog(t, log, "watch pods0 watch7 failed watch7 pods0 failed watch pods0")
 	wantEntry(t, log[7], log[6].at, "watch")
+}
+
+func TestAWatchWithoutAResponseIsNeverReportedAsWorking(t *testing.T) {
+	log := playFor(t, time.Minute, "listed 5s", "reset", "listed 1h")
+
+	wantLog(t, log, "watch pods0 watch7 failed watch pods0")
+	wantEntry(t, log[3], log[2].at, "no response from the API server")
 }
 
 func TestAFailedWatchIsFollowedByAPause(t *testing.T) {

@@ -108,7 +108,7 @@ func (s *stage) report(u Update) {
 }
 
 // messageOf returns a message for words such as "v2 a -b !": a version, a pod, a removed pod and an error. A number
-// stands for so many pods.
+// stands for that number of pods.
 func messageOf(words []string) (m message) {
 	for _, word := range words {
 		n, _ := strconv.Atoi(strings.TrimPrefix(word, "v"))
