@@ -158,7 +158,7 @@ func (w *portTeam) restartWithOpenPort(i *instance) {
 	w.register(i)
 }
 
-// crashWhileStarting lets an application open its port and crash before it registers, so requests wait for it in vain.
+// crashWhileStarting lets an application open its port and crash before it registers, so requests wait for it.
 func (w *portTeam) crashWhileStarting(i *instance) {
 	w.crash(i)
 	w.sleepUpTo(loadTime)
