@@ -1,0 +1,33 @@
+package main
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/starlingmesh/starling/internal/testing/quick"
+	"github.com/starlingmesh/starling/internal/testing/socketdir"
+)
+
+// newContainer adds an interface whose IPv6 address stays tentative for the whole test.
+const newContainer = `ip link set lo up && ip link add v0 type veth peer name v1 &&
+	echo 1000 >/proc/sys/net/ipv6/conf/v0/dad_transmits && ip link set v0 up && ip link set v1 up &&
+	ip address add fe80::5/64 dev v0`
+
+func TestAnAddressThatIsNotUsableYetDoesNotHideAClosedPort(t *testing.T) {
+	quick.SkipHeavy(t)
+	t.Parallel()
+	if exec.CommandContext(t.Context(), "unshare", "-rn", "sh", "-c", newContainer).Run() != nil {
+		t.Skip("this user cannot make a network namespace with IPv6")
+	}
+	const call = " && starling run -c - -- starling multicall m --require serving --timeout 30s"
+	c := exec.CommandContext(t.Context(), "unshare", "-rn", "sh", "-c", newContainer+call)
+	c.Stdin = strings.NewReader("{cluster: a, listen: '127.0.0.1:0', security: {insecure: true}, " +
+		"application: {port: 8000}, api: {socket: " + socketdir.New(t) + "/s}}")
+
+	out, _ := c.CombinedOutput() // the call has no reply, so it fails either way
+
+	if !strings.Contains(string(out), "the application's port is closed (8000)") {
+		t.Errorf("want an excuse by the port, got:\n%s", out)
+	}
+}
