@@ -66,8 +66,7 @@ func (m *Machine) castEnded(t *transfer, result *protocol.CallVerdict) {
 	if c.reports > 0 {
 		m.dropped[c.to] += c.reports
 	}
-	isRefused := t.result == nil && m.isLeaving // the application gets an error
-	if !isRefused {
+	if !m.isRefused(t) {
 		m.loseCast(t, "cast_unconfirmed")
 	}
 }

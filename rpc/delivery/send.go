@@ -342,7 +342,8 @@ func (m *Machine) endTransfer(ref uint64) {
 	default: // it was no signal
 	}
 	for _, id := range t.pending {
-		m.inCalls.Done(m.now, id, t.callWeight, false)
+		// The targets are not to blame for a refusal. If they counted as silent, further casts would be dropped.
+		m.inCalls.Done(m.now, id, t.callWeight, m.isRefused(t))
 	}
 	t.pending = nil
 	if t.header != nil {
@@ -355,6 +356,9 @@ func (m *Machine) endTransfer(ref uint64) {
 		m.add(Moved{})
 	}
 }
+
+// isRefused reports whether the overlay has refused a transfer because this node leaves. The application gets an error.
+func (m *Machine) isRefused(t *transfer) bool { return t.result == nil && m.isLeaving }
 
 // announceEnd broadcasts soon that the call of a header has ended, so that no node waits for its body any longer.
 func (m *Machine) announceEnd(h *header) {
