@@ -29,8 +29,9 @@ type call struct {
 	acceptAt time.Time // when a call without confirmation can end for its caller
 	observed bool      // the observer receives the steps of this call
 
-	canceled bool       // by its application
-	refusal  *api.Error // of its last round
+	canceled    bool       // by its application
+	isSubmitted bool       // the overlay has it, or one of its rounds
+	refusal     *api.Error // of its last round
 
 	results    []Result          // for the Report
 	repeatable *protocol.Request // see watchLocked
@@ -235,6 +236,7 @@ func (s *Service) submitCallLocked(c *call) {
 	start.Budget = c.plan.Timeout - api.Margin(c.plan.Timeout)
 	start.Request = delivery.PackCount(start.Request)
 	s.mesh.Submit(start)
+	c.isSubmitted = true
 	switch {
 	case c.canceled || c.inbox == nil:
 		s.mesh.Submit(protocol.CancelCall{Ref: c.ref})

@@ -172,6 +172,7 @@ func (s *Service) startRoundLocked(c *call, planned *planner.Round) {
 func (s *Service) submitRoundLocked(r *round, meta []protocol.Tag) {
 	r.Start.Request.Meta = append(slices.Clip(r.Start.Request.Meta), meta...)
 	s.mesh.Submit(r.Start)
+	r.call.isSubmitted = true
 	if r.call.canceled {
 		s.mesh.Submit(protocol.CancelCall{Ref: r.Start.Ref})
 	}

@@ -241,7 +241,7 @@ func (s *Service) EndFollowed(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endsFollowed = true
-	for ctx.Err() == nil && s.hasFollowedLocked() {
+	for ctx.Err() == nil && (s.hasFollowedLocked() || s.hasLateAbcastLocked()) {
 		s.courier.awaitMove(ctx, lookEvery)
 	}
 	s.cutFollowedLocked()

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
@@ -38,4 +39,36 @@ func TestAStoppingSidecarRefusesCallsForItsInstanceOnlyIfASuccessorIsExpected(t 
 			t.Errorf("got %q, want %q", got, api.CallRefused)
 		}
 	}
+}
+
+// The overlay begins to leave after EndFollowed. It would then run the abcast on all instances except this one.
+func TestAStoppingSidecarStartsAnAcceptedAbcastBeforeItLeaves(t *testing.T) {
+	serving := &starlingv1.AbcastRequest{
+		Method: "m", Confirm: "handler", Targets: &starlingv1.Selector{Require: "serving"},
+	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t)
+		a := s.app("caller", "m")
+		s.PlanReturn(func([]string) bool { return true })
+		s.Leave()
+		if err := a.start(abcast(1, serving)); err != nil {
+			t.Fatal(err)
+		}
+		header := s.inputs[len(s.inputs)-1].(protocol.Publish)
+
+		ended := make(chan struct{})
+		go func() {
+			s.EndFollowed(t.Context())
+			close(ended)
+		}()
+		synctest.Wait()
+		select {
+		case <-ended:
+			t.Fatal("the overlay may leave, although it has only the header of the abcast")
+		default:
+		}
+		s.Handle(protocol.Published{Ref: header.Ref})
+		<-ended
+		s.started()
+	})
 }
