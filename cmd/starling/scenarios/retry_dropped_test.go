@@ -89,3 +89,32 @@ func TestARetryExcusesNoOtherForgottenInstance(t *testing.T) {
 		})
 	}
 }
+
+// After a joint restart, no member remembers a node that was down. Without a complete list, nothing has dropped it.
+func TestARetryStillReachesAnInstanceThatOnlyARestartHasForgotten(t *testing.T) {
+	const seeds = `discovery: {sources: [{kind: static, contacts: ["10.0.0.1:7827", "10.0.0.2:7827"]}]}`
+	inCluster(t, nodetest.Options{Nodes: 3, Config: seeds}, func(t *testing.T, w world) {
+		runs := countRuns(w)
+		w.Sleep(spread)
+		w.Node(3).Kill()
+		w.Sleep(crashIsDown)
+		said := make(chan string, 1)
+		w.Go(func() {
+			table, _ := w.run(w.Node(1), retryingCall+" --require serving")
+			said <- table
+		})
+		w.Sleep(time.Second)
+
+		w.Node(1).Terminate()
+		w.Node(2).Terminate()
+		_ = w.Node(1).Wait() // it fails if no member is left to notify
+		_ = w.Node(2).Wait()
+		w.Node(1).Start()
+		w.Node(2).Start()
+		w.Sleep(8 * time.Second)
+		w.Node(3).Start()
+
+		wantWords(t, "the table", <-said, "3 of 3 replied")
+		wantOneRunEach(t, runs)
+	})
+}
