@@ -15,7 +15,7 @@ type Sidecar interface {
 	HasMethods() bool
 	// Serves reports whether one serves this method.
 	Serves(method string) bool
-	// IsStopping reports whether the node drains, or the sidecar or its application was asked to stop.
+	// IsStopping reports whether the node drains or leaves, or its application was asked to stop.
 	IsStopping() bool
 	// IsOmitted reports whether a complete list sends no users to this instance.
 	IsOmitted() bool
