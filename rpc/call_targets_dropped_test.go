@@ -21,6 +21,7 @@ func TestOnlyASidecarThatKnowsAllMembersReportsANodeAsDropped(t *testing.T) {
 		"an empty list":                       {list: instances.List{IsAnswered: true}, isDropped: true},
 		"a listed instance that is not ready": {list: listing(instances.Starting), isDropped: true},
 		"a listed instance that can be it":    {list: listing(instances.Serving)},
+		"no complete list":                    {},
 		"a source that has not answered":      {list: instances.List{Unanswered: "dns"}},
 		"a node that misses the others":       {list: instances.List{IsAnswered: true}, expectsOthers: true},
 	} {

@@ -95,7 +95,8 @@ type stage struct {
 	apps    map[string]*driver
 	lastID  string // the node_id of the last response that had one
 
-	solo *localcluster.Cluster // see soloName
+	solo     *localcluster.Cluster // see soloName
+	listFile string                // the complete list of solo and its peers
 }
 
 func (s *scenario) run(t *testing.T, c *cluster, folder string) {
@@ -138,7 +139,7 @@ func (st *stage) do(s *step) error {
 	case "starling": // NODE COMMAND...
 		st.cluster.changed = true
 		command := exec.CommandContext(st.Context(), st.cluster.program, s.words[2:]...)
-		command.Env = append(command.Environ(), "STARLING_SOCKET="+st.cluster.sockets[s.words[1]])
+		command.Env = append(command.Environ(), "STARLING_SOCKET="+st.socket(s.words[1]))
 		output, err := command.CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, output)

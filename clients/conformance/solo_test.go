@@ -4,6 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -11,7 +14,8 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 )
 
-// soloName is the node that a scenario configures itself, which `starling dev` does not allow. It has no peers.
+// soloName is the node that a scenario configures itself, which `starling dev` does not allow. It has no peers,
+// unless the scenario asks for some. They are solo-2 and so on, and a complete list has all of them.
 const soloName = "solo"
 
 const (
@@ -36,32 +40,57 @@ func (st *stage) orderSolo(s *step) error {
 		return nil
 	case "start":
 		return st.solo.StartSidecar(node)
+	}
+	number, err := strconv.Atoi(s.words[2])
+	if err != nil {
+		return err
+	}
+	switch s.words[1] {
 	case "found-by":
-		apps, err := strconv.Atoi(s.words[2])
-		if err != nil {
-			return err
-		}
-		return awaitJointAttempts(node.Socket(), apps)
+		return awaitJointAttempts(node.Socket(), number)
+	case "kill":
+		st.solo.Nodes()[number-1].Kill()
+		return nil
+	case "unlist":
+		return st.list(slices.Delete(slices.Clone(st.solo.Nodes()), number-1, number))
 	default:
 		return errors.New("unknown command")
 	}
 }
 
+// list replaces the complete list. It renames a whole file, so that no node reads a partial one.
+func (st *stage) list(nodes []*localcluster.Node) error {
+	var lines strings.Builder
+	for _, node := range nodes {
+		fmt.Fprintln(&lines, node.Address())
+	}
+	next := st.listFile + ".next"
+	if err := os.WriteFile(next, []byte(lines.String()), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(next, st.listFile)
+}
+
 // configureSolo starts the node, with these keys added to its configuration.
 func (st *stage) configureSolo(keys map[string]any) error {
-	change := func(_ string, s *localcluster.Settings) {
-		s.Name = soloName
+	peers, _ := strconv.Atoi(encode(keys["peers"])) // without the key, there are none
+	st.listFile = filepath.Join(st.TempDir(), "list")
+	change := func(name string, s *localcluster.Settings) {
+		s.Name = strings.TrimSuffix(strings.Replace(name, "node", soloName, 1), "-1")
 		s.Security = "{insecure: true}"
 		s.Sources = "[]"
+		if peers > 0 {
+			s.Sources = fmt.Sprintf("[{kind: file, path: %q, format: list, refresh: 100ms, complete: true}]", st.listFile)
+		}
 		for key, value := range keys {
 			if name, isOfAPI := strings.CutPrefix(key, "api."); isOfAPI {
 				s.API += name + ": " + encode(value) + ","
-			} else {
+			} else if key != "peers" {
 				s.ExtraYAML += key + ": " + encode(value) + "\n"
 			}
 		}
 	}
-	options := localcluster.Options{Nodes: 1, Binary: st.cluster.program, NoApps: true, Change: change}
+	options := localcluster.Options{Nodes: 1 + peers, Binary: st.cluster.program, NoApps: true, Change: change}
 	solo, err := localcluster.New(options)
 	if err != nil {
 		return err
@@ -72,7 +101,7 @@ func (st *stage) configureSolo(keys map[string]any) error {
 			st.Error(err)
 		}
 	})
-	if err := solo.Start(st.Context()); err != nil {
+	if err := errors.Join(st.list(nil), solo.Start(st.Context()), st.list(solo.Nodes())); err != nil {
 		return err
 	}
 	return solo.Nodes()[0].Client().Close() // its attempts to reconnect would count as those of an application
@@ -80,8 +109,9 @@ func (st *stage) configureSolo(keys map[string]any) error {
 
 // socket returns the path at which applications find a node.
 func (st *stage) socket(node string) string {
-	if node == soloName {
-		return st.solo.Nodes()[0].Socket()
+	if suffix, isSolo := strings.CutPrefix(node, soloName); isSolo {
+		number, _ := strconv.Atoi(strings.TrimPrefix(suffix, "-")) // the first node has no number
+		return st.solo.Nodes()[max(number, 1)-1].Socket()
 	}
 	return st.cluster.sockets[node]
 }

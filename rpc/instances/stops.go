@@ -15,24 +15,8 @@ type Stops struct {
 	// more is known. Set it before the first use.
 	Saved []string
 
-	mu     sync.Mutex
-	at     map[peer.ID]time.Time
-	unseen map[string]bool // see Recall
-}
-
-// Recall takes the names of all members that the previous sidecar knew. Call it before Note.
-func (s *Stops) Recall(names []string) {
-	s.unseen = map[string]bool{}
-	for _, name := range names {
-		s.unseen[name] = true
-	}
-}
-
-// IsUnseen reports whether only the previous sidecar has known a member.
-func (s *Stops) IsUnseen(name string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.unseen[name]
+	mu sync.Mutex
+	at map[peer.ID]time.Time
 }
 
 // Note takes the changes that have led to a member list.
@@ -43,7 +27,6 @@ func (s *Stops) Note(now time.Time, roster *protocol.Roster, changes []protocol.
 		s.at = map[peer.ID]time.Time{}
 	}
 	for _, c := range changes {
-		delete(s.unseen, c.Member.Entry.Name)
 		if id := c.Member.Entry.ID; announcesReturn(c.Member.Entry) && s.at[id].IsZero() {
 			s.at[id] = now
 		}

@@ -105,13 +105,15 @@ func TestARetryStillReachesAnInstanceThatOnlyARestartHasForgotten(t *testing.T) 
 		})
 		w.Sleep(time.Second)
 
-		w.Node(1).Terminate()
-		w.Node(2).Terminate()
-		_ = w.Node(1).Wait() // it fails if no member is left to notify
-		_ = w.Node(2).Wait()
-		w.Node(1).Start()
-		w.Node(2).Start()
-		w.Sleep(8 * time.Second)
+		for range 2 { // the second time, not even the members file has the name
+			w.Node(1).Terminate()
+			w.Node(2).Terminate()
+			_ = w.Node(1).Wait() // it fails if no member is left to notify
+			_ = w.Node(2).Wait()
+			w.Node(1).Start()
+			w.Node(2).Start()
+			w.Sleep(8 * time.Second)
+		}
 		w.Node(3).Start()
 
 		wantWords(t, "the table", <-said, "3 of 3 replied")
