@@ -30,7 +30,7 @@ type call struct {
 	observed bool      // the observer receives the steps of this call
 
 	canceled    bool       // by its application
-	isSubmitted bool       // the overlay has it, or one of its rounds
+	isAtCourier bool       // package delivery has its message or round, and the overlay has no call for that yet
 	refusal     *api.Error // of its last round
 
 	results    []Result          // for the Report
@@ -223,6 +223,7 @@ func (s *Service) startLocked(o *order, app *App, id uint32, box *inbox) (*call,
 	case c.isMessage():
 		c.call.Ref = c.ref
 		s.reportSentLocked(c)
+		c.isAtCourier = true
 		s.courier.send(now, c.outgoing())
 	default:
 		s.submitCallLocked(c)
@@ -236,7 +237,7 @@ func (s *Service) submitCallLocked(c *call) {
 	start.Budget = c.plan.Timeout - api.Margin(c.plan.Timeout)
 	start.Request = delivery.PackCount(start.Request)
 	s.mesh.Submit(start)
-	c.isSubmitted = true
+	c.isAtCourier = false
 	switch {
 	case c.canceled || c.inbox == nil:
 		s.mesh.Submit(protocol.CancelCall{Ref: c.ref})

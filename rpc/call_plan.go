@@ -163,6 +163,7 @@ func (s *Service) startRoundLocked(c *call, planned *planner.Round) {
 	r.Start.Direct = c.call.Direct
 	s.plans.rounds[r.Start.Ref] = r
 	if c.kind == kindAbcast {
+		c.isAtCourier = true
 		s.courier.send(time.Now(), &delivery.Outgoing{Call: &r.Start, Expected: r.Expected, Absent: r.Absent})
 		return
 	}
@@ -172,7 +173,7 @@ func (s *Service) startRoundLocked(c *call, planned *planner.Round) {
 func (s *Service) submitRoundLocked(r *round, meta []protocol.Tag) {
 	r.Start.Request.Meta = append(slices.Clip(r.Start.Request.Meta), meta...)
 	s.mesh.Submit(r.Start)
-	r.call.isSubmitted = true
+	r.call.isAtCourier = false
 	if r.call.canceled {
 		s.mesh.Submit(protocol.CancelCall{Ref: r.Start.Ref})
 	}
@@ -193,6 +194,7 @@ func (s *Service) roundDoneLocked(r *round) {
 func (s *Service) roundRefusedLocked(r *round, why string, err *api.Error) {
 	delete(s.plans.rounds, r.Start.Ref)
 	r.call.refusal = err
+	r.call.isAtCourier = false
 	at := s.situationLocked(r.call)
 	s.carryOutLocked(at, s.plans.planner.RoundRefused(at, &r.call.plan, r.Round, why))
 }

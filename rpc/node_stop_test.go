@@ -1,11 +1,14 @@
 package rpc
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -39,6 +42,33 @@ func TestAStoppingSidecarRefusesCallsForItsInstanceOnlyIfASuccessorIsExpected(t 
 			t.Errorf("got %q, want %q", got, api.CallRefused)
 		}
 	}
+}
+
+// Such an abcast has sent nothing, so the overlay can refuse it as a whole.
+func TestAStoppingSidecarDoesNotWaitForAnAbcastThatWaitsForDiscovery(t *testing.T) {
+	serving := &starlingv1.AbcastRequest{
+		Method: "m", Confirm: "handler", Targets: &starlingv1.Selector{Require: "serving"},
+	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t, func(cfg *Config) {
+			cfg.Instances = func() *instances.List { return &instances.List{Unanswered: "dns", Starting: true} }
+		})
+		a := s.app("caller", "m")
+		if err := a.start(abcast(1, serving)); err != nil {
+			t.Fatal(err)
+		}
+		s.PlanReturn(func([]string) bool { return true })
+		s.Leave()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		began := time.Now()
+
+		s.EndFollowed(ctx)
+
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the stop has waited for %v", took)
+		}
+	})
 }
 
 // The overlay begins to leave after EndFollowed. It would then run the abcast on all instances except this one.
