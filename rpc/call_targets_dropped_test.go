@@ -12,18 +12,22 @@ import (
 func TestOnlyASidecarThatKnowsAllMembersReportsANodeAsDropped(t *testing.T) {
 	listing := func(state instances.State) instances.List {
 		r := instances.Record{Key: "x", Addrs: []string{"10.0.0.9:7827"}, Listed: true, State: state}
-		return instances.List{IsAnswered: true, Records: []instances.Record{r}}
+		return instances.List{IsAnswered: true, IsWhole: true, Records: []instances.Record{r}}
 	}
+	empty := instances.List{IsAnswered: true, IsWhole: true}
+	neverFound := instances.List{IsAnswered: true, IsWhole: true, AnyUnanswered: "file"}
 	for name, c := range map[string]struct {
 		list                     instances.List
 		expectsOthers, isDropped bool
 	}{
-		"an empty list":                       {list: instances.List{IsAnswered: true}, isDropped: true},
+		"an empty list":                       {list: empty, isDropped: true},
 		"a listed instance that is not ready": {list: listing(instances.Starting), isDropped: true},
 		"a listed instance that can be it":    {list: listing(instances.Serving)},
+		"a sample or an outdated list":        {list: instances.List{IsAnswered: true}},
+		"a file that was never found":         {list: neverFound},
 		"no complete list":                    {},
 		"a source that has not answered":      {list: instances.List{Unanswered: "dns"}},
-		"a node that misses the others":       {list: instances.List{IsAnswered: true}, expectsOthers: true},
+		"a node that misses the others":       {list: empty, expectsOthers: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newTestService(t, func(cfg *Config) {
