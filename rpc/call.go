@@ -344,10 +344,7 @@ func (s *Service) finishLocked(c *call, err *api.Error) {
 	leftOut := c.plan.LeftOut()
 	c.summary.LeftOut = leftOut.Names
 	c.summary.LeftOutCount = uint32(leftOut.Count)
-	if len(c.dropped) > 0 { // a retry names its nodes, so it leaves out no others
-		c.summary.LeftOut = c.dropped
-		c.summary.LeftOutCount = uint32(len(c.dropped))
-	}
+	c.summary.Dropped = c.dropped
 	c.summary.Waits = c.plan.Waits.List()
 	if c.snapshot != nil {
 		c.snapshot.Incomplete = cmp.Or(c.snapshot.GetIncomplete(), c.plan.Incomplete)

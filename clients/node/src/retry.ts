@@ -22,12 +22,13 @@ export function unanswered(open: Result[], error: StarlingError): Results {
   return new Results(open.map(r => Object.assign(new Result(r.node, r.verdict, r.executed), r, doubt)));
 }
 
-/** Replaces the results of the nodes that were asked again. A node that has restarted keeps only its name. */
-export function merge(results: Results, newer: Results, goal: { expect: number; minReplies: number }): Results {
+type Goal = { expect: number; minReplies: number };
+
+/** Replaces the results of the nodes that were asked again, by name, and excuses those that discovery has dropped. */
+export function merge(results: Results, newer: Results, goal: Goal, dropped: readonly string[] = []): Results {
   const asked = new Set(newer.map(r => r.node));
   const kept = results.filter(r => !asked.has(r.node));
-  // A retry leaves out the nodes that discovery has dropped.
-  for (const r of kept) Object.assign(r, { excused: r.excused || newer.leftOut.includes(r.node) });
+  for (const r of kept) Object.assign(r, { excused: r.excused || dropped.includes(r.node) });
   const sorted = [...kept, ...newer].sort((a, b) => Number(a.node > b.node) - Number(a.node < b.node));
   const { extra, snapshot, waits, leftOut, leftOutCount } = results;
   const course = { leftOut, leftOutCount, ...goal };

@@ -32,8 +32,8 @@ def test_a_retry_skips_each_name_that_has_run_the_call_or_will() -> None:
 
 
 def test_a_retry_excuses_a_node_that_discovery_has_dropped_and_asks_the_others_again() -> None:
-    def respond(*verdicts: dict[str, str], left_out: tuple[str, ...] = ()) -> Any:
-        return message("CallDone")(multicall={"verdicts": verdicts, "summary": {"left_out": left_out}})
+    def respond(*verdicts: dict[str, str], **summary: tuple[str, ...]) -> Any:
+        return message("CallDone")(multicall={"verdicts": verdicts, "summary": summary})
 
     lost = {"name": "lost", "node_id": "1", "verdict": "down", "executed": "no"}
     late = {"name": "late", "node_id": "2", "verdict": "no_handler", "executed": "no"}
@@ -43,6 +43,8 @@ def test_a_retry_excuses_a_node_that_discovery_has_dropped_and_asks_the_others_a
     plan.send(respond(late, lost))
     assert next(plan).message.excuse_dropped
     plan.send(respond(late, left_out=("lost",)))
+    assert list(next(plan).message.targets.nodes) == ["late", "lost"]
+    plan.send(respond(late, dropped=("lost",)))
     assert list(next(plan).message.targets.nodes) == ["late"]
     with pytest.raises(StopIteration) as end:
         plan.send(respond(late | {"verdict": "replied", "executed": "yes"}))

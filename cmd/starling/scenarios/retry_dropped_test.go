@@ -93,30 +93,79 @@ func TestARetryExcusesNoOtherForgottenInstance(t *testing.T) {
 // After a joint restart, no member remembers a node that was down. Without a complete list, nothing has dropped it.
 func TestARetryStillReachesAnInstanceThatOnlyARestartHasForgotten(t *testing.T) {
 	const seeds = `discovery: {sources: [{kind: static, contacts: ["10.0.0.1:7827", "10.0.0.2:7827"]}]}`
-	inCluster(t, nodetest.Options{Nodes: 3, Config: seeds}, func(t *testing.T, w world) {
-		runs := countRuns(w)
-		w.Sleep(spread)
-		w.Node(3).Kill()
-		w.Sleep(crashIsDown)
-		said := make(chan string, 1)
-		w.Go(func() {
-			table, _ := w.run(w.Node(1), retryingCall+" --require serving")
-			said <- table
+	for name, config := range map[string]func(*nodetest.Node) string{
+		"seeds":                             func(*nodetest.Node) string { return seeds },
+		"a list that lacks a living member": func(n *nodetest.Node) string { return listInFile(n, shopList[0]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, nodetest.Options{Nodes: 3, ConfigOf: config}, retryAcrossJointRestarts)
 		})
-		w.Sleep(time.Second)
+	}
+}
 
-		for range 2 { // the second time, not even the members file has the name
-			w.Node(1).Terminate()
-			w.Node(2).Terminate()
-			_ = w.Node(1).Wait() // it fails if no member is left to notify
-			_ = w.Node(2).Wait()
-			w.Node(1).Start()
-			w.Node(2).Start()
-			w.Sleep(8 * time.Second)
-		}
-		w.Node(3).Start()
-
-		wantWords(t, "the table", <-said, "3 of 3 replied")
-		wantOneRunEach(t, runs)
+func retryAcrossJointRestarts(t *testing.T, w world) {
+	runs := countRuns(w)
+	w.Sleep(spread)
+	w.Node(3).Kill()
+	w.Sleep(crashIsDown)
+	said := make(chan string, 1)
+	w.Go(func() {
+		table, _ := w.run(w.Node(1), retryingCall+" --require serving")
+		said <- table
 	})
+	w.Sleep(time.Second)
+
+	for range 2 { // the second time, not even the members file has the name
+		w.Node(1).Terminate()
+		w.Node(2).Terminate()
+		_ = w.Node(1).Wait() // it fails if no member is left to notify
+		_ = w.Node(2).Wait()
+		w.Node(1).Start()
+		w.Node(2).Start()
+		w.Sleep(8 * time.Second)
+	}
+	w.Node(3).Start()
+
+	wantWords(t, "the table", <-said, "3 of 3 replied")
+	wantOneRunEach(t, runs)
+}
+
+// An attempt leaves out a sidecar that is forgotten while the attempt waits for its return. Discovery still lists it.
+func TestARetryDoesNotExcuseAnInstanceThatAnAttemptLeavesOut(t *testing.T) {
+	config := func(n *nodetest.Node) string { return listInFile(n, shopList[:3]...) }
+	// Each function reports whether the call has succeeded.
+	command := func(flags string) func(world) bool {
+		return func(w world) bool {
+			_, code := w.run(w.Node(1), retryingCall+flags)
+			return code == 0
+		}
+	}
+	for name, call := range map[string]func(world) bool{
+		"command":     command(""),
+		"named nodes": command(" --require all --node node-1 --node node-3"),
+		"library": func(w world) bool {
+			r, err := w.Node(1).Client().Multicall(w.Context(), "count", client.Payload{},
+				client.RetryIfNotExecuted(), client.Timeout(20*time.Second))
+			return err == nil && r.Err() == nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, nodetest.Options{Nodes: 3, ConfigOf: config}, func(t *testing.T, w world) {
+				runs := countRuns(w)
+				w.must(w.Node(3), "drain")
+				succeeded := make(chan bool, 1)
+				w.Go(func() { succeeded <- call(w) })
+
+				w.Sleep(3300 * time.Millisecond) // between two attempts
+				w.must(w.Node(3), "drain --undo")
+				w.Node(3).Stop()
+				w.Sleep(2500 * time.Millisecond)
+				w.must(w.Node(1), "forget node-3")
+
+				if <-succeeded && runs[2].Load() == 0 { // an attempt can reach node-3 while it stops
+					t.Error("the call has succeeded without node-3")
+				}
+			})
+		})
+	}
 }
