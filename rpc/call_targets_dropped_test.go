@@ -5,44 +5,34 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 func TestOnlyASidecarThatKnowsAllMembersReportsANodeAsDropped(t *testing.T) {
-	record := func(addr string, state instances.State) instances.Record {
-		return instances.Record{Key: addr, Addrs: []string{addr}, Listed: true, State: state}
+	listing := func(state instances.State) instances.List {
+		r := instances.Record{Key: "x", Addrs: []string{"10.0.0.9:7827"}, Listed: true, State: state}
+		return instances.List{IsAnswered: true, IsWhole: true, Records: []instances.Record{r}}
 	}
-	whole := func(records ...instances.Record) instances.List {
-		return instances.List{IsAnswered: true, IsWhole: true, Records: records}
-	}
-	living := record("10.0.0.1:7827", instances.Serving)
-	starting := record("10.0.0.9:7827", instances.Starting)
-	serving := record("10.0.0.9:7827", instances.Serving)
-	sample := instances.List{IsAnswered: true, Records: []instances.Record{living}}
+	empty := instances.List{IsAnswered: true, IsWhole: true}
 	neverFound := instances.List{IsAnswered: true, IsWhole: true, AnyUnanswered: "file"}
 	for name, c := range map[string]struct {
-		list                 instances.List
-		isJoining, isDropped bool
+		list                     instances.List
+		expectsOthers, isDropped bool
 	}{
-		"a list of the living members":        {list: whole(living), isDropped: true},
-		"a list that lacks a living member":   {list: whole(starting)},
-		"an empty list":                       {list: whole()},
-		"a listed instance that is not ready": {list: whole(living, starting), isDropped: true},
-		"a listed instance that can be it":    {list: whole(living, serving)},
-		"a sample or an outdated list":        {list: sample},
+		"an empty list":                       {list: empty, isDropped: true},
+		"a listed instance that is not ready": {list: listing(instances.Starting), isDropped: true},
+		"a listed instance that can be it":    {list: listing(instances.Serving)},
+		"a sample or an outdated list":        {list: instances.List{IsAnswered: true}},
 		"a file that was never found":         {list: neverFound},
 		"no complete list":                    {},
 		"a source that has not answered":      {list: instances.List{Unanswered: "dns"}},
-		"a node that misses the others":       {list: whole(living), isJoining: true},
+		"a node that misses the others":       {list: empty, expectsOthers: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newTestService(t, func(cfg *Config) {
 				cfg.Instances = func() *instances.List { return &c.list }
-				if c.isJoining {
-					cfg.Life = life.New()
-				}
+				cfg.ExpectsOthers = c.expectsOthers
 			})
 			s.setMembers(newTestMember(1, "a", at("10.0.0.1:7827")))
 			targets := &starlingv1.Selector{Nodes: []string{"lost"}, Require: "serving"}

@@ -51,8 +51,6 @@ type Table struct {
 	servingOnly map[string]bool
 	// namesakes has all processes of each name that has several.
 	namesakes map[string][]*protocol.Member
-	// listsLiving means that the list is current, and has each living member.
-	listsLiving bool
 
 	byHost     map[string]*Instance // the members that are matched by name, by Host.Name and by Record.Key
 	hostAddrs  map[string]bool      // the addresses that they advertise
@@ -152,10 +150,10 @@ func (t *Table) addRecords() {
 // explainUnlisted notes what the list shows about the members that have ended and that it has no record of.
 func (t *Table) explainUnlisted(holders protocol.Holders, byAddr map[string]*Instance) {
 	// A list with all living members would have the others too, although this node may have started too late to see that.
-	t.listsLiving = t.List.Failing == ""
+	hasAll := t.List.Failing == ""
 	for _, i := range t.byName {
 		if i.Member != nil && i.Member.TakesPart() && !i.IsListed() {
-			t.listsLiving = false
+			hasAll = false
 		}
 	}
 	self := t.Roster.Get(t.Roster.Self)
@@ -165,7 +163,7 @@ func (t *Table) explainUnlisted(holders protocol.Holders, byAddr map[string]*Ins
 		if i.Record == nil {
 			// A list can lack a new member only because it is older.
 			isOlder := self != nil && i.Member.Entry.Started < self.Entry.Started
-			mayBeWithdrawn := t.listsLiving && isOlder && i.Member.Status == protocol.StatusDown
+			mayBeWithdrawn := hasAll && isOlder && i.Member.Status == protocol.StatusDown
 			i.isWithdrawn = mayBeWithdrawn && t.List.At.After(i.Member.Since)
 			t.NeedsNewerList = t.NeedsNewerList || (mayBeWithdrawn && !i.isWithdrawn)
 			i.isReplaced = holders.HasReplaced(i.Member) && slices.ContainsFunc(i.Member.Entry.Addrs, hasRecord)

@@ -93,41 +93,32 @@ func TestARetryExcusesNoOtherForgottenInstance(t *testing.T) {
 // After a joint restart, no member remembers a node that was down. Without a complete list, nothing has dropped it.
 func TestARetryStillReachesAnInstanceThatOnlyARestartHasForgotten(t *testing.T) {
 	const seeds = `discovery: {sources: [{kind: static, contacts: ["10.0.0.1:7827", "10.0.0.2:7827"]}]}`
-	for name, config := range map[string]func(*nodetest.Node) string{
-		"seeds":                             func(*nodetest.Node) string { return seeds },
-		"a list that lacks a living member": func(n *nodetest.Node) string { return listInFile(n, shopList[0]) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			inCluster(t, nodetest.Options{Nodes: 3, ConfigOf: config}, retryAcrossJointRestarts)
+	inCluster(t, nodetest.Options{Nodes: 3, Config: seeds}, func(t *testing.T, w world) {
+		runs := countRuns(w)
+		w.Sleep(spread)
+		w.Node(3).Kill()
+		w.Sleep(crashIsDown)
+		said := make(chan string, 1)
+		w.Go(func() {
+			table, _ := w.run(w.Node(1), retryingCall+" --require serving")
+			said <- table
 		})
-	}
-}
+		w.Sleep(time.Second)
 
-func retryAcrossJointRestarts(t *testing.T, w world) {
-	runs := countRuns(w)
-	w.Sleep(spread)
-	w.Node(3).Kill()
-	w.Sleep(crashIsDown)
-	said := make(chan string, 1)
-	w.Go(func() {
-		table, _ := w.run(w.Node(1), retryingCall+" --require serving")
-		said <- table
+		for range 2 { // the second time, not even the members file has the name
+			w.Node(1).Terminate()
+			w.Node(2).Terminate()
+			_ = w.Node(1).Wait() // it fails if no member is left to notify
+			_ = w.Node(2).Wait()
+			w.Node(1).Start()
+			w.Node(2).Start()
+			w.Sleep(8 * time.Second)
+		}
+		w.Node(3).Start()
+
+		wantWords(t, "the table", <-said, "3 of 3 replied")
+		wantOneRunEach(t, runs)
 	})
-	w.Sleep(time.Second)
-
-	for range 2 { // the second time, not even the members file has the name
-		w.Node(1).Terminate()
-		w.Node(2).Terminate()
-		_ = w.Node(1).Wait() // it fails if no member is left to notify
-		_ = w.Node(2).Wait()
-		w.Node(1).Start()
-		w.Node(2).Start()
-		w.Sleep(8 * time.Second)
-	}
-	w.Node(3).Start()
-
-	wantWords(t, "the table", <-said, "3 of 3 replied")
-	wantOneRunEach(t, runs)
 }
 
 // An attempt leaves out a sidecar that is forgotten while the attempt waits for its return. Discovery still lists it.
@@ -168,4 +159,14 @@ func TestARetryDoesNotExcuseAnInstanceThatAnAttemptLeavesOut(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Some platforms list only healthy instances, so a replacement is a member for a while before it is listed.
+func TestARetryExcusesADroppedInstanceAlthoughTheListLacksALivingMember(t *testing.T) {
+	withLostInstance(t, shopList[:1], time.Second, func(w world, runs []atomic.Int32) {
+		said := w.must(w.Node(1), retryingCall+" --require serving")
+
+		wantWords(w.t, "the table", said, "2 of 3 replied, 1 does not count")
+		wantOneRunEach(w.t, runs)
+	})
 }
