@@ -111,8 +111,9 @@ const orderLimit = 45 * time.Second
 // do sends an order and waits for the result.
 func (a *application) do(order string, arguments ...any) (load.Result, error) {
 	limit := orderLimit
-	if order == "ready" || order == "members" || order == "join" {
-		limit *= 3 // a large cluster starts slowly
+	switch order {
+	case "ready", "members", "join", "probe":
+		limit *= 3 // a large cluster starts slowly, and a newcomer can dial fake members for a minute
 	}
 	late := time.AfterFunc(limit, a.Kill)
 	defer late.Stop()
