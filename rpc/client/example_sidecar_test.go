@@ -63,7 +63,7 @@ func startExamples() (stop func() error, err error) {
 	}, err
 }
 
-// otherMethods ends the reason of node-3. The examples of earlier releases also run here, and expect this default.
+// otherMethods ends the reason of node-3. The examples of the last release also run here, and expect this default.
 var otherMethods = ", or any other method"
 
 // otherNodes has the results of node-2 and node-3. The README compares the reason with that of a real sidecar.

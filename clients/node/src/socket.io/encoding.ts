@@ -35,7 +35,7 @@ export function encodeMessage(message: object, parser: Parser | undefined, exact
  * Returns a copy of a message, because the application can change its data before it is sent.
  *
  * With `exact`, it keeps dates, NaN and Infinity, which clients with the msgpack parser can receive. The JSON also has
- * their usual form, for older servers.
+ * their usual form, for servers that read only that one.
  */
 export function encode(message: unknown, exact = false): Encoded {
   const binaries: Buffer[] = [];
