@@ -273,9 +273,9 @@ func (d *document) insertLines(in *yaml.Node, at int, text string) {
 		depth++ // its dashes can have the same column as the keys of the map that contains it
 	}
 	at = d.lineEnd(at)
-	if at == len(d.text) && d.strip > 0 {
-		d.edits = append(d.edits, edit{from: d.strip, to: d.strip, text: "-"})
-		d.strip = 0
+	strip := edit{from: d.strip, to: d.strip, text: "-"}
+	if at == len(d.text) && d.strip > 0 && !slices.Contains(d.edits, strip) {
+		d.edits = append(d.edits, strip)
 	}
 	d.edits = append(d.edits, edit{at, at, d.eol + strings.Repeat(" ", indent) + text, depth})
 }

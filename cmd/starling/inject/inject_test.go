@@ -272,3 +272,23 @@ func TestASecondInjectionNamesTheContainersThatKeepTheSocket(t *testing.T) {
 		t.Errorf("only the first injection adds a sidecar, got %v and %v", first, second)
 	}
 }
+
+func TestABlockOfTextAtTheEndKeepsItsValueWhenSeveralKeysFollow(t *testing.T) {
+	p, err := Parse([]byte(strings.Replace(defaultPod, "metadata:\n", "metadata:\n  annotations: {a: a, b: b}\n", 1)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const head = "apiVersion: v1\nkind: Pod\nspec: {containers: [{name: a}]}\nmetadata:\n  annotations:\n    note: "
+	for text, want := range map[string]string{
+		"|\n      a\n      b": "a\nb", ">\n      a\n      b": "a b", "|-\n      a": "a", "|\n      a\n": "a\n",
+	} {
+		var out strings.Builder
+		if _, err := p.Inject(strings.NewReader(head+text), &out, nil); err != nil {
+			t.Fatalf("%q: %v", text, err)
+		}
+		got := values(t, out.String())[0].(map[string]any)["metadata"].(map[string]any)["annotations"]
+		if !reflect.DeepEqual(got, map[string]any{"note": want, "a": "a", "b": "b"}) {
+			t.Errorf("%q: the annotations are %q", text, got)
+		}
+	}
+}
