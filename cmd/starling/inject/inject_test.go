@@ -223,15 +223,15 @@ func TestTheAnnotationsOfAnotherPodDefinitionAreRemoved(t *testing.T) {
 	}
 	want := map[string]any{"own": "kept", expand("@config"): "new", expand("@config-yaml"): "new"}
 	for _, text := range []string{
-		head + "metadata:\n  annotations:\n    @config: old\n    @config.yaml: old\n    # kept\n    own: kept\n",
-		head + "metadata:\n  annotations:\n    @config.yaml: |\n      a\n    @definition: old\n    own: kept # kept\n",
-		head + "metadata:\n  annotations:\n    own: kept\n    @config.yaml: |\n      a\n      b",
-		head + "metadata:\r\n  annotations:\r\n    own: kept\r\n    @config.yaml: 'a\r\n      b'\r\n  name: a\r\n",
-		head + "metadata: {annotations: {@config.yaml: old, own: kept, @config: old}}",
-		head + "x: &x {@config.yaml: old}\nmetadata:\n  annotations:\n    <<: *x\n    own: kept\n",
-		head + "x: &x {@config.yaml: old, own: kept}\nmetadata:\n  annotations: *x\n",
+		head + "metadata:\n  annotations:\n    @config: old\n    @definition: old\n    # kept\n    own: kept\n",
+		head + "metadata:\n  annotations:\n    @definition: |\n      a\n    @config-yaml: old\n    own: kept # kept\n",
+		head + "metadata:\n  annotations:\n    own: kept\n    @definition: |\n      a\n      b",
+		head + "metadata:\r\n  annotations:\r\n    own: kept\r\n    @definition: 'a\r\n      b'\r\n  name: a\r\n",
+		head + "metadata: {annotations: {@definition: old, own: kept, @config: old}}",
+		head + "x: &x {@definition: old}\nmetadata:\n  annotations:\n    <<: *x\n    own: kept\n",
+		head + "x: &x {@definition: old, own: kept}\nmetadata:\n  annotations: *x\n",
 		`{"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "a"}]},
-"metadata": {"annotations": {"own": "kept", "@config.yaml": "a\nb\n"}}}`,
+"metadata": {"annotations": {"own": "kept", "@definition": "a\nb\n"}}}`,
 	} {
 		var out strings.Builder
 		if _, err := p.Inject(strings.NewReader(expand(text)), &out, nil); err != nil {

@@ -105,9 +105,9 @@ func (p *Pod) removeOtherKind(d *document, spec *yaml.Node) {
 }
 
 // staleAnnotations returns the annotations that other pod definitions have, and this one does not. They would describe
-// a sidecar that is gone. Release 0.5.0 wrote config.yaml, next to which log stores reject the key config.
+// a sidecar that is gone.
 func (p *Pod) staleAnnotations() (stale []string) {
-	for _, name := range []string{"config", "config.yaml", "config-yaml", "definition"} {
+	for _, name := range []string{"config", "config-yaml", "definition"} {
 		if find(&p.Metadata.Annotations, annotationPrefix+name) == nil {
 			stale = append(stale, annotationPrefix+name)
 		}

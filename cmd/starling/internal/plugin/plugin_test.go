@@ -29,7 +29,7 @@ func TestTheSidecarGetsTheCommandLineWithoutTheFlagsOfThePlugin(t *testing.T) {
 	for line, want := range map[string]string{
 		"-n shop multicall --pod a m @f -ojson":              "[multicall --output=json -- m @-] data",
 		"multicall m --tag a=b --tag c=d":                    "[multicall --tag=a=b --tag=c=d -- m] ",
-		"call --key k m @f --json":                           "[call --key=k --output=json -- m @-] data",
+		"call --key k m @f --json":                           "[call --key=k --json=true -- m @-] data",
 		"multicall @m -- -x":                                 "[multicall -- @m -x] ",
 		"state --context k put b @k v --sibling-context abc": "[state put --context=abc -- b @k v] ",
 		"state restore f":                                    "[state restore -- /dev/stdin] data",
@@ -77,7 +77,7 @@ func runCheck(t *testing.T, autoInject bool, owner, pod, workload string) string
 		"ownerReferences: [" + owner + "]}"
 	objects := map[string]string{
 		"/api/v1/namespaces/shop/configmaps": fmt.Sprintf(`items: [{metadata: {name: starling, annotations: {%s: "%t"}},
-  data: {config.yaml: a, latest.yaml: b, pod.yaml: %s}}]`, autoInjectAnnotation, autoInject, definition),
+  data: {config.yaml: a, newest.yaml: b, pod.yaml: %s}}]`, autoInjectAnnotation, autoInject, definition),
 		"/api/v1/namespaces/shop/pods":                    "items: [{metadata: " + metadata + ", " + pod + "}]",
 		"/apis/apps/v1/namespaces/shop/deployments/cart":  "spec: {" + workload + "}",
 		"/apis/apps/v1/namespaces/shop/statefulsets/cart": "spec: {" + workload + "}",
@@ -154,7 +154,6 @@ func TestAPodIsComparedByItsChecksumAndItsSecrets(t *testing.T) {
 		return &p
 	}
 	current := pod("c", "d", "key")
-	of050 := pod("c", "", "key")
 	changedByTheCluster := pod("c", "d", "key")
 	changedByTheCluster.Spec.InitContainers[0].Env = []corev1.EnvVar{{Name: "FROM_A_WEBHOOK"}}
 	for name, c := range map[string]struct {
@@ -163,11 +162,8 @@ func TestAPodIsComparedByItsChecksumAndItsSecrets(t *testing.T) {
 	}{
 		"a live pod":                     {current, changedByTheCluster, ""},
 		"other values":                   {current, pod("c", "earlier", "key"), "old pod definition"},
-		"a pod of 0.5.0":                 {current, of050, "old pod definition"},
 		"without annotations":            {current, pod("", "", "key"), ""},
 		"without them, and a new Secret": {current, pod("", "", "earlier"), "old Secrets, without key"},
-		"a release of 0.5.0":             {of050, of050, ""},
-		"that, and a new Secret":         {of050, pod("c", "", "earlier"), "old Secrets, without key"},
 	} {
 		r := &release{ConfigMap: &corev1.ConfigMap{}, pod: *c.release}
 		if _, why := r.compare(c.pod); !strings.HasPrefix(why, c.want) || (why == "") != (c.want == "") {

@@ -65,8 +65,6 @@ func (p *plugin) remoteLine(c *cobra.Command, args []string) (line []string, std
 	}
 	err = c.Flags().ParseAll(p.line, func(f *pflag.Flag, value string) error {
 		switch {
-		case f.Name == term.JSONFlag: // older sidecars do not have it
-			line = append(line, "--output="+c.Flag("output").Value.String())
 		case f.Name == siblingContext:
 			line = append(line, "--context="+value)
 		case f.Name != "pod" && c.Root().PersistentFlags().Lookup(f.Name) == nil:
