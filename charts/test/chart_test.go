@@ -1,7 +1,6 @@
 package charttest
 
 import (
-	"cmp"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -188,7 +187,7 @@ func readConfigIn(t *testing.T, list []runtime.Object, namespace string) config.
 		return ok && m.Data["config.yaml"] == "" // the dashboard for Grafana
 	})
 	data := oneIn[*corev1.ConfigMap](t, list, namespace).Data
-	text := strings.ReplaceAll(cmp.Or(data["newest.yaml"], data["latest.yaml"]), "file:/etc/starling/", "file:"+dir+"/")
+	text := strings.ReplaceAll(data["newest.yaml"], "file:/etc/starling/", "file:"+dir+"/")
 	c, err := config.Parse("config.yaml", []byte(text))
 	if err == nil {
 		err = c.Validate("config.yaml")
@@ -217,7 +216,7 @@ func TestTheImageIsTheOneThatIsBuilt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	built := regexp.MustCompile(`const defaultNames = "([^,]+),`).FindStringSubmatch(string(source))
+	built := regexp.MustCompile(`const defaultName = "(.+)"`).FindStringSubmatch(string(source))
 	files, _ := newWorld(t, "{}").mustRender(t)
 	wanted := one[*appsv1.Deployment](t, objects(t, files)).Spec.Template.Spec.InitContainers[0].Image
 	if len(built) != 2 || built[1] != wanted {

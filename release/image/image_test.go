@@ -182,8 +182,8 @@ func TestFailedBuildWritesNoImage(t *testing.T) {
 	}
 }
 
-func TestTheDefaultImageHasBothTagsAndTheVolumeForTheSocket(t *testing.T) {
-	a, err := assemble(defaultNames, "", two[:1])
+func TestTheDefaultImageHasTheVersionAndTheVolumeForTheSocket(t *testing.T) {
+	a, err := assemble(defaultName, "", two[:1])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,8 +196,8 @@ func TestTheDefaultImageHasBothTagsAndTheVolumeForTheSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	current := `"ghcr.io/starlingmesh/starling:` + strings.TrimSpace(string(version)) + `"`
-	if !strings.Contains(files["manifest.json"], current+`,"ghcr.io/starlingmesh/starling:dev"`) {
-		t.Errorf("Docker's manifest lacks a tag: %s", files["manifest.json"])
+	if !strings.Contains(files["manifest.json"], "["+current+"]") {
+		t.Errorf("Docker's manifest must have the version as its only tag: %s", files["manifest.json"])
 	}
 	if top := files["index.json"]; !strings.Contains(top, current) || strings.Count(top, `"digest"`) != 1 {
 		t.Errorf("Podman and Skopeo need one entry, which must have the version: %s", top)
