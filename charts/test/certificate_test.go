@@ -40,7 +40,7 @@ func TestAllNamespacesOfAClusterHaveOneNameInTheirCertificates(t *testing.T) {
 func TestTheRequestCanFitTheDefaultRoleOfVault(t *testing.T) {
 	for more, want := range map[string]string{
 		"":                                     "Ed25519 Always ",
-		"keyAlgorithm: null, commonName: null": "Ed25519 Always ", // as with --reuse-values
+		"keyAlgorithm: null, commonName: null": "Ed25519 Always ",
 		"keyAlgorithm: RSA, commonName: cart":  "RSA Always cart",
 	} {
 		spec := requested(t, namespace, "", more)[0].Spec

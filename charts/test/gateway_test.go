@@ -54,7 +54,7 @@ func TestRoutesChangeWithoutNewPods(t *testing.T) {
 		files, _ := newWorld(t, values).mustRender(t)
 		return objects(t, files)
 	}
-	before := render(`{gateway: null, forward: null, ports: {gateway: null}}`) // the values of an older release
+	before := render(`{gateway: null, forward: null, ports: {gateway: null}}`)
 	after := render(`{forward: [{method: a, url: "http://localhost/"}], config: {forward: [{method: b, url: "http://localhost/"}]}}`)
 	wantEqual(t, "routes", len(readConfig(t, after).Forward), 2)
 	wantEqual(t, "pods", one[*appsv1.Deployment](t, after).Spec.Template, one[*appsv1.Deployment](t, before).Spec.Template)

@@ -47,8 +47,6 @@ func TestThePodThatInjectKnowsIsCurrent(t *testing.T) {
 	current(t, podFile, carried.ReplaceAllString(b.String(), shared))
 }
 
-var podConfigSuffix = regexp.MustCompile(`-config-[0-9a-f]{10}`)
-
 const plainDeployment = `
 apiVersion: apps/v1
 kind: Deployment

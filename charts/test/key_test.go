@@ -162,3 +162,8 @@ func TestDeniedPodsNeedNoRestart(t *testing.T) {
 		t.Errorf("%d different annotations, want one for both lists of denied pods, and one for the networks", len(annotations))
 	}
 }
+
+// Without a name for the entry, the API server would reject each pod.
+func TestTheEntryOfTheSecondKeyNeedsAName(t *testing.T) {
+	newWorld(t, "security: {acceptKeyEntry: null}").refused(t, "acceptKeyEntry")
+}

@@ -215,13 +215,12 @@ func one[T any](t *testing.T, list []runtime.Object) T {
 	return oneIn[T](t, list, namespace)
 }
 
-// oneIn returns the only object of its type in a namespace. The ConfigMaps for pods of 0.4.0 do not count.
+// oneIn returns the only object of its type in a namespace.
 func oneIn[T any](t *testing.T, list []runtime.Object, namespace string) T {
 	t.Helper()
 	of := all[T](slices.DeleteFunc(slices.Clone(list), func(o runtime.Object) bool {
 		m, ok := o.(metav1.Object)
-		elsewhere := ok && m.GetNamespace() != "" && m.GetNamespace() != namespace
-		return elsewhere || ok && podConfigSuffix.MatchString(m.GetName())
+		return ok && m.GetNamespace() != "" && m.GetNamespace() != namespace
 	}))
 	if len(of) != 1 {
 		t.Fatalf("%d of %T, want one", len(of), *new(T))

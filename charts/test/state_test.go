@@ -14,7 +14,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/inject"
 )
 
-// mountOnly was the whole recipe for a StatefulSet in 0.4.0.
+// mountOnly mounts the volume for the state, which only a StatefulSet has as a claim.
 const mountOnly = "sidecar: {volumeMounts: [{name: starling-state, mountPath: /var/lib/starling}]}"
 
 func TestTheRecipeForAStatefulSetLeavesDeploymentsValid(t *testing.T) {

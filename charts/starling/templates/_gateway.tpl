@@ -1,6 +1,6 @@
 {{/*
-starling.gateway is .Values.gateway as YAML, with the port and the names of its Secret and Service. It repeats the defaults, because
-`helm upgrade --reuse-values` of a release without these values does not add them.
+starling.gateway is .Values.gateway as YAML, with the port and the names of its Secret and Service. It repeats the
+defaults, because Helm removes a value that is set to null.
 */}}
 {{- define "starling.gateway" -}}
 {{- $g := merge (deepCopy (default dict .Values.gateway)) (dict "service" (dict "type" "ClusterIP")) -}}

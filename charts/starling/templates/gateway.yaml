@@ -31,16 +31,8 @@ spec:
   selector:
     {{- include "starling.selector" $ | nindent 4 }}
     {{- $label := include "starling.gatewayLabel" $ }}
-    {{- /*
-    Pods of 0.3.0 have a gateway without the label. So the Service requires it only if Helm sees that this excludes none
-    of them: it requires it already, or the gateway is added to an existing release.
-    */}}
-    {{- if $label }}
-    {{- $live := lookup "v1" "Service" $namespace $service }}
-    {{- $added := and (not $live) (lookup "v1" "ConfigMap" $namespace (include "starling.fullname" $)) }}
-    {{- if or $added (dig "spec" "selector" "starlingmesh.github.io/gateway" "" $live) }}
-    {{ $label }}
-    {{- end }}
+    {{- with $label }}
+    {{ . }}
     {{- end }}
   ports:
     - {name: {{ if $g.tlsSecret }}https{{ else }}http{{ end }}, port: {{ $g.port }}, targetPort: {{ if $label }}{{ $g.port }}{{ else }}starling-gate{{ end }}, protocol: TCP}
