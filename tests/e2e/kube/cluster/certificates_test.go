@@ -87,8 +87,6 @@ func TestACertificateOfCertManagersIsUsedAndRenewed(t *testing.T) {
 	}
 }
 
-const commit0100 = "9d82e0d8"
-
 // shareIssuer gives another namespace the same issuer, as a ClusterIssuer would.
 func (w *world) shareIssuer(other *world) {
 	w.t.Helper()
@@ -98,44 +96,44 @@ func (w *world) shareIssuer(other *world) {
 		issuers[strings.LastIndex(issuers, "---"):])
 }
 
-// In 0.10.0, each namespace has another name in its certificate, so its pods stay apart.
+// Sidecars accept only the name in their own certificate, so both namespaces and both releases need the same one.
 func TestAnUpgradeWithCertificatesJoinsTheNamespaces(t *testing.T) {
 	w, other := newWorld(t), newWorld(t)
 	w.certManager()
 	w.apply(issuers)
 	w.shareIssuer(other)
-	earlier := w.earlierChart(commit0100)
+	previous := w.previousChart()
 	for _, in := range []*world{w, other} {
-		in.helm("install", "birds", earlier, "--set", "cluster=birds,demo.replicas=1,image.tag="+commit0100,
+		in.helm("install", "birds", previous, "--set", "cluster=birds,demo.replicas=1",
 			"--set", fmt.Sprintf("discovery.namespaces={%s,%s}", w.ns, other.ns),
 			"--set-json", `security.certificates.certManager={"enabled":true,"issuer":{"name":"birds"}}`)
 	}
-	awaitName := func(in *world, namespace string) {
-		in.await("the sidecar in "+in.ns+" shows the name of "+namespace, func() error {
+	awaitName := func(in *world) {
+		in.await("the sidecar in "+in.ns+" shows the name of "+w.ns, func() error {
 			pods := in.pods(demo)
 			if len(pods) != 1 || pods[0].Status.PodIP == "" {
 				return fmt.Errorf("the pods are %v", names(pods))
 			}
 			leaf, err := shown(t.Context(), pods[0])
-			if err == nil && !slices.Equal(leaf.DNSNames, []string{"birds-starling." + namespace + ".svc"}) {
+			if err == nil && !slices.Equal(leaf.DNSNames, []string{"birds-starling." + w.ns + ".svc"}) {
 				err = fmt.Errorf("it has the names %v", leaf.DNSNames)
 			}
 			return err
 		})
 	}
-	awaitName(w, w.ns)
-	awaitName(other, other.ns)
+	awaitName(w)
+	awaitName(other)
 
-	// The first namespace keeps its name, so its pod of 0.10.0 accepts the upgraded one.
 	awaitCluster := func(what string) {
 		first := w.pods(demo)[0].Name
 		w.awaitMembers(what, []string{first + "." + w.ns, other.pods(demo)[0].Name + "." + other.ns}, first)
 	}
 	upgrade := func(in *world) {
-		in.helm("upgrade", "birds", chart(t), "--reuse-values", "--set", "image.tag=")
+		in.helm("upgrade", "birds", chart(t), "--reuse-values")
 		in.kubectl("rollout", "status", "deployment/birds-starling-demo", "--timeout="+patience.String())
-		awaitName(in, w.ns)
+		awaitName(in)
 	}
+	awaitCluster("the pods of the previous release are one cluster")
 	upgrade(other)
 	awaitCluster("both versions are one cluster")
 	upgrade(w)

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -46,28 +45,24 @@ func TestPodsStartAfterUpgradesByTemplateWithPruning(t *testing.T) {
 	w := newWorld(t)
 	w.wantOutput(`kubectl create secret generic given --from-literal=key="$(starling keygen)" \
 		--from-literal=token=0123456789abcdef0123456789abcdef`)
-	w.applyByTemplate(w.earlierChart(commit040), "image.tag="+commit040)
+	w.applyByTemplate(w.previousChart(), "config.tags.step=0")
 	defer w.kubectl("delete", "mutatingadmissionpolicies,mutatingadmissionpolicybindings", w.ns+".starling")
 	w.awaitPolicy()
 	w.apply(deployment("labeled", 1, memberLabel, "") + deployment("old", 1, "", ""))
 	w.wantOutput("kubectl starling inject deployment/old --wait 3m")
 
-	earlier := strings.TrimPrefix(strings.TrimSpace(w.kubectl("get", "configmap", "--output", "name",
-		"--selector", "starlingmesh.github.io/config-of=starling")), "configmap/")
-	keep := "sidecar.earlierConfigMaps={" + earlier + "}"
-	w.applyByTemplate(chart(t), keep+",config.tags.step=1")
+	// This prunes the ConfigMaps that only the previous chart has.
+	if out := w.applyByTemplate(chart(t), "config.tags.step=1"); !strings.Contains(out, "pruned") {
+		t.Errorf("kubectl has pruned nothing:\n%s", out)
+	}
 	w.apply(deployment("new", 1, "", ""))
 	w.wantOutput("kubectl starling inject deployment/new --wait 3m")
 
-	// This prunes the ConfigMaps that the chart has listed for the previous values.
-	pruned := w.applyByTemplate(chart(t), keep+",config.tags.step=2,security.deny={second}")
-	if !strings.Contains(pruned, "pruned") {
-		t.Errorf("kubectl has pruned nothing:\n%s", pruned)
-	}
+	w.applyByTemplate(chart(t), "config.tags.step=2,security.deny={second}")
 	w.restartSidecars(w.pods("starlingmesh.github.io/cluster"), "second")
 	pods := w.replacePods("labeled", "new", "old")
 	w.awaitMembers("the new pods are one cluster", names(pods))
-	for i, step := range []string{"2", "1"} {
+	for i, step := range []string{"2", "1", "0"} {
 		w.wantOutput("kubectl exec "+pods[i].Name+" -c starling -- /starling config show /etc/starling/config.yaml",
 			`step: "`+step+`"`)
 	}
@@ -80,18 +75,6 @@ func TestPodsStartAfterUpgradesByTemplateWithPruning(t *testing.T) {
 		return nil
 	})
 	t.Log(w.wantOutput("kubectl starling check || true", pods[1].Name+": old configuration", pods[2].Name+": old image"))
-
-	// Without the list, the ConfigMap is gone. The pod of 0.4.0 keeps the files that it has.
-	if out := w.applyByTemplate(chart(t), "config.tags.step=3,security.deny={second}"); !strings.Contains(out, earlier) {
-		t.Errorf("kubectl has not pruned %s:\n%s", earlier, out)
-	}
-	w.await("the kubelet misses the ConfigMap", func() error {
-		if events := w.kubectl("get", "events"); !strings.Contains(events, earlier+`" not found`) {
-			return errors.New(events)
-		}
-		return nil
-	})
-	w.restartSidecars(pods, "second")
 	w.wantOutput("kubectl starling inject deployment/old --wait 3m")
 }
 

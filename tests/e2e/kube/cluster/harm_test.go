@@ -1,12 +1,8 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,49 +42,9 @@ func TestAPodThatWritesTwoGiBKeepsRunning(t *testing.T) {
 	}
 }
 
-// The commits of earlier releases. The pods of 0.3.0 share the ConfigMap of the release, and those of 0.4.0 have one
-// for each configuration.
-const (
-	commit030 = "2ef11cbe"
-	commit040 = "401a31b0"
-)
-
-// downloadEarlier fetches the modules that earlierChart needs, because the tests have no network.
-func downloadEarlier(ctx context.Context, repository string) error {
-	const script = `mkdir "$2" && git archive "$1" go.mod go.sum | tar -x -C "$2" && go -C "$2" mod download`
-	for _, commit := range []string{commit030, commit040, commit070, commit0100} {
-		download := exec.CommandContext(ctx, "sh", "-c", script, "sh", commit, built(commit))
-		download.Dir = repository
-		out, err := download.CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("download the modules of commit %s: %w: %s", commit, err, out)
-		}
-	}
-	return nil
-}
-
-// earlierChart builds the chart of a commit, and loads its image with the commit as the tag.
-func (w *world) earlierChart(commit string) string {
-	w.t.Helper()
-	repository, err := root()
-	w.must("find the repository", err)
-	dir := w.t.TempDir()
-	const script = `git archive "$1" | tar -x -C "$2" && cd "$2" &&
-		go run ./release/image -o image.tar -arch "$3" -name "ghcr.io/starlingmesh/starling:$1"`
-	build := exec.CommandContext(w.t.Context(), "sh", "-c", script, "sh", commit, dir, runtime.GOARCH)
-	build.Dir = repository
-	out, err := build.CombinedOutput()
-	w.must("build the earlier image: "+string(out), err)
-	for _, n := range it.Nodes {
-		w.must("load the earlier image", n.Import(w.t.Context(), filepath.Join(dir, "image.tar")))
-	}
-	return filepath.Join(dir, "charts", "starling")
-}
-
 func TestSidecarsStartAgainAfterAnUpgradeAndARollback(t *testing.T) {
 	w := newWorld(t)
-	w.installChart("starling", w.earlierChart(commit030), "demo.enabled=false", "image.tag="+commit030,
-		"security.deny={first}")
+	w.installChart("starling", w.previousChart(), "demo.enabled=false", "security.deny={first}")
 	w.apply(deployment("old", 1, "", "") + deployment("new", 1, "", ""))
 	w.wantOutput("kubectl starling inject deployment/old --wait 3m")
 
@@ -96,12 +52,9 @@ func TestSidecarsStartAgainAfterAnUpgradeAndARollback(t *testing.T) {
 	w.wantOutput(`openssl req -x509 -newkey ed25519 -nodes -subj /CN=gateway -keyout key -out crt
 		kubectl create secret tls gateway-tls --key key --cert crt`)
 	w.helm("upgrade", "starling", chart(t), "--reuse-values",
-		"--set", "image.tag=,gateway.enabled=true,gateway.tlsSecret=gateway-tls,ports.http=8828,security.deny={second}")
+		"--set", "gateway.enabled=true,gateway.tlsSecret=gateway-tls,ports.http=8828,security.deny={second}")
 	w.wantOutput("kubectl starling inject deployment/new --wait 3m")
 	pods := w.pods("starlingmesh.github.io/cluster")
-	if limits := pods[0].Spec.InitContainers[0].Resources.Limits; !limits.StorageEphemeral().IsZero() {
-		t.Errorf("the reused values give %s the limits %v", pods[0].Name, limits)
-	}
 	w.restartSidecars(pods, "second")
 	w.await("the Service of the gateway has only the new pod", func() error {
 		const withPorts = "go-template={{range .items}}{{if .ports}}" +
@@ -114,6 +67,7 @@ func TestSidecarsStartAgainAfterAnUpgradeAndARollback(t *testing.T) {
 	})
 	t.Log(w.wantOutput("kubectl starling check || true", pods[1].Name+": old image"))
 
+	w.kubectl("delete", "configmap", "--selector", "starlingmesh.github.io/config-of=starling")
 	w.helm("rollback", "starling", "1")
 	w.restartSidecars(pods, "first")
 	w.helm("rollback", "starling", "2")

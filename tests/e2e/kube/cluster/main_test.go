@@ -100,7 +100,7 @@ func prepare(ctx context.Context) error {
 	if err := buildPrograms(ctx, root); err != nil {
 		return err
 	}
-	err = downloadEarlier(ctx, root)
+	err = downloadPrevious(ctx, root)
 	if err != nil {
 		return err
 	}

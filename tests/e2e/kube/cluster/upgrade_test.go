@@ -10,8 +10,6 @@ import (
 	"time"
 )
 
-const commit070 = "e010c9f4"
-
 const purgeValues = `
 demo: {enabled: false}
 gateway: {enabled: true, defaultMethod: cache.purge, trustedNetworks: [127.0.0.1]}
@@ -43,18 +41,15 @@ func (w *world) keepPurging(from string, replies int) {
 	})
 }
 
-func TestAnUpgradeWithNewKeysAndItsRollbackFailNoCall(t *testing.T) {
+func TestAnUpgradeAndItsRollbackFailNoCall(t *testing.T) {
 	w := newWorld(t)
-	// This cluster has no image with the tag dev, so the earlier chart gets another default tag.
-	earlier := w.earlierChart(commit070)
-	w.wantOutput(fmt.Sprintf("sed -i 's/^appVersion: dev/appVersion: %s/' %s/Chart.yaml", commit070, earlier))
-	w.wantOutput("helm install starling " + earlier + " --values - <<'EOF'" + purgeValues + "EOF")
+	w.wantOutput("helm install starling " + w.previousChart() + " --values - <<'EOF'" + purgeValues + "EOF")
 	const web = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: %[1]s}\nspec:\n  replicas: %[2]d\n" +
 		"  selector: {matchLabels: {app: %[1]s}}\n  template:\n    metadata: {labels: {app: %[1]s}}\n    spec:\n%[3]s"
 	w.apply(fmt.Sprintf(web, "cart", 3, podSpec("web")))
 	w.apply(fmt.Sprintf(web, "cms", 1, podSpec("web")))
 	w.wantOutput("kubectl starling inject deployment/cart deployment/cms --wait 3m")
-	purger := w.pods("app=cms")[0].Name // it stays at 0.7.0
+	purger := w.pods("app=cms")[0].Name // it keeps the previous release
 	w.awaitMembers("the pods are one cluster", append(names(w.pods("app=cart")), purger))
 	w.keepPurging(purger, 3)
 
@@ -71,7 +66,7 @@ func TestAnUpgradeWithNewKeysAndItsRollbackFailNoCall(t *testing.T) {
 		})
 	}
 	subnet := strings.Split(w.pods("app=cms")[0].Status.PodIP, ".")[0] + ".0.0.0/8"
-	w.helm("upgrade", "starling", chart(t), "--reuse-values", "--set",
+	w.helm("upgrade", "starling", chart(t), "--reset-then-reuse-values", "--set",
 		"config.recover.drop=clear,config.repeat={drop},security.deny={retired},config.advertise="+subnet)
 	awaitFiles("retired", true)
 	w.wantOutput("kubectl starling check || true", "old image")
@@ -81,5 +76,5 @@ func TestAnUpgradeWithNewKeysAndItsRollbackFailNoCall(t *testing.T) {
 	w.helm("rollback", "starling")
 	awaitFiles("retired", false)
 	w.wantOutput("kubectl rollout undo deployment/cart && kubectl rollout status deployment/cart --timeout 3m")
-	w.awaitMembers("the pods of 0.7.0 are one cluster again", append(names(w.pods("app=cart")), purger))
+	w.awaitMembers("the pods of the previous release are one cluster again", append(names(w.pods("app=cart")), purger))
 }
