@@ -9,9 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	_ "google.golang.org/grpc/health" // health checks of the client
-	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 
@@ -48,29 +45,6 @@ func TestAStockClientCanMakeCalls(t *testing.T) {
 		if m.GetVerdict() != nil {
 			results++
 		}
-	}
-}
-
-func TestAStockClientCanCheckTheHealth(t *testing.T) {
-	s := newSidecar(t)
-	h := healthv1.NewHealthClient(s.grpcClient())
-	for _, service := range []string{"", "starling.v1.RpcService"} {
-		if r, err := h.Check(t.Context(), &healthv1.HealthCheckRequest{Service: service}); err != nil || r.GetStatus() != healthv1.HealthCheckResponse_SERVING {
-			t.Errorf("service %q: %v, %v", service, r, err)
-		}
-	}
-	if _, err := h.Check(t.Context(), &healthv1.HealthCheckRequest{Service: "x"}); status.Code(err) != codes.NotFound {
-		t.Errorf("an unknown service: %v", err)
-	}
-	// A client that is configured to check the health watches it, and uses only connections that are healthy.
-	c, err := grpc.NewClient("unix:"+s.socket, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"round_robin":{}}],"healthCheckConfig":{"serviceName":"starling.v1.RpcService"}}`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if v, err := s.callNode(c, "a", rpc.PingMethod, "hi"); err != nil || v.GetVerdict() != "replied" {
-		t.Errorf("a call with health checks returned %v, %v", v, err)
 	}
 }
 

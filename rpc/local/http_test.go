@@ -132,7 +132,7 @@ func TestErrorsOfTheHTTPRequestAreJSON(t *testing.T) {
 		{"POST /starling.v1.MembershipService/WatchMembers", "", "application/connect+json"},
 		{"POST /starling.v1.RpcService/Session", "", "Poll and Respond"},
 		{"POST /starling.v1.RpcService/Call", "text/plain", "application/json"},
-		{"POST /grpc.health.v1.Health/Lost", "", "no method"},
+		{"POST /grpc.reflection.v1.ServerReflection/Lost", "", "no method"},
 		{"POST /nothing", "", `no service "nothing"`},
 		{"GET /", "", "starling.v1.RpcService"},
 	} {

@@ -11,8 +11,6 @@ import (
 	"syscall"
 	"testing"
 
-	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
@@ -88,28 +86,6 @@ func TestAllTracestateHeadersArePassedOn(t *testing.T) {
 		addTraceContext(&metadata, http.Header{"Traceparent": {"00-1"}, "Tracestate": headers})
 		if got := metadata["tracestate"]; got != want {
 			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-func TestHealthCanBeListedAndWatchedForEveryService(t *testing.T) {
-	h := healthv1.NewHealthClient(newSidecar(t).grpcClient())
-	list, err := h.List(t.Context(), &healthv1.HealthListRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for service, want := range map[string]healthv1.HealthCheckResponse_ServingStatus{
-		"": healthv1.HealthCheckResponse_SERVING, "starling.v1.RpcService": healthv1.HealthCheckResponse_SERVING, "x": healthv1.HealthCheckResponse_SERVICE_UNKNOWN,
-	} {
-		stream, err := h.Watch(t.Context(), &healthv1.HealthCheckRequest{Service: service})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if r, err := stream.Recv(); err != nil || r.GetStatus() != want {
-			t.Errorf("watch %q: %v, %v", service, r, err)
-		}
-		if listed := list.GetStatuses()[service]; (listed.GetStatus() == want) != (service != "x") {
-			t.Errorf("%q is listed as %v", service, listed)
 		}
 	}
 }

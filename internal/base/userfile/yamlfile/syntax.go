@@ -50,7 +50,7 @@ func remedy(cause, before, line string) string {
 	case strings.HasPrefix(line, "```"):
 		return "remove the lines of Markdown"
 	case has(cause, "control characters"):
-		return "remove the invisible character"
+		return "remove the invisible character, or save the file as UTF-8"
 	case has(line, "{{"):
 		return "render the template first, or put the value in quotes"
 	case has(cause, "expected ','") && has(line, "${"):
