@@ -37,7 +37,7 @@ func TestGoldenFramesDoNotChange(t *testing.T) {
 		case i >= len(lines):
 			t.Errorf("no golden frame %d, of %s: run with -golden", i, g.name)
 		case lines[i] != want:
-			t.Errorf("golden frame %d has changed, but nodes of earlier versions send the old one:\nfrom %s\n  to %s\n"+
+			t.Errorf("golden frame %d has changed, but nodes of the last release send the old one:\nfrom %s\n  to %s\n"+
 				"do not edit golden.txt; set a new field only in a new sample at the end, and add the field to zeroWanted", i, lines[i], want)
 		}
 	}

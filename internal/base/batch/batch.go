@@ -52,14 +52,6 @@ func Cut(packed []byte) (payload, rest []byte, ok bool) {
 	return packed[n:end:end], packed[end:], true
 }
 
-// Skip returns a batch without its first n payloads, without a copy.
-func Skip(packed []byte, n int) []byte {
-	for range n {
-		_, packed, _ = Cut(packed)
-	}
-	return packed
-}
-
 // All returns the payloads of a batch that has passed Check, without a copy. With a count of 0, it returns packed itself.
 func All(packed []byte, count uint32) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {

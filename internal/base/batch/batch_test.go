@@ -16,11 +16,8 @@ func TestPackedPayloadsAreReadAgain(t *testing.T) {
 	if err := Check(packed, uint32(len(payloads))); err != nil || len(packed) != size {
 		t.Fatalf("%d bytes, want %d; error: %v", len(packed), size, err)
 	}
-	for skip := range payloads {
-		got := slices.Collect(All(Skip(packed, skip), uint32(len(payloads)-skip)))
-		if !slices.EqualFunc(got, payloads[skip:], bytes.Equal) {
-			t.Errorf("the payloads after the first %d differ", skip)
-		}
+	if got := slices.Collect(All(packed, uint32(len(payloads)))); !slices.EqualFunc(got, payloads, bytes.Equal) {
+		t.Error("the payloads differ")
 	}
 }
 

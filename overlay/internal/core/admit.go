@@ -88,13 +88,3 @@ func (c *Core) refused(now time.Time, m protocol.Refuse) {
 		c.dir.NameTaken(now, m.Peers[0], &c.inner)
 	}
 }
-
-// acceptedByNamesake closes the link if a process with this node's name has accepted it as a peer. Nodes of earlier versions
-// do that before they have joined a cluster, and would then replace this node.
-func (c *Core) acceptedByNamesake(l *link, m protocol.Message) bool {
-	if _, accepted := m.(protocol.Accept); !accepted || l.peer.Name != c.dir.Self().Name {
-		return false
-	}
-	c.inner.Add(protocol.Hangup{Link: l.id, Why: protocol.RefuseNameInUse.String()})
-	return true
-}

@@ -95,21 +95,6 @@ func TestFewRequestsWaitForANameAndNotForLong(t *testing.T) {
 	s.expect("the others are refused in time", count[protocol.Refuse](s) == holdMax)
 }
 
-// Nodes of early releases accept a process with their own name before they have joined.
-func TestANodeDoesNotBecomeThePeerOfItsNamesake(t *testing.T) {
-	for name, isNamesake := range map[string]bool{infoOf(200).Name: true, "other": false} {
-		s := newLoneStory(t)
-		s.give(protocol.Contacts{Contacts: contactsOf(1)})
-		s.pass(500 * time.Millisecond)
-		who := infoOf(1)
-		who.Name = name
-		s.connect(1, s.dials(protocol.OwnerViews)[0], who)
-		s.receive(1, protocol.Accept{Self: who})
-		s.expect("only the link to a namesake is closed", s.hasClosed(1) == isNamesake)
-		s.expect("only another node becomes a peer", (len(s.Active()) == 0) == isNamesake)
-	}
-}
-
 // A hostile node claims that another process has this node's name.
 func TestAMemberIgnoresARefusalOfItsName(t *testing.T) {
 	s := newStory(t)

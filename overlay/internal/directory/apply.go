@@ -115,8 +115,8 @@ func (d *Directory) add(now time.Time, r *record) {
 	d.addClaim(now, r.entry.Name, claim{r.entry.Started, r.id()})
 }
 
-// backdate is called with the first news of a record's status. If the member has ended, it stores how long ago, so that a new node does not call
-// members that crashed long before its start. Earlier versions do not send the time. Most such records are old.
+// backdate is called with the first news of a record's status. If the member has ended, it stores how long ago, so that
+// a new node does not call members that crashed long before its start. A record without a valid time counts as old.
 func (d *Directory) backdate(r *record, endedFor time.Duration) {
 	switch {
 	case r.isLiving():

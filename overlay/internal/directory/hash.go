@@ -82,7 +82,7 @@ func hashEntry(e *protocol.Entry) uint64 {
 	h.u64(uint64(e.VersionMax))
 	h.flag(e.Left)
 	h.flag(e.Draining)
-	if e.Provisional { // other entries keep the hash that older nodes compute
+	if e.Provisional { // only a set flag is a part of the hash
 		h.flag(true)
 	}
 	if e.Recalls != 0 {

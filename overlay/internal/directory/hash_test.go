@@ -30,7 +30,7 @@ func TestEqualAndHashIncludeAllFieldsOfAnEntry(t *testing.T) {
 		if base.Equal(&other) || other.Equal(&base) {
 			t.Errorf("Equal ignores %s", typ.Field(i).Name)
 		}
-		// Each entry has Addresses, so released nodes would never compute the same hash. Version changes with them.
+		// Each entry has Addresses, but the hash lacks them. Version changes with them.
 		if hashEntry(&base) == hashEntry(&other) && typ.Field(i).Name != "Addresses" {
 			t.Errorf("hash.Entry ignores %s", typ.Field(i).Name)
 		}

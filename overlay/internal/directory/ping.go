@@ -205,10 +205,9 @@ func (d *Directory) takeTurns(now time.Time, id protocol.LinkID, m protocol.Ping
 	}
 	isLinkWell := l.unanswered.IsZero() && l.differences == 0 && !d.inquiries.Has(l.peer) && !d.unreached.Has(l.peer)
 	isPunctual := m.Load == 0 && d.Level().TrustsTimeouts() && !d.meter.HasSlowMember(now)
-	// Timeouts derive from the round trip, so it is measured until it is steady again. Short calls need a recent
-	// comparison of the clocks, which the pings of earlier releases lack.
+	// Timeouts derive from the round trip, so it is measured until it is steady again.
 	turn := (turnPings - 1) * d.cfg.PingEvery
-	isMeasured := now.Sub(l.shiftedAt) > turn && now.Sub(l.pingedAt) < turn && m.YourClock > 0
+	isMeasured := now.Sub(l.shiftedAt) > turn && now.Sub(l.pingedAt) < turn
 	if isLinkWell && isPunctual && isMeasured {
 		// This ping is nearly always put off again, so its timer must not cost a wake-up of its own.
 		l.pingAt = deadline.Next(now.Add(d.cfg.PingEvery+d.pingSlack()), d.beat, d.cfg.PingEvery/4)

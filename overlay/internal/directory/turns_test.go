@@ -8,19 +8,15 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// The pings of releases up to 0.8.0 lack YourClock, so only a node's own pings compare the clocks.
-func TestOnlyAPeerWhosePingsCompareTheClocksGetsATurn(t *testing.T) {
+func TestAPeerThatPingsSavesHalfOfTheOwnPings(t *testing.T) {
 	const rounds = 5 * turnPings
-	if own := countOwnPings(rounds, 0); own < rounds {
-		t.Errorf("%d pings to an older peer, want %d", own, rounds)
-	}
-	if own := countOwnPings(rounds, time.Minute); own > rounds/2 {
-		t.Errorf("%d pings to a current peer, want at most %d", own, rounds/2)
+	if own := countOwnPings(rounds); own > rounds/2 {
+		t.Errorf("%d pings, want at most %d", own, rounds/2)
 	}
 }
 
 // countOwnPings returns how many pings a node sends to a peer that pings in each round.
-func countOwnPings(rounds int, yourClock time.Duration) int {
+func countOwnPings(rounds int) int {
 	const stepsPerRound = 100
 	d := newDirectory(idOf(0), nil)
 	out := &protocol.Out{}
@@ -33,7 +29,7 @@ func countOwnPings(rounds int, yourClock time.Duration) int {
 			d.Receive(now, 1, idOf(1), protocol.Pong{Seq: ping.Seq, Echo: ping.Sent, Digest: d.digest}, out)
 		}
 		if step%stepsPerRound == 0 {
-			d.Receive(now, 1, idOf(1), protocol.Ping{Digest: d.digest, YourClock: yourClock}, out)
+			d.Receive(now, 1, idOf(1), protocol.Ping{Digest: d.digest}, out)
 		}
 		now, out = wait(d, now, d.cfg.PingEvery/stepsPerRound)
 	}
@@ -59,7 +55,7 @@ func TestWithAnySignOfTroubleBothNodesPing(t *testing.T) {
 		},
 	} {
 		c := linkedChecker(t, 3)
-		ping := protocol.Ping{Digest: c.d.digest, YourClock: 1}
+		ping := protocol.Ping{Digest: c.d.digest}
 		c.from(2, ping)
 		happen(c, &ping)
 		c.from(2, ping)
@@ -117,7 +113,7 @@ func TestASteadyRoundTripIsNoTroubleAndTheFastestIsTheMeasure(t *testing.T) {
 		c.run(time.Second)
 		c.pongAfter(2, 2*lateBy)
 	}
-	c.from(2, protocol.Ping{Digest: c.d.digest, YourClock: 1})
+	c.from(2, protocol.Ping{Digest: c.d.digest})
 	c.expect("a distant peer gets its turn", c.d.link(2).pingAt.Sub(c.now) > time.Second)
 
 	c.d.PoolUp(c.now, 3, &c.out)

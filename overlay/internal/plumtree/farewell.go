@@ -14,7 +14,7 @@ import (
 // each stream in the stream of the directory: the farewell. A node that has it knows exactly what it misses. A node that does not get it
 // reports a gap in all streams.
 
-// farewellTopic is the topic of a farewell. No application can subscribe to it, so nodes of older versions only forward the broadcast.
+// farewellTopic is the topic of a farewell. No application can subscribe to it.
 const farewellTopic = "\x00farewell"
 
 // leaversMax limits the nodes of which only one is known: the farewell, or that they have left.

@@ -46,7 +46,7 @@ func (t *Tree) repeatLast(now time.Time, out *protocol.Out) {
 // start. So all but the newest quarter are then archived: a new node stores them, and forwards them only to a peer
 // that has shown many losses.
 
-// repeatArchived replaces the number of repeats in an archived number. Releases before 0.12.0 take it for the last one.
+// repeatArchived replaces the number of repeats in an archived number.
 const repeatArchived = math.MaxUint8
 
 // Returned is called after NeighborUp if the peer is new or was cut off. It sends the last sequence number of every known origin, so that the peer

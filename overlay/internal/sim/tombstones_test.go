@@ -21,26 +21,19 @@ type agedCluster struct {
 	spare []*Host
 }
 
-// forAgedClusters runs a test with and without nodes that send all tombstones, as release 0.10.0 does.
+// forAgedClusters runs a test with nodes that send only a few of their tombstones.
 func forAgedClusters(t *testing.T, test func(c *agedCluster)) {
-	for _, isMixed := range []bool{false, true} {
-		t.Run(fmt.Sprint("mixed=", isMixed), func(t *testing.T) {
-			forSeeds(t, 10, func(t *testing.T, seed uint64) {
-				c := &agedCluster{World: New(LAN(seed)), t: t}
-				for i := range 8 {
-					c.cfg.Core.Directory.TombstonesSent = fewSent
-					if isMixed && i == 2 {
-						c.cfg.Core.Directory.TombstonesSent = c.cfg.Core.Directory.TombstonesMax
-					}
-					c.Start()
-					c.spare = append(c.spare, c.AddHost("")) // before a partition, so that it cuts them off too
-				}
-				discover(c.Nodes, c.Nodes[:3])
-				waitFor(t, c.World, 20*time.Second, c.Settled)
-				test(c)
-			})
-		})
-	}
+	forSeeds(t, 10, func(t *testing.T, seed uint64) {
+		c := &agedCluster{World: New(LAN(seed)), t: t}
+		c.cfg.Core.Directory.TombstonesSent = fewSent
+		for range 8 {
+			c.Start()
+			c.spare = append(c.spare, c.AddHost("")) // before a partition, so that it cuts them off too
+		}
+		discover(c.Nodes, c.Nodes[:3])
+		waitFor(t, c.World, 20*time.Second, c.Settled)
+		test(c)
+	})
 }
 
 // forget waits until the observers have a member as down, and makes them forget it.

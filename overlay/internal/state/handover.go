@@ -68,7 +68,7 @@ func (s *State) askDue(now time.Time, members GroupMembers, out *protocol.Out) {
 	s.leave.askAt = time.Time{}
 	others := othersIn(members.Roster(), s.cfg.Group)
 	stays := slices.ContainsFunc(others, func(m *protocol.Member) bool { return !m.Entry.Draining })
-	if len(others) == 0 || !stays && (s.leave.confirmed || now.Sub(s.leave.began) >= drainingFor) {
+	if len(others) == 0 || (!stays && now.Sub(s.leave.began) >= drainingFor) {
 		return
 	}
 	s.leave.askAt = now.Add(askEvery)
@@ -86,9 +86,7 @@ func (s *State) notePull(now time.Time, id protocol.LinkID, from peer.ID, m *pro
 	merged := before.all && m.After == "" && now.Sub(before.at) < s.cfg.PullTimeout/2 // otherwise the peer may have stopped waiting
 	if heir := s.members.Member(from); isLiving(heir) && (merged || !s.shared.Differs(m.Hashes)) {
 		s.leave.confirmed = true
-		if !heir.Entry.Draining { // a draining node of an older version pulls although it leaves
-			s.leave.askAt = time.Time{}
-		}
+		s.leave.askAt = time.Time{}
 	}
 	if begun || m.After == "" {
 		s.leave.served[id] = served{all: !response.More && response.Next == "", at: now}

@@ -14,7 +14,7 @@ import (
 const (
 	OneHop    = uint8(0) // the caller sends the call to each target, and no node forwards it
 	Forwarded = uint8(1) // each node forwards the call over all its links: a flood
-	Tree      = uint8(2) // each node skips the links that the caller's last flood did not need; those before 0.9.0 flood
+	Tree      = uint8(2) // each node skips the links that the caller's last flood did not need
 	Repair    = uint8(3) // a flood after round Tree
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// Released callers read the code, or the beginning of the reason.
+// Callers read the code, or the beginning of the reason.
 func TestARefusalStatesAnExitOnlyAtItsEnd(t *testing.T) {
 	for group, want := range map[string]string{
 		"starling.forward::ended":  "the node is leaving the cluster",
