@@ -50,7 +50,7 @@ func TestServedMethodsAreReadWithoutAUsableNote(t *testing.T) {
 	n.writeServed(servesM, []instances.Former{{Name: strings.Repeat("x", missedBytesMax)}})
 	wantOnlyMethods(t, n)
 
-	// The first file is that of 0.11.0. The second one was written before the clock was set back.
+	// The first file has no members. The second one was written before the clock was set back.
 	for _, note := range []string{"", `,"members":[{"name":"b"}],"left_at":"2999-01-01T00:00:00Z"`} {
 		if err := os.WriteFile(n.servedPath, fmt.Appendf(nil, `{"format":1,"methods":["m"]%s}`, note), 0o600); err != nil {
 			t.Fatal(err)

@@ -35,7 +35,7 @@ func (s *testService) plain(topic, text string) {
 	s.broadcast(protocol.CastBody{Method: topic, Payload: []byte(text)})
 }
 
-// These tests spell out the bytes of the protocol, because released sidecars send them.
+// These tests spell out the bytes of the protocol, because sidecars of the last release send them.
 const (
 	placeKey, castKey, afterKey, countKey = "starling.place", "starling.cast", "starling.after", "starling.count"
 

@@ -89,7 +89,6 @@ func TestOneResultStandsForAllWorkers(t *testing.T) {
 	}
 }
 
-// The texts are those of 0.13.0.
 func TestAReasonShowsWhetherSomeWorkersHaveReplied(t *testing.T) {
 	late := gaveUp("busy (1 of 2)")
 	for _, c := range []struct {

@@ -17,8 +17,7 @@ import (
 // of the body in the payload, so that sidecars of every version can relay them.
 
 const (
-	// packedVerb begins the verb of a packed request, followed by the size of the packed part. An older sidecar rejects
-	// this verb, and so does not send half of the request.
+	// packedVerb begins the verb of a packed request, followed by the size of the packed part.
 	packedVerb = "(too long) "
 	// pairsMax leaves room in the metadata for the trace context.
 	pairsMax = 24

@@ -22,8 +22,8 @@ func ends(outcome Outcome) story { return func(s *solo) { s.done(outcome) } }
 // otherService lets b serve nothing for long.
 func otherService(s *solo) { seq(is("b", idle), passes(time.Hour))(s) }
 
-// olderSidecar leaves the recoveries of b to other nodes.
-func olderSidecar(s *solo) { s.set("b", without(ExecutorGroup)) }
+// noExecutor leaves the recoveries of b to other nodes.
+func noExecutor(s *solo) { s.set("b", without(ExecutorGroup)) }
 
 func TestTheMarkOfAnInstanceThatIsGoneIsClosedOnlyIfKubernetesHasDeletedIt(t *testing.T) {
 	pods := lists(podOf("a"), podOf("b"))
@@ -37,7 +37,7 @@ func TestTheMarkOfAnInstanceThatIsGoneIsClosedOnlyIfKubernetesHasDeletedIt(t *te
 			"it was no pod":             seq(misses("b"), forgotten("b"), lists(podOf("a"))),
 			"this node sees no pods":    seq(pods, misses("b"), forgotten("b"), lists()),
 			"another caller keeps it":   seq(is("A"), stored(flushOf("b", "A")), pods, misses("b"), podDeleted),
-			"its recovery is under way": seq(olderSidecar, pods, misses("b"), recovers, podDeleted),
+			"its recovery is under way": seq(noExecutor, pods, misses("b"), recovers, podDeleted),
 		},
 	})
 }

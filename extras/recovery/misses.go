@@ -137,7 +137,7 @@ func (m *Machine) missedBy(now time.Time, c *Call, present *instances.Table) (li
 	for _, i := range m.leftOut(now, c, present, hasResult) {
 		missed[i.Name] = i
 	}
-	// A repetition would run on the successor. A recovery instead would flush it for each retry of an older library.
+	// A repetition would run on the successor, which a call by node ID has not selected.
 	maps.DeleteFunc(missed, func(_ string, i *instances.Instance) bool {
 		return c.isForEndedProcess(i.Name, present.Roster) && m.mayKeep(c, i)
 	})

@@ -189,7 +189,7 @@ func (m *Machine) needsWrite(v *view, k *mark) bool {
 	}
 }
 
-// hasSiblings reports whether the entry has several values, which nodes of earlier releases report as a problem.
+// hasSiblings reports whether the entry has several values.
 func (r *replica) hasSiblings() bool { return r.stored != nil && len(r.stored.Versions) > 1 }
 
 // Written ends the Write of a key. The node executes a mark by itself while the state refuses it.

@@ -22,7 +22,7 @@ func TestCallersShareOneRecoveryWhichTheInstanceExecutes(t *testing.T) {
 	w.run(10 * time.Second)
 	w.want("", "c:2 b>c:2")
 	if n := len(w.state[keyOfC].Versions); n != 1 {
-		t.Errorf("%d siblings remain, which earlier releases report", n)
+		t.Errorf("%d siblings remain", n)
 	}
 	w.set("c", protocol.StatusAlive)
 	w.upgrade("c")
@@ -42,7 +42,7 @@ func TestAMarkOutlivesItsCallersAndOneMemberShowsIt(t *testing.T) {
 	w.stop("a")
 	w.run(time.Second)
 	w.want("", "b>c:1")
-	w.set("c", protocol.StatusAlive) // with an earlier release
+	w.set("c", protocol.StatusAlive)
 	w.run(time.Minute)
 	w.want("b>c@3.5s", "")
 }

@@ -28,7 +28,7 @@ func TestTheStandingOfAMarkFollowsItsInstance(t *testing.T) {
 			"only a sample lacks its pod":   seq(is("b", down), lists(sampledOut)),
 			"it has left, but is listed":    seq(is("b", left), lists(address("b"))),
 			"it has announced its return":   seq(willReturn, passes(removedAfter)),
-			"it is too old to announce it":  seq(olderSidecar, is("b", left)),
+			"it executes no marks":          seq(noExecutor, is("b", left)),
 			"it is down among pods":         seq(is("b", down), lists(podOf("a"))),
 			"this node no longer sees pods": seq(lists(podOf("b")), misses("b"), is("b", down), lists()),
 		},

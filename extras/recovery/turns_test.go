@@ -72,8 +72,8 @@ func TestOneNodeExecutesAMarkAndOneMoreTakesOver(t *testing.T) {
 		return len(s.recoveries) > 0
 	}, map[bool]stories{
 		true: {
-			"it is the first caller":           seq(olderSidecar, stored(flushOf("b", "A", "a", "c"))),
-			"no caller lives":                  seq(olderSidecar, stored(flushOf("b", "x"))),
+			"it is the first caller":           seq(noExecutor, stored(flushOf("b", "A", "a", "c"))),
+			"no caller lives":                  seq(noExecutor, stored(flushOf("b", "x"))),
 			"it has not announced itself yet":  seq(is("a", without(ExecutorGroup)), stored(flushOf("a", "c"))),
 			"all nodes are denied":             denied(flushOf("b", "c"), "a", "b", "c"),
 			"the state refuses the mark":       seq(stateFull, misses("b")),
@@ -82,7 +82,7 @@ func TestOneNodeExecutesAMarkAndOneMoreTakesOver(t *testing.T) {
 				stored(flushOf("b", "c")), overdue, misses("a"), steps, passes(quietFor)),
 		},
 		false: {
-			"another node is the caller":       seq(olderSidecar, stored(flushOf("b", "c"))),
+			"another node is the caller":       seq(noExecutor, stored(flushOf("b", "c"))),
 			"only a third node is denied":      denied(flushOf("b", "a"), "c"),
 			"it is the second one, too early":  seq(misses("b"), waits(takeOverAfter+recoveryTimeout)),
 			"it is the third one":              seq(stored(flushOf("b", "c")), overdue),
@@ -113,7 +113,7 @@ func TestARecoveryGetsItsTurnAndUpdatesItsMark(t *testing.T) {
 			s.want("denied nodes", len(s.mark("a").Denied), 0)
 		},
 		"a miss during it dates from its start, and keeps its turn until the end": func(s *solo) {
-			seq(olderSidecar, misses("a"), misses("b"), recovers)(s)
+			seq(noExecutor, misses("a"), misses("b"), recovers)(s)
 			began := s.now
 			seq(passes(tick), misses("a"), steps)(s)
 			s.want("recoveries", len(s.recoveries), 1)
@@ -130,7 +130,7 @@ func TestARecoveryGetsItsTurnAndUpdatesItsMark(t *testing.T) {
 			s.want("the next recovery", s.untilRecovery(), never)
 		},
 		"a caller keeps its mark before the state has it": func(s *solo) {
-			seq(olderSidecar, is("A"), stateSlow, misses("b"))(s)
+			seq(noExecutor, is("A"), stateSlow, misses("b"))(s)
 			s.want("the wait", s.untilRecovery(), quietFor)
 		},
 		"a mark under an address takes no turn": func(s *solo) {

@@ -1,6 +1,6 @@
 package health
 
-// StatsMethod is a built-in method. A sidecar replies with its Stats as JSON. Earlier versions reply with the verdict `no_handler`.
+// StatsMethod is a built-in method. A sidecar replies with its Stats as JSON.
 const StatsMethod = "starling.stats"
 
 // Stats are the statistics of one sidecar. The counters begin when its process starts.

@@ -118,8 +118,6 @@ func (n *NodeSample) read(r *starlingv1.NodeVerdict) (s Stats, ok bool) {
 		n.fail(Critical, "no longer called, because it has been down for more than a minute")
 	case r == nil:
 		n.fail(Notice, "joined just now")
-	case r.GetVerdict() == "no_handler":
-		n.fail(Notice, "replied, but its version is too old to report statistics")
 	case r.GetVerdict() == "rejected":
 		n.Status = "draining"
 		n.fail(Notice, r.GetReason())

@@ -31,7 +31,7 @@ func (n *Node) Connect(o client.Options) *App {
 }
 
 // ConnectStartedAt is like Connect, for a process that started at another time, such as a fork of an old parent. With
-// the zero time, the application never reports since when it has been away, like the libraries up to 0.13.0.
+// the zero time, the application never reports since when it has been away, like a worker that uses Poll.
 func (n *Node) ConnectStartedAt(started time.Time, o client.Options) *App {
 	n.c.t.Helper()
 	origin := rawsession.Origin{StartedAt: started, OmitsLastNode: started.IsZero()}

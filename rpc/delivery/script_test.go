@@ -14,7 +14,7 @@ import (
 // caused something, and its effects; transcript_test.go explains them. Use -rewrite to update it, and check the
 // difference.
 //
-// A line has a verb, arguments, and options such as size=5000 or +old. These functions describe the verbs:
+// A line has a verb, arguments, and options such as size=5000 or +vague. These functions describe the verbs:
 //
 //	driver.do          time, limits and subscriptions
 //	driver.change      the members

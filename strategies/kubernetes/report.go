@@ -208,7 +208,7 @@ func (r *reporter) reportChanges(pods []discovery.Candidate) {
 }
 
 // corrected returns a pod that is ready only if it is serving. For a Service with publishNotReadyAddresses, the condition ready is always
-// true. This is done here and not in the converter, because the pods can come from the watcher of an older sidecar.
+// true. This is done here and not in the converter, because the watcher of another sidecar forwards pods as they are.
 func corrected(c discovery.Candidate) discovery.Candidate {
 	if c.Serving == discovery.No || c.Terminating == discovery.Yes {
 		c.Ready = discovery.No

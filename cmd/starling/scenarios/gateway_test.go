@@ -242,7 +242,7 @@ func TestResultsKeepTheResponse(t *testing.T) {
 		}))
 		_, text := w.send(w.Node(1), "POST /all/m", "Accept: text/plain, application/json\n", "")
 		wantWords(t, "the result", text, `"ok":true`, `{"status":202,"headers":{"X-Count":"7"}}`, `"json":{"up":true}`)
-		wantWords(t, "the result", text, `"eyJ1cCI6dHJ1ZX0="`, "health+json") // as in 0.3.0
+		wantWords(t, "the result", text, `"eyJ1cCI6dHJ1ZX0="`, "health+json")
 		table := w.must(w.Node(1), "multicall m --batch 1 --timeout 1m")
 		wantWords(t, "the table", oneLine(table), "NODE VERDICT EXECUTED STAGE")
 	})

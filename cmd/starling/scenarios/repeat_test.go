@@ -378,7 +378,6 @@ func TestACallerSharesAMissWithinASecondAlsoAfterAnOverload(t *testing.T) {
 	})
 }
 
-// Client libraries before 0.10.0 retry by ID, and must not flush caches by that.
 func TestAMissedCallToANodeIDIsRepeatedToo(t *testing.T) {
 	quick.SkipHeavy(t)
 	inShop(t, withRepeat, func(_ *testing.T, s *shop) {

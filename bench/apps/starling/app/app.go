@@ -19,7 +19,7 @@ func Serve(ctx context.Context, c *client.Client, name string) error {
 	app := load.Application{
 		Caller: func() (load.Call, error) { return caller(c), nil },
 		Subscribe: func(ctx context.Context, topic string, receive func([]byte)) error {
-			// The last release cannot confirm a subscription. It is in effect after the warm-up.
+			// The subscription is in effect after the warm-up.
 			go Subscribe(ctx, c, topic, receive)
 			return nil
 		},

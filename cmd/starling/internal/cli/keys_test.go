@@ -16,7 +16,7 @@ func TestTheCheckShowsWhichMembersDoNotAcceptAKey(t *testing.T) {
 		"one key":              {[]string{`{"key":"a","accepts":["a"]}`, `{"key":"a","accepts":["a"]}`}, true, "a: 2 use it, 2 accept it"},
 		"the first round":      {[]string{`{"key":"a","accepts":["a","b"]}`, `{"key":"a","accepts":["a"]}`}, true, "a: 2 use it, 2 accept it; b: 0 use it, 1 accept it"},
 		"the second too early": {[]string{`{"key":"b","accepts":["b","a"]}`, `{"key":"a","accepts":["a"]}`}, false, "node-1 uses the key or certificate authority b, which node-2 does not accept"},
-		"an older version":     {[]string{`{"key":"a","accepts":["a"]}`, `{}`}, true, "a: 1 use it, 1 accept it"},
+		"a node without a key": {[]string{`{"key":"a","accepts":["a"]}`, `{}`}, true, "a: 1 use it, 1 accept it"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var replies []*starlingv1.NodeVerdict

@@ -85,27 +85,26 @@ func TestNodesWithProblemsAreAtTheTop(t *testing.T) {
 	c.replies[2].ElapsedSeconds = 0.9
 	c.replied("fine-2", health.Stats{Version: "1"})
 	c.failed("hangs", "suspect", "unreachable", "no reply")
-	c.failed("older", "alive", "no_handler", "unknown built-in method")
 	c.failed("stops", "alive", "rejected", "the node is draining")
 	c.member("crashed", "c", "down")
 	c.member("left", "l", "left")
 	c.member("fine", "previous process", "down")
 	s := v.Add(c.members, c.replies)
 	s.Sort(health.Orders[0])
-	if got := names(s); got != "crashed hangs slow wrong-clock older stops fine fine-2" {
+	if got := names(s); got != "crashed hangs slow wrong-clock stops fine fine-2" {
 		t.Errorf("the order is %s", got)
 	}
 	text := strings.Join(sampleTable(s).Lines(0, false), "\n")
 	for _, want := range []string{
 		`crashed +down +.*more than a minute`, `hangs +suspect +no reply \(unreachable\)`, `slow +alive .* slow to reply`, `wrong-clock .* clock: 2 hours ahead`,
-		`older +alive +.*too old`, `stops +draining +the node is draining`,
+		`stops +draining +the node is draining`,
 	} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("no line matches %s:\n%s", want, text)
 		}
 	}
 	s.Listed = 9
-	if got := topSummary(s); !strings.HasPrefix(got, "6 alive, 1 suspect, 1 down;") || !strings.Contains(got, "discovery lists 9 nodes") || !strings.HasSuffix(got, "versions: 1 (1 nodes), 2 (3 nodes)") {
+	if got := topSummary(s); !strings.HasPrefix(got, "5 alive, 1 suspect, 1 down;") || !strings.Contains(got, "discovery lists 9 nodes") || !strings.HasSuffix(got, "versions: 1 (1 nodes), 2 (3 nodes)") {
 		t.Errorf("the summary is %s", got)
 	}
 }
