@@ -12,9 +12,8 @@ import (
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
-// An old sidecar would forward a batch as one message. First, the far node receives each batch twice: whole, and as single messages
-// from the old one. Then the old one is its only path. From protocol version 7, messages with different metadata also
-// travel as one batch, which has another format.
+// First, the far node has a direct link too. Then the old sidecar is its only path. A batch of messages with different
+// metadata has a format of its own.
 func TestBatchesPassAnOldRelayWholeAndInOrder(t *testing.T) {
 	begin(t)
 	relay := old.start(t, "relay", nil)

@@ -10,8 +10,7 @@ import (
 	"testing"
 )
 
-// A repeated call follows the tree of the caller's last flood. Relays before 0.9.0 know no tree and flood each call, so
-// a node can get it in both ways.
+// A repeated call follows the tree of the caller's last flood.
 func TestRepeatedCallsRunOnceBehindOldAndNewRelays(t *testing.T) {
 	begin(t)
 	nodes := startRelays(t)
@@ -95,7 +94,7 @@ func callsSent(t *testing.T, nodes []*sidecar) map[version]int {
 	return sums
 }
 
-// A call has the name of a member that is down, in a field that older relays do not know.
+// A call has the name of a member that is down, and each relay must pass it on.
 func TestACallWithAnExcludedNamePassesOldRelays(t *testing.T) {
 	begin(t)
 	nodes := startRelays(t)

@@ -20,13 +20,10 @@ func TestConfigurationKeysAreKept(t *testing.T) {
 }
 
 func TestTheConfigurationAndTheKeyOfTheReleaseAreValid(t *testing.T) {
-	beginWithAnyRelease(t)
+	begin(t)
 	env := []string{"STARLING_KEY=" + strings.TrimSpace(string(must(os.ReadFile(must(keyFile())(t)))(t)))}
 	initial := write(t, t.TempDir(), "init.yaml", must(run(nil, old.binary, "config", "init", "--cluster", "shop").text())(t))
-	// The example of the first release leaves these two to the user.
-	fill := strings.NewReplacer("\ncluster: \"\"", "\ncluster: shop", "\n  key: \"\"", "\n  key: ${STARLING_KEY}")
-	example := write(t, t.TempDir(), "example.yaml", fill.Replace(old.read(t, "config.example.yaml")))
-	for _, file := range []string{example, initial} {
+	for _, file := range []string{filepath.Join(old.tree, "config.example.yaml"), initial} {
 		must(run(env, current.binary, "config", "validate", file).text())(t)
 	}
 }

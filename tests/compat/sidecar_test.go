@@ -39,9 +39,6 @@ func (v version) start(t *testing.T, name string, extra settings) *sidecar {
 		"http": settings{"listen": s.http}, "api": settings{"socket": s.socket()}, "faults": settings{"allowed": true},
 		"security": settings{"key": "file:" + must(keyFile())(t)}, "state": settings{"groups": []string{"shop"}},
 	}
-	if v.name == firstRelease {
-		delete(config, "state")
-	}
 	maps.Copy(config, extra)
 	var log func() string
 	log, s.stop = s.background(t, "agent", "-c", write(t, s.dir, "config.yaml", string(must(json.Marshal(config))(t))))
@@ -52,6 +49,18 @@ func (v version) start(t *testing.T, name string, extra settings) *sidecar {
 		return nil
 	})
 	return s
+}
+
+// restartAs replaces the process with one of a version, and waits until that one responds.
+func (s *sidecar) restartAs(t *testing.T, v version) {
+	t.Helper()
+	s.stop()
+	s.version = v
+	_, s.stop = s.background(t, "agent", "-c", filepath.Join(s.dir, "config.yaml"))
+	eventually(t, func() error {
+		_, err := s.run("status").text()
+		return err
+	})
 }
 
 // joining returns the settings with which a sidecar finds s.

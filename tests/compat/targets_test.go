@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// With protocol version 8, a call lists its targets only when it is forwarded. A relay of either version must then pass
-// it to the remaining target, and no other node may run it.
+// A call lists its targets only when it is forwarded. A relay of either version must then pass it to the remaining
+// target, and no other node may run it.
 func TestACallForSomeNodesRunsOnlyThereInAMixedCluster(t *testing.T) {
 	begin(t)
 	for name, order := range map[string][2]version{"old calls": {old, current}, "new calls": {current, old}} {

@@ -49,13 +49,13 @@ func TestMain(m *testing.M) {
 }
 
 func prepare() (err error) {
-	if *releaseFlag == "" {
+	if !*buildsRelease {
 		return nil
 	}
 	if current.tree, err = filepath.Abs("../.."); err != nil {
 		return err
 	}
-	if old.release, err = findRelease(current.tree, *releaseFlag); err != nil {
+	if old.release, err = lastRelease(current.tree); err != nil {
 		return err
 	}
 	if err := checkHistory(current.tree, old.commit); err != nil {

@@ -1,4 +1,4 @@
-// Since 0.3.0, an ID from 2^53 arrives exactly.
+// An ID from 2^53 arrives exactly.
 
 import assert from 'node:assert/strict';
 import { Payload } from '@starlingmesh/client';
