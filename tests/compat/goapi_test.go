@@ -48,7 +48,7 @@ func goBreaks(t *testing.T, was, now string) []string {
 }
 
 // removal matches the directory, the type if there is one, and the name in a line of apidiff.
-var removal = regexp.MustCompile(`^- (?:\./([\w/]+)\.)?(?:\(?\*?(\w+)\)?\.)?(\w+): removed$`)
+var removal = regexp.MustCompile(`^- (?:\./([\w/]+)\.)?(?:\(?\*?(\w+)\)?\.)?(\w+)(?:, method set of \S+)?: removed$`)
 
 // removesDeprecated reports whether a line of apidiff is the removal of a name that a tree marks as deprecated.
 func removesDeprecated(t *testing.T, tree, line string) bool {
@@ -112,6 +112,8 @@ func (c *Client) Drain() {}
 func Finish() {}`)
 	for change, want := range map[string]bool{
 		"Conn: removed": true, "Client.Reason: removed": true, "(*Client).Finish: removed": true,
+		"(*Client).Finish, method set of *App: removed": true,
+
 		"Client: removed": false, "Client.Code: removed": false, "(*Client).Drain: removed": false,
 		"Finish: removed": false, "Client.Reason: changed from string to int": false,
 	} {

@@ -109,7 +109,11 @@ func TestMetricsAreKept(t *testing.T) {
 	begin(t)
 	// The reference is generated from the code, and also has the metrics that need certificates or a failure.
 	compare(t, 150, func(t *testing.T, v version) surface {
-		return readMetricsReference(t, v.read(t, "docs/reference/metrics.md"))
+		s := readMetricsReference(t, v.read(t, "docs/reference/metrics.md"))
+		// These events can no longer happen. Delete the two lines after the next release.
+		delete(s.Offers, "starling_repeat_replaced_total{reason=older_sidecars}")
+		delete(s.Offers, "starling_repeat_replaced_total{reason=too_many}")
+		return s
 	})
 
 	var both []*sidecar

@@ -103,7 +103,7 @@ func TestTheNodeLibraryKeepsItsTypes(t *testing.T) {
 
 var (
 	privateMember = regexp.MustCompile(`(?m)^\s*(#private;|private .*;)$`)
-	wordUnion     = regexp.MustCompile(`'\w+'( \| '\w+')+`)
+	wordUnion     = regexp.MustCompile(`(\b(Pick|Omit)<[^,\n]*, )?'\w+'( \| '\w+')+`)
 	exportList    = regexp.MustCompile(`export (type )?\{([^}]*)\}`)
 )
 
@@ -118,6 +118,9 @@ func copyDeclarations(t *testing.T, from, to string) surface {
 		}
 		text := privateMember.ReplaceAllString(version{tree: from}.read(t, name), "")
 		write(t, to, name, wordUnion.ReplaceAllStringFunc(text, func(union string) string {
+			if !strings.HasPrefix(union, "'") {
+				return union // the words of Pick and Omit are names of fields, which the compiler compares
+			}
 			for word := range strings.SplitSeq(union, " | ") {
 				s.Offers["the word "+word] = "allowed"
 			}

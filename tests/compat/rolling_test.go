@@ -1,8 +1,10 @@
 package compat
 
 import (
+	"errors"
 	"fmt"
-	"slices"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -21,7 +23,8 @@ type loadedNode struct {
 	*sidecar
 
 	output func() string
-	seen   int // the number of rounds that takeRounds has returned
+	counts map[string]int // how often the output had each line, at the last call of checkRounds
+	seen   int            // the number of rounds that takeRounds has returned
 }
 
 // Each library of each version runs next to one sidecar, and stays while that one is replaced.
@@ -29,29 +32,24 @@ func TestARollingUpgradeAndItsRollbackLoseNothing(t *testing.T) {
 	begin(t)
 	nodes := startLoad(t)
 	takeRounds(t, nodes) // the first calls and messages can precede a handler or subscription
-	var written []string
 	for _, next := range []version{current, old} {
 		for _, restarted := range nodes {
 			restarted.restartAs(t, next)
 			awaitHandlers(t, nodes)
-			for caller, rounds := range takeRounds(t, nodes) {
-				for _, id := range rounds {
-					checkRound(t, nodes, caller, restarted, id)
-					if caller.count("wrote "+id) > 0 {
-						written = append(written, id)
-					}
-				}
-			}
+			rounds := takeRounds(t, nodes)
+			eventually(t, func() error { return checkRounds(nodes, restarted, rounds) }) // messages can be on their way
 		}
+		written := writtenKeys(nodes)
 		for _, n := range nodes {
 			eventually(t, func() error { return n.hasEntries(t, written) })
 		}
+		t.Logf("each node has the %d written entries", len(written))
 	}
-	t.Logf("%d entries are kept", len(written))
 }
 
 func startLoad(t *testing.T) (nodes []*loadedNode) {
 	t.Helper()
+	var starts []func() // no program runs while the others are built
 	for age, libraries := range map[string]version{"old": old, "new": current} {
 		for _, language := range []string{"go", "py", "mjs"} {
 			config := settings{}
@@ -62,9 +60,12 @@ func startLoad(t *testing.T) (nodes []*loadedNode) {
 			n := &loadedNode{sidecar: old.start(t, language+"-"+age, config)}
 			env := append(n.env(), "LOAD_NAME="+n.name)
 			env, command := libraries.commandFor(t, env, "testdata/programs/load."+language)
-			n.output, _ = n.backgroundProgram(t, env, command...)
+			starts = append(starts, func() { n.output, _ = n.backgroundProgram(t, env, command...) })
 			nodes = append(nodes, n)
 		}
+	}
+	for _, start := range starts {
+		start()
 	}
 	awaitHandlers(t, nodes)
 	return nodes
@@ -90,52 +91,70 @@ func takeRounds(t *testing.T, nodes []*loadedNode) map[*loadedNode][]string {
 		}
 	}
 	for n, ids := range rounds {
-		n.awaitLine(t, "finished "+ids[len(ids)-1])
+		eventually(t, func() error { return contains(n.output(), "finished "+ids[len(ids)-1]+"\n") })
 	}
 	return rounds
 }
 
-// checkRound checks a round that can have overlapped with a restart. The other nodes must not notice the restart. The
-// restarted one may miss a call or message, or fail to send it, but not silently.
-func checkRound(t *testing.T, nodes []*loadedNode, caller, restarted *loadedNode, id string) {
-	t.Helper()
-	if caller != restarted && strings.Contains(caller.output(), "failed "+id+" ") {
-		t.Fatalf("the round %s has failed in the restart of %s:\n%s", id, restarted.name, caller.output())
-	}
+func checkRounds(nodes []*loadedNode, restarted *loadedNode, rounds map[*loadedNode][]string) error {
 	for _, n := range nodes {
-		isAffected := caller == restarted || n == restarted
-		hasReplied := caller.count("replied "+id+" "+n.name) > 0
-		if !hasReplied && !isAffected {
-			t.Fatalf("the call %s lacks %s in the restart of %s:\n%s", id, n.name, restarted.name, caller.output())
-		}
-		if runs := n.count("ran " + id); runs > 1 || (hasReplied && runs == 0) {
-			t.Errorf("%s has run the call %s %d times, want once", n.name, id, runs)
-		}
-		if caller.count("published "+id) > 0 {
-			eventually(t, func() error { return n.hasMessage(caller, id, isAffected) })
+		n.counts = map[string]int{}
+		for line := range strings.SplitSeq(n.output(), "\n") {
+			n.counts[line]++
 		}
 	}
+	for caller, ids := range rounds {
+		for _, id := range ids {
+			for _, n := range nodes {
+				if err := n.checkRound(caller, restarted, id); err != nil {
+					return fmt.Errorf("round %s at %s, in the restart of %s: %w\n%s", id, n.name, restarted.name, err,
+						caller.linesAbout(id))
+				}
+			}
+		}
+	}
+	return nil
 }
 
-// hasMessage returns an error unless a message has arrived once. With acceptsGap, a gap can take its place.
-func (n *loadedNode) hasMessage(sender *loadedNode, id string, acceptsGap bool) error {
-	copies := n.count("received " + id)
-	if copies == 1 || (copies == 0 && acceptsGap && n.hasGapAt(sender, id)) {
+// checkRound checks what a round has done at this node. It can have overlapped with a restart, which the other nodes
+// must not notice. The restarted one may miss a call or a message, or fail to send it, but not silently.
+func (n *loadedNode) checkRound(caller, restarted *loadedNode, id string) error {
+	did := func(step string) bool { return caller.counts[step+" "+id] > 0 }
+	hasSucceeded := did("called") && did("published") && did("wrote")
+	isAffected := caller == restarted || n == restarted
+	hasReplied := caller.counts["replied "+id+" "+n.name] > 0
+	runs, copies := n.counts["ran "+id], n.counts["received "+id]
+	switch {
+	case !hasSucceeded && caller != restarted:
+		return errors.New("a step has failed")
+	case !hasReplied && !isAffected:
+		return errors.New("the call has no reply")
+	case runs > 1, hasReplied && runs == 0:
+		return fmt.Errorf("the handler has run %d times, want once", runs)
+	case copies > 1:
+		return fmt.Errorf("the message has arrived %d times, want once", copies)
+	case copies == 1, !did("published"):
+		return nil
+	case !isAffected:
+		return errors.New("the message is lost")
+	case !n.hasGapAt(caller, id):
+		return errors.New("the message is lost, and no gap was reported")
+	default:
 		return nil
 	}
-	return fmt.Errorf("%s has received the message %s %d times, want once:\n%s", n.name, id, copies, n.output())
 }
 
 // hasGapAt reports whether a gap lies between the sender's messages before and after a missing one.
 func (n *loadedNode) hasGapAt(sender *loadedNode, id string) bool {
-	missing := strings.TrimPrefix(id, sender.name+":")
+	missing, _ := strconv.Atoi(strings.TrimPrefix(id, sender.name+":"))
 	hasGap := false
 	for line := range strings.SplitSeq(n.output(), "\n") {
-		round, isOfSender := strings.CutPrefix(line, "received "+sender.name+":")
+		number, isOfSender := strings.CutPrefix(line, "received "+sender.name+":")
+		round, _ := strconv.Atoi(number)
 		switch {
 		case line == "gap":
 			hasGap = true
-		case isOfSender && fmt.Sprintf("%9s", round) > fmt.Sprintf("%9s", missing):
+		case isOfSender && round > missing:
 			return hasGap
 		case isOfSender:
 			hasGap = false
@@ -144,28 +163,33 @@ func (n *loadedNode) hasGapAt(sender *loadedNode, id string) bool {
 	return false
 }
 
+func (n *loadedNode) linesAbout(id string) string {
+	lines := regexp.MustCompile(`(?m)^\w+ `+id+`\b.*`).FindAllString(n.output(), -1)
+	return strings.Join(lines, "\n")
+}
+
+// writtenKeys returns the keys of all writes that have succeeded.
+func writtenKeys(nodes []*loadedNode) (keys []string) {
+	for _, n := range nodes {
+		for line := range n.counts {
+			if key, ok := strings.CutPrefix(line, "wrote "); ok {
+				keys = append(keys, key)
+			}
+		}
+	}
+	return keys
+}
+
 func (n *loadedNode) hasEntries(t *testing.T, keys []string) error {
 	t.Helper()
-	list := entries(t, n.sidecar, "rounds")
+	exists := map[string]bool{}
+	for _, e := range entries(t, n.sidecar, "rounds") {
+		exists[e.Key] = true
+	}
 	for _, key := range keys {
-		if !slices.ContainsFunc(list, func(e entry) bool { return e.Key == key }) {
+		if !exists[key] {
 			return fmt.Errorf("%s lacks the entry %s, whose write has succeeded", n.name, key)
 		}
 	}
 	return nil
-}
-
-// count returns how often the program has printed a line.
-func (n *loadedNode) count(line string) (count int) {
-	for printed := range strings.Lines(n.output()) {
-		if printed == line+"\n" {
-			count++
-		}
-	}
-	return count
-}
-
-func (n *loadedNode) awaitLine(t *testing.T, line string) {
-	t.Helper()
-	eventually(t, func() error { return contains(n.output(), line+"\n") })
 }

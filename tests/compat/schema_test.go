@@ -56,6 +56,7 @@ type schema struct {
 	Enum                 []any
 	Pattern              string
 	Minimum, Maximum     *float64
+	Deprecated           bool
 	Required             []string
 	Properties           map[string]*schema
 	AdditionalProperties *schema
@@ -85,12 +86,13 @@ func schemaBreaks(t *testing.T, was, now string) []string {
 	return narrowed("", &a, &b)
 }
 
-// narrowed returns the ways in which now rejects a document that was accepts. A nil schema accepts everything.
+// narrowed returns the ways in which now rejects a document that was accepts. A nil schema accepts everything. What
+// was marks as deprecated may be gone.
 func narrowed(path string, was, now *schema) []string {
 	if was == nil {
 		was = &schema{}
 	}
-	if now == nil || was.never {
+	if now == nil || was.never || was.Deprecated {
 		return nil
 	}
 	var found []string
@@ -113,7 +115,7 @@ func narrowed(path string, was, now *schema) []string {
 	for key, below := range was.Properties {
 		if next, ok := now.Properties[key]; ok {
 			found = append(found, narrowed(path+"."+key, below, next)...)
-		} else {
+		} else if !below.Deprecated {
 			found = append(found, path+"."+key+" is missing")
 		}
 	}
@@ -162,6 +164,7 @@ func TestBreaksOfASchemaAreFound(t *testing.T) {
 	const sample = `{"required": ["peers"], "properties": {
 "peers": {"type": "integer", "minimum": 2, "maximum": 9},
 "level": {"enum": ["info", "debug"]},
+"seeds": {"deprecated": true},
 "tags": {"additionalProperties": true},
 "sources": {"items": {"oneOf": [{"properties": {"kind": {"const": "dns"}, "names": {}}}, {"properties": {"kind": {"const": "file"}}}]}}}}`
 	tryPlants(t, sample, schemaBreaks, []plant{
@@ -174,6 +177,7 @@ func TestBreaksOfASchemaAreFound(t *testing.T) {
 		{`true`, `false`, ".tags.* is no longer allowed"},
 		{`"names"`, `"hosts"`, ".sources[].names is missing"},
 		{`"file"`, `"path"`, ".sources[].kind now allows only"},
+		{`"seeds": {"deprecated": true},`, ``, ""},
 		{`"integer"`, `["number", "string"]`, ""},
 		{`"debug"`, `"debug", "warn"`, ""},
 		{`"oneOf": [`, `"oneOf": [{"properties": {"kind": {"const": "exec"}}}, `, ""},
