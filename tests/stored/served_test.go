@@ -1,0 +1,92 @@
+package stored
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+// startServed starts node-1 with a served file.
+func startServed(t *testing.T, s sample, config string) (*nodetest.Cluster, *nodetest.Node) {
+	t.Helper()
+	c := newCluster(t, 2, config)
+	s.copyTo(c.Node(1), "served")
+	c.Node(1).Start()
+	return c, c.Node(1)
+}
+
+// The application of a saved method is reconnecting. That of any other method is still starting.
+func knowsItsMethods(t *testing.T, s sample) {
+	_, n := startServed(t, s, "")
+	wantSavedMethods(t, n)
+}
+
+func wantSavedMethods(t *testing.T, n *nodetest.Node) {
+	t.Helper()
+	for method, isSaved := range map[string]bool{"flush": true, "purge": true, "other": false} {
+		result, err := n.Client().Call(t.Context(), n.Name, method, client.Payload{})
+		if result == nil {
+			t.Fatal(err)
+		}
+		if isStarting := strings.Contains(result.Reason, protocol.WordsNoMethodYet); isStarting == isSaved {
+			t.Errorf("%s has the reason %q, but the file has this method: %t", method, result.Reason, isSaved)
+		}
+	}
+}
+
+// Only the file tells the node that node-2 serves the method, because node-2 restarts too.
+func waitsForTheServingMember(t *testing.T, s sample) {
+	c, n := startServed(t, s, "")
+	n.Connect(client.Options{}).Serve("purge", nodetest.Echo)
+	done := make(chan *client.Results, 1)
+	c.Go(func() {
+		results, err := n.Client().Multicall(t.Context(), "purge", client.Payload{}, client.Require("serving"))
+		if err != nil {
+			t.Error(err)
+		}
+		done <- results
+	})
+
+	c.Sleep(restart.Start)
+	c.Node(2).Start()
+	c.Node(2).Connect(client.Options{}).Serve("purge", nodetest.Echo)
+
+	if results := <-done; results == nil || results.Summary.Replied != 2 {
+		t.Errorf("got %+v, want the replies of both nodes", results)
+	}
+}
+
+// The node passes the ID in the file on to its own successor, until an application has served.
+func knowsItsPredecessor(t *testing.T, s sample) {
+	const predecessor = "91f7d3c8a6989f3dbf9efcf14bcb96fe"
+	c, n := startServed(t, s, "")
+	wantSavedMethods(t, n)
+
+	c.Sleep(time.Second)
+	n.Stop()
+	text, err := os.ReadFile(n.Socket() + ".served")
+	check(t, err)
+	if string(text) == s.read("served") {
+		t.Fatal("the node has not written the file again")
+	}
+	wantPart(t, "the next file", string(text), `"node":"`+predecessor+`"`)
+}
+
+// The writer has seen the port 8000 open, and the end of its application. So only that port excuses the instance.
+func trustsThePort(t *testing.T, s sample) {
+	for port, want := range map[string]bool{"8000": true, "9000": false} {
+		c, n := startServed(t, s, "application: {port: "+port+"}")
+		c.Sleep(restart.Arrival)
+		results, err := n.Client().Multicall(t.Context(), "purge", client.Payload{}, client.Require("serving"))
+		check(t, err)
+		if v := results.Verdicts[0]; strings.HasPrefix(v.Reason, "the application's port is closed") != want {
+			t.Errorf("with the port %s, got %+v, want an excuse by the port: %t", port, v, want)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package stored
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
+)
+
+func hasAllEntries(t *testing.T, s sample) {
+	c := newCluster(t, 1, "")
+	n := c.Node(1)
+	s.copyTo(n, "entries")
+	n.Start()
+	c.Sleep(time.Second)
+
+	// The release that wrote the file has listed these entries. It had deleted flags/removed.
+	const text = "text/plain; charset=utf-8"
+	want := []string{
+		`siblings carts/ada by 49b3ac10: ` + text + ` "rice"`,
+		`siblings carts/ada by 49b3ac10: ` + text + ` "tea"`,
+		`lww flags/bytes by 49b3ac10:  "` + strings.Repeat(`\x00\xff\x80`, 100) + `"`,
+		`lww flags/expiring by 49b3ac10: ` + text + ` "x" until 2027-01-09T13:17:05.533Z`,
+		`lww flags/größe/大 by 49b3ac10: ` + text + ` "ü"`,
+		`lww flags/json by 49b3ac10: application/json "{\"a\":[1]}"`,
+		`lww flags/text by 49b3ac10: ` + text + ` "on"`,
+		`lww flags@shop/text by 49b3ac10: ` + text + ` "on"`,
+		`counter visits/expiring by : application/json "1" until 2027-01-09T13:17:05.762Z`,
+		`counter visits/large by : application/json "4000000000000000000"`,
+		`counter visits/negative by : application/json "-4"`,
+		`counter visits/small by : application/json "7"`,
+		`counter visits@shop/small by : application/json "2"`,
+	}
+	if got := listEntries(t, c); !slices.Equal(got, want) {
+		t.Fatalf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+
+	sum, err := n.Client().Bucket("visits").Add(t.Context(), "small", 1)
+	if err != nil || sum != 8 {
+		t.Errorf("the counter continues with %d, %v; want 8", sum, err)
+	}
+	carts := n.Client().Bucket("carts")
+	siblings, err := carts.Entries(t.Context())
+	check(t, err)
+	check(t, carts.Put(t.Context(), "ada", client.Text("merged"), client.Siblings(siblings[0])))
+	if merged, err := carts.Entries(t.Context()); len(merged) != 1 {
+		t.Errorf("after a merge, the key has the values %v, %v; want one", merged, err)
+	}
+}
+
+// listEntries returns a line for each entry of node-1. The client library does not show when an entry expires.
+func listEntries(t *testing.T, c *nodetest.Cluster) (lines []string) {
+	t.Helper()
+	state := starlingv1connect.NewStateServiceClient(client.HTTPClient(c.Node(1).Socket()), client.URL)
+	list, err := state.ListBuckets(c.Context(), &starlingv1.ListBucketsRequest{})
+	check(t, err)
+	for _, b := range list.GetBuckets() {
+		entries, err := state.ListEntries(c.Context(), &starlingv1.ListEntriesRequest{Bucket: b.GetName()})
+		check(t, err)
+		for _, e := range entries.GetEntries() {
+			value := e.GetValue()
+			line := fmt.Sprintf("%s %s/%s by %.8s: %s %q", b.GetPolicy(), b.GetName(), e.GetKey(), e.GetNodeId(),
+				value.GetContentType(), value.GetData())
+			if e.GetExpires() != nil {
+				line += " until " + e.GetExpires().AsTime().Format(time.RFC3339Nano)
+			}
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
