@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -109,11 +110,7 @@ func TestMetricsAreKept(t *testing.T) {
 	begin(t)
 	// The reference is generated from the code, and also has the metrics that need certificates or a failure.
 	compare(t, 150, func(t *testing.T, v version) surface {
-		s := readMetricsReference(t, v.read(t, "docs/reference/metrics.md"))
-		// These events can no longer happen. Delete the two lines after the next release.
-		delete(s.Offers, "starling_repeat_replaced_total{reason=older_sidecars}")
-		delete(s.Offers, "starling_repeat_replaced_total{reason=too_many}")
-		return s
+		return withoutPastEvents(readMetricsReference(t, v.read(t, "docs/reference/metrics.md")))
 	})
 
 	var both []*sidecar
@@ -127,8 +124,17 @@ func TestMetricsAreKept(t *testing.T) {
 		both = append(both, s)
 	}
 	eventually(t, func() error {
-		return kept(readMetrics(t, both[0].get(t, "/metrics").stdout), readMetrics(t, both[1].get(t, "/metrics").stdout), 100)
+		was := withoutPastEvents(readMetrics(t, both[0].get(t, "/metrics").stdout))
+		return kept(was, readMetrics(t, both[1].get(t, "/metrics").stdout), 100)
 	})
+}
+
+// withoutPastEvents removes the series that count only next to sidecars which are no longer supported. Delete it after
+// the next release.
+func withoutPastEvents(s surface) surface {
+	past := regexp.MustCompile(`^starling_repeat_replaced_total\{reason="?(older_sidecars|too_many)"?\}$`)
+	maps.DeleteFunc(s.Offers, func(name, _ string) bool { return past.MatchString(name) })
+	return s
 }
 
 var (

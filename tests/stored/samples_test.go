@@ -101,7 +101,7 @@ func (s sample) copyTo(n *nodetest.Node, file string) {
 }
 
 // newCluster returns nodes that have not started. Their only contact is node-1, like that of the nodes that wrote the
-// samples. So discovery says nothing about the size of the cluster.
+// samples. So discovery does not show the size of the cluster.
 func newCluster(t *testing.T, nodes int, config string) *nodetest.Cluster {
 	t.Helper()
 	const discovery = "discovery: {sources: [{kind: static, contacts: [10.0.0.1:7827]}]}\n"

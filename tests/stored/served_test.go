@@ -40,7 +40,7 @@ func wantSavedMethods(t *testing.T, n *nodetest.Node) {
 	}
 }
 
-// Only the file tells the node that node-2 serves the method, because node-2 restarts too.
+// The node knows only from the file that node-2 serves the method, because node-2 restarts too.
 func waitsForTheServingMember(t *testing.T, s sample) {
 	c, n := startServed(t, s, "")
 	n.Connect(client.Options{}).Serve("purge", nodetest.Echo)
