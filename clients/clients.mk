@@ -3,7 +3,7 @@
 ##@ Parts of make verify that test the client libraries
 
 recipes: ## test the client libraries for Python and Node, and run the pages that use them (3 minutes)
-recipes: python node chat-test
+recipes: python node chat-test page-test
 	$(GOTEST) -count=1 -v ./cmd/starling -run '$(call any,$(addprefix TestDocs/,$(RECIPES)))'
 RECIPES = $(shell git grep -l --untracked '^<!-- run clients -->' -- '*.md')
 

@@ -36,7 +36,7 @@ func (n pageNode) List(ctx context.Context) *page.Lists {
 }
 
 // Look returns the state of the cluster.
-func (n pageNode) Look(ctx context.Context, replies *starlingv1.MulticallResponse) (*page.View, error) {
+func (n pageNode) Look(ctx context.Context, poll page.Poll) (*page.View, error) {
 	v := &page.View{Cluster: n.cfg.Cluster}
 	_, before := n.doctor.Check()
 	var err error
@@ -65,23 +65,26 @@ func (n pageNode) Look(ctx context.Context, replies *starlingv1.MulticallRespons
 	for _, m := range v.Members {
 		list = append(list, m.GetMember())
 	}
-	pinged := asPing(replies, list, v.Status.GetDraining())
+	pinged := asPing(poll, v.Members, v.Status.GetDraining())
 	findings := append(health.Findings(v.Status, list, pinged, 0), health.SourceFindings(v.Sources)...)
+	v.LeftOut = pinged.GetSummary().GetLeftOut()
 	v.Findings = health.Named(health.ForPeople(findings, 0), slices.Concat(before, after), pinged)
 	return v, nil
 }
 
-// asPing returns the replies in the form of a response to a ping. It leaves out those that have a finding of their own:
-// members that are down, instances that are no members, and this node if it drains.
-func asPing(
-	replies *starlingv1.MulticallResponse, members []*starlingv1.Member, draining bool,
-) *starlingv1.MulticallResponse {
+// asPing returns a poll in the form of a response to a ping. It leaves out the results that are outdated, and those
+// that have a finding of their own: members that are down, instances that are no members, and this node if it drains.
+func asPing(poll page.Poll, members []*starlingv1.MemberEvidence, draining bool) *starlingv1.MulticallResponse {
 	asked := map[string]bool{}
-	for _, m := range members {
-		asked[m.GetNodeId()] = (m.GetStatus() == "alive" || m.GetStatus() == "suspect") && (!m.GetSelf() || !draining)
+	for _, e := range members {
+		m := e.GetMember()
+		isLiving := m.GetStatus() == "alive" || m.GetStatus() == "suspect"
+		asked[m.GetNodeId()] = isLiving && poll.Describes(e) && (!m.GetSelf() || !draining)
 	}
-	pinged := &starlingv1.MulticallResponse{Summary: &starlingv1.Summary{ElapsedSeconds: replies.GetSummary().GetElapsedSeconds()}}
-	for _, v := range replies.GetVerdicts() {
+	summary := &starlingv1.Summary{ElapsedSeconds: poll.Replies.GetSummary().GetElapsedSeconds()}
+	summary.LeftOut, summary.LeftOutCount = poll.LeftOut(members)
+	pinged := &starlingv1.MulticallResponse{Summary: summary}
+	for _, v := range poll.Replies.GetVerdicts() {
 		if !asked[v.GetNodeId()] {
 			continue
 		}

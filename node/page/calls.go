@@ -17,8 +17,10 @@ const (
 	// callsMax is the maximum number of calls of each group that the page shows: calls that succeeded, and calls with a failure. So
 	// thousands of successful calls do not hide the one that failed.
 	callsMax = 50
-	// callEvery is the minimum time between two calls of a group that the page shows. More would disappear before a person reads them.
-	callEvery = 250 * time.Millisecond
+	// A share of the calls (see call.share) can add budgetCalls to the list within budgetTime. More would disappear
+	// before a person reads them.
+	budgetCalls = 10
+	budgetTime  = 2500 * time.Millisecond
 	// callBytes limits the memory for all calls, also those that are in progress.
 	callBytes = 2 << 20
 	// resultSize is the memory for a result without its reason.
@@ -33,7 +35,13 @@ type Recorder struct {
 	running map[uint64]*call // by Step.Ref
 	ended   [2][]*call       // without and with a failure, the oldest first
 	bytes   int              // of all calls
-	skipped int              // number of calls that the page does not show
+	skipped unlisted
+}
+
+// unlisted counts the calls that exceeded a budget, or had to make room for others.
+type unlisted struct {
+	Calls  int `json:"calls"`
+	Failed int `json:"failed"`
 }
 
 // call is a call and its results.
@@ -48,12 +56,12 @@ type call struct {
 	Targets   int      `json:"targets"`
 	Count     int      `json:"count,omitempty"` // the number of messages of a batch
 	Error     string   `json:"error,omitempty"`
+	Failed    bool     `json:"failed,omitempty"`
 	Results   []result `json:"results,omitempty"`
 
 	key     string
 	end     time.Time
 	bytes   int
-	failed  bool
 	encoded json.RawMessage // set when a browser needs it; the other fields are then no longer needed
 }
 
@@ -78,7 +86,7 @@ func (r *Recorder) stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.on.Store(false)
-	r.running, r.ended, r.bytes, r.skipped = nil, [2][]*call{}, 0, 0
+	r.running, r.ended, r.bytes, r.skipped = nil, [2][]*call{}, 0, unlisted{}
 }
 
 // Active reports whether the page is open. It is a method of rpc.Observer.
@@ -113,13 +121,13 @@ func (r *Recorder) Observe(s *rpc.Step) {
 		}
 		if s.Verdict != "replied" {
 			one.Verdict, one.Executed = s.Verdict, s.Executed
-			c.failed = c.failed || s.Verdict != "delivered" && s.Verdict != "abandoned"
+			c.Failed = c.Failed || s.Verdict != "delivered" && s.Verdict != "abandoned"
 		}
 		c.Results = append(c.Results, one)
 		r.grow(c, resultSize+len(s.Reason))
 	case rpc.CallEnded:
 		c.end, c.Error = time.Now(), s.Reason
-		c.Millis, c.failed = millis(c.end.Sub(s.Start)), c.failed || s.Reason != ""
+		c.Millis, c.Failed = millis(c.end.Sub(s.Start)), c.Failed || s.Reason != ""
 		c.Broadcast = c.Kind == "abcast" && c.ID == "" && s.Reason == "" // only CallStarted sets the ID
 		delete(r.running, s.Ref)
 		r.keep(c)
@@ -130,15 +138,28 @@ func (r *Recorder) Observe(s *rpc.Step) {
 // millis returns a duration in milliseconds with two decimals.
 func millis(d time.Duration) float64 { return math.Round(d.Seconds()*1e5) / 100 }
 
+// share names the calls that have a budget in common with this one: the failures of one method, or all successes.
+func (c *call) share() string {
+	if c.Failed {
+		return c.Method
+	}
+	return ""
+}
+
 // keep adds a call that has ended to those that the page shows.
 func (r *Recorder) keep(c *call) {
 	group := &r.ended[0]
-	if c.failed {
+	if c.Failed {
 		group = &r.ended[1]
 	}
-	if n := len(*group); n > 0 && c.end.Sub((*group)[n-1].end) < callEvery {
-		r.bytes -= c.bytes
-		r.skipped++
+	spent := 0
+	for _, other := range *group {
+		if other.share() == c.share() && c.end.Sub(other.end) < budgetTime {
+			spent++
+		}
+	}
+	if spent >= budgetCalls {
+		r.skip(c)
 		return
 	}
 	if *group = append(*group, c); len(*group) > callsMax {
@@ -146,10 +167,25 @@ func (r *Recorder) keep(c *call) {
 	}
 }
 
-// drop removes the oldest call of a group.
+// drop removes the oldest call of a group's largest share, so that one method's failures do not displace the others.
 func (r *Recorder) drop(group *[]*call) {
-	r.bytes -= (*group)[0].bytes
-	*group = slices.Delete(*group, 0, 1)
+	sizes, largest := make(map[string]int, callsMax+1), 0
+	for _, c := range *group {
+		sizes[c.share()]++
+		largest = max(largest, sizes[c.share()])
+	}
+	i := slices.IndexFunc(*group, func(c *call) bool { return sizes[c.share()] == largest })
+	r.skip((*group)[i])
+	*group = slices.Delete(*group, i, i+1)
+}
+
+// skip counts a call that the page does not show, and releases its memory.
+func (r *Recorder) skip(c *call) {
+	r.bytes -= c.bytes
+	r.skipped.Calls++
+	if c.Failed {
+		r.skipped.Failed++
+	}
 }
 
 // grow counts memory for a call. If there is too much, the oldest calls are removed, or else the call itself.
@@ -168,8 +204,7 @@ func (r *Recorder) grow(c *call, bytes int) {
 					delete(r.running, ref)
 				}
 			}
-			r.bytes -= c.bytes
-			r.skipped++
+			r.skip(c)
 			return
 		}
 	}

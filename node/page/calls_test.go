@@ -46,7 +46,7 @@ func TestAFailureStaysVisibleAmongManyCalls(t *testing.T) {
 		record(&r, 2, "failed", "replied", "unreachable")
 		record(&r, 3, "starling.ping", "replied")
 		for ref := range uint64(10_000) {
-			time.Sleep(callEvery / 10)
+			time.Sleep(budgetTime / 100)
 			record(&r, 10+ref, "good", "replied")
 		}
 		if got := shown(t, &r); len(got) != 2 || got["failed"] != 1 || got["good"] != callsMax {
@@ -59,13 +59,43 @@ func TestAFailureStaysVisibleAmongManyCalls(t *testing.T) {
 	})
 }
 
+func TestEachMethodHasABudgetForItsFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r Recorder
+		r.start()
+
+		// The failures of one method arrive at once, in the middle of a flood from another method.
+		const flood = 10_000
+		for ref := range uint64(flood) {
+			time.Sleep(budgetTime / 100)
+			record(&r, 10+ref, "frequent", "down")
+			if ref == flood/2 {
+				record(&r, 1, "rare", "down")
+				record(&r, 2, "rare", "down")
+				record(&r, 3, "rare", "down")
+			}
+		}
+		for ref := range uint64(budgetCalls + 1) {
+			record(&r, 10+flood+ref, "good", "replied")
+		}
+
+		if got := shown(t, &r); got["rare"] != 3 || got["frequent"] != callsMax-3 || got["good"] != budgetCalls {
+			t.Errorf("the page shows %v, want all 3 rare failures, and %d good calls", got, budgetCalls)
+		}
+		failed := flood + 3 - callsMax
+		if want := (unlisted{Calls: failed + 1, Failed: failed}); r.skipped != want {
+			t.Errorf("the calls that are not listed are %+v, want %+v", r.skipped, want)
+		}
+	})
+}
+
 func TestCallsHaveAMemoryLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r Recorder
 		r.start()
 		many := make([]string, 5000)
 		for ref := range uint64(20) {
-			time.Sleep(callEvery)
+			time.Sleep(budgetTime)
 			record(&r, 1+ref, "large", many...)
 			if r.bytes > callBytes {
 				t.Fatalf("%d bytes, more than %d", r.bytes, callBytes)

@@ -36,8 +36,8 @@ type Node interface {
 	Ask(context.Context) (*starlingv1.MulticallResponse, error)
 	// List returns the topics and buckets.
 	List(context.Context) *Lists
-	// Look returns the present state. replies is the response to the last Ask, or nil.
-	Look(ctx context.Context, replies *starlingv1.MulticallResponse) (*View, error)
+	// Look returns the present state. poll has the response to the last Ask.
+	Look(ctx context.Context, poll Poll) (*View, error)
 }
 
 const (
@@ -91,9 +91,9 @@ type opening struct {
 	keep    time.Duration
 	viewers int
 	last    time.Time // when the number of viewers changed
-	replies *starlingv1.MulticallResponse
+	poll    Poll
 	view    health.View
-	nodes   map[string]*health.NodeSample // from the replies, by ID
+	nodes   map[string]*health.NodeSample // from the poll, by ID
 	lists   state                         // from the last List
 	state   state
 	stateAt time.Time
@@ -190,13 +190,14 @@ func (p *Page) askUntilUnused(ctx context.Context, o *opening) {
 }
 
 func (p *Page) ask(ctx context.Context, o *opening) {
+	began := time.Now()
 	replies, err := p.node.Ask(ctx)
 	if err != nil {
 		p.log.Debug("the page cannot call the members", "err", err)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.replies, o.nodes = replies, nil // nil after an error
+	o.poll, o.nodes = Poll{Began: began, Replies: replies}, nil
 }
 
 func (p *Page) list(ctx context.Context, o *opening) {
@@ -250,9 +251,13 @@ func (p *Page) handler(o *opening) http.Handler {
 		for name, value := range securityHeaders {
 			w.Header().Set(name, value)
 		}
-		secret, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+		secret, _, hasSlash := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 		if subtle.ConstantTimeCompare([]byte(secret), []byte(o.secret)) != 1 {
 			http.Error(w, "This address is not valid, or no longer valid. `starling page` prints the present address.", http.StatusNotFound)
+			return
+		}
+		if !hasSlash { // the page's files have relative addresses
+			http.Redirect(w, r, "/"+o.secret+"/", http.StatusFound)
 			return
 		}
 		http.StripPrefix("/"+secret, mux).ServeHTTP(w, r)

@@ -33,7 +33,7 @@ func (n *fakeNode) Ask(context.Context) (*starlingv1.MulticallResponse, error) {
 
 func (n *fakeNode) List(context.Context) *Lists { return &Lists{} }
 
-func (n *fakeNode) Look(context.Context, *starlingv1.MulticallResponse) (*View, error) {
+func (n *fakeNode) Look(context.Context, Poll) (*View, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	v := &View{Cluster: "shop", Status: &starlingv1.GetStatusResponse{Alive: 2}}
@@ -80,6 +80,7 @@ func TestThePageNeedsItsSecretAddress(t *testing.T) {
 	for path, want := range map[string]int{
 		url: http.StatusOK, url + "page.js": http.StatusOK, url + "../events": http.StatusNotFound,
 		port: http.StatusNotFound, port + "events": http.StatusNotFound, port + "wrong/events": http.StatusNotFound,
+		port + "wrong": http.StatusNotFound,
 	} {
 		r := get(t, path)
 		_ = r.Body.Close() // the headers matter
@@ -89,6 +90,15 @@ func TestThePageNeedsItsSecretAddress(t *testing.T) {
 		if !strings.Contains(r.Header.Get("Content-Security-Policy"), "default-src 'none'") {
 			t.Errorf("%s has no strict Content-Security-Policy", path)
 		}
+	}
+}
+
+func TestTheAddressWorksWithoutItsLastSlash(t *testing.T) {
+	url := open(t, &fakeNode{})
+	r := get(t, strings.TrimSuffix(url, "/"))
+	_ = r.Body.Close() // the headers matter
+	if r.StatusCode != http.StatusOK || r.Request.URL.String() != url {
+		t.Errorf("status %d at %s, want the page at %s", r.StatusCode, r.Request.URL, url)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -24,6 +25,12 @@ const (
 	alsoMax = 5
 	// checkDown is the name of the page's own check.
 	checkDown = "down"
+	// checkLeftOut is the name that the page gives to the finding about instances that calls leave out.
+	checkLeftOut = "left_out"
+	// whatSource begins the condition of a finding about a discovery source.
+	whatSource = "discovery source "
+	// whatOthers is the condition of the findings that other nodes have replied.
+	whatOthers = "no other node reports a problem"
 )
 
 // effects are the checks that fail because other members have failed.
@@ -45,6 +52,7 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 	others := nodeFindings(nodes, self)
 	findings := slices.Concat([]health.Finding{down}, v.Findings, others, disconnectNote(nodes, self))
 	findings = slices.DeleteFunc(findings, health.Finding.IsAboutSeeds) // see seedsNote
+	nameLeftOut(findings, v.LeftOut)
 	causes := newCauses(findings, v.Members)
 	// A problem begins with the finding that describes its cause.
 	follows := func(f health.Finding) bool { return causes.of(f) != cmp.Or(f.Name, f.What) }
@@ -59,12 +67,14 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 		first := byCause[cause]
 		switch {
 		case first == nil || f.OK && !follows(f):
-			list = append(list, &problem{OK: f.OK, What: f.What, Saw: f.Saw, Fix: f.Fix})
+			list = append(list, &problem{OK: f.OK, What: f.What, Saw: heading(f, v), Fix: f.Fix})
 			if !f.OK {
 				byCause[cause] = list[len(list)-1]
 			}
 		case cause == checkDown && f.Name == health.CheckPartition:
 			first.Fix = f.Fix // it fits better than the advice for one node
+		case cause == checkDown && f.Name == checkLeftOut:
+			first.Also, first.Fix = slices.Insert(first.Also, 0, f.Saw), f.Fix // it is no longer safe to ignore
 		case follows(f) && slices.Contains([]string{health.CheckInstances, health.CheckSuspects}, f.Name):
 			// It would only repeat the names.
 		case f.Name == health.CheckMajority:
@@ -81,6 +91,38 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 		}
 	}
 	return list
+}
+
+// nameLeftOut adds a name and the nodes to the finding about the instances that calls leave out. The API has neither.
+func nameLeftOut(findings []health.Finding, names []string) {
+	for i, f := range findings {
+		isUnnamed := f.Name == "" && f.Fix != "" && !strings.HasPrefix(f.What, whatSource)
+		if isUnnamed && len(names) > 0 && slices.Contains(strings.FieldsFunc(f.Saw, separatesNames), names[0]) {
+			findings[i].Name, findings[i].Nodes = checkLeftOut, names
+		}
+	}
+}
+
+func separatesNames(r rune) bool { return strings.ContainsRune(" ,;", r) }
+
+// heading returns the facts of a finding with their subject. `starling check` prints them after the condition, so they
+// often have none, as in "3 suspect". A problem of this node gets the form of those that other nodes reply.
+func heading(f health.Finding, v *View) string {
+	self := v.Status.GetSelf().GetName()
+	switch {
+	case f.Name == health.CheckSuspects && !f.OK:
+		return human.Count(v.Status.GetSuspect(), "member is suspect", "members are suspect")
+	case f.Name == health.CheckPings && !f.OK:
+		return "Ping to all members: " + f.Saw
+	case f.OK, len(f.Nodes) > 0, f.What == whatOthers:
+		return f.Saw
+	case strings.HasPrefix(f.What, whatSource):
+		return self + ": " + strings.TrimSuffix(f.What, " works") + ": " + f.Saw
+	case f.Name == "":
+		return self + ": " + f.Saw
+	default:
+		return self + ": " + f.Name + ": " + f.Saw
+	}
 }
 
 // seedsNote returns the note that discovery lists only some members. It stands near the sources, because in the
@@ -166,7 +208,6 @@ func downFinding(members []*starlingv1.MemberEvidence, now time.Time) health.Fin
 
 // nodeFindings returns a finding for each problem that other nodes have replied. This node has findings of its own.
 func nodeFindings(nodes map[string]*health.NodeSample, self string) []health.Finding {
-	const what = "no other node reports a problem"
 	names := map[string][]string{} // by problem
 	for _, n := range nodes {
 		for _, p := range n.Problems {
@@ -183,12 +224,12 @@ func nodeFindings(nodes map[string]*health.NodeSample, self string) []health.Fin
 			check = "other" // so the number of problems has a limit, whatever the nodes reply
 		}
 		findings = append(findings, health.Finding{
-			Name: check, What: what, Saw: shorten(names[p]) + ": " + p,
+			Name: check, What: whatOthers, Saw: shorten(names[p]) + ": " + p,
 			Fix: "run `starling check` on the node, and read its log",
 		})
 	}
 	if len(findings) == 0 {
-		return []health.Finding{{OK: true, What: what, Saw: fmt.Sprintf("%d nodes", len(nodes))}}
+		return []health.Finding{{OK: true, What: whatOthers, Saw: human.Count(len(nodes), "node", "nodes")}}
 	}
 	return findings
 }

@@ -3,6 +3,7 @@ package page
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +21,8 @@ type scene struct {
 	status  map[string]string   // of the members that are not alive
 	reports map[string][]string // the problems that other nodes reply
 
-	disconnected string // what they reply about their applications
+	leftOut      []string
+	disconnected string // what the other nodes reply about their applications
 }
 
 const sceneSize = 30
@@ -40,8 +42,9 @@ func (s *scene) lose(status string, from, to int) {
 }
 
 func (s *scene) problems() []*problem {
-	status := &starlingv1.GetStatusResponse{Self: &starlingv1.Member{NodeId: podName(0)}}
-	v, pinged := &View{Status: status}, &starlingv1.MulticallResponse{}
+	status := &starlingv1.GetStatusResponse{Self: &starlingv1.Member{NodeId: podName(0), Name: podName(0)}}
+	v, pinged := &View{Status: status, LeftOut: s.leftOut}, &starlingv1.MulticallResponse{}
+	pinged.Summary = &starlingv1.Summary{LeftOut: s.leftOut, LeftOutCount: uint32(len(s.leftOut))}
 	for i := range sceneSize {
 		m := &starlingv1.Member{Name: podName(i), NodeId: podName(i), Status: s.status[podName(i)]}
 		switch m.GetStatus() {
@@ -79,6 +82,10 @@ func TestOneEventIsOneProblem(t *testing.T) {
 		"a machine dies":  {func(s *scene) { s.lose("down", 1, 12) }, []string{"a machine with several nodes"}},
 		"a pod hangs":     {func(s *scene) { s.lose("suspect", 1, 1) }, []string{"but not cart-01"}},
 		"this is cut off": {func(s *scene) { s.lose("down", 1, sceneSize-1) }, []string{"has no majority"}},
+		"calls leave out a pod": {func(s *scene) {
+			s.lose("down", 1, 1)
+			s.leftOut = []string{podName(1)}
+		}, []string{"starling forget"}},
 		"a cut is injected": {func(s *scene) {
 			s.lose("down", 1, 2)
 			s.facts.Faults = []string{"cut cart-01,cart-02"}
@@ -108,9 +115,35 @@ func TestOneEventIsOneProblem(t *testing.T) {
 		matches := slices.EqualFunc(got, c.want, func(p *problem, want string) bool {
 			return strings.Contains(fmt.Sprint(*p), want)
 		})
-		if !matches || strings.Contains(string(text), "starting") {
+		if !matches || regexp.MustCompile(`\bstarting`).Match(text) {
 			t.Errorf("%s: want %q, and no pod that is called starting:\n%s", name, c.want, text)
 		}
+	}
+}
+
+func TestAHeadingHasASubject(t *testing.T) {
+	status := &starlingv1.GetStatusResponse{
+		Self: &starlingv1.Member{Name: "cart-1"}, Alive: 1, Suspect: 3, Draining: true, Majority: true,
+	}
+	sources := health.SourceFindings([]*starlingv1.SourceEvidence{{Source: "dns", State: "ok"}})
+	v := &View{Status: status, Findings: append(
+		health.Named(append(health.Findings(status, nil, nil, 0), sources...), nil, nil),
+		health.Finding{Name: health.CheckCertificate, Saw: "expires in 3 days"},
+	)}
+
+	var got []string
+	for _, p := range problems(v, nil, time.Now()) {
+		if !p.OK {
+			got = append(got, p.Saw)
+		}
+	}
+
+	want := []string{
+		"3 members are suspect", "cart-1: draining", "cart-1: discovery source dns: lists no address",
+		"cart-1: certificate: expires in 3 days",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the headings are %q, want %q", got, want)
 	}
 }
 

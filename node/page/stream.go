@@ -60,14 +60,14 @@ func (p *Page) look(ctx context.Context, o *opening) (state, error) {
 	if o.state != nil && time.Since(o.stateAt) < refreshEvery/2 {
 		return o.state, nil
 	}
-	v, err := p.node.Look(ctx, o.replies)
+	v, err := p.node.Look(ctx, o.poll)
 	if err != nil {
 		return nil, err
 	}
-	if o.replies != nil && o.nodes == nil {
-		o.nodes = statistics(&o.view, v.Members, o.replies)
+	if o.poll.Replies != nil && o.nodes == nil {
+		o.nodes = statistics(&o.view, v.Members, o.poll.Replies)
 	}
-	next, err := describe(v, o.nodes)
+	next, err := describe(v, o.poll.current(o.nodes, v.Members))
 	if err != nil {
 		return nil, err
 	}

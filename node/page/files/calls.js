@@ -1,7 +1,8 @@
 // The list of calls: for each a strip with one bar per node, and the results when it is open.
-import { clock, compare, duration, element, setRich, setText, sortable, svg, toggle, updateList } from './dom.js';
+import { clock, compare, count, duration, element, setRich, setText, sortable, svg, toggle, updateList } from './dom.js';
 
-const usual = 10; // calls
+const usual = 10; // successful calls
+const usualFailures = 5; // of each method
 const resultsMax = 50; // of one call
 const namesMax = 3; // of one verdict in a closed row
 const lowest = 0.12; // height of the shortest bar
@@ -24,13 +25,19 @@ function kind(r) {
 }
 
 export function updateCalls({ call, skipped, verdicts }) {
-  const newest = [...call].sort(([, a], [, b]) => b.start - a.start);
-  find('no-calls').hidden = newest.length > 0;
-  updateList(find('call-list'), newest.slice(0, showAll ? Infinity : usual), (c) => create(c, verdicts));
-  button.hidden = newest.length <= usual;
-  setText(button, showAll ? 'Show fewer calls' : `Show all ${newest.length} calls`);
-  find('skipped').hidden = !skipped;
-  setText(find('skipped'), `${(skipped ?? 0).toLocaleString('en')} more calls are not listed. Under load, the page shows four failed and four successful calls per second.`);
+  const list = find('call-list');
+  // A call that the user has opened or focused stays, even if the sidecar has dropped it.
+  const held = new Map([...list.children].filter((e) => e.childElementCount > 1 || e.contains(document.activeElement)).map((e) => [e.id, e.call]));
+  const all = [...new Map([...held, ...call])].sort(([, a], [, b]) => !a.failed - !b.failed || b.start - a.start);
+  const shares = Map.groupBy(all, ([, c]) => (c.failed ? c.method : null));
+  const newest = new Set([...shares].flatMap(([method, calls]) => calls.slice(0, method === null ? usual : usualFailures)));
+  const few = all.filter((row) => newest.has(row) || held.has(row[0]));
+  updateList(list, (showAll ? all : few).map(([id, c]) => [id, { id, c }]), ({ id, c }) => Object.assign(create(c, verdicts), { id, call: c }));
+  find('no-calls').hidden = all.length > 0;
+  button.hidden = few.length === all.length;
+  setText(button, showAll ? 'Show fewer calls' : `Show all ${all.length} calls`);
+  find('skipped').hidden = skipped.calls === 0;
+  setText(find('skipped'), `${count(skipped.calls, 'more call is', 'more calls are')} not listed, of which ${skipped.failed.toLocaleString('en')} failed.`);
 }
 
 // create creates the element of a call that has ended. It never changes.
@@ -40,7 +47,7 @@ function create(c, verdicts) {
   results.sort((a, b) => compare(a.order, b.order));
   const part = (name, ...children) => element('span', { class: name }, ...children);
   const open = element('button', { type: 'button', class: 'call' },
-    part('time quiet', clock(c.start)), part('method', c.method), strip(results), part('outcome', outcome(c, results)), part('elapsed number', duration(c.ms)));
+    part('time quiet', clock(c.start)), part('method', c.method), strip(results), part('outcome', c.failed ? part('bad', part('mark')) : '', outcome(c, results)), part('elapsed number', duration(c.ms)));
   const item = element('li', {}, open);
   toggle(open, () => item.append(details(c, results, verdicts)), () => item.lastChild.remove());
   return item;

@@ -111,6 +111,9 @@ export const count = (n, one, many = `${one}s`) => `${n.toLocaleString('en')} ${
 
 export const clock = (ms) => new Date(ms).toLocaleTimeString('en-GB');
 
+// stateOf returns a member's status, or "draining" for a living member that should get no new work.
+export const stateOf = (member) => (member.status === 'alive' && member.draining ? 'draining' : member.status);
+
 // sortable returns a text whose order is that of the names, with numbers in the order of their values. Comparing such texts is much faster
 // than Intl.Collator.
 export const sortable = (name) => name.replace(/\d+/g, (digits) => digits.padStart(12, '0'));

@@ -1,11 +1,12 @@
 // The graph of connections. This node is in the center, its peers are around it, and the other members are on a ring, ordered by zone, so that
 // a problem of a whole zone is visible. If there are many members, only those with a problem have a name, and only the connections of this
 // node and failed ones are drawn.
-import { compare, setText, sortable, svg } from './dom.js';
+import { compare, count, setText, sortable, stateOf, svg } from './dom.js';
+import { placeLabels, shortNames } from './labels.js';
 
 const find = (id) => document.getElementById(id);
-const inner = 120; // radius of the ring of peers
-const outer = 240; // radius of the ring of other members
+const radiusMax = { x: 340, y: 180 }; // of the ring of other members, in pixels. The ring of peers is half as large.
+const margin = 40; // around the ring, for names
 const named = 24; // maximum number of other members with names
 const connected = 100; // maximum number of members for which all connections are drawn
 
@@ -16,27 +17,31 @@ export function updateGraph({ member, stats, unreached }) {
   const self = members.filter((m) => m.self);
   const peers = members.filter((m) => m.linked);
   const others = members.filter((m) => !m.self && !m.linked);
+  const graph = find('graph');
+  const width = graph.parentElement.clientWidth;
+  const radius = { x: Math.min(radiusMax.x, width / 2 - margin), y: radiusMax.y };
+  const inner = others.length ? 0.5 : 0.7;
   // The rings are a quarter turn apart, so that this node and a peer are not in line with an outer member.
-  const places = new Map([...ring(self, 0, 0), ...ring(peers, inner, -Math.PI / 2), ...ring(others, outer, 0)]);
+  const places = new Map([...ring(self, radius, 0, 0), ...ring(peers, radius, inner, -Math.PI / 2), ...ring(others, radius, 1, 0)]);
   const lines = members.length > connected ? [] : between(stats, places);
   lines.push(...peers.map((m) => line(places.get(self[0]?.node_id), places.get(m.node_id), 'own')));
   for (const [from, to] of unreached ?? []) {
     lines.push(line(places.get(from), places.get(to), 'blocked'));
   }
-  const isWell = (m) => m.status === 'alive';
+  const isWell = (m) => stateOf(m) === 'alive';
   const labels = others.length <= named ? others : others.filter((m) => !isWell(m)).slice(0, named);
-  const graph = find('graph');
-  const area = visible([...places.values()]);
-  graph.setAttribute('viewBox', area.join(' '));
-  graph.setAttribute('width', area[2]);
+  const area = visible([...places.values()], width);
+  graph.setAttribute('viewBox', [area.x, area.y, area.width, area.height].map(round).join(' '));
+  const short = shortNames(members.map((m) => m.name), Math.max(10, Math.floor(width / 50)));
+  const names = [...self, ...peers, ...labels].sort((a, b) => isWell(a) - isWell(b))
+    .map((m) => ({ ...places.get(m.node_id), text: `${short(m.name)}${isWell(m) ? '' : ` (${stateOf(m)})`}` }));
   graph.replaceChildren(
     ...lines,
     ...others.filter(isWell).map((m) => node(m, places, others.length > 60 ? 3 : 7)),
     ...others.filter((m) => !isWell(m)).map((m) => node(m, places, 7)),
     ...peers.map((m) => node(m, places, 8)),
     ...self.map((m) => node(m, places, 10)),
-    ...zones(others, places),
-    ...[...self, ...peers, ...labels].map((m) => label(m, places.get(m.node_id))));
+    ...placeLabels([...names, ...zones(others, places)], names, area));
   setText(find('connections-text'), describe(self, peers, others, unreached ?? []));
 }
 
@@ -46,16 +51,15 @@ function between(stats, places) {
   return [...stats].flatMap(([id, { peers = [] }]) => peers.map((peer) => line(places.get(id), byStart.get(peer), 'other')));
 }
 
-// visible returns the area around the places, with a margin for names.
-function visible(places) {
-  const top = Math.min(...places.map(({ y }) => y)) - 35;
-  const bottom = Math.max(...places.map(({ y }) => y)) + 35;
-  const side = Math.max(...places.map(({ x }) => Math.abs(x))) + 160;
-  return [-side, top, 2 * side, bottom - top].map(round);
+// visible returns the area around the places.
+function visible(places, width) {
+  const top = Math.min(...places.map(({ y }) => y)) - margin;
+  const bottom = Math.max(...places.map(({ y }) => y)) + margin;
+  return { x: -width / 2, y: top, width, height: bottom - top };
 }
 
-// ring places members on a circle, to both sides of the angle `middle`, with a gap after each zone.
-function ring(members, radius, middle) {
+// ring places members on an ellipse, to both sides of the angle `middle`, with a gap after each zone.
+function ring(members, radius, scale, middle) {
   const gap = members.length / 60;
   let place = 0;
   const at = members.map((m, i) => {
@@ -67,20 +71,17 @@ function ring(members, radius, middle) {
   const all = place + spare + (members.length && members[0].zone !== members.at(-1).zone ? gap : 0);
   return members.map((m, i) => {
     const angle = middle + (2 * Math.PI * (at[i] - (place + 1) / 2)) / all;
-    return [m.node_id, { x: radius * Math.cos(angle), y: radius * Math.sin(angle) }];
+    return [m.node_id, { x: scale * radius.x * Math.cos(angle), y: scale * radius.y * Math.sin(angle) }];
   });
 }
 
-// zones returns the names of the zones, inside of the ring.
+// zones returns the labels of the zones, each for the member in its middle.
 function zones(members, places) {
   const byZone = Map.groupBy(members, (m) => m.zone ?? '');
   if (byZone.size < 2) {
     return [];
   }
-  return [...byZone].map(([zone, list]) => {
-    const { x, y } = places.get(list[Math.floor(list.length / 2)].node_id);
-    return svg('text', { class: 'zone-name', x: round(x * 0.86), y: round(y * 0.86 + 4), 'text-anchor': 'middle' }, zone);
-  });
+  return [...byZone].map(([zone, list]) => ({ ...places.get(list[Math.floor(list.length / 2)].node_id), text: zone, kind: 'zone-name' }));
 }
 
 const round = (n) => n.toFixed(1);
@@ -91,14 +92,7 @@ function line(a, b, name) {
 
 function node(m, places, radius) {
   const { x, y } = places.get(m.node_id);
-  return svg('circle', { class: `node ${m.self ? 'self' : m.status}`, cx: round(x), cy: round(y), r: radius }, svg('title', {}, `${m.name}: ${m.status}`));
-}
-
-function label(m, { x, y }) {
-  const side = x > 40 ? 'start' : x < -40 ? 'end' : 'middle';
-  const offset = { start: 13, end: -13, middle: 0 }[side];
-  const text = m.status === 'alive' ? m.name : `${m.name} (${m.status})`;
-  return svg('text', { x: round(x + offset), y: round(side === 'middle' ? y + (y < 0 ? -14 : 24) : y + 4), 'text-anchor': side }, text);
+  return svg('circle', { class: `node ${m.self ? 'self' : ''} ${stateOf(m)}`, cx: round(x), cy: round(y), r: radius }, svg('title', {}, `${m.name}: ${stateOf(m)}`));
 }
 
 function describe(self, peers, others, unreached) {
@@ -108,5 +102,5 @@ function describe(self, peers, others, unreached) {
   const ways = [[direct, 'over direct connections for calls'], [running.length - direct, 'through its peers']]
     .filter(([number]) => number > 0).map(([number, way]) => `${number} more ${way}`);
   const more = ways.length ? `. It reaches ${ways.join(', and ')}` : '';
-  return `${text}${more}.${unreached.length ? ` Dashed lines: ${unreached.length} failed connections.` : ''}`;
+  return `${text}${more}.${unreached.length ? ` Dashed lines: ${count(unreached.length, 'failed connection')}.` : ''}`;
 }

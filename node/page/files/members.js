@@ -1,5 +1,5 @@
 // The table of members: those with a problem first, each with the evidence for its state.
-import { clock, compare, duration, element, setClass, setText, sortable, span, time, toggle, updateList } from './dom.js';
+import { clock, compare, duration, element, setClass, setText, sortable, span, stateOf, time, toggle, updateList } from './dom.js';
 
 const usual = 15; // rows, unless more members have a problem or the user wants to see more
 const step = 100; // how many rows the button adds; updates of many rows take time
@@ -18,7 +18,7 @@ function remarks(stats) {
 
 // rank is the order of the table: what needs attention comes first.
 function rank({ m, stats }) {
-  return { down: 0, suspect: 1, alive: remarks(stats).length ? 2 : 3, left: 4 }[m.member.status] ?? 3;
+  return { down: 0, suspect: 1, draining: 2, alive: remarks(stats).length ? 2 : 3, left: 4 }[stateOf(m.member)] ?? 3;
 }
 
 export function updateMembers({ member, stats }, now, changed) {
@@ -30,13 +30,14 @@ export function updateMembers({ member, stats }, now, changed) {
     });
     sorted.sort((a, b) => a.rank - b.rank || compare(a.m.order, b.m.order));
     const count = {};
-    sorted.forEach(({ m }) => { count[m.member.status] = (count[m.member.status] ?? 0) + 1; });
+    sorted.forEach(({ m }) => { count[stateOf(m.member)] = (count[stateOf(m.member)] ?? 0) + 1; });
     setText(find('members-count'), Object.entries(count).map(([status, n]) => `${n.toLocaleString('en')} ${status}`).join(', '));
     const table = find('members').querySelector('table');
-    table.classList.toggle('no-zone', !sorted.some(({ m }) => m.member.zone));
-    const longest = sorted.reduce((most, { m }) => Math.max(most, m.member.version?.length ?? 0), 0);
-    table.classList.toggle('no-version', longest === 0);
-    table.style.setProperty('--version', `${0.64 * longest}rem`); // not ch: the head has a smaller font
+    for (const column of ['name', 'zone', 'version']) {
+      const longest = sorted.reduce((most, { m }) => Math.max(most, m.member[column]?.length ?? 0), 0);
+      table.classList.toggle(`no-${column}`, longest === 0);
+      table.style.setProperty(`--${column}`, `${0.64 * longest}rem`); // not ch: the head has a smaller font
+    }
   }
   const words = find('filter').value.toLowerCase().split(/\s+/).filter(Boolean);
   const matching = words.length ? sorted.filter(({ m }) => words.every((word) => searched(m.member).includes(word))) : sorted;
@@ -44,18 +45,19 @@ export function updateMembers({ member, stats }, now, changed) {
   const shown = Math.min(matching.length, Math.max(usual, Math.min(problems, step)) + more);
   const rows = matching.slice(0, shown).map((row) => [row.m.member.node_id, row]);
   updateList(find('members').querySelector('table'), rows, create, (e, row) => fill(e, row, now));
+  setText(find('no-members'), matching.length ? '' : 'No member matches the filter.');
   const hidden = matching.length - shown;
   button.hidden = hidden === 0;
   setText(button, `Show ${Math.min(step, hidden)} more of ${matching.length.toLocaleString('en')} members`);
 }
 
-const searched = (m) => [m.name, m.status, m.zone, m.version, ...(m.addresses ?? [])].join(' ').toLowerCase();
+const searched = (m) => [m.name, stateOf(m), m.zone, m.version, ...(m.addresses ?? [])].join(' ').toLowerCase();
 
 function create() {
   const cell = (name) => element('td', { role: 'cell', class: name });
   const name = element('button', { type: 'button' });
   const state = element('td', { role: 'cell' }, element('span', {}, element('span', { class: 'mark' }), element('span')));
-  const row = element('tr', { role: 'row' }, element('td', { role: 'cell' }, name), state, cell('quiet'), cell(), cell('zone'), cell('version'), cell('number'));
+  const row = element('tr', { role: 'row' }, element('td', { role: 'cell' }, name), state, cell('quiet'), cell('zone'), cell('version'), cell('number'), cell('evidence'));
   const body = element('tbody', { role: 'rowgroup' }, row);
   toggle(name, () => {
     body.append(element('tr', { role: 'row', class: 'detail' }, element('td', { role: 'cell', colspan: 7 }, element('dl'))));
@@ -66,13 +68,13 @@ function create() {
 
 function fill(body, row, now) {
   const { m, stats } = row;
-  const [name, state, age, evidence, zone, version, trip] = body.firstChild.children;
+  const [name, state, age, zone, version, trip, evidence] = body.firstChild.children;
   setText(name.firstChild, m.member.name);
-  setClass(state.firstChild, m.member.status);
-  setText(state.firstChild.lastChild, m.member.status);
-  setText(age, span(now - time(m.since)));
+  setClass(state.firstChild, stateOf(m.member));
+  setText(state.firstChild.lastChild, stateOf(m.member));
+  setText(age, stateOf(m.member) === 'draining' ? '' : span(now - time(m.since))); // the start of a drain is not known
   setText(evidence, explain(m, stats));
-  setClass(evidence, m.member.status === 'alive' && remarks(stats).length ? 'warn' : '');
+  evidence.classList.toggle('warn', stateOf(m.member) === 'alive' && remarks(stats).length > 0);
   setText(zone, m.member.zone ?? '');
   setText(version, m.member.version ?? '');
   setText(trip, !stats ? '' : stats.replied && m.member.status !== 'down' ? duration(stats.round_trip_seconds * 1000) : 'no reply');
@@ -95,6 +97,9 @@ function explain(m, stats) {
   }
   if (remarks(stats).length) {
     return remarks(stats).join('; ');
+  }
+  if (m.member.draining) {
+    return 'should get no new work';
   }
   if (m.member.self) {
     return 'this node';

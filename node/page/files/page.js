@@ -9,13 +9,15 @@ const find = (id) => document.getElementById(id);
 
 // facts has the newest value of each fact. Facts such as "member/ID" are in a map of their kind.
 let facts;
-let behind = 0; // the clock of the node minus that of the browser, in milliseconds
-let heard = Date.now();
+let now = 0; // the node's clock at the last event. Ages stand still while no event arrives.
+let heard = Date.now(); // the time of the last event
+let lost = false; // the sidecar does not respond, so the facts are old
 const changed = new Set();
 
 function receive(event) {
   heard = Date.now();
-  behind = event.now - heard;
+  now = event.now;
+  lost = false;
   if (event.all) {
     facts = { member: new Map(), stats: new Map(), source: new Map(), call: new Map() };
     Object.keys(facts).forEach((kind) => changed.add(kind));
@@ -34,9 +36,7 @@ function receive(event) {
     changed.add(kind);
     facts[kind].delete(id);
   }
-  if (!document.hidden) {
-    update();
-  }
+  update();
 }
 
 function split(key) {
@@ -44,16 +44,15 @@ function split(key) {
   return slash < 0 ? [key] : [key.slice(0, slash), key.slice(slash + 1)];
 }
 
+// update draws the page from facts and lost. Nothing else changes the title or the banner.
 function update() {
-  if (!facts) {
-    return;
-  }
   const began = performance.now();
-  const now = Date.now() + behind;
   const any = (...kinds) => kinds.some((kind) => changed.has(kind));
-  document.body.classList.remove('lost');
-  find('lost').hidden = true;
+  document.body.classList.toggle('lost', lost);
   updateHealth();
+  if (!facts || document.hidden) {
+    return; // a hidden tab shows only its title
+  }
   markDirect();
   updateMembers(facts, now, any('member', 'stats', 'direct'));
   if (any('call', 'skipped', 'verdicts')) {
@@ -65,7 +64,7 @@ function update() {
   if (any('buckets') && facts.buckets) {
     updateBuckets(facts.buckets);
   }
-  updateSources(now);
+  updateSources();
   if (any('faults')) {
     updateFaults();
   }
@@ -102,7 +101,26 @@ new IntersectionObserver(([graph]) => {
   drawGraph();
 }).observe(find('connections'));
 
+// The graph is drawn in pixels, so that its names have the same size on each screen.
+addEventListener('resize', () => {
+  current = false;
+  drawnAt = 0;
+  drawGraph();
+});
+
 function updateHealth() {
+  find('lost').hidden = !lost;
+  find('findings').hidden = lost || !facts;
+  if (lost) {
+    setClass(find('health'), 'bad');
+    setText(find('headline'), `No connection to the sidecar${facts ? ` since ${clock(heard)}` : ''}`);
+    document.title = `no connection · ${facts?.node.cluster ?? 'Starling'}`;
+  } else if (facts) {
+    updateFindings();
+  }
+}
+
+function updateFindings() {
   const { cluster, name, version, alive, suspect = 0 } = facts.node;
   setText(find('cluster'), cluster);
   setText(find('node'), `seen from ${name}, Starling ${version}`);
@@ -131,7 +149,7 @@ function updateHealth() {
 
 const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
-function updateSources(now) {
+function updateSources() {
   const sources = [...facts.source];
   find('no-sources').hidden = sources.length > 0;
   setText(find('seeds'), facts.seeds ? `Note: ${facts.seeds}.` : '');
@@ -167,18 +185,25 @@ function updateFaults() {
 
 // The sidecar sends an event each second. Without them, the page must not look as if it were current.
 const silence = 5000;
+let timer = setTimeout(lose, silence);
 
-setInterval(() => {
-  if (Date.now() - heard > silence) {
-    document.body.classList.add('lost');
-    setClass(find('health'), 'bad');
-    setText(find('headline'), facts ? `No connection to the sidecar since ${clock(heard)}` : 'No connection to the sidecar');
-    find('lost').hidden = false;
-  }
-}, 1000);
+function lose() {
+  lost = true;
+  update();
+}
 
-document.addEventListener('visibilitychange', () => document.hidden || update());
+// A character such as U+202E in a name would reverse the text that follows, so the page shows its number instead.
+const visibly = (text) => text.replace(/\p{Bidi_Control}/gu, (c) => `<U+${c.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')}>`);
+
+document.addEventListener('visibilitychange', update);
 find('filter').addEventListener('input', update);
 find('more-members').addEventListener('click', update); // after the listener in members.js
 find('all-calls').addEventListener('click', () => { changed.add('call'); update(); });
-new EventSource('events').addEventListener('message', (e) => receive(JSON.parse(e.data)));
+
+const events = new EventSource('events');
+events.addEventListener('error', lose);
+events.addEventListener('message', (e) => {
+  clearTimeout(timer); // not an interval, which browsers slow down to once a minute in a hidden tab
+  timer = setTimeout(lose, silence);
+  receive(JSON.parse(visibly(e.data)));
+});

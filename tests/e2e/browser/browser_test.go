@@ -9,12 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
@@ -24,7 +26,10 @@ import (
 var screenshots = flag.String("screenshots", "", "write pictures of the page into this `folder`")
 
 // patience limits the time to wait for an event. Only a hang reaches it.
-const patience = 40 * time.Second
+const patience = clustertest.HangTimeout
+
+// widths are those of a phone, a tablet and a laptop, in pixels.
+var widths = []int64{360, 820, 1280}
 
 func TestMain(m *testing.M) { clustertest.Main(m) }
 
@@ -32,6 +37,8 @@ func TestMain(m *testing.M) { clustertest.Main(m) }
 type tab struct {
 	t   *testing.T
 	ctx context.Context
+
+	losesSidecar atomic.Bool // the test kills the sidecar, so network errors are expected
 
 	mu       sync.Mutex // guards the rest
 	problems []string   // exceptions and messages in the console, for example about violations of the Content-Security-Policy
@@ -63,6 +70,9 @@ func visit(t *testing.T, url string) *tab {
 			if err != nil {
 				return // the browser has ended
 			}
+			if b.losesSidecar.Load() && strings.Contains(m.String(), "net::ERR_") {
+				continue
+			}
 			b.mu.Lock()
 			b.problems = append(b.problems, m.String())
 			b.mu.Unlock()
@@ -77,6 +87,26 @@ func visit(t *testing.T, url string) *tab {
 	})
 	b.do(chromedp.Navigate(url))
 	return b
+}
+
+// visitCluster starts a cluster, and opens the page of its first node.
+func visitCluster(t *testing.T, o localcluster.Options) (*clustertest.Cluster, *tab) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("with -short, no browser is started")
+	}
+	w := clustertest.Start(t, o)
+	return w, visit(t, mustRun(t, w, w.Node(1), "page"))
+}
+
+// mustRun runs a command with a node's socket, and returns its output.
+func mustRun(t *testing.T, w *clustertest.Cluster, n *localcluster.Node, args ...string) string {
+	t.Helper()
+	said, code := w.Run(append(args, "--socket", n.Socket())...)
+	if code != 0 {
+		t.Fatalf("starling %v: exit code %d: %s", args, code, said)
+	}
+	return strings.TrimSpace(said)
 }
 
 func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
@@ -116,26 +146,24 @@ func (b *tab) eval(expression string) string {
 	return run(b, chromedp.Evaluate[string]("String("+expression+")"))
 }
 
-// picture writes screenshots in light, dark, and as on a phone, if -screenshots is set.
+// picture writes screenshots at each width, light and dark, if -screenshots is set.
 func (b *tab) picture(name string) {
 	b.t.Helper()
 	if *screenshots == "" {
 		return
 	}
-	for _, look := range []struct {
-		name, scheme  string
-		width, height int64
-	}{{"light", "light", 1280, 900}, {"dark", "dark", 1280, 900}, {"phone", "light", 390, 844}} {
-		scheme := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: look.scheme}}}
-		if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, scheme); err != nil {
+	for _, scheme := range []string{"dark", "light"} {
+		features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
+		media := emulation.SetEmulatedMediaParams{Features: features}
+		if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
 			b.t.Fatal(err)
 		}
-		b.do(chromedp.EmulateViewport(look.width, look.height))
-		png := run(b, chromedp.FullScreenshot(100))
-		file := filepath.Join(*screenshots, name+"-"+look.name+".png")
-		if err := os.WriteFile(file, png, 0o600); err != nil {
-			b.t.Fatal(err)
+		for _, width := range widths {
+			b.resize(width)
+			file := filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme))
+			if err := os.WriteFile(file, run(b, chromedp.FullScreenshot(100)), 0o600); err != nil {
+				b.t.Fatal(err)
+			}
 		}
 	}
-	b.do(chromedp.EmulateViewport(1280, 900))
 }

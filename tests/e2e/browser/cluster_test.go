@@ -12,22 +12,13 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/rpc/client"
-	"github.com/starlingmesh/starling/tests/clustertest"
 )
 
 func runJob(context.Context, any) (any, error) { return "done", nil }
 
 func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("with -short, no browser is started")
-	}
-	w := clustertest.Start(t, localcluster.Options{Nodes: 9, Faults: true})
+	w, b := visitCluster(t, localcluster.Options{Nodes: 9, Faults: true})
 	nodes := w.Nodes()
-	url, code := w.Run("page", "--socket", nodes[0].Socket())
-	if code != 0 {
-		t.Fatalf("starling page: exit code %d: %s", code, url)
-	}
-	b := visit(t, strings.TrimSpace(url))
 	b.shows("#headline", "The cluster is healthy: 9 members")
 	b.shows("#members", "node-9")
 	b.shows("#calls", "A call appears here when")

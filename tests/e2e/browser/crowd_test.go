@@ -79,11 +79,12 @@ func (c *crowd) List(context.Context) *page.Lists {
 	return l
 }
 
-func (c *crowd) Look(context.Context, *starlingv1.MulticallResponse) (*page.View, error) {
+func (c *crowd) Look(context.Context, page.Poll) (*page.View, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.looks++
 	v := &page.View{Cluster: "shop-production", Status: &starlingv1.GetStatusResponse{Alive: uint32(c.size), Version: "1.0.0", Self: &starlingv1.Member{Name: "cart-0"}}}
+	v.Unreached = [][2]string{{fmt.Sprintf("%032x", 1), fmt.Sprintf("%032x", 2)}}
 	for i := range c.size {
 		m := &starlingv1.MemberEvidence{
 			Member: &starlingv1.Member{
@@ -139,6 +140,7 @@ func TestThePageIsSmoothWith500MembersAndShowsHostileTextAsText(t *testing.T) {
 	b := visit(t, url)
 	b.shows("#problems", "3 members are down")
 	b.shows("#problems", "cart-42: certificate: expires in 3 days")
+	b.shows("#connections-text", "1 failed connection.")
 	for i := range uint64(3) {
 		c.call(p, i+1)
 		b.wait(fmt.Sprintf("document.querySelectorAll('.call').length === %d", i+1))

@@ -15,11 +15,17 @@ const hiddenLinks = `[3, 4, 5, 6, 7, 8].filter((size) => {
     new Set([a, b, c]).size === 3 && distance(a, b, c) < c.r)));
 })`
 
-// wantNoHiddenLinks overwrites the page's graph.
-func (b *tab) wantNoHiddenLinks() {
+// importGraph lets expressions draw a graph with window.updateGraph.
+func (b *tab) importGraph() {
 	b.t.Helper()
 	b.eval(`import(new URL('graph.js', location)).then((graph) => { window.updateGraph = graph.updateGraph; })`)
 	b.wait(`window.updateGraph !== undefined`)
+}
+
+// wantNoHiddenLinks overwrites the page's graph.
+func (b *tab) wantNoHiddenLinks() {
+	b.t.Helper()
+	b.importGraph()
 	if sizes := b.eval(hiddenLinks); sizes != "" {
 		b.t.Errorf("with %s nodes, the graph has three on one line, want each link to be visible", sizes)
 	}
