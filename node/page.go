@@ -67,7 +67,6 @@ func (n pageNode) Look(ctx context.Context, poll page.Poll) (*page.View, error) 
 	}
 	pinged := asPing(poll, v.Members, v.Status.GetDraining())
 	findings := append(health.Findings(v.Status, list, pinged, 0), health.SourceFindings(v.Sources)...)
-	v.LeftOut = pinged.GetSummary().GetLeftOut()
 	v.Findings = health.Named(health.ForPeople(findings, 0), slices.Concat(before, after), pinged)
 	return v, nil
 }
@@ -82,7 +81,6 @@ func asPing(poll page.Poll, members []*starlingv1.MemberEvidence, draining bool)
 		asked[m.GetNodeId()] = isLiving && poll.Describes(e) && (!m.GetSelf() || !draining)
 	}
 	summary := &starlingv1.Summary{ElapsedSeconds: poll.Replies.GetSummary().GetElapsedSeconds()}
-	summary.LeftOut, summary.LeftOutCount = poll.LeftOut(members)
 	pinged := &starlingv1.MulticallResponse{Summary: summary}
 	for _, v := range poll.Replies.GetVerdicts() {
 		if !asked[v.GetNodeId()] {

@@ -2,7 +2,6 @@ package page
 
 import (
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/node/health"
@@ -19,21 +18,6 @@ type Poll struct {
 // changed since the poll began.
 func (p Poll) Describes(m *starlingv1.MemberEvidence) bool {
 	return !m.GetSince().AsTime().After(p.Began)
-}
-
-// LeftOut returns the instances that the poll has left out, without those that are back. count includes the instances
-// that the poll does not name.
-func (p Poll) LeftOut(members []*starlingv1.MemberEvidence) (names []string, count uint32) {
-	summary := p.Replies.GetSummary()
-	names = slices.DeleteFunc(slices.Clone(summary.GetLeftOut()), func(name string) bool {
-		return slices.ContainsFunc(members, func(m *starlingv1.MemberEvidence) bool {
-			return m.GetMember().GetName() == name && m.GetMember().GetStatus() == "alive" && !p.Describes(m)
-		})
-	})
-	if len(names) == 0 {
-		return nil, 0
-	}
-	return names, summary.GetLeftOutCount() - uint32(len(summary.GetLeftOut())-len(names))
 }
 
 // current returns the poll's statistics without those that the list of members contradicts.

@@ -13,8 +13,7 @@ import (
 )
 
 func TestAPollSaysNothingAboutMembersThatHaveChangedSince(t *testing.T) {
-	summary := &starlingv1.Summary{LeftOut: []string{"back", "gone"}, LeftOutCount: 2}
-	poll := Poll{Began: time.Unix(100, 0), Replies: &starlingv1.MulticallResponse{Summary: summary}}
+	poll := Poll{Began: time.Unix(100, 0)}
 	var members []*starlingv1.MemberEvidence
 	nodes := map[string]*health.NodeSample{}
 	add := func(name, polled, status string, since int64) {
@@ -31,8 +30,5 @@ func TestAPollSaysNothingAboutMembersThatHaveChangedSince(t *testing.T) {
 
 	if got := slices.Sorted(maps.Keys(poll.current(nodes, members))); !slices.Equal(got, []string{"gone", "steady"}) {
 		t.Errorf("the statistics of %q are current, want those of gone and steady", got)
-	}
-	if names, count := poll.LeftOut(members); !slices.Equal(names, []string{"gone"}) || count != 1 {
-		t.Errorf("%d are left out: %q; want only gone", count, names)
 	}
 }

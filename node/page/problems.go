@@ -25,8 +25,8 @@ const (
 	alsoMax = 5
 	// checkDown is the name of the page's own check.
 	checkDown = "down"
-	// checkLeftOut is the name that the page gives to the finding about instances that calls leave out.
-	checkLeftOut = "left_out"
+	// whatMember is the condition of a finding about an instance that is not a member.
+	whatMember = "every instance is a member"
 	// whatSource begins the condition of a finding about a discovery source.
 	whatSource = "discovery source "
 	// whatOthers is the condition of the findings that other nodes have replied.
@@ -52,7 +52,6 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 	others := nodeFindings(nodes, self)
 	findings := slices.Concat([]health.Finding{down}, v.Findings, others, disconnectNote(nodes, self))
 	findings = slices.DeleteFunc(findings, health.Finding.IsAboutSeeds) // see seedsNote
-	nameLeftOut(findings, v.LeftOut)
 	causes := newCauses(findings, v.Members)
 	// A problem begins with the finding that describes its cause.
 	follows := func(f health.Finding) bool { return causes.of(f) != cmp.Or(f.Name, f.What) }
@@ -73,10 +72,10 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 			}
 		case cause == checkDown && f.Name == health.CheckPartition:
 			first.Fix = f.Fix // it fits better than the advice for one node
-		case cause == checkDown && f.Name == checkLeftOut:
-			first.Also, first.Fix = slices.Insert(first.Also, 0, f.Saw), f.Fix // it is no longer safe to ignore
-		case follows(f) && slices.Contains([]string{health.CheckInstances, health.CheckSuspects}, f.Name):
+		case follows(f) && (f.What == whatMember || f.Name == health.CheckSuspects):
 			// It would only repeat the names.
+		case follows(f) && f.Name == health.CheckInstances:
+			first.Also = slices.Insert(first.Also, 0, f.Saw+"; "+f.Fix) // for example: calls leave them out
 		case f.Name == health.CheckMajority:
 			first.Also = slices.Insert(first.Also, 0, "This node has no majority: "+f.Fix)
 		case f.Name == health.CheckLinks:
@@ -92,18 +91,6 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 	}
 	return list
 }
-
-// nameLeftOut adds a name and the nodes to the finding about the instances that calls leave out. The API has neither.
-func nameLeftOut(findings []health.Finding, names []string) {
-	for i, f := range findings {
-		isUnnamed := f.Name == "" && f.Fix != "" && !strings.HasPrefix(f.What, whatSource)
-		if isUnnamed && len(names) > 0 && slices.Contains(strings.FieldsFunc(f.Saw, separatesNames), names[0]) {
-			findings[i].Name, findings[i].Nodes = checkLeftOut, names
-		}
-	}
-}
-
-func separatesNames(r rune) bool { return strings.ContainsRune(" ,;", r) }
 
 // heading returns the facts of a finding with their subject. `starling check` prints them after the condition, so they
 // often have none, as in "3 suspect". A problem of this node gets the form of those that other nodes reply.
@@ -202,7 +189,7 @@ func downFinding(members []*starlingv1.MemberEvidence, now time.Time) health.Fin
 		f.Saw = fmt.Sprintf("%d members are down: %s", len(f.Nodes), shorten(f.Nodes))
 	}
 	f.Fix = "check the machine and the log of the node, and start its sidecar again; if the node was removed, " +
-		"ignore this: it disappears after an hour"
+		"run `starling forget NODE`"
 	return f
 }
 

@@ -3,7 +3,6 @@ package page
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +20,8 @@ type scene struct {
 	status  map[string]string   // of the members that are not alive
 	reports map[string][]string // the problems that other nodes reply
 
-	leftOut      []string
+	more []health.Finding // more findings of this node
+
 	disconnected string // what the other nodes reply about their applications
 }
 
@@ -43,8 +43,7 @@ func (s *scene) lose(status string, from, to int) {
 
 func (s *scene) problems() []*problem {
 	status := &starlingv1.GetStatusResponse{Self: &starlingv1.Member{NodeId: podName(0), Name: podName(0)}}
-	v, pinged := &View{Status: status, LeftOut: s.leftOut}, &starlingv1.MulticallResponse{}
-	pinged.Summary = &starlingv1.Summary{LeftOut: s.leftOut, LeftOutCount: uint32(len(s.leftOut))}
+	v, pinged := &View{Status: status}, &starlingv1.MulticallResponse{}
 	for i := range sceneSize {
 		m := &starlingv1.Member{Name: podName(i), NodeId: podName(i), Status: s.status[podName(i)]}
 		switch m.GetStatus() {
@@ -59,6 +58,7 @@ func (s *scene) problems() []*problem {
 	}
 	status.Links, status.Majority = min(status.GetAlive()-1, 5), status.GetAlive()+status.GetSuspect() > sceneSize/2
 	_, known := health.Check(s.facts)
+	known = append(known, s.more...)
 	for _, f := range known {
 		status.Findings = append(status.Findings, &starlingv1.Finding{Ok: f.OK, What: f.What, Saw: f.Saw, Fix: f.Fix})
 	}
@@ -84,8 +84,11 @@ func TestOneEventIsOneProblem(t *testing.T) {
 		"this is cut off": {func(s *scene) { s.lose("down", 1, sceneSize-1) }, []string{"has no majority"}},
 		"calls leave out a pod": {func(s *scene) {
 			s.lose("down", 1, 1)
-			s.leftOut = []string{podName(1)}
-		}, []string{"starling forget"}},
+			s.more = []health.Finding{{
+				Name: health.CheckInstances, What: "calls reach each instance", Nodes: []string{podName(1)},
+				Saw: "cart-01 was left out", Fix: "calls have the outcome unknown",
+			}}
+		}, []string{"cart-01 was left out; calls have the outcome unknown"}},
 		"a cut is injected": {func(s *scene) {
 			s.lose("down", 1, 2)
 			s.facts.Faults = []string{"cut cart-01,cart-02"}
@@ -115,7 +118,7 @@ func TestOneEventIsOneProblem(t *testing.T) {
 		matches := slices.EqualFunc(got, c.want, func(p *problem, want string) bool {
 			return strings.Contains(fmt.Sprint(*p), want)
 		})
-		if !matches || regexp.MustCompile(`\bstarting`).Match(text) {
+		if !matches || strings.Contains(string(text), "starting") {
 			t.Errorf("%s: want %q, and no pod that is called starting:\n%s", name, c.want, text)
 		}
 	}

@@ -22,7 +22,6 @@ type View struct {
 	Members  []*starlingv1.MemberEvidence // all, sorted by name
 	Sources  []*starlingv1.SourceEvidence
 	Faults   []*starlingv1.Fault
-	LeftOut  []string // names of instances that calls leave out
 	// Unreached has pairs of node IDs: the first node cannot connect to the second, although it is alive.
 	Unreached [][2]string
 }
