@@ -52,7 +52,7 @@ func (a *admin) Leave(_ context.Context, r *starlingv1.LeaveRequest) (*starlingv
 
 // ForgetMember removes members that will not return from all member lists.
 func (a *admin) ForgetMember(ctx context.Context, r *starlingv1.ForgetMemberRequest) (*starlingv1.ForgetMemberResponse, error) {
-	response, err := a.calls.Members.Forget(ctx, r)
+	response, err := a.calls.Forget(ctx, r)
 	if err != nil {
 		return nil, err
 	}

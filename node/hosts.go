@@ -16,7 +16,7 @@ func hostOf(listed *discovery.ListedHost) instances.Host {
 		h.Unresolved = &instances.Record{
 			Key: h.Name, Addrs: []string{h.Name}, Labels: listed.Labels, Zone: listed.Labels[discovery.LabelZone],
 			Listed: listed.Required, Since: listed.Since, IsUnresolved: true,
-			Trouble: "the host name does not resolve; if the machine was retired, remove it from the list",
+			Trouble: "the host name does not resolve",
 		}
 	}
 	return h

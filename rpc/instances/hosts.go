@@ -183,7 +183,7 @@ func (t *Table) addHosts(byAddr map[string]*Instance) {
 				i = t.addStranger(r, byAddr)
 			}
 			i.Record = r
-		case i == nil, i.Member.Status == protocol.StatusLeft: // noteDown finds a member that is down
+		case i == nil, i.Member.Status == protocol.StatusLeft: // noteAbsent finds a member that is down
 			t.unresolved = append(t.unresolved, &Instance{Name: h.Name, Record: r})
 		}
 		if i != nil {

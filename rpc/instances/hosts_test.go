@@ -87,7 +87,7 @@ func TestAnUnresolvedNameThatIsNotRequiredIsLeftOut(t *testing.T) {
 	table := tableOfHosts(listOfHosts("a b c d e", false),
 		alive(2, "b"), member(3, "c", protocol.StatusDown), member(4, "d", protocol.StatusLeft))
 	got := new(LeftOutCache).Of(now, table, &Selector{})
-	if strings.Join(got.Names, " ") != "c d:7827 e:7827" || len(table.Select(now, &Selector{})) != 2 {
+	if strings.Join(got.Names(), " ") != "c d:7827 e:7827" || len(table.Select(now, &Selector{})) != 2 {
 		t.Errorf("left out %v, and selected %v", got, table.Select(now, &Selector{}))
 	}
 }
@@ -96,7 +96,7 @@ func TestACallerOutsideTheListLeavesOutTheEntryThatMayBeItsOwn(t *testing.T) {
 	for _, isRequired := range []bool{false, true} {
 		table := tableOfHosts(listOfHosts("b=10.0.0.2 c", isRequired), alive(2, "b"))
 		got := new(LeftOutCache).Of(now, table, &Selector{})
-		if strings.Join(got.Names, " ") != "c:7827" || len(table.Select(now, &Selector{})) != 2 {
+		if strings.Join(got.Names(), " ") != "c:7827" || len(table.Select(now, &Selector{})) != 2 {
 			t.Errorf("required %v: left out %v, and selected %v", isRequired, got, table.Select(now, &Selector{}))
 		}
 	}
@@ -152,7 +152,7 @@ func TestAnSRVTargetWithoutAnAddressIsLeftOutUnlessItStillGetsAResult(t *testing
 		l.Records[0].Listed = isListed
 		l.Records = append(l.Records, address(1), other)
 		l.Hosts[0] = Host{Name: target, IsAddressless: true, Unresolved: &Record{Key: target, Addrs: []string{target}}}
-		return new(LeftOutCache).Of(now, tableOfHosts(l, processes...), &Selector{}).Addressless
+		return len(new(LeftOutCache).Of(now, tableOfHosts(l, processes...), &Selector{}).Addressless)
 	}
 
 	expect(t, "its member lives", leftOut(false, address(3), alive(2, "x")), 0)
@@ -181,7 +181,7 @@ func TestANameWithSeveralAddressesStandsForAMemberIfPossible(t *testing.T) {
 func TestTheOwnEntryIsGuessedAmongThoseWithoutAMemberEvenAtAnotherPort(t *testing.T) {
 	table := tableOfHosts(listOfHosts("b c:1", true), alive(2, "b"), dead(3, "d"))
 
-	expect(t, "left out", strings.Join(table.LeftOutNames(now, &Selector{}), " "), "c:1 d")
+	expect(t, "left out", strings.Join(table.LeftOut(now, &Selector{}).Names(), " "), "c:1 d")
 }
 
 // No member has an address of IPv6, so the second one is no instance.

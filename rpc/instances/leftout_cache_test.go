@@ -21,7 +21,7 @@ func TestACallDoesNotGetTheLeftOutMembersOfAnotherSelector(t *testing.T) {
 	} {
 		var cache LeftOutCache
 		ofAll := cache.Of(at, table, &Selector{})
-		if ofOther := cache.Of(at, table, &Selector{Selector: other}); ofAll.Count != 1 || ofOther.Count != 0 {
+		if ofOther := cache.Of(at, table, &Selector{Selector: other}); ofAll.Count() != 1 || ofOther.Count() != 0 {
 			t.Errorf("all nodes leave out %v, and %+v leaves out %v", ofAll, other, ofOther)
 		}
 	}
@@ -31,7 +31,7 @@ func TestTheCacheKeepsTablesAndSelectorsApartUpToItsLimit(t *testing.T) {
 	var cache LeftOutCache
 	cache.Of(now, tableWith(nil, dead(2, "b")), &Selector{})
 	table := tableWith(nil, dead(2, "b"), dead(3, "c"))
-	expect(t, "left out in the next table", cache.Of(now, table, &Selector{}).Count, 2)
+	expect(t, "left out in the next table", cache.Of(now, table, &Selector{}).Count(), 2)
 
 	for n, s := range []Selector{
 		{Require: RequireAll}, {WholeWorkloads: true}, {Workload: "w"}, {Labels: map[string]string{"k": "v"}},
@@ -51,5 +51,5 @@ func TestTheCacheExpiresWithTheOldestCrash(t *testing.T) {
 	var cache LeftOutCache
 	cache.Of(now, table, &Selector{})
 
-	expect(t, "left out", cache.Of(now.Add(time.Second), table, &Selector{}).Count, 1)
+	expect(t, "left out", cache.Of(now.Add(time.Second), table, &Selector{}).Count(), 1)
 }

@@ -33,7 +33,7 @@ func TestLeftOutMembersAreCountedOnceForEachSelector(t *testing.T) {
 	zone := &Selector{Selector: protocol.Selector{Zone: "b"}}
 	var cache LeftOutCache
 	want := func(s *Selector, count int, first string) {
-		if l := cache.Of(at, table, s); l.Count != count || len(l.Names) != min(count, 16) || l.Names[0] != first {
+		if l := cache.Of(at, table, s); l.Count() != count || len(l.Names()) != min(count, 16) || l.Names()[0] != first {
 			t.Errorf("got %v, want %d from %s", l, count, first)
 		}
 	}
@@ -47,10 +47,10 @@ func TestLeftOutMembersAreCountedOnceForEachSelector(t *testing.T) {
 }
 
 func TestMoreNamesStaySortedAndLimited(t *testing.T) {
-	got := LeftOut{Names: []string{"z"}, Count: 1}.With(strings.Split("abcdefghijklmnopqz", ""))
+	got := LeftOut{Instances: []string{"z"}}.With(strings.Split("abcdefghijklmnopqz", ""))
 
-	expect(t, "names", strings.Join(got.Names, ""), "abcdefghijklmnop")
-	expect(t, "count", got.Count, 18)
+	expect(t, "names", strings.Join(got.Names(), ""), "abcdefghijklmnop")
+	expect(t, "count", got.Count(), 18)
 }
 
 func TestACallThatNamesItsNodesLeavesOutNone(t *testing.T) {
@@ -58,6 +58,6 @@ func TestACallThatNamesItsNodesLeavesOutNone(t *testing.T) {
 	var cache LeftOutCache
 	named := &Selector{Selector: protocol.Selector{IDs: []peer.ID{{2}}}}
 
-	expect(t, "a call to all", cache.Of(now, table, &Selector{}).Count, 1)
-	expect(t, "a call to b", cache.Of(now, table, named).Count+len(table.LeftOutNames(now, named)), 0)
+	expect(t, "a call to all", cache.Of(now, table, &Selector{}).Count(), 1)
+	expect(t, "a call to b", cache.Of(now, table, named).Count()+len(table.Unselected(now, named)), 0)
 }

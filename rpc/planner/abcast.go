@@ -183,7 +183,7 @@ func (t *step) sendGaps(c *Call) bool {
 		return false
 	}
 	p.hasSentGaps = true
-	absent := slices.Concat(c.absent, c.Table.LeftOutNames(p.began, &c.Selector))
+	absent := slices.Concat(c.absent, c.Table.Unselected(p.began, &c.Selector))
 	if len(absent) == 0 {
 		return false
 	}

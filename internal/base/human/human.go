@@ -3,6 +3,7 @@ package human
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -77,4 +78,14 @@ func Ago(t *timestamppb.Timestamp) string {
 		return "never"
 	}
 	return Since(t) + " ago"
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
+
+// ShellWord returns text as one word of a shell.
+func ShellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

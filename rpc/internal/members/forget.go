@@ -15,39 +15,36 @@ import (
 )
 
 // Forget removes members that are down or have left from all member lists. It returns when the local list has changed.
-func (s *Service) Forget(ctx context.Context, r *starlingv1.ForgetMemberRequest) (*starlingv1.ForgetMemberResponse, error) {
+// elsewhere forgets those that no member list has, and returns them.
+func (s *Service) Forget(
+	ctx context.Context, r *starlingv1.ForgetMemberRequest,
+	elsewhere func(ctx context.Context, nodes []string) ([]*starlingv1.Member, error),
+) (*starlingv1.ForgetMemberResponse, error) {
 	if n := len(r.GetNodes()); n == 0 || n > protocol.MaxSelectIDs {
 		return nil, api.Errorf(api.BadRequest, "nodes has %d entries; it needs 1 to %d names or IDs", n, protocol.MaxSelectIDs)
 	}
 	l, selected := s.List(), map[string]bool{}
-	response := &starlingv1.ForgetMemberResponse{}
-	for _, v := range s.awaited(l.Roster) {
-		for _, node := range []string{v.Name, v.ID} {
-			if slices.Contains(r.GetNodes(), node) && l.Find(node) < 0 {
-				selected[node] = true
-				response.Members = append(response.Members, &starlingv1.Member{
-					NodeId: v.ID, Name: v.Name, Addresses: v.Addrs, Status: protocol.StatusDown.String(),
-				})
-				break
-			}
-		}
-	}
 	for _, node := range r.GetNodes() {
-		if selected[node] {
-			continue
-		}
-		i, err := l.Select(node)
-		if err != nil {
-			return nil, err
-		}
-		if m := l.Roster.Members[i]; !hasEnded(m) {
-			return nil, api.Errorf(api.BadRequest, "%.80q is %v; only a member that is down or has left can be forgotten, so stop it first", node, m.Status)
+		if i := l.Find(node); i >= 0 && !hasEnded(l.Roster.Members[i]) {
+			return nil, api.Errorf(api.BadRequest, "%.80q is %v; only a member that is down or has left can be forgotten, "+
+				"so stop it first", node, l.Roster.Members[i].Status)
 		}
 		selected[node] = true
 	}
 	if !r.GetForce() && !s.HasMajority() {
 		return nil, api.Errorf(api.BadRequest, "this node has no majority, so the members may be running on the other side of a partition; "+
 			"if you are sure that they have stopped, use force")
+	}
+	former, err := elsewhere(ctx, r.GetNodes())
+	if err != nil {
+		return nil, err
+	}
+	response := &starlingv1.ForgetMemberResponse{Members: s.withAwaited(l, former, selected)}
+	for _, node := range r.GetNodes() {
+		isNamed := func(m *starlingv1.Member) bool { return m.GetName() == node || m.GetNodeId() == node }
+		if _, err := l.Select(node); err != nil && !slices.ContainsFunc(response.GetMembers(), isNamed) {
+			return nil, err
+		}
 	}
 	var ids []peer.ID
 	for _, i := range l.byName {
@@ -62,6 +59,21 @@ func (s *Service) Forget(ctx context.Context, r *starlingv1.ForgetMemberRequest)
 		s.overrule(selected)
 	}
 	return response, nil
+}
+
+// withAwaited returns the selected members that a list lacks: some former ones, and the saved voters.
+func (s *Service) withAwaited(l *List, former []*starlingv1.Member, selected map[string]bool) []*starlingv1.Member {
+	unknown := slices.DeleteFunc(former, func(m *starlingv1.Member) bool { return l.Find(m.GetNodeId()) >= 0 })
+	for _, v := range s.awaited(l.Roster) {
+		isSelected := func(node string) bool { return selected[node] && l.Find(node) < 0 }
+		if isSelected(v.Name) || isSelected(v.ID) {
+			unknown = slices.DeleteFunc(unknown, func(m *starlingv1.Member) bool { return m.GetName() == v.Name })
+			unknown = append(unknown, &starlingv1.Member{
+				NodeId: v.ID, Name: v.Name, Addresses: v.Addrs, Status: protocol.StatusDown.String(),
+			})
+		}
+	}
+	return unknown
 }
 
 func hasEnded(m *protocol.Member) bool {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -140,7 +141,7 @@ func (n *namespace) checkInside(
 		if problems := reply.Problems; len(problems) > 0 && name != pod {
 			findings = append(findings, &finding{
 				What: othersPass, Saw: name + ": " + strings.Join(problems, "; "),
-				Fix: "kubectl starling check --pod " + quote(name) + n.flags(),
+				Fix: "kubectl starling check --pod " + human.ShellWord(name) + n.flags(),
 			})
 		}
 	}
@@ -156,7 +157,7 @@ func (n *namespace) adaptHint(hint, pod string) string {
 			return quoted
 		}
 		if needsPod(c) {
-			line += " --pod " + quote(pod)
+			line += " --pod " + human.ShellWord(pod)
 		}
 		return "`kubectl " + line + n.flags() + "`"
 	})

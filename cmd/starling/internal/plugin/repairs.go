@@ -5,11 +5,11 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
+	"github.com/starlingmesh/starling/internal/base/human"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -125,7 +125,7 @@ func workloadOf(pod *corev1.Pod) (workload, bool) {
 // flags returns the flags with which another command uses the same namespace and user, each after a space. It omits
 // secrets, because users share the output.
 func (n *namespace) flags() string {
-	words := []string{"", "-n", quote(n.name)}
+	words := []string{"", "-n", human.ShellWord(n.name)}
 	omitted := []string{"namespace", "release", "token", "password", "v"}
 	n.root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
 		if !f.Changed || slices.Contains(omitted, f.Name) {
@@ -142,16 +142,8 @@ func (n *namespace) flags() string {
 			if address, err := url.Parse(value); err == nil && address.User != nil { // of a server or a proxy
 				value = address.Redacted()
 			}
-			words = append(words, "--"+f.Name+separator+quote(value))
+			words = append(words, "--"+f.Name+separator+human.ShellWord(value))
 		}
 	})
 	return strings.Join(words, " ")
-}
-
-// quote returns text as one word of a shell.
-func quote(text string) string {
-	if regexp.MustCompile(`^[\w./:@-]+$`).MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

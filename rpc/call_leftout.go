@@ -1,0 +1,65 @@
+package rpc
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
+	"github.com/starlingmesh/starling/rpc/planner"
+)
+
+// This file reports the instances that a call leaves out. They make its outcome `unknown`, unless they get results.
+
+// settleLeftOutLocked returns the instances that a call leaves out, when it has all other results. If a follow-up is due
+// for each of them, they get failed results instead, because `unknown` would make the caller retry in vain.
+func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
+	now := time.Now()
+	leftOut := c.plan.LeftOut(now, s.Instances)
+	if len(leftOut.Instances) == 0 || !c.plan.IsFollowed {
+		return leftOut
+	}
+	followUps := s.cfg.Reporter.FollowUps(c.newReport())
+	for _, r := range c.results {
+		delete(followUps, r.Name) // an excused result cannot be taken back
+	}
+	if slices.ContainsFunc(leftOut.Instances, func(name string) bool { return followUps[name] == "" }) {
+		return leftOut
+	}
+	table := s.Instances()
+	for _, name := range leftOut.Instances {
+		v := protocol.CallVerdict{
+			Ref: c.ref, Name: name, Verdict: protocol.Down, Executed: protocol.ExecutedNo, Stage: protocol.StageNotSent,
+			Reason: instances.LeftOut{Instances: []string{name}}.Problem(c.needsForce), Elapsed: now.Sub(c.plan.Started),
+		}
+		if i := table.Named(name); i != nil && i.Member != nil {
+			v.Node = i.Member.Entry.ID
+			v.Verdict, _ = i.Absence(now)
+		}
+		s.resultLocked(&v, &planner.Judgment{State: instances.Serving})
+	}
+	leftOut.Instances = nil
+	return leftOut
+}
+
+// noteLeftOut puts the instances that a call has left out into its summary and its snapshot.
+func (c *call) noteLeftOut(leftOut instances.LeftOut) {
+	c.summary.LeftOut = leftOut.Names()
+	c.summary.LeftOutCount = uint32(leftOut.Count())
+	problem := leftOut.Problem(c.needsForce)
+	if other := c.snapshot.GetIncomplete(); other != "" && problem != "" {
+		c.snapshot.Incomplete = other + "; " + problem
+	} else if problem != "" {
+		c.snapshot.Incomplete = problem
+	}
+}
+
+// LeftOut returns the instances that a call without options would leave out, and what a user can do about them.
+func (s *Service) LeftOut() (names []string, problem string) {
+	leftOut := s.Instances().LeftOut(time.Now(), &instances.Selector{Selector: protocol.Selector{Draining: true}})
+	if len(leftOut.Instances) == 0 {
+		return nil, ""
+	}
+	leftOut.Addressless = nil
+	return leftOut.Names(), leftOut.Problem(!s.Members.HasMajority())
+}

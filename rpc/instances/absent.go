@@ -1,0 +1,84 @@
+package instances
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// An instance without a sidecar can still serve users. This file decides which ones may, because nothing shows that
+// they have ended. Time alone is no evidence: only the user can allow that, with List.ForgetAfter.
+
+// noteAbsent lists the instances that have no living sidecar and may serve users, and the unresolved names.
+func (t *Table) noteAbsent(now time.Time) {
+	for _, i := range t.all {
+		if m := i.Member; m != nil && !m.TakesPart() && !m.Superseded && !m.Doubtful && t.mayServe(now, i) {
+			t.absent = append(t.absent, i)
+		}
+	}
+	if len(t.absent) > 0 {
+		holders := protocol.HoldersOf(t.Roster)
+		t.absent = slices.DeleteFunc(t.absent, func(i *Instance) bool { return holders.HasReplaced(i.Member) })
+	}
+	for _, m := range t.former {
+		if t.byName[m.Entry.Name] == nil {
+			t.absent = append(t.absent, t.instanceOf(m))
+		}
+	}
+	t.absent = append(t.absent, t.unresolved...)
+	slices.SortFunc(t.absent, func(a, b *Instance) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+// HasAbsent reports whether a call can leave out an instance, now or later.
+func (t *Table) HasAbsent() bool { return len(t.absent) > 0 }
+
+// MayServe reports whether nothing shows that an instance has ended. The table need not have it.
+func (t *Table) MayServe(now time.Time, name string) bool {
+	i := t.byName[name]
+	return i == nil || i.Member == nil || t.mayServe(now, i)
+}
+
+func (t *Table) mayServe(now time.Time, i *Instance) bool {
+	if i.notice(now, "") != leaving {
+		return i.State(now) != Terminating
+	}
+	isOmitted := i.source() == withdrawn || (!i.IsListed() && t.List.IsWhole && t.List.HasEntries())
+	return !isOmitted && t.leavesApplication(now, i.Member)
+}
+
+// leavesApplication reports whether an application still served when a sidecar stopped. If the sidecar stopped before
+// the application had reconnected, its predecessor knows that.
+func (t *Table) leavesApplication(now time.Time, last *protocol.Member) bool {
+	return slices.ContainsFunc(t.Processes(last.Entry.Name), func(m *protocol.Member) bool {
+		return announcesReturn(m.Entry) && len(ServedAtStop(m.Entry)) > 0 && t.lastStop(now, m) == last
+	})
+}
+
+// HasNeverServed reports whether no known sidecar of an instance has ever served a method.
+func (t *Table) HasNeverServed(i *Instance) bool {
+	hasServed := func(m *protocol.Member) bool { return !slices.Contains(m.Entry.Groups, IdleGroup) }
+	return i.Member != nil && !hasServed(i.Member) && !slices.ContainsFunc(t.Processes(i.Name), hasServed)
+}
+
+// leftOutFrom returns when calls begin to leave out an absent instance. Until then, they report it or wait for it.
+func (i *Instance) leftOutFrom() time.Time {
+	switch m := i.Member; {
+	case m == nil:
+		return time.Time{}
+	case m.Status == protocol.StatusLeft:
+		return m.Since.Add(restart.Return)
+	default:
+		return m.Since.Add(protocol.RecentlyDown)
+	}
+}
+
+// expiry returns when an absent instance counts as retired, or zero. One that a list has never does.
+func (t *Table) expiry(i *Instance) time.Time {
+	if t.List.ForgetAfter == 0 || i.Member == nil || i.IsListed() {
+		return time.Time{}
+	}
+	return i.Member.Since.Add(t.List.ForgetAfter)
+}
