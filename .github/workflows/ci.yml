@@ -43,7 +43,7 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
-          fetch-depth: 0 # make compat builds the releases from the history
+          fetch-depth: 0 # make compat builds the last release from the history
           persist-credentials: false
       - name: Trust the checkout, which belongs to a user outside of the container
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
