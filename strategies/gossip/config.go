@@ -38,7 +38,8 @@ type Config struct {
 	// responds. If empty, nothing is saved.
 	SnapshotFile string `yaml:"snapshot_file" eg:"/var/lib/starling/gossip"`
 	// Interval at which this node contacts the nodes in join again that it does not know to be running. With higher values, it
-	// takes longer until the two sides of a network partition find each other again.
+	// takes longer until the two sides of a network partition find each other again. In its first minute, a node
+	// retries at least every 5 s.
 	RejoinEvery time.Duration `yaml:"rejoin_every" range:"1s..1h"`
 	// This node stops gossiping when the list of nodes has not changed for this time, which saves traffic in large clusters. Nodes
 	// that are listed in join always continue. 0: this node never stops.

@@ -23,7 +23,8 @@ import (
 
 // network connects sessions in memory, so that they can run in virtual time. Its machines have numbers.
 type network struct {
-	t *testing.T
+	t      *testing.T
+	silent map[string]bool // the numbers at which a connection times out
 
 	mu    sync.Mutex // guards the rest, and the fields of each machine that change
 	up    map[string]*machine
@@ -281,9 +282,12 @@ func (m *machine) WriteTo(b []byte, addr string) (time.Time, error) {
 }
 
 func (m *machine) DialTimeout(addr string, _ time.Duration) (net.Conn, error) {
+	m.add(&m.dials, numberOf(addr))
+	if m.net.silent[numberOf(addr)] {
+		time.Sleep(dialTimeout)
+	}
 	m.net.mu.Lock()
 	defer m.net.mu.Unlock()
-	m.dials = append(m.dials, numberOf(addr))
 	to := m.net.up[addr]
 	if to == nil {
 		return nil, errors.New("dial tcp: connection refused")

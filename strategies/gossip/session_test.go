@@ -33,7 +33,9 @@ func withSlowNames(limits chan time.Duration) func(*Gossip) {
 		g.lookUp = func(ctx context.Context, _ string) ([]netip.AddrPort, error) {
 			began := time.Now()
 			<-ctx.Done()
-			limits <- time.Since(began)
+			if took := time.Since(began); took > joinGap { // omits the lookups of retryUnanswered
+				limits <- took
+			}
 			return nil, ctx.Err()
 		}
 	}
@@ -46,7 +48,8 @@ func TestAFailedJoinIsRetriedSoonAndAtLeastAtRejoinEvery(t *testing.T) {
 
 			pass(20 * time.Second)
 
-			tries, counted := len(m.take(&m.dials)), m.Counters()[countFailedJoins]
+			const early = int(20 * time.Second / retryEvery) // those of retryUnanswered
+			tries, counted := len(m.take(&m.dials))-early, m.Counters()[countFailedJoins]
 			if tries < want[0] || tries > want[1] || counted != uint64(tries) {
 				t.Errorf("rejoin_every: %v: %d attempts, %d counted, want %v", every, tries, counted, want)
 			}
@@ -59,7 +62,7 @@ func TestAMissingSeedIsContactedAtRejoinEvery(t *testing.T) {
 	inNetwork(t, func(t *testing.T, n *network) {
 		n.create(1)
 		m := n.start(2, joining(1, 3), func(g *Gossip) { g.cfg.RejoinEvery = 10 * time.Second })
-		pass(checkEvery)
+		pass(startPhase)
 		m.take(&m.dials)
 
 		pass(time.Minute)
@@ -486,7 +489,7 @@ func TestASeedThatHasLeftIsContactedEverySecondUntilForgetAfter(t *testing.T) {
 			g.tune = func(c *serf.Config) { c.TombstoneTimeout = 20 * time.Second }
 		})
 		m.meet(n.create(3))
-		pass(checkEvery)
+		pass(startPhase)
 		m.take(&m.dials)
 
 		seed.quit()
@@ -504,7 +507,7 @@ func TestTheNameOfTheLastSeedIsFollowedForALimitedTime(t *testing.T) {
 		seed := n.create(1, calm)
 		m := n.start(2, joining(0))
 		m.meet(n.create(3, calm))
-		pass(checkEvery)
+		pass(startPhase)
 		m.take(&m.dials)
 
 		n.name(1, 8)
@@ -535,7 +538,7 @@ func TestAddressesInJoinAreNotLookedUpAgainWhenASeedFails(t *testing.T) {
 			}
 		})
 		m.meet(n.create(3))
-		pass(checkEvery)
+		pass(startPhase)
 		lookups.Store(0)
 
 		seed.kill()
