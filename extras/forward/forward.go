@@ -3,7 +3,6 @@ package forward
 import (
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 
@@ -32,7 +31,7 @@ type Forwarder struct {
 // New returns a Forwarder without routes. uid is the user of the sidecar. If dial is nil, it uses the sockets of the operating system.
 func New(calls *rpc.Service, uid uint32, dial Dialer) *Forwarder {
 	if dial == nil {
-		dial = (&net.Dialer{KeepAlive: -1}).DialContext
+		dial = dialSystem
 	}
 	return &Forwarder{calls: calls, uid: uid, dial: dial, servers: map[string]*server{}}
 }
