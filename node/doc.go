@@ -13,7 +13,7 @@
 //	run.go, join.go, reload.go, leave.go      the life of a node
 //	events.go                                 the outputs of the overlay go to the other parts
 //	forward.go                                routes and the gateway
-//	port.go                                   looks at the application's port
+//	port*.go                                  looks at the application's port
 //
 //	sources.go, relay.go, recall.go           what discovery needs from the configuration and the overlay
 //	instances.go, listing.go, hosts.go        what calls and the majority need from discovery

@@ -9,16 +9,14 @@ import (
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
-// newContainer adds an interface whose IPv6 address stays tentative for the whole test.
-const newContainer = `ip link set lo up && ip link add v0 type veth peer name v1 &&
-	echo 1000 >/proc/sys/net/ipv6/conf/v0/dad_transmits && ip link set v0 up && ip link set v1 up &&
-	ip address add fe80::5/64 dev v0`
+// newContainer has no IPv6 address.
+const newContainer = "ip link set lo up && ip -6 address flush dev lo"
 
-func TestAnAddressThatIsNotUsableYetDoesNotHideAClosedPort(t *testing.T) {
+func TestASidecarSeesAClosedPortInARootlessContainer(t *testing.T) {
 	quick.SkipHeavy(t)
 	t.Parallel()
 	if exec.CommandContext(t.Context(), "unshare", "-rn", "sh", "-c", newContainer).Run() != nil {
-		t.Skip("this user cannot make a network namespace with IPv6")
+		t.Skip("this user cannot make a network namespace")
 	}
 	const call = " && starling run -c - -- starling multicall m --require serving --timeout 30s"
 	c := exec.CommandContext(t.Context(), "unshare", "-rn", "sh", "-c", newContainer+call)

@@ -12,9 +12,9 @@ type Port uint8
 
 // The results.
 const (
-	Unknown Port = iota // an address has neither accepted nor refused the connection, or there was no look
-	Open                // an address has accepted it
-	Closed              // each address of the machine has refused it
+	Unknown Port = iota // the look has failed, or there was none
+	Open                // a socket listens on the port
+	Closed              // no socket listens on it
 )
 
 const (
@@ -23,9 +23,7 @@ const (
 	AbsentAfter = time.Minute
 	// lookEvery is the time between two looks that no request waits for.
 	lookEvery = restart.RetryMax
-	// calmEvery replaces lookEvery for a healthy application that only subscribes or calls. Some servers log each look.
-	calmEvery = AbsentAfter / 6
-	// lookPause follows a look that found no closed port. Each one takes a place in the queue of a server that starts.
+	// lookPause follows a look that has excused nothing, so that a held request does not keep a CPU busy.
 	lookPause = lookEvery / 10
 )
 
@@ -92,8 +90,6 @@ func (w *watch) nextLook(now time.Time, isAwaited bool) time.Time {
 		return now
 	case isAwaited:
 		return deadline.Later(now, w.lookedAt.Add(lookPause))
-	case w.last == Open && w.isLongIdle(now):
-		return deadline.Later(now, w.lookedAt.Add(calmEvery))
 	default:
 		return deadline.Later(now, w.lookedAt.Add(lookEvery))
 	}

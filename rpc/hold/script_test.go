@@ -17,7 +17,7 @@ import (
 // The arguments no-port and doubt set its Config, and looks prints each look. A look takes 10ms, and sees the port as
 // it was at its beginning. Use -rewrite to update the outputs, and check the difference.
 //
-//	open, close, hang       the port accepts connections, refuses them, or does not respond for 500ms
+//	open, close, hang       the port has a listener, it has none, or a look fails after 500ms
 //	serve METHOD…           applications serve only these methods from now on
 //	older, declare          a worker is older than the sidecar; a handler declares the methods for all workers
 //	join                    the sidecar joins its cluster now, and not at its start
