@@ -20,7 +20,8 @@ const unreadable = `(() => {
   return [
     ...(document.documentElement.scrollWidth > innerWidth ? ['the page scrolls sideways'] : []),
     ...(names.length < 12 ? [names.length + ' labels have the unique end of their name'] : []),
-    ...each(document.querySelectorAll('td.evidence'), (e) => box(e).width < 200, 'is too narrow'),
+    ...each(document.querySelectorAll('td.evidence, .results li > :first-child'),
+      (e) => box(e).width < 200, 'is too narrow'),
     ...each(labels, (e) => box(e).left < graph.left || box(e).right > graph.right, 'is cut off'),
     ...each(labels, (e) => box(e).height < 12, 'is too small'),
     ...each(labels, (e) => labels.some((other) => other !== e && overlap(box(e), box(other))), 'overlaps'),
