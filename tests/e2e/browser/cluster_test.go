@@ -3,6 +3,7 @@ package browser
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -101,6 +102,7 @@ func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {
 // press moves the focus with the Tab key to the element that matches the selector, and presses Enter.
 func (b *tab) press(selector, text string) {
 	b.t.Helper()
+	b.wait(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))`, selector, text))
 	b.do(chromedp.Evaluate[chromedp.Void](`document.activeElement.blur()`))
 	for range 100 {
 		b.do(chromedp.KeyEvent(kb.Tab))
