@@ -116,18 +116,19 @@ func (s *service) startBesideOldRecords() {
 	s.list(old, false)
 }
 
-// A node that is alone and gets only empty responses works at once, and has a majority after a minute.
+// A node that is alone and gets only empty responses is ready at once. It is not the cluster until it is listed.
 func (s *service) startUnlisted() {
 	t := s.create(1)[0]
 	t.Start()
 	s.pass(2 * time.Second)
-	if !s.status(t).GetReady() || t.Multicall().Outcome != client.OutcomeAll {
-		s.t.Error("it is not ready, or its call has failed")
+	if !s.status(t).GetReady() || t.Multicall().Outcome != client.OutcomeUnknown {
+		s.t.Error("it is not ready, or its call is not unknown")
 	}
-	s.wantMinority([]*task{t}, 55*time.Second)
+	s.wantMinority([]*task{t}, 2*time.Minute)
 	if why := s.status(t).GetNoMajorityReason(); !strings.Contains(why, "lists no node") {
 		s.t.Errorf("the reason is %q", why)
 	}
+	s.list([]*task{t}, true)
 }
 
 // shareNetwork adds a container of another cluster under the same name.
@@ -188,7 +189,7 @@ func (s *service) replaceAll() {
 
 func (s *service) recreate() {
 	old := s.running()
-	s.remove(old, (*nodetest.Node).Stop)
+	s.remove(old, s.stop)
 	s.list(old, false)
 	s.start(s.create(s.size))
 }

@@ -235,7 +235,8 @@ func (w *world) lose(i *instance) {
 	w.set(i, func(f *facts) { f.callable = false })
 	w.Sleep(lostLag)
 	if !w.source.isComplete() {
-		w.Sleep(time.Minute) // only the member list knows the instance, and reports it for this time
+		w.Sleep(longest) // only the member list knows the instance, and time does not end it
+		w.forget(w.caller, i)
 	}
 	w.set(i, func(f *facts) { f.listed, f.ready = false, false })
 	w.deploy()

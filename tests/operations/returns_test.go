@@ -149,12 +149,16 @@ func TestAMachineThatIsRetiredInAJointRestartDelaysOnlyTheFirstCalls(t *testing.
 		second := servingCall(caller, "second")
 		w.send(w.apps[caller], second)
 
-		w.check(w.calls)
 		if len(first.Waits) != 1 || !slices.Equal(first.LeftOut, []string{retired.Name}) {
 			t.Errorf("the first call waited %v and left out %v, want %s in both", first.Waits, first.LeftOut, retired.Name)
 		}
-		if len(second.Waits)+len(second.LeftOut) > 0 {
-			t.Errorf("the second call waited %v and left out %v, want neither", second.Waits, second.LeftOut)
+		if len(second.Waits) > 0 || second.Outcome != client.OutcomeUnknown {
+			t.Errorf("the second call waited %v, want an unknown outcome at once: %s", second.Waits, second)
 		}
+
+		w.calls = nil
+		w.forget(caller, retired)
+		w.send(w.apps[caller], servingCall(caller, "third"))
+		w.check(w.calls)
 	})
 }

@@ -24,7 +24,7 @@ type rule func(w *world, c *call, earlier []*call) string
 var rules = []rule{
 	(*world).executedIsTrue, (*world).nothingIsOverlooked, (*world).nothingFailsInVain,
 	(*world).healthyInstancesDoNotWait, (*world).onlyTheFirstCallWaits, (*world).missesAreRecovered,
-	(*world).onlyTheWorkloadIsCalled, (*world).noMemberIsHidden,
+	(*world).onlyTheWorkloadIsCalled, (*world).noMemberIsHidden, (*world).timeIsNoEvidence,
 }
 
 // check reports the first call that breaks each rule.
@@ -115,20 +115,41 @@ func (w *world) nothingIsOverlooked(c *call, _ []*call) string {
 	return ""
 }
 
-// With any source, a member that counts and did not run the call is left out by name, or the outcome is not `all`.
-// That ends when it leaves or is forgotten, which here happens only after a complete list has dropped it.
+// With any source, an instance counts until there is evidence of its end, however long its sidecar is away. So a call
+// without options does not succeed without one whose application runs, and that has had a sidecar. Here the only
+// evidence about a running application is that it terminates, or that a complete list has dropped it.
+func (w *world) timeIsNoEvidence(c *call, _ []*call) string {
+	if c.require != "members" || c.Outcome != client.OutcomeAll {
+		return ""
+	}
+	counts := func(f facts) bool {
+		return f.runs && f.hasSidecar && !f.terminating && (f.listed || !w.source.isComplete())
+	}
+	for _, i := range w.selected(c) {
+		if len(i.runsOf(c.body)) == 0 && i.always(c.began.Add(-allowance), c.ended, counts) {
+			return "it succeeded without " + i.Name
+		}
+	}
+	return ""
+}
+
+// With any source and rule, a call that succeeds has a result for each member whose sidecar has not left.
 func (w *world) noMemberIsHidden(c *call, _ []*call) string {
 	isMember := func(f facts) bool { return f.hasSidecar && !f.hasLeft && (f.listed || !w.source.isComplete()) }
 	for _, i := range w.selected(c) {
 		v := c.resultOf(i)
 		switch {
-		case c.Outcome != client.OutcomeAll, len(i.runsOf(c.body)) > 0, slices.Contains(c.LeftOut, i.Name):
+		case c.Outcome != client.OutcomeAll, len(i.runsOf(c.body)) > 0, i.isForgotten(c):
 		case v != nil && (v.Excused || v.Extra): // nothingIsOverlooked judges whether it counts
 		case i.always(c.began.Add(-allowance), c.ended, func(f facts) bool { return isMember(f) && !f.terminating }):
 			return "it hides " + i.Name
 		}
 	}
 	return ""
+}
+
+func (i *instance) isForgotten(c *call) bool {
+	return i.sometime(c.began, c.ended, func(f facts) bool { return f.isForgotten })
 }
 
 func isCallable(f facts) bool { return f.callable }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/node/nodetest"
 )
 
@@ -178,13 +179,23 @@ func (s *service) remove(tasks []*task, end func(*nodetest.Node)) {
 	s.silenceGone()
 }
 
+// stop ends a task in an orderly way. A whole list makes the order harmless. Samples need the manual's order, which
+// stops the application first.
+func (s *service) stop(n *nodetest.Node) {
+	if s.recordsMax > 0 {
+		n.App().Kill()
+		s.Sleep(restart.Notice)
+	}
+	n.Stop()
+}
+
 // retire stops tasks in an orderly way. Their records go before or after that.
 func (s *service) retire(tasks ...*task) {
 	if s.random.IntN(2) == 0 {
 		s.list(tasks, false)
 		s.passUpTo(10 * time.Second)
 	}
-	s.remove(tasks, (*nodetest.Node).Stop)
+	s.remove(tasks, s.stop)
 	s.passUpTo(3 * time.Second)
 	s.list(tasks, false)
 }

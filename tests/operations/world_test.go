@@ -197,3 +197,15 @@ func (w *world) drain(i *instance, r *starlingv1.DrainRequest) {
 		w.t.Fatal(err)
 	}
 }
+
+// forget does what an operator does for a retired machine that no list drops.
+func (w *world) forget(on, retired *instance) {
+	web := client.HTTPClient(filepath.Join(on.Dir(), "admin.sock"))
+	defer web.CloseIdleConnections()
+	admin := starlingv1connect.NewAdminServiceClient(web, client.URL)
+	retired.set(func(f *facts) { f.isForgotten = true })
+	request := &starlingv1.ForgetMemberRequest{Nodes: []string{retired.Name}, Force: true}
+	if _, err := admin.ForgetMember(w.Context(), request); err != nil {
+		w.t.Fatal(err)
+	}
+}

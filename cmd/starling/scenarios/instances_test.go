@@ -106,7 +106,7 @@ func TestOnlyTheFirstCallWaitsForAMissingPod(t *testing.T) {
 	})
 }
 
-func TestAFormerMemberThatIsNotReadyIsExcused(t *testing.T) {
+func TestAFormerMemberThatIsNotReadyIsExcusedOnlyOnRequest(t *testing.T) {
 	quick.SkipHeavy(t)
 	onKubernetes(t, "cart-1 cart-2 cart-0", func(t *testing.T, k *kube) {
 		k.Partition(k.Node(3))
@@ -115,10 +115,12 @@ func TestAFormerMemberThatIsNotReadyIsExcused(t *testing.T) {
 		k.Node(1).Restart() // it has never seen the pod as a member
 		k.Sleep(30 * time.Second)
 		began := time.Now()
-		k.want("multicall clear --batch 1 --pause 10s", 0, "cart-0 down no", "2 of 3 replied, 1 does not count")
+		k.want("multicall clear --batch 1 --pause 10s --require serving", 0, "cart-0 down no",
+			"2 of 3 replied, 1 does not count")
 		if took := time.Since(began); took > 11*time.Second {
 			t.Errorf("two batches with one pause took %v", took)
 		}
+		k.want("multicall clear", 3, "cart-0 down no")
 		k.want("multicall clear --require all", 3, "cart-0 down no")
 	})
 }

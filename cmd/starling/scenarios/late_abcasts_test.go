@@ -142,7 +142,7 @@ func TestAPlainAbcastAtAnyMomentOfARestartFailsNoneThatWaits(t *testing.T) {
 				r := results()
 				w.Sleep(restart.Return)
 				hasRun := strings.Contains(third.String(), "first")
-				if r.Err() != nil || hasRun == slices.Contains(r.LeftOut, "node-3") {
+				if (r.Err() == nil) != hasRun || len(r.Failed()) > 0 || hasRun == slices.Contains(r.LeftOut, "node-3") {
 					t.Errorf("node-3 has got %q after %+v", third, r)
 				}
 			})
@@ -162,7 +162,7 @@ func TestAnInstanceThatAnAbcastGivesUpGetsItsGap(t *testing.T) {
 		_, err := w.Node(1).Client().Abcast(t.Context(), "note", client.Text("b"),
 			client.To("node-3"), client.ConfirmHandler())
 		check(t, err)
-		if r := results(); r.Err() != nil || !slices.Equal(r.LeftOut, []string{"node-3"}) {
+		if r := results(); !lacksOnlyThird(r) {
 			t.Errorf("%+v", r)
 		}
 		third.app.Resume()
@@ -173,11 +173,11 @@ func TestAnInstanceThatAnAbcastGivesUpGetsItsGap(t *testing.T) {
 	})
 }
 
-func TestAnAbcastSucceedsAfterAScaleInThatStopsTheSidecarFirst(t *testing.T) {
+func TestAnAbcastIsUnknownAfterAScaleInThatStopsTheSidecarFirst(t *testing.T) {
 	withNotes(t, func(t *testing.T, w world, _, _ *notes) {
 		w.Node(3).Stop()
 		r := confirmNote(t, w, "a")()
-		if r.Err() != nil || !slices.Equal(r.LeftOut, []string{"node-3"}) || r.Summary.Elapsed > restart.Return+time.Second {
+		if !lacksOnlyThird(r) || r.Summary.Elapsed > restart.Return+time.Second {
 			t.Errorf("%+v", r)
 		}
 	})
@@ -212,7 +212,7 @@ func TestABurstOfAbcastsReachesPresentInstancesWhileOneIsAwaited(t *testing.T) {
 					burst.Go(func() {
 						r, err := sender.Abcast(t.Context(), "note", client.Text(strings.Repeat("x", size)),
 							client.ConfirmHandler(), client.Require("serving"))
-						if err != nil || r.Err() != nil {
+						if err != nil || !lacksOnlyThird(r) {
 							t.Errorf("%v, %+v", err, r)
 						}
 					})
@@ -227,4 +227,9 @@ func TestABurstOfAbcastsReachesPresentInstancesWhileOneIsAwaited(t *testing.T) {
 			})
 		})
 	}
+}
+
+// lacksOnlyThird reports whether a call is unknown because it has left out node-3.
+func lacksOnlyThird(r *client.Results) bool {
+	return r.Outcome == client.OutcomeUnknown && slices.Equal(r.LeftOut, []string{"node-3"})
 }

@@ -1,7 +1,7 @@
 package scenarios
 
 import (
-	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -28,17 +28,16 @@ func TestACrashedNodeIsNamedUntilItIsForgotten(t *testing.T) {
 			"multicall demo.echo", "multicall demo.echo --batch 1", "multicall demo.echo --serving demo.echo",
 			"abcast demo.echo --confirm node",
 		} {
-			lines := strings.Split(strings.TrimSpace(w.must(caller, command)), "\n")
-			wantWords(t, command, lines[len(lines)-2], "left out: node-3")
+			w.awaitOutput(caller, spread, command, term.Partial, "left out: node-3", "`starling forget node-3`")
 		}
-		w.awaitOutput(caller, spread, "multicall demo.echo --stream", term.OK, "left out: node-3")
+		w.awaitOutput(caller, spread, "multicall demo.echo --stream", term.Partial, "left out: node-3")
 		w.awaitOutput(caller, spread, "multicall demo.echo --group lonely", term.Failed, "left out: node-3")
 		w.awaitOutput(caller, spread, "abcast demo.echo --group lonely --confirm node", term.Failed, "left out: node-3")
 		w.awaitOutput(caller, spread, "multicall demo.echo --min-replies 3 -o json", term.Partial, "2 of 3 expected")
-		w.awaitOutput(caller, spread, "multicall demo.echo --node=", term.OK, "an empty list", "2 of 2 replied")
-		w.awaitFinding(caller, spread, "left out: node-3", "starling forget")
+		w.awaitOutput(caller, spread, "multicall demo.echo --node=", term.Partial, "an empty list", "2 of 2 replied")
+		w.awaitFinding(caller, spread, "no sidecar answers for node-3", "starling forget")
 		w.must(caller, "forget node-3")
-		if r := caller.Multicall(); r.LeftOutCount != 0 {
+		if r := caller.Multicall(); r.LeftOutCount != 0 || r.Err() != nil {
 			t.Errorf("a call has left out %v", r.LeftOut)
 		}
 	})
@@ -87,10 +86,18 @@ func TestANewSidecarIsSelectedByWhatItsPredecessorServed(t *testing.T) {
 						t.Errorf("after %v: got %+v, want %d results", time.Since(began), r.Verdicts, want)
 					}
 				}
-				wantResults(1, client.Serving("count"))
-				wantResults(1, client.InGroup("web"))
 				wantResults(0, client.Serving("count"), client.Sample(1))
 				w.awaitOutput(w.Node(1), spread, "abcast count --group web --confirm handler", term.Failed, "no_handler")
+				var calls sync.WaitGroup // after an orderly stop, each waits for the application
+				for _, selector := range []client.CallOption{client.Serving("count"), client.InGroup("web")} {
+					calls.Go(func() {
+						r, err := w.Node(1).Client().Multicall(t.Context(), "count", client.Payload{}, selector)
+						if err != nil || len(r.Failed())+r.LeftOutCount != 1 {
+							t.Errorf("want node-3 as failed or left out: %v, %+v", err, r)
+						}
+					})
+				}
+				calls.Wait()
 				w.Sleep(restart.Reconnect)
 				wantResults(0, client.Serving("count"))
 				w.Node(1).Restart() // to this process, all members are new

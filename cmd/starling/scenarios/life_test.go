@@ -276,10 +276,11 @@ func TestAfterAMinuteANodeWithoutItsPeerIsOneSideOfAPartition(t *testing.T) {
 				w.awaitOutput(n, 0, "abcast demo.echo", term.OK, "incomplete: partition: ", w.Node(2).Address())
 				for _, command := range []string{
 					"state put flags a on", "state get flags a", "state list", "state conflicts", "state delete flags b",
-					"state delete flags --prefix a", "multicall demo.echo", "call --key k demo.echo",
+					"state delete flags --prefix a", "multicall demo.echo --min-replies 1", "call --key k demo.echo",
 				} {
 					w.must(n, command)
 				}
+				w.awaitOutput(n, 0, "multicall demo.echo", term.Partial, "incomplete: partition: ")
 				w.awaitOutput(n, 0, "state get flags a", term.Error, "has no key")
 				app := n.Client()
 				_, ownerErr := app.Owner(ctx, "k")

@@ -15,7 +15,7 @@ import (
 
 // In these tests, a sidecar stops while its application goes on.
 
-func TestOnlyACallerThatAsksWaitsForARestartingSidecar(t *testing.T) {
+func TestACallWaitsForARestartingSidecarOnlyForSomeSeconds(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		want := func(least, most time.Duration, leftOut []string, opts ...client.CallOption) {
 			t.Helper()
@@ -23,24 +23,21 @@ func TestOnlyACallerThatAsksWaitsForARestartingSidecar(t *testing.T) {
 			r := w.Node(1).Multicall(opts...)
 			took := time.Since(began)
 			isNamed := slices.Equal(r.LeftOut, leftOut) && r.LeftOutCount == len(leftOut)
-			if r.Outcome != client.OutcomeAll || !isNamed || took < least || took > most {
+			isWhole := r.Outcome == client.OutcomeAll
+			if isWhole != (leftOut == nil) || !isNamed || took < least || took > most {
 				t.Errorf("after %v: %+v", took, r)
 			}
 		}
 		const atOnce = 10 * time.Millisecond
 		third := []string{"node-3"}
-		w.Node(3).Terminate()
-		w.Sleep(restart.Notice - atOnce)
-		want(0, atOnce, nil) // it still has a result
-		check(t, w.Node(3).Wait())
+		w.Node(3).Stop()
 		end := time.Now().Add(restart.Return)
-		want(0, atOnce, third)
-		want(0, atOnce, third, client.Require("members"))
-		want(0, atOnce, third, client.Require("serving"), client.MinReplies(2))
-		want(0, atOnce, nil, client.Require("serving"), client.To("node-2"))
-		want(time.Second/2, time.Second, third, client.Require("all"), client.Timeout(time.Second))
+		want(0, atOnce, third, client.MinReplies(2))
+		want(0, atOnce, nil, client.To("node-2"))
+		want(0, atOnce, nil, client.Sample(2))
+		want(time.Second/2, time.Second, third, client.Timeout(time.Second))
 		want(time.Second, time.Until(end), third, client.Require("serving"), client.Timeout(time.Minute))
-		want(0, atOnce, nil, client.Require("serving"))
+		want(0, atOnce, third)
 	})
 }
 
@@ -156,23 +153,23 @@ func TestACallToAProcessIDNeverRunsOnItsSuccessor(t *testing.T) {
 
 func TestAnAbcastNamesTheInstanceOfARestartingSidecar(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
-		want := func(when, require string, leftOut ...string) {
+		want := func(when, require string) {
 			t.Helper()
 			r, err := w.Node(1).Client().Abcast(t.Context(), nodetest.EchoMethod, client.Text(""),
 				client.ConfirmHandler(), client.Require(require))
 			check(t, err)
-			if r.Err() != nil || !slices.Equal(r.LeftOut, leftOut) || r.Summary.Elapsed > restart.Notice {
+			if !lacksOnlyThird(r) || r.Summary.Elapsed > restart.Notice {
 				t.Errorf("%s, %s: %+v", when, require, r)
 			}
 		}
 		w.Go(func() { w.Node(2).Client().Call(t.Context(), "node-3", nodetest.SleepMethod, client.Text("2s")) })
 		w.Node(3).Terminate()
 		w.Sleep(2 * restart.Notice)
-		want("it leaves", "all", "node-3")
-		want("it leaves", "members", "node-3")
+		want("it leaves", "all")
+		want("it leaves", "members")
 		check(t, w.Node(3).Wait())
-		want("it has left", "all", "node-3")
-		want("it has left", "members", "node-3")
+		want("it has left", "all")
+		want("it has left", "members")
 		w.Sleep(restart.Return)
 		want("it has not returned", "serving")
 	})

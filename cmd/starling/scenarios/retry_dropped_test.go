@@ -48,7 +48,7 @@ func TestARetryExcusesAnInstanceThatDiscoveryHasDropped(t *testing.T) {
 		withLostInstance(t, shopList[:2], delay, func(w world, runs []atomic.Int32) {
 			began := time.Now()
 
-			said := w.must(w.Node(1), retryingCall+" --require serving")
+			said := w.must(w.Node(1), retryingCall)
 
 			wantWords(w.t, "the table", said, "node-3", "down", "2 of 3 replied, 1 does not count")
 			wantOneRunEach(w.t, runs)
@@ -80,7 +80,6 @@ func TestARetryExcusesNoOtherForgottenInstance(t *testing.T) {
 	}{
 		"still listed":        {" --require serving", shopList[:3]},
 		"named by the caller": {" --require serving --node node-1 --node node-3", shopList[:2]},
-		"another rule":        {"", shopList[:2]},
 	} {
 		withLostInstance(t, c.list, time.Second, func(w world, _ []atomic.Int32) {
 			said, _ := w.run(w.Node(1), retryingCall+c.flags+" -o json")

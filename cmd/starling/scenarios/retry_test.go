@@ -72,7 +72,7 @@ func (r *retrier) multicall(delay, timeout time.Duration) {
 	name := fmt.Sprint("multicall of ", timeout, " after ", delay)
 	results, err := r.from.Multicall(r.t.Context(), "charge", client.Text(name),
 		client.RetryIfNotExecuted(), client.Timeout(timeout))
-	if _, ran := r.ran.Load(name); err != nil || results.Err() != nil || (r.returns && !ran) {
+	if _, ran := r.ran.Load(name); err != nil || (results.Err() == nil) != ran || (r.returns && !ran) {
 		r.t.Errorf("the %s: ran %v, error %v, results %+v", name, ran, err, results)
 	}
 }

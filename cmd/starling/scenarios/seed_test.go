@@ -86,18 +86,19 @@ func TestARetiredSeedCausesNoLastingLookups(t *testing.T) {
 
 func TestCallsNameTheMembersThatAreNotBackFromAJointRestart(t *testing.T) {
 	quick.SkipHeavy(t)
-	for _, end := range []func(*nodetest.Node){(*nodetest.Node).Stop, (*nodetest.Node).Kill} {
+	// Only an orderly stop leaves a note of the members that serve.
+	for lasts, end := range map[bool]func(*nodetest.Node){true: (*nodetest.Node).Stop, false: (*nodetest.Node).Kill} {
 		inCluster(t, (&namedSeed{}).options(), func(t *testing.T, w world) {
 			w.Sleep(time.Minute)
 			late := w.Node(6)
 			each(w.Nodes(), end)
 			each(w.Except(late), (*nodetest.Node).Start)
 			w.Sleep(restart.Return / 2)
-			if r := w.Node(1).Multicall(); r.Err() != nil || !slices.Equal(r.LeftOut, []string{"node-6"}) {
+			if r := w.Node(1).Multicall(); r.Err() == nil || !slices.Equal(r.LeftOut, []string{"node-6"}) {
 				t.Errorf("during the restart: %+v", r)
 			}
 			w.Sleep(restart.Return)
-			if r := w.Node(1).Multicall(); r.Err() != nil || len(r.LeftOut) > 0 {
+			if r := w.Node(1).Multicall(); (r.Err() != nil) != lasts || (len(r.LeftOut) > 0) != lasts {
 				t.Errorf("after the restart: %+v", r)
 			}
 		})

@@ -16,9 +16,9 @@ import (
 
 // These tests have platforms that list an instance only when it is healthy.
 
-func TestANodeThatExpectsOthersIsNotTheClusterWhileTheListIsEmpty(t *testing.T) {
+func TestALoneNodeIsNotTheClusterWhileTheListIsEmpty(t *testing.T) {
 	quick.SkipHeavy(t)
-	for expect, waits := range map[string]bool{"1": false, "2": true} {
+	for _, expect := range []string{"1", "2"} {
 		synctest.Test(t, func(t *testing.T) {
 			config := func(n *nodetest.Node) string {
 				return "discovery: {sources: [{kind: file, format: list, path: '" + n.Dir() + "/peers'}]}\n" +
@@ -28,8 +28,8 @@ func TestANodeThatExpectsOthersIsNotTheClusterWhileTheListIsEmpty(t *testing.T) 
 			each(w.Nodes(), func(n *nodetest.Node) { listInFile(n) })
 			w.StartAll()
 			w.Sleep(10 * time.Minute)
-			w.wantMajority(!waits, w.Nodes()...)
-			if said, code := w.run(w.Node(1), "multicall "+nodetest.EchoMethod); (code != 0) != waits {
+			w.wantMajority(false, w.Nodes()...)
+			if said, code := w.run(w.Node(1), "multicall "+nodetest.EchoMethod); code != term.Partial {
 				t.Errorf("expect %s: exit code %d: %s", expect, code, said)
 			}
 			each(w.Nodes(), func(n *nodetest.Node) { listInFile(n, shopList[:2]...) })
@@ -117,8 +117,8 @@ func TestAnApplicationThatOutlastsAllSidecarsIsNotExcusedAsStarting(t *testing.T
 	}
 }
 
-func TestANodeThatNeverGotAListFailsCallsWithRequire(t *testing.T) {
-	for list, want := range map[string]int{"/.": term.Partial, "/peers, complete: false": term.OK} {
+func TestANodeThatNeverGotAListFailsCalls(t *testing.T) {
+	for list, isUnanswered := range map[string]bool{"/.": true, "/peers, complete: false": false} {
 		synctest.Test(t, func(t *testing.T) {
 			config := func(n *nodetest.Node) string {
 				n.WriteFile("peers", "10.0.0.1:7827 10.0.0.2:7827") // a directory, in contrast, cannot be read
@@ -131,19 +131,17 @@ func TestANodeThatNeverGotAListFailsCallsWithRequire(t *testing.T) {
 			const call = "multicall " + nodetest.EchoMethod
 			const abcast = "abcast " + nodetest.EchoMethod
 			for command, want := range map[string]int{
-				call:                        term.OK,
-				call + " --require members": want,
-				call + " --require members --min-replies 1":     term.OK,
-				abcast + " --require members":                   term.OK,
-				abcast + " --confirm handler":                   term.OK,
-				abcast + " --confirm handler --require members": want,
+				call:                          term.Partial,
+				call + " --min-replies 1":     term.OK,
+				abcast:                        term.OK,
+				abcast + " --confirm handler": term.Partial,
 			} {
 				if said, code := w.run(n, command); code != want {
 					t.Errorf("%s: %s: exit code %d, want %d: %s", list, command, code, want, said)
 				}
 			}
 			s := n.Multicall().Snapshot
-			if !life.IsPartition(s.Incomplete) || (s.UnansweredSource == "file") != (want == term.Partial) {
+			if !life.IsPartition(s.Incomplete) || (s.UnansweredSource == "file") != isUnanswered {
 				t.Errorf("%s: %+v", list, s)
 			}
 		})
@@ -151,13 +149,12 @@ func TestANodeThatNeverGotAListFailsCallsWithRequire(t *testing.T) {
 }
 
 func TestALoneNodeReportsAListThatWasNeverFound(t *testing.T) {
-	const warning = "has never found a list"
+	const warning = "discovery lists no node"
 	for _, c := range []struct {
 		sources, more string
 		code          int
-		warns         bool
 	}{
-		{sources: "{kind: file, format: list, path: DIR/typo}", warns: true},
+		{sources: "{kind: file, format: list, path: DIR/typo}", code: term.Partial},
 		{sources: "{kind: file, format: list, path: DIR/typo}", more: "bootstrap: {expect: 2}", code: term.Partial},
 		{sources: "{kind: file, format: list, path: DIR/typo}, {kind: file, name: b, format: list, path: DIR/peers}"},
 	} {
@@ -170,7 +167,7 @@ func TestALoneNodeReportsAListThatWasNeverFound(t *testing.T) {
 			w.Node(1).Start()
 			w.Sleep(2 * time.Minute)
 			said, code := w.run(w.Node(1), "multicall --require serving "+nodetest.EchoMethod)
-			if code != c.code || strings.Contains(oneLine(said), warning) != c.warns {
+			if code != c.code || strings.Contains(oneLine(said), warning) != (c.code == term.Partial) {
 				t.Errorf("%+v: exit code %d: %s", c, code, said)
 			}
 		})
@@ -187,7 +184,7 @@ func TestTheStatisticsNameASourceWhileItFails(t *testing.T) {
 		n.Start()
 		for _, fails := range []bool{true, false} {
 			w.Sleep(2 * time.Minute)
-			if said := w.must(n, "multicall starling.stats -o json"); strings.Contains(said, "failing_sources") != fails {
+			if said := w.must(n, "multicall starling.stats --min-replies 1 -o json"); strings.Contains(said, "failing_sources") != fails {
 				t.Errorf("the source fails: %v, but got %s", fails, said)
 			}
 			n.WriteFile("peers", n.Address())

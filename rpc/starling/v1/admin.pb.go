@@ -212,7 +212,7 @@ func (*LeaveResponse) Descriptor() ([]byte, []int) {
 }
 
 // ForgetMemberRequest selects the members to forget. If one of them is unknown or alive, none is
-// forgotten.
+// removed from the member list.
 type ForgetMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The names or IDs of the members.
