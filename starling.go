@@ -49,6 +49,7 @@ type Config struct {
 	// Tags describe this node. Calls can select nodes by tag. If there are any, they replace all tags of File.
 	Tags map[string]string
 	// Contacts are the addresses (host:port) of some nodes of the cluster. The port defaults to 7827.
+	// They are only seeds, so a call does not fail because one is missing.
 	Contacts []string
 	// Sources find further addresses. Each is the configuration of a strategy, for example dns.Default() with its Names set.
 	Sources []discovery.Options
@@ -94,7 +95,7 @@ func (c Config) sources() ([]config.Source, error) {
 	list := slices.Clone(c.Sources)
 	if len(c.Contacts) > 0 {
 		contacts := static.Default()
-		contacts.Contacts = slices.Clone(c.Contacts)
+		contacts.Contacts, contacts.Seeds = slices.Clone(c.Contacts), true
 		list = append(list, contacts)
 	}
 	return config.SourcesOf(list)

@@ -49,10 +49,13 @@ func (r *registry) up(node string, addrs []string) {
 	r.members[node] = valid
 	for _, a := range valid {
 		r.memberAt[a] = append(r.memberAt[a], node)
-		if r.dropped[a] {
-			r.dropped[a] = false
+		if d, exists := r.dropped[a]; exists {
+			r.dropped[a] = dropped{byComplete: d.byComplete}
 		}
 		for _, rec := range r.byAddr[a] {
+			for _, l := range rec.listings {
+				l.followsEnd = false
+			}
 			rec.ended = notEnded
 			if rec.reached != node { // the address has moved to this member
 				rec.reached = ""

@@ -77,6 +77,9 @@ type Partial struct {
 	Unproven bool
 	// Truncated means that the nodes did not fit into the response. `starling check` shows a note.
 	Truncated bool
+	// Drawn is the number of nodes that the source has selected at random for a sample. It is zero if the selection may
+	// not be random, or may be a cached copy of the last one that had a number.
+	Drawn int
 	// Hosts is like [Complete.Hosts]. If the result is not a sample and has none, the previous entries stay.
 	Hosts []HostEntry
 }
@@ -208,7 +211,16 @@ type Source struct {
 	Entries int
 	// RequiresHosts means that calls expect an instance for each of [Complete.Hosts], even if its name has never had an
 	// address. Otherwise they only name it as left out.
+	// With SelfOptional, that holds for all entries of a Fixed list, unless the members show that they are seeds.
 	RequiresHosts bool
+	// Fixed means that an operator writes the list, and that each [Partial] result has all of its entries. An entry that
+	// is missing was removed. A former address of a listed name stays until it expires.
+	Fixed bool
+	// DropsRunning means that the source also withdraws nodes that may be running, so that is never evidence of an end.
+	DropsRunning bool
+	// ForgetAfter is the time after which calls take an instance without a sidecar for retired, unless a list expects it.
+	// It is zero unless the user has set it. The longest one of all sources applies.
+	ForgetAfter time.Duration
 
 	// Refresh requests a query soon. It must not block.
 	Refresh func()

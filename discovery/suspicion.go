@@ -74,7 +74,7 @@ func (r *registry) withdraw(at time.Time, l *listing) {
 	if l == nil {
 		return
 	}
-	l.drop(at)
+	r.dropListing(at, l)
 	if l.withdrawn.IsZero() && r.sources[l.source].removal != RemoveNever {
 		l.withdrawn = at
 	}

@@ -31,11 +31,12 @@ type absence struct {
 	isReuse bool
 }
 
-// drop notes that the source no longer has the candidate.
-func (l *listing) drop(at time.Time) {
+// dropListing notes that the source no longer has the candidate.
+func (r *registry) dropListing(at time.Time, l *listing) {
 	if l.presence != remembered {
 		l.presence = remembered
 		l.droppedAt = at
+		l.followsEnd = !r.sources[l.source].dropsRunning && !r.alive(r.records[l.cand.Key], at)
 	}
 }
 
@@ -68,7 +69,7 @@ func (r *registry) observeSample(now time.Time, source int, seen map[string]*rec
 		case isProven && !isRefuted:
 			l.presence = sampledOut
 		case isProven, l.presence != sampledOut:
-			l.drop(now)
+			r.dropListing(now, l)
 		}
 	}
 	vouchFor(source, seen)

@@ -7,7 +7,7 @@ import (
 
 // Withdrawn reports whether the sources show that there is no node at these addresses any more: no source lists one of them, and either
 // one has listed it before, or a source that lists all nodes has all live members. A node that is reported as terminating counts as not
-// listed.
+// listed. A source of seeds also drops nodes that go on, so it counts only if no member has lived there since.
 //
 // This is no proof that the node has stopped. A source with health checks also withdraws the other side of a partition.
 func (m *Manager) Withdrawn(addrs []string) bool {
@@ -33,8 +33,8 @@ func (r *registry) knows(addr string) bool {
 			return true
 		}
 	}
-	_, dropped := r.dropped[addr]
-	return dropped
+	_, wasListed := r.dropped[addr]
+	return wasListed
 }
 
 // Vacancy is a candidate whose member has left or is down, while a source still lists it as usable. A new process may start there.
@@ -70,8 +70,7 @@ func (r *registry) withdrawn(addrs []string) bool {
 		if err != nil {
 			return false
 		}
-		_, dropped := r.dropped[a]
-		before = before || dropped
+		before = before || r.dropped[a].byComplete || r.dropped[a].followsEnd
 		for _, rec := range r.byAddr[a] {
 			for _, l := range rec.listings {
 				if r.sources[l.source].isCache {
@@ -80,7 +79,7 @@ func (r *registry) withdrawn(addrs []string) bool {
 				if r.has(l, a) && l.cand.Terminating != Yes {
 					return false
 				}
-				before = true
+				before = before || r.sources[l.source].listsAll() || l.followsEnd || l.cand.Terminating == Yes
 			}
 		}
 	}
@@ -131,6 +130,13 @@ func (r *registry) listsAllMembers(source int) bool {
 	return true
 }
 
+// dropped is what remains of the listings of an address.
+type dropped struct {
+	byComplete bool // a complete list had it
+	isDown     bool // and its member is down
+	followsEnd bool // see listing
+}
+
 // drop remembers an address whose last record no longer has it. At the limit, it forgets all others.
 func (r *registry) drop(addr string, rec *record) {
 	if r.sources[rec.listings[0].source].isCache { // the last source, so no other one has listed it
@@ -139,5 +145,13 @@ func (r *registry) drop(addr string, rec *record) {
 	if len(r.dropped) >= r.cfg.CandidatesMax {
 		clear(r.dropped)
 	}
-	r.dropped[addr] = rec.ended == wentDown && r.sources[rec.listings[0].source].listsAll()
+	var d dropped
+	for _, l := range rec.listings {
+		if s := r.sources[l.source]; !s.isCache {
+			d.byComplete = d.byComplete || s.listsAll()
+			d.followsEnd = d.followsEnd || l.followsEnd
+		}
+	}
+	d.isDown = d.byComplete && rec.ended == wentDown
+	r.dropped[addr] = d
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/instances"
 )
 
@@ -50,9 +51,14 @@ type namedDiscovery struct {
 	node *Node
 }
 
-// Withdrawn is like that of the Manager, but false for a member that is listed by name.
+// Withdrawn is like that of the Manager, but false for a member that is listed by name, and true for a retired one.
 func (d namedDiscovery) Withdrawn(addrs []string) bool {
-	return d.Manager.Withdrawn(addrs) && !d.listsByName(addrs)
+	return (d.Manager.Withdrawn(addrs) || d.isRetired(addrs)) && !d.listsByName(addrs)
+}
+
+func (d namedDiscovery) isRetired(addrs []string) bool {
+	hasAddrs := func(m *protocol.Member) bool { return slices.Equal(m.Entry.Addrs, addrs) }
+	return slices.ContainsFunc(d.node.retired(), hasAddrs) && !slices.ContainsFunc(addrs, d.Lists)
 }
 
 // Knows is like that of the Manager, but true for a member that is listed by name.

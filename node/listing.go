@@ -70,7 +70,7 @@ func listingOf(sources []discovery.Source, found discovery.Snapshot, up time.Dur
 			seedLists[s.Name] = health.LastSuccess
 		}
 		if health.State == discovery.StateFailing {
-			unresolved = max(unresolved, s.Entries)
+			unresolved = max(unresolved, cmp.Or(health.Entries, s.Entries))
 		}
 		isEmpty := !health.LastSuccess.IsZero() && health.Listed == 0
 		if isEmpty && s.ListsLate && !s.SelfOptional && up < life.AloneAfter {

@@ -11,6 +11,7 @@ import (
 // completeStatus adds to the status of the node what package rpc does not know.
 func (n *Node) completeStatus(s *starlingv1.GetStatusResponse) {
 	n.addChecks(s)
+	s.Contacts, s.SeedsReason = n.describeContacts()
 	stats := n.mesh.Stats()
 	roster := n.mesh.Roster()
 	s.Views = &starlingv1.Views{

@@ -19,7 +19,7 @@ func writeRedacted(b *strings.Builder, section reflect.Value, indent string) {
 	for f, value := range section.Fields() {
 		name := f.Tag.Get("yaml")
 		switch {
-		case name == "-":
+		case name == "-", isOmitted(section, f):
 		case f.Type.Kind() == reflect.Struct:
 			fmt.Fprintf(b, "%s%s:\n", indent, name)
 			writeRedacted(b, value, indent+"  ")

@@ -79,7 +79,7 @@ func checkTags(v reflect.Value) error {
 		return nil
 	}
 	for f, value := range v.Fields() {
-		if !f.IsExported() || !isScalar(f.Type) {
+		if !f.IsExported() || !isScalar(f.Type) || isOmitted(v, f) {
 			continue
 		}
 		if why := violation(value, f.Tag); why != "" {

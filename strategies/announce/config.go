@@ -26,13 +26,17 @@ type Config struct {
 	// Maximum number of network segments that a multicast announcement crosses. Values above 1 require multicast routing in the
 	// network.
 	Hops int `yaml:"hops" range:"1..32"`
-	// Interval between the announcements of one node. A node that is not heard for three intervals is removed. With more than
-	// about 60 nodes, the interval grows, so that all nodes together never send more than 50 packets per second.
+	// Interval between the announcements of one node. A node that is not heard for three intervals stops being a
+	// contact. With more than about 60 nodes, the interval grows, so that all nodes together never send more than 50
+	// packets per second.
 	Every time.Duration `yaml:"every" range:"1s..1m"`
 	// File with encryption keys: one key per line, 32 bytes in base64. This node encrypts with the first key and accepts all of
 	// them. The file is read again every 5 s. Defaults to a key derived from security.key. Required if the cluster uses
 	// certificates.
 	KeyringFile string `yaml:"keyring_file" eg:"/etc/starling/announce.keys"`
+	// How long calls count an instance whose sidecar is down or has stopped, unless a list expects it. Set it if machines
+	// are killed without notice. If omitted, the limit is a day, and applies only on a node that has a majority.
+	ForgetAfter time.Duration `yaml:"forget_after" range:"1m..168h" eg:"10m"`
 }
 
 const (
@@ -51,6 +55,9 @@ func Default() Config {
 		Mode: multicast, Family: auto, Port: discovery.DefaultPort, Group4: "239.255.78.27", Group6: "ff02::7827", Hops: 1, Every: 5 * time.Second,
 	}
 }
+
+// Omits reports whether a key without a default is not set.
+func (c Config) Omits(key string) bool { return key == "forget_after" && c.ForgetAfter == 0 }
 
 // Validate implements [discovery.Options].
 func (c Config) Validate() error {
@@ -83,7 +90,11 @@ func (c Config) Source(self discovery.Sidecar) (discovery.Source, error) {
 		return discovery.Source{}, err
 	}
 	// SelfOptional: the source finds only the nodes of one network segment.
-	return discovery.Source{Strategy: a, SelfOptional: true, ListenFor: 2 * time.Second, Refresh: a.Refresh, Describe: a.Describe, Counters: a.Counters}, nil
+	// DropsRunning: silence shows that a sidecar is gone or cut off, but nothing about its application.
+	return discovery.Source{
+		Strategy: a, SelfOptional: true, DropsRunning: true, ListenFor: 2 * time.Second, ForgetAfter: c.ForgetAfter,
+		Refresh: a.Refresh, Describe: a.Describe, Counters: a.Counters,
+	}, nil
 }
 
 // copies returns how many packets an announcement consists of: one for each IP version.

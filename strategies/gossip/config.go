@@ -44,13 +44,17 @@ type Config struct {
 	// This node stops gossiping when the list of nodes has not changed for this time, which saves traffic in large clusters. Nodes
 	// that are listed in join always continue. 0: this node never stops.
 	LeaveAfter time.Duration `yaml:"leave_after" range:"0s..1h" eg:"30s"`
-	// How long a node is kept, and contacted again, after it stopped responding without shutting down. With lower values, the
-	// sides of a long network partition may not find each other again.
-	ForgetAfter time.Duration `yaml:"forget_after" range:"1m..168h"`
+	// How long calls count an instance whose sidecar is down or has stopped, unless a list expects it. Set it if machines
+	// are killed without notice. If omitted, the limit is a day, and applies only on a node that has a majority.
+	// Failed nodes are contacted again for the same time, so with a low value, the sides of a long network partition may
+	// not find each other again.
+	ForgetAfter time.Duration `yaml:"forget_after" range:"1m..168h" eg:"10m"`
 }
 
 const (
 	joinMax = 64
+	// forgetAfterDefault is how long failed nodes are kept if forget_after is omitted.
+	forgetAfterDefault = 24 * time.Hour
 
 	lan   = "lan"
 	wan   = "wan"
@@ -62,8 +66,11 @@ const (
 
 // Default returns the defaults.
 func Default() Config {
-	return Config{Bind: ":7946", Profile: lan, Encryption: auto, Label: auto, RejoinEvery: 30 * time.Second, ForgetAfter: 24 * time.Hour}
+	return Config{Bind: ":7946", Profile: lan, Encryption: auto, Label: auto, RejoinEvery: 30 * time.Second}
 }
+
+// Omits reports whether a key without a default is not set.
+func (c Config) Omits(key string) bool { return key == "forget_after" && c.ForgetAfter == 0 }
 
 // Validate implements [discovery.Options].
 func (c Config) Validate() error {
@@ -109,7 +116,7 @@ func (c Config) Source(self discovery.Sidecar) (discovery.Source, error) {
 	// SelfOptional: the source does not know how many nodes there are. It lists failed nodes for a long time, and a node that has
 	// stopped gossiping can be alive.
 	return discovery.Source{
-		Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second,
+		Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second, ForgetAfter: c.ForgetAfter,
 		Refresh: g.Refresh, Leave: g.leave, Describe: g.Describe, Counters: g.Counters,
 	}, nil
 }

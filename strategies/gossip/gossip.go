@@ -7,6 +7,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -69,6 +70,7 @@ func New(cfg Config, self discovery.Sidecar, ring *keyring.Ring) (*Gossip, error
 	if ring == nil {
 		self.Log.Warn("gossip is not encrypted; anyone who can reach its port can read and add addresses")
 	}
+	cfg.ForgetAfter = cmp.Or(cfg.ForgetAfter, forgetAfterDefault)
 	mark := markOf(self.Cluster)
 	g := &Gossip{
 		cfg: cfg, self: self, ring: ring, mark: mark, log: self.Log, library: newLibraryLog(self.Log),

@@ -128,6 +128,7 @@ func (c *Cluster) run(name string) {
 	cfg.Security.Insecure, cfg.Faults.Allowed, cfg.Bootstrap.StableFor = true, true, 0
 	cfg.API.Socket, cfg.Admin.Socket = c.Socket(name), filepath.Join(c.dir, name+".admin")
 	contacts := static.Default()
+	contacts.Seeds = true // a restarted node has another port
 	for _, n := range c.nodes {
 		contacts.Contacts = append(contacts.Contacts, n.Overlay().Addr().String())
 	}
