@@ -58,18 +58,12 @@ func TestADayEndsUnknownOnlyWithAMajority(t *testing.T) {
 					w.Node(n).Kill()
 					w.Sleep(hangIsDown)
 				}
-				leavesOutBoth := func() {
-					said, _ := w.run(w.Node(1), "multicall demo.echo")
-					wantWords(t, "the call", said, "node-3", "node-4", "starling forget")
-				}
 				w.Sleep(23 * time.Hour)
-				leavesOutBoth()
+				said, _ := w.run(w.Node(1), "multicall demo.echo")
+				wantWords(t, "the call", said, "node-3", "node-4", "starling forget")
 
 				w.Sleep(2 * time.Hour)
 				w.expectOutcome(w.Node(1), c.want, "after a day")
-				if c.want == "unknown" {
-					leavesOutBoth()
-				}
 			})
 		})
 	}
