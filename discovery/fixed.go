@@ -8,7 +8,7 @@ import (
 )
 
 // An operator writes a fixed list, so removing an entry is a statement about its node, even if other nodes exist. A
-// name that resolves to another address states nothing. This file tells the two apart.
+// name that resolves to another address states nothing. This file distinguishes the two.
 
 // removalsMax is the number of edits that are remembered for a list. One more replaces the oldest.
 const removalsMax = 64

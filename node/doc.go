@@ -17,6 +17,7 @@
 //
 //	sources.go, relay.go, recall.go           what discovery needs from the configuration and the overlay
 //	instances.go, listing.go, hosts.go        what calls and the majority need from discovery
+//	contacts.go                               whether static contacts are expected, and which ones are retired
 //
 //	recover*.go, repeat.go, report.go         drive package recovery
 //	missed.go, served.go                      files for the next process
