@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
@@ -36,9 +37,9 @@ func (r *registry) noteDraw(now time.Time, source, size int) {
 	s.draws = append(s.draws[max(len(s.draws)+1-drawsMax, 0):], draw{now, 1 - float64(size)/float64(listed)})
 	s.sampledFrom = time.Time{}
 	allMiss := 1.0
-	for n := len(s.draws) - 1; n >= 0; n-- {
-		if allMiss *= s.draws[n].miss; allMiss < sampleErrorMax {
-			s.draws, s.sampledFrom = s.draws[n:], s.draws[n].at
+	for n, d := range slices.Backward(s.draws) {
+		if allMiss *= d.miss; allMiss < sampleErrorMax {
+			s.draws, s.sampledFrom = s.draws[n:], d.at
 			return
 		}
 	}
