@@ -81,6 +81,14 @@ type Step struct {
 	Elapsed           time.Duration // from the start of the call until the result of the target
 	// Reason explains the result, for people. In CallEnded it is the error of the call, and empty if there was none.
 	Reason string
+
+	// Stage, Application and PID are those of the NodeVerdict in CallResult. A node has a result for each application that
+	// was asked.
+	Stage, Application string
+	PID                uint32
+	// Outcome and Problem are those of the Summary in CallEnded, and Incomplete is that of the Snapshot. They are empty if
+	// the caller gets no summary.
+	Outcome, Problem, Incomplete string
 }
 
 // callKey is the metadata key of the call ID. Applications do not get metadata whose names begin with "starling.".

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/api"
 )
 
 const (
@@ -23,8 +24,8 @@ const (
 	budgetTime  = 2500 * time.Millisecond
 	// callBytes limits the memory for all calls, also those that are in progress.
 	callBytes = 2 << 20
-	// resultSize is the memory for a result without its reason.
-	resultSize = 96
+	// resultSize is the memory for a result without its texts.
+	resultSize = 128
 )
 
 // Recorder keeps the most recent calls of the local applications while the page is open.
@@ -56,6 +57,8 @@ type call struct {
 	Targets   int      `json:"targets"`
 	Count     int      `json:"count,omitempty"` // the number of messages of a batch
 	Error     string   `json:"error,omitempty"`
+	Outcome   string   `json:"outcome,omitempty"` // of a call that has failed
+	Problem   string   `json:"problem,omitempty"` // why the outcome is not `all`
 	Failed    bool     `json:"failed,omitempty"`
 	Results   []result `json:"results,omitempty"`
 
@@ -65,9 +68,13 @@ type call struct {
 	encoded json.RawMessage // set when a browser needs it; the other fields are then no longer needed
 }
 
-// result is the result of one node. A verdict that is missing is `replied`, with `executed: yes`.
+// result is the result of one node, or of one of its workers. A verdict that is missing is `replied`,
+// with `executed: yes`.
 type result struct {
 	Name     string  `json:"name"`
+	Worker   string  `json:"worker,omitempty"` // the application's name
+	PID      uint32  `json:"pid,omitempty"`
+	Stage    string  `json:"stage,omitempty"`
 	Verdict  string  `json:"verdict,omitempty"`
 	Executed string  `json:"executed,omitempty"`
 	Millis   float64 `json:"ms"`
@@ -115,23 +122,40 @@ func (r *Recorder) Observe(s *rpc.Step) {
 	case rpc.CallStarted:
 		c.ID, c.Trace, c.Targets = strings.Clone(s.CallID()), strings.Clone(rpc.TraceID(s.Meta)), s.Targets
 	case rpc.CallResult:
-		one := result{Name: s.Name, Millis: millis(s.Elapsed), Reason: s.Reason}
+		one := result{Name: s.Name, Worker: s.Application, PID: s.PID, Millis: millis(s.Elapsed), Reason: s.Reason}
 		if one.Name == "" {
 			one.Name = s.Node.Short()
 		}
 		if s.Verdict != "replied" {
-			one.Verdict, one.Executed = s.Verdict, s.Executed
+			one.Verdict, one.Executed, one.Stage = s.Verdict, s.Executed, s.Stage
 			c.Failed = c.Failed || s.Verdict != "delivered" && s.Verdict != "abandoned"
 		}
 		c.Results = append(c.Results, one)
-		r.grow(c, resultSize+len(s.Reason))
+		r.grow(c, resultSize+len(s.Application)+len(s.Reason))
 	case rpc.CallEnded:
 		c.end, c.Error = time.Now(), s.Reason
 		c.Millis, c.Failed = millis(c.end.Sub(s.Start)), c.Failed || s.Reason != ""
 		c.Broadcast = c.Kind == "abcast" && c.ID == "" && s.Reason == "" // only CallStarted sets the ID
-		delete(r.running, s.Ref)
-		r.keep(c)
+		c.judge(s)
+		r.grow(c, len(c.Problem))
+		if r.running[s.Ref] != nil { // otherwise it has exceeded the memory limit
+			delete(r.running, s.Ref)
+			r.keep(c)
+		}
 	default:
+	}
+}
+
+// judge records the outcome of a call. A call can fail although all its results are good, for example if it has left
+// out an instance. The outcome `some` alone is not a failure, because the caller may have needed only some replies.
+func (c *call) judge(ended *rpc.Step) {
+	c.Failed = c.Failed || ended.Outcome == api.OutcomeUnknown || ended.Outcome == api.OutcomeNone
+	if !c.Failed {
+		return
+	}
+	c.Outcome, c.Problem = ended.Outcome, ended.Problem
+	if !strings.Contains(c.Problem, ended.Incomplete) {
+		c.Problem += "; " + ended.Incomplete
 	}
 }
 

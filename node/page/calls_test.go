@@ -2,6 +2,7 @@ package page
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -87,6 +88,28 @@ func TestEachMethodHasABudgetForItsFailures(t *testing.T) {
 			t.Errorf("the calls that are not listed are %+v, want %+v", r.skipped, want)
 		}
 	})
+}
+
+func TestACallWithGoodResultsCanHaveFailed(t *testing.T) {
+	const leftOut = "cart-2 was left out"
+	for _, c := range []struct {
+		name, verdict, outcome, problem, incomplete, want string
+	}{
+		{"a success", "replied", "all", "", "", ""},
+		{"enough replies", "abandoned", "some", "1 failed", "", ""},
+		{"one is left out", "replied", "unknown", "incomplete: " + leftOut, leftOut, "incomplete: " + leftOut},
+		{"another fails too", "down", "some", "1 failed", leftOut, "1 failed; " + leftOut},
+	} {
+		r := &Recorder{}
+		r.start()
+		r.Observe(&rpc.Step{Type: rpc.CallRequested, Ref: 1})
+		r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Verdict: c.verdict})
+		r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 1, Outcome: c.outcome, Problem: c.problem, Incomplete: c.incomplete})
+
+		if got := slices.Concat(r.ended[:]...)[0]; got.Problem != c.want || got.Failed != (c.want != "") {
+			t.Errorf("%s: the page shows %+v, want the problem %q", c.name, got, c.want)
+		}
+	}
 }
 
 func TestCallsHaveAMemoryLimit(t *testing.T) {

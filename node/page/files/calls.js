@@ -15,6 +15,12 @@ button.addEventListener('click', () => { showAll = !showAll; });
 
 const verdictOf = (r) => r.verdict ?? 'replied';
 
+// nameOf returns the node of a result, with its worker if the call has asked each one.
+function nameOf(r) {
+  const worker = [r.worker, r.pid && `pid ${r.pid}`].filter(Boolean).join(', ');
+  return worker ? `${r.name} (${worker})` : r.name;
+}
+
 // kind returns the color and pattern of a verdict.
 function kind(r) {
   switch (verdictOf(r)) {
@@ -43,7 +49,7 @@ export function updateCalls({ call, skipped, verdicts }) {
 // create creates the element of a call that has ended. It never changes.
 function create(c, verdicts) {
   const results = c.results ?? [];
-  results.forEach((r) => { r.order = sortable(r.name); });
+  results.forEach((r) => { r.order = sortable(nameOf(r)); });
   results.sort((a, b) => compare(a.order, b.order));
   const part = (name, ...children) => element('span', { class: name }, ...children);
   const open = element('button', { type: 'button', class: 'call' },
@@ -69,12 +75,14 @@ function outcome(c, results) {
     byVerdict.get(verdictOf(r)).push(r);
   }
   const describe = ([verdict, list]) => `${list.length} ${verdict}${kind(list[0]) === 'good' || verdict === 'abandoned' ? '' : ` (${names(list)})`}`;
-  return [...byVerdict].sort((a, b) => b[1].length - a[1].length).map(describe).join(', ') || 'no target';
+  const counts = [...byVerdict].sort((a, b) => b[1].length - a[1].length).map(describe).join(', ') || 'no target';
+  return c.outcome === 'unknown' ? `outcome unknown: ${counts}` : counts;
 }
 
 function names(results) {
-  const more = results.length - namesMax;
-  return `${results.slice(0, namesMax).map((r) => r.name).join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+  const nodes = [...new Set(results.map((r) => r.name))];
+  const more = nodes.length - namesMax;
+  return `${nodes.slice(0, namesMax).join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
 }
 
 // strip draws one bar for each node, in the order of their names, so that a node that often fails is a column in the list. If there are many
@@ -104,9 +112,10 @@ function details(c, results, verdicts) {
   const failed = new Set(sorted.filter((r) => kind(r) !== 'good').map(verdictOf));
   return element('div', { class: 'results' },
     element('p', { class: 'quiet' }, `${c.kind} ${c.id ?? ''}${c.count > 1 ? `, a batch of ${c.count} messages` : ''}${c.trace ? `, trace ${c.trace}` : ''}`),
+    c.problem ? explanation(`Outcome ${c.outcome}`, c.problem) : '',
     ...[...failed].filter((v) => verdicts[v]).map((v) => explanation(v, verdicts[v].join(' '))),
     list,
-    sorted.length > resultsMax ? element('p', { class: 'quiet' }, `${sorted.length - resultsMax} more nodes were faster.`) : '');
+    sorted.length > resultsMax ? element('p', { class: 'quiet' }, `${sorted.length - resultsMax} more results are not listed.`) : '');
 }
 
 function explanation(verdict, text) {
@@ -119,8 +128,8 @@ function result(r, slowest) {
   const bar = element('div', { class: `bar ${kind(r)}` });
   bar.style.width = `${(100 * r.ms) / slowest}%`;
   return element('li', {},
-    element('span', {}, r.name),
+    element('span', {}, nameOf(r)),
     element('span', { class: 'track', 'aria-hidden': 'true' }, bar),
-    element('span', {}, element('strong', { class: kind(r) === 'good' ? '' : kind(r) }, verdictOf(r)), `${r.ms ? ` ${duration(r.ms)}` : ''}${r.executed ? `, executed: ${r.executed}` : ''}`),
+    element('span', {}, element('strong', { class: kind(r) === 'good' ? '' : kind(r) }, verdictOf(r)), `${r.ms ? ` ${duration(r.ms)}` : ''}${r.executed ? `, executed: ${r.executed}` : ''}${r.stage ? `, stage: ${r.stage}` : ''}`),
     r.reason ? element('span', { class: 'reason' }, r.reason) : '');
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"testing"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
@@ -71,4 +72,47 @@ func TestFailedCallsStayInView(t *testing.T) {
 	}
 	b.wait(`/not listed, of which [1-9][\d,]* failed/.test(document.querySelector('#skipped').innerText)`)
 	b.picture("calls")
+}
+
+func TestACallThatLeavesOutAnInstanceIsNotASuccess(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 3})
+	w.Meet(w.Node(1), w.Node(3))
+	w.Node(3).Kill()
+	b.shows("#problems", "has the outcome unknown") // after a minute
+	b.shows("#headline", "The cluster has 1 problem")
+
+	multicall(t, w, localcluster.EchoMethod)
+
+	b.shows(".outcome", "outcome unknown: 2 replied")
+	b.wait(`document.querySelector('.outcome .bad') !== null`)
+	b.press(".call", "outcome unknown")
+	b.shows(".results", "node-3")
+	b.shows(".results", "starling forget")
+	b.picture("left-out")
+
+	mustRun(t, w, w.Node(1), "forget", "node-3")
+	b.shows("#headline", "The cluster is healthy: 2 members")
+}
+
+func TestEachWorkerHasItsResult(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 1})
+	for name, handler := range map[string]client.Handler{"good": clustertest.Echo, "broken": fail} {
+		worker, err := client.Dial(t.Context(), client.Options{Socket: w.Node(1).Socket(), Application: name})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = worker.Close() }) // the test has its results
+		if err := worker.Handle(t.Context(), "purge", handler); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	multicall(t, w, "purge", client.AllApplications())
+
+	b.shows(".outcome", "1 app_error (node-1)")
+	b.press(".call", "1 replied")
+	b.shows(".results li:first-child", fmt.Sprintf("node-1 (broken, pid %d)", os.Getpid()))
+	b.shows(".results li:first-child", "stage: finished")
+	b.shows(".results li:last-child", "node-1 (good, pid")
+	b.picture("workers")
 }
