@@ -11,8 +11,8 @@ import (
 
 // This file reports the instances that a call leaves out. They make its outcome `unknown`, unless they get results.
 
-// settleLeftOutLocked returns the instances that a call leaves out, when it has all other results. If a follow-up is due
-// for each of them, they get failed results instead, because `unknown` would make the caller retry in vain.
+// settleLeftOutLocked returns the instances that a call leaves out, when it has all other results. If a follow-up is
+// due for each, they get failed results instead, because `unknown` would make the caller retry in vain.
 func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 	now := time.Now()
 	leftOut := c.plan.LeftOut(now, s.Instances)

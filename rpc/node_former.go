@@ -25,8 +25,8 @@ const ForgetMethod = api.BuiltInPrefix + "forget"
 // formerFor is the default of forget_after. The overlay applies the same time to the members that it knows.
 const formerFor = 24 * time.Hour
 
-// recallFormer lets calls expect the members that the previous sidecar knew.
-func (s *Service) recallFormer() {
+// recallFormerLocked lets calls expect the members that the previous sidecar knew.
+func (s *Service) recallFormerLocked() {
 	var former []*protocol.Member
 	isFormer := map[string]bool{}
 	for _, f := range s.cfg.Former {
