@@ -1,6 +1,9 @@
 package dns
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // draws counts at most one sample per TTL, because a cache repeats a response for that long.
 type draws struct {
@@ -8,12 +11,13 @@ type draws struct {
 	lastAt time.Time
 }
 
-// count returns [discovery.Partial.Drawn] for the samples of one round, of which there must be one at least.
-func (d *draws) count(now time.Time, samples []found) int {
-	size := len(samples[0].cands)
+// count returns [discovery.Partial.Drawn] for the samples of one round.
+func (d *draws) count(now time.Time, samples []found) (size int) {
 	for _, f := range samples {
-		d.ttl = max(d.ttl, f.ttl, time.Second)
-		size = min(size, len(f.cands)) // an address can be under any of the names
+		if n := len(f.cands); n > 0 { // a name without records selects nothing
+			d.ttl = max(d.ttl, f.ttl, time.Second)
+			size = min(cmp.Or(size, n), n) // an address can be under any of the names
+		}
 	}
 	if now.Sub(d.lastAt) < d.ttl {
 		return 0
