@@ -105,7 +105,7 @@ func (t *Table) noteRetired(now time.Time, former []*protocol.Member) []*protoco
 // retire ends the instance of a member, unless a list still has it.
 func (t *Table) retire(m *protocol.Member) {
 	if i := t.instanceOf(m); !i.IsListed() {
-		i.isWithdrawn = true
+		i.isWithdrawn, i.isRetired = true, true
 		t.retired = append(t.retired, m)
 	}
 }
