@@ -20,9 +20,11 @@ import (
 //	open, close, hang       the port has a listener, it has none, or a look fails after 500ms
 //	serve METHOD…           applications serve only these methods from now on
 //	older, declare          a worker is older than the sidecar; a handler declares the methods for all workers
+//	list                    the workers list the methods for each of them
 //	join                    the sidecar joins its cluster now, and not at its start
 //	omit, stop              a complete list omits the instance; the node drains or stops
 //	call TIMEOUT [all]      a multicall to the method m arrives, for one worker or for all
+//	plain TIMEOUT           one without options arrives
 //	fail                    a request has found no application, or has lost it
 //	cancel NUMBER           the caller of a request waits no longer
 //	confirm                 another part of the sidecar has found the port open
@@ -62,6 +64,7 @@ type driver struct {
 	methods                                    []string
 	joinedAt                                   time.Time
 	isStopping, isOmitted, isOlder, isDeclared bool
+	isListed                                   bool
 }
 
 func (d *driver) HasMethods() bool                  { return len(d.methods) > 0 }
@@ -71,6 +74,7 @@ func (d *driver) IsOmitted() bool                   { return d.isOmitted }
 func (d *driver) JoinedAt() time.Time               { return d.joinedAt }
 func (d *driver) HasOlderWorker(method string) bool { return d.isOlder && d.Serves(method) }
 func (d *driver) IsDeclared(string) bool            { return d.isDeclared }
+func (d *driver) IsListed(string) bool              { return d.isListed }
 
 func (d *driver) do(verb string, words []string) {
 	switch verb {
@@ -83,6 +87,8 @@ func (d *driver) do(verb string, words []string) {
 		d.isOlder = true
 	case "declare":
 		d.isDeclared = true
+	case "list":
+		d.isListed = true
 	case "join":
 		d.joinedAt = d.now
 	case "omit":
@@ -91,7 +97,9 @@ func (d *driver) do(verb string, words []string) {
 		d.isStopping = true
 		d.follow(d.m.Step(d.now))
 	case "call":
-		d.call(d.duration(words[0]), len(words) > 1)
+		d.call(d.duration(words[0]), Request{IsForAll: len(words) > 1})
+	case "plain":
+		d.call(d.duration(words[0]), Request{IsForWorkers: true, IgnoresPort: true, AwaitsStart: true})
 	case "fail":
 		d.fail()
 	case "cancel":
@@ -112,8 +120,8 @@ func (d *driver) nextID(timeout time.Duration) protocol.CallID {
 	return protocol.CallID{Seq: uint64(len(d.deadlines))}
 }
 
-func (d *driver) call(timeout time.Duration, isForAll bool) {
-	r := Request{ID: d.nextID(timeout), Method: "m", IsForAll: isForAll, Budget: timeout}
+func (d *driver) call(timeout time.Duration, r Request) {
+	r.ID, r.Method, r.Budget = d.nextID(timeout), "m", timeout
 	if !d.m.Holds(d.now, r) {
 		d.print("#%d is not held", r.ID.Seq)
 		return

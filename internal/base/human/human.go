@@ -80,7 +80,7 @@ func Ago(t *timestamppb.Timestamp) string {
 	return Since(t) + " ago"
 }
 
-var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
+var plainWord = regexp.MustCompile(`^[\w@%+:,./-][\w@%+=:,./-]*$`)
 
 // ShellWord returns text as one word of a shell.
 func ShellWord(text string) string {
