@@ -41,13 +41,12 @@ func TestAReplyThatCannotBeDecodedNamesItsNodeAndFailsTheCheck(t *testing.T) {
 
 		replies, results, err := client.MulticallJSON[int](t.Context(), app.Client, "m", 7)
 
-		succeeds(t, err)
 		if want := []client.Reply[int]{{Node: "node-1", Value: 7}}; !slices.Equal(replies, want) {
 			t.Errorf("got %v, want %v", replies, want)
 		}
 		const want = "1 of 2 replied; node-2: result_lost (cannot decode"
-		if err := results.Err(); err == nil || !strings.HasPrefix(err.Error(), want) {
-			t.Errorf("the check returns %v, want %s", err, want)
+		if err == nil || !strings.HasPrefix(err.Error(), want) || len(results.Failed()) != 1 {
+			t.Errorf("got %v and %v, want one failed result and the error %s", results, err, want)
 		}
 	})
 }
