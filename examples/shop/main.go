@@ -5,8 +5,8 @@
 //	GET /users                the number of users of all instances
 //	GET /config               the loaded contents of the file $CONFIG (default config.json)
 //
-// It listens on $ADDRESS (default :8080). The file looks like {"version": "v1", "discount": 5}. Give each sidecar
-// `recover: {config.reload: config.reload}`, and outside Kubernetes also `application: {port: 8080}`.
+// It listens on $ADDRESS (default :8080). The file looks like {"version": "v1", "discount": 5}. Outside Kubernetes,
+// give each sidecar `application: {port: 8080}`.
 package main
 
 import (
@@ -66,11 +66,11 @@ func run(stopping context.Context, log *slog.Logger) (err error) {
 		return err
 	}
 	online := &users{client: c, log: log}
-	all := client.HandlerOptions{AllApplications: true} // each process has its own users and configuration
-	if err := c.HandleWith(ctx, "users.count", all, client.JSONHandler(online.count)); err != nil {
+	if err := c.Handle(ctx, "users.count", client.JSONHandler(online.count)); err != nil {
 		return err
 	}
-	if err := c.HandleWith(ctx, "config.reload", all, client.JSONHandler(config.reload)); err != nil {
+	recovered := client.HandlerOptions{Recover: "config.reload"} // a process that has missed a reload gets another one
+	if err := c.HandleWith(ctx, "config.reload", recovered, client.JSONHandler(config.reload)); err != nil {
 		return err
 	}
 

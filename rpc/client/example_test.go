@@ -317,12 +317,12 @@ func printStock(ctx context.Context, c *client.Client, stock map[string]int) err
 	if err := c.Handle(ctx, "stock", client.JSONHandler(count)); err != nil {
 		return err
 	}
-	replies, results, err := client.MulticallJSON[int](ctx, c, "stock", "apple", client.Require(client.RequireServing))
+	replies, _, err := client.MulticallJSON[int](ctx, c, "stock", "apple", client.Require(client.RequireServing))
 	if err != nil {
-		return err
+		return err // also if a node or a worker has failed
 	}
 	for _, reply := range replies {
 		fmt.Println(reply.Node, reply.Value)
 	}
-	return results.Err()
+	return nil
 }

@@ -71,11 +71,16 @@ func TestAWithdrawnMessageTakesItsMetadataAlong(t *testing.T) {
 	}
 }
 
-func TestAnAbcastForAllApplicationsSharesNoBatchWithOthers(t *testing.T) {
-	var one, all address
-	collect(t.Context(), callTimeout, callTimeoutMax, nil).address(&message{method: "m"}, &one)
-	collect(t.Context(), callTimeout, callTimeoutMax, []CallOption{AllApplications()}).address(&message{method: "m"}, &all)
-	if waitingPacket(&one, 100).add(&all, nil) != nil || waitingPacket(&all, 100).add(&all, nil) == nil {
-		t.Error("it must join only a batch with the same option")
+func TestAnAbcastSharesNoBatchWithThoseForOtherWorkers(t *testing.T) {
+	var addresses [3]address
+	for i, options := range [][]CallOption{nil, {OneApplication()}, {AllApplications()}} {
+		collect(t.Context(), callTimeout, callTimeoutMax, options).address(&message{method: "m"}, &addresses[i])
+	}
+	for i := range addresses {
+		for k := range addresses {
+			if joins := waitingPacket(&addresses[i], 100).add(&addresses[k], nil) != nil; joins != (i == k) {
+				t.Errorf("option %d joins the batch of option %d: %v, want that only for the same one", k, i, joins)
+			}
+		}
 	}
 }

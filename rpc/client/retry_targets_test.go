@@ -8,6 +8,8 @@ func TestARetrySkipsEachNameThatHasRunTheCallOrWill(t *testing.T) {
 			{Name: "open", NodeID: "1", Executed: No},
 			{Name: "restarted", NodeID: "2", Executed: No},
 			{Name: "kept", NodeID: "3", Executed: No, FollowUp: "repetition"},
+			{Name: "workers", NodeID: "5", Executed: No, PID: 1},
+			{Name: "workers", NodeID: "5", Executed: Yes, PID: 2, Verdict: Replied},
 		},
 		Extra: []NodeVerdict{{Name: "restarted", NodeID: "4", Executed: Yes}},
 	}

@@ -57,7 +57,10 @@ final class Server implements Runnable {
       }
       var hello = Hello.newBuilder().setApplication(application).setRequests(REQUESTS).setMessageMax(64 << 20);
       send(ClientFrame.newBuilder().setHello(hello));
-      send(ClientFrame.newBuilder().setRegister(Register.newBuilder().setId(1).addAllMethods(handlers.keySet())));
+      var register = Register.newBuilder().setId(1).addAllMethods(handlers.keySet());
+      // A multicall then reaches every process of this node. Leave out a job that must run once per node.
+      register.addAllForEachWorker(handlers.keySet());
+      send(ClientFrame.newBuilder().setRegister(register));
       closed.await();
     }
 
