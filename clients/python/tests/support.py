@@ -12,8 +12,11 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
+
+from starlingmesh import Results
 
 PATIENCE = 60
 """Only a hang takes longer."""
@@ -28,6 +31,11 @@ PATCHES = {
 def variants(*values: str) -> list[object]:
     """Return parameters of a test that CI has no time for."""
     return [pytest.param(value, marks=pytest.mark.variant) for value in values]
+
+
+def replies(results: Results) -> list[Any]:
+    """Return the replies of a call that may have failed on some nodes."""
+    return [result.value for result in results if result.ok]
 
 
 def until(condition: Callable[[], object]) -> None:

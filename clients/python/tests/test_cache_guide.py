@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import PATIENCE, Program, until
+from support import PATIENCE, Program, replies, until
 from test_production import NODES, WORKERS, free_addresses
 
 from starlingmesh import App
@@ -219,10 +219,10 @@ threading.Thread(target=lambda: (input(), purge("pear")), daemon=True).start()
     try:
         with App(socket=cluster.sockets["node-2"]) as app:
             app.subscribe("price.changed", on_gap=None)(lambda event: purged.append(event.value))
-            until(lambda: app.multicall("shop.price", "apple").values == [10])
+            until(lambda: replies(app.multicall("shop.price", "apple")) == [10])
             Path("prices/apple").write_text("11")
             app.publish("price.changed", "apple", confirm="handler", timeout=PATIENCE).check()
-            assert app.multicall("shop.price", "apple", timeout=PATIENCE).values == [11]
+            assert replies(app.multicall("shop.price", "apple", timeout=PATIENCE)) == [11]
 
             cluster.kill("node-1")
             Path("prices/apple").write_text("12")
@@ -232,8 +232,8 @@ threading.Thread(target=lambda: (input(), purge("pear")), daemon=True).start()
             cluster.start("node-1")
 
             until(lambda: "pear" in purged)
-            until(lambda: app.multicall("shop.price", "apple").values == [12])
-            assert app.multicall("discount", timeout=PATIENCE).values == [6]
+            until(lambda: replies(app.multicall("shop.price", "apple")) == [12])
+            assert replies(app.multicall("discount", timeout=PATIENCE)) == [6]
         server.process.terminate()
         assert server.wait() == 0, server.output
     finally:

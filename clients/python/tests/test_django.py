@@ -52,7 +52,7 @@ def project(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def replies(app: App, server: Program) -> list[object]:
     assert server.process.poll() is None, server.output
-    return app.multicall("mysite.pid", applications="all", timeout=PATIENCE).values
+    return [result.value for result in app.multicall("mysite.pid", timeout=PATIENCE) if result.ok]
 
 
 @pytest.mark.parametrize("command", [*COMMON, *variants(*PARENTS, *SINGLES)])
@@ -94,7 +94,7 @@ def test_a_command_calls_at_once_and_serves_only_if_it_asks(programs: Programs) 
 
         events = queue.Queue()
         mesh.subscribe("t", on_gap=lambda: events.put("gap"))(lambda event: events.put(event.value))
-        processes = mesh.multicall("mysite.pid", applications="all").values
+        processes = [result.value for result in mesh.multicall("mysite.pid") if result.ok]
         print(processes, mesh.publish("t", confirm="handler")[0].verdict, mesh.node.name)
         if not os.fork():  # the parent serves nothing yet, so this causes no warning
             os._exit(0)

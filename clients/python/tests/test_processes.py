@@ -54,14 +54,14 @@ def test_after_a_fork_apps_mirrors_and_roles_work_or_raise(programs: Programs, f
 
 
 @pytest.mark.parametrize(
-    ("applications", "is_started", "warnings"), [("all", True, 1), ("all", False, 0), ("one", True, 0)]
+    ("applications", "is_started", "warnings"), [(None, True, 1), ("all", True, 1), ("all", False, 0), ("one", True, 0)]
 )
 def test_a_fork_after_the_start_warns_once_of_a_handler_for_all_workers(
-    programs: Programs, applications: str, is_started: bool, warnings: int
+    programs: Programs, applications: str | None, is_started: bool, warnings: int
 ) -> None:
     program = programs.code(f"""
         app = starlingmesh.App()
-        app.handle("cache.delete", applications="{applications}")(lambda request: None)
+        app.handle("cache.delete", applications={applications!r})(lambda request: None)
         if {is_started}:
             app.start()
         for _ in range(3):
@@ -144,7 +144,8 @@ def test_mesh_works_with_the_pure_python_protobuf(programs: Programs, monkeypatc
             app.subscribe("t", on_gap=lambda: None)(lambda event: None)
             app.bucket("b").put("k", 2)
             with app.lead("role"):
-                print([member.self for member in app.members()], app.multicall("m").values, app.owns("k", method="m"))
+                values = app.multicall("m", serving="m").values
+                print([member.self for member in app.members()], values, app.owns("k", method="m"))
                 print(app.publish("t", confirm="handler")[0].ok, app.bucket("b").mirror().value("k"))
     """)
     assert (program.wait(), program.output) == (0, "[True, False] [1] True\nTrue 2\n")

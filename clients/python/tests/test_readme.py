@@ -15,7 +15,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from support import PATIENCE, Program, Programs, until, variants
+from support import PATIENCE, Program, Programs, replies, until, variants
 
 from starlingmesh import App
 from starlingmesh.testing import Sidecars
@@ -83,7 +83,7 @@ def get(server: Program, directory: Path, page: str = "/") -> str:
 def await_workers(server: Program, app: App, method: str, count: int) -> None:
     def serving() -> bool:
         assert server.process.poll() is None, server.output
-        return len(app.multicall(method, applications="all").values) == count
+        return len(replies(app.multicall(method, applications="all"))) == count
 
     with app:
         until(serving)

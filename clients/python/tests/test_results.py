@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from starlingmesh import Error
 from starlingmesh._calls import _not_executed, multicall
 from starlingmesh._read import read_results
 from starlingmesh._schema import message
@@ -62,3 +63,28 @@ def test_a_retry_excuses_no_node_that_the_caller_has_named() -> None:
     plan.send(message("CallDone")(multicall={"verdicts": [lost]}))
 
     assert not next(plan).message.excuse_dropped
+
+
+@pytest.mark.parametrize(("options", "expected"), [({}, ""), ({"sample": 1}, "one"), ({"min_replies": 1}, "one")])
+def test_a_retry_asks_as_many_workers_as_the_first_attempt(options: dict[str, int], expected: str) -> None:
+    late = {"name": "late", "node_id": "1", "verdict": "no_handler", "executed": "no"}
+    plan: Any = multicall("m", retry="if_not_executed", timeout=600, **options)
+    assert not next(plan).message.targets.applications
+
+    plan.send(message("CallDone")(multicall={"verdicts": [late]}))
+
+    assert next(plan).message.targets.applications == expected
+
+
+def test_only_values_raises_for_a_failed_worker() -> None:
+    worker = {"name": "shop-1", "application": "web"}
+    verdicts = [
+        worker | {"pid": 7, "verdict": "replied"},
+        worker | {"pid": 8, "verdict": "timed_out", "reason": "late"},
+    ]
+    results = read_results(message("MulticallResponse")(verdicts=verdicts))
+
+    with pytest.raises(Error, match=r"1 of 2 replied; shop-1 \(worker 8\): timed_out \(late\) \(CALL_FAILED\)"):
+        _ = results.values
+    assert [result.ok for result in results] == [True, False]
+    assert "application='web', pid=8" in str(results)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from support import PATIENCE, Programs, until
+from support import PATIENCE, Programs, replies, until
 from test_django import PROJECT
 from test_readme import FILES, FRAMEWORKS, get
 
@@ -97,7 +97,7 @@ class Load:
         self.sent.add(number)
 
     def workers(self) -> set[int]:
-        return set(self._app.multicall("job", "pid", applications="all", timeout=PATIENCE).values) - {os.getpid()}
+        return set(replies(self._app.multicall("job", "pid", timeout=PATIENCE))) - {os.getpid()}
 
     def noted(self, word: str) -> set[int]:
         return {int(line.split()[1]) for line in self._file.read_text().splitlines() if line.startswith(word)}

@@ -33,7 +33,7 @@ def _maps_to(*types: type) -> Callable[[object], bool]:
 _TYPES = {
     name: (wanted, fits)
     for names, wanted, fits in (
-        ("method topic node key group serving zone workload bucket prefix policy", "a str", _is(str)),
+        ("method topic node key group serving zone workload bucket prefix policy recover", "a str", _is(str)),
         ("confirm", '"node" or "handler"', _is(str)),
         ("require", '"members", "serving" or "all"', _is(str)),
         ("applications", '"one" or "all"', _is(str)),

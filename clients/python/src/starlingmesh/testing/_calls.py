@@ -48,20 +48,17 @@ class Calls(Application):
     ) -> list[dict[str, Any]]:
         """The results of the members that are still running after min_replies are `abandoned`."""
         timeout = seconds(r.timeout)
-        running = {
-            asyncio.create_task(self.node.run(m, r, timeout, app)): m
-            for m in members
-            for app in self.node.serving(m, r)
-        }
+        running = {asyncio.create_task(self.node.run_on_workers(m, r, timeout)): m for m in members}
         verdicts, replied = [], 0
         try:
             while running and not 0 < r.min_replies <= replied:
                 done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
                     running.pop(task)
-                    verdicts.append(task.result())
-                    replied += task.result()["verdict"] == "replied"
-                    each(task.result())
+                    replied += any(v["verdict"] == "replied" for v in task.result())
+                    for verdict in task.result():
+                        verdicts.append(verdict)
+                        each(verdict)
         finally:
             for task in running:
                 task.cancel()
@@ -84,8 +81,8 @@ class Calls(Application):
 
     async def _do_abcast(self, r: Any, _: int) -> dict[str, Any]:
         timeout = seconds(r.timeout) if r.confirm == "handler" else None
-        receivers = [(m, app) for m in self.node.targets(r.targets) for app in self.node.serving(m, r)]
-        verdicts = await asyncio.gather(*(self.node.run(m, r, timeout, app) for m, app in receivers))
+        by_node = await asyncio.gather(*(self.node.run_on_workers(m, r, timeout) for m in self.node.targets(r.targets)))
+        verdicts = [verdict for of_node in by_node for verdict in of_node]
         for verdict in verdicts:
             if verdict["verdict"] == "replied":
                 verdict.update(verdict="delivered", payload=None)

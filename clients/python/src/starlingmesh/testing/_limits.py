@@ -15,6 +15,7 @@ CALLS_MAX = 512
 NAMES_MAX = 1024
 METADATA_MAX = 32
 TAGS_MAX = 64
+RECOVERIES_MAX = 16
 TIMEOUT_MAX = 600
 AWAIT_MAX = 3600
 
@@ -34,6 +35,12 @@ def check_registration(r: Any) -> None:
     for name in r.methods:
         if name.startswith("starling."):
             raise Error("BAD_REQUEST", f"methods: {name!r} is reserved for built-in methods")
+    for name in r.recover.values():
+        check_name("recover", name)
+        if name.startswith("starling."):
+            raise Error("BAD_REQUEST", f"recover: {name!r} is reserved for built-in methods")
+    if len(r.recover) > RECOVERIES_MAX:
+        raise Error("BAD_REQUEST", f"recover: {len(r.recover)} methods have one; the maximum is {RECOVERIES_MAX}")
     _check_pairs("tags", r.tags, TAGS_MAX)
 
 
@@ -50,7 +57,7 @@ def check_call(kind: str, r: Any) -> None:
         _check_choice("targets.require", r.targets.require, "members", "serving", "all")
         if kind == "abcast":
             _check_choice("confirm", r.confirm, "none", "node", "handler")
-        else:
+        if not getattr(r, "topic", ""):
             _check_choice("targets.applications", r.targets.applications, "one", "all")
     most = AWAIT_MAX if kind == "await_peers" else TIMEOUT_MAX
     if getattr(r, "timeout", "") and seconds(r.timeout) > most:
