@@ -237,7 +237,10 @@ test('a call is repeated until a handler exists, but only on nodes where it did 
   const results = app.multicall('m', 1, { retry: 'if_not_executed', timeout: PATIENCE });
   await until(() => runs);
   await other.start();
-  assert.deepEqual((await results).replies, ['second']);
+  assert.deepEqual(
+    (await results).flatMap(r => (r.ok ? r.value : [])),
+    ['second'],
+  );
   assert.equal(runs, 1);
 });
 
@@ -263,12 +266,12 @@ test('all applications of a node can be called, and publish tags', async () => {
   await second.start();
   await using app = on(cluster, 'node-1');
   await app.start();
-  const options = { serving: 'm', applications: 'all' } as const;
+  const options = { serving: 'm' };
   await until(async () => (await app.members({ serving: 'm', tags })).length);
   const results = await app.multicall('m', 0, options);
   assert.deepEqual(results.replies.sort(), [1, 2]);
   assert.equal(results[0]?.application, 'test');
-  assert.equal((await app.multicall('m', 0, { serving: 'm' })).length, 1);
+  assert.equal((await app.multicall('m', 0, { serving: 'm', applications: 'one' })).length, 1);
   assert.deepEqual(
     (await app.members({ tags })).map(m => [m.name, m.tags]),
     [['node-2', tags]],

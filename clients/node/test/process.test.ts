@@ -88,7 +88,7 @@ test('workers of the module cluster exit when they are disconnected or terminate
     } else {
       const workers = [cluster.fork(), cluster.fork()];
       await app.start();
-      while ((await app.multicall('id', 0, { applications: 'all' })).replies.length < 2) await new Promise(r => setTimeout(r, 20));
+      while ((await app.multicall('id', 0)).filter(r => r.ok).length < 2) await new Promise(r => setTimeout(r, 20));
       workers[0].disconnect();
       workers[1].process.kill('SIGTERM');
       console.log(JSON.stringify(await Promise.all(workers.map(worker => once(worker, 'exit')))));

@@ -11,9 +11,10 @@ const NAME_MAX = 254;
 const NAMES_MAX = 1024;
 const METADATA_MAX = 32;
 const TAGS_MAX = 64;
+const RECOVERIES_MAX = 16;
 
 /** Throws the error with which a sidecar refuses a registration. */
-export function checkRegistration({ methods, groups, tags }: Register): void {
+export function checkRegistration({ methods, groups, tags, recover }: Register): void {
   for (const [field, names] of Object.entries({ methods, groups })) {
     if (names.length > NAMES_MAX) {
       throw new StarlingError(
@@ -25,6 +26,14 @@ export function checkRegistration({ methods, groups, tags }: Register): void {
   }
   const reserved = methods.find(name => name.startsWith('starling.'));
   if (reserved) refuse(`methods: "${reserved}" is reserved for built-in methods`);
+  const recoveries = Object.values(recover);
+  for (const name of recoveries) {
+    checkName('recover', name);
+    if (name.startsWith('starling.')) refuse(`recover: "${name}" is reserved for built-in methods`);
+  }
+  if (recoveries.length > RECOVERIES_MAX) {
+    refuse(`recover: ${recoveries.length} methods have one; the maximum is ${RECOVERIES_MAX}`);
+  }
   checkPairs('tags', tags, TAGS_MAX);
 }
 
@@ -46,7 +55,8 @@ export function checkCall({ case: kind, value: request }: StartCall['what']): vo
   if (kind === 'abcast' || kind === 'multicall' || kind === 'multicallStream') {
     checkChoice('targets.require', request.targets?.require, ['members', 'serving', 'all']);
     if (kind === 'abcast') checkChoice('confirm', request.confirm, ['none', 'node', 'handler']);
-    else checkChoice('targets.applications', request.targets?.applications, ['one', 'all']);
+    const isTopic = 'topic' in request && request.topic;
+    if (!isTopic) checkChoice('targets.applications', request.targets?.applications, ['one', 'all']);
   }
   if ('timeout' in request) {
     const most = 'metadata' in request ? 600_000 : 3_600_000;

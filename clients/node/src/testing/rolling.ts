@@ -42,10 +42,8 @@ export async function roll(
       after(Number.parseInt(request.timeout, 10), () => ended.abort()),
       onAbort(signal, () => ended.abort()),
     ];
-    const running = members
-      .flatMap(m => node.serving(m, request))
-      .map(([m, app]) => node.run(m, request, ended.signal, app));
-    for (const verdict of await Promise.all(running)) add(verdict);
+    const running = members.map(m => node.runOnWorkers(m, request, ended.signal));
+    for (const verdict of (await Promise.all(running)).flat()) add(verdict);
     for (const stop of stops) stop();
   }
   return verdicts;
