@@ -77,6 +77,13 @@ func (d *driver) call(ctx context.Context, c *command) (object, error) {
 		return nil, d.client.Cast(ctx, c.Node, c.Method, payload, c.options()...)
 	case "multicall":
 		return results(d.client.Multicall(ctx, c.Method, payload, c.options()...))
+	case "total":
+		replies, _, err := client.MulticallJSON[int](ctx, d.client, c.Method, nil, c.options()...)
+		sum := 0
+		for _, reply := range replies {
+			sum += reply.Value
+		}
+		return object{"sum": sum}, err
 	case "multicall_stream":
 		found := []object{}
 		for v, err := range d.client.MulticallStream(ctx, c.Method, payload, c.options()...) {
@@ -156,6 +163,7 @@ func (c *command) options() []client.CallOption {
 	add(c.NoWait, client.NoWait)
 	add(c.IncludeGone, client.IncludeGone)
 	add(c.Applications == "all", client.AllApplications)
+	add(c.Applications == "one", client.OneApplication)
 	add(c.Retry == "if_not_executed", client.RetryIfNotExecuted)
 	add(c.Confirm == "node", client.ConfirmNode)
 	add(c.Confirm == "handler", client.ConfirmHandler)

@@ -64,6 +64,7 @@ type command struct {
 	ExcludeSelf bool `json:"exclude_self"`
 
 	Applications string
+	Recover      string
 
 	behavior
 }
@@ -176,16 +177,11 @@ func (d *driver) serve(ctx context.Context, c *command) error {
 	if c.Topic != "" {
 		return d.subscribe(context.WithoutCancel(ctx), c)
 	}
-	handle := d.client.Handle
-	if c.Ordered {
-		handle = d.client.HandleOrdered
+	options := client.HandlerOptions{
+		Ordered: c.Ordered, Recover: c.Recover,
+		AllApplications: c.Applications == "all", OneApplication: c.Applications == "one",
 	}
-	if c.Applications == "all" {
-		handle = func(ctx context.Context, method string, h client.Handler) error {
-			return d.client.HandleWith(ctx, method, client.HandlerOptions{Ordered: c.Ordered, AllApplications: true}, h)
-		}
-	}
-	if err := handle(ctx, c.Method, d.handler(c)); err != nil || c.Group == "" {
+	if err := d.client.HandleWith(ctx, c.Method, options, d.handler(c)); err != nil || c.Group == "" {
 		return err
 	}
 	return d.client.JoinGroup(ctx, c.Group)

@@ -30,7 +30,9 @@ type driver struct {
 
 func main() {
 	d := &driver{api: newAPI(os.Getenv("STARLING_SOCKET")), open: map[float64]context.CancelFunc{}}
-	d.server = &server{api: d.api, show: d.show, methods: object{}, topics: object{}, groups: object{}}
+	d.server = &server{
+		api: d.api, show: d.show, methods: object{}, topics: object{}, groups: object{}, recoveries: object{},
+	}
 	d.state = &state{api: d.api, show: d.show, entries: map[string]object{}}
 	go d.state.keepEntries(context.Background())
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
@@ -91,8 +93,14 @@ func (d *driver) do(ctx context.Context, c object) (object, error) {
 	switch text("do") {
 	case "handle":
 		d.server.methods[text("method")] = c
-		if text("applications") == "all" {
+		switch text("applications") {
+		case "all":
 			d.server.declared = append(d.server.declared, text("method"))
+		case "one":
+			d.server.jobs = append(d.server.jobs, text("method"))
+		}
+		if recovery := text("recover"); recovery != "" {
+			d.server.recoveries[text("method")] = recovery
 		}
 		if group := text("group"); group != "" {
 			d.server.groups[group] = true

@@ -18,6 +18,8 @@ type server struct {
 	methods, topics, groups object // the values of methods are the `handle` commands
 	tags                    any
 	declared                []string // the methods for all applications
+	jobs                    []string // the methods for one application
+	recoveries              object   // by method
 
 	mu    sync.Mutex // guards lease, also while a new one is requested
 	lease string
@@ -52,6 +54,7 @@ func (s *server) register(ctx context.Context) (object, error) {
 		response, err := s.api.post(ctx, "RpcService/Poll", object{
 			"methods": slices.Collect(maps.Keys(s.methods)), "topics": slices.Collect(maps.Keys(s.topics)), "groups": slices.Collect(maps.Keys(s.groups)),
 			"tags": s.tags, "wait": "1ms", "keep": leaseKeep.String(), "for_all_applications": s.declared,
+			"for_one_application": s.jobs, "recover": s.recoveries,
 		})
 		s.lease, _ = response["lease"].(string)
 		s.mu.Unlock()

@@ -14,9 +14,9 @@ const released = new Promise(resolve => (release = resolve));
 
 /** The commands. Those with a value receive it as their second argument. */
 const commands = {
-  handle({ method, group, ordered, applications, ...behavior }) {
+  handle({ method, group, ordered, applications, recover, ...behavior }) {
     const handler = request => (behavior.reuse ? reuse(request.value) : handle(request, behavior));
-    return serve(() => app.handle(method, handler, { group, ordered, applications }));
+    return serve(() => app.handle(method, handler, { group, ordered, applications, recover }));
   },
   subscribe({ topic, gate, error }) {
     const received = async event => {
@@ -43,6 +43,10 @@ const commands = {
   release,
   call: async ({ method, ...options }, value) => result(await app.call(method, value, options)),
   multicall: async ({ method, ...options }, value) => results(await app.multicall(method, value, options)),
+  async total({ method, ...options }) {
+    const { replies } = await app.multicall(method, undefined, options);
+    return { sum: replies.reduce((sum, reply) => sum + reply, 0) };
+  },
   async multicall_stream({ method, ...options }, value) {
     const found = [];
     for await (const r of app.multicallStream(method, value, options)) {

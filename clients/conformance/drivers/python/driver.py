@@ -76,11 +76,10 @@ class Driver:
         else:
             self.served.append(register)
 
-    async def handle(
-        self, method: str, group: str = "", ordered: bool = False, applications: str = "one", **behavior: Any
-    ) -> None:
+    async def handle(self, method: str, **behavior: Any) -> None:
+        options = {name: behavior[name] for name in ("group", "ordered", "applications", "recover") if name in behavior}
         handler = (handle_async if ASYNCIO else handle)(method, behavior)
-        self.serve(lambda app: app.handle(method, group=group, ordered=ordered, applications=applications)(handler))
+        self.serve(lambda app: app.handle(method, **options)(handler))
 
     async def subscribe(self, topic: str, gate: bool = False, **behavior: Any) -> None:
         def received(event: starlingmesh.Event) -> object:
@@ -117,6 +116,9 @@ class Driver:
 
     async def multicall(self, method: str, value: object, **options: Any) -> Any:
         return results(await self.app.multicall(method, value, **options))
+
+    async def total(self, method: str, **options: Any) -> Any:
+        return {"sum": sum((await self.app.multicall(method, **options)).values)}
 
     async def multicall_stream(self, method: str, value: object, **options: Any) -> Any:
         found = []
