@@ -1,0 +1,164 @@
+package scenarios
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/client"
+)
+
+var (
+	asJob        = client.HandlerOptions{OneApplication: true}
+	withRecovery = client.HandlerOptions{Recover: "clear"}
+	withoutYAML  = nodetest.Options{Nodes: 2, NoApps: true}
+)
+
+// startWorkers starts workers on node-2, one for each set of options, and waits until they have settled.
+func startWorkers(w world, options ...client.HandlerOptions) (workers []*cacheWorker) {
+	w.Sleep(time.Second)
+	for _, o := range options {
+		workers = append(workers, startWorkerOf(w, time.Now(), o))
+	}
+	w.Sleep(restart.Arrival + time.Minute)
+	return workers
+}
+
+func deletions(workers []*cacheWorker) (sum int64) {
+	for _, c := range workers {
+		sum += c.deleted.Load()
+	}
+	return sum
+}
+
+func TestHowManyWorkersARequestReaches(t *testing.T) {
+	var plain client.HandlerOptions
+	commands := []struct {
+		line        string
+		plain, jobs int64
+	}{
+		{"multicall delete --node node-2", 3, 1},
+		{"multicall delete --node node-2 --batch 1", 3, 1},
+		{"multicall delete --node node-2 --require serving", 3, 1},
+		{"multicall delete --node node-2 --applications all", 3, 3},
+		{"multicall delete --node node-2 --applications one", 1, 1},
+		{"multicall delete --node node-2 --min-replies 1", 1, 1},
+		{"multicall delete --serving delete --sample 1", 1, 1},
+		{"abcast delete", 3, 1},
+		{"abcast delete --node node-2 --confirm node", 3, 1},
+		{"abcast delete --node node-2 --confirm handler", 3, 1},
+		{"abcast delete --applications one", 1, 1},
+		{"call node-2 delete", 1, 1},
+		{"cast node-2 delete", 1, 1},
+	}
+	for _, third := range []client.HandlerOptions{plain, asJob} { // one job among the workers is enough
+		inCluster(t, withoutYAML, func(t *testing.T, w world) {
+			workers := startWorkers(w, plain, plain, third)
+			for _, c := range commands {
+				want, before := c.plain, deletions(workers)
+				if third.OneApplication {
+					want = c.jobs
+				}
+				w.must(w.Node(1), c.line)
+				w.Sleep(spread)
+				if got := deletions(workers) - before; got != want {
+					t.Errorf("%s ran %d times with %+v, want %d", c.line, got, third, want)
+				}
+			}
+		})
+	}
+}
+
+func TestExpectCountsNodes(t *testing.T) {
+	inCluster(t, withoutYAML, func(t *testing.T, w world) {
+		startWorkers(w, client.HandlerOptions{}, client.HandlerOptions{}, client.HandlerOptions{})
+		for _, command := range []string{
+			"multicall delete", "multicall delete --stream", "multicall delete --retry if-not-executed",
+			"multicall delete --applications all", "abcast delete --confirm handler",
+		} {
+			w.must(w.Node(1), command+" --serving delete --expect 1")
+			said, code := w.run(w.Node(1), command+" --serving delete --expect 2")
+			if code != 3 {
+				t.Errorf("%s exits with %d, want 3", command, code)
+			}
+			wantWords(t, command, said, "1 of 2 expected nodes replied")
+		}
+	})
+}
+
+func TestAFailedWorkerIsNamedAndItsNodeIsNotCalledAgain(t *testing.T) {
+	inCluster(t, withoutYAML, func(t *testing.T, w world) {
+		healthy := startWorkers(w, client.HandlerOptions{})
+		w.Node(2).Connect(client.Options{}).Serve("delete", func(context.Context, *client.Request) (client.Payload, error) {
+			return client.Payload{}, errors.New("the disk is full")
+		})
+		w.Sleep(spread)
+
+		said, code := w.run(w.Node(1), "multicall delete --node node-2 --retry if-not-executed")
+
+		if code != 3 {
+			t.Errorf("the exit code is %d, want 3", code)
+		}
+		wantWords(t, "the table", said, fmt.Sprintf("(worker %d) error: the disk is full", os.Getpid()), "1 of 2 replied")
+		wantWorkers(t, "1 deleted, 0 cleared", healthy...)
+		said, _ = w.run(w.Node(1), "multicall delete --node node-2 -o json")
+		wantWords(t, "the summary", said, "1 of 2 workers did not succeed")
+	})
+}
+
+func TestAHandlerNamesItsRecovery(t *testing.T) {
+	inCluster(t, withoutYAML, func(t *testing.T, w world) {
+		began := time.Now()
+		workers := startWorkers(w, withRecovery, withRecovery)
+
+		w.Node(2).Kill()
+		said, _ := w.run(w.Node(1), "multicall delete --node node-2 --timeout 1s -o json")
+		wantWords(t, "the result", said, `"follow_up": "recovery"`)
+		w.Node(2).Start()
+		w.Sleep(time.Minute)
+		for n, c := range workers {
+			if c.cleared.Load() == 0 {
+				t.Errorf("worker %d was not recovered after the crash of its sidecar", n+1)
+			}
+			c.cleared.Store(0)
+		}
+
+		w.must(w.Node(1), "multicall delete --node node-2")
+		fork := startWorkerOf(w, began.Add(time.Minute), withRecovery)
+		w.Sleep(time.Minute)
+		wantWorkers(t, "1 deleted, 0 cleared", workers...)
+		wantWorkers(t, "0 deleted, 1 cleared", fork)
+	})
+}
+
+func TestTheConfiguredRecoveryTakesPrecedence(t *testing.T) {
+	o := nodetest.Options{Nodes: 2, NoApps: true, Config: "recover: {delete: clear}"}
+	inCluster(t, o, func(t *testing.T, w world) {
+		workers := startWorkers(w, client.HandlerOptions{Recover: "delete"})
+
+		w.Partition(w.Node(2))
+		w.run(w.Node(1), "multicall delete --node node-2 --timeout 1s")
+		w.Sleep(severalAreDown)
+		w.Heal()
+		w.Sleep(time.Minute)
+
+		wantWorkers(t, "0 deleted, 1 cleared", workers...)
+	})
+}
+
+func TestAddingARecoveryFlushesNoConnectedWorker(t *testing.T) {
+	inCluster(t, withoutYAML, func(t *testing.T, w world) {
+		older := startWorkerOf(w, time.Now().Add(-time.Hour), client.HandlerOptions{})
+		w.Sleep(restart.Arrival + time.Minute)
+		w.must(w.Node(1), "multicall delete --node node-2")
+
+		startWorkers(w, withRecovery)
+
+		wantWorkers(t, "1 deleted, 0 cleared", older)
+	})
+}
