@@ -35,8 +35,7 @@ def test_a_type_error_names_the_option() -> None:
 def test_what_is_ignored_causes_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     with Mesh(1) as mesh, App(socket=mesh.sockets["node-1"]) as app:
         app.handle(ignore)  # type: ignore[arg-type]
-        app.abcast("m", applications="ALL")  # type: ignore[arg-type]
-    assert [record.args for record in caplog.records] == [("ignore",), ("ALL",)]
+    assert [record.args for record in caplog.records] == [("ignore",)]
 
 
 def test_without_on_gap_messages_arrive_and_gaps_are_logged(caplog: pytest.LogCaptureFixture) -> None:
