@@ -17,19 +17,20 @@ import (
 
 // tests has the test of each directory in testdata.
 var tests = map[string]func(*testing.T, sample){
-	"cache":          findsTheCachedMembers,
-	"key":            keepsItsAuthority,
-	"state":          hasAllEntries,
-	"members":        needsMembers(3, 2),
-	"members-lag":    needsMembers(21, 12),
-	"missed":         reportsMissedCasts,
-	"recoveries":     flushes("recoveries", "node-1", "node-2"),
-	"hold":           flushes("entries", "node-2"),
-	"hold-several":   flushes("entries", "node-2", "node-3"),
-	"served":         knowsItsMethods,
-	"served-members": waitsForTheServingMember,
-	"served-node":    knowsItsPredecessor,
-	"served-port":    trustsThePort,
+	"cache":             findsTheCachedMembers,
+	"key":               keepsItsAuthority,
+	"state":             hasAllEntries,
+	"members":           needsMembers(3, 2),
+	"members-lag":       needsMembers(21, 12),
+	"missed":            reportsMissedCasts,
+	"recoveries":        flushes("recoveries", "node-1", "node-2"),
+	"hold":              flushes("entries", "node-2"),
+	"hold-several":      flushes("entries", "node-2", "node-3"),
+	"served":            knowsItsMethods,
+	"served-members":    waitsForTheServingMember,
+	"served-node":       knowsItsPredecessor,
+	"served-port":       trustsThePort,
+	"served-outlasting": awaitsTheApplication,
 }
 
 func TestEachSampleOpensWhole(t *testing.T) {

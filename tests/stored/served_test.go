@@ -90,3 +90,17 @@ func trustsThePort(t *testing.T, s sample) {
 		}
 	}
 }
+
+// The application in the file has not returned when the node stops again, so the node passes it on to its successor.
+func awaitsTheApplication(t *testing.T, s sample) {
+	c, n := startServed(t, s, "")
+
+	c.Sleep(time.Second)
+	n.Stop()
+	text, err := os.ReadFile(n.Socket() + ".served")
+	check(t, err)
+	if string(text) == s.read("served") {
+		t.Fatal("the node has not written the file again")
+	}
+	wantPart(t, "the next file", string(text), `{"pid":6825,"started_at":1799144722144}`)
+}
