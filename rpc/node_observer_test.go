@@ -57,6 +57,7 @@ func price(t *testing.T) func(*rpc.Service) {
 	return func(s *rpc.Service) {
 		if _, err := s.Multicall(t.Context(), &starlingv1.MulticallRequest{
 			Method: "shop.price", Timeout: "1m", Metadata: map[string]string{"traceparent": parent},
+			AwaitRestarts: true, // otherwise the node would hold the call until it has an application
 		}); err != nil {
 			t.Error(err)
 		}

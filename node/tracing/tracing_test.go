@@ -116,7 +116,9 @@ func TestACollectorThatHangsCostsOnlySpans(t *testing.T) {
 	run(t, collector.URL, 1, func(tr *tracing.Tracer) {
 		serve(t, tr, func(s *rpc.Service) {
 			for tr.Dropped() == 0 {
-				if _, err := s.Multicall(t.Context(), &starlingv1.MulticallRequest{Method: "m", Timeout: "1m"}); err != nil {
+				// Without AwaitRestarts, the node would hold the call until it has an application.
+				r := &starlingv1.MulticallRequest{Method: "m", Timeout: "1m", AwaitRestarts: true}
+				if _, err := s.Multicall(t.Context(), r); err != nil {
 					t.Fatal(err)
 				}
 			}

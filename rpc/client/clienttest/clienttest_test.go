@@ -41,6 +41,16 @@ func TestAClusterFailsAndRecovers(t *testing.T) {
 	cluster := clienttest.Start(t, 3)
 	app := counter(t, cluster.Socket("node-1"), "10")
 	counter(t, cluster.Socket("node-2"), "20")
+	// A node without any method would hold the first call until its application has started.
+	other, err := client.Dial(t.Context(), client.Options{Socket: cluster.Socket("node-3")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	nothing := func(context.Context, *client.Request) (client.Payload, error) { return client.Payload{}, nil }
+	if err := other.Handle(t.Context(), "other", nothing); err != nil {
+		t.Fatal(err)
+	}
 	if got := results(t, app); len(got) != 3 || got["node-1"] != client.Replied || got["node-2"] != client.Replied || got["node-3"] != client.NoHandler {
 		t.Errorf("got %v", got)
 	}
