@@ -138,7 +138,7 @@ test('the web service counts the requests of all workers of the module cluster',
   await using app = new App('test', { socket: cluster.sockets['node-1'] as string });
   await app.start();
   await until(
-    async () => (await app.multicall('web.served', undefined, { applications: 'all' })).filter(r => r.ok).length === 2,
+    async () => (await app.multicall('web.served')).filter(r => r.ok).length === 2,
   );
   for (const total of [1, 2, 3, 4]) {
     const response = await fetch(`http://127.0.0.1:${port}/served`, { headers: { connection: 'close' } });
@@ -149,10 +149,10 @@ test('the web service counts the requests of all workers of the module cluster',
 
 test('the total of the web service is incomplete if an instance is left out', async () => {
   await using cluster = await Sidecars.start({ nodes: 1 });
-  // A real sidecar leaves a node out only after a minute.
   const text = `
-    import { App } from '@starlingmesh/client';
-    const results = { replies: [[2, 3]], failed: [], outcome: 'all', leftOut: ['node-2'], leftOutCount: 1 };
+    import { App, Payload, Result, Results } from '@starlingmesh/client';
+    const workers = [2, 3].map(count => new Result('node-1', 'replied', 'yes', '', Payload.of(count)));
+    const results = new Results(workers, [], undefined, 'unknown', [], { leftOut: ['node-2'], leftOutCount: 1 });
     App.prototype.multicall = async () => results;
     await import('./web.mjs');`;
   await writeFile(join(folder, 'left-out.mjs'), text);

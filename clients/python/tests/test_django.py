@@ -108,7 +108,10 @@ def test_a_command_calls_at_once_and_serves_only_if_it_asks(programs: Programs) 
             os._exit(0)
         os.wait()
     """)
-    assert (command.wait(), command.output) == (0, "[] no_handler node-1\nTrue gap message\nTrue\n")
+    assert command.wait() == 0, command.output
+    *before, warning, after = command.output.splitlines()
+    assert (before, after) == (["[] no_handler node-1", "True gap message"], "True")
+    assert "gets no requests for mysite.pid" in warning
 
 
 def test_a_command_without_calls_needs_no_sidecar(programs: Programs) -> None:

@@ -11,13 +11,12 @@ import subprocess
 import sys
 import sysconfig
 from pathlib import Path
-from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
 
 import pytest
 from support import PATIENCE, Program, Programs, replies, until, variants
 
-from starlingmesh import App
+from starlingmesh import App, Payload, Result, Results
 from starlingmesh.testing import Sidecars
 
 README = (Path(__file__).parent.parent / "README.md").read_text()
@@ -83,7 +82,7 @@ def get(server: Program, directory: Path, page: str = "/") -> str:
 def await_workers(server: Program, app: App, method: str, count: int) -> None:
     def serving() -> bool:
         assert server.process.poll() is None, server.output
-        return len(replies(app.multicall(method, applications="all"))) == count
+        return len(replies(app.multicall(method))) == count
 
     with app:
         until(serving)
@@ -168,8 +167,8 @@ def test_the_example_for_asyncio_responds_without_a_sidecar(directory: Path) -> 
 
 def test_the_total_for_asyncio_is_incomplete_if_an_instance_is_left_out(directory: Path) -> None:
     web = runpy.run_path(str(directory / "web.py"))
-    # A real sidecar leaves a node out only after a minute.
-    results = SimpleNamespace(values=[[2, 3]], failed=[], outcome="all", left_out=("node-2",), left_out_count=1)
+    workers = [Result("node-1", "replied", "yes", payload=Payload.of(count)) for count in (2, 3)]
+    results = Results(workers, outcome="unknown", left_out=("node-2",), left_out_count=1)
     with patch.object(web["mesh"], "multicall", AsyncMock(return_value=results)):
         assert asyncio.run(web["total"]()) == {"total": 5, "missing": 0, "complete": False}
 
