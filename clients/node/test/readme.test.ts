@@ -295,8 +295,8 @@ test('the example for topics loads its state from the others', async () => {
     const wanted = JSON.stringify([users]);
     await until(async () => {
       assert.equal(example.exitCode, null);
-      const { replies } = await other.multicall('blocked.list', undefined, { excludeSelf: true });
-      return JSON.stringify(replies) === wanted;
+      const results = await other.multicall('blocked.list', undefined, { excludeSelf: true });
+      return results.outcome === 'all' && JSON.stringify(results.replies) === wanted;
     });
   };
   await knows('ann');
