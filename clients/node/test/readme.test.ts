@@ -137,9 +137,7 @@ test('the web service counts the requests of all workers of the module cluster',
   const port = web.output.match(/port (\d+)/)?.[1];
   await using app = new App('test', { socket: cluster.sockets['node-1'] as string });
   await app.start();
-  await until(
-    async () => (await app.multicall('web.served')).filter(r => r.ok).length === 2,
-  );
+  await until(async () => (await app.multicall('web.served')).filter(r => r.ok).length === 2);
   for (const total of [1, 2, 3, 4]) {
     const response = await fetch(`http://127.0.0.1:${port}/served`, { headers: { connection: 'close' } });
     assert.deepEqual(await response.json(), { total, missing: 0, complete: true });
