@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"os/signal"
 	"strings"
@@ -36,10 +35,7 @@ func (n *namespace) exec(ctx context.Context, pod string, args []string, streams
 	if err := r.Error(); err != nil {
 		return term.Usagef("%v", err)
 	}
-	current, err := remotecommand.NewWebSocketExecutor(n.config, http.MethodGet, r.URL().String())
-	if err != nil {
-		return err
-	}
+	current := socketExecutor{n.config, r.URL()}
 	older, err := newSPDYExecutor(n.config, r.URL())
 	if err != nil {
 		return err

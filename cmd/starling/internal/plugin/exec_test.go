@@ -44,6 +44,7 @@ func TestAConnectionThatEndsBeforeItsCommandIsAFailure(t *testing.T) {
 	c := &cluster{t: t}
 
 	c.wantOutput("multicall m --pod spdy-cut", "first batch", "may have run")
+	c.wantOutput("multicall m --pod closes", "{}", "may have run")
 
 	if out := c.wantOutput("multicall m --pod spdy", "first batch"); strings.Contains(out, "Error") {
 		t.Errorf("a command that has succeeded failed: %s", out)
@@ -68,7 +69,7 @@ func TestDebugChecksTheArchiveDespiteASuccess(t *testing.T) {
 
 	whole.wantOutput("debug --pod whole", "wrote")
 	cut.wantOutput("debug --pod succeeds", "is incomplete")
-	cut.wantOutput("debug --pod closes", "is incomplete")
+	cut.wantOutput("debug --pod closes", "may have run")
 }
 
 type fullDisk struct{}
