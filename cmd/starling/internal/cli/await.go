@@ -52,7 +52,7 @@ The exit code is 1 if the timeout expires first.`,
 		end := time.Now().Add(limit)
 		ctx, cancel := context.WithDeadline(c.Context(), end)
 		defer cancel()
-		sidecar, err := client.Dial(ctx, client.Options{
+		sidecar, err := dial(ctx, client.Options{
 			Socket: *socket, Application: "starling await", Wait: true, Log: notices(c.ErrOrStderr()),
 		})
 		if err != nil {

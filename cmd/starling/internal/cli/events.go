@@ -14,6 +14,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -124,7 +125,7 @@ func (p *eventPrinter) update(u *starlingv1.WatchMembersResponse) (more bool, er
 
 func (p *eventPrinter) messages(ctx context.Context, socket, topic string, opts []client.SubscribeOption) error {
 	options := client.Options{Socket: socket, Application: "starling events", Log: notices(p.stderr)}
-	sidecar, err := client.Dial(ctx, options)
+	sidecar, err := dial(ctx, options)
 	if err != nil {
 		return dialError(err)
 	}
@@ -168,6 +169,12 @@ func eventMessage(e client.Event) *starlingv1.Event {
 		m.Payload = &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: e.Payload.Data}, ContentType: e.Payload.ContentType}
 	}
 	return m
+}
+
+// dial opens the session of a command that publishes nothing. It omits the start of the process, so that the sidecar
+// does not take the command for an application whose exit during a restart loses messages.
+func dial(ctx context.Context, o client.Options) (*client.Client, error) {
+	return client.Dial(rawsession.WithOrigin(ctx, rawsession.Origin{}), o)
 }
 
 // dialError adds the exit code to an error of client.Dial.

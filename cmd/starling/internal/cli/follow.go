@@ -20,7 +20,7 @@ func Follow[M any](
 	open func(API) (*connect.ServerStreamForClient[M], error), each func(*M) (more bool, err error), stopped func(),
 ) error {
 	for first := true; ; first = false {
-		sidecar, err := client.Dial(ctx, client.Options{
+		sidecar, err := dial(ctx, client.Options{
 			Socket: socket, Application: "starling", Wait: !first, Log: notices(stderr),
 		})
 		if err != nil {

@@ -113,7 +113,7 @@ func followRole(
 // warnOfRisk prints a warning as soon as the sidecar reports that the majority is not safe. That can begin later, when
 // the cluster grows.
 func warnOfRisk(ctx context.Context, socket string, w io.Writer) {
-	sidecar, err := client.Dial(ctx, client.Options{
+	sidecar, err := dial(ctx, client.Options{
 		Socket: socket, Application: "starling", Wait: true, Log: notices(io.Discard), // followRole reports a wait
 	})
 	if err != nil {
