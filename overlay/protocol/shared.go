@@ -140,12 +140,16 @@ type SharedOp uint8
 
 // Operations on shared entries.
 const (
-	SharedPut    SharedOp = iota // lww: replace all values by one; the newest of several that are written at the same time wins
-	SharedDelete                 // lww: replace all values by a deletion, which can win too
-	SharedMerge                  // siblings: replace the values in Seen by one; others stay
-	SharedRemove                 // siblings, counters: remove the values in Seen, and the counter
-	SharedAdd                    // counters: add to the sum
+	SharedPut     SharedOp = iota // lww: replace all values by one; the newest of concurrent writes wins
+	SharedDelete                  // lww: replace all values by a deletion, which can win too
+	SharedMerge                   // siblings: replace the values in Seen by one; others stay
+	SharedRemove                  // siblings, counters: remove the values in Seen, and the counter
+	SharedAdd                     // counters: add to the sum
+	SharedRestore                 // counters: merge Counts into the counter
 )
+
+// RefusedRestored is StateWritten.Err for a SharedRestore that has nothing to do.
+const RefusedRestored = "the counter already has the saved counts"
 
 // WriteShared writes a shared entry. The core replies with StateWritten.
 type WriteShared struct {
@@ -154,9 +158,13 @@ type WriteShared struct {
 	Key, Value string
 	Seen       []SharedReplaced // what the application has read; nil: everything that this node has
 	Add        int64
+	Counts     []SharedCount // all counts of a saved entry
 	Keep       time.Duration // the entry expires this time after the write; 0: never, or with SharedAdd: as before
 	User       uint32        // of the application; one user cannot use all the memory
 }
+
+// CountBytes returns the size of Counts, for the limits of writes.
+func (w *WriteShared) CountBytes() int { return countBytes * len(w.Counts) }
 
 // SharedChanged has the present contents of shared entries that have changed. An entry without values and counts was deleted. The entries
 // never change.

@@ -328,6 +328,7 @@ func TestRulesApplyToBucketsAndRoles(t *testing.T) {
 			_, await := s.AwaitEntries(ctx, &starlingv1.AwaitEntriesRequest{Bucket: "secret"})
 			_, nodes := s.ListEntries(ctx, &starlingv1.ListEntriesRequest{Bucket: "nodes"})
 			lead := s.Lead(ctx, &starlingv1.LeadRequest{Name: "secret role"}, func(*starlingv1.LeadResponse) error { return api.ErrShuttingDown() })
+			_, restore := s.RestoreCounter(ctx, &starlingv1.RestoreCounterRequest{Bucket: "secret", Key: "k"})
 			for what, c := range map[string]struct {
 				got     api.Reason
 				allowed bool
@@ -335,6 +336,7 @@ func TestRulesApplyToBucketsAndRoles(t *testing.T) {
 				"list":                {reason(t, list), uid == 1},
 				"await":               {reason(t, await), uid == 1},
 				"put":                 {put(t, s, uid, "secret", "k", 1), uid == 2},
+				"restore":             {reason(t, restore), uid == 2},
 				"lead":                {reason(t, lead), uid == 2},
 				"restricted to nodes": {reason(t, nodes), false},
 				"another bucket":      {put(t, s, uid, "public", fmt.Sprint(uid), 1), true},

@@ -103,7 +103,7 @@ func (s *Service) submitShared(in protocol.WriteShared, uid uint32, done func(*a
 		return nil
 	}
 	in.User = uid
-	if in.Ref, err = s.accept(uid, len(in.Key)+len(in.Value), write{done: done}); err == nil {
+	if in.Ref, err = s.accept(uid, len(in.Key)+len(in.Value)+in.CountBytes(), write{done: done}); err == nil {
 		s.mesh.Submit(in)
 	}
 	return err

@@ -119,7 +119,7 @@ func (s *State) releaseLanes(now time.Time, heir *protocol.Entry, out *protocol.
 	}
 	s.lanes.moved = lanes
 	for _, key := range keys {
-		s.unsentShared[key] = struct{}{}
+		s.noteUnsent(key, false)
 		s.schedule(now, protocol.StateSize(key, ""), out)
 	}
 	s.publish(now, out)

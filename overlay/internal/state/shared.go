@@ -18,9 +18,9 @@ func (s *State) WriteShared(now time.Time, w *protocol.WriteShared, out *protoco
 	refused := s.shared.Write(now, w)
 	s.report(out)
 	if refused == "" {
-		s.unsentShared[w.Key] = struct{}{}
+		s.noteUnsent(w.Key, w.Op == protocol.SharedRestore)
 		s.noteWritten(w.Key)
-		s.schedule(now, protocol.StateSize(w.Key, w.Value), out)
+		s.schedule(now, protocol.StateSize(w.Key, w.Value)+w.CountBytes(), out)
 	}
 	out.Add(protocol.StateWritten{Ref: w.Ref, Err: refused, Invalid: shared.IsInvalid(refused)})
 }
@@ -45,10 +45,19 @@ func (s *State) MergeShared(now time.Time, entries []protocol.SharedEntry, out *
 	}
 }
 
+// noteUnsent adds a key to the next update.
+func (s *State) noteUnsent(key string, isRestored bool) {
+	s.unsentShared[key] = s.unsentShared[key] || isRestored
+}
+
 // takeShared returns what this node has written since the last update.
 func (s *State) takeShared() (written []protocol.SharedEntry) {
 	for _, key := range slices.Sorted(maps.Keys(s.unsentShared)) {
-		if e, exists := s.shared.Update(key); exists {
+		take := s.shared.Update
+		if wasRestored := s.unsentShared[key]; wasRestored {
+			take = s.shared.Copy
+		}
+		if e, exists := take(key); exists {
 			written = append(written, e)
 		}
 	}

@@ -1426,6 +1426,198 @@ func (x *AddToEntryResponse) GetSequence() uint64 {
 	return 0
 }
 
+// RestoreCounterRequest is the request of RestoreCounter.
+type RestoreCounterRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The bucket. It must not contain a slash.
+	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// The key.
+	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// All counts of the key, in the order of the file.
+	Counts        []*SavedCount `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreCounterRequest) Reset() {
+	*x = RestoreCounterRequest{}
+	mi := &file_starling_v1_state_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreCounterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreCounterRequest) ProtoMessage() {}
+
+func (x *RestoreCounterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_state_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreCounterRequest.ProtoReflect.Descriptor instead.
+func (*RestoreCounterRequest) Descriptor() ([]byte, []int) {
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *RestoreCounterRequest) GetBucket() string {
+	if x != nil {
+		return x.Bucket
+	}
+	return ""
+}
+
+func (x *RestoreCounterRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *RestoreCounterRequest) GetCounts() []*SavedCount {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+// SavedCount is one writer's part of a counter. Its times are hybrid logical clocks, as in the file.
+type SavedCount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The writer's ID, in 16 bytes.
+	Writer []byte `protobuf:"bytes,1,opt,name=writer,proto3" json:"writer,omitempty"`
+	// The time of the first addition.
+	Started uint64 `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
+	// The time of the last addition.
+	Changed uint64 `protobuf:"varint,3,opt,name=changed,proto3" json:"changed,omitempty"`
+	// The sum of the additions.
+	Sum int64 `protobuf:"varint,4,opt,name=sum,proto3" json:"sum,omitempty"`
+	// The time at which the counter expires, or 0.
+	Expires       uint64 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedCount) Reset() {
+	*x = SavedCount{}
+	mi := &file_starling_v1_state_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedCount) ProtoMessage() {}
+
+func (x *SavedCount) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_state_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedCount.ProtoReflect.Descriptor instead.
+func (*SavedCount) Descriptor() ([]byte, []int) {
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SavedCount) GetWriter() []byte {
+	if x != nil {
+		return x.Writer
+	}
+	return nil
+}
+
+func (x *SavedCount) GetStarted() uint64 {
+	if x != nil {
+		return x.Started
+	}
+	return 0
+}
+
+func (x *SavedCount) GetChanged() uint64 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *SavedCount) GetSum() int64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
+func (x *SavedCount) GetExpires() uint64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
+// RestoreCounterResponse is the response of RestoreCounter.
+type RestoreCounterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the counter already had these counts.
+	Changed       bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreCounterResponse) Reset() {
+	*x = RestoreCounterResponse{}
+	mi := &file_starling_v1_state_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreCounterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreCounterResponse) ProtoMessage() {}
+
+func (x *RestoreCounterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_starling_v1_state_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreCounterResponse.ProtoReflect.Descriptor instead.
+func (*RestoreCounterResponse) Descriptor() ([]byte, []int) {
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RestoreCounterResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
 // DeleteEntryRequest selects an entry.
 type DeleteEntryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1439,7 +1631,7 @@ type DeleteEntryRequest struct {
 
 func (x *DeleteEntryRequest) Reset() {
 	*x = DeleteEntryRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[20]
+	mi := &file_starling_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1643,7 @@ func (x *DeleteEntryRequest) String() string {
 func (*DeleteEntryRequest) ProtoMessage() {}
 
 func (x *DeleteEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[20]
+	mi := &file_starling_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1656,7 @@ func (x *DeleteEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEntryRequest.ProtoReflect.Descriptor instead.
 func (*DeleteEntryRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteEntryRequest) GetBucket() string {
@@ -1492,7 +1684,7 @@ type DeleteEntryResponse struct {
 
 func (x *DeleteEntryResponse) Reset() {
 	*x = DeleteEntryResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[21]
+	mi := &file_starling_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1696,7 @@ func (x *DeleteEntryResponse) String() string {
 func (*DeleteEntryResponse) ProtoMessage() {}
 
 func (x *DeleteEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[21]
+	mi := &file_starling_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1709,7 @@ func (x *DeleteEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEntryResponse.ProtoReflect.Descriptor instead.
 func (*DeleteEntryResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteEntryResponse) GetSequence() uint64 {
@@ -1542,7 +1734,7 @@ type HoldEntryRequest struct {
 
 func (x *HoldEntryRequest) Reset() {
 	*x = HoldEntryRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[22]
+	mi := &file_starling_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1746,7 @@ func (x *HoldEntryRequest) String() string {
 func (*HoldEntryRequest) ProtoMessage() {}
 
 func (x *HoldEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[22]
+	mi := &file_starling_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1759,7 @@ func (x *HoldEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldEntryRequest.ProtoReflect.Descriptor instead.
 func (*HoldEntryRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HoldEntryRequest) GetBucket() string {
@@ -1602,7 +1794,7 @@ type HoldEntryResponse struct {
 
 func (x *HoldEntryResponse) Reset() {
 	*x = HoldEntryResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[23]
+	mi := &file_starling_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1806,7 @@ func (x *HoldEntryResponse) String() string {
 func (*HoldEntryResponse) ProtoMessage() {}
 
 func (x *HoldEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[23]
+	mi := &file_starling_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1819,7 @@ func (x *HoldEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldEntryResponse.ProtoReflect.Descriptor instead.
 func (*HoldEntryResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HoldEntryResponse) GetSequence() uint64 {
@@ -1655,7 +1847,7 @@ type LeadRequest struct {
 
 func (x *LeadRequest) Reset() {
 	*x = LeadRequest{}
-	mi := &file_starling_v1_state_proto_msgTypes[24]
+	mi := &file_starling_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1859,7 @@ func (x *LeadRequest) String() string {
 func (*LeadRequest) ProtoMessage() {}
 
 func (x *LeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[24]
+	mi := &file_starling_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1872,7 @@ func (x *LeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadRequest.ProtoReflect.Descriptor instead.
 func (*LeadRequest) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LeadRequest) GetName() string {
@@ -1725,7 +1917,7 @@ type LeadResponse struct {
 
 func (x *LeadResponse) Reset() {
 	*x = LeadResponse{}
-	mi := &file_starling_v1_state_proto_msgTypes[25]
+	mi := &file_starling_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1929,7 @@ func (x *LeadResponse) String() string {
 func (*LeadResponse) ProtoMessage() {}
 
 func (x *LeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_starling_v1_state_proto_msgTypes[25]
+	mi := &file_starling_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1942,7 @@ func (x *LeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadResponse.ProtoReflect.Descriptor instead.
 func (*LeadResponse) Descriptor() ([]byte, []int) {
-	return file_starling_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_starling_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LeadResponse) GetLeading() bool {
@@ -1893,7 +2085,20 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\x04keep\x18\x04 \x01(\tR\x04keep\"B\n" +
 	"\x12AddToEntryResponse\x12\x10\n" +
 	"\x03sum\x18\x01 \x01(\x03R\x03sum\x12\x1a\n" +
-	"\bsequence\x18\x02 \x01(\x04R\bsequence\">\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\"r\n" +
+	"\x15RestoreCounterRequest\x12\x16\n" +
+	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12/\n" +
+	"\x06counts\x18\x03 \x03(\v2\x17.starling.v1.SavedCountR\x06counts\"\x84\x01\n" +
+	"\n" +
+	"SavedCount\x12\x16\n" +
+	"\x06writer\x18\x01 \x01(\fR\x06writer\x12\x18\n" +
+	"\astarted\x18\x02 \x01(\x04R\astarted\x12\x18\n" +
+	"\achanged\x18\x03 \x01(\x04R\achanged\x12\x10\n" +
+	"\x03sum\x18\x04 \x01(\x03R\x03sum\x12\x18\n" +
+	"\aexpires\x18\x05 \x01(\x04R\aexpires\"2\n" +
+	"\x16RestoreCounterResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\">\n" +
 	"\x12DeleteEntryRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\"1\n" +
@@ -1915,7 +2120,7 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\rvalid_seconds\x18\x03 \x01(\x01R\fvalidSeconds\x12\x16\n" +
 	"\x06resign\x18\x04 \x01(\bR\x06resign\x12\x1f\n" +
 	"\vno_majority\x18\x05 \x01(\tR\n" +
-	"noMajority2\xad\x06\n" +
+	"noMajority2\x88\a\n" +
 	"\fStateService\x12P\n" +
 	"\vListBuckets\x12\x1f.starling.v1.ListBucketsRequest\x1a .starling.v1.ListBucketsResponse\x12P\n" +
 	"\vListEntries\x12\x1f.starling.v1.ListEntriesRequest\x1a .starling.v1.ListEntriesResponse\x12U\n" +
@@ -1924,7 +2129,8 @@ const file_starling_v1_state_proto_rawDesc = "" +
 	"\rListConflicts\x12!.starling.v1.ListConflictsRequest\x1a\".starling.v1.ListConflictsResponse\x12G\n" +
 	"\bPutEntry\x12\x1c.starling.v1.PutEntryRequest\x1a\x1d.starling.v1.PutEntryResponse\x12M\n" +
 	"\n" +
-	"AddToEntry\x12\x1e.starling.v1.AddToEntryRequest\x1a\x1f.starling.v1.AddToEntryResponse\x12P\n" +
+	"AddToEntry\x12\x1e.starling.v1.AddToEntryRequest\x1a\x1f.starling.v1.AddToEntryResponse\x12Y\n" +
+	"\x0eRestoreCounter\x12\".starling.v1.RestoreCounterRequest\x1a#.starling.v1.RestoreCounterResponse\x12P\n" +
 	"\vDeleteEntry\x12\x1f.starling.v1.DeleteEntryRequest\x1a .starling.v1.DeleteEntryResponse\x12L\n" +
 	"\tHoldEntry\x12\x1d.starling.v1.HoldEntryRequest\x1a\x1e.starling.v1.HoldEntryResponse0\x01\x12=\n" +
 	"\x04Lead\x12\x18.starling.v1.LeadRequest\x1a\x19.starling.v1.LeadResponse0\x01BS\n" +
@@ -1942,40 +2148,43 @@ func file_starling_v1_state_proto_rawDescGZIP() []byte {
 	return file_starling_v1_state_proto_rawDescData
 }
 
-var file_starling_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_starling_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_starling_v1_state_proto_goTypes = []any{
-	(*Entry)(nil),                 // 0: starling.v1.Entry
-	(*ListBucketsRequest)(nil),    // 1: starling.v1.ListBucketsRequest
-	(*ListBucketsResponse)(nil),   // 2: starling.v1.ListBucketsResponse
-	(*DeletedKeys)(nil),           // 3: starling.v1.DeletedKeys
-	(*Bucket)(nil),                // 4: starling.v1.Bucket
-	(*ListEntriesRequest)(nil),    // 5: starling.v1.ListEntriesRequest
-	(*ListEntriesResponse)(nil),   // 6: starling.v1.ListEntriesResponse
-	(*ListConflictsRequest)(nil),  // 7: starling.v1.ListConflictsRequest
-	(*ListConflictsResponse)(nil), // 8: starling.v1.ListConflictsResponse
-	(*Conflict)(nil),              // 9: starling.v1.Conflict
-	(*ConflictValue)(nil),         // 10: starling.v1.ConflictValue
-	(*Partition)(nil),             // 11: starling.v1.Partition
-	(*WatchEntriesRequest)(nil),   // 12: starling.v1.WatchEntriesRequest
-	(*WatchEntriesResponse)(nil),  // 13: starling.v1.WatchEntriesResponse
-	(*KeyChange)(nil),             // 14: starling.v1.KeyChange
-	(*AwaitEntriesRequest)(nil),   // 15: starling.v1.AwaitEntriesRequest
-	(*PutEntryRequest)(nil),       // 16: starling.v1.PutEntryRequest
-	(*PutEntryResponse)(nil),      // 17: starling.v1.PutEntryResponse
-	(*AddToEntryRequest)(nil),     // 18: starling.v1.AddToEntryRequest
-	(*AddToEntryResponse)(nil),    // 19: starling.v1.AddToEntryResponse
-	(*DeleteEntryRequest)(nil),    // 20: starling.v1.DeleteEntryRequest
-	(*DeleteEntryResponse)(nil),   // 21: starling.v1.DeleteEntryResponse
-	(*HoldEntryRequest)(nil),      // 22: starling.v1.HoldEntryRequest
-	(*HoldEntryResponse)(nil),     // 23: starling.v1.HoldEntryResponse
-	(*LeadRequest)(nil),           // 24: starling.v1.LeadRequest
-	(*LeadResponse)(nil),          // 25: starling.v1.LeadResponse
-	(*Payload)(nil),               // 26: starling.v1.Payload
-	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
+	(*Entry)(nil),                  // 0: starling.v1.Entry
+	(*ListBucketsRequest)(nil),     // 1: starling.v1.ListBucketsRequest
+	(*ListBucketsResponse)(nil),    // 2: starling.v1.ListBucketsResponse
+	(*DeletedKeys)(nil),            // 3: starling.v1.DeletedKeys
+	(*Bucket)(nil),                 // 4: starling.v1.Bucket
+	(*ListEntriesRequest)(nil),     // 5: starling.v1.ListEntriesRequest
+	(*ListEntriesResponse)(nil),    // 6: starling.v1.ListEntriesResponse
+	(*ListConflictsRequest)(nil),   // 7: starling.v1.ListConflictsRequest
+	(*ListConflictsResponse)(nil),  // 8: starling.v1.ListConflictsResponse
+	(*Conflict)(nil),               // 9: starling.v1.Conflict
+	(*ConflictValue)(nil),          // 10: starling.v1.ConflictValue
+	(*Partition)(nil),              // 11: starling.v1.Partition
+	(*WatchEntriesRequest)(nil),    // 12: starling.v1.WatchEntriesRequest
+	(*WatchEntriesResponse)(nil),   // 13: starling.v1.WatchEntriesResponse
+	(*KeyChange)(nil),              // 14: starling.v1.KeyChange
+	(*AwaitEntriesRequest)(nil),    // 15: starling.v1.AwaitEntriesRequest
+	(*PutEntryRequest)(nil),        // 16: starling.v1.PutEntryRequest
+	(*PutEntryResponse)(nil),       // 17: starling.v1.PutEntryResponse
+	(*AddToEntryRequest)(nil),      // 18: starling.v1.AddToEntryRequest
+	(*AddToEntryResponse)(nil),     // 19: starling.v1.AddToEntryResponse
+	(*RestoreCounterRequest)(nil),  // 20: starling.v1.RestoreCounterRequest
+	(*SavedCount)(nil),             // 21: starling.v1.SavedCount
+	(*RestoreCounterResponse)(nil), // 22: starling.v1.RestoreCounterResponse
+	(*DeleteEntryRequest)(nil),     // 23: starling.v1.DeleteEntryRequest
+	(*DeleteEntryResponse)(nil),    // 24: starling.v1.DeleteEntryResponse
+	(*HoldEntryRequest)(nil),       // 25: starling.v1.HoldEntryRequest
+	(*HoldEntryResponse)(nil),      // 26: starling.v1.HoldEntryResponse
+	(*LeadRequest)(nil),            // 27: starling.v1.LeadRequest
+	(*LeadResponse)(nil),           // 28: starling.v1.LeadResponse
+	(*Payload)(nil),                // 29: starling.v1.Payload
+	(*timestamppb.Timestamp)(nil),  // 30: google.protobuf.Timestamp
 }
 var file_starling_v1_state_proto_depIdxs = []int32{
-	26, // 0: starling.v1.Entry.value:type_name -> starling.v1.Payload
-	27, // 1: starling.v1.Entry.expires:type_name -> google.protobuf.Timestamp
+	29, // 0: starling.v1.Entry.value:type_name -> starling.v1.Payload
+	30, // 1: starling.v1.Entry.expires:type_name -> google.protobuf.Timestamp
 	4,  // 2: starling.v1.ListBucketsResponse.buckets:type_name -> starling.v1.Bucket
 	3,  // 3: starling.v1.ListBucketsResponse.deleted:type_name -> starling.v1.DeletedKeys
 	0,  // 4: starling.v1.ListEntriesResponse.entries:type_name -> starling.v1.Entry
@@ -1983,40 +2192,43 @@ var file_starling_v1_state_proto_depIdxs = []int32{
 	9,  // 6: starling.v1.ListConflictsResponse.conflicts:type_name -> starling.v1.Conflict
 	11, // 7: starling.v1.ListConflictsResponse.partition:type_name -> starling.v1.Partition
 	10, // 8: starling.v1.Conflict.values:type_name -> starling.v1.ConflictValue
-	26, // 9: starling.v1.ConflictValue.value:type_name -> starling.v1.Payload
-	27, // 10: starling.v1.ConflictValue.written:type_name -> google.protobuf.Timestamp
-	27, // 11: starling.v1.Partition.from:type_name -> google.protobuf.Timestamp
-	27, // 12: starling.v1.Partition.until:type_name -> google.protobuf.Timestamp
+	29, // 9: starling.v1.ConflictValue.value:type_name -> starling.v1.Payload
+	30, // 10: starling.v1.ConflictValue.written:type_name -> google.protobuf.Timestamp
+	30, // 11: starling.v1.Partition.from:type_name -> google.protobuf.Timestamp
+	30, // 12: starling.v1.Partition.until:type_name -> google.protobuf.Timestamp
 	14, // 13: starling.v1.WatchEntriesResponse.changes:type_name -> starling.v1.KeyChange
 	0,  // 14: starling.v1.KeyChange.entries:type_name -> starling.v1.Entry
 	0,  // 15: starling.v1.KeyChange.lost:type_name -> starling.v1.Entry
-	26, // 16: starling.v1.PutEntryRequest.value:type_name -> starling.v1.Payload
-	26, // 17: starling.v1.HoldEntryRequest.value:type_name -> starling.v1.Payload
-	1,  // 18: starling.v1.StateService.ListBuckets:input_type -> starling.v1.ListBucketsRequest
-	5,  // 19: starling.v1.StateService.ListEntries:input_type -> starling.v1.ListEntriesRequest
-	12, // 20: starling.v1.StateService.WatchEntries:input_type -> starling.v1.WatchEntriesRequest
-	15, // 21: starling.v1.StateService.AwaitEntries:input_type -> starling.v1.AwaitEntriesRequest
-	7,  // 22: starling.v1.StateService.ListConflicts:input_type -> starling.v1.ListConflictsRequest
-	16, // 23: starling.v1.StateService.PutEntry:input_type -> starling.v1.PutEntryRequest
-	18, // 24: starling.v1.StateService.AddToEntry:input_type -> starling.v1.AddToEntryRequest
-	20, // 25: starling.v1.StateService.DeleteEntry:input_type -> starling.v1.DeleteEntryRequest
-	22, // 26: starling.v1.StateService.HoldEntry:input_type -> starling.v1.HoldEntryRequest
-	24, // 27: starling.v1.StateService.Lead:input_type -> starling.v1.LeadRequest
-	2,  // 28: starling.v1.StateService.ListBuckets:output_type -> starling.v1.ListBucketsResponse
-	6,  // 29: starling.v1.StateService.ListEntries:output_type -> starling.v1.ListEntriesResponse
-	13, // 30: starling.v1.StateService.WatchEntries:output_type -> starling.v1.WatchEntriesResponse
-	13, // 31: starling.v1.StateService.AwaitEntries:output_type -> starling.v1.WatchEntriesResponse
-	8,  // 32: starling.v1.StateService.ListConflicts:output_type -> starling.v1.ListConflictsResponse
-	17, // 33: starling.v1.StateService.PutEntry:output_type -> starling.v1.PutEntryResponse
-	19, // 34: starling.v1.StateService.AddToEntry:output_type -> starling.v1.AddToEntryResponse
-	21, // 35: starling.v1.StateService.DeleteEntry:output_type -> starling.v1.DeleteEntryResponse
-	23, // 36: starling.v1.StateService.HoldEntry:output_type -> starling.v1.HoldEntryResponse
-	25, // 37: starling.v1.StateService.Lead:output_type -> starling.v1.LeadResponse
-	28, // [28:38] is the sub-list for method output_type
-	18, // [18:28] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	29, // 16: starling.v1.PutEntryRequest.value:type_name -> starling.v1.Payload
+	21, // 17: starling.v1.RestoreCounterRequest.counts:type_name -> starling.v1.SavedCount
+	29, // 18: starling.v1.HoldEntryRequest.value:type_name -> starling.v1.Payload
+	1,  // 19: starling.v1.StateService.ListBuckets:input_type -> starling.v1.ListBucketsRequest
+	5,  // 20: starling.v1.StateService.ListEntries:input_type -> starling.v1.ListEntriesRequest
+	12, // 21: starling.v1.StateService.WatchEntries:input_type -> starling.v1.WatchEntriesRequest
+	15, // 22: starling.v1.StateService.AwaitEntries:input_type -> starling.v1.AwaitEntriesRequest
+	7,  // 23: starling.v1.StateService.ListConflicts:input_type -> starling.v1.ListConflictsRequest
+	16, // 24: starling.v1.StateService.PutEntry:input_type -> starling.v1.PutEntryRequest
+	18, // 25: starling.v1.StateService.AddToEntry:input_type -> starling.v1.AddToEntryRequest
+	20, // 26: starling.v1.StateService.RestoreCounter:input_type -> starling.v1.RestoreCounterRequest
+	23, // 27: starling.v1.StateService.DeleteEntry:input_type -> starling.v1.DeleteEntryRequest
+	25, // 28: starling.v1.StateService.HoldEntry:input_type -> starling.v1.HoldEntryRequest
+	27, // 29: starling.v1.StateService.Lead:input_type -> starling.v1.LeadRequest
+	2,  // 30: starling.v1.StateService.ListBuckets:output_type -> starling.v1.ListBucketsResponse
+	6,  // 31: starling.v1.StateService.ListEntries:output_type -> starling.v1.ListEntriesResponse
+	13, // 32: starling.v1.StateService.WatchEntries:output_type -> starling.v1.WatchEntriesResponse
+	13, // 33: starling.v1.StateService.AwaitEntries:output_type -> starling.v1.WatchEntriesResponse
+	8,  // 34: starling.v1.StateService.ListConflicts:output_type -> starling.v1.ListConflictsResponse
+	17, // 35: starling.v1.StateService.PutEntry:output_type -> starling.v1.PutEntryResponse
+	19, // 36: starling.v1.StateService.AddToEntry:output_type -> starling.v1.AddToEntryResponse
+	22, // 37: starling.v1.StateService.RestoreCounter:output_type -> starling.v1.RestoreCounterResponse
+	24, // 38: starling.v1.StateService.DeleteEntry:output_type -> starling.v1.DeleteEntryResponse
+	26, // 39: starling.v1.StateService.HoldEntry:output_type -> starling.v1.HoldEntryResponse
+	28, // 40: starling.v1.StateService.Lead:output_type -> starling.v1.LeadResponse
+	30, // [30:41] is the sub-list for method output_type
+	19, // [19:30] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_starling_v1_state_proto_init() }
@@ -2031,7 +2243,7 @@ func file_starling_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_starling_v1_state_proto_rawDesc), len(file_starling_v1_state_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -102,10 +102,14 @@ func explain(ctx context.Context, err error) error {
 		return term.Exit{Code: term.NoAgent, Err: err}
 	case connect.CodeInvalidArgument:
 		return term.Exit{Code: term.Usage, Err: err}
+	case connect.CodeUnimplemented:
+		return fmt.Errorf("%w: %w", errOldSidecar, err)
 	default:
 		return err
 	}
 }
+
+var errOldSidecar = errors.New("the sidecar is older than this command; upgrade it")
 
 func errorCode(failed *connect.Error) string {
 	for _, d := range failed.Details() {

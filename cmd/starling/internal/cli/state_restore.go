@@ -1,10 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -22,15 +22,15 @@ import (
 func stateRestore() *cobra.Command {
 	c := &cobra.Command{Use: "restore FILE", Short: "Write saved settings and counters again", Args: cobra.ExactArgs(1)}
 	c.Long = c.Short + `. FILE is a file that a sidecar has written to state.folder, or a copy of it.
-A sidecar reads this file by itself when it starts, unless the file is older than three days: then other nodes may
-have deleted entries that are in the file. Use this command if all nodes were stopped for a longer time, or to return to
-a backup. Start all nodes first, and run it on one node only.
+A starting sidecar reads this file unless it is older than three days. Use this command after a longer stop of all
+nodes, or with a backup. Start all nodes first, and run it on one node only.
 
-Keys that exist are not changed, and entries that have expired are not restored.
-Of several values that were not merged, only the newest is restored.
+Missing keys are written with all siblings, unless they have expired. Saved counts are merged into existing counters,
+so a second restore changes nothing. Other keys that exist stay as they are. The command names each key whose counts
+or siblings it could not take, and exits with code 1.
 
 If "starling state list" reports an incomplete result, the node cannot know which keys exist on the others. The command
-then stops with exit code 3, because it could overwrite newer settings and add to counters twice.`
+then stops with exit code 3, because it could overwrite newer settings.`
 	c.Example = "  starling state restore /var/lib/starling/state/entries.unused"
 	socket := SocketFlag(c)
 	force := c.Flags().Bool("force", false, "restore even if this node may lack entries of other nodes")
@@ -53,72 +53,137 @@ then stops with exit code 3, because it could overwrite newer settings and add t
 	return c
 }
 
-// restore writes the entries whose keys do not exist. It returns the number of written keys, and of all keys. A bucket whose entries have another
-// policy now, or that belongs to another state group, does not prevent that the others are restored.
-func restore(
-	ctx context.Context, sidecar API, entries []protocol.SharedEntry, force bool,
-) (restored, all int, err error) {
-	old, names := buckets.NewStore(), map[string]bool{}
+// A notTakenError is the reason for which a key keeps its present content, and lacks something that was saved.
+type notTakenError string
+
+func (e notTakenError) Error() string { return string(e) }
+
+// A savedKey is a key of the file that has not expired.
+type savedKey struct {
+	bucket, key string
+	policy      buckets.Policy
+	values      []buckets.Entry // the newest first
+	counts      []*starlingv1.SavedCount
+}
+
+// savedKeys returns the keys of applications, sorted by bucket and key.
+func savedKeys(entries []protocol.SharedEntry) (keys []savedKey) {
+	file := buckets.NewStore()
 	for i := range entries {
-		bucket, _, _ := strings.Cut(entries[i].Key, "/")
-		if bucket == protocol.OwnBucket {
+		e := &entries[i]
+		if protocol.IsOwnKey(e.Key) {
 			continue
 		}
-		names[bucket] = true
-		old.ApplyShared([]*protocol.SharedEntry{&entries[i]})
-	}
-	var refused []error
-	for _, bucket := range slices.Sorted(maps.Keys(names)) {
-		policy := old.Policy(bucket)
-		items := slices.DeleteFunc(old.Since(bucket, "", buckets.Position{}, 0).Items, func(it buckets.Item) bool {
-			return len(it.Entries) == 0 || hasExpired(it.Entries[0])
-		})
-		all += len(items)
-		for _, it := range items {
-			present, err := sidecar.ListEntries(ctx, &starlingv1.ListEntriesRequest{Bucket: bucket, Key: it.Key})
-			if errors.Is(err, CodeError(api.NotInGroup)) {
-				refused = append(refused, fmt.Errorf("bucket %s was not restored: this node is not in its state group; restore the file on a node of the group too", bucket))
-				break
-			}
-			if err != nil {
-				return restored, all, err
-			}
-			if why := present.GetIncomplete(); why != "" && !force {
-				err := fmt.Errorf("the entries of this node are incomplete, so a restore could overwrite newer ones: %s; "+
-					"run `starling check`, or add --force", why)
-				return restored, all, term.Exit{Code: term.Partial, Err: err}
-			}
-			if now := present.GetPolicy(); now != "" && now != string(policy) {
-				refused = append(refused, fmt.Errorf("bucket %s was not restored: its entries have the policy %s now, and had %s; delete them, and restore again", bucket, now, policy))
-				break
-			}
-			if len(present.GetEntries()) > 0 {
-				continue
-			}
-			if err := restoreKey(ctx, sidecar, bucket, policy, it); err != nil {
-				return restored, all, fmt.Errorf("restore %s in %s: %w", it.Key, bucket, err)
-			}
-			restored++
+		file.ApplyShared([]*protocol.SharedEntry{e})
+		bucket, key, _ := strings.Cut(e.Key, "/")
+		values := slices.DeleteFunc(slices.Clone(file.Get(bucket, key).Entries), hasExpired)
+		if len(values) > 0 {
+			policy := file.PolicyOf(bucket, key, "")
+			keys = append(keys, savedKey{bucket, key, policy, values, buckets.SavedCounts(e)})
 		}
 	}
-	return restored, all, errors.Join(refused...)
+	slices.SortFunc(keys, func(a, b savedKey) int {
+		return cmp.Or(strings.Compare(a.bucket, b.bucket), strings.Compare(a.key, b.key))
+	})
+	return keys
 }
 
 func hasExpired(e buckets.Entry) bool { return e.Expires > 0 && e.Expires <= time.Now().UnixMilli() }
 
-func restoreKey(ctx context.Context, sidecar API, bucket string, policy buckets.Policy, it buckets.Item) error {
-	saved, keep := it.Entries[0], ""
-	if saved.Expires > 0 {
-		keep = max(time.Millisecond, time.Until(time.UnixMilli(saved.Expires))).String()
+// restore returns the number of changed keys, and of all keys. It continues after a key that cannot be taken, and after
+// a bucket of another state group, and names them in its error.
+func restore(
+	ctx context.Context, sidecar API, entries []protocol.SharedEntry, force bool,
+) (restored, all int, err error) {
+	keys := savedKeys(entries)
+	var failures []error
+	otherGroups := map[string]bool{} // by bucket
+	for _, k := range keys {
+		if otherGroups[k.bucket] {
+			continue
+		}
+		changed, err := restoreKey(ctx, sidecar, k, force)
+		if changed {
+			restored++
+		}
+		_, isNotTaken := errors.AsType[notTakenError](err)
+		switch {
+		case err == nil:
+		case errors.Is(err, CodeError(api.NotInGroup)):
+			otherGroups[k.bucket] = true
+			failures = append(failures, fmt.Errorf("bucket %s was not restored: this node is not in its state group; "+
+				"restore the file on a node of the group too", k.bucket))
+		case isNotTaken:
+			failures = append(failures, fmt.Errorf("%s in %s was not restored: %w", k.key, k.bucket, err))
+		default:
+			err = fmt.Errorf("restore %s in %s: %w", k.key, k.bucket, err)
+			return restored, len(keys), errors.Join(append(failures, err)...)
+		}
 	}
-	if policy == buckets.Counter {
-		_, err := sidecar.AddToEntry(ctx, &starlingv1.AddToEntryRequest{Bucket: bucket, Key: it.Key, Add: saved.Sum, Keep: keep})
-		return err
+	return restored, len(keys), errors.Join(failures...)
+}
+
+func restoreKey(ctx context.Context, sidecar API, k savedKey, force bool) (changed bool, err error) {
+	present, err := sidecar.ListEntries(ctx, &starlingv1.ListEntriesRequest{Bucket: k.bucket, Key: k.key})
+	if err != nil {
+		return false, err
 	}
-	mediaType, data, _ := strings.Cut(saved.Value, "\x00")
-	_, err := sidecar.PutEntry(ctx, &starlingv1.PutEntryRequest{
-		Bucket: bucket, Key: it.Key, Policy: string(policy), Keep: keep,
-		Value: &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: []byte(data)}, ContentType: mediaType},
-	})
-	return err
+	if why := present.GetIncomplete(); why != "" && !force {
+		err := fmt.Errorf("the entries of this node are incomplete, so a restore could overwrite newer ones: %s; "+
+			"run `starling check`, or add --force", why)
+		return false, term.Exit{Code: term.Partial, Err: err}
+	}
+	switch now := present.GetPolicy(); {
+	case now != "" && now != string(k.policy):
+		const text = "the bucket has the policy %s now, and the key had %s; delete its entries, and restore again"
+		return false, notTakenError(fmt.Sprintf(text, now, k.policy))
+	case k.policy == buckets.Counter:
+		return restoreCounter(ctx, sidecar, k)
+	case len(present.GetEntries()) == 0:
+		return restoreValues(ctx, sidecar, k)
+	case k.policy == buckets.Siblings && !hasAllValues(present.GetEntries(), k.values):
+		return false, notTakenError("the key has other values now; to get the saved ones, delete it and restore again")
+	default:
+		return false, nil
+	}
+}
+
+func restoreCounter(ctx context.Context, sidecar API, k savedKey) (changed bool, err error) {
+	request := &starlingv1.RestoreCounterRequest{Bucket: k.bucket, Key: k.key, Counts: k.counts}
+	r, err := sidecar.RestoreCounter(ctx, request)
+	if errors.Is(err, CodeError(api.BadRequest)) || errors.Is(err, errOldSidecar) {
+		return false, notTakenError(fmt.Sprintf("%v; the saved sum is %d", err, k.values[0].Sum))
+	}
+	return r.GetChanged(), err
+}
+
+// restoreValues writes the oldest value first, so that siblings keep their order.
+func restoreValues(ctx context.Context, sidecar API, k savedKey) (changed bool, err error) {
+	for _, saved := range slices.Backward(k.values) {
+		mediaType, data, _ := strings.Cut(saved.Value, "\x00")
+		r := &starlingv1.PutEntryRequest{
+			Bucket: k.bucket, Key: k.key, Policy: string(k.policy),
+			Value: &starlingv1.Payload{Body: &starlingv1.Payload_Data{Data: []byte(data)}, ContentType: mediaType},
+		}
+		if saved.Expires > 0 {
+			r.Keep = max(time.Millisecond, time.Until(time.UnixMilli(saved.Expires))).String()
+		}
+		if k.policy == buckets.Siblings {
+			r.Context = buckets.SiblingContext(k.bucket, k.key)
+		}
+		if _, err := sidecar.PutEntry(ctx, r); err != nil {
+			return changed, err
+		}
+		changed = true
+	}
+	return changed, nil
+}
+
+func hasAllValues(present []*starlingv1.Entry, saved []buckets.Entry) bool {
+	values := map[string]bool{}
+	for _, e := range present {
+		data, mediaType, _ := api.Content("value", e.GetValue()) // a value that cannot be read counts as another one
+		values[mediaType+"\x00"+string(data)] = true
+	}
+	return !slices.ContainsFunc(saved, func(e buckets.Entry) bool { return !values[e.Value] })
 }

@@ -52,7 +52,7 @@ func TestRestoreWritesWhatIsMissingAndHasNotExpired(t *testing.T) {
 		if restored != 3 || all != 5 || !slices.Equal(fake.written, want) {
 			t.Errorf("restored %d of %d: %q", restored, all, fake.written)
 		}
-		if err == nil || !strings.Contains(err.Error(), "bucket online was not restored: its entries have the policy owned now, and had lww") {
+		if err == nil || !strings.Contains(err.Error(), "ada in online was not restored: the bucket has the policy owned") {
 			t.Error(err)
 		}
 	})

@@ -57,6 +57,12 @@
 // A seal is a stamp, so nodes that know no lanes merge such counts correctly. The lane of a process that crashes is lost, because other nodes
 // cannot distinguish a crash from a partition. Its counts are combined after four days, see Forgetting.
 //
+// # Restoring a counter
+//
+// Saved counts keep their writers and stamps, and merge like those of another node. So it does not matter how often and
+// where a file is restored. Only a deleted counter returns as one new count, which begins just after the deletion.
+// A combined count no longer shows its parts. If it may include saved counts, the restore is refused.
+//
 // # Expiry
 //
 // A write can set the time at which the entry expires. It is a part of the value, so all nodes end the value at the same time, by their

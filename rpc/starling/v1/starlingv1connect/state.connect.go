@@ -54,6 +54,9 @@ const (
 	StateServicePutEntryProcedure = "/starling.v1.StateService/PutEntry"
 	// StateServiceAddToEntryProcedure is the fully-qualified name of the StateService's AddToEntry RPC.
 	StateServiceAddToEntryProcedure = "/starling.v1.StateService/AddToEntry"
+	// StateServiceRestoreCounterProcedure is the fully-qualified name of the StateService's
+	// RestoreCounter RPC.
+	StateServiceRestoreCounterProcedure = "/starling.v1.StateService/RestoreCounter"
 	// StateServiceDeleteEntryProcedure is the fully-qualified name of the StateService's DeleteEntry
 	// RPC.
 	StateServiceDeleteEntryProcedure = "/starling.v1.StateService/DeleteEntry"
@@ -83,6 +86,9 @@ type StateServiceClient interface {
 	// AddToEntry adds a number to an entry with the policy `counter`. After a timeout, the number may have been
 	// added, so a repeated request can count twice.
 	AddToEntry(context.Context, *v1.AddToEntryRequest) (*v1.AddToEntryResponse, error)
+	// RestoreCounter merges the counts of a saved file into a counter, for `starling state restore`. A repeated
+	// request changes nothing. It fails with BAD_REQUEST if a merge could count additions twice.
+	RestoreCounter(context.Context, *v1.RestoreCounterRequest) (*v1.RestoreCounterResponse, error)
 	// DeleteEntry deletes an entry. With the policy `owned`, it must be one that an application of the same
 	// user has written on the local node.
 	DeleteEntry(context.Context, *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error)
@@ -150,6 +156,12 @@ func NewStateServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(stateServiceMethods.ByName("AddToEntry")),
 			connect.WithClientOptions(opts...),
 		),
+		restoreCounter: connect.NewClient[v1.RestoreCounterRequest, v1.RestoreCounterResponse](
+			httpClient,
+			baseURL+StateServiceRestoreCounterProcedure,
+			connect.WithSchema(stateServiceMethods.ByName("RestoreCounter")),
+			connect.WithClientOptions(opts...),
+		),
 		deleteEntry: connect.NewClient[v1.DeleteEntryRequest, v1.DeleteEntryResponse](
 			httpClient,
 			baseURL+StateServiceDeleteEntryProcedure,
@@ -173,16 +185,17 @@ func NewStateServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 
 // stateServiceClient implements StateServiceClient.
 type stateServiceClient struct {
-	listBuckets   *connect.Client[v1.ListBucketsRequest, v1.ListBucketsResponse]
-	listEntries   *connect.Client[v1.ListEntriesRequest, v1.ListEntriesResponse]
-	watchEntries  *connect.Client[v1.WatchEntriesRequest, v1.WatchEntriesResponse]
-	awaitEntries  *connect.Client[v1.AwaitEntriesRequest, v1.WatchEntriesResponse]
-	listConflicts *connect.Client[v1.ListConflictsRequest, v1.ListConflictsResponse]
-	putEntry      *connect.Client[v1.PutEntryRequest, v1.PutEntryResponse]
-	addToEntry    *connect.Client[v1.AddToEntryRequest, v1.AddToEntryResponse]
-	deleteEntry   *connect.Client[v1.DeleteEntryRequest, v1.DeleteEntryResponse]
-	holdEntry     *connect.Client[v1.HoldEntryRequest, v1.HoldEntryResponse]
-	lead          *connect.Client[v1.LeadRequest, v1.LeadResponse]
+	listBuckets    *connect.Client[v1.ListBucketsRequest, v1.ListBucketsResponse]
+	listEntries    *connect.Client[v1.ListEntriesRequest, v1.ListEntriesResponse]
+	watchEntries   *connect.Client[v1.WatchEntriesRequest, v1.WatchEntriesResponse]
+	awaitEntries   *connect.Client[v1.AwaitEntriesRequest, v1.WatchEntriesResponse]
+	listConflicts  *connect.Client[v1.ListConflictsRequest, v1.ListConflictsResponse]
+	putEntry       *connect.Client[v1.PutEntryRequest, v1.PutEntryResponse]
+	addToEntry     *connect.Client[v1.AddToEntryRequest, v1.AddToEntryResponse]
+	restoreCounter *connect.Client[v1.RestoreCounterRequest, v1.RestoreCounterResponse]
+	deleteEntry    *connect.Client[v1.DeleteEntryRequest, v1.DeleteEntryResponse]
+	holdEntry      *connect.Client[v1.HoldEntryRequest, v1.HoldEntryResponse]
+	lead           *connect.Client[v1.LeadRequest, v1.LeadResponse]
 }
 
 // ListBuckets calls starling.v1.StateService.ListBuckets.
@@ -244,6 +257,15 @@ func (c *stateServiceClient) AddToEntry(ctx context.Context, req *v1.AddToEntryR
 	return nil, err
 }
 
+// RestoreCounter calls starling.v1.StateService.RestoreCounter.
+func (c *stateServiceClient) RestoreCounter(ctx context.Context, req *v1.RestoreCounterRequest) (*v1.RestoreCounterResponse, error) {
+	response, err := c.restoreCounter.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // DeleteEntry calls starling.v1.StateService.DeleteEntry.
 func (c *stateServiceClient) DeleteEntry(ctx context.Context, req *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error) {
 	response, err := c.deleteEntry.CallUnary(ctx, connect.NewRequest(req))
@@ -283,6 +305,9 @@ type StateServiceHandler interface {
 	// AddToEntry adds a number to an entry with the policy `counter`. After a timeout, the number may have been
 	// added, so a repeated request can count twice.
 	AddToEntry(context.Context, *v1.AddToEntryRequest) (*v1.AddToEntryResponse, error)
+	// RestoreCounter merges the counts of a saved file into a counter, for `starling state restore`. A repeated
+	// request changes nothing. It fails with BAD_REQUEST if a merge could count additions twice.
+	RestoreCounter(context.Context, *v1.RestoreCounterRequest) (*v1.RestoreCounterResponse, error)
 	// DeleteEntry deletes an entry. With the policy `owned`, it must be one that an application of the same
 	// user has written on the local node.
 	DeleteEntry(context.Context, *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error)
@@ -346,6 +371,12 @@ func NewStateServiceHandler(svc StateServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(stateServiceMethods.ByName("AddToEntry")),
 		connect.WithHandlerOptions(opts...),
 	)
+	stateServiceRestoreCounterHandler := connect.NewUnaryHandlerSimple(
+		StateServiceRestoreCounterProcedure,
+		svc.RestoreCounter,
+		connect.WithSchema(stateServiceMethods.ByName("RestoreCounter")),
+		connect.WithHandlerOptions(opts...),
+	)
 	stateServiceDeleteEntryHandler := connect.NewUnaryHandlerSimple(
 		StateServiceDeleteEntryProcedure,
 		svc.DeleteEntry,
@@ -380,6 +411,8 @@ func NewStateServiceHandler(svc StateServiceHandler, opts ...connect.HandlerOpti
 			stateServicePutEntryHandler.ServeHTTP(w, r)
 		case StateServiceAddToEntryProcedure:
 			stateServiceAddToEntryHandler.ServeHTTP(w, r)
+		case StateServiceRestoreCounterProcedure:
+			stateServiceRestoreCounterHandler.ServeHTTP(w, r)
 		case StateServiceDeleteEntryProcedure:
 			stateServiceDeleteEntryHandler.ServeHTTP(w, r)
 		case StateServiceHoldEntryProcedure:
@@ -421,6 +454,10 @@ func (UnimplementedStateServiceHandler) PutEntry(context.Context, *v1.PutEntryRe
 
 func (UnimplementedStateServiceHandler) AddToEntry(context.Context, *v1.AddToEntryRequest) (*v1.AddToEntryResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.AddToEntry is not implemented"))
+}
+
+func (UnimplementedStateServiceHandler) RestoreCounter(context.Context, *v1.RestoreCounterRequest) (*v1.RestoreCounterResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.RestoreCounter is not implemented"))
 }
 
 func (UnimplementedStateServiceHandler) DeleteEntry(context.Context, *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error) {
