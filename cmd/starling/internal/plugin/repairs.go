@@ -9,9 +9,10 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-	"github.com/starlingmesh/starling/internal/base/human"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/starlingmesh/starling/internal/base/human"
 )
 
 // repairs writes the commands that repair the pods of a release.
