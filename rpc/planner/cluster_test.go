@@ -160,7 +160,7 @@ func (w *cluster) instances() *instances.Table {
 // respond returns the result of a process that a request is sent to.
 func (p *process) respond(isOwnCall bool) Result {
 	r := protocol.Result{Outcome: protocol.Rejected}
-	r.Reason, r.Code = p.Refusal(false, isOwnCall)
+	r.Reason, r.Code = p.Refusal(false, isOwnCall, true)
 	switch {
 	case p.member.Status == protocol.StatusLeft:
 		r = protocol.Result{Outcome: protocol.Left}

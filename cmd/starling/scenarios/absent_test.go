@@ -172,3 +172,14 @@ func TestANewMemberAtItsAddressReplacesAnInstanceAfterAJointRestart(t *testing.T
 		w.awaitOutput(w.Node(1), time.Minute, echoCall, term.OK, "4 of 4")
 	})
 }
+
+func TestADrainedInstanceCountsOnlyUntilItsApplicationExits(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 3}, func(_ *testing.T, w world) {
+		w.must(w.Node(3), "drain")
+		w.awaitOutput(w.Node(1), time.Second, echoCall, term.Partial, "draining")
+
+		w.Node(3).App().Kill()
+		w.Sleep(spread)
+		w.awaitOutput(w.Node(1), time.Second, echoCall, term.OK, "1 does not count")
+	})
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -297,7 +298,7 @@ func TestAfterAMinuteANodeWithoutItsPeerIsOneSideOfAPartition(t *testing.T) {
 				w.Heal()
 				w.Node(2).Start()
 				w.awaitPhase(n, time.Minute, life.Joined)
-				w.awaitOutput(n, joinTime, "multicall demo.echo", term.OK, "2 of 2")
+				w.awaitOutput(n, restart.Arrival, "multicall demo.echo", term.OK, "2 of 2") // it waits for workers
 				if why := n.Multicall().Snapshot.Incomplete; why != "" {
 					t.Errorf("with both nodes, the results are incomplete: %s", why)
 				}

@@ -31,7 +31,8 @@ func TestAReloadAppliesTagsIfTheyFit(t *testing.T) {
 		}
 		wantSelected := func(tag string) {
 			t.Helper()
-			wantWords(t, tag, w.must(w.Node(1), "multicall demo.echo --except-self --tag "+tag), "1 of 1 replied")
+			said := w.must(w.Node(1), "multicall demo.echo --except-self --applications one --tag "+tag)
+			wantWords(t, tag, said, "1 of 1 replied")
 		}
 
 		reload("tags: {role: new}\nstate: {groups: [a]}")

@@ -184,7 +184,8 @@ func TestTheStatisticsNameASourceWhileItFails(t *testing.T) {
 		n.Start()
 		for _, fails := range []bool{true, false} {
 			w.Sleep(2 * time.Minute)
-			if said := w.must(n, "multicall starling.stats --min-replies 1 -o json"); strings.Contains(said, "failing_sources") != fails {
+			said := w.must(n, "multicall starling.stats --min-replies 1 -o json")
+			if strings.Contains(said, "failing_sources") != fails {
 				t.Errorf("the source fails: %v, but got %s", fails, said)
 			}
 			n.WriteFile("peers", n.Address())

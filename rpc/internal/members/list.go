@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -151,13 +152,16 @@ func newMember(m *protocol.Member, self, linked bool) *starlingv1.Member {
 	version := tags[protocol.TagProgram]
 	delete(tags, protocol.TagProgram)
 	delete(tags, formerTag)
+	groups := slices.DeleteFunc(slices.Clone(e.Groups), func(g string) bool {
+		return strings.HasPrefix(g, protocol.PrivateGroup)
+	})
 	status := m.Status
 	if m.Unconfirmed {
 		status = protocol.StatusSuspect
 	}
 	return &starlingv1.Member{
 		NodeId: e.ID.String(), Name: e.Name, Status: status.String(), Incarnation: float64(e.Incarnation), Addresses: e.Addrs,
-		Zone: e.Zone, Tags: tags, Groups: e.Groups, Handlers: e.Handlers, Self: self, Linked: linked, Version: version,
+		Zone: e.Zone, Tags: tags, Groups: groups, Handlers: e.Handlers, Self: self, Linked: linked, Version: version,
 		Draining: e.Draining,
 	}
 }
