@@ -18,6 +18,7 @@ from support import PATCHES, PATIENCE, Program, Proxy, until
 
 from starlingmesh import App, Error
 from starlingmesh.channels import StarlingChannelLayer, _mailboxes, _outbox
+from starlingmesh.channels._discards import Discards
 from starlingmesh.channels._mailboxes import Mailboxes
 
 from .backends import Starling, in_loop, numbered, take
@@ -289,6 +290,42 @@ async def test_groups_and_workers_continue_after_the_sidecar_has_crashed(
     assert "may have missed messages" in caplog.text
 
 
+@pytest.mark.parametrize("has_mirror", [True, False], ids=["mirror", "late mirror"])
+@in_loop
+async def test_a_discard_takes_effect_while_the_sidecar_of_the_consumer_is_away(
+    failing: Starling, monkeypatch: pytest.MonkeyPatch, has_mirror: bool
+) -> None:
+    if not has_mirror:
+        monkeypatch.setattr(Discards, "_follow", lambda *_: asyncio.sleep(0))
+    moderator, server = failing.layer(1), failing.layer(2)
+    removed, staying = await server.new_channel(), await server.new_channel()
+    for channel in (removed, staying):
+        await server.group_add("room", channel)
+
+    with App(socket=failing.cluster.sockets["node-1"]) as app:
+        stored = app.bucket(f"channels.{failing.prefix}.discards")
+        failing.cluster.kill("node-2")
+        until(lambda: len(app.members()) == 2)
+        await moderator.group_discard("room", removed)
+        failing.cluster.start("node-2")
+        if has_mirror:  # it needs no message
+            until(lambda: not stored.entries())
+
+        # Messages are lost until the server has subscribed again.
+        received = asyncio.create_task(take(server, staying, 1))
+        while not received.done():
+            await moderator.group_send("room", numbered("private"))
+            await asyncio.wait([received], timeout=0.1)
+        assert await received == ["private"]
+        assert server._process().boxes.count(removed) == 0
+        until(lambda: not stored.entries())
+
+    await moderator.group_add("room", removed)
+    await moderator.group_send("room", numbered("welcome back"))
+    while await take(server, removed, 1) != ["welcome back"]:
+        pass
+
+
 @in_loop
 async def test_a_node_that_is_draining_still_gets_the_messages_of_its_channels(alone: Starling) -> None:
     sender, receiver = alone.layer(1), alone.layer(1)
@@ -358,7 +395,7 @@ async def test_a_task_learns_that_messages_of_its_loop_were_not_sent(
 
 @in_loop
 async def test_bad_messages_and_settings_get_clear_errors(starling: Starling) -> None:
-    layer = starling.layer(1, hosts=[("redis", 6379)])
+    layer = starling.layer(1)
     channel = await layer.new_channel()
     for send, to in ((layer.send, channel), (layer.send, "jobs"), (layer.group_send, "room")):
         with pytest.raises(MessageTooLarge, match=r"api\.message_max"):
@@ -373,9 +410,7 @@ async def test_bad_messages_and_settings_get_clear_errors(starling: Starling) ->
 
 
 @in_loop
-async def test_each_option_of_channels_redis_works_or_names_its_remedy(
-    starling: Starling, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_each_option_of_channels_redis_works_or_names_its_remedy(starling: Starling) -> None:
     known = inspect.signature(StarlingChannelLayer).parameters
     for redis in (RedisChannelLayer, RedisPubSubLoopLayer):
         assert inspect.signature(redis).parameters.keys() - known.keys() <= {"channel_layer", "kwargs"}
@@ -387,10 +422,18 @@ async def test_each_option_of_channels_redis_works_or_names_its_remedy(
     layer = starling.layer(1, serializer_format="json", random_prefix_length=0, symmetric_encryption_keys=None)
     await layer.send("jobs", numbered({1: "é"}))
     assert await take(layer, "jobs", 1) == [{"1": "é"}]
-    assert "hosts" not in caplog.text
-    starling.layer(1, hosts=["redis://:secret@127.0.0.1/1"])
-    assert "give each project its own prefix" in caplog.text
-    assert "secret" not in caplog.text
+    with pytest.raises(ValueError, match=r"remove hosts.*its own prefix") as refusal:
+        starling.layer(1, hosts=["redis://:secret@127.0.0.1/1"])
+    assert "secret" not in str(refusal.value)
+
+
+@in_loop
+async def test_the_layer_carries_values_that_strict_json_refuses(starling: Starling) -> None:
+    value = [float("inf"), b"\xff", {1: "a", "1": "b"}]
+    sender, receiver = starling.layer(1), starling.layer(2)
+    channel = await receiver.new_channel()
+    await sender.send(channel, numbered(value))
+    assert await take(receiver, channel, 1) == [value]
 
 
 def test_a_layer_that_is_not_used_any_more_ends_its_thread(starling: Starling) -> None:

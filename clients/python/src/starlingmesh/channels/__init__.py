@@ -21,7 +21,7 @@ except ModuleNotFoundError as error:
     raise ModuleNotFoundError(f"{error}; install starlingmesh[channels]", name=error.name) from None
 
 from . import _sigterm
-from ._link import Settings, log, owner
+from ._link import Settings, owner
 from ._process import Process
 
 __all__ = ["StarlingChannelLayer"]
@@ -69,8 +69,7 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
         timeout           how long a method waits for the sidecar
         serializer_format "msgpack" or "json"
 
-        The others are those of channels_redis. hosts causes a warning, random_prefix_length is not needed, and the rest
-        is refused.
+        The others are those of channels_redis. random_prefix_length is not needed, and the rest is refused.
         """
         if symmetric_encryption_keys:
             raise ValueError("remove symmetric_encryption_keys: sidecars connect with TLS, and store no messages")
@@ -80,10 +79,9 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
             remedy = 'use "msgpack" or "json", or override serialize and deserialize in a subclass'
             raise ValueError(f"serializer_format is {serializer_format!r}; {remedy}")
         if hosts:  # its value can contain a password
-            log.warning(
-                "hosts in CHANNEL_LAYERS has no effect: all projects in this cluster with the prefix %r share their "
-                "groups and channels; give each project its own prefix, and remove hosts",
-                prefix,
+            raise ValueError(
+                "remove hosts, and give each project its own prefix instead: all projects in this cluster with the "
+                f"prefix {prefix!r} share their groups and channels"
             )
         if not isinstance(prefix, str) or not re.fullmatch(r"[!-?A-~]{0,64}", prefix):
             raise ValueError(f"prefix is {prefix!r}; use up to 64 ASCII characters without spaces and @")
@@ -142,10 +140,10 @@ class StarlingChannelLayer(BaseChannelLayer):  # type: ignore[misc]
         await self._process().group_add(group, channel, self.group_expiry, self.get_capacity(channel))
 
     async def group_discard(self, group: str, channel: str) -> None:
-        """Remove a channel from a group, if it is a member."""
+        """Remove a channel from a group. If its sidecar is away, its process does that when it has reconnected."""
         self.require_valid_group_name(group)
         self.require_valid_channel_name(channel)
-        await self._process().group_discard(group, channel)
+        await self._process().group_discard(group, channel, self.group_expiry)
 
     async def group_send(self, group: str, message: Any) -> None:
         """Send a message to all channels of a group, except those that are full.

@@ -16,6 +16,7 @@ from starlingmesh._green import NativeLock
 
 from . import _sigterm
 from ._credit import Credit
+from ._discards import Discards
 from ._link import GONE, PROCESSES, Index, Link, Outcome, Settings, log, owner
 from ._loop import Future, block, wait
 from ._mailboxes import Mailboxes
@@ -41,6 +42,7 @@ class Process:
         self.message_max = 0  # set when the app has started
         self._workers = Workers(link, self.boxes)
         self._credit = Credit()
+        self._discards = Discards(link, self.boxes.leave)
         self._pid = os.getpid()
         self._receiving = False  # the directory lists this process
         self._lock = NativeLock()  # guards the next two
@@ -94,6 +96,8 @@ class Process:
         elif process != self.link.id:
             await self._change(process, "add", group, channel, expiry, capacity)
         else:
+            if self._discards.is_behind:  # an earlier discard must not undo this
+                await self.link.run(self._discards.catch_up())
             new = self.boxes.join(group, channel, expiry, capacity)
             try:
                 with suppress(ValueError):  # the group has lost its members in the meantime
@@ -103,14 +107,14 @@ class Process:
                     self.boxes.leave(group, channel)
                 raise
 
-    async def group_discard(self, group: str, channel: str) -> None:
+    async def group_discard(self, group: str, channel: str, expiry: float) -> None:
         if (process := owner(channel)) == self.link.id:
             return self.boxes.leave(group, channel)
         await self.start()
-        if process:
-            await self._change(process, "discard", group, channel)
-        else:
+        if not process:
             await self.link.run(self._set_normal_member(f"{group}/{channel}", 0))
+        elif not await self._change(process, "discard", group, channel):
+            await self._discards.store(group, channel, expiry)
 
     async def group_send(self, group: str, body: bytes, expiry: float) -> None:
         pause = self.boxes.put_group(group, (body,), expiry)
@@ -180,14 +184,15 @@ class Process:
             await self.link.publish(self.link.topic("process", process), request)
         return outcome
 
-    async def _change(self, process: str, *request: object) -> None:
-        """Change the groups of a channel in another process. That can be repeated safely."""
+    async def _change(self, process: str, *request: object) -> bool:
+        """Change the groups of a channel in another process, and return whether the process has confirmed it."""
         deadline = time.monotonic() + self.link.timeout
-        while await self._tell(process, *request) is Outcome.UNKNOWN:
+        while (outcome := await self._tell(process, *request)) is Outcome.UNKNOWN:  # a repetition does no harm
             if not self.link.directory.node(PROCESSES, process):  # it has exited, and another node does not respond
-                return
+                return False
             if time.monotonic() > deadline:
                 raise Error("NO_RESPONSE", f"the process of the channel {request[2]} does not respond", "maybe")
+        return outcome is Outcome.DONE
 
     def _subscribe(self, group: str) -> None:
         subscribe = self.link.app.subscribe(self.link.topic("group", group), on_gap=partial(self._gap, group))
@@ -212,6 +217,7 @@ class Process:
                 self.message_max = link.app.node.message_max
             if receiving and not self._receiving:
                 await link.directory.bucket.hold(f"{PROCESSES}/{link.id}")
+                link.spawn(await self._discards.start())
                 self._receiving = True
 
     async def _close(self) -> None:
@@ -244,6 +250,8 @@ class Process:
         sender, stamp, expiry, bodies = msgpack.unpackb(event.payload.data)
         if sender == self.link.id:  # the members in this process already have the messages
             return
+        if self._discards.is_behind:
+            await self._discards.catch_up()
         if self._pauses and (pause := self._pauses.pop(group, 0)):
             await asyncio.sleep(pause)
         if not self._arrived:
