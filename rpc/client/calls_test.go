@@ -113,7 +113,7 @@ func TestTheCallerReceivesErrorsAndPanicsOfAHandler(t *testing.T) {
 		"typed": "not_found: no k", "plain": "error: broken", "panics": "panic: the handler panicked: boom", "not UTF-8": "error: cannot read ?",
 		"large": "reply_too_large: the handler's reply has 4194305 bytes; the maximum is 4194304 (api.message_max)",
 	} {
-		v, err := c.Call(t.Context(), "a", method, client.Payload{ContentType: "\xfe"}, client.Metadata("k\xff", "v\xff"))
+		v, err := c.Call(t.Context(), "a", method, client.Payload{ContentType: "\xfe"})
 		if err != nil {
 			t.Fatal(err)
 		}

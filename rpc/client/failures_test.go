@@ -284,11 +284,34 @@ func TestAConfirmationNeedsOneLoopThatHasProcessedTheMessage(t *testing.T) {
 	}
 }
 
-func TestKeysThatAreNotUTF8CauseOneWarning(t *testing.T) {
+func TestKeysAndNamesThatAreNotUTF8AreRefused(t *testing.T) {
 	withLog(t, func(t *testing.T, _ *nodetest.Cluster, app *loggingApp) {
-		succeeds(t, app.Bucket("b").Put(t.Context(), "\xff", client.Payload{}))
-		succeeds(t, app.Bucket("b").Put(t.Context(), "\xfe", client.Payload{}))
+		const bad = "M\xfcller"
+		ctx, bucket, none := t.Context(), app.Bucket("b"), client.Payload{}
+		errorOf := func(_ any, err error) error { return err }
 
-		app.wantLogged(t, "not valid UTF-8", 1)
+		for request, err := range map[string]error{
+			"Put":                   bucket.Put(ctx, bad, none),
+			"Hold":                  bucket.Hold(ctx, bad, none),
+			"OptionalHold":          bucket.OptionalHold(ctx, bad, none),
+			"Add":                   errorOf(bucket.Add(ctx, bad, 1)),
+			"Delete":                bucket.Delete(ctx, bad),
+			"Prefix":                errorOf(bucket.Entries(ctx, client.Prefix(bad))),
+			"Bucket":                app.Bucket(bad).Put(ctx, "k", none),
+			"Mirror":                errorOf(app.Bucket(bad).Mirror(ctx)),
+			"Conflicts":             errorOf(app.Conflicts(ctx, bad)),
+			"Lead":                  app.Lead(ctx, bad, func(context.Context) error { return nil }),
+			"metadata of Call":      errorOf(app.Call(ctx, "a", "m", none, client.Metadata(bad, "v"))),
+			"metadata of Multicall": errorOf(app.Multicall(ctx, "m", none, client.Metadata("k", bad))),
+			"metadata with NoWait":  errorOf(app.Publish(ctx, "t", none, client.Metadata("k", bad), client.NoWait())),
+		} {
+			refusal, ok := errors.AsType[*client.Error](err)
+			if !ok || refusal.Code != "BAD_REQUEST" || !strings.Contains(refusal.Message, "UTF-8") {
+				t.Errorf("%s: got %v, want BAD_REQUEST because of UTF-8", request, err)
+			}
+		}
+		if entries, err := bucket.Entries(ctx); err != nil || len(entries) > 0 {
+			t.Errorf("got %v, %v, want an empty bucket", entries, err)
+		}
 	})
 }

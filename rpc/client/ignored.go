@@ -1,9 +1,6 @@
 package client
 
-import (
-	"sync/atomic"
-	"unicode/utf8"
-)
+import "sync/atomic"
 
 // optionSet is a set of the options that a caller relies on, so that a request must not ignore them silently.
 type optionSet uint32
@@ -62,16 +59,4 @@ func (c *Client) warnOfIgnored(o *callOptions, request string, used optionSet) {
 // warnOfMistake logs a mistake in the application's code, even if the application has not set Options.Log.
 func (c *Client) warnOfMistake(text string) {
 	c.loud().Warn(text) //nolint:sloglint // each text appears once in a process
-}
-
-// validName is valid for a key, bucket or role. It warns once, because different names can become the same.
-func (c *Client) validName(name string) string {
-	if utf8.ValidString(name) {
-		return name
-	}
-	c.warnOfInvalid.Do(func() {
-		c.loud().Warn("a key or name is not valid UTF-8, so it can overwrite another one; encode it, for example as hex",
-			"sent_as", valid(name))
-	})
-	return valid(name)
 }

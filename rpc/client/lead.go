@@ -31,7 +31,7 @@ var ErrRoleLost = errors.New("another application leads, or the sidecar does not
 // may lead before work has returned. So work must be able to run twice. If it must not, use a lock of etcd or a Lease of Kubernetes.
 func (c *Client) Lead(ctx context.Context, role string, work func(ctx context.Context) error, opts ...CallOption) error {
 	r := &collect(ctx, callTimeout, callTimeoutMax, opts).lead
-	r.Name = c.validName(role)
+	r.Name = role
 	r.Resigns = true
 	start := &starlingv1.StartCall{What: &starlingv1.StartCall_Lead{Lead: r}}
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -24,21 +24,9 @@ func Text(text string) Payload {
 	return Payload{Data: []byte(text), ContentType: "text/plain; charset=utf-8"}
 }
 
-// JSON returns a payload with the JSON encoding of value. As in package json, invalid UTF-8 in a string becomes
-// U+FFFD. The first time, it logs a warning with the default logger of package slog.
+// JSON returns a payload with the JSON encoding of value. Unlike package json, it returns an error if a string in value
+// is not valid UTF-8. Use a []byte for such data.
 func JSON(value any) (Payload, error) {
-	data, err := json.Marshal(value)
-	if err != nil {
-		return Payload{}, fmt.Errorf("payload as JSON: %w", err)
-	}
-	if !warnedOfStrings.Load() {
-		warnOnce(&warnedOfStrings, checkStrings(data, value), "JSONStrict")
-	}
-	return Payload{Data: data, ContentType: "application/json"}, nil
-}
-
-// JSONStrict is like JSON, but returns an error if a string in value is not valid UTF-8. Use a []byte for such data.
-func JSONStrict(value any) (Payload, error) {
 	data, err := json.Marshal(value)
 	if err == nil {
 		err = checkStrings(data, value)
@@ -49,6 +37,9 @@ func JSONStrict(value any) (Payload, error) {
 	return Payload{Data: data, ContentType: "application/json"}, nil
 }
 
+// JSONStrict is the same as [JSON].
+func JSONStrict(value any) (Payload, error) { return JSON(value) }
+
 // Decode parses a JSON payload and stores the result in value. As in package json, an integer above 2^53 is rounded if
 // its place in value has the type any or float64. The first time, it logs a warning with the default logger of slog.
 func (p Payload) Decode(value any) error {
@@ -56,7 +47,7 @@ func (p Payload) Decode(value any) error {
 		return p.decodingError(err)
 	}
 	if !warnedOfRounding.Load() {
-		warnOnce(&warnedOfRounding, checkRounding(p.Data, value), "DecodeStrict")
+		warnOfRounding(checkRounding(p.Data, value))
 	}
 	return nil
 }
@@ -77,17 +68,17 @@ func (p Payload) decodingError(err error) error {
 	return fmt.Errorf("payload (%s, %d bytes) as JSON: %w", p.ContentType, len(p.Data), err)
 }
 
-// A payload belongs to no Client, so its warnings appear once for each process.
-var warnedOfStrings, warnedOfRounding atomic.Bool
+// A payload belongs to no Client, so its warning appears once for each process.
+var warnedOfRounding atomic.Bool
 
-func warnOnce(warned *atomic.Bool, change error, strict string) {
+func warnOfRounding(change error) {
 	if change == nil {
 		return
 	}
-	first := warned.CompareAndSwap(false, true)
+	first := warnedOfRounding.CompareAndSwap(false, true)
 	if first {
 		//nolint:forbidigo // a payload has no logger
-		slog.Warn("starling: JSON has changed a value", "why", change, "fix", strict+" makes this an error")
+		slog.Warn("starling: JSON has changed a value", "why", change, "fix", "DecodeStrict makes this an error")
 	}
 }
 

@@ -6,7 +6,6 @@ import { type Connection, isInterruption } from './connection.js';
 import { isCancellation } from './failures.js';
 import type { CallUpdate } from './gen/starling/v1/session_pb.js';
 import type { LeadResponse } from './gen/starling/v1/state_pb.js';
-import { warnOfSurrogates } from './slips.js';
 import { StarlingError } from './types.js';
 import { after, nothing, Occasion, type Outcome, onAbort, type Stop, sleep } from './waiting.js';
 
@@ -74,7 +73,6 @@ export async function lead<T>(
   options: LeadOptions,
 ): Promise<T> {
   const { majority, signal } = checked('lead', options);
-  warnOfSurrogates(connection.log, name);
   const closing = roles.closing.signal;
   while (!closing.aborted) {
     signal?.throwIfAborted();

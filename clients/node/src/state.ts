@@ -4,8 +4,9 @@ import { type Cancelable, checked, DEFAULT_TIMEOUT, duration, encoded } from './
 import type { Connection } from './connection.js';
 import type { CallUpdate } from './gen/starling/v1/session_pb.js';
 import type { Entry as EntryMessage, WatchEntriesResponse } from './gen/starling/v1/state_pb.js';
+import { checkNames } from './names.js';
 import { toPayload } from './session.js';
-import { warnOfSurrogates, warnOfUnknown } from './slips.js';
+import { warnOfUnknown } from './slips.js';
 import { ifUsable, type List, type Logger, type Payload, StarlingError, toList } from './types.js';
 import { changed } from './values.js';
 import { nothing, Occasion, onAbort, within } from './waiting.js';
@@ -98,7 +99,6 @@ export class Bucket<T = any> {
    */
   async put(key: string, value?: T, options: PutOptions = {}): Promise<void> {
     const { policy = 'lww', replaces, keep } = checked('put', options);
-    warnOfSurrogates(this.connection.log, key);
     const content = { value: encoded(value), context: replaces?.context ?? '' };
     const entry = { bucket: this.name, key, policy, keep: keep ? duration(keep) : '', ...content };
     await this.#shown(await this.connection.ask('putEntry', entry));
@@ -113,7 +113,7 @@ export class Bucket<T = any> {
   async hold(key: string, value?: T, options: HoldOptions = {}): Promise<void> {
     const required = options?.required ?? true; // JavaScript code can pass anything here
     warnOfUnknown(this.connection.log, 'hold', options);
-    warnOfSurrogates(this.connection.log, key);
+    checkNames([this.name, key]); // without a session, only the log would report it
     const { connection } = this;
     const { held } = connection;
     const id = `${this.name}/${key}`;
@@ -149,26 +149,24 @@ export class Bucket<T = any> {
   add(key: string, number?: number, options?: AddOptions): Promise<number>;
   async add(key: string, number: number | bigint = 1, options: AddOptions = {}): Promise<number | bigint> {
     const { keep } = checked('add', options);
-    warnOfSurrogates(this.connection.log, key);
     const add = BigInt(number);
     if (BigInt.asIntN(64, add) !== add) throw new RangeError(`cannot add ${number}; it must be below 2^63`);
     const remedy = 'a number from 2^53 can be rounded; pass a BigInt to add()';
     if (typeof number === 'number' && !Number.isSafeInteger(number)) {
-      changed(`adding ${number}`, remedy, message => new RangeError(message));
+      changed('encoding', `adding ${number}`, remedy, message => new RangeError(message));
     }
     const request = { bucket: this.name, key, add, keep: keep ? duration(keep) : '' };
     const { sum } = await this.#shown(await this.connection.ask('addToEntry', request));
     if (typeof number === 'bigint') return sum;
     if (!Number.isSafeInteger(Number(sum))) {
       const tooLarge = (message: string) => new StarlingError('SUM_TOO_LARGE', message, 'yes');
-      changed(`${number} was added, and the sum is ${sum}`, remedy, tooLarge);
+      changed('decoding', `${number} was added, and the sum is ${sum}`, remedy, tooLarge);
     }
     return Number(sum);
   }
 
   /** Deletes an entry that this app holds, or one that belongs to no node. An entry of another process stays. */
   async delete(key: string): Promise<void> {
-    warnOfSurrogates(this.connection.log, key);
     const { held } = this.connection;
     const id = `${this.name}/${key}`;
     held.delete(id);

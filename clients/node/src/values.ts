@@ -4,7 +4,10 @@ import { shareValue } from './copies.js';
 import { warnOfUnknown } from './slips.js';
 
 export interface ValueOptions {
-  /** Throw an error instead of changing a value, for example NaN to null. The default is to log a warning. */
+  /**
+   * Throw an error instead of changing a value, for example NaN to null. With false, a change causes a warning. By
+   * default, encoding is strict and decoding is not, so that each stored value opens.
+   */
   strict?: boolean;
   /**
    * The type of received integers from 2^53. With "number", they are rounded as by JSON.parse. The default is the
@@ -14,7 +17,7 @@ export interface ValueOptions {
 }
 
 export const settings = shareValue('settings', () => ({
-  strict: false,
+  strict: undefined as boolean | undefined,
   bigInts: meansBigInts(process.env.STARLING_LARGE_INTEGERS || 'bigint'),
   log: console as Pick<Console, 'warn'>,
 }));
@@ -39,8 +42,13 @@ const warned = new Set<string>();
  * Reports that the value at a place changes: with an error in strict mode, and otherwise with one warning for each
  * change. The text of a change must not contain data, so that their number is limited.
  */
-export function changed(place: string, change: string, refuse: (message: string) => Error): void {
-  if (settings.strict) throw refuse(`${place}: ${change}`);
+export function changed(
+  step: 'encoding' | 'decoding',
+  place: string,
+  change: string,
+  refuse: (message: string) => Error,
+): void {
+  if (settings.strict ?? step === 'encoding') throw refuse(`${place}: ${change}`);
   if (warned.has(change)) return;
   warned.add(change);
   settings.log.warn(`starling: ${place}: ${change}; configureValues({ strict: true }) makes this an error`);

@@ -31,7 +31,7 @@ test('instanceof still tells the classes apart', () => {
 });
 
 test('configureValues applies to all copies', t => {
-  t.after(() => second.configureValues({ strict: false }));
-  second.configureValues({ strict: true });
-  assert.throws(() => first.Payload.of(Number.NaN), TypeError);
+  t.after(() => second.configureValues({ strict: true }));
+  second.configureValues({ strict: false });
+  assert.equal(first.Payload.of(Number.NaN).value, null);
 });

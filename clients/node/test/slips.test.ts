@@ -39,7 +39,6 @@ test('what is ignored causes a warning', async () => {
     'option groups': () => app.handle('m', onGap, { groups: [] }),
     'option keep': () => app.bucket('b').hold('k', 1, { keep: 1 }),
     'option tags': () => app.abcast('m', 1, { tags: new Map() }),
-    Unicode: () => app.bucket('c').put('\ud800', 1),
     'a number': () => app.close(30_000),
   })) {
     await slip();

@@ -5,14 +5,17 @@ import { execFileSync } from 'node:child_process';
 import { afterEach, test } from 'node:test';
 import { App, AppError, configureValues, Payload } from '../src/index.js';
 import { Mesh } from '../src/testing/index.js';
+import { settings } from '../src/values.js';
 import { Agent } from './helpers.js';
 
 const node = 'node-1';
 const json = (text: string) => new Payload(Buffer.from(text), 'application/json').value;
 
-afterEach(() => configureValues({ strict: false, largeIntegers: 'bigint' }));
+const defaults = { ...settings };
+afterEach(() => Object.assign(settings, defaults));
 
-test('a value that JSON changes is encoded as by JSON.stringify, with one warning', () => {
+test('without strict, a value that JSON changes is encoded as by JSON.stringify, with one warning', () => {
+  configureValues({ strict: false });
   const warnings: string[] = [];
   new App('test', { logger: { warn: text => warnings.push(text), error: assert.fail } });
   const error = Object.assign(new Error('x'), { code: 'ENOENT' });
@@ -28,7 +31,8 @@ test('a value that JSON changes is encoded as by JSON.stringify, with one warnin
   assert.equal(warnings.length, 2);
 });
 
-test('a value that would lose all its content is an error', () => {
+test('even without strict, a value that would lose all its content is an error', () => {
+  configureValues({ strict: false });
   for (const value of [new Set([1]), new Map([[1, 2]]), /x/, new Error('x'), Promise.resolve(), new Set().values()]) {
     assert.throws(() => Payload.of({ a: value }), /cannot encode the value\.a: the content/);
   }
@@ -72,9 +76,52 @@ test('integers of other languages are read exactly', () => {
   assert.throws(() => json('{9007199254740993: 1}'), SyntaxError);
 });
 
-test('in strict mode, a value that JSON would change is an error that names its place', () => {
+test('a stored value opens, unless the application asks for strict', () => {
+  const text = () => new Payload(Buffer.of(0xff), 'text/plain').value;
+  assert.deepEqual([json('[1e999]'), text()], [[Infinity], '\ufffd']);
   configureValues({ strict: true });
   assert.throws(() => json('[1e999]'), RangeError);
+  assert.throws(text, TypeError);
+});
+
+test('keys and names with half of a surrogate pair are refused, by a sidecar and by a Mesh', async () => {
+  await using agent = await Agent.start();
+  await using mesh = await Mesh.start({ nodes: 1 });
+  const bad = 'half \ud83d';
+  for (const socket of [agent.socket, mesh.sockets[node] as string]) {
+    await using app = await agent.started({ socket });
+    const bucket = app.bucket('b');
+    await app.publish('t', 1, { metadata: { k: 'valid' } });
+    for (const request of [
+      () => bucket.put(bad),
+      () => bucket.hold(bad),
+      () => bucket.hold(bad, 1, { required: false }),
+      () => bucket.add(bad),
+      () => bucket.delete(bad),
+      () => bucket.entries({ prefix: bad }),
+      () => app.bucket(bad).put('k'),
+      () => app.bucket(bad).mirror(),
+      () => app.conflicts(bad),
+      () => app.lead(bad, () => {}),
+      () => app.owner(bad),
+      () => app.handle(bad, () => {}),
+      () => app.handle('m', () => {}, { group: bad }),
+      () => app.subscribe(bad, () => {}, { onGap: () => {} }),
+      () => app.call(bad, 1, { node }),
+      () => app.multicall('m', 1, { tags: { [bad]: 'v' } }),
+      () => app.cast('m', 1, { key: bad, noWait: true }),
+      () => app.publish(bad, 1, { noWait: true }),
+      () => app.publish(bad, 1, { confirm: 'node' }),
+      () => app.publish('t', 1, { metadata: { k: bad }, noWait: true }),
+    ]) {
+      await assert.rejects(request, { code: 'BAD_REQUEST', executed: 'no' }, String(request));
+    }
+    await bucket.put('whole \u{1f600}');
+    assert.equal((await bucket.entries()).length, 1);
+  }
+});
+
+test('by default, a value that JSON would change is an error that names its place', () => {
   const cycle: unknown[] = [];
   cycle.push(cycle, cycle);
   const objects = [new Set([1]), new Map(), new WeakMap(), /x/, new Error(), new Date(Number.NaN), Promise.resolve()];
@@ -128,8 +175,12 @@ test('counters are exact, in a sidecar and in a Mesh', async () => {
   for (const socket of [agent.socket, mesh.sockets[node] as string]) {
     await using app = await agent.started({ socket });
     const bytes = app.bucket('bytes');
+    Object.assign(settings, defaults);
+    await assert.rejects(bytes.add('rounded', 2 ** 53), RangeError);
     configureValues({ strict: false });
     assert.equal(await bytes.add('rounded', 2 ** 53), 2 ** 53);
+    Object.assign(settings, defaults);
+    assert.equal(await bytes.add('rounded', 2), 2 ** 53 + 2); // an error would invite the caller to add again
     configureValues({ strict: true });
     assert.equal(await bytes.add('sent', 2n ** 53n), 2n ** 53n);
     await assert.rejects(bytes.add('sent'), { code: 'SUM_TOO_LARGE', executed: 'yes', message: /9007199254740993/ });

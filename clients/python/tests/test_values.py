@@ -2,7 +2,7 @@
 
 import json
 import math
-from collections.abc import Iterator
+from collections.abc import Callable
 
 import pytest
 from support import PATIENCE
@@ -27,14 +27,14 @@ REFUSED = [math.nan, [math.inf], {1, 2}, {"data": b"x"}, "\ud800", ["\ud800"]]
 REFUSED += [{(1, 2): 0}, *([{"nested": {key: 0, json.dumps(key): 1}}] for key in (1, -1, 1.5e300, True, None))]
 
 
-@pytest.fixture
-def strict() -> Iterator[None]:
-    configure_values(strict=True)
-    yield
+@pytest.fixture(autouse=True)
+def restore_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in "_strict_encoding", "_strict_decoding":
+        monkeypatch.setattr(_json, name, getattr(_json, name))
+
+
+def test_without_strict_a_lossy_value_arrives_with_one_warning(caplog: pytest.LogCaptureFixture) -> None:
     configure_values(strict=False)
-
-
-def test_what_the_json_module_accepts_arrives_with_one_warning(caplog: pytest.LogCaptureFixture) -> None:
     _json._warned.clear()
     for _ in range(2):
         assert Payload.of({"mean": math.nan, "all": [-math.inf, 2**64]}).value == {"mean": None, "all": [None, 2**64]}
@@ -50,8 +50,7 @@ def test_what_the_json_module_accepts_arrives_with_one_warning(caplog: pytest.Lo
             Payload.of(refused)
 
 
-@pytest.mark.usefixtures("strict")
-def test_in_strict_mode_values_arrive_exactly_or_raise(app: App) -> None:
+def test_by_default_values_arrive_exactly_or_raise(app: App) -> None:
     app.handle("echo")(lambda request: request.value)
     app.handle("refused")(lambda request: REFUSED[request.value])
     with app:
@@ -71,8 +70,32 @@ def test_keys_become_strings_as_in_the_json_module() -> None:
     assert Payload.of(value).value == {"200": 5, "null": {"200": 1, "0.5": 2}, "false": 3, "other": 4}
 
 
-@pytest.mark.usefixtures("strict")
-def test_in_strict_mode_text_that_is_not_utf8_is_not_replaced() -> None:
+def test_keys_and_names_with_a_surrogate_are_refused(app: App) -> None:
+    bad = "half \ud83d"
+    with app:
+        bucket = app.bucket("b")
+        requests: list[Callable[[], object]] = [
+            lambda: bucket.put(bad),
+            lambda: bucket.hold(bad),
+            lambda: bucket.add(bad),
+            lambda: bucket.delete(bad),
+            lambda: bucket.entries(bad),
+            lambda: app.bucket(bad).put("k"),
+            lambda: app.owner(bad),
+            lambda: app.call(bad, node="node-1"),
+            lambda: app.cast("m", key=bad),
+            lambda: app.publish(bad),
+            lambda: app.publish("t", metadata={"k": bad}),
+        ]
+        for request in requests:
+            with pytest.raises((TypeError, ValueError)):
+                request()
+        assert not bucket.entries()
+
+
+def test_text_that_is_not_utf8_opens_unless_the_application_asks_for_strict() -> None:
+    assert Payload(b"\xff", "text/plain").value == "\ufffd"
+    configure_values(strict=True)
     with pytest.raises(UnicodeError):
         _ = Payload(b"\xff", "text/plain").value
 

@@ -106,10 +106,12 @@ func (s *Shortcut) PassToClient(frames []*starlingv1.ServerFrame) []*starlingv1.
 	return frames
 }
 
-// ownClientFrame leaves calls with further texts to the encoder, which rejects invalid UTF-8. The client has corrected that of metadata,
-// content types and errors.
+// ownClientFrame leaves calls with further texts to the encoder, which rejects invalid UTF-8. The client has
+// corrected that of content types and errors.
 func ownClientFrame(f *starlingv1.ClientFrame) bool {
 	switch r, one, all := f.GetReply(), f.GetStart().GetCall(), f.GetStart().GetMulticall(); {
+	case !IsUTF8(one.GetMetadata()) || !IsUTF8(all.GetMetadata()):
+		return false
 	case r != nil:
 		ownPayload(r.GetPayload())
 		ownPayload(r.GetError().GetDetails())
@@ -119,6 +121,16 @@ func ownClientFrame(f *starlingv1.ClientFrame) bool {
 		ownPayload(all.GetPayload())
 	default:
 		return false
+	}
+	return true
+}
+
+// IsUTF8 reports whether all keys and values are valid UTF-8, so that a frame can carry them.
+func IsUTF8(metadata map[string]string) bool {
+	for key, value := range metadata {
+		if !utf8.ValidString(key) || !utf8.ValidString(value) {
+			return false
+		}
 	}
 	return true
 }

@@ -1,4 +1,4 @@
-// Each value arrives as from package json.
+// Each value opens as with package json.
 package main
 
 import (
@@ -10,9 +10,6 @@ import (
 func main() {
 	var event map[string]any
 	if err := client.Text(`{"at": 1700000000123456789}`).Decode(&event); err != nil {
-		log.Fatal(err)
-	}
-	if _, err := client.JSON("caf\xe9"); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -1,6 +1,7 @@
-"""Each value arrives as from the json module and from a lenient decoder."""
+"""Without strict, each value arrives as from the json module and from a lenient decoder."""
 
-from starlingmesh import Payload
+from starlingmesh import Payload, configure_values
 
-assert Payload.of({1: "first", "1": "last"}).value == {"1": "last"}
 assert Payload(b"caf\xe9", "text/plain").value == "caf\ufffd"
+configure_values(strict=False)
+assert Payload.of({1: "first", "1": "last"}).value == {"1": "last"}
