@@ -200,8 +200,7 @@ type Source struct {
 	// Costly means that a query runs a program, or uses an API that may have a quota. While a listed instance is
 	// missing, calls then back off to one query in ten seconds, instead of one in 1.5 seconds.
 	Costly bool
-	// ListsLate means that the source may list a node only when it is ready, so that all nodes of a new cluster can get
-	// an empty result. Unless SelfOptional is set, a node that is alone then has no majority in its first minute.
+	// ListsLate means that the source may list a node only when it is ready, and drop it some time after its end.
 	ListsLate bool
 	// ListenFor is for a source that hears of other nodes instead of asking for a list. For this time after the start, an empty result
 	// does not mean that the node is alone.

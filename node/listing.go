@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -53,15 +52,15 @@ func (n *Node) voterList() discovery.Snapshot { return withoutLeft(n.found(), n.
 
 // listing returns what discovery knows now about the size of the cluster.
 func (n *Node) listing(sources []discovery.Source) rpc.Listing {
-	l := listingOf(sources, n.voterList(), n.searchedFor())
+	l := listingOf(sources, n.voterList())
 	// The snapshot can be older than the source's first answer, and then does not count the listed nodes yet.
 	l.HasAllMembers = l.All > 0 && n.finder.HasAllMembers()
 	return l
 }
 
 // listingOf returns what the sources report about the size of the cluster. Those that list all nodes are needed for
-// that. Without such a source, any answer will do. up is the time since the start of discovery.
-func listingOf(sources []discovery.Source, found discovery.Snapshot, up time.Duration) (l rpc.Listing) {
+// that. Without such a source, any answer will do.
+func listingOf(sources []discovery.Source, found discovery.Snapshot) (l rpc.Listing) {
 	hasComplete := slices.ContainsFunc(sources, func(s discovery.Source) bool { return !s.SelfOptional })
 	answered, unresolved, seedLists := false, 0, map[string]time.Time{}
 	for i, s := range sources {
@@ -73,14 +72,14 @@ func listingOf(sources []discovery.Source, found discovery.Snapshot, up time.Dur
 			unresolved = max(unresolved, cmp.Or(health.Entries, s.Entries))
 		}
 		isEmpty := !health.LastSuccess.IsZero() && health.Listed == 0
-		if isEmpty && s.ListsLate && !s.SelfOptional && up < life.AloneAfter {
+		notFound := health.State == discovery.StateFailing && health.LastClass == discovery.NotFound
+		if (isEmpty && !s.SelfOptional) || (notFound && health.LastSuccess.IsZero()) {
 			l.Empty = append(l.Empty, s.Name)
 		}
 		if hasComplete && s.SelfOptional {
 			continue
 		}
 		l.Silent = append(l.Silent, s.Name)
-		notFound := health.State == discovery.StateFailing && health.LastClass == discovery.NotFound
 		answered = answered || notFound || !health.LastSuccess.IsZero()
 	}
 	if answered {

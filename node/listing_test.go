@@ -29,7 +29,7 @@ func TestEachSeedCountsOnce(t *testing.T) {
 		"names without address": {[]discovery.Explained{seed("h", "10.0.0.1:1", false, self)}, discovery.StateFailing, 3, 1},
 	} {
 		sources := []discovery.Source{{Name: "static", SelfOptional: true, Entries: 3}}
-		l := listingOf(sources, discovery.Snapshot{Sources: []discovery.Health{{State: c.state}}, Candidates: c.found}, 0)
+		l := listingOf(sources, discovery.Snapshot{Sources: []discovery.Health{{State: c.state}}, Candidates: c.found})
 		if l.Seeds != c.seeds || l.SeedsAlive != c.alive {
 			t.Errorf("%s: %+v, want %d of %d", name, l, c.alive, c.seeds)
 		}
@@ -45,18 +45,31 @@ func TestASeedThatWasRemovedFromItsListDoesNotCount(t *testing.T) {
 	l := listingOf([]discovery.Source{{Name: "file", SelfOptional: true}}, discovery.Snapshot{
 		Sources:    []discovery.Health{{LastSuccess: now}},
 		Candidates: []discovery.Explained{seed("10.0.0.2:1", now), seed("10.0.0.3:1", now.Add(-time.Second))},
-	}, 0)
+	})
 	if l.Seeds != 2 {
 		t.Errorf("%d seeds count, want this node and the one in the last answer", l.Seeds)
 	}
 }
 
-func TestOnlyACompleteListThatIsFilledLateMakesANodeWait(t *testing.T) {
-	found := discovery.Snapshot{Sources: []discovery.Health{{LastSuccess: time.Unix(1000, 0)}}}
-	for _, s := range []discovery.Source{{ListsLate: true}, {ListsLate: true, SelfOptional: true}, {}} {
-		waits := len(listingOf([]discovery.Source{s}, found, 0).Empty) > 0
-		if waits != (s.ListsLate && !s.SelfOptional) {
-			t.Errorf("%+v: %t", s, waits)
+func TestAnEmptyCompleteListAndASourceThatWasNeverFoundSayNothing(t *testing.T) {
+	answered := time.Unix(1000, 0)
+	notFound := discovery.Health{State: discovery.StateFailing, LastClass: discovery.NotFound}
+	vanished := notFound
+	vanished.LastSuccess, vanished.Listed = answered, 1
+	for _, c := range []struct {
+		health           discovery.Health
+		isSeeds, isEmpty bool
+	}{
+		{discovery.Health{LastSuccess: answered}, false, true},
+		{discovery.Health{LastSuccess: answered}, true, false},
+		{discovery.Health{LastSuccess: answered, Listed: 1}, false, false},
+		{notFound, false, true},
+		{notFound, true, true},
+		{vanished, false, false},
+	} {
+		found := discovery.Snapshot{Sources: []discovery.Health{c.health}}
+		if l := listingOf([]discovery.Source{{SelfOptional: c.isSeeds}}, found); (len(l.Empty) > 0) != c.isEmpty {
+			t.Errorf("%+v: the empty sources are %q", c, l.Empty)
 		}
 	}
 }
@@ -72,7 +85,7 @@ func TestTargetsWithoutAnAddressCountOnlyWhileNoCompleteListHasOne(t *testing.T)
 	}
 	for areSeeds, want := range map[bool]int{false: 2, true: 4} {
 		sources := []discovery.Source{{Name: "static", SelfOptional: areSeeds}, {Name: "dns"}}
-		if l := listingOf(sources, found, 0); l.All != want {
+		if l := listingOf(sources, found); l.All != want {
 			t.Errorf("with seeds: %t: %d nodes count, want %d", areSeeds, l.All, want)
 		}
 	}
@@ -87,7 +100,7 @@ func TestAFailedLookupLowersNoMajority(t *testing.T) {
 		found := discovery.Snapshot{
 			Sources: []discovery.Health{health}, Candidates: []discovery.Explained{{Listed: true, Use: resolved}},
 		}
-		if l := listingOf(sources, found, 0); l.All != 3 {
+		if l := listingOf(sources, found); l.All != 3 {
 			t.Errorf("%s: %d nodes count, want 3", resolved, l.All)
 		}
 		if _, known := countExpected(sources, func() discovery.Snapshot { return found })(); !known {

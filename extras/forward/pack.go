@@ -49,6 +49,15 @@ func Pack(metadata map[string]string, p *starlingv1.Payload) *starlingv1.Payload
 	return newPayload(mediaType, append(head, body...))
 }
 
+// IsPacked reports whether Pack has changed the payload. Only a route undoes that, so a handler must not get it.
+func IsPacked(metadata map[string]string) bool {
+	return strings.HasPrefix(metadata[VerbKey], packedVerb)
+}
+
+// WhyNotForHandlers describes a request that Pack has changed.
+const WhyNotForHandlers = "the method has no route, so the path with the query, and each header, must be UTF-8 of " +
+	"at most 1 KiB; send the data as the payload"
+
 func isRequestKey(key string) bool {
 	return key == VerbKey || key == PathKey || strings.HasPrefix(key, HeaderKey)
 }

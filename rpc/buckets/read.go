@@ -156,7 +156,7 @@ type update struct {
 // and the revisions until then have another beginning. resume is set if the application states that it has such entries.
 func (s *Service) since(bucket, prefix, revision string, resume bool) update {
 	cycle, process := s.cfg.Life.State(), s.process
-	u := update{incomplete: cycle.Lacks(life.Entries), news: cycle.Changed}
+	u := update{incomplete: s.incomplete(cycle), news: cycle.Changed}
 	if early := time.Until(cycle.ResetAt); resume && early > 0 {
 		u.later = time.After(early)
 	}

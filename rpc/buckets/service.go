@@ -44,6 +44,8 @@ type Config struct {
 	Memory *memory.Budget
 	// Groups are the state groups of this node.
 	Groups []string
+	// Alive returns the number of living members. It may be nil if Life is.
+	Alive func() int
 	// NoMajority returns why this node does not see more than half of the members, or an empty string.
 	NoMajority func() string
 	// MayBeOutvoted reports whether the members that do not respond can have a majority. nil means always.

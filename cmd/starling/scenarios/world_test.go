@@ -51,7 +51,7 @@ func (w world) run(n *nodetest.Node, command string) (said string, code int) {
 	var out strings.Builder
 	root := &cobra.Command{Use: "starling", SilenceErrors: true, SilenceUsage: true}
 	root.AddCommand(cli.Abcast(), cli.Call(), cli.Members(), cli.Multicall(), cli.Status(), cli.Top(), cli.Topics(), cli.Check(nodetest.Version, nil), cli.State(), cli.Fault(), cli.Forget())
-	root.AddCommand(cli.Drain(), cli.Await(), cli.Cast())
+	root.AddCommand(cli.Drain(), cli.Await(), cli.Cast(), cli.Ping())
 	root.SetArgs(append(strings.Fields(command), "--socket", n.Socket()))
 	root.SetOut(&out)
 	root.SetErr(&out)

@@ -177,7 +177,10 @@ func (s *Service) whyUnlisted(c census) string {
 	if s.cfg.Unlisted == nil {
 		return ""
 	}
-	return s.cfg.Unlisted(c.Alive + c.Suspect)
+	if why := s.cfg.Unlisted(c.Alive + c.Suspect); why != "" {
+		return why + "; " + remedyForUnlisted
+	}
+	return ""
 }
 
 // HasMajority reports whether the node has a majority now.

@@ -43,19 +43,30 @@ func httpFlags(c *cobra.Command, metadata *map[string]string) {
 	}
 }
 
-// warnOfDroppedHeaders names each --header that no route of the method passes.
-func warnOfDroppedHeaders(c *cobra.Command, sidecar API, method string) {
+// checkRoutes refuses a request that only a route could read if the method has none. It also names each --header that
+// no route of the method passes.
+func checkRoutes(c *cobra.Command, sidecar API, method string, metadata map[string]string) error {
 	headers, _ := c.Flags().GetStringArray("header") // httpFlags has added it
-	if len(headers) == 0 || method == "" {           // a topic has no routes
-		return
+	isPacked := forward.IsPacked(metadata)
+	if method == "" && isPacked { // a topic has no routes
+		return term.Usagef("%s", forward.WhyNotForHandlers)
+	}
+	if method == "" || (len(headers) == 0 && !isPacked) {
+		return nil
 	}
 	serving := &starlingv1.ListMembersRequest{Select: &starlingv1.Selector{Handler: method}}
-	list, _ := sidecar.ListMembers(c.Context(), serving) // the call reports errors
+	list, err := sidecar.ListMembers(c.Context(), serving)
+	if err != nil {
+		return nil //nolint:nilerr // the call reports it
+	}
 	var groups []string
 	for _, m := range list.GetMembers() {
 		groups = append(groups, m.GetGroups()...)
 	}
 	offer := forward.OfferOf(groups, method)
+	if isPacked && !offer.Forwarded {
+		return term.Usagef("%s", forward.WhyNotForHandlers)
+	}
 	for _, header := range headers {
 		name, _, _ := strings.Cut(header, ":")
 		switch key := strings.ToLower(name); {
@@ -66,4 +77,5 @@ func warnOfDroppedHeaders(c *cobra.Command, sidecar API, method string) {
 			term.Fprintf(c.ErrOrStderr(), "warning: the routes drop the header %s, or replace it; see pass_headers\n", name)
 		}
 	}
+	return nil
 }

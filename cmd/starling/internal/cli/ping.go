@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -24,7 +25,7 @@ func Ping() *cobra.Command {
 	r := &starlingv1.MulticallRequest{Method: pingMethod}
 	connect := socketFlag(c)
 	term.DurationFlag(c, &r.Timeout, "timeout", "2s", "how long to wait for the replies to one round of pings")
-	count := c.Flags().Int("count", 1, "`number` of rounds; the last round decides the exit code")
+	count := c.Flags().Int("count", 1, "`number` of rounds; the first one that fails decides the exit code")
 	every := c.Flags().Duration("every", time.Second, "interval between two rounds")
 	output := term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, nodes []string) error {
@@ -35,12 +36,13 @@ func Ping() *cobra.Command {
 		}
 		ticks := time.NewTicker(max(*every, time.Millisecond))
 		defer ticks.Stop()
+		var code error
 		for round := 1; ; round++ {
 			response, err := sidecar.Multicall(c.Context(), r)
 			if err != nil {
 				return err
 			}
-			code := printResponse(c.OutOrStdout(), *output, response, goal{})
+			code = cmp.Or(code, printResponse(c.OutOrStdout(), *output, response, goal{}))
 			if round >= *count || term.WriteError(c.OutOrStdout()) != nil {
 				return code
 			}
