@@ -37,7 +37,7 @@ security:
   # can join the cluster under any name, so do not write the key itself into this file: take it from
   # an environment variable or from another file (file:/run/secrets/starling). The sidecar reads the
   # file again when it changes.
-  key: ${STARLING_KEY}
+  key: ${STARLING_KEY} # create it once, for all nodes: export STARLING_KEY=$(starling keygen)
   # PEM file with the certificate of this node. Use it instead of a pre-shared key, together with
   # key_file and authority_file. The sidecar reloads the files when they change.
   # certificate_file: /etc/starling/tls.crt
@@ -99,8 +99,9 @@ api:
   # Path of the socket. The sidecar creates the directory if it does not exist. At most 107 bytes, the
   # limit of the operating system for socket paths.
   socket: /run/starling/api.sock
-  # Permissions of the socket file, in octal.
-  mode: "0666"
+  # Group whose members can use the socket, by name or number. Defaults to the group of the sidecar's
+  # process.
+  # group: apps
 
 # HTTP server for health probes (/livez, /readyz, /startupz) and Prometheus metrics (/metrics).
 http:

@@ -15,7 +15,7 @@ func stateMetrics() []metric {
 		},
 		{
 			name: "state_group_nodes", kind: gauge, help: "Running nodes in a state group of this node, including this one.", labels: by,
-			watch: "1: no other node has a copy. Without `state.folder`, the entries of the group are lost when this node stops.",
+			watch: "1: no other node has a copy. The entries of the group are lost with this node.",
 			read: func(s *sample, set setter) {
 				for _, g := range s.overlay.Core.State.Groups {
 					set(float64(g.Nodes), g.Name)

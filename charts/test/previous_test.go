@@ -5,13 +5,16 @@ import (
 	"maps"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 
 	"helm.sh/helm/v3/pkg/chart/loader"
 	"helm.sh/helm/v3/pkg/chartutil"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/starlingmesh/starling/cmd/starling/inject"
 	"github.com/starlingmesh/starling/node/config"
 )
 
@@ -105,5 +108,36 @@ func TestTheServiceOfTheGatewayKeepsThePodsOfThePreviousRelease(t *testing.T) {
 		if !labels.SelectorFromSet(service.Spec.Selector).Matches(labels.Set(pod.Labels)) {
 			t.Errorf("%s: %v does not select a pod with %v", version, service.Spec.Selector, pod.Labels)
 		}
+	}
+}
+
+// An upgrade freezes config.yaml in the ConfigMap, so that file cannot select the defaults for pods.
+func TestPodsOpenTheSocketToAllContainersAndSaveNothingAfterAnUpgrade(t *testing.T) {
+	const values = "gateway: {enabled: true}"
+	live := configMaps{}
+	old := live.upgradeTo(t, previousWorld(t, values))
+	fresh := live.upgradeTo(t, newWorld(t, values))
+	injected := func(definition inject.Pod) *corev1.Pod {
+		var out bytes.Buffer
+		if _, err := definition.Inject(strings.NewReader(plainDeployment), &out, nil); err != nil {
+			t.Fatal(err)
+		}
+		template := one[*appsv1.Deployment](t, objects(t, map[string]string{"injected": out.String()})).Spec.Template
+		return &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	}
+	ofRelease, err := inject.Parse([]byte(live["cart-starling"].Data["pod.yaml"]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, pod := range map[string]*corev1.Pod{
+		"of the chart":                   fresh,
+		"injected with --pod":            injected(ofRelease),
+		"with the frozen configuration":  sharing(injected(ofRelease)),
+		"old, with only its image newer": old,
+	} {
+		c := live.restart(t, pod)
+		folder, _ := c.EntriesFolder()
+		wantEqual(t, "mode of a pod "+name, c.API.SocketMode(), "0666")
+		wantEqual(t, "folder of a pod "+name, folder, "")
 	}
 }

@@ -77,7 +77,7 @@ variables, and the routes of forward_file. Secrets are replaced by [redacted]. F
 		if cfg.Name, err = cfg.NodeName(); err != nil {
 			return err
 		}
-		cfg.Admin.Socket = cfg.AdminSocket()
+		cfg.Admin.Socket, cfg.API.Mode = cfg.AdminSocket(), cfg.API.SocketMode()
 		_, err = io.WriteString(c.OutOrStdout(), cfg.Redacted())
 		return err
 	})
@@ -197,17 +197,19 @@ func newConfigSchema() *cobra.Command {
 
 func newConfigInit() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "init",
-		Short:   "Print a configuration file to start with, with a new pre-shared key",
-		Example: "  starling config init --cluster shop > starling.yaml",
-		Args:    term.NoArgs,
+		Use:   "init",
+		Short: "Print a configuration file to start with",
+		Long:  "Prints a configuration file to start with. The file takes the pre-shared key from the variable STARLING_KEY.",
+		Example: "  starling config init --cluster shop > starling.yaml\n" +
+			"  export STARLING_KEY=$(starling keygen)    # once; give all nodes the same key",
+		Args: term.NoArgs,
 	}
 	cluster := c.Flags().String("cluster", "", "`name` of the cluster")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := config.CheckCluster(*cluster); err != nil {
 			return term.Exit{Code: term.Usage, Err: fmt.Errorf("--cluster: %w", err)}
 		}
-		fmt.Fprint(c.OutOrStdout(), config.Example(*cluster, newKey()))
+		fmt.Fprint(c.OutOrStdout(), config.Example(*cluster))
 		return nil
 	}
 	return c

@@ -244,7 +244,8 @@ func TestSecretsAreNeverPrinted(t *testing.T) {
 }
 
 func TestANewConfigurationIsValid(t *testing.T) {
-	c := mustParse(t, Example("shop", keys.New().Reveal()))
+	t.Setenv("STARLING_KEY", keys.New().Reveal())
+	c := mustParse(t, Example("shop"))
 	if err := c.Validate("f"); err != nil {
 		t.Error(err)
 	}
@@ -263,7 +264,7 @@ func TestSchemaContainsEveryKey(t *testing.T) {
 }
 
 func FuzzParseNeverPanics(f *testing.F) {
-	f.Add(Example("c", ""))
+	f.Add(Example("c"))
 	f.Add("discovery: {sources: [{kind: dns, names: [a]}]}")
 	f.Add("a: &a [*a]")
 	f.Add("log: &a {level: info}\ntags: {<<: [*a], b: 1.5}\n---\n")

@@ -26,7 +26,7 @@ const (
 // generated lists the files that are written from the definitions of the keys.
 var generated = map[string]func() string{
 	"comments.go":                           commentsFile,
-	exampleFile:                             func() string { return Example("shop-production", "") },
+	exampleFile:                             func() string { return Example("shop-production") },
 	"../../docs/reference/configuration.md": Reference,
 	strategiesDir + "README.md":             strategiesPage,
 }

@@ -19,6 +19,10 @@ const (
 	envLogLevel = "STARLING_LOG_LEVEL"
 )
 
+// isChartPod reports whether the sidecar runs in a pod from the chart or from `starling inject`. The pod definition
+// decides that, because an upgrade can freeze the configuration. Those of all supported releases set the variable.
+func isChartPod() bool { return os.Getenv(envLatestConfig) != "" }
+
 // followLatest replaces security.deny, forward, and the methods and networks of the gateway in root with those of the
 // latest configuration. If that has no gateway, it removes the gateway. If root is nil, because the pod lacks the
 // annotation with its configuration, the result is the latest one.

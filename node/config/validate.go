@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,7 +37,7 @@ func (c *Config) Validate(file string) error {
 	v.address("http.listen", c.HTTP.Listen, true)
 	v.socket("api.socket", c.API.Socket)
 	v.socket("admin.socket", c.Admin.Socket)
-	if mode, err := strconv.ParseUint(c.API.Mode, 8, 32); err != nil || mode > 0o777 {
+	if mode, err := strconv.ParseUint(c.API.SocketMode(), 8, 32); err != nil || mode > 0o777 {
 		v.add("api.mode", "must be octal permissions such as 0660, not %q", c.API.Mode)
 	}
 	if u, err := url.Parse(c.Tracing.Endpoint); c.Tracing.Endpoint != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
@@ -110,14 +109,6 @@ func (c *Config) NodeName() (string, error) {
 		return "", fmt.Errorf("name: cannot determine the host name: %w; set name", err)
 	}
 	return name, nil
-}
-
-// AdminSocket returns the path of the socket for operators. It is empty if there is none.
-func (c *Config) AdminSocket() string {
-	if c.Admin.Socket != "" || c.API.Socket == "" {
-		return c.Admin.Socket
-	}
-	return filepath.Join(filepath.Dir(c.API.Socket), "admin.sock")
 }
 
 // validation collects problems.

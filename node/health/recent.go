@@ -64,7 +64,8 @@ func (d *Doctor) addRecent(f *Facts) {
 	partition, conflicts := d.Calls.Entries.BothSides()
 	f.PartitionEnded, f.Conflicts = partition.Until, conflicts
 	f.Deleted = d.Calls.Entries.Deleted()
-	f.Saved = Saved(d.Saver.Status())
+	saver := d.Saver.Status()
+	f.Saved = Saved{Folder: saver.Folder, Error: saver.Error, IsVolatile: d.IsFolderVolatile}
 	f.Unused = d.Saver.Unused()
 	if f.Saved.Folder != "" { // only Saved.written needs it, and it takes time in a large cluster
 		f.MajorityRisk = d.Calls.Members.Risk()

@@ -65,7 +65,7 @@ func listen(ctx context.Context, s *Socket) (*socketFile, error) {
 	if err := checkPath(temp); err != nil {
 		return nil, err
 	}
-	var lc net.ListenConfig
+	lc := net.ListenConfig{Control: keepPrivate}
 	ln, err := lc.Listen(ctx, "unix", temp)
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", s.Path, err)
@@ -84,6 +84,11 @@ func listen(ctx context.Context, s *Socket) (*socketFile, error) {
 	return &socketFile{UnixListener: unixLn, path: s.Path, self: info}, nil
 }
 
+// keepPrivate closes a socket to other users before it has a name, whatever the umask is. Only Linux supports that.
+func keepPrivate(_, _ string, c syscall.RawConn) error {
+	return c.Control(func(fd uintptr) { _ = syscall.Fchmod(int(fd), 0o600) })
+}
+
 // permissions returns the permissions of the socket.
 func (s *Socket) permissions() fs.FileMode {
 	if s.Mode == 0 {
@@ -92,8 +97,8 @@ func (s *Socket) permissions() fs.FileMode {
 	return s.Mode
 }
 
-// makeDir creates the directory of the socket if it does not exist. All users that may connect to the socket can enter the directory.
-// Only the user of the sidecar can list it or create files in it.
+// makeDir creates the directory of the socket if it does not exist. All users can enter it, so that only the socket's
+// permissions decide, even if they change later. Only the user of the sidecar can list it or create files in it.
 func makeDir(s *Socket) error {
 	dir := filepath.Dir(s.Path)
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
@@ -102,13 +107,7 @@ func makeDir(s *Socket) error {
 	if err := os.MkdirAll(dir, 0o711); err != nil { //nolint:gosec // others can enter it, but not list it
 		return fmt.Errorf("create the directory of the socket: %w", err)
 	}
-	if s.GID != nil {
-		if err := os.Chown(dir, -1, *s.GID); err != nil {
-			return fmt.Errorf("change the group of the directory %s to %d: %w", dir, *s.GID, err)
-		}
-	}
-	enter := (s.permissions() & 0o022) >> 1 // permission to write to the socket becomes permission to enter the directory
-	if err := os.Chmod(dir, 0o700|enter); err != nil {
+	if err := os.Chmod(dir, 0o711); err != nil { //nolint:gosec // the umask may have removed permissions
 		return fmt.Errorf("set the permissions of the directory %s: %w", dir, err)
 	}
 	return nil

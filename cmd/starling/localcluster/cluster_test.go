@@ -26,9 +26,9 @@ func TestTheWaitForTheClusterEndsWithTheLastWordsOfAProcess(t *testing.T) {
 			must(err)
 			defer func() { must(f.Close()) }()
 			b := f.nodes[0]
-			b.sidecar, err = f.spawn.start(b.file("log"), "sh", "-c", c.sidecar)
+			b.sidecar, err = f.spawn.start(b.file("log"), nil, "sh", "-c", c.sidecar)
 			must(err)
-			b.app, err = f.spawn.start(b.file("app.log"), "sh", "-c", c.app)
+			b.app, err = f.spawn.start(b.file("app.log"), nil, "sh", "-c", c.app)
 			must(err)
 			b.client, err = client.Dial(ctx, client.Options{Socket: b.Socket(), Optional: true})
 			must(err)

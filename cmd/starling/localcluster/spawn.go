@@ -42,13 +42,15 @@ type process struct {
 }
 
 // start runs a program in its own process group, so that only this process receives Ctrl-C from the terminal.
-func (s *spawner) start(logFile, name string, args ...string) (*process, error) {
+// env adds to the environment of this process.
+func (s *spawner) start(logFile string, env []string, name string, args ...string) (*process, error) {
 	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open the log: %w", err)
 	}
 	defer func() { _ = log.Close() }() // the child process has its own copy
 	cmd := exec.Command(name, args...) //nolint:noctx // it is ended by its group, see signal
+	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = procAttr()
 	started := make(chan error)

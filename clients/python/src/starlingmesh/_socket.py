@@ -5,6 +5,11 @@ import socket
 
 from ._types import Error
 
+_DENIED = (
+    "permission denied; add this user to the socket's group (systemd: SupplementaryGroups, Docker: group_add), "
+    "or set api.group to a group of this user"
+)
+
 
 def connect(path: str) -> socket.socket:
     """Connect to the sidecar. It never waits: a unix socket accepts a connection immediately or not at all.
@@ -12,6 +17,7 @@ def connect(path: str) -> socket.socket:
     If path is empty, the variable STARLING_SOCKET has the path. Without both, the usual paths are tried.
     """
     tried = []
+    is_denied = False
     for candidate, source in _candidates(path):
         s = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         s.setblocking(False)
@@ -19,12 +25,15 @@ def connect(path: str) -> socket.socket:
             s.connect(candidate.removeprefix("unix://"))
         except OSError as error:
             s.close()
+            is_denied = is_denied or isinstance(error, PermissionError)
             tried.append(f"{candidate} ({source}): {error.strerror or error}")
         else:
             return s
     remedy = "check that `starling agent` is running" + (
         "; if it uses another socket, set STARLING_SOCKET to its path" if len(tried) > 1 else ""
     )
+    if is_denied:
+        remedy = _DENIED
     raise Error("NO_SIDECAR", f"cannot connect to a sidecar; {remedy}; tried {', '.join(tried)}")
 
 

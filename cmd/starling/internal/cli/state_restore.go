@@ -21,7 +21,7 @@ import (
 
 func stateRestore() *cobra.Command {
 	c := &cobra.Command{Use: "restore FILE", Short: "Write saved settings and counters again", Args: cobra.ExactArgs(1)}
-	c.Long = c.Short + `. FILE is a file that a sidecar has written to state.folder, or a copy of it.
+	c.Long = c.Short + `. FILE is a file that a sidecar has saved, or a copy of it.
 A starting sidecar reads this file unless it is older than three days. Use this command after a longer stop of all
 nodes, or with a backup. Start all nodes first, and run it on one node only.
 

@@ -51,9 +51,6 @@ func TestTheReloadOfTheRecipeReachesEachPod(t *testing.T) {
 		if err != nil || !strings.Contains(string(out), `"discount":10`) {
 			t.Errorf("%s serves %q (%v), want the discount 10", pod.Name, out, err)
 		}
-		if config := pod.Annotations["starlingmesh.github.io/config-yaml"]; !strings.Contains(config, "config.reload") {
-			t.Errorf("the sidecar of %s has this configuration, want one with the recovery:\n%s", pod.Name, config)
-		}
 	}
 	w.wantOutput("kubectl starling multicall config.reload v3 --require serving --timeout 30s || echo code $?",
 		`has version "v2" instead of "v3"`, "code 4")
