@@ -36,7 +36,7 @@ entry of a bucket decides its policy:
 
 A bucket such as carts@shop exists only on the nodes that have shop in state.groups.
 
-Sidecars save all but owned entries, so they survive when all nodes stop. Pods need a volume and state.folder for that.`,
+Sidecars save all but owned entries, so they survive when all nodes stop. Pods need a volume for that.`,
 		Example: "  starling state put online user:42 web --hold   # until Ctrl-C\n  starling state put flags dark-mode on\n" +
 			"  starling state add visits 2026-12-24\n  starling state list online\n  starling state watch flags",
 	}
