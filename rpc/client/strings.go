@@ -11,7 +11,8 @@ import (
 
 // checkStrings returns an error if data, which is the JSON of value, has replacement characters in place of bytes of a string.
 func checkStrings(data []byte, value any) error {
-	if !bytes.Contains(data, []byte(`\ufffd`)) && !bytes.ContainsRune(data, utf8.RuneError) {
+	// ContainsRune would decode each character to find this one.
+	if !bytes.Contains(data, []byte(`\ufffd`)) && !bytes.Contains(data, []byte("\ufffd")) {
 		return nil
 	}
 	if text := findInvalid(reflect.ValueOf(value), depthMax); text != "" {

@@ -143,3 +143,12 @@ export class Program {
     this.process.kill('SIGKILL');
   }
 }
+
+/** Returns a function that returns an integer below a limit (Lehmer generator). */
+export function generator(seed: number): (below: number) => number {
+  let state = seed * 7919;
+  return below => {
+    state = (state * 48_271) % 0x7fffffff;
+    return state % below;
+  };
+}

@@ -10,21 +10,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { StarlingError } from '../src/index.js';
-import { Agent, onGap, PATIENCE, until } from './helpers.js';
+import { Agent, generator, onGap, PATIENCE, until } from './helpers.js';
 
 const node = 'node-1';
 const STEPS = 400;
 const HANDLERS = 4;
 const EXPECTED = ['CONNECTION_LOST', 'NO_SIDECAR', 'NO_RESPONSE', 'TOO_MANY_CALLS', 'NOT_RUNNING'];
-
-/** Returns a function that returns an integer below a limit (Lehmer generator). */
-function generator(seed: number): (below: number) => number {
-  let state = seed * 7919;
-  return below => {
-    state = (state * 48_271) % 0x7fffffff;
-    return state % below;
-  };
-}
 
 /** Forwards connections, and can break one after a number of bytes in one direction. */
 async function proxy(path: string, target: string) {

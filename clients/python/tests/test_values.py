@@ -2,6 +2,7 @@
 
 import json
 import math
+import random
 from collections.abc import Callable
 
 import pytest
@@ -63,6 +64,24 @@ def test_by_default_values_arrive_exactly_or_raise(app: App) -> None:
                 app.publish("t", refused)
             assert app.call("refused", i, node="node-1").verdict == "app_error"
         assert app.bucket("counters").add("k", 2**53 + 1) == 2**53 + 1
+
+
+def random_value(choices: random.Random, depth: int) -> object:
+    keys = [1, "1", -1, "-1", 1.5e300, "1.5e+300", False, "false", None, "null", '"1', '"1":', "a"]
+    if not depth or not choices.randrange(4):
+        return choices.choice(keys)
+    return {key: [random_value(choices, depth - 1)] for key in choices.sample(keys, choices.randrange(4))}
+
+
+def test_the_search_for_colliding_keys_finds_what_parsing_finds() -> None:
+    for seed in range(2000):
+        value = random_value(random.Random(seed), 3)
+        text = json.dumps(value)
+        if json.dumps(json.loads(text)) == text:
+            assert Payload.of(value).value == json.loads(text), f"seed {seed}"
+        else:
+            with pytest.raises(TypeError, match="two keys"):
+                Payload.of(value)
 
 
 def test_keys_become_strings_as_in_the_json_module() -> None:

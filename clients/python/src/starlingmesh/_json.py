@@ -44,7 +44,8 @@ def encode(value: object) -> bytes:
         text = _encode(json.loads(json.dumps(value), parse_constant=lambda _: None))
         refusal = ValueError("JSON has no NaN or infinity; replace them, for example with None")
         _changed("NaN and infinity become None", refusal, _strict_encoding)
-    if _CONVERTED_KEY.search(text):
+    keys = _CONVERTED_KEY.findall(text)
+    if len(keys) > len(set(keys)):  # only parsing shows whether the equal ones are in the same dict
         json.loads(text, object_pairs_hook=_check_keys)
     try:
         return text.encode()
