@@ -12,7 +12,7 @@ import (
 // This file reports the instances that a call leaves out. They make its outcome `unknown`, unless they get results.
 
 // settleLeftOutLocked returns the instances that a call leaves out, when it has all other results. If a follow-up is
-// due for each, they get failed results instead, because `unknown` would make the caller retry in vain.
+// due for each, they get failed results instead, because `unknown` would cause a needless retry.
 func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 	now := time.Now()
 	leftOut := c.plan.LeftOut(now, s.Instances)

@@ -9,7 +9,7 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// This file tells the targets what a call without options wants of them. Almost every call has these marks, so they
+// This file marks what a call without options wants of its targets. Almost every call has these marks, so they
 // share one short key in the metadata, with a letter for each.
 
 const wantsKey = api.BuiltInPrefix + "w"

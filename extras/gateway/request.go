@@ -271,7 +271,8 @@ func (g *Gateway) readPayload(r *http.Request, c *call) (release func(), _ *refu
 	c.Payload = forward.Pack(c.Metadata, &starlingv1.Payload{
 		Body: &starlingv1.Payload_Data{Data: body}, ContentType: r.Header.Get("Content-Type"),
 	})
-	if isForRoutes := c.Metadata[forward.ResponseKey] != ""; refused == nil && !isForRoutes && forward.IsPacked(c.Metadata) {
+	isForRoutes := c.Metadata[forward.ResponseKey] != ""
+	if refused == nil && !isForRoutes && forward.IsPacked(c.Metadata) {
 		refused = refusef(http.StatusRequestURITooLong, api.BadRequest, forward.WhyNotForHandlers)
 	}
 	return func() { budget.Give(held) }, refused

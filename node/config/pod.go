@@ -9,7 +9,8 @@ import (
 // This file has what the Helm chart needs. A pod keeps the configuration with which it was created, because a later one
 // can need files, ports or keys that the pod lacks. Only a few keys follow the release.
 //
-// The chart uses variables instead of keys, because sidecars of the previous release read the same files and reject unknown keys.
+// The chart uses variables instead of keys, because sidecars of the previous release read the same files and
+// reject unknown keys.
 
 const (
 	// envLatestConfig lists files, separated by colons. The first one that exists is the latest configuration of the

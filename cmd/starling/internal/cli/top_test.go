@@ -6,14 +6,18 @@ import (
 	"testing"
 )
 
-// TestTopListsNodesWithoutStatistics uses a simulated cluster: node a has no handler, and the others reply with other data.
+// TestTopListsNodesWithoutStatistics uses a simulated cluster: node a has no handler, and the others reply with
+// other data.
 func TestTopListsNodesWithoutStatistics(t *testing.T) {
 	socket := newSidecar(t)
 	text, err := run(t.Context(), "top", "--interval", "100ms", "--socket", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{`(?m)^a +alive +no reply \(no_handler\)`, `(?m)^c +alive +replied with statistics that this version cannot read`, `^NAME .*\na `, `\n3 alive`} {
+	for _, want := range []string{
+		`(?m)^a +alive +no reply \(no_handler\)`, `(?m)^c +alive +replied with statistics that this version cannot read`,
+		`^NAME .*\na `, `\n3 alive`,
+	} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("nothing matches %s:\n%s", want, text)
 		}

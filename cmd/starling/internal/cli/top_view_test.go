@@ -104,7 +104,9 @@ func TestNodesWithProblemsAreAtTheTop(t *testing.T) {
 		}
 	}
 	s.Listed = 9
-	if got := topSummary(s); !strings.HasPrefix(got, "5 alive, 1 suspect, 1 down;") || !strings.Contains(got, "discovery lists 9 nodes") || !strings.HasSuffix(got, "versions: 1 (1 nodes), 2 (3 nodes)") {
+	got := topSummary(s)
+	if !strings.HasPrefix(got, "5 alive, 1 suspect, 1 down;") || !strings.Contains(got, "discovery lists 9 nodes") ||
+		!strings.HasSuffix(got, "versions: 1 (1 nodes), 2 (3 nodes)") {
 		t.Errorf("the summary is %s", got)
 	}
 }
