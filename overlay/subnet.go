@@ -80,3 +80,12 @@ func (o *Overlay) MissingAddress() string {
 	}
 	return fmt.Sprintf("%s; its addresses are %v", text, local)
 }
+
+// HasOnlyLoopback reports whether this machine has no other interface that is up.
+func (o *Overlay) HasOnlyLoopback() bool {
+	if o.cfg.Network.Listen != nil { // the node does not use the interfaces
+		return false
+	}
+	local, err := hostAddrs()
+	return err == nil && !slices.ContainsFunc(local, func(ip netip.Addr) bool { return !ip.IsLoopback() })
+}

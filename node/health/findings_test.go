@@ -152,3 +152,18 @@ func TestATruncatedResponseIsANote(t *testing.T) {
 		t.Errorf("%+v, %+v", status, findings)
 	}
 }
+
+func TestAMachineWithoutAnInterfaceBlamesNoFirewall(t *testing.T) {
+	for addr, want := range map[string]string{"10.0.0.2:7827": noInterface.Fix, "127.0.0.2:7827": "check firewalls"} {
+		silent := Contact{Addr: addr, Outcome: Absent, Means: "no response", Fix: "check firewalls"}
+		f := Facts{State: State{Up: time.Hour, Members: 1, Contacts: []Contact{silent}}, HasOnlyLoopback: true}
+		f.Now = time.Now()
+
+		_, findings := Check(f)
+
+		findings = slices.DeleteFunc(findings, func(c Finding) bool { return c.OK })
+		if len(findings) != 1 || findings[0].Fix != want {
+			t.Errorf("with the contact %s, the problems are %+v, want one with the fix %q", addr, findings, want)
+		}
+	}
+}
