@@ -27,8 +27,7 @@ func main() {
 		select {} // serve until the process is stopped
 	}
 
-	serving := client.Require(client.RequireServing)
-	results, err := c.Multicall(ctx, "hello", client.Payload{}, serving)
+	results, err := c.Multicall(ctx, "hello", client.Payload{})
 	check(err) // a failed node is a result, not an error
 	for _, result := range results.Verdicts {
 		if result.OK() {
@@ -39,7 +38,7 @@ func main() {
 	}
 
 	name := client.Text(os.Args[1])
-	greeted, err := c.Abcast(ctx, "greet", name, serving, client.ConfirmHandler())
+	greeted, err := c.Abcast(ctx, "greet", name, client.ConfirmHandler())
 	check(err)
 
 	check(results.Err()) // exits with 1 if the call failed on any node

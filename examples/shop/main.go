@@ -5,8 +5,7 @@
 //	GET /users                the number of users of all instances
 //	GET /config               the loaded contents of the file $CONFIG (default config.json)
 //
-// It listens on $ADDRESS (default :8080). The file looks like {"version": "v1", "discount": 5}. Outside Kubernetes,
-// give each sidecar `application: {port: 8080}`.
+// It listens on $ADDRESS (default :8080). The file looks like {"version": "v1", "discount": 5}.
 package main
 
 import (
@@ -47,12 +46,6 @@ func run(stopping context.Context, log *slog.Logger) (err error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stopping))
 	defer cancel()
 
-	config := &configFile{path: cmp.Or(os.Getenv("CONFIG"), "config.json")}
-	if _, err := config.load(); err != nil {
-		return err
-	}
-	background.Go(func() { config.watch(ctx, log) })
-
 	// With Optional, the shop starts even without its sidecar, and connects later.
 	c, err := client.Dial(ctx, client.Options{Application: "shop", Optional: true, Log: log})
 	if err != nil {
@@ -69,12 +62,19 @@ func run(stopping context.Context, log *slog.Logger) (err error) {
 	if err := c.Handle(ctx, "users.count", client.JSONHandler(online.count)); err != nil {
 		return err
 	}
+	config := &configFile{path: cmp.Or(os.Getenv("CONFIG"), "config.json")}
 	recovered := client.HandlerOptions{Recover: "config.reload"} // a process that has missed a reload gets another one
 	if err := c.HandleWith(ctx, "config.reload", recovered, client.JSONHandler(config.reload)); err != nil {
 		return err
 	}
 
-	// The port opens last, because the sidecar and a readiness probe conclude from it that this instance serves.
+	// The first load follows the registration. Otherwise a reload between the two could succeed without this process.
+	if _, err := config.load(); err != nil {
+		return err
+	}
+	background.Go(func() { config.watch(ctx, log) })
+
+	// The port opens last, so that no user gets a response before the configuration is loaded.
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(os.Getenv("ADDRESS"), ":8080"))
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func ExampleClient_Multicall() {
 	}
 	defer c.Close()
 
-	results, err := c.Multicall(ctx, "cache.size", client.Text(""), client.Require("serving"), client.Timeout(time.Minute))
+	results, err := c.Multicall(ctx, "cache.size", client.Text(""), client.Timeout(time.Minute))
 	if err != nil {
 		fmt.Println(err) // no results; handlers may have run, unless this is a *client.Error
 		return
@@ -317,7 +317,7 @@ func printStock(ctx context.Context, c *client.Client, stock map[string]int) err
 	if err := c.Handle(ctx, "stock", client.JSONHandler(count)); err != nil {
 		return err
 	}
-	replies, _, err := client.MulticallJSON[int](ctx, c, "stock", "apple", client.Require(client.RequireServing))
+	replies, _, err := client.MulticallJSON[int](ctx, c, "stock", "apple")
 	if err != nil {
 		return err // also if a node or a worker has failed
 	}

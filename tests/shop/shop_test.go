@@ -55,6 +55,7 @@ type shop struct {
 	t          *testing.T
 	url        string
 	configFile string
+	logFile    string
 	process    *os.Process
 	wait       func() error
 }
@@ -78,9 +79,17 @@ func startShops(t *testing.T) (cluster *clienttest.Cluster, prices string, one, 
 func startShop(t *testing.T, socket, prices string) *shop {
 	t.Helper()
 	dir := t.TempDir()
-	s := &shop{t: t, configFile: filepath.Join(dir, "config.json")}
-	replace(t, s.configFile, first)
-	log, err := os.Create(filepath.Join(dir, "log"))
+	replace(t, filepath.Join(dir, "config.json"), first)
+	s := launchShop(t, dir, socket, prices)
+	until(t, "the shop opens its port", s.findURL)
+	return s
+}
+
+// launchShop starts the program in dir, and does not wait for it.
+func launchShop(t *testing.T, dir, socket, prices string) *shop {
+	t.Helper()
+	s := &shop{t: t, configFile: filepath.Join(dir, "config.json"), logFile: filepath.Join(dir, "log")}
+	log, err := os.Create(s.logFile)
 	must(t, err)
 	defer log.Close()
 
@@ -97,16 +106,18 @@ func startShop(t *testing.T, socket, prices string) *shop {
 			t.Logf("the log of the shop at %s:\n%s", socket, text)
 		}
 	})
-
-	until(t, "the shop opens its port", func() bool {
-		text, err := os.ReadFile(log.Name())
-		must(t, err)
-		if match := servesAt.FindSubmatch(text); match != nil {
-			s.url = "http://" + string(match[1])
-		}
-		return s.url != ""
-	})
 	return s
+}
+
+// findURL reports whether the shop has opened its port.
+func (s *shop) findURL() bool {
+	s.t.Helper()
+	text, err := os.ReadFile(s.logFile)
+	must(s.t, err)
+	if match := servesAt.FindSubmatch(text); match != nil {
+		s.url = "http://" + string(match[1])
+	}
+	return s.url != ""
 }
 
 func must(t *testing.T, err error) {
@@ -213,8 +224,7 @@ func TestAReloadSucceedsOnlyWhereTheFileHasTheWantedVersion(t *testing.T) {
 	must(t, err)
 	defer script.Close()
 	reload := func(timeout time.Duration) *client.Results {
-		results, err := script.Multicall(t.Context(), "config.reload", client.Text("v2"),
-			client.Require(client.RequireServing), client.RetryIfNotExecuted(), client.Timeout(timeout))
+		results, err := script.Multicall(t.Context(), "config.reload", client.Text("v2"), client.Timeout(timeout))
 		must(t, err)
 		return results
 	}
@@ -235,6 +245,36 @@ func TestAReloadSucceedsOnlyWhereTheFileHasTheWantedVersion(t *testing.T) {
 	if got := two.request("GET", "/config", ""); got != `{"version":"v2","discount":10}` {
 		t.Errorf("node-2 serves %s, want version v2", got)
 	}
+}
+
+func TestAShopRegistersThenLoadsAndOnlyThenServes(t *testing.T) {
+	cluster, prices, one, _ := startShops(t)
+	script, err := client.Dial(t.Context(), client.Options{Socket: cluster.Socket("node-1")})
+	must(t, err)
+	defer script.Close()
+
+	// A named pipe holds up the first load until the test writes to it.
+	dir := t.TempDir()
+	must(t, exec.CommandContext(t.Context(), "mkfifo", filepath.Join(dir, "config.json")).Run())
+	late := launchShop(t, dir, cluster.Socket("node-1"), prices)
+	pipe, err := os.OpenFile(late.configFile, os.O_WRONLY, 0) // returns when the shop has begun to read
+	must(t, err)
+	defer pipe.Close()
+	replace(t, one.configFile, second)
+	replace(t, late.configFile, second)
+
+	results, err := script.Multicall(t.Context(), "config.reload", client.Text("v2"),
+		client.To("node-1"), client.Timeout(time.Second))
+	must(t, err)
+	if results.Err() == nil || late.findURL() {
+		t.Fatalf("the reload returned %v and the shop serves at %q, want both to wait for the load", results.Err(), late.url)
+	}
+
+	_, err = pipe.WriteString(first)
+	must(t, err)
+	must(t, pipe.Close())
+	until(t, "the shop opens its port", late.findURL)
+	late.await("/config", `{"version":"v2","discount":10}`)
 }
 
 func TestAChangedFileIsLoadedWithoutACall(t *testing.T) {

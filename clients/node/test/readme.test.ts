@@ -20,8 +20,8 @@ const run = promisify(execFile);
 const packageFolder = new URL('../..', import.meta.url).pathname;
 const readme = await readFile(join(packageFolder, 'README.md'), 'utf8');
 const frameworks = await readFile(join(packageFolder, '../../docs/how-to/use-web-frameworks.md'), 'utf8');
-const caches = await readFile(join(packageFolder, '../../docs/how-to/invalidate-caches.md'), 'utf8');
-const page = readme + frameworks + caches;
+const guide = await readFile(join(packageFolder, '../../docs/how-to/call-every-instance.md'), 'utf8');
+const page = readme + frameworks + guide.replace(/<!-- file: (\S+) -->\n```js/g, '```js $1');
 let folder: string;
 
 /** What the snippets of the page use. */
@@ -47,6 +47,7 @@ before(async () => {
   for (const [, name, text] of page.matchAll(/```js (\S+)\n(.*?)```/gs)) {
     await writeFile(join(folder, name as string), text as string);
   }
+  await writeFile(join(folder, 'discount'), '5');
   const snippets = [...page.matchAll(/```js\n(.*?)```/gs)].map(m => m[1]);
   await writeFile(join(folder, 'snippets.mjs'), PRELUDE + snippets.join('\n'));
 });
@@ -83,7 +84,7 @@ test('the types are correct', async () => {
   const options =
     '--noEmit --allowJs --checkJs --strict --noImplicitAny false --module nodenext --target es2022 --types node';
   const files = ['shop.mjs', 'report.mjs', 'blocked.mjs', 'web.mjs', 'workers.mjs', 'shop.test.mjs', 'snippets.mjs'];
-  files.push('cache.mjs', 'mesh.mjs');
+  files.push('server.mjs', 'mesh.mjs');
   const checked = await run(tsc, [...options.split(' '), ...files], { cwd: folder }).catch(error => error);
   assert.equal(checked.stdout, '');
 });
@@ -189,7 +190,7 @@ test('the web service starts without a sidecar, and stops under load without los
 
 test('each web server closes on SIGINT, which PM2 sends', async () => {
   await using cluster = await Sidecars.start({ nodes: 1 });
-  for (const name of ['web.mjs', 'cache.mjs']) {
+  for (const name of ['web.mjs', 'server.mjs']) {
     using server = startServer(name, cluster.sockets['node-1']);
     await server.says('port');
     await server.stop('SIGINT');
@@ -199,8 +200,8 @@ test('each web server closes on SIGINT, which PM2 sends', async () => {
 test('the cache becomes fresh after the writer or the reader had no sidecar', async () => {
   await using cluster = await Sidecars.start({ nodes: 2 });
   await mkdir(join(folder, 'prices'));
-  using writer = startServer('cache.mjs', cluster.sockets['node-1']);
-  using reader = startServer('cache.mjs', cluster.sockets['node-2']);
+  using writer = startServer('server.mjs', cluster.sockets['node-1']);
+  using reader = startServer('server.mjs', cluster.sockets['node-2']);
   const request = async (server: Program, options = {}) => {
     await server.says('port');
     const url = `http://127.0.0.1:${server.output.match(/port (\d+)/)?.[1]}/apple`;

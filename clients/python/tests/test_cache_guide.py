@@ -5,21 +5,26 @@ import json
 import re
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from support import PATIENCE, Program, replies, until
+from test_production import FILES as SHOP_FILES
 from test_production import NODES, WORKERS, free_addresses
 
 from starlingmesh import App
 from starlingmesh.testing import Sidecars
 
 DOCS = Path(__file__).parents[3] / "docs"
-FILES = dict(re.findall(r"```\w+ (\S+)\n(.*?)```", (DOCS / "how-to/invalidate-caches.md").read_text(), re.DOTALL))
+PAGES = (DOCS / "how-to/invalidate-caches.md").read_text() + (DOCS / "reference/recovery.md").read_text()
+FILES = SHOP_FILES | dict(re.findall(r"```\w+ (\S+)\n(.*?)```", PAGES, re.DOTALL))
 (SERVE,) = re.findall(r"```python\n(.*?)```", (DOCS / "api.md").read_text(), re.DOTALL)
 MAX_REQUESTS = 5
 OUTAGE_SECONDS = 20  # longer than each timeout of the library
@@ -33,7 +38,7 @@ printed_hook = post_worker_init
 
 class Probe(socketserver.StreamRequestHandler):
     def handle(self):
-        from cache import get_price
+        from shop import get_price
         self.wfile.write(get_price("apple").encode())
 
 def post_worker_init(worker):
@@ -78,7 +83,7 @@ class Shop:
         self.sidecars[node].wait(PATIENCE)
 
     def start_server(self, node: str) -> None:
-        command = f"-m gunicorn -w {WORKERS} --preload --max-requests {MAX_REQUESTS} -b unix:{node}.http cache:web"
+        command = f"-m gunicorn -w {WORKERS} --preload --max-requests {MAX_REQUESTS} -b unix:{node}.http shop:web"
         self.servers[node] = Program(self.directory, self.socket_of(node), *command.split())
 
     def stop_server(self, node: str) -> None:
@@ -117,10 +122,11 @@ class Shop:
 @pytest.fixture(autouse=True)
 def files(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(directory)
+    monkeypatch.setenv("CONFIG", "discount")
     Path("prices").mkdir()
     Path("prices/apple").write_text("10")
     Path("discount").write_text("5")
-    Path("cache.py").write_text(FILES["cache.py"])
+    Path("shop.py").write_text(FILES["shop.py"])
     Path("gunicorn.conf.py").write_text(FILES["gunicorn.conf.py"] + PROBE)
 
 
@@ -139,6 +145,27 @@ def load(program: str) -> dict[str, Any]:
     names: dict[str, Any] = {}
     exec(program, names)
     return names
+
+
+def test_the_cache_guide_prints_a_part_of_the_shop() -> None:
+    assert FILES["cache.py"] in FILES["shop.py"]
+
+
+def test_a_worker_registers_and_then_loads_under_the_lock(cluster: Sidecars, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("STARLING_SOCKET", str(cluster.sockets["node-1"]))
+    example = load(FILES["shop.py"])
+    assert not example["config"], "a worker would inherit this configuration from its parent"
+    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(**example))
+
+    def read_discount(_: Path) -> str:
+        assert example["loading"].locked()
+        assert example["app"].call("users.count", node="node-1", timeout=PATIENCE).ok
+        return "6"
+
+    with monkeypatch.context() as patch, closing(example["app"]):
+        patch.setattr(Path, "read_text", read_discount)
+        load(FILES["gunicorn.conf.py"])["post_worker_init"](None)
+        assert example["config"] == {"discount": 6}
 
 
 def test_no_worker_stays_stale_through_a_deployment_and_outages(shop: Shop) -> None:
@@ -172,7 +199,7 @@ def test_no_worker_stays_stale_through_a_deployment_and_outages(shop: Shop) -> N
     print(f"all workers were fresh {time.monotonic() - returned:.1f} s after the sidecar's start")
 
 
-@pytest.mark.parametrize("program", [FILES["cache.py"], SERVE.split("signal.signal")[0]], ids=["library", "http"])
+@pytest.mark.parametrize("program", [FILES["shop.py"], SERVE.split("signal.signal")[0]], ids=["library", "http"])
 def test_a_price_that_a_flush_overtakes_is_not_cached(program: str, monkeypatch: pytest.MonkeyPatch) -> None:
     example = load(program)
 
@@ -188,12 +215,12 @@ def test_a_price_that_a_flush_overtakes_is_not_cached(program: str, monkeypatch:
 
 
 def test_a_purge_by_handler_reports_whether_it_needs_a_retry(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    Path("cache.py").write_text(FILES["cache.py"] + FILES["purge.py"])
+    Path("shop.py").write_text(FILES["shop.py"] + FILES["purge.py"])
     for node in NODES:
         shop.start_sidecar(node, FILES["handlers.yaml"])
         shop.start_server(node)
     monkeypatch.setenv("STARLING_SOCKET", shop.socket_of("shop-1"))
-    example = load(Path("cache.py").read_text())
+    example = load(Path("shop.py").read_text())
     purge = partial(example["purge"], "apple")
 
     with example["app"]:
