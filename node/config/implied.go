@@ -44,5 +44,8 @@ func (c *Config) EntriesFolder() (folder string, isVolatile bool) {
 		// The directory can be the application's. The name of a cluster can contain a slash.
 		return filepath.Join(list[0], "starling-"+url.PathEscape(c.Cluster)), false
 	}
+	if c.AdminSocket() == "" { // the working directory is not this node's own
+		return "", false
+	}
 	return c.AdminSocket() + ".state", true
 }

@@ -40,3 +40,12 @@ func TestOnlyAPodWithoutAFolderSavesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestANodeWithoutSocketsSavesNothingInTheWorkingDirectory(t *testing.T) {
+	t.Setenv(envStateDirectory, "")
+	cfg := Default()
+	cfg.API.Socket = ""
+	if got, _ := cfg.EntriesFolder(); got != "" {
+		t.Errorf("got the folder %q", got)
+	}
+}
