@@ -115,7 +115,7 @@ func TestMetricsAreKept(t *testing.T) {
 
 	var both []*sidecar
 	for _, v := range []version{old, current} {
-		source := settings{"kind": "file", "path": write(t, t.TempDir(), "contacts", "")}
+		source := settings{"kind": "file", "path": write(t, t.TempDir(), "contacts", ""), "complete": false}
 		s := v.start(t, "a", settings{"discovery": settings{"sources": []settings{source}}})
 		s.background(t, "handle", "echo", "--", "cat")
 		s.do(t, "await 1 --serving echo --timeout 1m")

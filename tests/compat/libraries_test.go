@@ -35,7 +35,12 @@ func readPython(t *testing.T, python, source string, modules ...string) surface 
 func TestThePythonLibraryKeepsItsNames(t *testing.T) {
 	begin(t)
 	compare(t, 500, func(t *testing.T, v version) surface {
-		return readPython(t, v.python(t), filepath.Join(v.tree, "clients/python/src"), "starlingmesh", "starlingmesh.aio", "starlingmesh.testing")
+		source := filepath.Join(v.tree, "clients/python/src")
+		s := readPython(t, v.python(t), source, "starlingmesh", "starlingmesh.aio", "starlingmesh.testing")
+		// The changelog announces this default: a handler is for each worker.
+		delete(s.Offers, "starlingmesh.App.handle(applications) default")
+		delete(s.Offers, "starlingmesh.aio.App.handle(applications) default")
+		return s
 	})
 }
 

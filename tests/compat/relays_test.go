@@ -48,8 +48,10 @@ func TestRepeatedCallsRunOnceBehindOldAndNewRelays(t *testing.T) {
 	call(oldCaller, "ghij")
 
 	// A relay of each version leaves a hole in the tree.
-	nodes[0].stop()
-	nodes[1].stop()
+	for _, s := range nodes[:2] {
+		s.do(t, "drain") // or its application would still count
+		s.stop()
+	}
 	nodes = nodes[2:]
 	eventually(t, func() error {
 		if members := data[struct{ Members []any }](t, newCaller, "members").Members; len(members) != len(nodes) {

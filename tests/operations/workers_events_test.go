@@ -57,7 +57,7 @@ func (f *farm) liveThroughOutages() {
 				return 2 // both sides have lost messages, and can notice that for each sender
 			}
 			if f.way == byPlain && i == hit && o.name != "partition" {
-				return 1
+				return 2 // one for the node, and one for a worker that has reconnected after the next abcast
 			}
 			return 0
 		})
